@@ -1,8 +1,11 @@
 //! Digest of a body: SHA-256, written as 64 lowercase hexadecimal digits.
+//!
+//! The crate `ring` computes it. It uses the SHA instructions of the processor, or else vector
+//! instructions.
 
 use std::{fmt, str::FromStr};
 
-use sha2::{Digest as _, Sha256};
+use ring::digest::{Context, SHA256};
 
 /// SHA-256 of a body. It identifies bytes, not an event: two events can carry the same bytes.
 ///
@@ -21,7 +24,9 @@ pub struct Digest([u8; 32]);
 impl Digest {
     /// Computes the digest of `bytes`.
     pub fn of(bytes: &[u8]) -> Self {
-        Self(Sha256::digest(bytes).into())
+        let mut digester = Digester::default();
+        digester.update(bytes);
+        digester.finish()
     }
 
     /// Creates a digest from its 32 bytes.
@@ -84,8 +89,20 @@ fn nibble(digit: u8) -> Result<u8, InvalidDigest> {
 }
 
 /// Computes a digest from bytes that arrive in pieces.
-#[derive(Clone, Debug, Default)]
-pub struct Digester(Sha256);
+#[derive(Clone)]
+pub struct Digester(Context);
+
+impl Default for Digester {
+    fn default() -> Self {
+        Self(Context::new(&SHA256))
+    }
+}
+
+impl fmt::Debug for Digester {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Digester").finish_non_exhaustive()
+    }
+}
 
 impl Digester {
     /// Adds the next piece.
@@ -95,7 +112,9 @@ impl Digester {
 
     /// Returns the digest of all pieces.
     pub fn finish(self) -> Digest {
-        Digest(self.0.finalize().into())
+        let mut bytes = [0; 32];
+        bytes.copy_from_slice(self.0.finish().as_ref());
+        Digest(bytes)
     }
 }
 
