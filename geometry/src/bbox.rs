@@ -118,6 +118,17 @@ impl Bbox {
         std::iter::once(first).chain(second)
     }
 
+    /// Returns whether the box touches or crosses ±180°, or touches a pole. Any other box is its
+    /// only [planar](Self::planar) box, and has no [aliases](Self::aliases).
+    #[inline]
+    pub fn reaches_map_edge(&self) -> bool {
+        self.crosses_antimeridian()
+            || self.west == -180.0
+            || self.east == 180.0
+            || self.south == -90.0
+            || self.north == 90.0
+    }
+
     /// Returns the edges on ±180° and at the poles in their other coordinates, as boxes without
     /// width or height. 180° and -180° are the same meridian, and a pole has every longitude. A box
     /// that does not touch ±180° or a pole has no aliases.
@@ -132,7 +143,7 @@ impl Bbox {
         let [is_west, is_east] = [west == -180.0 || west > east, east == 180.0 || west > east];
         let [is_south, is_north] = [south == -90.0, north == 90.0];
         // Fast path: few boxes touch ±180° or a pole.
-        let touches = is_west || is_east || is_south || is_north;
+        let touches = self.reaches_map_edge();
         let all = move || {
             let meridian = |x: f64, is_named: bool| is_named.then_some([x, south, x, north]);
             let pole = |y: f64, is_named: bool| is_named.then_some([-180.0, y, 180.0, y]);

@@ -54,6 +54,7 @@ struct BitGrid {
     /// Cells per degree.
     scale: f64,
     columns: usize,
+    rows: usize,
     /// Words per row, with one bit per column.
     words: usize,
     bits: Vec<u64>,
@@ -73,6 +74,7 @@ impl BitGrid {
         Self {
             scale,
             columns,
+            rows,
             words,
             bits: vec![0; words * rows],
         }
@@ -100,13 +102,12 @@ impl BitGrid {
 
     #[inline]
     fn cells(&self, [west, south, east, north]: [f64; 4]) -> CellRange {
-        // The conversion to `usize` moves values below the range to the first cell.
+        // The conversion to `u16` moves values below the range to the first cell.
         let place = |degrees: f64, half: f64, count: usize| {
-            (((degrees + half) * self.scale) as usize).min(count - 1)
+            usize::from(((degrees + half) * self.scale) as u16).min(count - 1)
         };
-        let rows = self.bits.len() / self.words;
         CellRange {
-            rows: place(south, 90.0, rows)..place(north, 90.0, rows) + 1,
+            rows: place(south, 90.0, self.rows)..place(north, 90.0, self.rows) + 1,
             from: place(west, 180.0, self.columns),
             to: place(east, 180.0, self.columns),
         }

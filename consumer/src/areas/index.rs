@@ -93,6 +93,9 @@ impl AreaIndex {
             let certain = self.coarse.meets(planar);
             certain.unwrap_or_else(|| self.boxes.meets(planar))
         };
+        if !bbox.reaches_map_edge() {
+            return meets(bbox.to_array());
+        }
         bbox.planar().any(meets) || bbox.aliases().any(meets)
     }
 
@@ -214,11 +217,6 @@ impl AreaIndex {
         met.chain(cover.bbox().aliases().flat_map(touches))
     }
 
-    /// Returns the number of shapes.
-    pub(super) fn shape_count(&self) -> usize {
-        self.areas.len()
-    }
-
     /// Returns the place of the area of a shape.
     pub(super) fn area_of(&self, shape: u32) -> usize {
         self.areas[shape as usize] as usize
@@ -275,7 +273,7 @@ mod tests {
             Area::from_bbox("box", &bbox(5.0, 5.0, 6.0, 6.0)),
             Area::from_geojson("triangle", triangle).unwrap(),
         ]);
-        assert_eq!((index.shape_count(), index.outlines.len()), (2, 1));
+        assert_eq!((index.areas.len(), index.outlines.len()), (2, 1));
         let corner =
             |west, south| Cover::new(bbox(west, south, west + 0.1, south + 0.1), None).unwrap();
         assert_eq!(index.near_cover(&corner(5.1, 5.8)), [0].into());

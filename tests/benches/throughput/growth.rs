@@ -12,10 +12,10 @@ use geoclaim_common::{
 };
 use geoclaim_consumer::{
     Consumer,
-    areas::{AreaIndex, AreaSet},
+    areas::{AreaIndex, AreaSet, refine},
     sink::lines::LineSink,
 };
-use geoclaim_geometry::Bbox;
+use geoclaim_geometry::{Bbox, geojson::ScanOptions};
 use geoclaim_instructions::{northern_areas, southern_envelope};
 use geoclaim_producer::{PublishSettings, Publisher, Source};
 use geoclaim_tests::{
@@ -67,6 +67,11 @@ pub(crate) fn print() {
     at_most(
         "time to compare a box with a million areas, × that with 1,000",
         areas[6].1 / areas[3].1,
+        2.0,
+    );
+    at_most(
+        "time to find the areas of a point among a million, × that among 1,000",
+        match_points(1_000_000) / match_points(1_000),
         2.0,
     );
     if is_saved() {
@@ -157,18 +162,36 @@ fn show(values: &[Vec<u8>], count: usize, prefilter: &dyn Prefilter) {
 /// Returns the median time to compare a small box with `count` areas. Most boxes are near some
 /// areas.
 fn look_up(count: usize) -> f64 {
-    const BOXES: usize = 20_000;
     let index = AreaIndex::new(northern_areas(count));
-    let mut random = Random::new(28);
-    let boxes: Vec<Bbox> = (0..BOXES)
-        .map(|_| {
-            let [x, y] = [random.unit() * 100.0 - 50.0, random.unit() * 50.0];
-            Bbox::new(x, y, x + 0.01, y + 0.01).unwrap()
-        })
+    let boxes: Vec<Bbox> = positions()
+        .map(|[x, y]| Bbox::new(x, y, x + 0.01, y + 0.01).unwrap())
         .collect();
     let look_up = || boxes.iter().filter(|bbox| index.meets(bbox)).count();
-    let seconds = (0..RUNS).map(|_| timed(look_up).1 / BOXES as f64);
+    let seconds = (0..RUNS).map(|_| timed(look_up).1 / boxes.len() as f64);
     median(seconds.collect())
+}
+
+/// Returns the median time to find out exactly which of `count` areas contain some points. A
+/// consumer does this for each feature that it does not discard.
+fn match_points(count: usize) -> f64 {
+    let index = AreaIndex::new(northern_areas(count));
+    let points: Vec<_> = positions()
+        .map(|[x, y]| (sample::point("p", x, y), Bbox::new(x, y, x, y).unwrap()))
+        .collect();
+    let options = ScanOptions::default();
+    let met = |(body, bbox): &(String, Bbox)| {
+        refine(body.as_bytes(), bbox, &index, &options)
+            .unwrap()
+            .len()
+    };
+    let seconds = (0..RUNS).map(|_| timed(|| points.iter().map(met).sum::<usize>()).1);
+    median(seconds.collect())
+}
+
+/// Returns random positions in the region of the areas.
+fn positions() -> impl Iterator<Item = [f64; 2]> {
+    let mut random = Random::new(28);
+    (0..20_000).map(move |_| [random.unit() * 100.0 - 50.0, random.unit() * 50.0])
 }
 
 /// Chart with logarithmic axes.

@@ -12,7 +12,11 @@
 
 mod probes;
 
-use std::{collections::BTreeSet, ops::RangeInclusive, sync::Arc};
+use std::{
+    collections::{BTreeSet, HashSet},
+    ops::RangeInclusive,
+    sync::Arc,
+};
 
 use geo_types::{Coord, Line};
 use geoclaim_geometry::{
@@ -57,7 +61,7 @@ pub fn refine_places(
     options: &ScanOptions,
 ) -> Result<BTreeSet<usize>, ScanError> {
     let mut refine = RefineVisitor::new(bbox, index, EdgeTracker::default());
-    if refine.unmet > 0 {
+    if !refine.unmet.is_empty() {
         scan(body, options, &mut refine)?;
     }
     Ok(refine.places())
@@ -88,13 +92,9 @@ struct RefineVisitor<'a> {
     candidates: Vec<u32>,
     /// Planar box around all candidates.
     around: [f64; 4],
-    /// For each shape of the index, whether it is a candidate that is not met so far.
-    is_unmet: Vec<bool>,
-    /// Number of candidates that are not met so far.
-    unmet: usize,
+    /// Candidates that are not met so far.
+    unmet: HashSet<u32, foldhash::fast::FixedState>,
     probes: Probes,
-    /// Whether the body has an ambiguous edge. It then meets all candidates.
-    is_ambiguous: bool,
     in_rings: bool,
     /// Number of rings of the current polygon that have ended.
     rings: usize,
@@ -107,8 +107,7 @@ struct RefineVisitor<'a> {
 
 impl<'a> RefineVisitor<'a> {
     fn new(bbox: &Bbox, index: &'a AreaIndex, first_edges: EdgeTracker) -> Self {
-        // The system provides zeros without writing them, so this is fast for a million areas too.
-        let mut is_unmet = vec![false; index.shape_count()];
+        let mut unmet = HashSet::default();
         let mut candidates = Vec::new();
         let mut probes = Vec::new();
         let mut around = NOWHERE;
@@ -125,7 +124,7 @@ impl<'a> RefineVisitor<'a> {
                 continue;
             }
             // A bbox that crosses the antimeridian can find a shape twice.
-            if !std::mem::replace(&mut is_unmet[shape.number as usize], true) {
+            if unmet.insert(shape.number) {
                 around = join(around, shape.bounds);
                 candidates.push(shape.number);
                 probes.push(Probe {
@@ -137,11 +136,9 @@ impl<'a> RefineVisitor<'a> {
         Self {
             index,
             around,
-            is_unmet,
-            unmet: probes.len(),
+            unmet,
             probes: Probes::new(probes),
             candidates,
-            is_ambiguous: false,
             in_rings: false,
             rings: 0,
             line: None,
@@ -152,14 +149,15 @@ impl<'a> RefineVisitor<'a> {
 
     /// Returns the positions of the areas that the body meets.
     fn places(&self) -> BTreeSet<usize> {
-        let is_met = |shape: &&u32| self.is_ambiguous || !self.is_unmet[**shape as usize];
+        let is_met = |shape: &&u32| !self.unmet.contains(*shape);
         let met = self.candidates.iter().filter(is_met);
         met.map(|shape| self.index.area_of(*shape)).collect()
     }
 
     /// Marks the body as ambiguous. It meets all candidates, so no further tests are needed.
     fn be_ambiguous(&mut self) {
-        (self.is_ambiguous, self.unmet, self.probes) = (true, 0, Probes::new(Vec::new()));
+        self.unmet.clear();
+        self.probes = Probes::new(Vec::new());
     }
 
     /// Tests which shapes contain a vertex of the body.
@@ -178,7 +176,7 @@ impl<'a> RefineVisitor<'a> {
 
     /// Tests a segment against the edges of the shapes, and counts its crossings with the rays.
     fn segment(&mut self, segment: Line) {
-        if self.unmet == 0 {
+        if self.unmet.is_empty() {
             return;
         }
         let west = segment.start.x.min(segment.end.x);
@@ -189,13 +187,13 @@ impl<'a> RefineVisitor<'a> {
         }
         if self.in_rings {
             self.probes
-                .segment(&segment, |shape| !self.is_unmet[shape as usize]);
+                .segment(&segment, |shape| !self.unmet.contains(&shape));
         }
     }
 
     /// Applies `test` to the candidates near a planar box, and marks those that are met.
     fn meet(&mut self, near: [f64; 4], test: impl Fn(&AreaShape<'_>) -> bool) {
-        if self.unmet == 0 {
+        if self.unmet.is_empty() {
             return;
         }
         let ([west, south, east, north], [w, s, e, n]) = (near, self.around);
@@ -203,10 +201,8 @@ impl<'a> RefineVisitor<'a> {
             return;
         }
         for shape in self.index.shapes_near(near) {
-            let is_unmet = &mut self.is_unmet[shape.number as usize];
-            if *is_unmet && test(&shape) {
-                *is_unmet = false;
-                self.unmet -= 1;
+            if self.unmet.contains(&shape.number) && test(&shape) {
+                self.unmet.remove(&shape.number);
             }
         }
     }
@@ -269,9 +265,7 @@ impl Visitor for RefineVisitor<'_> {
 
     fn end_part(&mut self) {
         for shape in self.probes.end_part() {
-            if std::mem::replace(&mut self.is_unmet[shape as usize], false) {
-                self.unmet -= 1;
-            }
+            self.unmet.remove(&shape);
         }
     }
 }
