@@ -133,27 +133,24 @@ fn decode_box(digits: &[u8]) -> Option<Bbox> {
     if groups.len() != BOX_DIGITS / 4 {
         return None;
     }
-    let mut bytes = [0; BOX_BYTES];
+    // Three bytes for each group, and zeros after the last one.
+    let mut triples = [0; BOX_DIGITS / 4 + 1];
     let mut all = 0;
-    for (group, out) in groups.iter().zip(bytes.as_chunks_mut::<3>().0) {
-        let bits = (0..4).fold(0, |bits, place| {
+    for (group, triple) in groups.iter().zip(&mut triples) {
+        *triple = (0..4).fold(0, |bits, place| {
             bits | PLACED[place][usize::from(group[place])]
         });
-        all |= bits;
-        [_, out[0], out[1], out[2]] = bits.to_be_bytes();
+        all |= *triple;
     }
-    let [version, numbers @ ..] = bytes;
-    if all & NO_DIGIT != 0 || version != VERSION {
+    if all & NO_DIGIT != 0 || triples[0] >> 16 != u32::from(VERSION) {
         return None;
     }
-    let [west, south, east, north] = *numbers.as_chunks::<8>().0 else {
-        return None;
+    // Joins 12 decoded bytes, and returns the little-endian double at `offset`.
+    let number_at = |offset: usize| {
+        let four = triples[offset / 3..][..4].iter();
+        let bits = four.fold(0, |bits, triple| bits << 24 | u128::from(*triple));
+        let bytes_after = 4 - offset % 3;
+        f64::from_bits(((bits >> (8 * bytes_after)) as u64).swap_bytes())
     };
-    Bbox::new(
-        f64::from_le_bytes(west),
-        f64::from_le_bytes(south),
-        f64::from_le_bytes(east),
-        f64::from_le_bytes(north),
-    )
-    .ok()
+    Bbox::new(number_at(1), number_at(9), number_at(17), number_at(25)).ok()
 }

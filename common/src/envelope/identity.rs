@@ -1,6 +1,6 @@
 //! Fast reader of feature id, event id and version in a canonical value.
 
-use memchr::{memchr2, memchr2_iter};
+use memchr::memchr2_iter;
 
 use super::cover::{BOX_DIGITS, PREFIX};
 
@@ -19,6 +19,9 @@ pub struct Identity<'a> {
 /// Maximum length of `cover` and `bbox` before the ids, in bytes.
 const MAX_PLACE_BYTES: usize = 1_024;
 
+/// Length up to which a simple loop searches a text faster than `memchr`, in bytes.
+const SHORT_BYTES: usize = 512;
+
 /// Reads the ids and the version of a canonical value, without parsing the value or allocating
 /// memory.
 ///
@@ -27,10 +30,13 @@ const MAX_PLACE_BYTES: usize = 1_024;
 /// value.
 pub fn peek_identity(value: &[u8]) -> Option<Identity<'_>> {
     let place = value.get(PREFIX.len() + BOX_DIGITS..value.len().min(MAX_PLACE_BYTES))?;
-    let cell_digits = memchr::memchr(b'"', place)?;
+    let cell_digits = match place.first()? {
+        b'"' => 0,
+        _ => memchr::memchr(b'"', place)?,
+    };
     let bbox = place[cell_digits..].strip_prefix(b"\",\"bbox\":[")?;
     // A bbox has only numbers, so the first `]` ends it.
-    let rest = &bbox[memchr::memchr(b']', bbox)?..];
+    let rest = &bbox[find([b']'], bbox)?..];
     let rest = &value[PREFIX.len() + BOX_DIGITS + place.len() - rest.len()..];
     let rest = rest.strip_prefix(b"],\"feature_id\":\"")?;
     let (feature_id, rest) = plain_string(rest)?;
@@ -51,15 +57,47 @@ pub fn peek_identity(value: &[u8]) -> Option<Identity<'_>> {
 /// Returns whether a text can have the member `version`: it has this name, or an escape of an ASCII
 /// letter.
 fn may_have_version(text: &[u8]) -> bool {
+    if text.len() <= SHORT_BYTES {
+        // `v..s` can be the start of `version`, and a backslash can start an escaped letter. The
+        // loop has no early exit, so that the compiler vectorizes it.
+        let pairs = text.iter().zip(text.get(3..).unwrap_or_default());
+        let is_hint =
+            |(first, fourth): (&u8, &u8)| (*first == b'v') & (*fourth == b's') | (*first == b'\\');
+        if pairs.fold(0, |hints, pair| hints | u8::from(is_hint(pair))) == 0 {
+            return false;
+        }
+    }
     memchr2_iter(b'v', b'\\', text).any(|at| match text[at..].strip_prefix(b"\\u00") {
         Some(digits) => matches!(digits.first(), Some(b'4'..=b'7')),
         None => at > 0 && text[at - 1..].starts_with(b"\"version\""),
     })
 }
 
+/// Returns the offset of the first of the `wanted` bytes. Compares eight bytes at a time, which is
+/// faster than a call of `memchr` if the match is near.
+#[inline]
+fn find<const N: usize>(wanted: [u8; N], text: &[u8]) -> Option<usize> {
+    let all = |byte: u8| u64::from_ne_bytes([byte; 8]);
+    // The lowest bit of the result is in the first byte that is 0.
+    let zeros = |word: u64| word.wrapping_sub(all(1)) & !word & all(0x80);
+    let (words, rest) = text.as_chunks::<8>();
+    for (number, word) in words.iter().enumerate() {
+        let word = u64::from_le_bytes(*word);
+        let found = wanted
+            .iter()
+            .fold(0, |found, byte| found | zeros(word ^ all(*byte)));
+        if found != 0 {
+            return Some(number * 8 + found.trailing_zeros() as usize / 8);
+        }
+    }
+    let at = rest.iter().position(|byte| wanted.contains(byte))?;
+    Some(words.len() * 8 + at)
+}
+
 /// Splits off a string without escapes. `rest` starts after the opening quote.
+#[inline]
 fn plain_string(rest: &[u8]) -> Option<(&[u8], &[u8])> {
-    let end = memchr2(b'"', b'\\', rest)?;
+    let end = find([b'"', b'\\'], rest)?;
     let (text, rest) = rest.split_at(end);
     Some((text, rest.strip_prefix(b"\"")?))
 }
@@ -102,6 +140,18 @@ mod tests {
             peeked(r#","feature_id":"f","event_id":"e","occurred_at":"2026-"#),
             of("f", "e", None)
         );
+    }
+
+    #[test]
+    fn ids_and_a_late_version_are_found_at_every_offset() {
+        for length in 1..SHORT_BYTES + 40 {
+            let id = "v".repeat(length);
+            let start = format!(r#","feature_id":"{id}","event_id":"e","note":"{id}""#);
+            assert_eq!(peeked(&format!("{start}}}")), Some((id, "e".into(), None)));
+            for name in ["version", r"ver\u0073ion"] {
+                assert_eq!(peeked(&format!(r#"{start},"{name}":1}}"#)), None);
+            }
+        }
     }
 
     #[test]
