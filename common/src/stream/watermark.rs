@@ -30,10 +30,14 @@ impl Watermark {
 
     /// Marks a record as done and advances the watermark. Ignores unknown offsets.
     pub fn done(&mut self, offset: i64) {
-        if let Ok(at) = self
-            .pending
-            .binary_search_by_key(&offset, |(offset, _)| *offset)
-        {
+        let found = match self.pending.front() {
+            // Most records finish in order.
+            Some((first, _)) if *first == offset => Ok(0),
+            _ => self
+                .pending
+                .binary_search_by_key(&offset, |(offset, _)| *offset),
+        };
+        if let Ok(at) = found {
             self.pending[at].1 = true;
         }
         while let Some((offset, true)) = self.pending.front() {

@@ -1,4 +1,4 @@
-//! Direct calls to librdkafka where its Rust binding lacks a function or panics.
+//! Direct calls to librdkafka where its Rust binding lacks a function, panics or is slow.
 //!
 //! This folder holds all unsafe code of the Kafka module.
 #![allow(
@@ -6,6 +6,7 @@
     reason = "librdkafka is a C library; each block says why it is sound"
 )]
 
+mod consumer;
 mod gzip;
 
 use std::{
@@ -25,17 +26,30 @@ use rdkafka::{
 };
 
 use crate::stream::Header;
+pub(super) use consumer::{ConsumerQueue, PolledRecord};
 pub(super) use gzip::allow_unpacked;
+
+/// Converts a timeout for librdkafka.
+fn milliseconds(timeout: Duration) -> c_int {
+    c_int::try_from(timeout.as_millis()).unwrap_or(c_int::MAX)
+}
 
 /// Copies the headers of a message. Replaces invalid UTF-8 in a header name, on which the binding
 /// panics.
 pub(super) fn headers(message: &BorrowedMessage<'_>) -> Vec<Header> {
+    // SAFETY: the message is alive for the whole call.
+    unsafe { headers_of(message.ptr()) }
+}
+
+/// Copies headers like [`headers`].
+///
+/// # Safety
+/// The message must be alive for the whole call.
+unsafe fn headers_of(message: *const bindings::rd_kafka_message_t) -> Vec<Header> {
     let mut native = ptr::null_mut();
     // SAFETY: the message is alive for the whole call, and owns the headers that are returned.
     let count = unsafe {
-        if bindings::rd_kafka_message_headers(message.ptr(), &mut native).is_error()
-            || native.is_null()
-        {
+        if bindings::rd_kafka_message_headers(message, &mut native).is_error() || native.is_null() {
             return Vec::new();
         }
         bindings::rd_kafka_header_cnt(native)
@@ -79,7 +93,7 @@ pub(super) enum Polled {
 
 /// Polls a consumer that has one assigned partition.
 pub(super) fn poll<C: ConsumerContext>(consumer: &BaseConsumer<C>, wait: Duration) -> Polled {
-    let wait = c_int::try_from(wait.as_millis()).unwrap_or(c_int::MAX);
+    let wait = milliseconds(wait);
     // SAFETY: the client is alive for the whole call. The message is ours, is read before it is
     // destroyed, and is destroyed once. The payload of an error is its text.
     unsafe {
@@ -113,7 +127,7 @@ pub(super) fn poll<C: ConsumerContext>(consumer: &BaseConsumer<C>, wait: Duratio
 ///
 /// The binding's own flush notices the last delivery up to 100 ms late.
 pub(super) fn flush<C: ProducerContext + 'static>(producer: &ThreadedProducer<C>, most: Duration) {
-    let most = c_int::try_from(most.as_millis()).unwrap_or(c_int::MAX);
+    let most = milliseconds(most);
     // SAFETY: the client is alive for the whole call. The thread of the producer serves the
     // delivery reports.
     unsafe { bindings::rd_kafka_flush(producer.client().native_ptr(), most) };

@@ -3,13 +3,15 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use rdkafka::{Message, Timestamp as KafkaTimestamp, message::BorrowedMessage};
 use tokio::sync::mpsc;
 
 use crate::{
     Digest, Fault, FaultKind, Timestamp,
-    kafka::native,
-    stream::{Assignment, IncomingRecord, RecordDefect, Ticket, TicketResult, Watermark},
+    kafka::native::PolledRecord,
+    stream::{
+        Assignment, IncomingRecord, LogPosition, RecordDefect, RecordView, Ticket, TicketResult,
+        Watermark,
+    },
 };
 
 /// Channel that returns ticket results to the source.
@@ -22,6 +24,8 @@ pub(super) struct Partition {
     pub(super) watermark: Watermark,
     /// Offset of the latest polled record.
     pub(super) last: Option<i64>,
+    /// Timestamp of the latest polled record.
+    last_time: Option<Timestamp>,
     /// Next offset that was last stored or committed.
     pub(super) stored: Option<i64>,
     /// Number of records in flight.
@@ -31,15 +35,26 @@ pub(super) struct Partition {
 }
 
 impl Partition {
-    /// Records the offset of the latest polled record.
-    pub(super) fn reach(&mut self, offset: i64) {
+    /// Returns whether the client has delivered the latest polled record again.
+    ///
+    /// librdkafka advances its position just after it takes a record from its queue. If a rebalance
+    /// pauses the partition in between, it fetches that record again. [`Self::reach`] would mistake
+    /// this for a truncated topic, and drop the records in flight.
+    pub(super) fn is_repeated(&self, position: &LogPosition) -> bool {
+        self.last == Some(position.offset) && self.last_time == position.timestamp
+    }
+
+    /// Records the offset and the timestamp of the latest polled record.
+    pub(super) fn reach(&mut self, offset: i64, time: Option<Timestamp>) {
         if self.last.is_some_and(|last| offset <= last) {
             // An offset came again: the topic was truncated or recreated. Discard all state of the
             // old log and fence its work.
             self.assignment.revoke();
             *self = Self::default();
         }
-        (self.last, self.at_end) = (Some(offset), false);
+        self.last = Some(offset);
+        self.last_time = time;
+        self.at_end = false;
     }
 
     /// Counts a record as in flight. Returns the assignment for its ticket.
@@ -56,39 +71,43 @@ impl Partition {
 /// Does not copy a value of more than `max_bytes`. The record then carries a defect instead,
 /// and becomes a dead letter.
 pub(super) fn copy_record(
-    message: &BorrowedMessage<'_>,
+    polled: &PolledRecord<'_>,
     max_bytes: usize,
     assignment: Arc<Assignment>,
     settle: TicketSender,
 ) -> (IncomingRecord, usize) {
-    let defect = message.payload().filter(|value| value.len() > max_bytes).map(|value| RecordDefect {
+    let RecordView {
+        key,
+        value,
+        position,
+    } = polled.view();
+    let defect = value.filter(|value| value.len() > max_bytes).map(|value| RecordDefect {
         fault: Fault::new(
             FaultKind::TooLarge,
             format!("cannot read the value: its {} bytes exceed the limit of {max_bytes} (receive.message.max.bytes)", value.len()),
         ),
-        first_offset: message.offset(),
+        first_offset: position.offset,
         value: Some((value.len() as u64, Digest::of(value))),
     });
-    let value = message
-        .payload()
+    let value = value
         .filter(|_| defect.is_none())
         .map(Bytes::copy_from_slice);
-    let headers = native::headers(message);
+    let headers = polled.headers();
     let bytes = value.as_ref().map_or(0, Bytes::len)
-        + message.key_len()
+        + key.map_or(0, <[u8]>::len)
         + headers
             .iter()
             .map(|(name, value)| name.len() + value.as_ref().map_or(0, Bytes::len))
             .sum::<usize>();
     let record = IncomingRecord {
-        key: message.key().map(Bytes::copy_from_slice),
+        key: key.map(Bytes::copy_from_slice),
         value,
         headers,
-        timestamp: timestamp(message.timestamp()),
+        timestamp: position.timestamp,
         defect,
         ticket: Ticket::new(
-            message.partition(),
-            message.offset(),
+            position.partition,
+            position.offset,
             bytes,
             assignment,
             settle,
@@ -97,6 +116,20 @@ pub(super) fn copy_record(
     (record, bytes)
 }
 
-pub(super) fn timestamp(timestamp: KafkaTimestamp) -> Option<Timestamp> {
-    timestamp.to_millis().map(Timestamp::from_millis)
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_record_of_a_recreated_topic_is_no_repetition() {
+        let at = |millis| LogPosition {
+            partition: 0,
+            offset: 0,
+            timestamp: Some(Timestamp::from_millis(millis)),
+        };
+        let mut partition = Partition::default();
+        partition.reach(0, at(1).timestamp);
+        assert!(partition.is_repeated(&at(1)));
+        assert!(!partition.is_repeated(&at(2)));
+    }
 }

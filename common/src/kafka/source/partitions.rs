@@ -2,33 +2,17 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use rdkafka::{Message, message::BorrowedMessage};
 use tokio::sync::mpsc;
 
-use super::partition::{Partition, TicketSender, copy_record, timestamp};
+use super::partition::{Partition, TicketSender, copy_record};
 use crate::{
     Fault,
-    kafka::UnreadableRecords,
+    kafka::{UnreadableRecords, native::PolledRecord},
     stream::{
-        Assignment, Decision, IncomingRecord, LogPosition, Prefilter, RecordDefect, RecordView,
-        SourceItem, SourceSettings, Ticket, TicketResult,
+        Assignment, Decision, IncomingRecord, Prefilter, RecordDefect, SourceItem, SourceSettings,
+        Ticket, TicketResult,
     },
 };
-
-fn view<'a>(message: &'a BorrowedMessage<'_>) -> RecordView<'a> {
-    let offset = message.offset();
-    let timestamp = timestamp(message.timestamp());
-    let position = LogPosition {
-        partition: message.partition(),
-        offset,
-        timestamp,
-    };
-    RecordView {
-        key: message.key(),
-        value: message.payload(),
-        position,
-    }
-}
 
 /// The assigned partitions, their records in flight, and the channel to the consumer.
 pub(super) struct PartitionTable {
@@ -107,28 +91,33 @@ impl PartitionTable {
     /// Ignores records of partitions that were revoked after these records were polled. If the
     /// partition is assigned again, its records are polled again. A rebalance runs inside a poll
     /// that returns no record, so it always ends the burst.
-    pub(super) fn take(&mut self, burst: &[BorrowedMessage<'_>]) {
+    pub(super) fn take(&mut self, burst: &[PolledRecord<'_>]) {
         let gone = std::mem::take(&mut self.gone);
         let prefilter = Arc::clone(&self.prefilter);
         let mut accepted = Vec::new();
         let mut decide = prefilter.burst();
-        for message in burst {
-            let id = message.partition();
+        for polled in burst {
+            let view = polled.view();
+            let id = view.position.partition;
+            let offset = view.position.offset;
             let partition = self.partitions.get_mut(&id);
             let Some(partition) = partition.filter(|_| !gone.contains(&id)) else {
                 continue;
             };
-            partition.reach(message.offset());
-            match decide(&view(message)) {
-                Decision::Skip => partition.watermark.skip(message.offset()),
-                Decision::Process => accepted.push((message, partition.begin(message.offset()))),
+            if partition.is_repeated(&view.position) {
+                continue;
+            }
+            partition.reach(offset, view.position.timestamp);
+            match decide(&view) {
+                Decision::Skip => partition.watermark.skip(offset),
+                Decision::Process => accepted.push((polled, partition.begin(offset))),
             }
         }
         // The prefilter can hold a lock, and copying large records takes a while.
         drop(decide);
-        for (message, assignment) in accepted {
+        for (polled, assignment) in accepted {
             let settle = self.settle.clone();
-            let (record, bytes) = copy_record(message, self.max_value_bytes, assignment, settle);
+            let (record, bytes) = copy_record(polled, self.max_value_bytes, assignment, settle);
             self.in_flight_bytes += bytes;
             self.send(SourceItem::Record(record));
         }
@@ -145,7 +134,7 @@ impl PartitionTable {
         let Some(partition) = self.partitions.get_mut(&id) else {
             return;
         };
-        partition.reach(last);
+        partition.reach(last, None);
         let assignment = partition.begin(last);
         let detail = format!("cannot read offsets {first} to {last}: {problem}");
         let record = IncomingRecord {
@@ -329,5 +318,58 @@ impl PartitionTable {
             partition.is_paused = !partition.is_paused;
         }
         (pause, resume)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use rdkafka::{
+        Offset, TopicPartitionList,
+        consumer::{BaseConsumer, Consumer as _},
+        producer::{BaseProducer, BaseRecord, Producer as _},
+    };
+
+    use super::*;
+    use crate::{
+        kafka::{EmbeddedBroker, native::ConsumerQueue},
+        stream::PassThroughPrefilter,
+    };
+
+    const TIMEOUT: Duration = Duration::from_secs(30);
+
+    #[test]
+    fn a_record_that_the_client_repeats_does_not_drop_the_records_in_flight() {
+        let broker = EmbeddedBroker::start().unwrap();
+        broker.create_topic("t", 1).unwrap();
+        let producer: BaseProducer = broker.settings().client().create().unwrap();
+        for key in ["a", "b", "c"] {
+            producer
+                .send(BaseRecord::to("t").key(key).payload(key))
+                .unwrap();
+        }
+        producer.flush(TIMEOUT).unwrap();
+        let consumer: BaseConsumer = broker.settings().reader_without_group().create().unwrap();
+        let mut all = TopicPartitionList::new();
+        all.add_partition_offset("t", 0, Offset::Beginning).unwrap();
+        consumer.assign(&all).unwrap();
+        let queue = ConsumerQueue::of(&consumer).unwrap();
+        let poll = || (0..5).find_map(|_| queue.poll(TIMEOUT)).unwrap().unwrap();
+
+        let (events, mut received) = mpsc::unbounded_channel();
+        let prefilter = Arc::new(PassThroughPrefilter);
+        let mut table = PartitionTable::new("t", 1, &SourceSettings::default(), prefilter, events);
+        table.assign(&[0]);
+        table.take(&[poll(), poll()]);
+        consumer.seek("t", 0, Offset::Offset(1), TIMEOUT).unwrap();
+        table.take(&[poll(), poll()]);
+
+        let mut keys = Vec::new();
+        while let Ok(SourceItem::Record(record)) = received.try_recv() {
+            assert!(!record.ticket.assignment().is_revoked());
+            keys.extend(record.key);
+        }
+        assert_eq!(keys, ["a", "b", "c"]);
     }
 }

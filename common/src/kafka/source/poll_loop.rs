@@ -18,7 +18,7 @@ use super::{membership::Membership, partitions::PartitionTable};
 use crate::{
     Fault, FaultKind,
     clock::Stopwatch,
-    kafka::{KafkaSettings, fault::fault_of, statistics, unreadable},
+    kafka::{KafkaSettings, fault::fault_of, native::ConsumerQueue, statistics, unreadable},
     stream::{SourceEnd, SourceItem},
     telemetry,
 };
@@ -312,21 +312,20 @@ pub(super) fn poll_until_ended(consumer: &BaseConsumer<GroupContext>, stop: &Ato
 }
 
 /// Polls up to one burst of records and filters them. Only the first poll waits.
-///
-/// It polls single records. librdkafka's functions for many records at once
-/// (`rd_kafka_consume_batch_queue` and `rd_kafka_consume_callback_queue`) can move its position too
-/// far, so that it skips records after a pause.
 fn poll_burst(consumer: &BaseConsumer<GroupContext>, group: &GroupContext) -> Result<(), Fault> {
+    let queue = ConsumerQueue::of(consumer).ok_or_else(|| {
+        Fault::configuration("cannot read the topic: the consumer group has no name; set one")
+    })?;
     let mut burst = Vec::with_capacity(BURST);
     let mut bytes = 0;
     let mut wait = IDLE;
     let mut failed = None;
     while burst.len() < BURST && bytes < BURST_BYTES && failed.is_none() {
-        match consumer.poll(wait) {
+        match queue.poll(wait) {
             None => break,
-            Some(Ok(message)) => {
-                bytes += message.payload_len() + message.key_len();
-                burst.push(message);
+            Some(Ok(record)) => {
+                bytes += record.bytes();
+                burst.push(record);
             }
             Some(Err(KafkaError::PartitionEOF(partition))) => {
                 let mut state = group.state();
