@@ -6,7 +6,6 @@
 
 mod bounds;
 mod contact;
-mod delivery;
 mod embedded;
 mod fault;
 mod follower;
@@ -28,7 +27,6 @@ mod unreadable;
 mod writer;
 
 pub use bounds::{PartitionBounds, bounds};
-pub use delivery::DeliveredPosition;
 pub use embedded::EmbeddedBroker;
 pub use follower::Follower;
 pub use group::{GroupState, group_state};
@@ -43,6 +41,6 @@ pub use topic::{DEFAULT_MESSAGE_BYTES, KafkaTopic};
 pub use topics::{
     Cleanup, NewTopic, TimestampType, TopicFacts, ensure_topic, facts_of_existing, topic_facts,
 };
-pub use transactions::{InputTopic, TransactionalWriter};
+pub use transactions::{DeliveredPosition, InputTopic, TransactionRecord, TransactionalWriter};
 pub use unreadable::UnreadableRecords;
 pub use writer::KafkaWriter;

@@ -394,7 +394,7 @@ fn enqueue(
 }
 
 /// Converts the headers of a record.
-pub(super) fn outgoing_headers(headers: &[Header]) -> OwnedHeaders {
+fn outgoing_headers(headers: &[Header]) -> OwnedHeaders {
     let empty = OwnedHeaders::new_with_capacity(headers.len());
     headers.iter().fold(empty, |all, (key, value)| {
         all.insert(KafkaHeader {

@@ -175,6 +175,18 @@ pub(super) fn line_of(feature_id: &str, state: &FeatureState) -> Vec<u8> {
     line
 }
 
+/// Returns the body if it already is the line of [`write_line`], without the line break.
+pub(super) fn unchanged_line<'a>(feature_id: &str, state: &'a FeatureState) -> Option<&'a [u8]> {
+    let body = state.body.bytes();
+    let id = &body[state.members.id.clone()?];
+    let is_unchanged = state.members.kind == GeoJsonType::Feature
+        && !matches!(state.crs, BodyCrs::Epsg(_))
+        && matches!(**body, [b'{', .., b'}'])
+        && is_same_id(id, feature_id)
+        && memchr::memchr2(b'\n', b'\r', body).is_none();
+    is_unchanged.then_some(body)
+}
+
 /// Writes the feature as one line. Its id becomes `feature_id`, unless it is the same text or
 /// number. A bare geometry is wrapped in a feature. If the coordinates are not in WGS 84, the line
 /// has a member `crs`. Everything else is written unchanged, except for line breaks.
@@ -216,6 +228,11 @@ fn write_line(out: &mut impl Write, feature_id: &str, state: &FeatureState) -> i
 
 /// Returns whether the JSON value of a member `id` is this id. The ids `5` and `5.0` are the same.
 fn is_same_id(value: &[u8], feature_id: &str) -> bool {
+    if let [b'"', text @ .., b'"'] = value
+        && !text.contains(&b'\\')
+    {
+        return text == feature_id.as_bytes();
+    }
     let Some(text) = scalar_text(value) else {
         return false;
     };
@@ -274,7 +291,24 @@ mod tests {
             extent,
             members,
         };
-        String::from_utf8(line_of("f\"1", &state)).unwrap()
+        let line = line_of("f\"1", &state);
+        if let Some(unchanged) = unchanged_line("f\"1", &state) {
+            assert_eq!([unchanged, b"\n"].concat(), line);
+        }
+        String::from_utf8(line).unwrap()
+    }
+
+    #[test]
+    fn a_feature_with_its_id_loses_line_breaks_and_surrounding_space() {
+        let own = r#"{"type":"Feature", "id":"f\"1","geometry":null}"#;
+        for body in [
+            own.replace(' ', "\n"),
+            own.replace(' ', "\r"),
+            format!("\u{feff}{own}"),
+            format!("{own} "),
+        ] {
+            assert_eq!(line(&body), format!("{own}\n"));
+        }
     }
 
     #[test]

@@ -1,8 +1,8 @@
 //! In-memory ledger, built from the records of the output topic.
 
 use std::{
-    collections::{BTreeMap, HashMap},
-    hash::Hasher as _,
+    borrow::Cow,
+    collections::{BTreeMap, HashMap, hash_map::Entry},
 };
 
 use geoclaim_common::{
@@ -11,7 +11,7 @@ use geoclaim_common::{
     stream::{Header, LogPosition, StoredRecord},
 };
 use serde::{Deserialize, Serialize};
-use siphasher::sip128::{Hasher128 as _, SipHasher13};
+use siphasher::sip128::SipHasher13;
 
 use crate::{
     feature_index::{ByHash, hash},
@@ -26,10 +26,13 @@ pub(super) const HEADER: &str = "geoclaim.ledger";
 
 /// Value of the ledger header, as JSON.
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) struct LedgerHeader {
-    pub(super) consumer: String,
-    pub(super) feature: String,
-    pub(super) event: String,
+pub(super) struct LedgerHeader<'a> {
+    #[serde(borrow)]
+    consumer: Cow<'a, str>,
+    #[serde(borrow)]
+    feature: Cow<'a, str>,
+    #[serde(borrow)]
+    event: Cow<'a, str>,
     #[serde(skip_serializing_if = "Option::is_none")]
     version: Option<i64>,
     is_held: bool,
@@ -45,17 +48,17 @@ pub(super) struct LedgerHeader {
     near_areas: Option<String>,
 }
 
-impl LedgerHeader {
-    pub(super) fn of(change: &Change, consumer: &str) -> Self {
+impl<'a> LedgerHeader<'a> {
+    pub(super) fn of(change: &'a Change, consumer: &'a str) -> Self {
         let LogPosition {
             partition,
             offset,
             timestamp,
         } = change.position;
         Self {
-            consumer: consumer.to_owned(),
-            feature: change.feature_id.clone(),
-            event: change.event_id.clone(),
+            consumer: consumer.into(),
+            feature: change.feature_id.as_str().into(),
+            event: change.event_id.as_str().into(),
             version: change.version,
             is_held: change.state().is_some(),
             partition,
@@ -66,7 +69,7 @@ impl LedgerHeader {
         }
     }
 
-    fn read(headers: &[Header]) -> Option<Self> {
+    fn read(headers: &'a [Header]) -> Option<Self> {
         let (_, value) = headers.iter().find(|(name, _)| name == HEADER)?;
         serde_json::from_slice(value.as_deref()?).ok()
     }
@@ -75,7 +78,7 @@ impl LedgerHeader {
         let timestamp = self.time.map(Timestamp::from_millis);
         let digest = |text: &Option<String>| text.as_ref().and_then(|digest| digest.parse().ok());
         LastChange {
-            event: hash(&self.event),
+            event: hash(&*self.event),
             version: self.version.max(before.and_then(|before| before.version)),
             is_versioned: self.version.is_some(),
             position: LogPosition {
@@ -100,9 +103,7 @@ pub(super) fn clipped_to(change: &Change) -> Option<String> {
 type EventHash = u128;
 
 fn id(text: &str) -> EventHash {
-    let mut hasher = SipHasher13::new();
-    hasher.write(text.as_bytes());
-    hasher.finish128().as_u128()
+    SipHasher13::new().hash(text.as_bytes()).as_u128()
 }
 
 /// Returns the hash of an event. Includes the feature, because two features can share an event id.
@@ -118,9 +119,41 @@ pub(super) struct Ledger {
     events: HashMap<EventHash, Option<(i32, i64)>, ByHash>,
     /// First offset of each partition, as of the last read.
     starts: BTreeMap<i32, i64>,
-    last_changes: HashMap<EventHash, LastChange, ByHash>,
-    /// Hashes of the features, in the order in which they were first seen.
-    features: Vec<u64>,
+    features: LedgerFeatures,
+}
+
+/// Last change of each feature.
+#[derive(Debug, Default)]
+struct LedgerFeatures {
+    /// Hash for the feature index, and last change, in the order in which features were first seen.
+    list: Vec<(u64, LastChange)>,
+    /// Index into `list` for each feature.
+    places: HashMap<EventHash, usize, ByHash>,
+}
+
+impl LedgerFeatures {
+    fn get(&self, feature: EventHash) -> Option<&LastChange> {
+        self.places.get(&feature).map(|place| &self.list[*place].1)
+    }
+
+    fn set(&mut self, feature: EventHash, feature_id: &str, last_change: LastChange) {
+        let place = *self.places.entry(feature).or_insert(self.list.len());
+        match self.list.get_mut(place) {
+            Some((_, known)) => *known = last_change,
+            None => self.list.push((hash(feature_id), last_change)),
+        }
+    }
+
+    /// Undoes the latest call of [`Self::set`]. `replaced` is the feature's last change before it.
+    fn undo(&mut self, feature: EventHash, replaced: Option<LastChange>) {
+        match replaced {
+            Some(replaced) => self.list[self.places[&feature]].1 = replaced,
+            None => {
+                self.places.remove(&feature);
+                self.list.pop();
+            }
+        }
+    }
 }
 
 impl Ledger {
@@ -133,8 +166,8 @@ impl Ledger {
         };
         let feature = id(&entry.feature);
         // All records of a feature are in one partition, so they arrive in order.
-        let last_change = entry.last_change(self.last_changes.get(&feature));
-        self.note(feature, hash(&entry.feature), last_change);
+        let last_change = entry.last_change(self.features.get(feature));
+        self.features.set(feature, &entry.feature, last_change);
         self.events.insert(
             event_id(&entry.event, feature),
             Some((record.partition, record.offset)),
@@ -144,7 +177,7 @@ impl Ledger {
     /// Returns whether the ledger has the event of an envelope, and its body would change nothing.
     pub(super) fn has_applied(&self, event: &MatchedEnvelope) -> bool {
         let feature = id(&event.envelope.feature_id);
-        let last = self.last_changes.get(&feature);
+        let last = self.features.get(feature);
         self.events
             .contains_key(&event_id(&event.envelope.event_id, feature))
             && is_settled(event, last.map(|last| (last.event, last.near_areas)))
@@ -161,92 +194,174 @@ impl Ledger {
         }
     }
 
-    fn note(&mut self, feature: EventHash, short: u64, last_change: LastChange) {
-        if self.last_changes.insert(feature, last_change).is_none() {
-            self.features.push(short);
-        }
-    }
-
-    /// Adds the changes of a committed transaction. `written` has the positions of its records.
-    pub(super) fn enter(&mut self, entries: Entries, written: &[DeliveredPosition]) {
-        for (feature, (short, last_change)) in entries.last_changes {
-            self.note(feature, short, last_change);
-        }
-        let place = |record: usize| written.get(record).copied().flatten();
-        let events = entries.events.into_iter();
-        self.events
-            .extend(events.map(|(event, record)| (event, place(record))));
-    }
-
     /// Returns the features added since the cursor `cursor`, and the next cursor.
     pub(super) fn features(&self, cursor: u64) -> Features {
-        let since = usize::try_from(cursor)
-            .unwrap_or(usize::MAX)
-            .min(self.features.len());
-        Features::of(self.features[since..].to_vec(), self.features.len() as u64)
+        let list = &self.features.list;
+        let since = list
+            .iter()
+            .skip(usize::try_from(cursor).unwrap_or(usize::MAX));
+        Features::of(since.map(|(hash, _)| *hash).collect(), list.len() as u64)
     }
 }
 
-/// Ledger changes of a batch. They are added to the ledger only after the transaction commits.
+/// Changes of the ledger during a Kafka transaction. Dropping the draft undoes them, unless it is
+/// committed.
 pub(super) struct LedgerDraft<'a> {
-    ledger: &'a Ledger,
-    entries: Entries,
+    ledger: &'a mut Ledger,
+    /// One entry for each record of the transaction.
+    entries: Vec<DraftEntry>,
 }
 
-#[derive(Default)]
-pub(super) struct Entries {
-    /// Number of records.
-    records: usize,
-    /// Events, with the number of their record in the transaction.
-    events: HashMap<EventHash, usize, ByHash>,
-    last_changes: HashMap<EventHash, (u64, LastChange), ByHash>,
+/// Keys of a change in the ledger, and what the ledger had before.
+struct DraftEntry {
+    feature: EventHash,
+    event: EventHash,
+    was_recorded: bool,
+    replaced: Option<LastChange>,
 }
 
 impl<'a> LedgerDraft<'a> {
-    pub(super) fn of(ledger: &'a Ledger) -> Self {
-        Self {
-            ledger,
-            entries: Entries::default(),
-        }
+    /// Begins a draft for up to `changes` changes.
+    pub(super) fn new(ledger: &'a mut Ledger, changes: usize) -> Self {
+        let entries = Vec::with_capacity(changes);
+        Self { ledger, entries }
     }
 
-    fn last_change(&self, feature: EventHash) -> Option<LastChange> {
-        let drafted = self
-            .entries
-            .last_changes
-            .get(&feature)
-            .map(|(_, last_change)| *last_change);
-        drafted.or_else(|| self.ledger.last_changes.get(&feature).copied())
-    }
-
-    /// Returns the effect of a change, and whether its event was recorded before. A recorded event
-    /// can take effect again after the areas have changed.
-    pub(super) fn decide(&self, change: &Change) -> (Effect, bool) {
+    /// Decides on a change. Returns its effect, and its record if one must be written.
+    ///
+    /// A feature that left or was deleted gets a record even if the topic does not have the
+    /// feature, so that late older versions are ignored.
+    ///
+    /// `build` returns the record, or why the change is rejected. Its argument is whether the event
+    /// was recorded before. Such an event can take effect again after the areas have changed.
+    pub(super) fn add<R>(
+        &mut self,
+        change: &Change,
+        build: impl FnOnce(bool) -> Result<R, String>,
+    ) -> (Effect, Option<R>) {
         let feature = id(&change.feature_id);
         let event = event_id(&change.event_id, feature);
-        let last_change = self.last_change(feature);
-        let is_recorded =
-            self.entries.events.contains_key(&event) || self.ledger.events.contains_key(&event);
-        (
-            effect_of(change, last_change.as_ref(), is_recorded),
-            is_recorded,
+        let position = self.ledger.events.entry(event);
+        let was_recorded = matches!(position, Entry::Occupied(_));
+        let replaced = self.ledger.features.get(feature).copied();
+        let effect = effect_of(change, replaced.as_ref(), was_recorded);
+        if !matches!(effect, Effect::Applied | Effect::Left | Effect::NotStored) {
+            return (effect, None);
+        }
+        let record = match build(was_recorded) {
+            Ok(record) => record,
+            Err(why) => return (Effect::Rejected(why), None),
+        };
+        position.or_default();
+        let last_change = LastChange::after(change, replaced.as_ref());
+        self.ledger
+            .features
+            .set(feature, &change.feature_id, last_change);
+        self.entries.push(DraftEntry {
+            feature,
+            event,
+            was_recorded,
+            replaced,
+        });
+        (effect, Some(record))
+    }
+
+    /// Keeps the changes. `written` has the positions of their records.
+    pub(super) fn commit(mut self, written: &[DeliveredPosition]) {
+        for (entry, position) in self.entries.drain(..).zip(written) {
+            self.ledger.events.insert(entry.event, *position);
+        }
+    }
+}
+
+impl Drop for LedgerDraft<'_> {
+    fn drop(&mut self) {
+        for entry in self.entries.iter().rev() {
+            if !entry.was_recorded {
+                self.ledger.events.remove(&entry.event);
+            }
+            self.ledger.features.undo(entry.feature, entry.replaced);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::sink::ChangeKind;
+    use Effect::{Duplicate, NotStored, Stale};
+    use geoclaim_common::Envelope;
+
+    fn deletion(feature: &str, offset: i64) -> Change {
+        let position = LogPosition {
+            partition: 0,
+            offset,
+            timestamp: None,
+        };
+        Change::new(
+            Envelope::deleted(feature, offset.to_string()),
+            position,
+            ChangeKind::Delete,
         )
     }
 
-    /// Adds a change that will be written.
-    pub(super) fn take(&mut self, change: &Change) {
-        let feature = id(&change.feature_id);
-        let last_change = LastChange::after(change, self.last_change(feature).as_ref());
-        self.entries
-            .last_changes
-            .insert(feature, (hash(&change.feature_id), last_change));
-        self.entries
-            .events
-            .insert(event_id(&change.event_id, feature), self.entries.records);
-        self.entries.records += 1;
+    fn add(draft: &mut LedgerDraft<'_>, (feature, offset): (&str, i64)) -> Effect {
+        draft.add(&deletion(feature, offset), |_| Ok(())).0
     }
 
-    pub(super) fn entries(self) -> Entries {
-        self.entries
+    #[test]
+    fn a_draft_without_a_commit_leaves_the_ledger_as_it_was() {
+        let mut ledger = Ledger::default();
+        let mut draft = LedgerDraft::new(&mut ledger, 1);
+        add(&mut draft, ("a", 1));
+        draft.commit(&[Some((0, 0))]);
+        let batch = [
+            ("a", 0),
+            ("a", 1),
+            ("a", 2),
+            ("b", 3),
+            ("a", 4),
+            ("b", 5),
+            ("b", 3),
+        ];
+        for _attempt in 0..2 {
+            let mut draft = LedgerDraft::new(&mut ledger, batch.len());
+            assert_eq!(
+                batch.map(|change| add(&mut draft, change)),
+                [
+                    Stale, Duplicate, NotStored, NotStored, NotStored, NotStored, Duplicate
+                ]
+            );
+            drop(draft);
+            assert_eq!(ledger.features(0).into_ids(), [hash("a")]);
+        }
+    }
+
+    #[test]
+    fn an_event_stays_recorded_if_its_second_effect_is_not_committed() {
+        let leave = Change {
+            kind: ChangeKind::Leave,
+            ..deletion("a", 1)
+        };
+        let mut ledger = Ledger::default();
+        let held = LastChange {
+            is_held: true,
+            ..LastChange::after(&leave, None)
+        };
+        ledger.features.set(id("a"), "a", held);
+        ledger.events.insert(event_id("1", id("a")), None);
+        for _attempt in 0..2 {
+            let added = LedgerDraft::new(&mut ledger, 1).add(&leave, Ok);
+            assert_eq!(added, (Effect::Left, Some(true)));
+        }
+    }
+
+    #[test]
+    fn a_rejected_change_is_not_recorded() {
+        let mut ledger = Ledger::default();
+        let mut draft = LedgerDraft::new(&mut ledger, 2);
+        let rejected = draft.add::<()>(&deletion("a", 1), |_| Err("too large".into()));
+        assert_eq!(rejected, (Effect::Rejected("too large".into()), None));
+        assert_eq!(add(&mut draft, ("a", 1)), NotStored);
     }
 }

@@ -75,7 +75,7 @@ const MAX_LEDGER_AGE: Duration = Duration::from_secs(5);
 const OTHER_TRANSACTIONS_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Maximum number of events in one transaction.
-const MAX_EVENTS: usize = 10_000;
+pub const MAX_EVENTS: usize = 10_000;
 
 /// Sink that writes effects to a topic.
 #[derive(Debug)]
@@ -237,24 +237,18 @@ impl TopicSinkInner {
         self.know(&mut state, progress)?;
         // If the write fails, its outcome is unknown, and `is_unread` stays set.
         state.is_unread = true;
-        let mut draft = LedgerDraft::of(&state.ledger);
+        let mut draft = LedgerDraft::new(&mut state.ledger, batch.len());
         let mut effects = Vec::with_capacity(batch.len());
+        let mut buffer = Vec::new();
         let records = batch.iter().filter_map(|change| {
-            let (effect, is_again) = draft.decide(change);
-            let (effect, record) = match self.writer.record(change, &effect, is_again) {
-                Ok(record) => (effect, record),
-                Err(why) => (Effect::Rejected(why), None),
-            };
-            if record.is_some() {
-                draft.take(change);
-            }
+            let build = |is_again| self.writer.record(change, is_again, &mut buffer);
+            let (effect, record) = draft.add(change, build);
             effects.push(effect);
             record
         });
         let written = self.topic.write(records, progress)?;
-        let entries = draft.entries();
+        draft.commit(&written);
         state.is_unread = false;
-        state.ledger.enter(entries, &written);
         state.follower.skip_own(&written);
         Ok(effects)
     }

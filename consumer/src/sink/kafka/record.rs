@@ -1,28 +1,27 @@
 //! Builds the output record of a change.
 
-use std::collections::BTreeMap;
+use std::{borrow::Cow, collections::BTreeMap};
 
-use bytes::Bytes;
 use geoclaim_common::{
     Envelope,
     envelope::{Content, InlineBody, InlineMember},
+    kafka::TransactionRecord,
     limits,
-    stream::OutgoingRecord,
 };
 use geoclaim_geometry::{
     extent::{MeasureOptions, measure},
     geojson::ScanOptions,
 };
-
+use serde::Serialize;
 use uuid::Uuid;
 
 use super::ledger::{HEADER, LedgerHeader, clipped_to};
 use crate::{
     resolve::BodyBytes,
     sink::{
-        Change, ChangeKind, Effect, FeatureState,
+        Change, ChangeKind, FeatureState,
         change::crs_name,
-        lines::{exit_line, line_of},
+        lines::{exit_line, line_of, unchanged_line},
     },
 };
 
@@ -55,23 +54,21 @@ pub(super) struct RecordWriter {
 }
 
 impl RecordWriter {
-    /// Returns the record of a change with this effect; `None` if nothing must be written. A
-    /// feature that left or was deleted gets a record even if the topic does not have the feature,
-    /// so that late older versions are ignored.
+    /// Returns the record of a change. `is_again` is whether its event was recorded before.
+    /// `buffer` is memory for the text of the headers.
     ///
     /// # Errors
     /// Returns the reason why the topic cannot take the record.
-    pub(super) fn record(
+    pub(super) fn record<'a>(
         &self,
-        change: &Change,
-        effect: &Effect,
+        change: &'a Change,
         is_again: bool,
-    ) -> Result<Option<OutgoingRecord>, String> {
-        if !matches!(effect, Effect::Applied | Effect::Left | Effect::NotStored) {
-            return Ok(None);
-        }
+        buffer: &mut Vec<u8>,
+    ) -> Result<TransactionRecord<'a>, String> {
         let value = match self.emit {
-            Emit::Envelope => encoded(output_envelope(envelope(change, self.max_bytes)?, is_again)),
+            Emit::Envelope => {
+                encoded(output_envelope(envelope(change, self.max_bytes)?, is_again)).into()
+            }
             Emit::Feature => {
                 let length = change.body_bytes();
                 // Before the body is copied.
@@ -81,27 +78,20 @@ impl RecordWriter {
                 feature(change)
             }
         };
-        // Cannot fail: the header consists of strings, numbers and booleans.
-        let entry =
-            serde_json::to_vec(&LedgerHeader::of(change, &self.consumer)).unwrap_or_default();
-        let mut headers = vec![(HEADER.to_owned(), Some(Bytes::from(entry)))];
+        let mut record = TransactionRecord::new(Some(change.feature_id.as_bytes()), Some(value));
+        let entry = LedgerHeader::of(change, &self.consumer);
+        record.add_header(HEADER, Some(json(&entry, buffer)));
         if let (Emit::Feature, Some(state)) = (self.emit, change.state()) {
-            headers.push(("geoclaim.areas".to_owned(), Some(areas(state).into())));
+            record.add_header("geoclaim.areas", Some(json(&state.areas, buffer)));
             if let Some(digest) = clipped_to(change) {
-                headers.push(("geoclaim.clipped_to".to_owned(), Some(digest.into())));
+                record.add_header("geoclaim.clipped_to", Some(digest.as_bytes()));
             }
         }
-        let key = Some(Bytes::from(change.feature_id.clone()));
-        let record = OutgoingRecord {
-            key,
-            value: Some(value.into()),
-            headers,
-        };
         let bytes = record.bytes();
         if bytes > self.max_bytes {
             return Err(self.too_large(bytes as u64));
         }
-        Ok(Some(record))
+        Ok(record)
     }
 
     fn too_large(&self, bytes: u64) -> String {
@@ -145,14 +135,25 @@ fn encoded(envelope: Envelope) -> Vec<u8> {
     }
 }
 
-fn feature(change: &Change) -> Vec<u8> {
+/// Replaces the content of `buffer` with a value as JSON, and returns it.
+fn json<'a>(value: &impl Serialize, buffer: &'a mut Vec<u8>) -> &'a [u8] {
+    buffer.clear();
+    // Cannot fail: headers consist of strings, numbers and booleans.
+    let _ = serde_json::to_writer(&mut *buffer, value);
+    buffer
+}
+
+fn feature(change: &Change) -> Cow<'_, [u8]> {
     let mut line = match &change.kind {
-        ChangeKind::Upsert(state) => line_of(&change.feature_id, state),
+        ChangeKind::Upsert(state) => match unchanged_line(&change.feature_id, state) {
+            Some(body) => return body.into(),
+            None => line_of(&change.feature_id, state),
+        },
         ChangeKind::Leave => exit_line(&change.feature_id, "left"),
         ChangeKind::Delete => exit_line(&change.feature_id, "deleted"),
     };
     line.truncate(line.trim_ascii_end().len());
-    line
+    line.into()
 }
 
 fn envelope(change: &Change, max_bytes: usize) -> Result<Envelope, String> {
@@ -217,6 +218,5 @@ fn envelope(change: &Change, max_bytes: usize) -> Result<Envelope, String> {
 
 /// Returns the ids of the areas as a JSON array.
 fn areas(state: &FeatureState) -> String {
-    serde_json::to_string(&state.areas.iter().map(|area| &**area).collect::<Vec<_>>())
-        .unwrap_or_default()
+    serde_json::to_string(&state.areas).unwrap_or_default()
 }

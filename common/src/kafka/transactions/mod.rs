@@ -1,36 +1,25 @@
 //! Writer that writes records and commits the offsets of their input in one transaction.
 
-use std::{
-    borrow::Borrow,
-    fmt,
-    sync::{
-        Arc,
-        atomic::{AtomicUsize, Ordering},
-        mpsc,
-    },
-    thread,
-    time::Duration,
-};
+mod delivery;
+mod offsets;
+mod record;
+
+use std::{fmt, sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
 use rdkafka::{
-    Offset, TopicPartitionList,
     consumer::ConsumerGroupMetadata,
-    error::{KafkaError, KafkaResult, RDKafkaError},
-    producer::{BaseRecord, Producer, ThreadedProducer},
+    error::{KafkaError, RDKafkaError},
+    producer::Producer,
     types::RDKafkaErrorCode as Code,
 };
 
-use super::{
-    DeliveredPosition, KafkaSettings, delivery::DeliveryReports, fault::fault_of, native,
-    source::Membership, writer::outgoing_headers,
-};
-use crate::{
-    Fault, FaultKind,
-    clock::Stopwatch,
-    stream::{OutgoingRecord, PartitionProgress},
-    telemetry,
-};
+use super::{KafkaSettings, fault::fault_of, native, source::Membership};
+use crate::{Fault, FaultKind, clock::Stopwatch, stream::PartitionProgress, telemetry};
+pub use delivery::DeliveredPosition;
+use delivery::{DeliveryReports, RecordAmount, TransactionalProducer};
+use offsets::{OffsetRequest, SEND_OFFSETS, is_blocked};
+pub use record::TransactionRecord;
 
 /// Time after which the broker aborts an open transaction.
 const TRANSACTION_TIMEOUT: Duration = Duration::from_secs(60);
@@ -46,14 +35,13 @@ const OVERTIME: Duration = Duration::from_secs(5);
 /// request.
 const BATCH_BYTES: usize = 1_000_000;
 
-/// Name of a step in errors.
-const SEND_OFFSETS: &str = "send offsets to the transaction";
+/// Default maximum number of records in a batch. Small records reach [`BATCH_BYTES`] late, because
+/// the client does not count their headers. This limit sends them while others are still built.
+const BATCH_RECORDS: usize = 2_500;
 
 /// Maximum number of attempts to commit one transaction. A retry is safe: the broker commits it
 /// once.
 const COMMITS: u32 = 4;
-
-type TransactionalProducer = ThreadedProducer<DeliveryReports>;
 
 /// Input of a [`TransactionalWriter`]: a topic, and the consumer that reads it.
 #[derive(Clone, Debug)]
@@ -76,8 +64,8 @@ pub struct TransactionalWriter {
     /// `None` while disconnected: after [`Self::close`], or after a failure that the producer
     /// cannot recover from.
     producer: Mutex<Option<Arc<TransactionalProducer>>>,
-    /// Maximum total size of the last batches of a transaction, one for each partition, in bytes.
-    last_batch_bytes: AtomicUsize,
+    /// Records that can remain in unfilled batches, summed over the partitions.
+    last_batches: Mutex<RecordAmount>,
 }
 
 impl TransactionalWriter {
@@ -107,7 +95,7 @@ impl TransactionalWriter {
             transactional_id,
             input,
             producer: Mutex::new(None),
-            last_batch_bytes: AtomicUsize::new(BATCH_BYTES),
+            last_batches: Mutex::default(),
         };
         *writer.producer.lock() = Some(writer.connect()?);
         Ok(writer)
@@ -127,9 +115,9 @@ impl TransactionalWriter {
     /// - [`FaultKind::Fenced`]: another producer uses the transactional id.
     /// - [`FaultKind::Unavailable`]: the outcome is unknown. The transaction may or may not be
     ///   committed; a reader of committed records can find out.
-    pub fn write(
+    pub fn write<'a>(
         &self,
-        records: impl IntoIterator<Item = impl Borrow<OutgoingRecord>>,
+        records: impl IntoIterator<Item = impl Into<TransactionRecord<'a>>>,
         progress: &[PartitionProgress],
     ) -> Result<Vec<DeliveredPosition>, Fault> {
         let mut slot = self.producer.lock();
@@ -150,6 +138,7 @@ impl TransactionalWriter {
             None => self.connect()?,
         };
         let started = Stopwatch::start();
+        let records = records.into_iter().map(Into::into);
         let written = self.transact(&producer, records, progress, member);
         let is_fenced = |fault: &Fault| fault.kind == FaultKind::Fenced;
         // Keep a producer that can abort its transaction. Otherwise drop it: the next write
@@ -193,6 +182,7 @@ impl TransactionalWriter {
         let mut config = self.settings.producer(self.message_bytes);
         config
             .set("batch.size", BATCH_BYTES.to_string())
+            .set("batch.num.messages", BATCH_RECORDS.to_string())
             // The end of a transaction sends the last records at once, so larger batches cost no
             // time. Records that wait for longer cost much processor time, see
             // `KafkaSettings::producer`.
@@ -216,20 +206,19 @@ impl TransactionalWriter {
             .map_err(|error| self.fault_for("initialize transactions", &error))?;
         let found = producer.client().fetch_metadata(Some(&self.topic), STEP)?;
         let partitions = found.topics().iter().map(|topic| topic.partitions().len());
-        let batch_bytes = config
-            .get("batch.size")
-            .and_then(|text| text.parse().ok())
-            .unwrap_or(BATCH_BYTES);
-        let last_batch_bytes = partitions.sum::<usize>().max(1) * batch_bytes;
-        self.last_batch_bytes
-            .store(last_batch_bytes, Ordering::Relaxed);
+        let partitions = partitions.sum::<usize>().max(1);
+        let limit = |name| config.get(name).and_then(|text| text.parse().ok());
+        *self.last_batches.lock() = RecordAmount {
+            records: partitions * limit("batch.num.messages").unwrap_or(BATCH_RECORDS),
+            bytes: partitions * limit("batch.size").unwrap_or(BATCH_BYTES),
+        };
         Ok(Arc::new(producer))
     }
 
-    fn transact(
+    fn transact<'a>(
         &self,
         producer: &Arc<TransactionalProducer>,
-        records: impl IntoIterator<Item = impl Borrow<OutgoingRecord>>,
+        records: impl Iterator<Item = TransactionRecord<'a>>,
         progress: &[PartitionProgress],
         member: Option<ConsumerGroupMetadata>,
     ) -> Result<Vec<DeliveredPosition>, Fault> {
@@ -238,116 +227,66 @@ impl TransactionalWriter {
         producer
             .begin_transaction()
             .map_err(|error| self.fault_for("begin a transaction", &error))?;
-        let member = member.filter(|_| !progress.is_empty());
-        let offsets = member.map(|member| self.send_offsets(producer, progress, member));
+        let offsets = member
+            .filter(|_| !progress.is_empty())
+            .map(|member| OffsetRequest::start(producer, &self.input.topic, progress, member, STEP))
+            .transpose()?;
         let enqueued = self.enqueue_all(producer, records);
-        // Wait for this result even if a record failed: the client cannot abort a transaction while
-        // it sends offsets.
-        let sent = offsets
-            .transpose()?
-            .map_or(Ok(()), |sent| self.wait_for(&sent));
-        // Return this error before an error of the records. Only this error can say that the
-        // transactional id is fenced.
-        sent?;
-        let (count, bytes) = enqueued?;
-        // The client sends full batches by itself. During a flush, its thread polls without pause,
-        // so wait until only the last batch of each partition can be left.
-        let last_batch_bytes = self.last_batch_bytes.load(Ordering::Relaxed);
-        let reports = producer.context();
-        let waiting = Stopwatch::start();
-        reports.wait_for(bytes.saturating_sub(last_batch_bytes), STEP);
-        native::flush(producer, STEP.saturating_sub(waiting.elapsed()));
+        // Wait even if a record failed: the client cannot abort a transaction while it sends
+        // offsets. Return their error first, because only it can say that the producer is fenced.
+        offsets.map_or(Ok(()), |offsets| self.wait_for(offsets))?;
+        let all = enqueued?;
+        self.deliver(producer, all);
         self.commit(producer)?;
-        Ok(reports.take(count))
+        Ok(producer.context().take(all.records))
     }
 
-    /// Passes all records to the client. Returns their number, and the total length of their keys
-    /// and values.
-    fn enqueue_all(
+    /// Passes all records to the client, and returns their amount.
+    fn enqueue_all<'a>(
         &self,
         producer: &TransactionalProducer,
-        records: impl IntoIterator<Item = impl Borrow<OutgoingRecord>>,
-    ) -> Result<(usize, usize), Fault> {
-        let mut count = 0;
-        let mut bytes = 0;
-        for record in records {
-            let record = record.borrow();
-            self.enqueue(producer, record, count)?;
-            count += 1;
-            bytes += [&record.key, &record.value]
-                .into_iter()
-                .flatten()
-                .map(|part| part.len())
-                .sum::<usize>();
+        records: impl Iterator<Item = TransactionRecord<'a>>,
+    ) -> Result<RecordAmount, Fault> {
+        let mut all = RecordAmount::default();
+        for mut record in records {
+            all.bytes += record.content_bytes();
+            let mut outgoing = record.for_client(&self.topic, all.records);
+            all.records += 1;
+            while let Err((error, returned)) = producer.send(outgoing) {
+                if error != KafkaError::MessageProduction(Code::QueueFull) {
+                    return Err(self.fault_for("write a record", &error));
+                }
+                // The records in the full queue may not fill a batch, so send them now.
+                native::flush(producer, Duration::from_millis(5));
+                outgoing = returned;
+            }
         }
-        Ok((count, bytes))
+        Ok(all)
     }
 
-    /// Starts to add the offsets of the input to the transaction, while records are sent. Returns
-    /// the channel for the result.
-    ///
-    /// While the group has no coordinator, librdkafka ignores the timeout and can block forever
-    /// (confluentinc/librdkafka#5456). The call therefore has its own thread. If it blocks, the
-    /// thread keeps the producer, and [`is_blocked`] returns true.
-    fn send_offsets(
-        &self,
-        producer: &Arc<TransactionalProducer>,
-        progress: &[PartitionProgress],
-        member: ConsumerGroupMetadata,
-    ) -> Result<mpsc::Receiver<KafkaResult<()>>, Fault> {
-        let mut offsets = TopicPartitionList::new();
-        for PartitionProgress {
-            partition, next, ..
-        } in progress
-        {
-            offsets.add_partition_offset(&self.input.topic, *partition, Offset::Offset(*next))?;
-        }
-        let (sender, receiver) = mpsc::channel();
-        let producer = Arc::clone(producer);
-        let call = move || {
-            let sent = producer.send_offsets_to_transaction(&offsets, &member, STEP);
-            drop(producer);
-            // The receiver is gone if the call took too long.
-            let _ = sender.send(sent);
-        };
-        let thread = thread::Builder::new().name("geoclaim-offsets".to_owned());
-        thread
-            .spawn(call)
-            .map_err(|error| Fault::unavailable(format!("cannot {SEND_OFFSETS}: {error}")))?;
-        Ok(receiver)
-    }
-
-    /// Waits for the result of [`Self::send_offsets`].
-    fn wait_for(&self, sent: &mpsc::Receiver<KafkaResult<()>>) -> Result<(), Fault> {
-        match sent.recv_timeout(STEP + OVERTIME) {
-            Ok(sent) => sent.map_err(|error| self.fault_for(SEND_OFFSETS, &error)),
-            Err(_) => Err(Fault::unavailable(format!(
+    /// Waits until the offsets are part of the transaction.
+    fn wait_for(&self, offsets: OffsetRequest) -> Result<(), Fault> {
+        match offsets.wait(STEP + OVERTIME) {
+            Some(Ok(())) => Ok(()),
+            Some(Err(error)) => Err(self.fault_for(SEND_OFFSETS, &error)),
+            None => Err(Fault::unavailable(format!(
                 "cannot {SEND_OFFSETS}: the coordinator of the consumer group does not answer"
             ))),
         }
     }
 
-    fn enqueue(
-        &self,
-        producer: &TransactionalProducer,
-        record: &OutgoingRecord,
-        number: usize,
-    ) -> Result<(), Fault> {
-        loop {
-            let mut outgoing = BaseRecord::<[u8], [u8], usize>::with_opaque_to(&self.topic, number);
-            outgoing.key = record.key.as_deref();
-            outgoing.payload = record.value.as_deref();
-            outgoing.headers =
-                (!record.headers.is_empty()).then(|| outgoing_headers(&record.headers));
-            match producer.send(outgoing) {
-                Ok(()) => return Ok(()),
-                // The client's queue is full. Small records may not fill a batch, so send them now.
-                Err((KafkaError::MessageProduction(Code::QueueFull), _)) => {
-                    native::flush(producer, Duration::from_millis(5))
-                }
-                Err((error, _)) => return Err(self.fault_for("write a record", &error)),
-            }
-        }
+    /// Waits for the delivery of all records. The commit reports failures.
+    fn deliver(&self, producer: &TransactionalProducer, all: RecordAmount) {
+        // The client sends full batches by itself. During a flush, its thread polls without pause,
+        // so wait until only the last batch of each partition can be left.
+        let last = *self.last_batches.lock();
+        let in_full_batches = RecordAmount {
+            records: all.records.saturating_sub(last.records),
+            bytes: all.bytes.saturating_sub(last.bytes),
+        };
+        let waiting = Stopwatch::start();
+        producer.context().wait_for(in_full_batches, STEP);
+        native::flush(producer, STEP.saturating_sub(waiting.elapsed()));
     }
 
     fn commit(&self, producer: &TransactionalProducer) -> Result<(), Fault> {
@@ -392,11 +331,6 @@ impl TransactionalWriter {
             _ => Fault::new(fault.kind, format!("cannot {what}: {}", fault.detail)),
         }
     }
-}
-
-/// Returns whether a call that did not return in time still uses the producer.
-fn is_blocked(producer: &Arc<TransactionalProducer>) -> bool {
-    Arc::strong_count(producer) > 1
 }
 
 impl fmt::Debug for TransactionalWriter {

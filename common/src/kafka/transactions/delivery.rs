@@ -5,28 +5,45 @@ use std::time::Duration;
 use parking_lot::{Condvar, Mutex, MutexGuard};
 use rdkafka::{
     ClientContext, Message,
-    producer::{DeliveryResult, ProducerContext},
+    producer::{DeliveryResult, ProducerContext, ThreadedProducer},
 };
 
 /// Partition and offset of a delivered record. `None` if the broker did not report them, for
 /// example after a retry.
 pub type DeliveredPosition = Option<(i32, i64)>;
 
+/// Client that writes transactions.
+pub(super) type TransactionalProducer = ThreadedProducer<DeliveryReports>;
+
+/// Number and total size of records.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct RecordAmount {
+    pub(super) records: usize,
+    /// Total length of the keys and values.
+    pub(super) bytes: usize,
+}
+
 /// Producer context that stores the position of each record. The opaque value of a record is its
 /// number in the transaction.
 #[derive(Debug, Default)]
 pub(super) struct DeliveryReports {
     reported: Mutex<Reported>,
-    /// Notified when `Reported::wanted_bytes` are reported.
+    /// Notified when `Reported::wanted` is reported.
     has_wanted: Condvar,
 }
 
 #[derive(Debug, Default)]
 struct Reported {
     positions: Vec<DeliveredPosition>,
-    /// Total length of the keys and values of all reported records, also of those that failed.
-    bytes: usize,
-    wanted_bytes: usize,
+    /// All reported records, also those that failed.
+    amount: RecordAmount,
+    wanted: RecordAmount,
+}
+
+impl Reported {
+    fn is_missing(&self) -> bool {
+        self.amount.records < self.wanted.records || self.amount.bytes < self.wanted.bytes
+    }
 }
 
 impl DeliveryReports {
@@ -41,11 +58,11 @@ impl DeliveryReports {
         positions
     }
 
-    /// Waits until records with `bytes` of keys and values are reported, or the timeout has passed.
-    pub(super) fn wait_for(&self, bytes: usize, timeout: Duration) {
+    /// Waits until this amount is reported, or the timeout has passed.
+    pub(super) fn wait_for(&self, wanted: RecordAmount, timeout: Duration) {
         let mut reported = self.reported();
-        reported.wanted_bytes = bytes;
-        let is_missing = |reported: &mut Reported| reported.bytes < reported.wanted_bytes;
+        reported.wanted = wanted;
+        let is_missing = |reported: &mut Reported| reported.is_missing();
         self.has_wanted
             .wait_while_for(&mut reported, is_missing, timeout);
     }
@@ -59,9 +76,10 @@ impl ProducerContext for DeliveryReports {
     fn delivery(&self, result: &DeliveryResult<'_>, record: usize) {
         let message = result.as_ref().unwrap_or_else(|(_, message)| message);
         let mut reported = self.reported();
-        let was_missing = reported.bytes < reported.wanted_bytes;
-        reported.bytes += message.key_len() + message.payload_len();
-        if was_missing && reported.bytes >= reported.wanted_bytes {
+        let was_missing = reported.is_missing();
+        reported.amount.records += 1;
+        reported.amount.bytes += message.key_len() + message.payload_len();
+        if was_missing && !reported.is_missing() {
             self.has_wanted.notify_one();
         }
         if result.is_err() || message.offset() < 0 {

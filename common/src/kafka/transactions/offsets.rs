@@ -1,0 +1,63 @@
+//! Request that adds the offsets of the input to a transaction.
+//!
+//! While the group has no coordinator, librdkafka ignores the timeout and can block forever
+//! (confluentinc/librdkafka#5456). The request therefore has its own thread.
+
+use std::{
+    sync::{Arc, mpsc},
+    thread,
+    time::Duration,
+};
+
+use rdkafka::{
+    Offset, TopicPartitionList, consumer::ConsumerGroupMetadata, error::KafkaResult,
+    producer::Producer as _,
+};
+
+use super::delivery::TransactionalProducer;
+use crate::{Fault, stream::PartitionProgress};
+
+/// Name of the request in errors.
+pub(super) const SEND_OFFSETS: &str = "send offsets to the transaction";
+
+/// Request in flight.
+pub(super) struct OffsetRequest(mpsc::Receiver<KafkaResult<()>>);
+
+impl OffsetRequest {
+    /// Starts the request for the input topic `topic`.
+    pub(super) fn start(
+        producer: &Arc<TransactionalProducer>,
+        topic: &str,
+        progress: &[PartitionProgress],
+        member: ConsumerGroupMetadata,
+        timeout: Duration,
+    ) -> Result<Self, Fault> {
+        let mut offsets = TopicPartitionList::new();
+        for of in progress {
+            offsets.add_partition_offset(topic, of.partition, Offset::Offset(of.next))?;
+        }
+        let (sender, receiver) = mpsc::channel();
+        let producer = Arc::clone(producer);
+        let call = move || {
+            let sent = producer.send_offsets_to_transaction(&offsets, &member, timeout);
+            drop(producer);
+            // The receiver is gone if the call took too long.
+            let _ = sender.send(sent);
+        };
+        let thread = thread::Builder::new().name("geoclaim-offsets".to_owned());
+        thread
+            .spawn(call)
+            .map_err(|error| Fault::unavailable(format!("cannot {SEND_OFFSETS}: {error}")))?;
+        Ok(Self(receiver))
+    }
+
+    /// Waits for the result. Returns `None` after the timeout.
+    pub(super) fn wait(self, timeout: Duration) -> Option<KafkaResult<()>> {
+        self.0.recv_timeout(timeout).ok()
+    }
+}
+
+/// Returns whether a request that did not return in time still uses the producer.
+pub(super) fn is_blocked(producer: &Arc<TransactionalProducer>) -> bool {
+    Arc::strong_count(producer) > 1
+}
