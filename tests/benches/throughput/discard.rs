@@ -3,9 +3,11 @@
 
 use geoclaim_instructions::{northern_areas, southern_envelope};
 use std::{
+    fs,
+    path::{Path, PathBuf},
     sync::{
         Arc,
-        atomic::{AtomicBool, AtomicU64, Ordering},
+        atomic::{AtomicU64, Ordering},
     },
     time::{Duration, Instant},
 };
@@ -31,7 +33,8 @@ use crate::figures::{at_least, at_most};
 
 const ENVELOPES: usize = 1_000_000;
 const PARTITIONS: usize = 4;
-const RUNS: usize = 5;
+const RUNS: usize = 11;
+const SAMPLE_INTERVAL: Duration = Duration::from_millis(5);
 const TOPIC: &str = "discards";
 
 pub(crate) fn print() {
@@ -88,7 +91,7 @@ pub(crate) fn print() {
         0.95,
     );
     at_most(
-        "processor time of a discarded envelope, × that of a bare consumer",
+        "processor time of the polling thread for a discarded envelope, × that of a bare consumer",
         ours_cpu / bare_cpu,
         1.0,
     );
@@ -108,61 +111,46 @@ pub(crate) fn print() {
 
 /// Runs `work`, which counts envelopes in `seen`. Returns seconds and CPU seconds per envelope.
 ///
-/// The CPU time is that of all threads named `thread`. Measurement starts with the first envelope
+/// The CPU time is that of the thread named `thread`. Measurement starts with the first envelope
 /// and ends with the last, so that joining the consumer group does not count.
 fn watched(thread: &str, seen: &AtomicU64, work: impl FnOnce() + Send) -> (f64, f64) {
-    let done = AtomicBool::new(false);
     std::thread::scope(|scope| {
-        let watching = scope.spawn(|| {
-            let mut first: Option<(u64, Instant, f64)> = None;
-            let mut last: Option<(u64, f64, f64)> = None;
-            loop {
-                let is_done = done.load(Ordering::Acquire);
-                let now = (seen.load(Ordering::Relaxed), Instant::now(), cpu_of(thread));
-                if let (count @ 1.., at, Some(cpu)) = now {
-                    let first = *first.get_or_insert((count, at, cpu));
-                    if last.is_none_or(|(known, ..)| known != count) {
-                        last = Some((count, (at - first.1).as_secs_f64(), cpu - first.2));
-                    }
-                }
-                if is_done {
-                    let (Some(first), Some((count, seconds, cpu))) = (first, last) else {
-                        return (f64::NAN, f64::NAN);
-                    };
-                    let envelopes = (count - first.0) as f64;
-                    return (seconds / envelopes, cpu / envelopes);
-                }
-                std::thread::sleep(Duration::from_millis(1));
-            }
-        });
-        std::thread::Builder::new()
-            .name("bare".to_owned())
-            .spawn_scoped(scope, work)
-            .unwrap()
-            .join()
-            .unwrap();
-        done.store(true, Ordering::Release);
-        watching.join().unwrap()
+        let named = std::thread::Builder::new().name("bare".to_owned());
+        let working = named.spawn_scoped(scope, work).unwrap();
+        let count = || seen.load(Ordering::Relaxed);
+        while count() == 0 && !working.is_finished() {
+            std::thread::sleep(SAMPLE_INTERVAL);
+        }
+        // Searching for the thread with each sample would take much of a core from the consumer.
+        let folder = folder_of(thread).expect("the thread is running");
+        let sample = || Some((count(), Instant::now(), cpu_seconds(&folder)?));
+        let first = sample().expect("the thread is running");
+        let mut last = first;
+        while last.0 < ENVELOPES as u64
+            && let Some(next) = sample()
+        {
+            last = next;
+            std::thread::sleep(SAMPLE_INTERVAL);
+        }
+        let envelopes = (last.0 - first.0) as f64;
+        let seconds = (last.1 - first.1).as_secs_f64();
+        (seconds / envelopes, (last.2 - first.2) / envelopes)
     })
 }
 
-/// Returns the CPU seconds of all threads with this name, or `None` if there is none yet.
-fn cpu_of(thread: &str) -> Option<f64> {
-    let tasks = std::fs::read_dir("/proc/self/task")
-        .ok()?
-        .filter_map(|task| Some(task.ok()?.path()));
-    let named = tasks.filter(|task| {
-        std::fs::read_to_string(task.join("comm")).is_ok_and(|name| name.trim() == thread)
-    });
-    let nanoseconds = named.filter_map(|task| {
-        std::fs::read_to_string(task.join("schedstat"))
-            .ok()?
-            .split_whitespace()
-            .next()?
-            .parse::<f64>()
-            .ok()
-    });
-    Some(nanoseconds.sum::<f64>() / 1e9).filter(|seconds| *seconds > 0.0)
+/// Returns the folder in `/proc` of the thread with this name.
+fn folder_of(thread: &str) -> Option<PathBuf> {
+    let tasks = fs::read_dir("/proc/self/task").ok()?;
+    let mut folders = tasks.filter_map(|task| Some(task.ok()?.path()));
+    folders
+        .find(|task| fs::read_to_string(task.join("comm")).is_ok_and(|name| name.trim() == thread))
+}
+
+/// Returns the CPU time of a thread, or `None` if it has ended.
+fn cpu_seconds(folder: &Path) -> Option<f64> {
+    let text = fs::read_to_string(folder.join("schedstat")).ok()?;
+    let nanoseconds: f64 = text.split_whitespace().next()?.parse().ok()?;
+    Some(nanoseconds / 1e9)
 }
 
 /// Publishes the envelopes to the topic.
@@ -200,17 +188,20 @@ fn bare_loop(brokers: &str, group: &str, seen: &AtomicU64) {
         .set("group.id", group)
         .set("auto.offset.reset", "earliest")
         .set("enable.partition.eof", "true")
+        .set("enable.auto.offset.store", "false")
         .set("check.crcs", "true")
         .create()
         .unwrap();
     consumer.subscribe(&[TOPIC]).unwrap();
+    let mut count = 0;
     let mut ended = 0;
     let mut bytes = 0;
     while ended < PARTITIONS {
         match consumer.poll(Duration::from_secs(1)) {
             Some(Ok(message)) => {
                 bytes += message.payload_len();
-                seen.fetch_add(1, Ordering::Relaxed);
+                count += 1;
+                seen.store(count, Ordering::Relaxed);
             }
             Some(Err(KafkaError::PartitionEOF(_))) => ended += 1,
             Some(Err(error)) => panic!("{error}"),

@@ -48,7 +48,8 @@ impl Figure {
         }
     }
 
-    fn row(&self) -> String {
+    /// Returns the row of the table. `run` names the date and the machine.
+    fn row(&self, run: &str) -> String {
         let value = number(self.value);
         let goal = number(self.goal);
         let bound = if self.is_minimum {
@@ -57,7 +58,10 @@ impl Figure {
             "at most"
         };
         let result = if self.is_met() { "yes" } else { "no" };
-        format!("| {} | {value} | {bound} {goal} | {result} |", self.name)
+        format!(
+            "| {} | {value} | {bound} {goal} | {result} | {run} |",
+            self.name
+        )
     }
 }
 
@@ -74,6 +78,8 @@ fn number(value: f64) -> String {
 #[derive(Debug, Serialize)]
 struct Machine {
     processor: String,
+    /// Whether the processor has instructions for SHA-256. They make it several times faster.
+    has_sha_instructions: bool,
     cores: usize,
     memory_gib: u64,
     kernel: String,
@@ -90,8 +96,12 @@ impl Machine {
         let memory = value("/proc/meminfo", "MemTotal");
         let kibibytes: u64 = memory.trim_end_matches(" kB").parse().unwrap_or(0);
         let kernel = fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default();
+        let flags = value("/proc/cpuinfo", "flags") + &value("/proc/cpuinfo", "Features");
         Self {
             processor: value("/proc/cpuinfo", "model name"),
+            has_sha_instructions: flags
+                .split(' ')
+                .any(|flag| matches!(flag, "sha_ni" | "sha2")),
             cores: std::thread::available_parallelism().map_or(1, usize::from),
             memory_gib: (kibibytes + (1 << 19)) >> 20,
             kernel: kernel.trim().to_owned(),
@@ -117,7 +127,7 @@ pub(crate) fn is_saved() -> bool {
 
 /// Returns the rows of a page after a run of single benchmarks. Rows that the run did not measure
 /// stay.
-fn replace_rows(page: &str, figures: &[Figure]) -> Vec<String> {
+fn replace_rows(page: &str, figures: &[Figure], run: &str) -> Vec<String> {
     let is_row = |line: &&str| line.starts_with("| ");
     let header_rows = 2;
     let rows = page.lines().filter(is_row).skip(header_rows);
@@ -125,8 +135,8 @@ fn replace_rows(page: &str, figures: &[Figure]) -> Vec<String> {
     for figure in figures {
         let name = format!("| {} |", figure.name);
         match rows.iter_mut().find(|row| row.starts_with(&name)) {
-            Some(row) => *row = figure.row(),
-            None => rows.push(figure.row()),
+            Some(row) => *row = figure.row(run),
+            None => rows.push(figure.row(run)),
         }
     }
     rows
@@ -134,7 +144,7 @@ fn replace_rows(page: &str, figures: &[Figure]) -> Vec<String> {
 
 fn table(rows: &[String]) -> String {
     let rows = rows.join("\n");
-    format!("| Figure | Measured | Goal | Met |\n| --- | --- | --- | --- |\n{rows}\n")
+    format!("| Figure | Measured | Goal | Met | Run |\n| --- | --- | --- | --- | --- |\n{rows}\n")
 }
 
 /// Prints the table. With `--save`, also writes `target/benchmarks.json` and the table of
@@ -146,17 +156,21 @@ pub(crate) fn finish(is_complete: bool) {
     if figures.is_empty() {
         return;
     }
-    let measured: Vec<String> = figures.iter().map(Figure::row).collect();
-    println!("\n{}", table(&measured));
-    if !is_saved() {
-        return;
-    }
     let date = Command::new("date")
         .arg("+%Y-%m-%d")
         .output()
         .unwrap()
         .stdout;
     let date = String::from_utf8_lossy(&date).trim().to_owned();
+    let machine = Machine::this();
+    let processor = machine.processor.replace("(R)", "");
+    let processor = processor.split(" Processor").next().unwrap_or_default();
+    let run = format!("{date}, {processor}, {} cores", machine.cores);
+    let measured: Vec<String> = figures.iter().map(|figure| figure.row(&run)).collect();
+    println!("\n{}", table(&measured));
+    if !is_saved() {
+        return;
+    }
     let page = workspace().join("docs/benchmarks.md");
     let text = fs::read_to_string(&page).unwrap();
     let (before, rest) = text
@@ -168,28 +182,14 @@ pub(crate) fn finish(is_complete: bool) {
     let rows = if is_complete {
         measured
     } else {
-        replace_rows(last, &figures)
+        replace_rows(last, &figures, &run)
     };
     let report = FigureReport {
         date,
-        machine: Machine::this(),
+        machine,
         figures,
     };
     let json = serde_json::to_string_pretty(&report).unwrap();
     fs::write(workspace().join("target/benchmarks.json"), json).unwrap();
-    let Machine {
-        processor,
-        cores,
-        memory_gib,
-        ..
-    } = &report.machine;
-    let about = format!(
-        "The last run was on {} with {cores} cores ({processor}) and {memory_gib} GiB of memory.\n\n",
-        report.date
-    );
-    fs::write(
-        &page,
-        [before, BEGIN, &about, &table(&rows), END, after].concat(),
-    )
-    .unwrap();
+    fs::write(&page, [before, BEGIN, &table(&rows), END, after].concat()).unwrap();
 }

@@ -37,6 +37,7 @@ pub(crate) fn print() {
     broker.create_topic(TOPIC, 4).unwrap();
     let bytes = std::fs::read(&countries).unwrap();
     let [mut raw, mut ours, mut again, mut compressed, mut plain] = [const { Vec::new() }; 5];
+    let mut python = Vec::new();
     let mut shorter = (0, 0);
     for _ in 0..RUNS {
         let folder = tempfile::tempdir().unwrap();
@@ -65,6 +66,7 @@ pub(crate) fn print() {
         compressed.push(seconds);
         let folder = tempfile::tempdir().unwrap();
         plain.push(timed(|| plainly(&countries, folder.path(), &broker)).1);
+        python.push(in_python(&countries, &broker));
     }
     let [raw, ours, again, compressed, plain] = [raw, ours, again, compressed, plain].map(median);
     let megabytes = bytes.len() as f64 / 1e6;
@@ -101,7 +103,7 @@ pub(crate) fn print() {
         plain / ours,
         3.0,
     );
-    if let Some(seconds) = in_python(&countries, &broker) {
+    if let Some(seconds) = python.into_iter().collect::<Option<_>>().map(median) {
         println!("{:<26} {seconds:>8.2}", "json + shapely in Python");
         at_least(
             "publish, times as fast as Python with shapely",
@@ -111,7 +113,7 @@ pub(crate) fn print() {
     }
 }
 
-/// Returns the seconds of a publisher in Python, which runs once.
+/// Returns the seconds of a publisher in Python, or `None` if it fails.
 fn in_python(countries: &Path, broker: &EmbeddedBroker) -> Option<f64> {
     let folder = tempfile::tempdir().unwrap();
     let output = Command::new(cache::python().ok()?)

@@ -20,7 +20,7 @@ use tokio::runtime::Runtime;
 
 const EVENTS: usize = 20_000;
 const VERTICES: usize = 33;
-const RUNS: usize = 3;
+const RUNS: usize = 5;
 
 /// A feature: its id and the positions of a ring.
 struct Row {
