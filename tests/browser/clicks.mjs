@@ -5,7 +5,8 @@
 // PLAYWRIGHT is the folder of playwright-core. The first line of the output is "ready", when the page is loaded. The second one is
 // a JSON array.
 import { existsSync } from "node:fs";
-import { launch } from "./views.mjs";
+
+import { launch, openPage } from "./chromium.mjs";
 
 // The browser creates a profile of several megabytes and waits until the disk has it. That would delay the disk writes of the
 // programs that are measured.
@@ -13,7 +14,7 @@ if (existsSync("/dev/shm")) process.env.TMPDIR = "/dev/shm";
 
 const [playwright, url, seconds] = process.argv.slice(2);
 const browser = await launch(playwright);
-const page = await browser.newPage();
+const page = await openPage(browser);
 await page.goto(url);
 await page.waitForFunction(() => document.querySelector("#connection").textContent === "connected");
 // The browser itself is busy for some seconds after its start. Only the open page is measured.

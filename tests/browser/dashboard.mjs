@@ -5,10 +5,10 @@
 // PLAYWRIGHT is the folder of playwright-core, PROMETHEUS the URL of a server, and SECONDS the time before now that the
 // panels show. Prints the titles of panels without data as one JSON object.
 import { readFileSync } from "node:fs";
-import { createRequire } from "node:module";
+
+import { launch, openPage } from "./chromium.mjs";
 
 const [playwright, file, prometheus, seconds, screenshot] = process.argv.slice(2);
-const { chromium } = createRequire(import.meta.url)(playwright);
 const dashboard = JSON.parse(readFileSync(file, "utf8"));
 const colours = ["#2b6cb0", "#2f855a", "#c05621", "#6b46c1", "#b7791f", "#c53030", "#319795", "#718096"];
 const end = Date.now() / 1000;
@@ -21,8 +21,8 @@ for (const panel of dashboard.panels) {
   panels.push({ title: panel.title, unit: panel.fieldConfig.defaults.unit, lines });
 }
 
-const browser = await chromium.launch({ executablePath: process.env.CHROMIUM ?? "/usr/bin/chromium", args: ["--no-sandbox"] });
-const page = await browser.newPage({ viewport: { width: 1300, height: 900 } });
+const browser = await launch(playwright);
+const page = await openPage(browser, { viewport: { width: 1300, height: 900 } });
 await page.setContent(`<style>
   body { font: 13px system-ui, sans-serif; margin: 16px; display: grid; grid-template-columns: 1fr 1fr; gap: 16px }
   h1 { grid-column: 1 / 3; font-size: 18px; margin: 0 } h2 { font-size: 13px; margin: 0 0 4px }

@@ -7,6 +7,7 @@
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 
+import { nextFrame } from "./chromium.mjs";
 import { hasColour, openViews } from "./views.mjs";
 
 const [playwright, axe, url, envelopes, screenshots] = process.argv.slice(2);
@@ -14,10 +15,13 @@ const serious = [];
 const found = await openViews({ playwright, url, name: "live", screenshots, ready, use });
 console.log(JSON.stringify({ ...found, serious }));
 
-/** Waits until the page has all envelopes and the consumer has applied them. Then lists its serious problems for disabled people. */
+/** Waits until the page shows all envelopes, no lag, and the dead letter. Then lists its serious accessibility problems. */
 async function ready(page) {
   await page.waitForFunction((count) => document.getElementById("events").textContent === count, envelopes);
-  await page.waitForFunction(() => document.querySelector("#lag data").textContent === "0");
+  for (const waiting of ["#lag data", "#count-inline", "#count-fetched"]) {
+    await page.waitForFunction((waiting) => document.querySelector(waiting).textContent === "0", waiting);
+  }
+  await page.waitForSelector("#letters li", { state: "attached" });
   // An injected script element would violate the security policy of the page.
   await page.evaluate(readFileSync(join(axe, "axe.min.js"), "utf8"));
   const { violations } = await page.evaluate(() => window.axe.run());
@@ -38,6 +42,7 @@ async function use(page) {
     wrapped_area: await isDrawnOnBothSides(page),
   };
   await page.click("#letters .copy");
+  await page.waitForSelector("#letters .copy:text('Copied')");
   shown.copied = await page.evaluate(() => navigator.clipboard.readText());
   shown.clicked = await click(page);
   shown.keyboard = await useKeyboard(page);
@@ -60,9 +65,8 @@ function pixelOf(page, longitude, latitude) {
 async function isDrawnOnBothSides(page) {
   await page.click("#everything");
   const places = [await pixelOf(page, 179, -18), await pixelOf(page, -179, -18)];
-  return page.evaluate(async (places) => {
-    // The next frame draws the new view.
-    await new Promise(requestAnimationFrame);
+  await nextFrame(page);
+  return page.evaluate((places) => {
     const canvas = [...document.querySelectorAll("#map canvas")].at(-1);
     const context = canvas.getContext("2d");
     return places.every(({ x, y, left, top }) => context.getImageData(x - left, y - top, 1, 1).data[3] > 0);

@@ -5,6 +5,7 @@
 // PLAYWRIGHT is the folder of playwright-core. Prints what it found as one JSON object.
 import { pathToFileURL } from "node:url";
 
+import { nextFrame } from "./chromium.mjs";
 import { hasColour, openViews } from "./views.mjs";
 
 const [playwright, report, screenshots] = process.argv.slice(2);
@@ -26,10 +27,10 @@ async function use(page) {
   const home = await drawn();
   await page.focus("#map");
   await page.keyboard.press("+");
-  await page.waitForTimeout(100);
+  await nextFrame(page);
   const zoomed = await drawn();
   await page.focus("tbody button");
   await page.keyboard.press("Enter");
-  await page.waitForTimeout(100);
+  await nextFrame(page);
   return { ...shown, keyboard: zoomed !== home && (await drawn()) !== zoomed };
 }

@@ -1,11 +1,5 @@
 // Opens a page in Chromium at several sizes, with light and dark colours.
-import { createRequire } from "node:module";
-
-/** Starts the browser of playwright-core, whose folder is `playwright`. */
-export function launch(playwright) {
-  const { chromium } = createRequire(import.meta.url)(playwright);
-  return chromium.launch({ executablePath: process.env.CHROMIUM ?? "/usr/bin/chromium", args: ["--no-sandbox"] });
-}
+import { launch, openPage } from "./chromium.mjs";
 
 /** 1,280 × 900 pixels at a zoom of 200 % leave room for half as many. */
 const SIZES = {
@@ -23,8 +17,7 @@ export async function openViews({ playwright, url, name, screenshots, ready = as
   const found = { requests: [], errors: [], wider_than_screen: [] };
   for (const [size, viewport] of Object.entries(SIZES)) {
     for (const colorScheme of ["light", "dark"]) {
-      const context = await browser.newContext({ viewport, colorScheme, permissions: ["clipboard-read", "clipboard-write"] });
-      const page = await context.newPage();
+      const page = await openPage(browser, { viewport, colorScheme, permissions: ["clipboard-read", "clipboard-write"] });
       page.on("request", (request) => found.requests.push(request.url()));
       page.on("console", (message) => message.type() === "error" && found.errors.push(message.text()));
       page.on("pageerror", (error) => found.errors.push(String(error)));
@@ -34,7 +27,7 @@ export async function openViews({ playwright, url, name, screenshots, ready = as
       if (width > viewport.width) found.wider_than_screen.push(`${size}: ${width}`);
       await page.screenshot({ path: `${screenshots}/${name}-${size}-${colorScheme}.png` });
       if (size === "desktop" && colorScheme === "light") Object.assign(found, await use(page));
-      await context.close();
+      await page.close();
     }
   }
   await browser.close();
