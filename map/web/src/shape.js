@@ -19,7 +19,8 @@ export class Shape {
     if (this.#isEmpty) [this.#origin, this.#isEmpty] = [points[0], false];
     const [x0, y0] = this.#origin;
     points.forEach(([x, y], at) => this.#path[at ? "lineTo" : "moveTo"](x - x0, y - y0));
-    if (isRing) this.#path.closePath();
+    // In Chromium, `closePath` is slow on a long path. A line closes the ring as well, because the maps draw round caps.
+    if (isRing) this.#path.lineTo(points[0][0] - x0, points[0][1] - y0);
   }
 
   /** Returns the path in pixels. The matrix turns degrees into pixels. */
