@@ -52,6 +52,13 @@ impl Watermark {
         self.next
     }
 
+    /// Returns the offset from which a reader gets all unfinished records again. `None` before the
+    /// first record.
+    pub fn resume_offset(&self) -> Option<i64> {
+        let first = self.pending.front().map(|(offset, _)| *offset);
+        self.next.or(first)
+    }
+
     /// Returns the number of entries above the watermark.
     pub fn gap(&self) -> usize {
         self.pending.len()
@@ -72,6 +79,7 @@ mod tests {
             .into_iter()
             .for_each(|offset| watermark.done(offset));
         assert_eq!(watermark.next(), None);
+        assert_eq!(watermark.resume_offset(), Some(5));
         watermark.done(5);
         assert_eq!(watermark.next(), Some(9));
     }

@@ -15,6 +15,8 @@ mod membership;
 mod partition;
 mod partitions;
 mod poll_loop;
+#[cfg(test)]
+mod tests;
 
 use std::sync::Arc;
 

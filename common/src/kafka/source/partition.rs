@@ -26,6 +26,8 @@ pub(super) struct Partition {
     pub(super) last: Option<i64>,
     /// Timestamp of the latest polled record.
     last_time: Option<Timestamp>,
+    /// Offset to which the client must seek. Until then, the source ignores the partition's records.
+    pub(super) rewind_to: Option<i64>,
     /// Next offset that was last stored or committed.
     pub(super) stored: Option<i64>,
     /// Number of records in flight.
@@ -39,22 +41,40 @@ impl Partition {
     ///
     /// librdkafka advances its position just after it takes a record from its queue. If a rebalance
     /// pauses the partition in between, it fetches that record again. [`Self::reach`] would mistake
-    /// this for a truncated topic, and drop the records in flight.
+    /// this for a truncated topic, and repeat the work in flight.
     pub(super) fn is_repeated(&self, position: &LogPosition) -> bool {
         self.last == Some(position.offset) && self.last_time == position.timestamp
     }
 
-    /// Records the offset and the timestamp of the latest polled record.
-    pub(super) fn reach(&mut self, offset: i64, time: Option<Timestamp>) {
-        if self.last.is_some_and(|last| offset <= last) {
-            // An offset came again: the topic was truncated or recreated. Discard all state of the
-            // old log and fence its work.
-            self.assignment.revoke();
-            *self = Self::default();
+    /// Records the offset and the timestamp of the latest polled record. Returns `false` if the
+    /// caller must ignore the record, because it comes again after a rewind.
+    #[must_use]
+    pub(super) fn reach(&mut self, offset: i64, time: Option<Timestamp>) -> bool {
+        if self.rewind_to.is_none() && self.last.is_some_and(|last| offset <= last) {
+            self.restart(offset);
+        }
+        if self.rewind_to.is_some() {
+            return false;
         }
         self.last = Some(offset);
         self.last_time = time;
         self.at_end = false;
+        true
+    }
+
+    /// Discards all state and fences the work in flight, after the client has gone back to
+    /// `offset`. This happens if the topic was truncated or recreated.
+    ///
+    /// Unfinished records before `offset` are still in the topic, so they need a rewind.
+    fn restart(&mut self, offset: i64) {
+        let resume = self.watermark.resume_offset();
+        let rewind_to = resume.filter(|first| *first < offset);
+        self.assignment.revoke();
+        *self = Self {
+            rewind_to,
+            last: rewind_to.map(|first| first - 1),
+            ..Self::default()
+        };
     }
 
     /// Counts a record as in flight. Returns the assignment for its ticket.
@@ -128,7 +148,7 @@ mod tests {
             timestamp: Some(Timestamp::from_millis(millis)),
         };
         let mut partition = Partition::default();
-        partition.reach(0, at(1).timestamp);
+        assert!(partition.reach(0, at(1).timestamp));
         assert!(partition.is_repeated(&at(1)));
         assert!(!partition.is_repeated(&at(2)));
     }

@@ -92,6 +92,8 @@ impl PartitionTable {
     /// partition is assigned again, its records are polled again. A rebalance runs inside a poll
     /// that returns no record, so it always ends the burst.
     pub(super) fn take(&mut self, burst: &[PolledRecord<'_>]) {
+        // A rewind must not repeat records that have finished during the poll.
+        self.settle();
         let gone = std::mem::take(&mut self.gone);
         let prefilter = Arc::clone(&self.prefilter);
         let mut accepted = Vec::new();
@@ -104,10 +106,11 @@ impl PartitionTable {
             let Some(partition) = partition.filter(|_| !gone.contains(&id)) else {
                 continue;
             };
-            if partition.is_repeated(&view.position) {
+            if partition.is_repeated(&view.position)
+                || !partition.reach(offset, view.position.timestamp)
+            {
                 continue;
             }
-            partition.reach(offset, view.position.timestamp);
             match decide(&view) {
                 Decision::Skip => partition.watermark.skip(offset),
                 Decision::Process => accepted.push((polled, partition.begin(offset))),
@@ -134,7 +137,9 @@ impl PartitionTable {
         let Some(partition) = self.partitions.get_mut(&id) else {
             return;
         };
-        partition.reach(last, None);
+        if !partition.reach(last, None) {
+            return;
+        }
         let assignment = partition.begin(last);
         let detail = format!("cannot read offsets {first} to {last}: {problem}");
         let record = IncomingRecord {
@@ -160,6 +165,21 @@ impl PartitionTable {
             .iter()
             .map(|(id, partition)| (*id, partition.last.map(|last| last + 1)))
             .collect()
+    }
+
+    /// Returns the partitions that need a rewind, each with its next offset.
+    pub(super) fn rewinds(&self) -> Vec<(i32, i64)> {
+        self.partitions
+            .iter()
+            .filter_map(|(id, partition)| Some((*id, partition.rewind_to?)))
+            .collect()
+    }
+
+    /// Marks the rewind of a partition as done.
+    pub(super) fn rewound(&mut self, partition: i32) {
+        if let Some(partition) = self.partitions.get_mut(&partition) {
+            partition.rewind_to = None;
+        }
     }
 
     /// Marks partitions as ending, so that work which only waits can stop early.
@@ -282,7 +302,7 @@ impl PartitionTable {
 
     pub(super) fn mark_end(&mut self, partition: i32) {
         if let Some(partition) = self.partitions.get_mut(&partition) {
-            partition.at_end = true;
+            partition.at_end = partition.rewind_to.is_none();
         }
     }
 
@@ -318,58 +338,5 @@ impl PartitionTable {
             partition.is_paused = !partition.is_paused;
         }
         (pause, resume)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use std::time::Duration;
-
-    use rdkafka::{
-        Offset, TopicPartitionList,
-        consumer::{BaseConsumer, Consumer as _},
-        producer::{BaseProducer, BaseRecord, Producer as _},
-    };
-
-    use super::*;
-    use crate::{
-        kafka::{EmbeddedBroker, native::ConsumerQueue},
-        stream::PassThroughPrefilter,
-    };
-
-    const TIMEOUT: Duration = Duration::from_secs(30);
-
-    #[test]
-    fn a_record_that_the_client_repeats_does_not_drop_the_records_in_flight() {
-        let broker = EmbeddedBroker::start().unwrap();
-        broker.create_topic("t", 1).unwrap();
-        let producer: BaseProducer = broker.settings().client().create().unwrap();
-        for key in ["a", "b", "c"] {
-            producer
-                .send(BaseRecord::to("t").key(key).payload(key))
-                .unwrap();
-        }
-        producer.flush(TIMEOUT).unwrap();
-        let consumer: BaseConsumer = broker.settings().reader_without_group().create().unwrap();
-        let mut all = TopicPartitionList::new();
-        all.add_partition_offset("t", 0, Offset::Beginning).unwrap();
-        consumer.assign(&all).unwrap();
-        let queue = ConsumerQueue::of(&consumer).unwrap();
-        let poll = || (0..5).find_map(|_| queue.poll(TIMEOUT)).unwrap().unwrap();
-
-        let (events, mut received) = mpsc::unbounded_channel();
-        let prefilter = Arc::new(PassThroughPrefilter);
-        let mut table = PartitionTable::new("t", 1, &SourceSettings::default(), prefilter, events);
-        table.assign(&[0]);
-        table.take(&[poll(), poll()]);
-        consumer.seek("t", 0, Offset::Offset(1), TIMEOUT).unwrap();
-        table.take(&[poll(), poll()]);
-
-        let mut keys = Vec::new();
-        while let Ok(SourceItem::Record(record)) = received.try_recv() {
-            assert!(!record.ticket.assignment().is_revoked());
-            keys.extend(record.key);
-        }
-        assert_eq!(keys, ["a", "b", "c"]);
     }
 }

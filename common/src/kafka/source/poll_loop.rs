@@ -37,8 +37,8 @@ const BURST_BYTES: usize = 1 << 20;
 /// client fetches and unpacks again from the next record, which is expensive for large records.
 const BEFORE_PAUSE: Duration = Duration::from_secs(1);
 
-/// Timeout for reading committed offsets.
-const COMMITTED_TIMEOUT: Duration = Duration::from_secs(10);
+/// Timeout for a seek, and for reading committed offsets.
+const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Context of the client. The lock is never contended: rebalance callbacks run on the polling
 /// thread, inside a poll.
@@ -167,7 +167,7 @@ impl GroupContext {
         if !unread.is_empty() {
             // No record of these partitions was read yet, so they start at the committed offset, if
             // any.
-            let committed = consumer.committed_offsets(self.list(unread), COMMITTED_TIMEOUT)?;
+            let committed = consumer.committed_offsets(self.list(unread), CALL_TIMEOUT)?;
             for (partition, next) in next.iter_mut().filter(|(_, next)| next.is_none()) {
                 *next = match committed
                     .find_partition(&topic, *partition)
@@ -183,6 +183,19 @@ impl GroupContext {
             self.state().take_unreadable(records);
         }
         Ok(())
+    }
+
+    /// Seeks back to the first unfinished record of each truncated partition. The next call retries
+    /// a failed seek.
+    fn rewind(&self, consumer: &BaseConsumer<Self>) {
+        let rewinds = self.state().rewinds();
+        for (partition, next) in rewinds {
+            let topic = self.state().topic.clone();
+            match consumer.seek(&topic, partition, Offset::Offset(next), CALL_TIMEOUT) {
+                Ok(()) => self.state().rewound(partition),
+                Err(error) => telemetry::kafka_retried(&error),
+            }
+        }
     }
 
     /// Pauses partitions with too many records in flight, and resumes those with room again.
@@ -282,6 +295,7 @@ pub(super) fn poll_until_ended(consumer: &BaseConsumer<GroupContext>, stop: &Ato
     while !stop.load(Ordering::Acquire) {
         group.membership.polled();
         group.store_offsets(consumer);
+        group.rewind(consumer);
         group.wait_for_room(consumer, stop);
         group.balance(consumer);
         if group.membership.is_transactional() && committed.elapsed() >= COMMIT_INTERVAL {
