@@ -1,0 +1,12 @@
+//! Consumers: areas, replays, dead letters and limits.
+
+mod areas_reload;
+mod backfill_areas;
+mod exits;
+mod memory_budget;
+pub(crate) mod partial_bodies;
+mod plain_envelopes;
+mod record_cost;
+mod redrive;
+mod repeated_events;
+mod replay;

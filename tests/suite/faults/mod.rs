@@ -1,0 +1,14 @@
+//! Failures of brokers, stores, databases and processes, and hostile input.
+
+pub(crate) mod broker_outages;
+mod components;
+mod crashes;
+mod damaged_bodies;
+pub(crate) mod hostile_records;
+mod kill_points;
+mod lost_answers;
+mod publisher_outages;
+mod rebalances;
+mod signals;
+mod soak;
+mod store_outages;

@@ -1,0 +1,44 @@
+//! Runs the checks of the fuzz targets on their stored inputs. `tests/fuzz-run` looks for new ones.
+
+#[path = "../../fuzz/checks/areas.rs"]
+mod areas;
+#[path = "../../fuzz/checks/cover/mod.rs"]
+mod cover;
+#[path = "../../fuzz/checks/dead_letter.rs"]
+mod dead_letter;
+#[path = "../../fuzz/checks/envelope.rs"]
+mod envelope;
+#[path = "../../fuzz/checks/scanner.rs"]
+mod scanner;
+
+use std::fs;
+
+use geoclaim_tests::components::workspace;
+
+/// Name of a fuzz target, and its check.
+type FuzzCheck = (&'static str, fn(&[u8]));
+
+#[test]
+fn the_checks_accept_all_stored_inputs() {
+    let checks: [FuzzCheck; 5] = [
+        ("areas", areas::check),
+        ("cover", cover::check),
+        ("dead_letter", dead_letter::check),
+        ("envelope", envelope::check),
+        ("scanner", scanner::check),
+    ];
+    for (name, check) in checks {
+        let folders =
+            ["corpus", "found"].map(|kind| workspace().join("tests/fuzz").join(kind).join(name));
+        let files = folders
+            .iter()
+            .flat_map(|folder| fs::read_dir(folder).into_iter().flatten().flatten());
+        let mut count = 0;
+        for file in files {
+            println!("{}", file.path().display());
+            check(&fs::read(file.path()).unwrap());
+            count += 1;
+        }
+        assert!(count > 10, "{name} has only {count} inputs");
+    }
+}

@@ -1,0 +1,11 @@
+//! The program as a user meets it: commands, maps, monitoring and packages.
+
+mod cli;
+mod demo;
+mod install;
+pub(crate) mod local;
+mod local_changes;
+mod map;
+pub(crate) mod monitoring;
+mod traces;
+mod urls;

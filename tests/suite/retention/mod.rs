@@ -1,0 +1,9 @@
+//! Sweep, janitor and audit, and their protocol with publishers.
+
+mod audit_cli;
+mod body_lifetime;
+pub(crate) mod maintenance_cli;
+mod protocol;
+mod publisher_vs_sweep;
+pub(crate) mod sweep;
+mod sweep_refusals;
