@@ -1,26 +1,58 @@
-//! Runs Kafka, an S3 store and PostGIS on this machine until SIGTERM. `tests/services` starts it.
+//! Runs Kafka, an S3 store and PostGIS on this machine. `tests/services` starts it.
 //!
 //! ```text
 //! services FILE
 //! ```
 //!
 //! Once all components answer, writes the environment variables for `geoclaim` to `FILE`, as lines
-//! `export NAME=value`. All data is deleted at the end.
+//! `export NAME=value`. When `FILE` is removed, stops the components and deletes their data.
+//!
+//! `tests/services` compiles this file with `rustc` alone, in seconds. It therefore includes the
+//! modules of the tests that start the components, and depends on no crate.
 
-use std::{env, error::Error, fmt::Write as _, fs};
+#![expect(dead_code, reason = "the tests use more of the included modules")]
 
-use geoclaim_tests::components::{Kafka, Postgres, SeaweedFs};
-use tokio::signal::unix::{SignalKind, signal};
+#[path = "../src/components/broker.rs"]
+mod broker;
+#[path = "../src/components/cache.rs"]
+mod cache;
+#[path = "../src/components/certificate_files.rs"]
+mod certificate_files;
+#[path = "../src/components/folder.rs"]
+mod folder;
+#[path = "../src/components/http.rs"]
+mod http;
+#[path = "../src/components/kafka.rs"]
+mod kafka;
+#[path = "../src/components/ports.rs"]
+mod ports;
+#[path = "../src/components/postgres.rs"]
+mod postgres;
+#[path = "../src/components/process.rs"]
+mod process;
+#[path = "../src/components/seaweedfs.rs"]
+mod seaweedfs;
+#[path = "../src/components/service.rs"]
+mod service;
+#[path = "../src/components/unavailable.rs"]
+mod unavailable;
+#[path = "../src/components/wire.rs"]
+mod wire;
+
+use std::{env, error::Error, fmt::Write as _, fs, thread, time::Duration};
+
+use certificate_files::CertificateFiles;
+use kafka::Kafka;
+use postgres::Postgres;
+use seaweedfs::SeaweedFs;
+use unavailable::Unavailable;
 
 const BUCKET: &str = "geoclaim";
 
-#[tokio::main(flavor = "current_thread")]
-async fn main() -> Result<(), Box<dyn Error>> {
+fn main() -> Result<(), Box<dyn Error>> {
     let file = env::args()
         .nth(1)
         .ok_or("expected a file for the environment variables")?;
-    let mut terminate = signal(SignalKind::terminate())?;
-    let mut interrupt = signal(SignalKind::interrupt())?;
     let kafka = Kafka::start()?;
     let store = SeaweedFs::start()?;
     let postgres = Postgres::start()?;
@@ -44,9 +76,8 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let unfinished = format!("{file}.new");
     fs::write(&unfinished, text)?;
     fs::rename(unfinished, &file)?;
-    tokio::select! {
-        _ = terminate.recv() => {}
-        _ = interrupt.recv() => {}
+    while fs::exists(&file)? {
+        thread::sleep(Duration::from_millis(200));
     }
     Ok(())
 }

@@ -7,23 +7,14 @@ use std::{
 
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair, date_time_ymd};
 
+pub use crate::components::CertificateFiles;
+
 /// Authority that signs the certificates of a test.
 #[derive(Debug)]
 pub struct Authority {
     issuer: Issuer<'static, KeyPair>,
     folder: PathBuf,
     root: PathBuf,
-}
-
-/// Files of a certificate and its key, in PEM.
-#[derive(Clone, Debug)]
-pub struct CertificateFiles {
-    /// Certificate.
-    pub certificate: PathBuf,
-    /// Private key, without a password.
-    pub key: PathBuf,
-    /// Key and certificate in one file, as Kafka reads them.
-    pub both: PathBuf,
 }
 
 impl Authority {

@@ -5,7 +5,7 @@
 //! - `kafka-VERSION/*.jar`
 //! - `debezium/*.jar`, `large-messages/*.jar`
 //! - `azurite-VERSION/`, `playwright-core-VERSION/`, `axe-core-VERSION/`
-//! - `venv/`: a Python environment with SeaweedFS and fake-gcs-server
+//! - `venv/`: a Python environment with SeaweedFS, fake-gcs-server and maturin
 //! - `prometheus/`
 //! - `data/NAME-VERSION/`
 //!
@@ -96,6 +96,15 @@ pub fn java() -> Result<PathBuf, Unavailable> {
 /// If `tests/setup` has not installed it.
 pub fn weed() -> Result<PathBuf, Unavailable> {
     installed(dir().join("venv/bin/weed"), "SeaweedFS")
+}
+
+/// Returns the program `maturin`, which packs the Python wheel.
+///
+/// # Errors
+///
+/// If `tests/setup` has not installed it.
+pub fn maturin() -> Result<PathBuf, Unavailable> {
+    installed(dir().join("venv/bin/maturin"), "maturin")
 }
 
 /// Returns the Prometheus program.

@@ -10,11 +10,10 @@ use std::sync::OnceLock;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use tempfile::TempDir;
-
 use super::broker::{
     BrokerPlace, CLUSTER_ID, Listener, QUICK_RETURN, java_command, write_settings,
 };
+use super::folder::Folder;
 use super::process::Signal;
 use super::service::{Service, start_on_free_ports};
 use super::{Unavailable, cache, wire};
@@ -36,7 +35,7 @@ const REPLICATED: [(&str, &str); 6] = [
 pub struct Kafka {
     // Declared before the folder: fields drop in order, so the broker ends before its data goes.
     service: Service,
-    folder: TempDir,
+    folder: Folder,
     bootstrap: String,
 }
 
@@ -98,7 +97,7 @@ impl Kafka {
     fn start_at(place: &BrokerPlace, settings: &[(&str, &str)]) -> Result<Self, Unavailable> {
         let java = cache::java()?;
         let jars = cache::kafka_jars()?;
-        let folder = tempfile::Builder::new().prefix("geoclaim-kafka-").tempdir();
+        let folder = Folder::create("kafka");
         let folder = folder.map_err(|error| Unavailable::because("kafka: no folder", &error))?;
         let path = folder.path();
         let bootstrap = place.address();

@@ -13,62 +13,50 @@
 //!
 //! Every component listens on loopback and keeps its files in its own folder. It ends with the test
 //! process, even if that is killed: see [`process`].
+//!
+//! The files that `tests/examples/services.rs` includes use only the standard library.
 
 pub mod azurite;
 mod broker;
 pub mod cache;
+mod certificate_files;
 pub mod datasets;
 pub mod fake_gcs;
+mod folder;
 mod http;
 pub mod kafka;
 pub mod ports;
 pub mod postgres;
 pub mod process;
 pub mod prometheus;
+mod s3_client;
 pub mod seaweedfs;
 pub mod secure_kafka;
 mod service;
+mod unavailable;
 mod wire;
 
 use std::env;
-use std::fmt;
 use std::fs::{self, OpenOptions};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
 pub use azurite::Azurite;
 pub use cache::{axe, playwright};
+pub use certificate_files::CertificateFiles;
 pub use fake_gcs::FakeGcs;
 pub use kafka::Kafka;
 pub use postgres::Postgres;
 pub use prometheus::Prometheus;
 pub use seaweedfs::SeaweedFs;
 pub use secure_kafka::SecureKafka;
+pub use unavailable::Unavailable;
 
 /// Environment variable that makes a test fail if a component is missing. Set it to `1`.
 pub const REQUIRE_VARIABLE: &str = "GEOCLAIM_REQUIRE_COMPONENTS";
 
 /// Environment variable with the path of the file that lists missing components.
 pub const LOG_VARIABLE: &str = "GEOCLAIM_UNAVAILABLE_LOG";
-
-/// Reason why a component is unavailable and, where possible, how to install it.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Unavailable(pub String);
-
-impl Unavailable {
-    /// Returns the reason `step: error`.
-    pub(crate) fn because(step: &str, error: &io::Error) -> Self {
-        Self(format!("{step}: {error}"))
-    }
-}
-
-impl fmt::Display for Unavailable {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
-    }
-}
-
-impl std::error::Error for Unavailable {}
 
 /// Selects the cryptography of HTTP clients that tests create themselves.
 ///

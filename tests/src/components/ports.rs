@@ -13,9 +13,7 @@ use std::hash::{BuildHasher, RandomState};
 use std::io;
 use std::net::{Ipv4Addr, TcpListener};
 use std::ops::Range;
-use std::sync::LazyLock;
-
-use parking_lot::Mutex;
+use std::sync::{LazyLock, Mutex, PoisonError};
 
 /// Ports below the ephemeral ranges of Linux (from 32,768) and macOS (from 49,152).
 const RANGE: Range<u16> = 14_000..32_000;
@@ -28,7 +26,7 @@ static HANDED_OUT: LazyLock<Mutex<HashSet<u16>>> = LazyLock::new(Mutex::default)
 ///
 /// If fewer than `count` ports are left.
 pub fn free(count: usize) -> io::Result<Vec<u16>> {
-    let mut handed_out = HANDED_OUT.lock();
+    let mut handed_out = HANDED_OUT.lock().unwrap_or_else(PoisonError::into_inner);
     let span = u64::from(RANGE.end - RANGE.start);
     let first = RandomState::new().hash_one(std::process::id()) % span;
     let mut found = Vec::with_capacity(count);

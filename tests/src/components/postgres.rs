@@ -18,14 +18,13 @@ use std::{
     time::Duration,
 };
 
-use tempfile::TempDir;
-
 use super::{
-    Unavailable, ports,
+    CertificateFiles, Unavailable,
+    folder::Folder,
+    ports,
     process::Signal,
     service::{Service, start_on_free_ports},
 };
-use crate::certificates::CertificateFiles;
 
 /// User that runs the cluster if the tests run as root.
 const OWNER: &str = "postgres";
@@ -61,7 +60,7 @@ hostssl all all      127.0.0.1/32 scram-sha-256
 pub struct Postgres {
     // Declared before the folder: fields drop in order, so the server ends before its data goes.
     service: Service,
-    _folder: TempDir,
+    _folder: Folder,
     port: u16,
 }
 
@@ -118,10 +117,7 @@ impl Postgres {
             let step = format!("postgres: {step}");
             move |error: io::Error| Unavailable::because(&step, &error)
         };
-        let folder = tempfile::Builder::new()
-            .prefix("geoclaim-postgres-")
-            .tempdir()
-            .map_err(because("cannot create a folder"))?;
+        let folder = Folder::create("postgres").map_err(because("cannot create a folder"))?;
         let port = ports::free(1).map_err(because("cannot find a port"))?[0];
         let path = folder.path();
         let data = folder.path().join("data");

@@ -10,13 +10,10 @@ use std::process::Command;
 use std::sync::OnceLock;
 use std::time::Duration;
 
-use object_store::aws::{AmazonS3, AmazonS3Builder};
-use tempfile::TempDir;
-
+use super::folder::Folder;
 use super::process::Signal;
 use super::service::{Service, start_on_free_ports};
-use super::{Unavailable, cache, http, install_crypto, ports};
-use crate::certificates::CertificateFiles;
+use super::{CertificateFiles, Unavailable, cache, http, ports};
 
 /// Arguments of `weed`.
 ///
@@ -55,7 +52,7 @@ const PROBE_BUCKET: &str = "geoclaim-probe";
 pub struct SeaweedFs {
     // Declared before the folder: fields drop in order, so the store ends before its data goes.
     service: Service,
-    _folder: TempDir,
+    _folder: Folder,
     address: String,
     tls_port: u16,
 }
@@ -112,9 +109,7 @@ impl SeaweedFs {
         server: Option<&CertificateFiles>,
     ) -> Result<Self, Unavailable> {
         let weed = cache::weed()?;
-        let folder = tempfile::Builder::new()
-            .prefix("geoclaim-seaweedfs-")
-            .tempdir();
+        let folder = Folder::create("seaweedfs");
         let folder =
             folder.map_err(|error| Unavailable::because("seaweedfs: no folder", &error))?;
         let ports = ports::free(2 * PARTS.len() + 1)
@@ -198,33 +193,6 @@ impl SeaweedFs {
                 "cannot create bucket {name}: HTTP {status}"
             ))),
         }
-    }
-
-    /// Returns a client for a bucket.
-    ///
-    /// # Panics
-    ///
-    /// If the name of the bucket is invalid.
-    pub fn store(&self, bucket: &str) -> AmazonS3 {
-        Self::store_at(&self.endpoint(), bucket)
-    }
-
-    /// Returns a client for a bucket that is reached by another address, such as that of a proxy.
-    ///
-    /// # Panics
-    ///
-    /// If the name of the bucket is invalid.
-    pub fn store_at(endpoint: &str, bucket: &str) -> AmazonS3 {
-        install_crypto();
-        AmazonS3Builder::new()
-            .with_bucket_name(bucket)
-            .with_endpoint(endpoint)
-            .with_allow_http(true)
-            .with_region("us-east-1")
-            .with_access_key_id("any")
-            .with_secret_access_key("any")
-            .build()
-            .expect("a valid bucket name")
     }
 
     /// Sends an unsigned PUT to `/BUCKET/KEY` with additional headers. Returns the HTTP status.

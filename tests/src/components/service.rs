@@ -7,9 +7,8 @@ use std::process::Command;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use tempfile::TempDir;
-
 use super::Unavailable;
+use super::folder::Folder;
 use super::ports;
 use super::process::{Process, Signal};
 
@@ -150,7 +149,7 @@ pub(super) fn start_on_free_ports<T>(
 pub(super) struct Emulator {
     // Declared before the folder: fields drop in order, so the process ends before its files go.
     _service: Service,
-    _folder: TempDir,
+    _folder: Folder,
     pub(super) address: String,
 }
 
@@ -165,10 +164,7 @@ impl Emulator {
     ) -> Result<Self, Unavailable> {
         let because = |error: io::Error| Unavailable::because(name, &error);
         start_on_free_ports(|| {
-            let folder = tempfile::Builder::new()
-                .prefix(&format!("geoclaim-{name}-"))
-                .tempdir()
-                .map_err(because)?;
+            let folder = Folder::create(name).map_err(because)?;
             let address = format!("127.0.0.1:{}", ports::free(1).map_err(because)?[0]);
             let mut command = command(&address);
             command.current_dir(folder.path());

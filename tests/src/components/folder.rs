@@ -1,0 +1,30 @@
+//! The temporary folder of a component.
+//!
+//! `tests/services` compiles this file without Cargo, so it cannot use the crate `tempfile`.
+
+use std::hash::{BuildHasher, RandomState};
+use std::path::{Path, PathBuf};
+use std::{env, fs, io};
+
+/// A new folder among the temporary files. Dropping it removes the folder and its files.
+#[derive(Debug)]
+pub(super) struct Folder(PathBuf);
+
+impl Folder {
+    pub(super) fn create(component: &str) -> io::Result<Self> {
+        let random = RandomState::new().hash_one(component);
+        let path = env::temp_dir().join(format!("geoclaim-{component}-{random:x}"));
+        fs::create_dir(&path)?;
+        Ok(Self(path))
+    }
+
+    pub(super) fn path(&self) -> &Path {
+        &self.0
+    }
+}
+
+impl Drop for Folder {
+    fn drop(&mut self) {
+        let _ = fs::remove_dir_all(&self.0);
+    }
+}
