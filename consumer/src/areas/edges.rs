@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use geo_types::{Coord, Line, Polygon};
 
 use super::{
+    box_tree::BoxTree,
     planar::{bounds_of, is_left_of, is_on, segment_meets_box, segments_meet},
-    tree::BoxTree,
 };
 
 /// Edges of a polygon, indexed by their boxes. Each edge has the number of its ring; ring 0 is the

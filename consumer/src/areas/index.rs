@@ -14,9 +14,9 @@ use super::{
     Area,
     area::{bounds_of_rings, box_polygon},
     bitmap::AreaBitmap,
+    box_tree::BoxTree,
     boxes::{Bounds, separate_boxes, widened},
     shape::{AreaShape, PolygonOutline},
-    tree::BoxTree,
 };
 
 /// Maximum number of boxes of [`AreaIndex::boxes_near`].

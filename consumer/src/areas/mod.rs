@@ -9,6 +9,7 @@
 
 mod area;
 mod bitmap;
+mod box_tree;
 mod boxes;
 mod buffer;
 mod digest;
@@ -19,7 +20,6 @@ mod parse;
 mod planar;
 mod refine;
 mod shape;
-mod tree;
 pub mod watch;
 
 pub use area::Area;
