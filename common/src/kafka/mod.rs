@@ -3,6 +3,15 @@
 //! [`KafkaSettings`] holds the settings; writers and sources are handles to running clients. This
 //! module fixes the client properties that delivery guarantees depend on. Callers can set any other
 //! librdkafka property by name.
+//!
+//! # Limit for gzip batches
+//!
+//! librdkafka unpacks gzip batches without a size limit. This module replaces that function when the
+//! program is linked. The limit therefore also applies to all other `rdkafka` clients of the process.
+//! They report a larger batch as damaged.
+//!
+//! The limit is [`RECEIVE_BYTES`](crate::limits::RECEIVE_BYTES), or the largest
+//! `receive.message.max.bytes` of a reader of this module, if that is higher.
 
 mod bounds;
 mod contact;

@@ -2,10 +2,12 @@
 
 use std::{
     ffi::{c_int, c_void},
-    mem::MaybeUninit,
+    io::Read,
     ptr, slice,
     sync::atomic::{AtomicU64, Ordering},
 };
+
+use flate2::bufread::{GzDecoder, ZlibDecoder};
 
 use crate::limits;
 
@@ -42,76 +44,32 @@ unsafe extern "C" fn rd_gz_decompress(
             usize::try_from(length).unwrap_or(0),
         )
     };
-    let mut scratch = vec![0; 64 << 10];
-    let Some(size) = inflate(compressed, |_| Some((scratch.as_mut_ptr(), scratch.len()))) else {
+    let Some(bytes) = inflate(compressed, MAX_UNPACKED_BYTES.load(Ordering::Relaxed)) else {
         return ptr::null_mut();
     };
-    // SAFETY: librdkafka frees the result with `free`. The extra byte avoids a request for 0 bytes,
-    // which may return null.
-    let result = unsafe { libc::malloc(size + 1) }.cast::<u8>();
-    if result.is_null() {
-        return ptr::null_mut();
+    // SAFETY: librdkafka frees the result with `free`. The result has room for all bytes. The extra
+    // byte avoids a request for 0 bytes, which may return null. The caller promises the rest.
+    unsafe {
+        let result = libc::malloc(bytes.len() + 1);
+        if !result.is_null() {
+            ptr::copy_nonoverlapping(bytes.as_ptr(), result.cast(), bytes.len());
+            *unpacked = bytes.len() as u64;
+        }
+        result
     }
-    // SAFETY: `done` never exceeds `size`, because the same input gives the same output.
-    let written = inflate(compressed, |done| {
-        Some((unsafe { result.add(done) }, (size + 1).checked_sub(done)?))
-    });
-    if written != Some(size) {
-        // SAFETY: it came from `malloc` and is not used any more.
-        unsafe { libc::free(result.cast()) };
-        return ptr::null_mut();
-    }
-    // SAFETY: the caller's promise.
-    unsafe { *unpacked = size as u64 };
-    result.cast()
 }
 
-/// Unpacks gzip or zlib data. Before each step, `room` receives the number of bytes written so far
-/// and returns the buffer for the next ones. Returns the unpacked size, or `None` if the data is
-/// damaged or exceeds the limit.
-fn inflate(
-    compressed: &[u8],
-    mut room: impl FnMut(usize) -> Option<(*mut u8, usize)>,
-) -> Option<usize> {
-    /// Largest window (15), with detection of gzip or zlib (32).
-    const ANY_FORMAT: c_int = 15 + 32;
-    let most = usize::try_from(MAX_UNPACKED_BYTES.load(Ordering::Relaxed)).unwrap_or(usize::MAX);
-    let size = c_int::try_from(size_of::<libz_sys::z_stream>()).ok()?;
-    let mut stream = MaybeUninit::<libz_sys::z_stream>::zeroed();
-    // SAFETY: zeros are a valid initial state. zlib then uses its own allocators.
-    let stream = unsafe {
-        if libz_sys::inflateInit2_(
-            stream.as_mut_ptr(),
-            ANY_FORMAT,
-            libz_sys::zlibVersion(),
-            size,
-        ) != libz_sys::Z_OK
-        {
-            return None;
-        }
-        stream.assume_init_mut()
+/// Unpacks gzip or zlib data. Returns `None` if the data is damaged or unpacks to more than
+/// `max_bytes`.
+fn inflate(compressed: &[u8], max_bytes: u64) -> Option<Vec<u8>> {
+    let decoder: &mut dyn Read = match compressed {
+        [0x1f, 0x8b, ..] => &mut GzDecoder::new(compressed),
+        _ => &mut ZlibDecoder::new(compressed),
     };
-    stream.next_in = compressed.as_ptr().cast_mut();
-    stream.avail_in = u32::try_from(compressed.len()).ok()?;
-    let mut done = 0;
-    let is_whole = loop {
-        let Some((next, length)) = room(done) else {
-            break false;
-        };
-        let length = u32::try_from(length).unwrap_or(u32::MAX);
-        (stream.next_out, stream.avail_out) = (next, length);
-        // SAFETY: input and output are valid for the lengths that the stream has.
-        let status = unsafe { libz_sys::inflate(stream, libz_sys::Z_NO_FLUSH) };
-        done += (length - stream.avail_out) as usize;
-        match status {
-            libz_sys::Z_STREAM_END => break true,
-            libz_sys::Z_OK if done <= most && (stream.avail_in > 0 || stream.avail_out == 0) => {}
-            _ => break false,
-        }
-    };
-    // SAFETY: it was initialised above and is not used any more.
-    unsafe { libz_sys::inflateEnd(stream) };
-    (is_whole && done <= most).then_some(done)
+    let mut bytes = Vec::new();
+    let mut limited = decoder.take(max_bytes.saturating_add(1));
+    limited.read_to_end(&mut bytes).ok()?;
+    (bytes.len() as u64 <= max_bytes).then_some(bytes)
 }
 
 #[cfg(test)]
@@ -172,5 +130,21 @@ mod tests {
         let whole = packed(&text);
         assert_eq!(unpacked(&whole[..whole.len() / 2]), None, "truncated");
         assert_eq!(unpacked(b"no gzip at all"), None);
+    }
+
+    #[test]
+    fn both_framings_have_a_limit_a_checksum_and_an_end() {
+        let text = b"geoclaim".repeat(100);
+        let mut zlib = flate2::write::ZlibEncoder::new(Vec::new(), flate2::Compression::default());
+        zlib.write_all(&text).unwrap();
+        for mut whole in [packed(&text), zlib.finish().unwrap()] {
+            assert_eq!(inflate(&whole, 800).as_ref(), Some(&text));
+            assert_eq!(inflate(&whole, 799), None);
+            for length in 0..whole.len() {
+                assert_eq!(inflate(&whole[..length], 800), None, "{length} bytes");
+            }
+            *whole.last_mut().unwrap() ^= 1;
+            assert_eq!(inflate(&whole, 800), None, "wrong trailer");
+        }
     }
 }

@@ -1,4 +1,4 @@
-//! Direct calls to librdkafka where its Rust binding lacks a function, panics or is slow.
+//! Direct calls to librdkafka where its Rust binding lacks a function, panics or waits too long.
 //!
 //! This folder holds all unsafe code of the Kafka module.
 #![allow(
@@ -6,7 +6,6 @@
     reason = "librdkafka is a C library; each block says why it is sound"
 )]
 
-mod consumer;
 mod gzip;
 
 use std::{
@@ -26,7 +25,6 @@ use rdkafka::{
 };
 
 use crate::stream::Header;
-pub(super) use consumer::{ConsumerQueue, PolledRecord};
 pub(super) use gzip::allow_unpacked;
 
 /// Converts a timeout for librdkafka.
@@ -37,15 +35,7 @@ fn milliseconds(timeout: Duration) -> c_int {
 /// Copies the headers of a message. Replaces invalid UTF-8 in a header name, on which the binding
 /// panics.
 pub(super) fn headers(message: &BorrowedMessage<'_>) -> Vec<Header> {
-    // SAFETY: the message is alive for the whole call.
-    unsafe { headers_of(message.ptr()) }
-}
-
-/// Copies headers like [`headers`].
-///
-/// # Safety
-/// The message must be alive for the whole call.
-unsafe fn headers_of(message: *const bindings::rd_kafka_message_t) -> Vec<Header> {
+    let message = message.ptr();
     let mut native = ptr::null_mut();
     // SAFETY: the message is alive for the whole call, and owns the headers that are returned.
     let count = unsafe {

@@ -3,11 +3,12 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use rdkafka::{Message as _, message::BorrowedMessage};
 use tokio::sync::mpsc;
 
 use crate::{
     Digest, Fault, FaultKind, Timestamp,
-    kafka::native::PolledRecord,
+    kafka::native,
     stream::{
         Assignment, IncomingRecord, LogPosition, RecordDefect, RecordView, Ticket, TicketResult,
         Watermark,
@@ -85,13 +86,26 @@ impl Partition {
     }
 }
 
+/// Returns the key, the value and the position of a record in the receive buffer.
+pub(super) fn view_of<'a>(polled: &'a BorrowedMessage<'_>) -> RecordView<'a> {
+    RecordView {
+        key: polled.key(),
+        value: polled.payload(),
+        position: LogPosition {
+            partition: polled.partition(),
+            offset: polled.offset(),
+            timestamp: polled.timestamp().to_millis().map(Timestamp::from_millis),
+        },
+    }
+}
+
 /// Copies a record out of the receive buffer and creates its ticket. Returns the record and its
 /// size in bytes.
 ///
 /// Does not copy a value of more than `max_bytes`. The record then carries a defect instead,
 /// and becomes a dead letter.
 pub(super) fn copy_record(
-    polled: &PolledRecord<'_>,
+    polled: &BorrowedMessage<'_>,
     max_bytes: usize,
     assignment: Arc<Assignment>,
     settle: TicketSender,
@@ -100,7 +114,7 @@ pub(super) fn copy_record(
         key,
         value,
         position,
-    } = polled.view();
+    } = view_of(polled);
     let defect = value.filter(|value| value.len() > max_bytes).map(|value| RecordDefect {
         fault: Fault::new(
             FaultKind::TooLarge,
@@ -112,7 +126,7 @@ pub(super) fn copy_record(
     let value = value
         .filter(|_| defect.is_none())
         .map(Bytes::copy_from_slice);
-    let headers = polled.headers();
+    let headers = native::headers(polled);
     let bytes = value.as_ref().map_or(0, Bytes::len)
         + key.map_or(0, <[u8]>::len)
         + headers

@@ -2,12 +2,13 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
+use rdkafka::message::BorrowedMessage;
 use tokio::sync::mpsc;
 
-use super::partition::{Partition, TicketSender, copy_record};
+use super::partition::{Partition, TicketSender, copy_record, view_of};
 use crate::{
     Fault,
-    kafka::{UnreadableRecords, native::PolledRecord},
+    kafka::UnreadableRecords,
     stream::{
         Assignment, Decision, IncomingRecord, Prefilter, RecordDefect, SourceItem, SourceSettings,
         Ticket, TicketResult,
@@ -91,7 +92,7 @@ impl PartitionTable {
     /// Ignores records of partitions that were revoked after these records were polled. If the
     /// partition is assigned again, its records are polled again. A rebalance runs inside a poll
     /// that returns no record, so it always ends the burst.
-    pub(super) fn take(&mut self, burst: &[PolledRecord<'_>]) {
+    pub(super) fn take(&mut self, burst: &[BorrowedMessage<'_>]) {
         // A rewind must not repeat records that have finished during the poll.
         self.settle();
         let gone = std::mem::take(&mut self.gone);
@@ -99,7 +100,7 @@ impl PartitionTable {
         let mut accepted = Vec::new();
         let mut decide = prefilter.burst();
         for polled in burst {
-            let view = polled.view();
+            let view = view_of(polled);
             let id = view.position.partition;
             let offset = view.position.offset;
             let partition = self.partitions.get_mut(&id);

@@ -18,7 +18,7 @@ use super::{membership::Membership, partitions::PartitionTable};
 use crate::{
     Fault, FaultKind,
     clock::Stopwatch,
-    kafka::{KafkaSettings, fault::fault_of, native::ConsumerQueue, statistics, unreadable},
+    kafka::{KafkaSettings, fault::fault_of, statistics, unreadable},
     stream::{SourceEnd, SourceItem},
     telemetry,
 };
@@ -326,19 +326,23 @@ pub(super) fn poll_until_ended(consumer: &BaseConsumer<GroupContext>, stop: &Ato
 }
 
 /// Polls up to one burst of records and filters them. Only the first poll waits.
+///
+/// A poll with a timeout returns `None` after a rebalance, so no burst spans one. Without a wait, it
+/// also returns `None` after a commit, a log line or statistics. `None` therefore does not mean that
+/// the queue is empty.
+///
+/// Records are polled one at a time. librdkafka's functions for many records can move its position
+/// too far, so that it skips records after a pause.
 fn poll_burst(consumer: &BaseConsumer<GroupContext>, group: &GroupContext) -> Result<(), Fault> {
-    let queue = ConsumerQueue::of(consumer).ok_or_else(|| {
-        Fault::configuration("cannot read the topic: the consumer group has no name; set one")
-    })?;
     let mut burst = Vec::with_capacity(BURST);
     let mut bytes = 0;
     let mut wait = IDLE;
     let mut failed = None;
     while burst.len() < BURST && bytes < BURST_BYTES && failed.is_none() {
-        match queue.poll(wait) {
+        match consumer.poll(wait) {
             None => break,
             Some(Ok(record)) => {
-                bytes += record.bytes();
+                bytes += record.key_len() + record.payload_len();
                 burst.push(record);
             }
             Some(Err(KafkaError::PartitionEOF(partition))) => {
