@@ -1,11 +1,8 @@
 //! Digest of a body: SHA-256, written as 64 lowercase hexadecimal digits.
-//!
-//! The crate `ring` computes it. It uses the SHA instructions of the processor, or else vector
-//! instructions.
 
 use std::{fmt, str::FromStr};
 
-use ring::digest::{Context, SHA256};
+use sha2::{Digest as _, Sha256};
 
 /// SHA-256 of a body. It identifies bytes, not an event: two events can carry the same bytes.
 ///
@@ -89,14 +86,8 @@ fn nibble(digit: u8) -> Result<u8, InvalidDigest> {
 }
 
 /// Computes a digest from bytes that arrive in pieces.
-#[derive(Clone)]
-pub struct Digester(Context);
-
-impl Default for Digester {
-    fn default() -> Self {
-        Self(Context::new(&SHA256))
-    }
-}
+#[derive(Clone, Default)]
+pub struct Digester(Sha256);
 
 impl fmt::Debug for Digester {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -112,9 +103,7 @@ impl Digester {
 
     /// Returns the digest of all pieces.
     pub fn finish(self) -> Digest {
-        let mut bytes = [0; 32];
-        bytes.copy_from_slice(self.0.finish().as_ref());
-        Digest(bytes)
+        Digest(self.0.finalize().into())
     }
 }
 

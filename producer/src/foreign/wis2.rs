@@ -9,8 +9,8 @@ use std::io::Read as _;
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use bytes::Bytes;
 use geoclaim_common::Timestamp;
-use ring::digest::{SHA256, SHA384, SHA512, digest};
 use serde_json::{Map, Value};
+use sha2::{Digest as _, Sha256, Sha384, Sha512};
 
 use super::{ForeignChange, ForeignEvent, ForeignFeature, Members, scalar};
 
@@ -102,12 +102,12 @@ fn verify(bytes: &[u8], integrity: &Value) -> Result<(), String> {
             .unwrap_or_default()
     };
     let found = match text("method") {
-        "sha256" => digest(&SHA256, bytes),
-        "sha384" => digest(&SHA384, bytes),
-        "sha512" => digest(&SHA512, bytes),
+        "sha256" => BASE64_STANDARD.encode(Sha256::digest(bytes)),
+        "sha384" => BASE64_STANDARD.encode(Sha384::digest(bytes)),
+        "sha512" => BASE64_STANDARD.encode(Sha512::digest(bytes)),
         _ => return Ok(()),
     };
-    match BASE64_STANDARD.encode(found) == text("value") {
+    match found == text("value") {
         true => Ok(()),
         false => Err("the content does not match its digest in integrity".into()),
     }
