@@ -10,6 +10,8 @@ mod dead_letter;
 mod envelope;
 #[path = "../../fuzz/checks/scanner.rs"]
 mod scanner;
+#[path = "../../fuzz/checks/wkb.rs"]
+mod wkb;
 
 use std::fs;
 
@@ -20,12 +22,13 @@ type FuzzCheck = (&'static str, fn(&[u8]));
 
 #[test]
 fn the_checks_accept_all_stored_inputs() {
-    let checks: [FuzzCheck; 5] = [
+    let checks: [FuzzCheck; 6] = [
         ("areas", areas::check),
         ("cover", cover::check),
         ("dead_letter", dead_letter::check),
         ("envelope", envelope::check),
         ("scanner", scanner::check),
+        ("wkb", wkb::check),
     ];
     for (name, check) in checks {
         let folders =
