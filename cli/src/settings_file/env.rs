@@ -55,7 +55,7 @@ fn load_file() -> Result<(), Failure> {
     let text = std::fs::read_to_string(&path).map_err(|error| cannot(error.to_string()))?;
     for (name, value) in variables(&text).map_err(cannot)? {
         if env::var_os(name).is_none() {
-            set(name, value);
+            set(name, &value);
         }
     }
     Ok(())
@@ -109,40 +109,151 @@ fn found() -> Option<PathBuf> {
         .find(|path| path.is_file())
 }
 
-/// Parses lines `NAME=value`. Empty lines and lines that begin with `#` are skipped. A value can
-/// have quotes around it.
-fn variables(text: &str) -> Result<Vec<(&str, &str)>, String> {
-    let lines = text.lines().map(str::trim).enumerate();
-    let lines = lines.filter(|(_, line)| !line.is_empty() && !line.starts_with('#'));
-    lines
-        .map(|(at, line)| {
-            let line = line.strip_prefix("export ").unwrap_or(line);
-            let (name, value) = line
-                .split_once('=')
-                .filter(|(name, _)| !name.trim().is_empty())
-                .ok_or_else(|| format!("line {} has no NAME=value", at + 1))?;
-            let value = value.trim();
-            let quoted = ['"', '\'']
-                .into_iter()
-                .find_map(|quote| value.strip_prefix(quote)?.strip_suffix(quote));
-            Ok((name.trim(), quoted.unwrap_or(value)))
-        })
-        .collect()
+/// Parses lines `NAME=value`. Empty lines and lines that begin with `#` are skipped.
+///
+/// Values are literal, because they can be passwords: there are no escapes and no substitutions.
+/// Parsers of the dotenv format have both. An error never contains a part of the text.
+fn variables(text: &str) -> Result<Vec<(&str, String)>, String> {
+    let lines: Vec<&str> = text.lines().collect();
+    if let Some(at) = lines.iter().position(|line| line.contains('\0')) {
+        return Err(format!("line {} has a NUL character", at + 1));
+    }
+    let mut found = Vec::new();
+    let mut read = 0;
+    while let Some(line) = lines.get(read).map(|line| line.trim()) {
+        read += 1;
+        if line.is_empty() || line.starts_with('#') {
+            continue;
+        }
+        let line = line.strip_prefix("export ").unwrap_or(line);
+        let (name, first) = line
+            .split_once('=')
+            .filter(|(name, _)| !name.trim().is_empty())
+            .ok_or_else(|| format!("line {read} has no NAME=value"))?;
+        let (value, more_lines) =
+            quoted(first.trim(), &lines[read..]).unwrap_or_else(|| (unquoted(first).to_owned(), 0));
+        found.push((name.trim(), value));
+        read += more_lines;
+    }
+    Ok(found)
+}
+
+/// Returns a value without its quotes, and how many of the `following` lines belong to it. Returns
+/// `None` if the value has no quotes around it.
+fn quoted(first: &str, following: &[&str]) -> Option<(String, usize)> {
+    let quote = first.chars().next().filter(|c| matches!(c, '"' | '\''))?;
+    let first = &first[1..];
+    let closed = |line| {
+        let mut ends = std::iter::once(line).chain(before_comments(line));
+        ends.find_map(|text: &str| text.trim_end().strip_suffix(quote))
+    };
+    if let Some(value) = closed(first) {
+        return Some((value.to_owned(), 0));
+    }
+    // A quote that pairs with another one in its line neither opens nor closes several lines.
+    let is_paired = |text: &&str| has_pairs_of(quote, text);
+    let first = Some(first).filter(is_paired)?;
+    let mut lines = following.iter().enumerate();
+    let (at, last) = lines.find_map(|(at, line)| Some((at, closed(line).filter(is_paired)?)))?;
+    let lines = [&[first], &following[..at], &[last]].concat();
+    Some((lines.join("\n"), at + 1))
+}
+
+/// Returns a value without its comment. A `#` in a string of JSON begins no comment.
+fn unquoted(value: &str) -> &str {
+    let before = before_comments(value).find(|before| has_pairs_of('"', before));
+    before.unwrap_or(value).trim()
+}
+
+/// Returns the text before each `#` that can begin a comment: it has white space on both sides.
+fn before_comments(line: &str) -> impl Iterator<Item = &str> {
+    line.match_indices('#').filter_map(|(at, _)| {
+        let (before, after) = (&line[..at], &line[at + 1..]);
+        (before.ends_with(char::is_whitespace) && after.starts_with(char::is_whitespace))
+            .then_some(before)
+    })
+}
+
+fn has_pairs_of(quote: char, text: &str) -> bool {
+    text.matches(quote).count().is_multiple_of(2)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
+    /// Returns the variables of a text as `NAME=value`.
+    fn parsed(text: &str) -> Vec<String> {
+        let all = variables(text).unwrap().into_iter();
+        all.map(|(name, value)| format!("{name}={value}")).collect()
+    }
+
     #[test]
     fn lines_are_names_and_values() {
-        let text = "# brokers\nGEOCLAIM_BROKERS=a:9092\n\nexport X = \"b c\"\nY='='\n";
-        let expected = [("GEOCLAIM_BROKERS", "a:9092"), ("X", "b c"), ("Y", "=")];
-        assert_eq!(variables(text).unwrap(), expected);
+        let text = "# brokers\nGEOCLAIM_BROKERS=a:9092\n\nexport X = \"b c\"\r\nY='='\r\nZ=\n";
         assert_eq!(
-            variables("a=1\nnothing").unwrap_err(),
-            "line 2 has no NAME=value"
+            parsed(text),
+            ["GEOCLAIM_BROKERS=a:9092", "X=b c", "Y==", "Z="]
         );
+    }
+
+    #[test]
+    fn values_are_literal() {
+        for value in [
+            "pa$word${HOME}",
+            "#secret",
+            "a#b",
+            "a #1",
+            "a# b",
+            r"a\b\\c\n\",
+            "it's",
+            "'tis",
+            "\"",
+            r#""a"b"#,
+            r#"say "two words""#,
+            r#"{"a": "b # c", "d": 1}"#,
+        ] {
+            for quote in ["", "'", "\""] {
+                let text = format!("P={quote}{value}{quote}\nQ='x'\nR=\"y\"\n");
+                assert_eq!(parsed(&text), [&format!("P={value}"), "Q=x", "R=y"]);
+            }
+        }
+    }
+
+    #[test]
+    fn a_comment_can_follow_a_value() {
+        for (line, expected) in [
+            ("A=data # my folder", "A=data"),
+            ("A=it's\t# one # two", "A=it's"),
+            ("A= # none", "A="),
+            ("A='a # b'", "A=a # b"),
+            ("A='a # b' # c", "A=a # b"),
+            (r#"A={"a": " # "} # JSON"#, r#"A={"a": " # "}"#),
+        ] {
+            assert_eq!(parsed(line), [expected]);
+        }
+    }
+
+    #[test]
+    fn a_quoted_value_can_have_several_lines() {
+        for (text, expected) in [
+            ("A=\"a=1\nb=$2\"\nB=3", "A=a=1\nb=$2"),
+            ("A='\r\n# a\r\n\r\n b\r\n' # c\r\nB=3", "A=\n# a\n\n b\n"),
+            ("A=\"a=\"1\";\nb=\"2\"\nc\"\nB=3", "A=a=\"1\";\nb=\"2\"\nc"),
+        ] {
+            assert_eq!(parsed(text), [expected, "B=3"]);
+        }
+    }
+
+    #[test]
+    fn an_error_names_the_line_and_not_its_text() {
+        for (text, error) in [
+            ("a=1\nsecret", "line 2 has no NAME=value"),
+            ("a='1\n2'\n=secret", "line 3 has no NAME=value"),
+            ("a=sec\0ret", "line 1 has a NUL character"),
+        ] {
+            assert_eq!(variables(text).unwrap_err(), error);
+        }
     }
 
     #[test]
