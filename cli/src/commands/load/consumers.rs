@@ -197,13 +197,8 @@ impl Drop for ConsumerProcess {
 #[cfg(target_os = "linux")]
 #[allow(unsafe_code, reason = "the standard library cannot do this")]
 fn end_with_parent(command: &mut Command) {
-    let request = || {
-        // SAFETY: the call has no pointers, and is allowed between fork and exec.
-        match unsafe { libc::prctl(libc::PR_SET_PDEATHSIG, libc::SIGTERM) } {
-            0 => Ok(()),
-            _ => Err(std::io::Error::last_os_error()),
-        }
-    };
+    use rustix::process::{Signal, set_parent_process_death_signal};
+    let request = || Ok(set_parent_process_death_signal(Some(Signal::TERM))?);
     // SAFETY: `request` allocates no memory and takes no lock.
     unsafe { command.pre_exec(request) };
 }
@@ -211,10 +206,11 @@ fn end_with_parent(command: &mut Command) {
 #[cfg(not(target_os = "linux"))]
 fn end_with_parent(_command: &mut Command) {}
 
-#[allow(unsafe_code, reason = "the standard library can only kill a process")]
+/// Sends SIGTERM to a child that was not waited for, so that its id is not in use again.
 fn terminate(process: u32) {
-    if let Ok(process) = i32::try_from(process) {
-        // SAFETY: the process is a child that was not waited for, so its id is not in use again.
-        unsafe { libc::kill(process, libc::SIGTERM) };
+    use rustix::process::{Pid, Signal, kill_process};
+    if let Some(process) = i32::try_from(process).ok().and_then(Pid::from_raw) {
+        // Fails only if the child has ended.
+        let _ = kill_process(process, Signal::TERM);
     }
 }
