@@ -54,7 +54,7 @@ fn crates_depend_only_on_lower_layers() {
     assert_eq!(ours("geoclaim-producer"), base);
     assert_eq!(ours("geoclaim-consumer"), base);
     for library in ["geoclaim-common", "geoclaim-producer", "geoclaim-consumer"] {
-        for foreign in ["clap", "tracing-subscriber", "indicatif", "anyhow"] {
+        for foreign in ["clap", "tracing-subscriber", "indicatif", "anyhow", "ring"] {
             assert!(
                 !dependencies[library].iter().any(|name| name == foreign),
                 "{library} depends on {foreign}"
@@ -63,56 +63,53 @@ fn crates_depend_only_on_lower_layers() {
     }
 }
 
-/// Returns the path of each source file of the libraries and the binary, relative to the workspace,
-/// and its code.
-fn sources() -> Vec<(String, String)> {
+/// Folders with the code of the libraries and the binary.
+const PRODUCT: [&str; 8] = [
+    "src",
+    "geometry/src",
+    "common/src",
+    "producer/src",
+    "consumer/src",
+    "load/src",
+    "map/src",
+    "cli/src",
+];
+
+/// Returns the path of each Rust file in these folders, relative to the workspace, and its text
+/// without comment lines.
+fn rust_files(folders: &[&str]) -> Vec<(String, String)> {
     let mut found = Vec::new();
-    let mut folders: Vec<PathBuf> = [
-        "geometry/src",
-        "common/src",
-        "producer/src",
-        "consumer/src",
-        "load/src",
-        "map/src",
-        "cli/src",
-    ]
-    .iter()
-    .map(|folder| workspace().join(folder))
-    .collect();
+    let mut folders: Vec<PathBuf> = folders.iter().map(|name| workspace().join(name)).collect();
     while let Some(folder) = folders.pop() {
-        for entry in std::fs::read_dir(&folder)
-            .unwrap()
-            .map(|entry| entry.unwrap().path())
-        {
-            if entry.is_dir() {
-                folders.push(entry);
-            } else if entry.extension().is_some_and(|end| end == "rs")
-                && !entry.ends_with("tests.rs")
-            {
-                let name = entry
-                    .strip_prefix(workspace())
-                    .unwrap()
-                    .to_string_lossy()
-                    .into_owned();
-                found.push((name, code(&entry)));
+        for entry in std::fs::read_dir(&folder).unwrap() {
+            let path = entry.unwrap().path();
+            if path.is_dir() && !path.ends_with("target") {
+                folders.push(path);
+            } else if path.extension().is_some_and(|end| end == "rs") {
+                let name = path.strip_prefix(workspace()).unwrap().to_string_lossy();
+                found.push((name.into_owned(), code(&path)));
             }
         }
     }
     found
 }
 
-/// Returns the code of a file, without comment lines and without the tests at its end.
 fn code(path: &Path) -> String {
     let text = std::fs::read_to_string(path).unwrap();
-    let text = text
-        .split("#[cfg(test)]\nmod tests")
-        .next()
-        .unwrap()
-        .to_owned();
     text.lines()
         .filter(|line| !line.trim_start().starts_with("//"))
         .map(|line| format!("{line}\n"))
         .collect()
+}
+
+/// Returns the files of the libraries and the binary, without their tests.
+fn sources() -> Vec<(String, String)> {
+    let mut files = rust_files(&PRODUCT);
+    files.retain(|(name, _)| !name.ends_with("/tests.rs"));
+    for (_, text) in &mut files {
+        text.truncate(text.find("#[cfg(test)]\nmod tests").unwrap_or(text.len()));
+    }
+    files
 }
 
 fn naming(words: &[&str]) -> Vec<String> {
@@ -134,7 +131,8 @@ fn each_external_api_is_used_in_one_place() {
         "{:?}",
         naming(&["rdkafka"])
     );
-    assert_eq!(naming(&["use wide::"]), ["consumer/src/areas/tree/node.rs"]);
+    assert_eq!(naming(&["rstar"]), ["consumer/src/areas/box_tree.rs"]);
+    assert_eq!(naming(&["geozero"]), ["producer/src/wkb/mod.rs"]);
     assert_eq!(
         naming(&["proj4rs"]),
         ["geometry/src/reproject/transform.rs"]
@@ -193,11 +191,21 @@ fn the_pure_core_is_neither_async_nor_does_it_do_io() {
 
 #[test]
 fn no_test_is_ignored_and_no_debugging_macro_is_left() {
-    for (name, text) in sources() {
-        assert!(!text.contains("#[ignore"), "{name}");
-        for word in ["todo!(", "unimplemented!(", "dbg!("] {
-            assert!(!text.contains(word), "{name} has {word}");
-        }
+    let mut files = rust_files(&PRODUCT);
+    files.extend(rust_files(&["tests"]));
+    // The words are in two parts, so that this file does not contain them.
+    let words = [
+        concat!("#[", "ignore"),
+        concat!(", ignore", ")]"),
+        concat!(", ignore", " = \""),
+        concat!("todo", "!("),
+        concat!("unimplemented", "!("),
+        concat!("dbg", "!("),
+    ];
+    for word in words {
+        let found = files.iter().filter(|(_, text)| text.contains(word));
+        let found: Vec<&String> = found.map(|(name, _)| name).collect();
+        assert!(found.is_empty(), "{word} is in {found:?}");
     }
 }
 
@@ -207,7 +215,6 @@ fn unsafe_code_is_in_few_files() {
         "cli/src/allocator.rs",
         "cli/src/commands/load/consumers.rs",
         "cli/src/settings_file/env.rs",
-        "common/src/kafka/native/consumer.rs",
         "common/src/kafka/native/gzip.rs",
         "common/src/kafka/native/mod.rs",
         "common/src/spool/buffer.rs",
