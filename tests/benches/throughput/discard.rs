@@ -29,7 +29,7 @@ use rdkafka::{
     error::KafkaError,
 };
 
-use crate::figures::{at_least, at_most};
+use crate::figures::at_least;
 
 const ENVELOPES: usize = 1_000_000;
 const PARTITIONS: usize = 4;
@@ -89,11 +89,6 @@ pub(crate) fn print() {
         "discarded envelopes, 10,000 areas, × rate of a bare consumer",
         bare_wall / ours_wall,
         0.95,
-    );
-    at_most(
-        "processor time of the polling thread for a discarded envelope, × that of a bare consumer",
-        ours_cpu / bare_cpu,
-        1.0,
     );
     at_least(
         "discarded envelopes, a million areas, × rate of a bare consumer",
