@@ -23,6 +23,7 @@ use crate::{
 };
 
 #[derive(Debug, Args)]
+#[command(mut_arg("spool", |spool| spool.alias("spill")))]
 pub(crate) struct SweepArgs {
     /// Delete the bodies that an earlier run planned, if the grace period is over. By default, the
     /// sweep only plans
@@ -36,7 +37,7 @@ pub(crate) struct SweepArgs {
     rate: u32,
     /// Ignore a record that cannot be decoded, after you have checked it. Digests in it still count
     /// as references
-    #[arg(long, value_name = "TOPIC/PARTITION/OFFSET")]
+    #[arg(long, alias = "looked-at", value_name = "TOPIC/PARTITION/OFFSET")]
     ignore_record: Vec<String>,
     /// Forget a deleted topic, so that the sweep no longer requires it. TOPIC@CLUSTER is a topic of
     /// another Kafka cluster
