@@ -1,0 +1,71 @@
+//! Tests that the program accepts the commands, options and variables of both releases.
+
+use std::collections::BTreeSet;
+
+use super::fixture::{EARLIER_RELEASE, Folder, RELEASE, assert_none_lost, recorded};
+
+fn of_both_releases(list: &str) -> BTreeSet<String> {
+    let lists = [RELEASE, EARLIER_RELEASE].map(|release| recorded(release, list));
+    lists.into_iter().flatten().collect()
+}
+
+#[test]
+fn every_command_option_and_value_is_accepted() {
+    let folder = Folder::new();
+    // The program refuses a wrong argument before it reaches --help.
+    let refusal = |line: String| {
+        let run = folder.run(&format!("{line} --help"));
+        let reason = run.stderr.lines().next().unwrap_or_default();
+        (run.code() != 0).then(|| format!("{line}: {reason}"))
+    };
+    assert!(refusal("consume --on-left=nothing".to_owned()).is_some());
+    let mut lines = of_both_releases("options.txt");
+    // The earlier release also accepted a reason that no dead letter can have.
+    lines.remove("redrive --reason=x");
+    assert_none_lost(&lines.into_iter().filter_map(refusal).collect::<Vec<_>>());
+}
+
+#[test]
+fn the_earlier_options_of_sweep_are_hidden_aliases() {
+    let folder = Folder::new();
+    let help = folder.run("sweep --help").stdout;
+    for (alias, option) in [("--looked-at", "--ignore-record"), ("--spill", "--spool")] {
+        let error = folder.run(&format!("sweep {alias}")).stderr;
+        let expected = format!("a value is required for '{option} ");
+        assert!(error.contains(&expected), "{error}");
+        assert!(help.contains(option) && !help.contains(alias), "{help}");
+    }
+    for command in ["publish", "consume", "plan", "extent"] {
+        let error = folder.run(&format!("{command} --spill=x --help")).stderr;
+        assert!(error.contains("unexpected argument '--spill'"), "{error}");
+    }
+}
+
+#[test]
+fn every_variable_still_sets_an_option() {
+    let folder = Folder::new();
+    let is_lost = |line: &String| {
+        let (command, variable) = line.rsplit_once(' ').unwrap();
+        let help = folder.run(&format!("{command} --help")).stdout;
+        let mut words = help.split([' ', '\n', '=', ']']);
+        !words.any(|word| word == variable)
+    };
+    let lines = of_both_releases("variables.txt").into_iter();
+    assert_none_lost(&lines.filter(is_lost).collect::<Vec<_>>());
+}
+
+#[test]
+fn the_variables_without_an_option_are_read() {
+    let mut folder = Folder::new();
+    folder.set("GEOCLAIM_KAFKA_PROPERTIES", "no property");
+    // Without a topic, the command ends before it connects.
+    let run = folder.run("sweep --brokers 127.0.0.1:1");
+    assert_eq!(run.code(), 2, "{}", run.stderr);
+    assert!(run.stderr.contains("GEOCLAIM_KAFKA_PROPERTIES"));
+
+    let mut folder = Folder::of(RELEASE);
+    let consume = "consume --local local -e --aoi=8,47,9,48 --sink stdout:";
+    assert!(!folder.run(consume).stderr.contains(" INFO "));
+    folder.set("GEOCLAIM_LOG", "info");
+    assert!(folder.run(consume).stderr.contains(" INFO "));
+}

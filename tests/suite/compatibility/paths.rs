@@ -1,0 +1,92 @@
+//! Each path that the crate `geoclaim` had in the release. The suite does not compile if one is
+//! lost. cargo-semver-checks cannot see them, because they are re-exports from other crates.
+//!
+//! Written by `tests/compatibility/record-paths`.
+#![allow(unused_imports, deprecated)]
+
+use geoclaim::areas::watch::{self as _, Reload as _, watch as _};
+use geoclaim::areas::{
+    self as _, Area as _, AreaError as _, AreaIndex as _, AreaMatch as _, AreaSet as _,
+    AreaSetDigest as _, LiveAreas as _, parse_areas as _, parse_box as _, refine as _,
+    refine_places as _,
+};
+use geoclaim::geometry::bbox::{self as _, Bbox as _, InvalidBbox as _};
+use geoclaim::geometry::chunks::{self as _, Chunk as _, Chunks as _, reduce as _};
+use geoclaim::geometry::cover::{self as _, Cells as _, Cover as _, InvalidCells as _, holds as _};
+use geoclaim::geometry::extent::{
+    self as _, EdgeTracker as _, Extent as _, LongEdges as _, MeasureOptions as _, RingEnd as _,
+    holds as _, measure as _, measure_in_chunks as _, planar_longitudes as _, turns_of as _,
+};
+use geoclaim::geometry::geojson::{
+    self as _, BodyCrs as _, Cursor as _, Epsg as _, GeoJsonType as _, GeometryType as _,
+    LineGroup as _, MemberRanges as _, Position as _, ScanError as _, ScanOptions as _,
+    Validity as _, Visitor as _, check_crs as _, is_wgs84 as _, member as _, scalar_text as _,
+    scan as _,
+};
+use geoclaim::geometry::limits::{
+    self as _, COLLECTION_DEPTH as _, COVER_BYTES as _, JSON_DEPTH as _, LONGITUDE_DEGREES as _,
+    ORDINATE_MAGNITUDE as _,
+};
+use geoclaim::geometry::reproject::{
+    self as _, TOLERANCE_DEGREES as _, Transform as _, named as _, scan as _,
+};
+use geoclaim::geometry::{self as _, Bbox as _};
+use geoclaim::kafka::{
+    self as _, Cleanup as _, DEFAULT_MESSAGE_BYTES as _, DeliveredPosition as _,
+    EmbeddedBroker as _, Follower as _, GroupReader as _, GroupState as _, InputTopic as _,
+    KafkaProperties as _, KafkaSettings as _, KafkaTopic as _, KafkaWriter as _, Membership as _,
+    NewTopic as _, PartitionBounds as _, REFUSED_PROPERTIES as _, TimestampType as _,
+    TopicFacts as _, TransactionRecord as _, TransactionalWriter as _, UnreadableRecords as _,
+    begin_at as _, bounds as _, ensure_topic as _, facts_of_existing as _, group_progress as _,
+    group_state as _, read_everything as _, read_record as _, read_topic as _, tail_topic as _,
+    topic_facts as _,
+};
+use geoclaim::sink::clipping::{self as _, ClippingSink as _};
+use geoclaim::sink::gpkg::rusqlite::{self as _};
+use geoclaim::sink::gpkg::{
+    self as _, GeoPackageHook as _, GeoPackageSink as _, LAYER as _, gpkg_geometry as _,
+};
+use geoclaim::sink::kafka::{
+    self as _, Emit as _, MAX_EVENTS as _, OutputTopic as _, TopicSink as _,
+};
+use geoclaim::sink::lines::{self as _, LineSink as _};
+use geoclaim::sink::object::{
+    self as _, ClipParameters as _, Existing as _, ObjectSink as _, PIPELINE as _,
+};
+use geoclaim::sink::postgis::tokio_postgres::{self as _};
+use geoclaim::sink::postgis::{self as _, PostgisHook as _, PostgisSink as _};
+use geoclaim::sink::side_effect::{
+    self as _, RecoveryReport as _, SideEffect as _, SideEffectSink as _, SideEffectStatus as _,
+    sweep as _,
+};
+use geoclaim::sink::{
+    self as _, Change as _, ChangeKind as _, Effect as _, FeatureState as _, Features as _,
+    LineSink as _, MatchedEnvelope as _, OnLeft as _, Sink as _,
+};
+use geoclaim::store::layout::{
+    self as _, BODIES as _, BOUNDARY as _, CLOCKS as _, DAMAGED as _, FEATURE_LISTS as _,
+    FOLDERS as _, JOBS as _, LEASES as _, RUNS as _, SELF_TESTS as _, SWEEP as _, SWEEP_PLAN as _,
+    TOPICS as _,
+};
+use geoclaim::store::{
+    self as _, Bucket as _, DamagedBodies as _, LONGEST_URL as _, Lifecycle as _, Store as _,
+    StoreClock as _, Upload as _, check as _, check_access as _, check_creates as _,
+    check_updates as _, download as _, exists as _, fault_of as _, found as _, is_remote as _,
+    mark_damaged as _, open as _, open_existing as _, open_without_retries as _, read as _,
+    unmark_damaged as _, update as _,
+};
+use geoclaim::stream::file::{self as _, FileTopic as _, FileWriter as _};
+use geoclaim::stream::{
+    self as _, Assignment as _, Decide as _, Decision as _, EnvelopeSource as _,
+    EnvelopeWriter as _, FileTopic as _, GroupPosition as _, GroupProgress as _, Header as _,
+    IncomingRecord as _, IntoSource as _, LogPosition as _, MemorySource as _, MemoryTopic as _,
+    OutgoingRecord as _, PartitionProgress as _, PassThroughPrefilter as _, PendingWrite as _,
+    PolledSource as _, Prefilter as _, RecordDefect as _, RecordView as _, ReplayFrom as _,
+    SourceEnd as _, SourceItem as _, SourceSettings as _, StoredRecord as _, TailStart as _,
+    Ticket as _, TicketResult as _, TopicProperties as _, Watermark as _,
+};
+use geoclaim::{
+    self as _, AreaSet as _, ConsumeReport as _, ConsumeSettings as _, Consumer as _,
+    DeadLetters as _, Envelope as _, Fault as _, FaultKind as _, IdRule as _, Problem as _,
+    PublishReport as _, PublishSettings as _, Publisher as _, Source as _, geometry as _,
+};
