@@ -6,7 +6,7 @@
 
 use std::{error::Error, fmt, time::Duration};
 
-use crate::limits;
+use crate::{Setting, limits};
 
 /// Kind of a fault, which decides how the caller continues.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -106,11 +106,35 @@ impl Fault {
         Self::new(FaultKind::Configuration, detail)
     }
 
+    /// Names a setting whose change can remove the fault.
+    #[must_use]
+    pub fn about(self, setting: Setting) -> Self {
+        Self::new(self.kind, setting.after(self.detail))
+    }
+
+    /// Returns the settings whose change can remove the fault.
+    pub fn settings(&self) -> Vec<Setting> {
+        Setting::split(&self.detail).1
+    }
+
+    /// Returns the detail without the names of the [settings](Self::settings).
+    pub fn message(&self) -> &str {
+        Setting::split(&self.detail).0
+    }
+
+    /// Adds further advice to the detail, before the names of the settings.
+    #[must_use]
+    pub fn advising(self, advice: &str) -> Self {
+        let advised = Self::new(self.kind, format!("{}; {advice}", self.message()));
+        self.settings().into_iter().fold(advised, Self::about)
+    }
+
     /// Returns the detail as one line for a log or a dead letter. Control characters are escaped,
     /// and the text is cut after about [`limits::ERROR_TEXT_BYTES`].
     pub fn one_line(&self) -> String {
         let mut line = String::new();
-        for character in self.detail.chars() {
+        let (message, settings) = Setting::split(&self.detail);
+        for character in message.chars() {
             if line.len() >= limits::ERROR_TEXT_BYTES {
                 line.push('…');
                 break;
@@ -121,7 +145,9 @@ impl Fault {
                 line.push(character)
             }
         }
-        line
+        settings
+            .into_iter()
+            .fold(line, |line, setting| setting.after(line))
     }
 }
 

@@ -34,6 +34,7 @@ pub mod lease;
 pub mod limits;
 mod lock;
 pub mod retention;
+mod setting;
 pub mod spool;
 #[cfg(feature = "sqlite")]
 pub mod sqlite;
@@ -50,4 +51,5 @@ pub use digest::Digest;
 pub use encoding::Encoding;
 pub use envelope::Envelope;
 pub use fault::{Fault, FaultKind};
+pub use setting::Setting;
 pub use spool::Spool;

@@ -23,6 +23,7 @@ pub struct ConsumerBuilder {
     cache: Option<Arc<BodyCache>>,
     clock: Arc<dyn Clock>,
     counters: Arc<ConsumeCounters>,
+    closes_sink: bool,
 }
 
 impl ConsumerBuilder {
@@ -36,6 +37,7 @@ impl ConsumerBuilder {
             cache: None,
             clock: Arc::new(SystemClock),
             counters: Arc::default(),
+            closes_sink: true,
         }
     }
 
@@ -80,6 +82,12 @@ impl ConsumerBuilder {
         self
     }
 
+    /// Leaves the sink open at the end of the run. The caller must then close it.
+    pub fn without_closing(mut self) -> Self {
+        self.closes_sink = false;
+        self
+    }
+
     /// Builds the consumer.
     ///
     /// # Errors
@@ -98,6 +106,7 @@ impl ConsumerBuilder {
             features: Arc::default(),
             clock: self.clock,
             counters: self.counters,
+            closes_sink: self.closes_sink,
         })
     }
 }

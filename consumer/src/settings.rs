@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use geoclaim_common::{Fault, Spool, fault::RetrySettings, limits};
+use geoclaim_common::{Fault, Setting, Spool, fault::RetrySettings, limits};
 
 use crate::resolve::BodyBudgets;
 
@@ -91,16 +91,21 @@ impl ConsumeSettings {
     /// [`geoclaim_common::FaultKind::Configuration`] if a setting is 0 that must be above 0, or the
     /// memory budget is below 64 KiB.
     pub fn validate(&self) -> Result<(), Fault> {
-        if self.concurrency == 0 || self.batch_events == 0 || self.body_bytes == 0 {
-            return Err(Fault::configuration(
-                "cannot consume: concurrency, batch_events and body_bytes must be above 0; raise the one that is 0",
-            ));
+        let zero = |what| Fault::configuration(format!("cannot consume: {what} is 0; raise it"));
+        if self.concurrency == 0 {
+            return Err(zero("the concurrency").about(Setting::Concurrency));
+        }
+        if self.body_bytes == 0 {
+            return Err(zero("the maximum size of a body").about(Setting::BodyBytes));
+        }
+        if self.batch_events == 0 {
+            return Err(zero("batch_events"));
         }
         if self.budget_bytes < MIN_BUDGET {
             return Err(Fault::configuration(format!(
                 "cannot consume with a memory budget of {} bytes: records need at least 64 KiB; raise it, for example to 64MiB",
                 self.budget_bytes
-            )));
+            )).about(Setting::BudgetBytes));
         }
         Ok(())
     }

@@ -191,6 +191,8 @@ impl LoadTest {
         };
         let publisher = Publisher::builder(store, Arc::clone(&writer))
             .settings(settings)
+            // No later run has this name, so the store need not keep its history.
+            .history(geoclaim_producer::RunHistory::new(run))
             .build()?;
         let (deletions, sent_deletions) = mpsc::unbounded_channel();
         let deleting = tokio::spawn(send_all(writer, sent_deletions));

@@ -1,6 +1,6 @@
 //! Ids of features, and names of runs.
 
-use geoclaim_common::{Digest, envelope::check_id, limits};
+use geoclaim_common::{Digest, Setting, envelope::check_id, limits};
 use geoclaim_geometry::geojson::{MemberRanges, member, scalar_text};
 
 /// Length of an id that is made from a digest.
@@ -64,8 +64,9 @@ impl IdRule {
                 Self::Property(name) => format!(
                     "cannot use the property {name:?} as the id: it has no string or number"
                 ),
-                _ => "the feature has no id; set id_rule to use a property or the feature's index"
-                    .to_owned(),
+                _ => Setting::IdRule.after(
+                    "the feature has no id; take the id from a property, or from the content",
+                ),
             }),
         }
     }
@@ -81,6 +82,11 @@ pub(crate) fn number_id(number: String) -> String {
 /// Returns a new unique name for a run.
 pub fn new_run() -> String {
     uuid::Uuid::now_v7().to_string()
+}
+
+/// Returns whether a run has a name of its own, and not one like those of [`new_run`].
+pub fn is_named(run: &str) -> bool {
+    !uuid::Uuid::try_parse(run).is_ok_and(|id| id.get_version_num() == 7)
 }
 
 #[cfg(test)]
@@ -135,7 +141,7 @@ mod tests {
         .unwrap_err();
         assert_eq!(
             error,
-            "the feature has no id; set id_rule to use a property or the feature's index"
+            "the feature has no id; take the id from a property, or from the content (setting `id_rule`)"
         );
     }
 }

@@ -8,9 +8,15 @@ use crate::Fault;
 
 /// Properties that callers cannot set, each with the reason.
 pub const REFUSED_PROPERTIES: &[(&str, &str)] = &[
-    ("bootstrap.servers", "use the setting `brokers`"),
-    ("metadata.broker.list", "use the setting `brokers`"),
-    ("group.id", "use the setting `group`"),
+    (
+        "bootstrap.servers",
+        "name the brokers directly (setting `brokers`)",
+    ),
+    (
+        "metadata.broker.list",
+        "name the brokers directly (setting `brokers`)",
+    ),
+    ("group.id", "name the group directly (setting `group`)"),
     (
         "enable.idempotence",
         "without it, a retry could write a record twice or out of order",
@@ -45,7 +51,10 @@ pub const REFUSED_PROPERTIES: &[(&str, &str)] = &[
         "isolation.level",
         "records of aborted transactions must stay hidden",
     ),
-    ("enable.partition.eof", "use the source setting `end`"),
+    (
+        "enable.partition.eof",
+        "let the consumer stop at the end instead (setting `until_end`)",
+    ),
     (
         "partition.assignment.strategy",
         "all members of a group must use one strategy",

@@ -6,7 +6,7 @@ use std::time::Duration;
 use rdkafka::{ClientConfig, config::RDKafkaLogLevel};
 
 use super::{KafkaProperties, native, security, statistics};
-use crate::{Fault, limits};
+use crate::{Fault, Setting, limits};
 
 /// Default delivery timeout of a record, in milliseconds.
 const DELIVERY_MS: &str = "120000";
@@ -46,8 +46,9 @@ impl KafkaSettings {
     pub fn validate(&self) -> Result<(), Fault> {
         if self.brokers.trim().is_empty() {
             return Err(Fault::configuration(
-                "cannot connect to Kafka: the setting `brokers` is empty; set it to HOST:PORT",
-            ));
+                "cannot connect to Kafka: the list of brokers is empty; name one as HOST:PORT",
+            )
+            .about(Setting::Brokers));
         }
         self.properties.validate()
     }

@@ -84,8 +84,8 @@ impl StoreLocation {
 pub(super) fn missing_feature(url: &Url) -> Fault {
     let scheme = url.scheme();
     Fault::configuration(format!(
-        "cannot open store {scheme}://: its client is not compiled in; enable the feature aws, gcp or azure"
-    ))
+        "cannot open store {scheme}://: its client is not compiled in; build geoclaim with the feature aws, gcp or azure"
+    )).about(crate::Setting::CargoFeatures)
 }
 
 fn local(path: &Path, creates: bool) -> Result<Store, Fault> {

@@ -18,6 +18,7 @@ mod pieces;
 mod text;
 mod window;
 
+use geoclaim_common::Setting;
 use geoclaim_geometry::Bbox;
 pub(crate) use pieces::TextPieces;
 pub(crate) use window::{AreaCache, AreaWindows, WholeArea};
@@ -39,9 +40,9 @@ pub(crate) fn clip(
     // If only a part of the body was fetched, this is the length of that part.
     let length = state.body.bytes().len() as u64;
     if length > max_bytes && text::is_clipped(state, within, simplify_degrees) {
-        return Err(format!(
-            "cannot clip a body of {length} bytes: at most {max_bytes} bytes can be clipped in memory; raise the limit, which is half of --memory-budget"
-        ));
+        return Err(Setting::BudgetBytes.after(format!(
+            "cannot clip a body of {length} bytes: at most {max_bytes} bytes can be clipped in memory; raise the limit, which is half of the memory budget"
+        )));
     }
     text::clipped(state, &bbox, within, simplify_degrees)
 }

@@ -73,6 +73,7 @@ pub struct Consumer {
     pub(crate) features: Arc<FeatureIndex>,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) counters: Arc<ConsumeCounters>,
+    pub(crate) closes_sink: bool,
 }
 
 impl Consumer {
@@ -159,7 +160,10 @@ impl Consumer {
         // The sink closes last: the tasks may still write to it.
         stopped = stopped.or(tasks.finish().await);
         source.close(LAST_WORK).await;
-        let closed = self.sink.close().await;
+        let closed = match self.closes_sink {
+            true => self.sink.close().await,
+            false => Ok(()),
+        };
         let report = self.counters.report(started.elapsed().as_secs_f64());
         stopped.map_or(closed.map(|()| report), Err)
     }

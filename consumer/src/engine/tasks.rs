@@ -39,6 +39,7 @@ impl ConsumerTasks {
             features,
             clock,
             counters,
+            closes_sink: _,
         } = consumer.clone();
         let resolver = Resolver::new(
             store,

@@ -21,7 +21,7 @@ use std::{
 };
 
 use geoclaim_common::{
-    Clock, Envelope, Fault, FaultKind,
+    Clock, Envelope, Fault, FaultKind, Setting,
     clock::short_duration,
     envelope::Content,
     stream::{EnvelopeWriter, LogPosition, PendingWrite, StoredRecord},
@@ -319,10 +319,13 @@ impl Redrive {
         } = &self.settings;
         if letter.topic != *topic {
             report.of_another_topic += 1;
-            return Some(Fault::configuration(format!(
-                "the record came from topic {}; set `topic` to redrive it there",
-                letter.topic
-            )));
+            return Some(
+                Fault::configuration(format!(
+                    "the record came from topic {}; name that topic to redrive it there",
+                    letter.topic
+                ))
+                .about(Setting::Topic),
+            );
         }
         if letter.redrives >= *max_redrives {
             report.too_often += 1;

@@ -1,7 +1,7 @@
 //! Memory and disk budgets of bodies. A body reserves its share before it is fetched.
 
 use geoclaim_common::{
-    Budget, ClaimCheck, Fault, FaultKind, Spool, budget::Reservation, encoding, limits,
+    Budget, ClaimCheck, Fault, FaultKind, Setting, Spool, budget::Reservation, encoding, limits,
 };
 
 /// Limits for fetched bodies: size of one body, and memory and disk space of all.
@@ -55,20 +55,21 @@ impl BodyBudgets {
             return Err(Fault::new(
                 FaultKind::TooLarge,
                 format!(
-                    "cannot fetch a body of {} bytes: the maximum is {} bytes; raise `body_bytes` (--max-body)",
+                    "cannot fetch a body of {} bytes: the maximum is {} bytes; raise it",
                     claim.length, self.max_bytes
                 ),
-            ));
+            )
+            .about(Setting::BodyBytes));
         }
         let most = self.memory.all_bytes();
         if applying > most + most.min(limits::MEMORY_SLACK_BYTES) / 2 {
             return Err(Fault::new(
                 FaultKind::TooLarge,
                 format!(
-                    "cannot apply a body of {} bytes: the sink needs {applying} bytes of memory for it, and may use {most}; raise --memory-budget (`budget_bytes`)",
+                    "cannot apply a body of {} bytes: the sink needs {applying} bytes of memory for it, and may use {most}; raise the memory budget",
                     claim.length
                 ),
-            ));
+            ).about(Setting::BudgetBytes));
         }
         let is_spooled = self.spool.takes(claim.length);
         // Always disk space before memory. A holder of memory then waits for nothing, which rules

@@ -95,7 +95,7 @@ impl FeatureState {
     }
 
     /// Returns the body's properties, as JSON text.
-    pub(super) fn properties(&self) -> Option<&str> {
+    pub fn properties(&self) -> Option<&str> {
         let range = self.members.properties.clone()?;
         std::str::from_utf8(&self.body.bytes()[range]).ok()
     }

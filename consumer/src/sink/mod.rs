@@ -14,6 +14,7 @@ mod attributes;
 mod change;
 #[cfg(feature = "clip")]
 pub mod clipping;
+mod emit;
 #[cfg(feature = "gpkg")]
 pub mod gpkg;
 #[cfg(feature = "kafka")]
@@ -34,6 +35,7 @@ use async_trait::async_trait;
 use geoclaim_common::{Fault, stream::PartitionProgress};
 
 pub use change::{Change, ChangeKind, Effect, FeatureState, MatchedEnvelope, OnLeft};
+pub use emit::Emit;
 pub use lines::LineSink;
 
 pub use crate::feature_index::Features;

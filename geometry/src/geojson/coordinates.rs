@@ -306,7 +306,7 @@ fn out_of_range(at: usize, x: f64, y: f64) -> ScanError {
     let hint = if x.abs() <= 90.0 && y.abs() <= 180.0 {
         "; the axes may be swapped: GeoJSON positions are [longitude, latitude]"
     } else {
-        "; expected [longitude, latitude] in degrees: for projected coordinates, set `crs` to EPSG:n"
+        "; expected [longitude, latitude] in degrees: for projected coordinates, declare their reference system as EPSG:n (setting `crs`)"
     };
     ScanError::new(at, format!("latitude {y} is outside -90 to 90{hint}"))
 }

@@ -30,7 +30,7 @@ mod visit;
 use std::{fmt, ops::Range};
 
 pub use crs::{Epsg, check_crs, is_wgs84};
-pub use cursor::Cursor;
+pub use cursor::{Cursor, Key};
 pub use grammar::scan;
 pub use lines::LineGroup;
 pub(crate) use lines::{bounds_of_positions, less, more};

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use geoclaim_common::{
-    Fault, Timestamp,
+    Fault, Setting, Timestamp,
     kafka::{Cleanup, KafkaSettings, TimestampType, TopicFacts, topic_facts},
     limits,
     retention::{self, LogRetention, body_lifetime, readable_for},
@@ -278,7 +278,7 @@ fn expires(lifecycle: &Lifecycle, boundary: Duration) -> Finding {
         Lifecycle::Wrong(why) => Finding::wrong(check, &**why),
         Lifecycle::Unknown(why) => Finding::unknown(
             check,
-            format!("the lifecycle is unknown ({why}); set `lifecycle`"),
+            Setting::Lifecycle.after(format!("the lifecycle is unknown ({why}); say after which time the bucket deletes bodies, or never")),
         ),
     }
 }

@@ -6,7 +6,7 @@
 use std::fmt;
 
 use base64::{Engine as _, prelude::BASE64_STANDARD};
-use geoclaim_common::Timestamp;
+use geoclaim_common::{Setting, Timestamp};
 use geoclaim_geometry::geojson::Epsg;
 use serde::de::{Deserialize, Deserializer, MapAccess, Visitor};
 use serde_json::{Map, Value, json};
@@ -56,7 +56,7 @@ pub(super) fn convert(
         (Some("m"), _) => ForeignChange::Nothing,
         (Some("t"), _) => {
             return Err(
-                "the table was truncated; delete its features with publish --delete ID".into(),
+                Setting::Delete.after("the table was truncated; delete its features by their ids")
             );
         }
         (op, _) => return Err(format!("unknown operation {op:?} of Debezium")),

@@ -30,7 +30,7 @@ use serde_json::{Map, Value, json};
 
 use crate::wkb;
 use geometry_column::GeometryColumn;
-pub use remote::{RemoteFile, remote_files};
+pub use remote::{RemoteFile, RemoteReader, remote_files};
 use values::{is_readable, to_json, type_of};
 
 /// First bytes of a Parquet file.

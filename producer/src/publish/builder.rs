@@ -44,8 +44,8 @@ impl PublisherBuilder {
     }
 
     /// Sets the history of the run. An unchanged feature then keeps its event id. Set
-    /// [`PublishSettings::run`] to the same name, because the report shows that one. Default: no
-    /// stored history.
+    /// [`PublishSettings::run`] to the same name, because the report shows that one. Default: the
+    /// history in the store if the run has a name, without the events of a killed publisher.
     pub fn history(mut self, history: RunHistory) -> Self {
         self.history = Some(history);
         self

@@ -3,9 +3,9 @@
 use std::{collections::HashSet, future::Future, pin::pin, sync::Arc, time::Duration};
 
 use ::metrics::{counter, histogram};
-use futures_util::{StreamExt, stream};
+use futures_util::{Stream, StreamExt, stream};
 use geoclaim_common::{
-    Body, Fault, FaultKind,
+    Body, Fault, FaultKind, Setting,
     clock::Stopwatch,
     limits,
     telemetry::{metrics, trace},
@@ -56,6 +56,20 @@ pub(super) struct DeliveryOutcome {
     outcome: Result<Result<(), Fault>, Fault>,
 }
 
+/// Prepares the input concurrently, and returns the events in its order. This is not a method,
+/// because the compiler then cannot prove that a run is `Send`.
+fn prepared(
+    publisher: &Publisher,
+    putter: &Arc<Putter>,
+    mut fed: mpsc::Receiver<InputItem>,
+    shutdown: impl Future<Output = ()>,
+) -> impl Stream<Item = Result<PreparedEvent, UnpublishedEvent>> {
+    stream::poll_fn(move |context| fed.poll_recv(context))
+        .take_until(shutdown)
+        .map(move |fed| publisher.prepare(fed, putter))
+        .buffered(publisher.settings.concurrency)
+}
+
 impl<'a> PublishRun<'a> {
     pub(super) fn new(publisher: &'a Publisher, history: RunHistory) -> Self {
         let putter = Arc::new(Putter::new(
@@ -85,15 +99,7 @@ impl<'a> PublishRun<'a> {
         let publisher = self.publisher;
         let putter = Arc::clone(&self.putter);
         // After a shutdown, take no more input, but finish the events that have been taken.
-        let items = stream::unfold(fed, |mut fed| async move {
-            fed.recv().await.map(|item| (item, fed))
-        })
-        .take_until(shutdown);
-        let mut ready = pin!(
-            items
-                .map(|fed| publisher.prepare(fed, &putter))
-                .buffered(publisher.settings.concurrency)
-        );
+        let mut ready = pin!(prepared(publisher, &putter, fed, shutdown));
         while self.stopped.is_none() {
             tokio::select! {
                 biased;
@@ -207,8 +213,8 @@ impl<'a> PublishRun<'a> {
         match seen.lasts(delivery) {
             true => Ok(()),
             false => Err(Fault::unavailable(
-                "cannot check the body in time: the store is too slow; raise publish_deadline for the publisher and the sweep",
-            )),
+                "cannot check the body in time: the store is too slow; raise the publish deadline for the publisher and the sweep",
+            ).about(Setting::PublishDeadline)),
         }
     }
 

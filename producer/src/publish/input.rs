@@ -11,10 +11,13 @@ use std::{
 
 use bytes::Bytes;
 use geoclaim_common::{Budget, budget::Reservation};
+use geoclaim_geometry::Bbox;
 use tokio::{runtime::Handle, sync::mpsc};
 
 use super::decompress::decompressed;
-use crate::read::{RawBody, ReadOptions, ReadProblem, Reader};
+#[cfg(feature = "parquet")]
+use crate::parquet::{ParquetFeatures, remote_files};
+use crate::read::{RawBody, ReadOptions, ReadProblem, Reader, file_start};
 
 type OpenedSource = io::Result<Box<dyn io::Read + Send>>;
 
@@ -26,14 +29,53 @@ pub struct Source {
 }
 
 impl Source {
-    /// Creates a source from a file.
+    /// Creates a source from a file: GeoJSON, or with the feature `parquet`, GeoParquet.
     pub fn file(path: impl AsRef<Path>) -> Self {
         let path = path.as_ref().to_owned();
-        let name = path.display().to_string();
+        if file_start(&path).is_some_and(|start| start.starts_with(b"PAR1")) {
+            return Self::parquet(path, None);
+        }
         Self {
-            name,
+            name: path.display().to_string(),
             open: Box::new(move || decompressed(File::open(path)?)),
         }
+    }
+
+    /// Creates a source from a GeoParquet file. With a box, it has only the features in that box.
+    /// Without the feature `parquet`, it cannot be opened.
+    pub fn parquet(path: impl AsRef<Path>, within: Option<Bbox>) -> Self {
+        let path = path.as_ref().to_owned();
+        let name = path.display().to_string();
+        #[cfg(feature = "parquet")]
+        return Self::new(name, move || {
+            ParquetFeatures::open(File::open(path)?, within).map_err(io::Error::other)
+        });
+        #[cfg(not(feature = "parquet"))]
+        Self::new(name, move || {
+            let _ = within;
+            let why = "it is a Parquet file; build geoclaim with the feature parquet";
+            Err::<File, _>(io::Error::other(
+                geoclaim_common::Setting::CargoFeatures.after(why),
+            ))
+        })
+    }
+
+    /// Returns a source for each GeoParquet file whose URL matches a pattern, such as
+    /// `s3://bucket/release/*.parquet`. With a box, they have only the features in that box.
+    ///
+    /// # Errors
+    /// Returns the errors of the store, and an error if no file matches.
+    #[cfg(feature = "parquet")]
+    pub async fn remote_parquet(
+        pattern: &str,
+        within: Option<Bbox>,
+    ) -> Result<Vec<Self>, geoclaim_common::Fault> {
+        let sources = remote_files(pattern).await?.into_iter().map(|file| {
+            Self::new(file.name().to_owned(), move || {
+                ParquetFeatures::open(file, within).map_err(io::Error::other)
+            })
+        });
+        Ok(sources.collect())
     }
 
     /// Creates a source from a function that opens it.

@@ -32,7 +32,7 @@ use geoclaim_common::{
     stream::EnvelopeWriter, telemetry,
 };
 
-use crate::history::RunHistory;
+use crate::{history::RunHistory, identity::is_named};
 use delivery::PublishRun;
 use input::read_all;
 use missing_ids::MissingIds;
@@ -126,11 +126,13 @@ impl Publisher {
             // A sweep must read every topic with envelopes of the store.
             add_topic(&self.store, topic).await?;
         }
-        let history = self.history.take();
-        let history = history.unwrap_or_else(|| RunHistory::new(&*self.settings.run));
+        let shutdown = shutdown.shared();
+        let history = match self.history.take() {
+            Some(history) => history,
+            None => self.own_history(shutdown.clone()).await,
+        };
         let budget = Budget::new(self.settings.in_flight_bytes);
         let items = read_all(sources.into_iter(), self.settings.read_options(), budget);
-        let shutdown = shutdown.shared();
         let drained = async {
             shutdown.clone().await;
             tokio::time::sleep(DRAIN).await;
@@ -148,10 +150,7 @@ impl Publisher {
         } else {
             self.settings.put_timeout
         };
-        let written = tokio::time::timeout(longest, history.end(&self.store, is_whole)).await;
-        if let Err(fault) =
-            written.unwrap_or_else(|_| Err(Fault::unavailable("the store does not answer")))
-        {
+        if let Err(fault) = within(longest, history.end(&self.store, is_whole)).await {
             telemetry::history_not_written(&self.settings.run, &fault);
         }
         self.counters.count_unfinished();
@@ -163,4 +162,32 @@ impl Publisher {
         report.have_member_ids = self.missing_ids.have_member_ids();
         stopped.map_or(Ok(report), Err)
     }
+
+    /// Returns the history of a publisher that was given none. Without the stored history of a named
+    /// run, a feature that returns to an earlier state would repeat an event id.
+    async fn own_history(&self, shutdown: impl Future<Output = ()>) -> RunHistory {
+        let run = &*self.settings.run;
+        if is_named(run) {
+            let open = RunHistory::open(&self.store, run, self.clock.now());
+            let opened = tokio::select! {
+                opened = within(self.settings.put_timeout, open) => opened,
+                () = shutdown => Err(Fault::unavailable("the publisher was stopped")),
+            };
+            match opened {
+                Ok((history, _)) => return history,
+                // The store may allow this publisher to write only bodies.
+                Err(fault) => telemetry::history_not_written(run, &fault),
+            }
+        }
+        RunHistory::new(run)
+    }
+}
+
+/// Waits for a request to the store, for at most `longest`.
+async fn within<T>(
+    longest: Duration,
+    request: impl Future<Output = Result<T, Fault>>,
+) -> Result<T, Fault> {
+    let answer = tokio::time::timeout(longest, request).await;
+    answer.unwrap_or_else(|_| Err(Fault::unavailable("the store does not answer")))
 }

@@ -344,7 +344,7 @@ mod tests {
         assert!(problem.contains("latitude 100"));
         let without_id = raw(r#"{"type":"Point","coordinates":[1,2]}"#);
         let found = prepare(&without_id, THEN, &settings()).unwrap_err();
-        assert!(found.problem.contains("the feature has no id; set id_rule"));
+        assert!(found.problem.contains("the feature has no id; take the id"));
     }
 
     #[test]

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use geoclaim_common::{
-    Fault, Spool, encoding, envelope::EnvelopeForm, fault::RetrySettings, limits,
+    Fault, Setting, Spool, encoding, envelope::EnvelopeForm, fault::RetrySettings, limits,
     retention::ProtocolTiming,
 };
 use geoclaim_geometry::extent::MeasureOptions;
@@ -21,8 +21,8 @@ const DELIVERY_TIMEOUT: Duration = Duration::from_secs(120);
 /// Settings of a publisher.
 #[derive(Clone, Debug, PartialEq)]
 pub struct PublishSettings {
-    /// Name of the run. Repeating a run under the same name produces the same event ids. Default: a
-    /// new unique name.
+    /// Name of the run. Under the same name, an unchanged feature keeps its event id. Default: a new
+    /// unique name.
     pub run: String,
     /// Source of a feature's id. Default: its member `id`.
     pub id_rule: IdRule,
@@ -102,15 +102,30 @@ impl PublishSettings {
     /// [`geoclaim_common::FaultKind::Configuration`] with the invalid setting and its allowed
     /// values.
     pub fn validate(&self, max_message_bytes: Option<usize>) -> Result<(), Fault> {
-        if self.run.is_empty()
-            || self.concurrency == 0
-            || self.in_flight_bytes == 0
-            || self.body_bytes == 0
-        {
-            return Err(Fault::configuration(
-                "cannot publish: run must not be empty, and concurrency, in_flight_bytes and body_bytes must \
-                 not be 0; change the wrong setting",
-            ));
+        let unusable = [
+            (
+                self.run.is_empty(),
+                "the name of the run is empty; choose one",
+                Setting::Run,
+            ),
+            (
+                self.concurrency == 0,
+                "the concurrency is 0; raise it",
+                Setting::Concurrency,
+            ),
+            (
+                self.in_flight_bytes == 0,
+                "the memory budget is 0; raise it",
+                Setting::InFlightBytes,
+            ),
+            (
+                self.body_bytes == 0,
+                "the maximum size of a body is 0; raise it",
+                Setting::BodyBytes,
+            ),
+        ];
+        if let Some((_, why, setting)) = unusable.into_iter().find(|(is_wrong, ..)| *is_wrong) {
+            return Err(Fault::configuration(format!("cannot publish: {why}")).about(setting));
         }
         if self
             .zstd_level
@@ -124,20 +139,20 @@ impl PublishSettings {
         }
         if self.inline_limit_bytes < limits::CLAIM_RECORD_BYTES {
             let detail = format!(
-                "cannot publish with inline_limit_bytes {}: a record with a claim check needs {}; raise it",
+                "cannot publish with an inline limit of {}: a record with a claim check needs {}; raise it",
                 self.inline_limit_bytes,
                 limits::CLAIM_RECORD_BYTES
             );
-            return Err(Fault::configuration(detail));
+            return Err(Fault::configuration(detail).about(Setting::InlineLimit));
         }
         self.timing.validate()?;
         if self.delivery() >= self.timing.publish_deadline {
             return Err(Fault::configuration(format!(
-                "cannot publish: the delivery of a record can take {} s, but publish_deadline is {} s; lower \
-                 message.timeout.ms or raise publish_deadline",
+                "cannot publish: the delivery of a record can take {} s, but the publish deadline is {} s; lower \
+                 message.timeout.ms or raise the deadline",
                 self.delivery().as_secs(),
                 self.timing.publish_deadline.as_secs()
-            )));
+            )).about(Setting::PublishDeadline));
         }
         match max_message_bytes {
             Some(most)
@@ -147,12 +162,12 @@ impl PublishSettings {
                     > most =>
             {
                 Err(Fault::configuration(format!(
-                    "cannot publish: inline_limit_bytes ({}) plus {} bytes of overhead exceeds the topic's \
-                     max.message.bytes ({most}); lower inline_limit_bytes to {} or raise max.message.bytes",
+                    "cannot publish: the inline limit ({}) plus {} bytes of overhead exceeds the topic's \
+                     max.message.bytes ({most}); raise max.message.bytes, or lower the inline limit to {}",
                     self.inline_limit_bytes,
                     limits::RECORD_OVERHEAD_BYTES,
                     most.saturating_sub(limits::RECORD_OVERHEAD_BYTES),
-                )))
+                )).about(Setting::InlineLimit))
             }
             _ => Ok(()),
         }
@@ -206,8 +221,9 @@ mod tests {
         settings.validate(Some(1_048_588)).unwrap();
         let fault = settings.validate(Some(262_144)).unwrap_err();
         assert!(
-            fault.detail.contains("lower inline_limit_bytes to 258048"),
+            fault.detail.contains("lower the inline limit to 258048"),
             "{fault}"
         );
+        assert_eq!(fault.settings(), [Setting::InlineLimit]);
     }
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use geoclaim_common::{
-    Fault,
+    Fault, Setting,
     clock::Moment,
     retention::{ProtocolTiming, PublishedRetention},
     store::Store,
@@ -91,10 +91,10 @@ impl RetentionCache {
             let delivery = self.delivery.as_secs();
             return Err(Fault::configuration(format!(
                 "cannot store bodies: the delivery of a record may take {delivery} s \
-                 (message.timeout.ms), but the sweep of this store needs less than {allowed} s \
-                 (publish_deadline); lower message.timeout.ms, or run the sweep once with a longer \
-                 publish_deadline"
-            )));
+                 (message.timeout.ms), but the sweep of this store needs less than {allowed} s; \
+                 lower message.timeout.ms, or run the sweep once with a longer publish deadline"
+            ))
+            .about(Setting::PublishDeadline));
         }
         Ok(RetentionRules {
             boundary: self.own.boundary.min(announced.boundary),

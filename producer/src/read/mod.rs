@@ -25,7 +25,7 @@ use bytes::Bytes;
 use geoclaim_common::{Spool, limits};
 use geoclaim_geometry::geojson::{BodyCrs, ScanError};
 
-pub use other_formats::other_format;
+pub use other_formats::{file_start, other_format};
 pub use reader::Reader;
 
 /// Part of the input that becomes one body.

@@ -1,5 +1,7 @@
 //! Recognises files in other formats, so that the error names the format.
 
+use std::{fs::File, io::Read as _, path::Path};
+
 /// Formats by the first bytes of a file.
 const FORMATS: [(&[u8], &str); 6] = [
     (b"SQLite format 3\0", "GeoPackage"),
@@ -25,4 +27,14 @@ pub fn other_format(start: &[u8]) -> Option<&'static str> {
         .iter()
         .find(|(magic, _)| text.trim_ascii_start().starts_with(magic) || text.starts_with(magic));
     known.map(|(_, name)| *name)
+}
+
+/// Returns the first 64 bytes of a regular file, or all of a shorter one. Returns `None` if the file
+/// cannot be read, and for a pipe, which would lose these bytes.
+pub fn file_start(file: &Path) -> Option<Vec<u8>> {
+    let mut start = Vec::new();
+    let file = Some(file).filter(|file| file.is_file())?;
+    let opened = File::open(file).ok()?;
+    opened.take(64).read_to_end(&mut start).ok()?;
+    Some(start)
 }

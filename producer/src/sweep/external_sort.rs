@@ -9,7 +9,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use geoclaim_common::{Digest, Encoding, Fault, Timestamp};
+use geoclaim_common::{Digest, Encoding, Fault, Setting, Timestamp};
 
 /// Number of files: one for each first byte.
 pub(super) const SHARDS: usize = 256;
@@ -188,8 +188,9 @@ fn each<const N: usize>(
 
 fn failed(error: &io::Error) -> Fault {
     Fault::configuration(format!(
-        "cannot write or read the temporary lists: {error}; set `spool_directory` to a directory with enough space"
+        "cannot write or read the temporary lists: {error}; choose a directory with enough space"
     ))
+    .about(Setting::SpoolDirectory)
 }
 
 #[cfg(test)]

@@ -41,7 +41,7 @@ use tokio::{
 
 use futures_util::{FutureExt as _, StreamExt as _, future::Shared};
 use geoclaim_common::{
-    Digest, Fault, FaultKind, Timestamp,
+    Digest, Fault, FaultKind, Setting, Timestamp,
     clock::Stopwatch,
     key,
     lease::{LeaseResult, Leases as _, StoreLeases, while_renewed},
@@ -185,7 +185,7 @@ impl Sweep {
         Err(Fault::configuration(format!(
             "cannot sweep: these topics have envelopes of the store, but the sweep does not read them: {missing}{elsewhere}; \
              add them, or forget topics that were deleted"
-        )))
+        )).about(Setting::AlsoTopics).about(Setting::ForgottenTopics))
     }
 
     /// Returns the retention boundary. Returns an error if the bucket's lifecycle may delete bodies
@@ -213,8 +213,8 @@ impl Sweep {
                 "cannot sweep: the bucket's lifecycle is wrong: {why}"
             ))),
             Lifecycle::Unknown(why) => Err(Fault::configuration(format!(
-                "cannot sweep: the bucket's lifecycle is unknown ({why}); set `lifecycle`"
-            ))),
+                "cannot sweep: the bucket's lifecycle is unknown ({why}); say after which time it deletes bodies, or never"
+            )).about(Setting::Lifecycle)),
         }
     }
 

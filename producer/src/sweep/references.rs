@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use geoclaim_common::Fault;
+use geoclaim_common::{Fault, Setting};
 
 use super::{
     ReferenceLog, SweepCounters, SweepSettings, blocking,
@@ -55,7 +55,7 @@ pub(super) async fn read_references(
 
 fn undecodable(place: &str, fault: &Fault) -> Fault {
     Fault::configuration(format!(
-        "cannot decode record {place}: {}; it may refer to any body; check it, then add {place} to `ignored_records`",
+        "cannot decode record {place}: {}; it may refer to any body; check it, then let the sweep ignore {place}",
         fault.one_line()
-    ))
+    )).about(Setting::IgnoredRecords)
 }

@@ -5,7 +5,7 @@ use std::{
     time::Duration,
 };
 
-use geoclaim_common::Fault;
+use geoclaim_common::{Fault, Setting};
 use serde::Serialize;
 
 /// Progress counters of a sweep. Other threads can read them during the run.
@@ -120,8 +120,9 @@ impl SweepCounters {
             "cannot delete {deletable} of {listed} bodies: one run may delete {max_percent} % at most"
         );
         Err(Fault::configuration(format!(
-            "{what}; check that the logs include every topic of this store, then raise `max_share_percent`"
-        )))
+            "{what}; check that the logs include every topic of this store, then raise the share"
+        ))
+        .about(Setting::MaxShare))
     }
 
     /// Returns the current counts as a report.

@@ -57,7 +57,7 @@ impl SweepSettings {
         let least = self.timing.delete_deadline + Duration::from_secs(2);
         if self.lease < least {
             return Err(Fault::configuration(format!(
-                "cannot sweep: the setting `lease` must outlast a delete; set {} s or more",
+                "cannot sweep: the lease must outlast a delete; set {} s or more",
                 least.as_secs()
             )));
         }

@@ -15,7 +15,7 @@ use rdkafka::{
 };
 
 use super::{KafkaSettings, fault::fault_of, native, source::Membership};
-use crate::{Fault, FaultKind, clock::Stopwatch, stream::PartitionProgress, telemetry};
+use crate::{Fault, FaultKind, Setting, clock::Stopwatch, stream::PartitionProgress, telemetry};
 pub use delivery::DeliveredPosition;
 use delivery::{DeliveryReports, RecordAmount, TransactionalProducer};
 use offsets::{OffsetRequest, SEND_OFFSETS, is_blocked};
@@ -316,8 +316,8 @@ impl TransactionalWriter {
         };
         match error {
             KafkaError::Transaction(fault_for) if is_fenced(fault_for) => {
-                let advice = "another process uses the same id (give each its own --transactional-id, or \
-                    --from-transactional-id of publish), or this process stalled for longer than the \
+                let advice = "another process uses the same id (give each its own), or \
+                    this process stalled for longer than the \
                     transaction timeout (restart it)";
                 let id = &self.transactional_id;
                 Fault::new(
@@ -327,6 +327,8 @@ impl TransactionalWriter {
                         fault.detail
                     ),
                 )
+                .about(Setting::TransactionalId)
+                .about(Setting::SourceTransactionalId)
             }
             _ => Fault::new(fault.kind, format!("cannot {what}: {}", fault.detail)),
         }

@@ -204,7 +204,8 @@ fn geometry_area(id: &str, geometry: &str, metres: Option<f64>) -> Result<Area, 
     };
     area.map_err(|error| {
         // Areas have no setting for the reference system.
-        let advice = "for projected coordinates, set `crs` to EPSG:n";
+        let advice =
+            "for projected coordinates, declare their reference system as EPSG:n (setting `crs`)";
         wrong(id, error.problem.replace(advice, TRANSFORM))
     })
 }

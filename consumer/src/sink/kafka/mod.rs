@@ -61,9 +61,9 @@ use geoclaim_common::{
 };
 use parking_lot::{Mutex, MutexGuard};
 
+pub use super::Emit;
 use super::{Change, Effect, Features, MatchedEnvelope, Sink};
 use ledger::{Ledger, LedgerDraft};
-pub use record::Emit;
 use record::RecordWriter;
 
 /// Maximum age of the ledger when the consumer asks for new features. An older ledger is updated

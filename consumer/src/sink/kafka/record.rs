@@ -15,6 +15,7 @@ use geoclaim_geometry::{
 use serde::Serialize;
 use uuid::Uuid;
 
+use super::Emit;
 use super::ledger::{HEADER, LedgerHeader, clipped_to};
 use crate::{
     resolve::BodyBytes,
@@ -30,20 +31,6 @@ const LEDGER_BYTES: usize = 512;
 
 /// Maximum length of an envelope and its headers without the body, in bytes.
 const ENVELOPE_BYTES: usize = 8 << 10;
-
-/// Format of the output records.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[cfg_attr(feature = "clap", derive(clap::ValueEnum))]
-#[non_exhaustive]
-pub enum Emit {
-    /// Envelope with an additional member `areas`: the ids of the areas that the feature meets. A
-    /// clipped feature is inline and has `clipped_to`. If it is too large for the topic, the
-    /// envelope has the claim check of the whole feature instead.
-    #[default]
-    Envelope,
-    /// GeoJSON feature. The header `geoclaim.areas` contains the ids of the areas.
-    Feature,
-}
 
 /// Builds output records.
 #[derive(Debug)]

@@ -34,7 +34,7 @@ use std::{
 use async_trait::async_trait;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use geoclaim_common::{
-    ClaimCheck, Digest, Fault, FaultKind,
+    ClaimCheck, Digest, Fault, FaultKind, Setting,
     envelope::Content,
     limits,
     store::{self, Store},
@@ -122,8 +122,8 @@ impl ObjectSink {
             .is_some_and(|degrees| !(degrees > 0.0 && degrees <= 10.0))
         {
             return Err(Fault::configuration(
-                "cannot clip: simplify_degrees must be more than 0 and at most 10; change it",
-            ));
+                "cannot clip: the tolerance for simplifying must be more than 0 and at most 10 degrees; change it",
+            ).about(Setting::Simplify));
         }
         store::check_creates(&store).await?;
         if existing == Existing::Overwrite {

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use futures_util::StreamExt as _;
 use geoclaim_common::{
-    Fault, FaultKind,
+    Fault, FaultKind, Setting,
     store::{Store, exists, fault_of, found},
 };
 use object_store::{
@@ -99,8 +99,10 @@ async fn left_alone(store: &Store, path: &Path, job: &ClipJob) -> Result<WriteRe
     }
     let what =
         format!("cannot write {path}: the existing object is not a complete output of its job");
-    let advice = "inspect it, then write beside it (set a new generation) or over it (set existing to overwrite)";
-    Err(Fault::new(FaultKind::Rejected, format!("{what}; {advice}")))
+    let advice = "inspect it, then write beside it under a new generation, or overwrite it";
+    Err(Fault::new(FaultKind::Rejected, format!("{what}; {advice}"))
+        .about(Setting::Generation)
+        .about(Setting::Existing))
 }
 
 /// Returns the file extension of a job's complete output; `None` if there is none.

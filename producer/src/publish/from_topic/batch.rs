@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, io::Cursor, sync::Arc, time::Duration};
 use bytes::Bytes;
 use futures_util::{StreamExt as _, stream};
 use geoclaim_common::{
-    Body, Digest, Envelope, Fault, FaultKind, Timestamp,
+    Body, Digest, Envelope, Fault, FaultKind, Setting, Timestamp,
     budget::Budget,
     clock::Stopwatch,
     envelope::{Content, EnvelopeForm, check_id},
@@ -257,10 +257,11 @@ impl TopicRun {
             ForeignChange::Elsewhere(pointer) => {
                 let allowed = &self.input.allowed_urls;
                 if !allowed.iter().any(|allowed| pointer.is_within(allowed)) {
-                    return Ok(Err(format!(
-                        "the feature is at {}, which is not allowed; give --allow-url with its folder, and a new --from-group to read the record again",
+                    let problem = Setting::AllowedUrls.after(format!(
+                        "the feature is at {}, which is not allowed; allow its folder, and read the record again with a new group",
                         pointer.place()
-                    )));
+                    ));
+                    return Ok(Err(Setting::SourceGroup.after(problem)));
                 }
                 match self.fetch(&pointer, recorded).await {
                     Ok(body) => body.into(),

@@ -1,0 +1,180 @@
+//! Settings that an error or a notice asks the caller to change.
+//!
+//! Each front end has its own names for them: a method in Rust, an option on the command line. A
+//! sentence therefore never contains such a name. The names follow it, as in ``raise the limit
+//! (setting `body_bytes`)``, and [`Setting::split`] returns them as values.
+//!
+//! They travel in the text because callers build [`Fault`](crate::Fault) from its two fields, and
+//! because problems of features and findings of audits are plain strings.
+
+/// Defines [`Setting`] from its variants and their names.
+macro_rules! settings {
+    ($($(#[$doc:meta])* $variant:ident = $name:literal,)*) => {
+        /// Setting that an error or a notice asks the caller to change.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+        #[non_exhaustive]
+        pub enum Setting {
+            $($(#[$doc])* $variant,)*
+        }
+
+        impl Setting {
+            /// All settings.
+            pub const ALL: &[Self] = &[$(Self::$variant,)*];
+
+            /// Returns the name of the field or method that sets it in Rust.
+            pub const fn name(self) -> &'static str {
+                match self {
+                    $(Self::$variant => $name,)*
+                }
+            }
+        }
+    };
+}
+
+settings! {
+    /// Cargo features that geoclaim is compiled with.
+    CargoFeatures = "features",
+    /// Addresses of the Kafka brokers.
+    Brokers = "brokers",
+    /// Topic of the envelopes.
+    Topic = "topic",
+    /// Store of the bodies.
+    Store = "store",
+    /// Topic for dead letters.
+    DeadLetterTopic = "dead_letter_topic",
+    /// Whether a missing topic is created.
+    CreateTopic = "create_topic",
+    /// Name of a publisher's run.
+    Run = "run",
+    /// Source of a feature's id.
+    IdRule = "id_rule",
+    /// Reference system of the input.
+    Crs = "crs",
+    /// Whether the member `crs` of the input is ignored.
+    IgnoreCrs = "BodyCrs::IgnoredMember",
+    /// Maximum size of a record with an inline body.
+    InlineLimit = "inline_limit_bytes",
+    /// Maximum time between the check of a body and the broker's acknowledgement.
+    PublishDeadline = "publish_deadline",
+    /// Features to delete.
+    Delete = "delete",
+    /// Whether features that the input lacks are deleted.
+    DeleteMissing = "delete_missing",
+    /// Consumer group that reads the source topic.
+    SourceGroup = "SourceTopic::group",
+    /// Transactional id of the publisher of a source topic.
+    SourceTransactionalId = "SourceTopic::transactional_id",
+    /// Folders from which the features of a source topic may be fetched.
+    AllowedUrls = "allowed_urls",
+    /// Number of bodies or records that are processed at the same time.
+    Concurrency = "concurrency",
+    /// Maximum size of a body.
+    BodyBytes = "body_bytes",
+    /// Memory for the bodies of a publisher.
+    InFlightBytes = "in_flight_bytes",
+    /// Memory for the records and bodies of a consumer.
+    BudgetBytes = "budget_bytes",
+    /// Consumer group.
+    Group = "group",
+    /// Whether a consumer stops at the end of the topic.
+    UntilEnd = "until_end",
+    /// Destination of the features.
+    Sink = "sink",
+    /// Whether a consumer reads the topic again.
+    Replay = "replay",
+    /// How long a ledger keeps an event.
+    LedgerRetention = "ledger_retention",
+    /// Treatment of a feature that leaves the areas.
+    OnLeft = "on_left",
+    /// Transactional id of a Kafka sink.
+    TransactionalId = "transactional_id",
+    /// Tolerance for simplifying clipped copies.
+    Simplify = "simplify_degrees",
+    /// Generation of clipped copies.
+    Generation = "generation",
+    /// Treatment of an existing clipped copy.
+    Existing = "existing",
+    /// Further topics that a sweep reads.
+    AlsoTopics = "also_topics",
+    /// Deleted topics that a sweep no longer requires.
+    ForgottenTopics = "forgotten_topics",
+    /// Undecodable records that a sweep ignores.
+    IgnoredRecords = "ignored_records",
+    /// Maximum share of the bodies that a sweep deletes.
+    MaxShare = "max_share_percent",
+    /// Age at which the bucket deletes bodies.
+    Lifecycle = "lifecycle",
+    /// Directory for the temporary lists of a sweep.
+    SpoolDirectory = "spool_directory",
+}
+
+/// Text before the first name.
+const START: &str = " (setting `";
+
+/// Text between two names.
+const BETWEEN: &str = "` or `";
+
+/// Text after the last name.
+const END: &str = "`)";
+
+impl Setting {
+    /// Adds the setting to the end of a text, after those that the text names already.
+    #[must_use]
+    pub fn after(self, text: impl Into<String>) -> String {
+        let mut text: String = text.into();
+        let named = Self::split(&text).1;
+        if named.contains(&self) {
+            return text;
+        }
+        if named.is_empty() {
+            text += START;
+        } else {
+            text.truncate(text.len() - END.len());
+            text += BETWEEN;
+        }
+        text + self.name() + END
+    }
+
+    /// Separates a text from the settings at its end.
+    ///
+    /// ```
+    /// use geoclaim_common::Setting;
+    ///
+    /// let text = Setting::Store.after("cannot open store/x: no such directory; check the path");
+    /// let (sentence, settings) = Setting::split(&text);
+    /// assert!(sentence.ends_with("check the path"));
+    /// assert_eq!(settings, [Setting::Store]);
+    /// ```
+    pub fn split(text: &str) -> (&str, Vec<Self>) {
+        let named = |name| Self::ALL.iter().copied().find(|known| known.name() == name);
+        let split = || {
+            let (sentence, names) = text.strip_suffix(END)?.rsplit_once(START)?;
+            let settings = names.split(BETWEEN).map(named).collect::<Option<_>>()?;
+            Some((sentence, settings))
+        };
+        split().unwrap_or((text, Vec::new()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_setting_is_read_back_once_and_in_order() {
+        let twice = Setting::ALL.iter().chain(Setting::ALL);
+        let text = twice.fold("no (x)".to_owned(), |text, setting| setting.after(text));
+        assert_eq!(Setting::split(&text), ("no (x)", Setting::ALL.to_vec()));
+    }
+
+    #[test]
+    fn names_inside_a_sentence_are_no_settings() {
+        for text in [
+            "cannot read publish_deadline/x: no such file",
+            "cannot read a (setting `crs`): no such file",
+            "cannot read it (setting `colour`)",
+        ] {
+            assert_eq!(Setting::split(text), (text, Vec::new()));
+        }
+    }
+}
