@@ -3,12 +3,14 @@
 //! ```console
 //! $ cargo run --example custom_sink
 //! ```
+//!
+//! This example uses a topic in memory. For Kafka or a directory, pass the sink to
+//! `Connection::consume_into`.
 
 use std::sync::Arc;
 
-use async_trait::async_trait;
 use geoclaim::{
-    Consumer, Fault, Publisher, Source,
+    Consumer, Fault, Publisher, Source, async_trait,
     sink::{Change, ChangeKind, Effect, Sink},
     store,
     stream::MemoryTopic,

@@ -4,9 +4,8 @@
 //! $ cargo run --example publish
 //! ```
 //!
-//! This example uses a topic and a store in memory. With the features `kafka` and `aws`, use
-//! `KafkaTopic::new("localhost:9092", "features").writer().await?` and
-//! `store::open("s3://bucket/prefix")?`.
+//! This example uses a topic and a store in memory. For Kafka or a directory, pass the same
+//! sources and settings to `Connection::publish`, as `countries.rs` does.
 
 use geoclaim::{Envelope, Fault, PublishSettings, Publisher, Source, store, stream::MemoryTopic};
 

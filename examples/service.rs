@@ -5,35 +5,27 @@
 //! ```
 //!
 //! Brokers, store and database come from `BROKERS`, `STORE` (such as `s3://bucket/prefix`) and
-//! `DATABASE` (such as `postgres://user@host/name`). After SIGINT, the service finishes the events
-//! in flight, and then ends.
+//! `DATABASE` (such as `postgres://user@host/name`). If the file of areas changes, the service
+//! reads it again. After SIGINT, the service finishes the events in flight, and then ends.
 
 use std::{env, error::Error};
 
-use geoclaim::{
-    Consumer, DeadLetters,
-    kafka::{KafkaTopic, KafkaWriter},
-    sink::postgis::PostgisSink,
-    store,
-};
+use geoclaim::Connection;
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
-    let region = std::fs::read_to_string(env::args().nth(1).ok_or("usage: service AREAS")?)?;
-    let brokers = env::var("BROKERS")?;
+    let region = env::args().nth(1).ok_or("usage: service AREAS")?;
+    let features = Connection::kafka(env::var("BROKERS")?, "features", env::var("STORE")?)
+        .on_notice(|notice| eprintln!("{notice}"));
+    let copy = features
+        .consume(env::var("DATABASE")?)
+        .group("region")
+        .areas_file(region)?
+        .open()
+        .await?;
 
-    let store = store::open_existing(&env::var("STORE")?)?;
-    let sink = PostgisSink::open(&env::var("DATABASE")?, "region").await?;
-    let dead_letters =
-        KafkaWriter::open_compressing(&(&brokers).into(), "features.dead-letters", 2 << 20)?;
-    let consumer = Consumer::builder(store, sink)
-        .areas(region.parse()?)
-        .dead_letters(DeadLetters::new(dead_letters))
-        .build()?;
-
-    let topic = KafkaTopic::new(&brokers, "features").group("region");
     let stop = async { drop(tokio::signal::ctrl_c().await) };
-    let report = consumer.run_until(topic, stop).await?;
+    let report = copy.run_until(stop).await?.report;
     println!(
         "{} events applied, {} bodies fetched",
         report.applied, report.fetched

@@ -1,60 +1,124 @@
 //! Sends changes of map features through Kafka, even if a feature is too large for a message.
 //!
-//! The GeoJSON of a feature is its *body*. For each change, a [`Publisher`] sends a small envelope:
-//! the bounding box, and the body. If the body is large, it goes to an object store under its
-//! SHA-256, and the envelope has that hash instead. A [`Consumer`] compares the envelope with its
-//! areas of interest, fetches only the bodies that it needs, verifies them, and writes the changes
-//! to a [`sink`], such as a database.
+//! The GeoJSON of a feature is its *body*. For each change, a publisher sends a small envelope: the
+//! bounding box, and the body. If the body is large, it goes to an object store under its SHA-256,
+//! and the envelope has that hash instead. A consumer compares the envelope with its areas of
+//! interest, fetches only the bodies that it needs, verifies them, and writes the changes to a
+//! [`sink`], such as a database.
+//!
+//! Start with a `Connection`: to Kafka and a store, or to a local directory. Its jobs publish, delete
+//! and consume with every guarantee of the program `geoclaim`, which calls them.
 //!
 //! ```
-//! use geoclaim::{Consumer, Publisher, Source, sink::LineSink, store, stream::MemoryTopic};
-//!
+//! # #[cfg(not(feature = "gpkg"))]
+//! # fn main() {}
+//! # #[cfg(feature = "gpkg")]
 //! # #[tokio::main]
 //! # async fn main() -> Result<(), geoclaim::Fault> {
-//! let store = store::open("memory://")?;
-//! let topic = MemoryTopic::new();
-//! let point = r#"{"type":"Feature","id":"zrh","geometry":{"type":"Point","coordinates":[8.5,47.4]}}"#;
-//! let publisher = Publisher::builder(store.clone(), topic.clone()).build()?;
-//! publisher.run([Source::bytes("example", point)]).await?;
+//! use geoclaim::{Connection, Source};
 //!
-//! let consumer = Consumer::builder(store, LineSink::new(Vec::new()))
-//!     .areas("5.9,45.8,10.5,47.8".parse()?)
-//!     .build()?;
-//! let report = consumer.run(topic).await?;
-//! assert_eq!(report.applied, 1);
+//! # let folder = tempfile::tempdir().unwrap();
+//! # std::env::set_current_dir(&folder).unwrap();
+//! let towns = Connection::local("data"); // or Connection::kafka(brokers, topic, "s3://bucket/prefix")
+//! let zurich = r#"{"type":"Feature","id":"zrh","geometry":{"type":"Point","coordinates":[8.5,47.4]}}"#;
+//! towns.publish([Source::bytes("example", zurich)]).await?;
+//!
+//! let copy = towns.consume("alps.gpkg").areas("5,45,11,48".parse()?).until_end().await?;
+//! assert_eq!(copy.report.applied, 1);
+//!
+//! towns.delete(["zrh"]).await?;
 //! # Ok(())
 //! # }
 //! ```
 //!
+//! To show progress or to stop a job, call `open` instead of awaiting it. The open job has a
+//! `status`, and runs until a future of yours completes. What a person should know arrives as a
+//! [`Notice`]. An error is a [`Fault`]; [`Fault::settings`] names the settings that can remove it.
+//!
+//! [`Publisher`] and [`Consumer`] are the engines inside the jobs. Use them for a transport of your
+//! own, such as [`stream::MemoryTopic`]. They know only the writer or source that they get, so they
+//! do not delete features, create or compare topics, or notice that a sink lacks features.
+//!
 //! # Cargo features
 //!
-//! Without any Cargo feature, you can use local and in-memory stores, [`sink::LineSink`], and sinks
-//! that you write.
+//! A `Connection` needs `kafka` or `gpkg`. Without any feature, you can use the engines with local
+//! and in-memory stores, [`sink::LineSink`], and sinks that you write.
 //!
 //! | Feature | Adds |
 //! | --- | --- |
-//! | `kafka` | `kafka::KafkaTopic`, and a sink that writes to another topic |
-//! | `gpkg` | `sink::gpkg`, a GeoPackage file, and `stream::FileTopic`, a topic in a file |
-//! | `postgis` | `sink::postgis`, a PostGIS database |
-//! | `objects` | `sink::object`, GeoJSON files in an object store, with the part of each feature inside an area, and `sink::clipping`, which clips features for other sinks |
+//! | `kafka` | `Connection::kafka`, the sink `kafka:TOPIC`, sweep, audit and redrive. Needs CMake, a C++ compiler and the headers of OpenSSL |
+//! | `gpkg` | `Connection::local`, and GeoPackage files as sinks |
+//! | `postgis` | PostGIS databases as sinks |
+//! | `objects` | clipping to the areas, and clipped copies in an object store as sinks |
 //! | `aws`, `gcp`, `azure` | stores in the cloud: `s3://`, `gs://`, `az://` |
 //! | `parquet` | GeoParquet files as input of a publisher |
+//! | `contract` | the module `contract`: tests for sinks, leases and stores that you write |
+//! | `vendored-openssl` | `kafka` with an OpenSSL that is built from its sources. Needs Perl |
 //! | `gssapi` | Kerberos for Kafka |
 //! | `opentelemetry` | the trace context in record headers, so that a consumer continues the trace of the publisher |
+//! | `clap` | `ValueEnum` for the enums that the program has options for |
 
-pub use geoclaim_common::{Envelope, Fault, FaultKind, store, stream};
-pub use geoclaim_consumer::{
-    ConsumeReport, ConsumeSettings, Consumer, DeadLetters,
-    areas::{self, AreaSet},
-    sink,
-};
-pub use geoclaim_geometry as geometry;
-pub use geoclaim_producer::{IdRule, Problem, PublishReport, PublishSettings, Publisher, Source};
+// Without a place for topics, there is no connection that would use all helpers.
+#![cfg_attr(
+    not(any(feature = "kafka", feature = "gpkg")),
+    allow(dead_code, unused_imports)
+)]
 
+#[cfg(feature = "contract")]
+pub mod contract;
+mod notice;
+pub mod sink;
+
+#[cfg(any(feature = "kafka", feature = "gpkg"))]
+mod connection;
+#[cfg(any(feature = "kafka", feature = "gpkg"))]
+mod consume;
 #[cfg(feature = "kafka")]
-pub use geoclaim_common::kafka;
+mod maintenance;
+#[cfg(any(feature = "kafka", feature = "gpkg"))]
+mod publish;
+#[cfg(any(feature = "kafka", feature = "gpkg"))]
+pub mod topics;
+
+#[cfg(any(feature = "kafka", feature = "gpkg"))]
+pub use {
+    connection::Connection,
+    consume::{ConsumeJob, ConsumeStatus, Consumed, OpenConsume},
+    publish::{Compression, OpenPublish, PublishJob, PublishStatus, Published},
+};
+#[cfg(feature = "kafka")]
+pub use {geoclaim_common::kafka, maintenance::Referrers, publish::SourceTopic};
+
+pub use geoclaim_common::{
+    Clock, Envelope, Fault, FaultKind, Setting, Spool, Timestamp,
+    envelope::{self, Content, EnvelopeForm},
+    store, stream,
+};
+pub use geoclaim_consumer::{
+    ConsumeReport, ConsumeSettings, Consumer, ConsumerBuilder, DeadLetters,
+    areas::{self, AreaSet},
+    lease,
+    resolve::{BodyBytes, BodyCache},
+};
+pub use geoclaim_producer::{
+    IdRule, Problem, ProblemKind, PublishReport, PublishSettings, Publisher, PublisherBuilder,
+    RunHistory, Source,
+};
+pub use notice::Notice;
+
+/// The crates that geoclaim consists of. They have every type that a signature names.
+pub use {
+    geoclaim_common as common, geoclaim_consumer as consumer, geoclaim_geometry as geometry,
+    geoclaim_producer as producer,
+};
+
+/// Crates whose types are part of signatures, in the versions that geoclaim uses.
+pub use {async_trait::async_trait, bytes, geo_types, object_store, serde_json, url};
+
+/// Future of a job that is awaited directly.
+pub type JobFuture<T> = std::pin::Pin<Box<dyn Future<Output = Result<T, Fault>> + Send>>;
 
 /// Compiles and runs the examples of the README.
-#[cfg(doctest)]
+#[cfg(all(doctest, feature = "gpkg"))]
 #[doc = include_str!("../README.md")]
 struct ReadmeExamples;

@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-use geoclaim_common::{Fault, FaultKind};
+use geoclaim::{Fault, FaultKind, Setting};
 
 /// Exit status if something was rejected, dead-lettered, failed or found wrong.
 const SOMETHING_WRONG: u8 = 1;
@@ -10,50 +10,57 @@ const SOMETHING_WRONG: u8 = 1;
 /// Exit status if the command line or a setting is wrong.
 const MISUSED: u8 = 2;
 
-/// Names of library settings in error texts, with the options that set them.
-const OPTIONS: [(&str, &str); 18] = [
-    (
-        "set id_rule to use a property or the feature's index",
-        "set --id-property NAME or --id index",
-    ),
-    ("set `crs` to", "set --crs"),
-    ("inline_limit_bytes", "--inline-limit"),
-    ("publish_deadline", "--publish-deadline"),
-    ("`max_share_percent`", "--max-share"),
-    ("`ignored_records`", "--ignore-record"),
-    (
-        "set `lifecycle`",
-        "give --body-lifecycle TIME, or --body-lifecycle never",
-    ),
-    ("the setting `brokers`", "--brokers"),
-    ("simplify_degrees", "--simplify"),
-    ("set existing to overwrite", "give --existing overwrite"),
-    (
-        "add them, or forget topics that were deleted",
-        "give --also-topic TOPIC, or --forget-topic TOPIC if it was deleted",
-    ),
-    ("ignore the crs member", "give --ignore-crs"),
-    ("set `topic`", "give --topic"),
-    ("the setting `group`", "--group"),
-    ("the source setting `end`", "--until-end"),
-    ("set `spool_directory`", "give --spool"),
-    (
-        "concurrency, batch_events and body_bytes",
-        "--concurrency and --max-body",
-    ),
-    (
-        "in_flight_bytes and body_bytes",
-        "--memory-budget and --max-body",
-    ),
-];
+/// Returns how a user of the program changes a setting of the library.
+fn option(setting: Setting) -> &'static str {
+    match setting {
+        Setting::CargoFeatures => "`cargo install --path cli --locked` builds the whole program",
+        Setting::Brokers => "--brokers",
+        Setting::Topic => "--topic",
+        Setting::Store => "--store",
+        Setting::DeadLetterTopic => "--dead-letter-topic",
+        Setting::CreateTopic => "--create-topic",
+        Setting::Run => "--run",
+        Setting::IdRule => "--id-property NAME or --id content",
+        Setting::Crs => "--crs",
+        Setting::IgnoreCrs => "--ignore-crs",
+        Setting::InlineLimit => "--inline-limit",
+        Setting::PublishDeadline => "--publish-deadline",
+        Setting::Delete => "--delete ID",
+        Setting::DeleteMissing => "--delete-missing",
+        Setting::SourceGroup => "--from-group",
+        Setting::SourceTransactionalId => "--from-transactional-id",
+        Setting::AllowedUrls => "--allow-url",
+        Setting::Concurrency => "--concurrency",
+        Setting::BodyBytes => "--max-body",
+        Setting::InFlightBytes | Setting::BudgetBytes => "--memory-budget",
+        Setting::Group => "--group",
+        Setting::UntilEnd => "--until-end",
+        Setting::Sink => "--sink",
+        Setting::Replay => "--from-start",
+        Setting::LedgerRetention => "--ledger-retention",
+        Setting::OnLeft => "--on-left",
+        Setting::TransactionalId => "--transactional-id",
+        Setting::Simplify => "--simplify",
+        Setting::Generation => "--generation",
+        Setting::Existing => "--existing overwrite",
+        Setting::AlsoTopics => "--also-topic",
+        Setting::ForgottenTopics => "--forget-topic",
+        Setting::IgnoredRecords => "--ignore-record",
+        Setting::MaxShare => "--max-share",
+        Setting::Lifecycle => "--body-lifecycle",
+        Setting::SpoolDirectory => "--spool",
+        other => other.name(),
+    }
+}
 
-/// Replaces names of library settings by the options of the command line.
+/// Returns a text of the library, followed by the options for the settings that it is about.
 pub(crate) fn with_options(text: &str) -> String {
-    OPTIONS
-        .iter()
-        .fold(text.to_owned(), |text, (setting, option)| {
-            text.replace(setting, option)
-        })
+    let (sentence, settings) = Setting::split(text);
+    let options: Vec<&str> = settings.into_iter().map(option).collect();
+    match options.is_empty() {
+        true => sentence.to_owned(),
+        false => format!("{sentence} ({})", options.join(" or ")),
+    }
 }
 
 #[derive(Debug)]
@@ -79,6 +86,17 @@ impl Failure {
         }
     }
 
+    /// Creates the failure of an action that needs a Cargo feature which this program lacks.
+    #[cfg(not(all(feature = "kafka", feature = "opentelemetry", feature = "parquet")))]
+    pub(crate) fn without_feature(action: &str, feature: &str) -> Self {
+        let detail = format!(
+            "cannot {action}: it is not compiled in; build geoclaim with the feature {feature}"
+        );
+        Fault::configuration(detail)
+            .about(Setting::CargoFeatures)
+            .into()
+    }
+
     pub(crate) fn exit_code(&self) -> ExitCode {
         ExitCode::from(self.status)
     }
@@ -100,5 +118,40 @@ pub(crate) fn status(something_wrong: bool) -> ExitCode {
         ExitCode::from(SOMETHING_WRONG)
     } else {
         ExitCode::SUCCESS
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_setting_has_an_option_of_the_program() {
+        let program = crate::program();
+        let arguments = program
+            .get_subcommands()
+            .flat_map(clap::Command::get_arguments);
+        let known: Vec<&str> = arguments.filter_map(clap::Arg::get_long).collect();
+        for setting in Setting::ALL
+            .iter()
+            .filter(|setting| **setting != Setting::CargoFeatures)
+        {
+            for text in option(*setting).split(" or ") {
+                let name = text.split(' ').next().unwrap().strip_prefix("--");
+                assert!(
+                    name.is_some_and(|name| known.contains(&name)),
+                    "{setting:?}"
+                );
+            }
+        }
+    }
+
+    #[test]
+    fn data_of_the_user_is_not_rewritten() {
+        let fault = Fault::configuration("cannot open publish_deadline/x: denied; check it");
+        assert_eq!(
+            Failure::from(fault.about(Setting::Store)).message,
+            "cannot open publish_deadline/x: denied; check it (--store)"
+        );
     }
 }

@@ -19,18 +19,17 @@
     clippy::print_stderr,
     reason = "only this crate prints"
 )]
+// Without Kafka, the commands that need it keep their options, but only report the missing feature.
+#![cfg_attr(not(feature = "kafka"), allow(dead_code, unused_imports))]
 
 mod allocator;
 mod args;
-mod bodies;
 mod commands;
 mod failure;
 mod monitoring;
 mod output;
 mod settings_file;
 mod signals;
-mod sinks;
-mod topics;
 
 use std::{ffi::OsString, process::ExitCode, time::Duration};
 

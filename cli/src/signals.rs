@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use geoclaim_common::clock::Stopwatch;
+use geoclaim::common::clock::Stopwatch;
 use tokio::{
     signal::unix::{SignalKind, signal},
     sync::watch,

@@ -12,7 +12,6 @@
 pub mod binary;
 pub mod certificates;
 pub mod components;
-pub mod contract;
 pub mod faulty;
 pub mod hostile;
 pub mod http_server;
@@ -21,3 +20,5 @@ pub mod proxy;
 pub mod random;
 pub mod sample;
 pub mod timing;
+
+pub use geoclaim::contract;

@@ -8,6 +8,7 @@ mod consume;
 mod faults;
 mod geometry;
 mod interop;
+mod library;
 mod program;
 mod project;
 mod publish;

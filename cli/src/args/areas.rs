@@ -3,13 +3,12 @@
 use std::path::Path;
 
 use clap::Args;
-use geoclaim_consumer::areas::{Area, AreaSet, parse_areas, parse_box, watch::Reload};
-use geoclaim_producer::read::other_format;
-
-use crate::{
-    failure::Failure,
-    output::{self, shell_word},
+use geoclaim::{
+    consumer::areas::{Area, AreaSet, parse_areas, parse_box},
+    producer::read::other_format,
 };
+
+use crate::{failure::Failure, output::shell_word};
 
 /// Reads the value of --aoi.
 pub(crate) fn read_areas(aoi: &str) -> Result<Vec<Area>, Failure> {
@@ -76,20 +75,5 @@ impl AreaArgs {
     /// Returns the file of areas; `None` for a box.
     pub(crate) fn file(&self) -> Option<&Path> {
         parse_box(&self.aoi).is_none().then(|| Path::new(&self.aoi))
-    }
-
-    /// Prints the result of reading a changed file.
-    pub(crate) fn print_reload(&self, reload: &Reload) {
-        print_reload(&self.aoi, reload);
-    }
-}
-
-/// Prints the result of reading the changed file `aoi`.
-pub(crate) fn print_reload(aoi: &str, reload: &Reload) {
-    match reload {
-        Reload::Loaded(count) => output::note(&format!("loaded {count} areas from {aoi}")),
-        Reload::Kept(why) => output::error(&format!(
-            "cannot reload areas from {aoi}: {why}; keeping the previous areas"
-        )),
     }
 }

@@ -7,23 +7,21 @@ use std::{
 };
 
 use clap::Args;
-use geoclaim_common::{
-    Fault,
-    kafka::{KafkaProperties, KafkaSettings},
+#[cfg(feature = "kafka")]
+use geoclaim::kafka::{KafkaProperties, KafkaSettings};
+use geoclaim::{
+    Connection, Fault,
+    topics::{LocalDirectory, TopicPlace},
 };
 
 use super::secrets::refuse_secrets;
 use crate::{
     failure::Failure,
-    output::shell_word,
-    topics::{LocalDirectory, TopicPlace},
+    output::{self, shell_word},
 };
 
 /// Environment variable with properties of librdkafka, in the format of --kafka-config.
 pub(crate) const KAFKA_PROPERTIES: &str = "GEOCLAIM_KAFKA_PROPERTIES";
-
-/// Topic of --local, unless the user names another one.
-const LOCAL_TOPIC: &str = "features";
 
 #[derive(Clone, Debug, Args)]
 #[command(next_help_heading = "Topic and store")]
@@ -119,6 +117,7 @@ impl ConnectionArgs {
 
     /// Returns the options with which a person connects to the same topic and store, as words of a
     /// shell. Leaves out values that contain a password.
+    #[cfg(feature = "kafka")]
     pub(crate) fn words(&self) -> Vec<String> {
         let text = |name: &str, value: &Option<String>| Some((name.to_owned(), value.clone()?));
         let file = self.kafka_config.as_ref();
@@ -157,28 +156,38 @@ impl ConnectionArgs {
                 "cannot connect: --local (GEOCLAIM_LOCAL) and --brokers (GEOCLAIM_BROKERS) are both set; remove one of them",
             )),
             (Some(directory), None) => Ok(TopicPlace::Local(LocalDirectory::new(directory))),
+            #[cfg(feature = "kafka")]
             (None, Some(brokers)) => Ok(TopicPlace::Kafka(self.settings(brokers)?)),
+            #[cfg(not(feature = "kafka"))]
+            (None, Some(_)) => Err(Failure::without_feature("connect to Kafka", "kafka")),
             (None, None) => Err(Failure::misuse(
                 "cannot connect: no brokers; give --brokers HOST:PORT, or --local DIR to work without Kafka",
             )),
         }
     }
 
-    /// Returns the Kafka settings, for a command that works only with Kafka.
-    pub(crate) fn kafka(&self) -> Result<KafkaSettings, Failure> {
+    /// Returns the connection to the topic and the store. It prints its notices.
+    pub(crate) fn connect(&self) -> Result<Connection, Failure> {
+        let connection = Connection::new(self.place()?, self.topic()?, self.store()?);
+        Ok(connection.on_notice(output::notice))
+    }
+
+    /// Returns the connection for a command that works only with Kafka.
+    pub(crate) fn connect_to_kafka(&self) -> Result<Connection, Failure> {
         if self.is_empty() {
             return Err(Failure::misuse(
                 "cannot connect: no brokers; give --brokers HOST:PORT, or set GEOCLAIM_BROKERS",
             ));
         }
-        match self.place()? {
-            TopicPlace::Kafka(kafka) => Ok(kafka),
-            TopicPlace::Local(_) => Err(Failure::misuse(
+        if self.place()?.is_local() {
+            return Err(Failure::misuse(
                 "cannot use --local: this command needs Kafka; give --brokers HOST:PORT instead",
-            )),
+            ));
         }
+        self.connect()
     }
 
+    #[cfg(feature = "kafka")]
     fn settings(&self, brokers: &str) -> Result<KafkaSettings, Fault> {
         let mut properties = match &self.kafka_config {
             Some(file) => KafkaProperties::read(file)?,
@@ -206,7 +215,7 @@ impl ConnectionArgs {
     pub(crate) fn topic(&self) -> Result<&str, Failure> {
         match &self.topic {
             Some(topic) => Ok(topic),
-            None if self.local.is_some() => Ok(LOCAL_TOPIC),
+            None if self.local.is_some() => Ok(Connection::LOCAL_TOPIC),
             None => Err(Failure::misuse(
                 "cannot connect: no topic; give --topic NAME, or set GEOCLAIM_TOPIC",
             )),

@@ -4,16 +4,18 @@ use std::path::PathBuf;
 
 use bytesize::ByteSize;
 use clap::Args;
-use geoclaim_common::{Fault, limits};
-use geoclaim_geometry::{
-    Bbox,
-    extent::{LongEdges, MeasureOptions},
-    geojson::{BodyCrs, ScanOptions, Validity},
-    reproject,
-};
-use geoclaim_producer::{
-    IdRule, Source,
-    read::{EventUnit, ReadOptions},
+use geoclaim::{
+    common::{Fault, limits},
+    geometry::{
+        Bbox,
+        extent::{LongEdges, MeasureOptions},
+        geojson::{BodyCrs, ScanOptions, Validity},
+        reproject,
+    },
+    producer::{
+        IdRule, Source,
+        read::{EventUnit, ReadOptions},
+    },
 };
 
 use super::{SpoolArgs, sources};

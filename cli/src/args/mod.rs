@@ -12,9 +12,30 @@ use std::{path::PathBuf, time::Duration};
 
 use bytesize::ByteSize;
 use clap::{Args, ValueEnum};
-use geoclaim_common::{Fault, Spool, limits};
+use geoclaim::{
+    Connection,
+    common::{Fault, Spool, limits},
+};
 
 pub(crate) use connection::{ConnectionArgs, KAFKA_PROPERTIES};
+
+/// Calls the methods of a builder only for options that the user has given.
+pub(crate) trait Given: Sized {
+    /// Calls `set` if the option has a value.
+    fn given<T>(self, value: Option<T>, set: impl FnOnce(Self, T) -> Self) -> Self {
+        match value {
+            Some(value) => set(self, value),
+            None => self,
+        }
+    }
+
+    /// Calls `set` if the flag is set.
+    fn when(self, is_set: bool, set: impl FnOnce(Self) -> Self) -> Self {
+        if is_set { set(self) } else { self }
+    }
+}
+
+impl<T> Given for T {}
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
 pub(crate) enum LogFormat {
@@ -99,16 +120,10 @@ impl DeadLetterArgs {
         self.dead_letter_topic.as_deref()
     }
 
-    /// Returns the topic for the dead letters of `topic`.
-    pub(crate) fn of(&self, topic: &str) -> String {
-        self.given()
-            .map_or_else(|| default_dead_letters(topic), str::to_owned)
+    /// Sets the topic that the user named.
+    pub(crate) fn apply(&self, connection: Connection) -> Connection {
+        connection.given(self.given(), Connection::dead_letter_topic)
     }
-}
-
-/// Returns the default topic for the dead letters of `topic`.
-pub(crate) fn default_dead_letters(topic: &str) -> String {
-    format!("{topic}.dead-letters")
 }
 
 #[derive(Clone, Debug, Args)]

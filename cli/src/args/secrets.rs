@@ -2,14 +2,13 @@
 
 use std::ffi::OsString;
 
-use geoclaim_common::kafka::KafkaProperties;
-
 use crate::failure::Failure;
 
 /// Checks the arguments that the user typed.
 pub(crate) fn refuse_secrets(args: &[OsString]) -> Result<(), Failure> {
     let texts = args.iter().skip(1).filter_map(|arg| arg.to_str());
     for text in texts.take_while(|text| *text != "--") {
+        #[cfg(feature = "kafka")]
         if let Some(name) = secret_property(text) {
             return Err(Failure::misuse(format!(
                 "cannot take {name} from the command line, where other users can see it; write it into a file and give \
@@ -28,12 +27,14 @@ pub(crate) fn refuse_secrets(args: &[OsString]) -> Result<(), Failure> {
 
 /// Returns the name of a Kafka property in `NAME=VALUE`, `-XNAME=VALUE` or
 /// `--kafka-property=NAME=VALUE` whose value is a secret.
+#[cfg(feature = "kafka")]
 fn secret_property(text: &str) -> Option<&str> {
     let text = text.strip_prefix("--kafka-property=").unwrap_or(text);
     let text = text.strip_prefix("-X").unwrap_or(text);
     let (name, value) = text.split_once('=')?;
     let is_property = name.starts_with("sasl.") || name.starts_with("ssl.");
-    (is_property && !value.is_empty() && KafkaProperties::is_secret(name)).then_some(name)
+    (is_property && !value.is_empty() && geoclaim::kafka::KafkaProperties::is_secret(name))
+        .then_some(name)
 }
 
 /// Returns whether a text is a URL with a password, perhaps after the name of an option.
@@ -56,6 +57,7 @@ fn has_password(text: &str) -> bool {
 mod tests {
     use super::*;
 
+    #[cfg(feature = "kafka")]
     #[test]
     fn passwords_are_found_in_all_forms() {
         let is_refused = |args: &[&str]| {

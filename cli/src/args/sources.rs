@@ -2,17 +2,17 @@
 //! converts it.
 
 use std::{
-    fs::File,
-    io::{IsTerminal, Read as _},
+    io::IsTerminal,
     path::{Path, PathBuf},
 };
 
-use geoclaim_geometry::Bbox;
-use geoclaim_producer::{
+use geoclaim::{
     Source,
-    parquet::{self, ParquetFeatures},
-    publish::is_compressed,
-    read::other_format,
+    geometry::Bbox,
+    producer::{
+        publish::is_compressed,
+        read::{file_start as start, other_format},
+    },
 };
 
 use crate::{failure::Failure, output::shell_word};
@@ -60,16 +60,18 @@ fn remote_parquet(file: &Path, within: Option<Bbox>) -> Result<Option<Vec<Source
     if !is_store || !url.ends_with(".parquet") {
         return Ok(None);
     }
-    let found = tokio::task::block_in_place(|| {
-        tokio::runtime::Handle::current().block_on(parquet::remote_files(&url))
-    })?;
-    let sources = found.into_iter().map(|file| {
-        let name = file.name().to_owned();
-        Source::new(name, move || {
-            ParquetFeatures::open(file, within).map_err(std::io::Error::other)
-        })
-    });
-    Ok(Some(sources.collect()))
+    #[cfg(not(feature = "parquet"))]
+    return without_parquet(within);
+    #[cfg(feature = "parquet")]
+    Ok(Some(tokio::task::block_in_place(|| {
+        tokio::runtime::Handle::current().block_on(Source::remote_parquet(&url, within))
+    })?))
+}
+
+/// Returns the error of a program that cannot read GeoParquet.
+#[cfg(not(feature = "parquet"))]
+fn without_parquet<T>(_within: Option<Bbox>) -> Result<T, Failure> {
+    Err(Failure::without_feature("read GeoParquet", "parquet"))
 }
 
 fn source(file: &Path, within: Option<Bbox>) -> Result<Source, Failure> {
@@ -102,21 +104,17 @@ fn source(file: &Path, within: Option<Bbox>) -> Result<Source, Failure> {
     if !file.exists() {
         return cannot("no such file; check the path");
     }
-    let start = start(file);
-    if start
-        .as_deref()
-        .is_some_and(|start| start.starts_with(parquet::START))
-    {
-        let name = file.display().to_string();
-        let file = file.to_owned();
-        return Ok(Source::new(name, move || {
-            ParquetFeatures::open(File::open(file)?, within).map_err(std::io::Error::other)
-        }));
+    let format = start(file).as_deref().and_then(other_format);
+    if format == Some("Parquet file") {
+        #[cfg(not(feature = "parquet"))]
+        return without_parquet(within);
+        #[cfg(feature = "parquet")]
+        return Ok(Source::parquet(file, within));
     }
     if within.is_some() {
         return Err(Failure::misuse(NO_BOX));
     }
-    match start.as_deref().and_then(other_format) {
+    match format {
         Some(format) => cannot(&format!(
             "it is a {format}; convert it on the way:\n  {} | {}",
             conversion(file, format),
@@ -182,16 +180,6 @@ fn download(text: &str) -> Option<String> {
         .iter()
         .find(|(scheme, ..)| text.starts_with(scheme))?;
     Some(format!("{program}{}{rest}", shell_word(Path::new(text))))
-}
-
-/// Returns the first bytes of a regular file.
-pub(crate) fn start(file: &Path) -> Option<Vec<u8>> {
-    let mut start = Vec::new();
-    // Reading a pipe would take its first bytes away.
-    let file = Some(file).filter(|file| file.is_file())?;
-    let opened = File::open(file).ok()?;
-    opened.take(64).read_to_end(&mut start).ok()?;
-    Some(start)
 }
 
 /// Returns the total size of the files; `None` if one of them is compressed or not a regular file.

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use clap::Args;
-use geoclaim_common::{
+use geoclaim::common::{
     Clock as _, Timestamp,
     clock::{SystemClock, UNITS, short_duration},
     retention::ProtocolTiming,

@@ -3,8 +3,8 @@
 use std::{process::ExitCode, sync::atomic::Ordering, time::Duration};
 
 use clap::Args;
-use geoclaim_common::store;
-use geoclaim_producer::audit::{Audit, AuditSettings, BodySelection, Finding, Status};
+#[cfg(feature = "kafka")]
+use geoclaim::producer::audit::{AuditSettings, BodySelection, Finding, Status};
 use serde::Serialize;
 
 use crate::{
@@ -49,26 +49,20 @@ pub(crate) struct AuditArgs {
     report: ReportArgs,
 }
 
+#[cfg(feature = "kafka")]
 #[derive(Debug, Serialize)]
 struct AuditOutput {
     findings: Vec<Finding>,
 }
 
+#[cfg(feature = "kafka")]
 pub(crate) async fn run(args: AuditArgs) -> Result<ExitCode, Failure> {
-    let kafka = args.connection.kafka()?;
+    let connection = args.connection.connect_to_kafka()?;
+    let connection = args.referrers.dead_letters.apply(connection);
     let timing = args.timing.timing();
     timing.validate()?;
-    let url = args.connection.store()?;
-    let store = store::open_existing(&url)?;
-    store::check(&store).await?;
-    let referrers = &args.referrers;
-    let topic = args.connection.topic()?;
-    let dead_letters = referrers.dead_letters(&kafka, topic).await?;
-    let topics = referrers.topics(&kafka, topic, dead_letters.clone());
-    let topics = topics.await?;
-    let settings = AuditSettings {
-        dead_letters,
-        archives: referrers.archives().to_vec(),
+    let mut audit = connection.audit(&args.referrers.referrers()).await?;
+    audit.settings = AuditSettings {
         inline_limit_bytes: args.inline_limit.bytes(),
         ledger_retention: args.ledger.retention(),
         choice: match (args.all, args.sample) {
@@ -82,14 +76,7 @@ pub(crate) async fn run(args: AuditArgs) -> Result<ExitCode, Failure> {
         repair: args.repair,
         clock_tolerance: args.clock_tolerance,
         timing,
-        ..AuditSettings::new(kafka, topics)
-    };
-    let lifecycle = referrers.lifecycle(&url).await?;
-    let audit = Audit {
-        settings,
-        store,
-        lifecycle,
-        counters: std::sync::Arc::default(),
+        ..audit.settings
     };
     let look = |bar: &indicatif::ProgressBar| {
         bar.set_message(format!(
@@ -111,6 +98,7 @@ pub(crate) async fn run(args: AuditArgs) -> Result<ExitCode, Failure> {
     Ok(status(is_wrong))
 }
 
+#[cfg(feature = "kafka")]
 fn print(findings: &[Finding]) -> Result<(), Failure> {
     let width = findings
         .iter()

@@ -2,10 +2,12 @@
 
 use std::process::ExitCode;
 
-use geoclaim_geometry::{Bbox, extent::measure, geojson::scalar_text};
-use geoclaim_producer::{
-    publish::at,
-    read::{RawBody, ReadProblem, Reader},
+use geoclaim::{
+    geometry::{Bbox, extent::measure, geojson::scalar_text},
+    producer::{
+        publish::at,
+        read::{RawBody, ReadProblem, Reader},
+    },
 };
 use serde::Serialize;
 

@@ -3,8 +3,9 @@
 use std::{process::ExitCode, time::Duration};
 
 use clap::Args;
-use geoclaim_common::store::{self, Bucket};
-use geoclaim_producer::sweep::{Janitor, JanitorReport, Leftover};
+use geoclaim::common::store::{self, Bucket};
+#[cfg(feature = "kafka")]
+use geoclaim::producer::sweep::{Janitor, JanitorReport, Leftover};
 
 use crate::{
     args::{ReportArgs, StoreArgs, time},
@@ -31,6 +32,7 @@ pub(crate) struct JanitorArgs {
     report: ReportArgs,
 }
 
+#[cfg(feature = "kafka")]
 pub(crate) async fn run(args: JanitorArgs) -> Result<ExitCode, Failure> {
     let store = store::open_existing(&args.store.store)?;
     store::check(&store).await?;
@@ -56,6 +58,7 @@ pub(crate) async fn run(args: JanitorArgs) -> Result<ExitCode, Failure> {
     Ok(ExitCode::SUCCESS)
 }
 
+#[cfg(feature = "kafka")]
 fn described(leftover: &Leftover) -> String {
     match leftover {
         Leftover::Staging(path, bytes) => format!(
@@ -71,6 +74,7 @@ fn described(leftover: &Leftover) -> String {
     }
 }
 
+#[cfg(feature = "kafka")]
 fn print(args: &JanitorArgs, report: &JanitorReport) {
     let JanitorReport {
         staging_files,

@@ -109,10 +109,18 @@ impl Command {
             Self::Plan(args) => plan::run(args, log.is_verbose()).await,
             Self::Watch(args) => watch::run(args).await,
             Self::Inspect(args) => inspect::run(args).await,
+            #[cfg(feature = "kafka")]
             Self::Redrive(args) => redrive::run(args).await,
+            #[cfg(feature = "kafka")]
             Self::Sweep(args) => sweep::run(args).await,
+            #[cfg(feature = "kafka")]
             Self::Janitor(args) => janitor::run(args).await,
+            #[cfg(feature = "kafka")]
             Self::Audit(args) => audit::run(args).await,
+            #[cfg(not(feature = "kafka"))]
+            Self::Redrive(_) | Self::Sweep(_) | Self::Janitor(_) | Self::Audit(_) => {
+                Err(Failure::without_feature("run this command", "kafka"))
+            }
             Self::Load(args) => load::run(args).await,
             Self::Url(args) => url::run(args).await,
             Self::Config(args) => config::run(&args),

@@ -2,17 +2,19 @@
 
 use std::process::ExitCode;
 
-use geoclaim_common::{Timestamp, limits};
-use geoclaim_consumer::forecast::{FetchPlan, FetchReport, FetchTotals};
-use geoclaim_geometry::{
-    extent::{Extent, MeasureOptions, measure},
-    geojson::ScanError,
-};
-use geoclaim_producer::{
-    IdRule, PublishSettings,
-    publish::{at, prepare_measured},
-    read::{RawBody, ReadProblem, Reader},
-    sizes::{SizeReport, Sizes},
+use geoclaim::{
+    common::{Timestamp, limits},
+    consumer::forecast::{FetchPlan, FetchReport, FetchTotals},
+    geometry::{
+        extent::{Extent, MeasureOptions, measure},
+        geojson::ScanError,
+    },
+    producer::{
+        IdRule, PublishSettings,
+        publish::{at, prepare_measured},
+        read::{RawBody, ReadProblem, Reader},
+        sizes::{SizeReport, Sizes},
+    },
 };
 use serde::Serialize;
 

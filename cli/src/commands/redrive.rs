@@ -1,25 +1,21 @@
 //! `geoclaim redrive`: lists dead letters, and can send their records again.
 
-use std::{ops::ControlFlow, process::ExitCode, sync::Arc};
+use std::process::ExitCode;
 
 use clap::Args;
-use geoclaim_common::{
+use geoclaim::{
     FaultKind, Timestamp,
-    clock::SystemClock,
-    kafka::{DEFAULT_MESSAGE_BYTES, KafkaSettings, KafkaWriter, facts_of_existing},
-};
-use geoclaim_consumer::{
-    dead_letter::Letter,
-    redrive::{LetterFilter, NotSent, Redrive, RedriveReport, RedriveSettings},
+    consumer::{
+        dead_letter::Letter,
+        redrive::{LetterFilter, NotSent, RedriveReport, RedriveSettings},
+    },
 };
 
 use crate::{
     args::{ConnectionArgs, DeadLetterArgs, LedgerArgs, ReportArgs, time},
-    bodies,
     failure::{Failure, status, with_options},
     output::{self, progress::ProgressLine},
     signals,
-    topics::{TopicPlace, blocking},
 };
 
 /// Reasons of dead letters, for --reason.
@@ -71,13 +67,23 @@ pub(crate) struct RedriveArgs {
     report: ReportArgs,
 }
 
+#[cfg(feature = "kafka")]
 pub(crate) async fn run(args: RedriveArgs) -> Result<ExitCode, Failure> {
-    let kafka = args.connection.kafka()?;
-    let place = TopicPlace::Kafka(kafka.clone());
-    let letters = args.dead_letters.of(args.connection.topic()?);
-    let redrive = redrive(&args, &kafka, &letters).await?;
+    let connection = args.dead_letters.apply(args.connection.connect_to_kafka()?);
+    let settings = RedriveSettings {
+        choice: LetterFilter {
+            reasons: args.reason.iter().cloned().collect(),
+            features: args.feature.iter().cloned().collect(),
+            consumers: args.consumer.iter().cloned().collect(),
+            since: args.since,
+            until: args.until,
+        },
+        topic: connection.topic_name().to_owned(),
+        max_redrives: args.max_redrives,
+        ledger_retention: args.ledger.retention(),
+        again: args.again,
+    };
     let progress = ProgressLine::of_work();
-    let read = || place.read(&letters, |_| ControlFlow::Continue(true));
     let print_letter = |name: &str, letter: NotSent<'_>| {
         let line = match letter {
             NotSent::Refused(fault) => {
@@ -91,7 +97,7 @@ pub(crate) async fn run(args: RedriveArgs) -> Result<ExitCode, Failure> {
         output::line(&output::printable(&line));
     };
     let (report, ended) = tokio::select! {
-        done = progress.during(redrive.run(read, print_letter), |_| ()) => done?,
+        done = progress.during(connection.redrive(settings, args.send, print_letter), |_| ()) => done?,
         () = signals::shutdown() => return Err(Failure::wrong("cannot finish the redrive: interrupted; run the command again to send the rest")),
     };
     if args.report.is_json() {
@@ -102,46 +108,6 @@ pub(crate) async fn run(args: RedriveArgs) -> Result<ExitCode, Failure> {
     ended
         .map(|()| status(report.kept() > 0))
         .map_err(Failure::from)
-}
-
-async fn redrive(
-    args: &RedriveArgs,
-    kafka: &KafkaSettings,
-    letters: &str,
-) -> Result<Redrive, Failure> {
-    let resolver = bodies::resolver(&args.connection.store()?).await?;
-    let topic = args.connection.topic()?.to_owned();
-    let asked = (kafka.clone(), topic.clone());
-    let facts = blocking(move || facts_of_existing(&asked.0, &asked.1)).await?;
-    let bytes = facts.max_message_bytes.unwrap_or(DEFAULT_MESSAGE_BYTES);
-    let choice = LetterFilter {
-        reasons: args.reason.iter().cloned().collect(),
-        features: args.feature.iter().cloned().collect(),
-        consumers: args.consumer.iter().cloned().collect(),
-        since: args.since,
-        until: args.until,
-    };
-    let ledger_retention = args.ledger.retention();
-    let open = |topic: &str| match args.send {
-        true => KafkaWriter::open(kafka, topic, bytes).map(|sink| Some(Arc::new(sink) as _)),
-        false => Ok(None),
-    };
-    let sink = open(&topic)?;
-    let receipts = open(letters)?;
-    let settings = RedriveSettings {
-        choice,
-        topic,
-        max_redrives: args.max_redrives,
-        ledger_retention,
-        again: args.again,
-    };
-    Ok(Redrive {
-        settings,
-        resolver,
-        sink,
-        receipts,
-        clock: Arc::new(SystemClock),
-    })
 }
 
 fn print(args: &RedriveArgs, report: &RedriveReport, topic: &str) {

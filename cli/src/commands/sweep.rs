@@ -3,12 +3,8 @@
 use std::{process::ExitCode, sync::Arc, time::Duration};
 
 use clap::Args;
-use geoclaim_common::{
-    kafka::KafkaSettings,
-    retention::{listed_name, remove_topic},
-    store::{self, Store},
-};
-use geoclaim_producer::sweep::{Sweep, SweepReport, SweepSettings};
+#[cfg(feature = "kafka")]
+use geoclaim::producer::sweep::{SweepReport, SweepSettings};
 
 use crate::{
     args::{
@@ -19,7 +15,6 @@ use crate::{
     failure::{Failure, status, with_options},
     output::{self, progress::ProgressLine},
     signals,
-    topics::facts_of,
 };
 
 #[derive(Debug, Args)]
@@ -58,8 +53,10 @@ pub(crate) struct SweepArgs {
     report: ReportArgs,
 }
 
+#[cfg(feature = "kafka")]
 pub(crate) async fn run(args: SweepArgs) -> Result<ExitCode, Failure> {
-    let kafka = args.connection.kafka()?;
+    let connection = args.connection.connect_to_kafka()?;
+    let connection = args.referrers.dead_letters.apply(connection);
     let settings = SweepSettings {
         delete: args.delete,
         timing: args.timing.timing(),
@@ -69,33 +66,11 @@ pub(crate) async fn run(args: SweepArgs) -> Result<ExitCode, Failure> {
         ignored_records: args.ignore_record.iter().cloned().collect(),
         ..SweepSettings::default()
     };
-    settings.validate()?;
-    let deadline = settings.timing.publish_deadline;
-    let delivery = kafka.delivery_timeout()?;
-    if deadline <= delivery {
-        return Err(Failure::misuse(format!(
-            "cannot sweep with --publish-deadline {} s: publishers can take {} s to deliver a record; raise it, or lower \
-             message.timeout.ms for the publishers and here (-X)",
-            deadline.as_secs(),
-            delivery.as_secs()
-        )));
-    }
-    let url = args.connection.store()?;
-    let store = store::open_existing(&url)?;
-    store::check(&store).await?;
-    // The lease needs conditional creates.
-    store::check_creates(&store).await?;
-    let topic = args.connection.topic()?;
-    forget(&args.forget_topic, &kafka, topic, &store).await?;
-    let sweep = Sweep {
-        settings,
-        deleter: store::open_without_retries(&url)?,
-        store,
-        lifecycle: args.referrers.lifecycle(&url).await?,
-        logs: args.referrers.logs(&kafka, topic).await?,
-        spool_directory: Some(args.spool.spool()?.directory),
-        counters: Arc::default(),
-    };
+    let spool = args.spool.spool()?;
+    let mut referrers = args.referrers.referrers();
+    referrers.forgotten_topics.clone_from(&args.forget_topic);
+    let mut sweep = connection.sweep(settings, &referrers).await?;
+    sweep.spool_directory = Some(spool.directory);
     let counters = Arc::clone(&sweep.counters);
     let look = |bar: &indicatif::ProgressBar| {
         let SweepReport {
@@ -129,45 +104,7 @@ pub(crate) async fn run(args: SweepArgs) -> Result<ExitCode, Failure> {
     Ok(status(report.refused.is_some()))
 }
 
-/// Forgets deleted topics, and topics that this cluster does not have.
-async fn forget(
-    forgotten: &[String],
-    kafka: &KafkaSettings,
-    topic: &str,
-    store: &Store,
-) -> Result<(), Failure> {
-    if forgotten.is_empty() {
-        return Ok(());
-    }
-    let facts = facts_of(kafka, topic).await?.ok_or_else(|| {
-        Failure::misuse(format!(
-            "cannot forget topics: topic {topic} does not exist at {}; name an existing one with --topic",
-            kafka.brokers
-        ))
-    })?;
-    let cluster = facts.cluster;
-    for listed in forgotten {
-        let (name, of_cluster) = match listed.split_once('@') {
-            Some((name, of_cluster)) => (name, Some(of_cluster)),
-            None => (&**listed, None),
-        };
-        let is_here = of_cluster.is_none() || of_cluster == cluster.as_deref();
-        // A local topic has a name that Kafka does not allow.
-        let is_kafka = !name.contains(':');
-        if is_here && is_kafka && facts_of(kafka, name).await?.is_some() {
-            return Err(Failure::misuse(format!(
-                "cannot forget topic {name}: it exists at {}, and its envelopes can refer to bodies; name it with --also-topic",
-                kafka.brokers
-            )));
-        }
-        remove_topic(store, listed).await?;
-        if of_cluster.is_none() {
-            remove_topic(store, &listed_name(name, cluster.as_deref())).await?;
-        }
-    }
-    Ok(())
-}
-
+#[cfg(feature = "kafka")]
 fn print(args: &SweepArgs, report: &SweepReport) {
     let SweepReport {
         boundary_seconds,

@@ -3,7 +3,7 @@
 use std::{process::ExitCode, time::Duration};
 
 use clap::Args;
-use geoclaim_common::{
+use geoclaim::common::{
     Digest, Encoding, key,
     store::{self, Bucket, exists},
 };

@@ -15,29 +15,29 @@ use std::{
 };
 
 use clap::Args;
-use geoclaim_common::{
-    Clock as _, Fault, Timestamp,
-    clock::SystemClock,
-    store,
-    stream::{GroupPosition, StoredRecord, TailStart},
-};
-use geoclaim_consumer::areas::{
-    AreaSet, LiveAreas, parse_box,
-    watch::{Reload, watch},
+use geoclaim::{
+    Notice,
+    common::{
+        Clock as _, Fault, Timestamp,
+        clock::SystemClock,
+        store,
+        stream::{GroupPosition, StoredRecord, TailStart},
+    },
+    consumer::areas::{
+        AreaSet, LiveAreas, parse_box,
+        watch::{Reload, watch},
+    },
+    topics::{ReadPositions, TopicPlace, blocking, default_dead_letters},
 };
 use geoclaim_map::live::{self, AccessToken, LiveMap, LiveMapSettings, RedriveCommand};
 use tokio::net::TcpListener;
 
 use crate::{
-    args::{
-        ConnectionArgs, DeadLetterArgs,
-        areas::{print_reload, read_areas},
-    },
+    args::{ConnectionArgs, DeadLetterArgs, areas::read_areas},
     failure::Failure,
     monitoring,
     output::{self, shell_word},
     signals::Stop,
-    topics::{ReadPositions, TopicPlace, blocking},
 };
 
 /// Maximum age of the records on the map, in milliseconds: one hour.
@@ -120,7 +120,10 @@ pub(crate) async fn run(args: WatchArgs) -> Result<ExitCode, Failure> {
             let topic = topic.clone();
             Box::new(move |partition, offset| place.record(&topic, partition, offset))
         },
+        #[cfg(feature = "kafka")]
         redrive_command: redrive_command(&args, &place),
+        #[cfg(not(feature = "kafka"))]
+        redrive_command: None,
     }));
     let mut address = listener.local_addr().unwrap_or(args.listen);
     let token = AccessToken::for_address(address);
@@ -136,7 +139,8 @@ pub(crate) async fn run(args: WatchArgs) -> Result<ExitCode, Failure> {
 
     let stop = Stop::listen();
     let is_stopped = Arc::new(AtomicBool::new(false));
-    let letters = args.dead_letters.of(&topic);
+    let letters = args.dead_letters.given();
+    let letters = letters.map_or_else(|| default_dead_letters(&topic), str::to_owned);
     let taken = Arc::clone(&map);
     let records = tail(&place, &topic, &is_stopped, move |record| {
         taken.take(&record)
@@ -158,6 +162,7 @@ pub(crate) async fn run(args: WatchArgs) -> Result<ExitCode, Failure> {
 
 /// Returns the function that creates the command for a dead letter. Topics of `--local` cannot be
 /// redriven.
+#[cfg(feature = "kafka")]
 fn redrive_command(args: &WatchArgs, place: &TopicPlace) -> Option<Box<RedriveCommand>> {
     if matches!(place, TopicPlace::Local(_)) {
         return None;
@@ -290,16 +295,12 @@ async fn positions(
 
 /// Returns the group whose progress is shown if the user names none.
 fn only_group(place: &TopicPlace, topic: &str) -> Option<String> {
-    match place {
-        TopicPlace::Kafka(_) => Some("geoclaim".to_owned()),
-        TopicPlace::Local(directory) => {
-            let mut groups = directory
-                .open(topic)
-                .and_then(|topic| topic.groups())
-                .ok()?;
-            groups.pop().filter(|_| groups.is_empty())
-        }
-    }
+    let TopicPlace::Local(directory) = place else {
+        return Some("geoclaim".to_owned());
+    };
+    let topic = directory.open(topic);
+    let mut groups = topic.and_then(|topic| topic.groups()).ok()?;
+    groups.pop().filter(|_| groups.is_empty())
 }
 
 /// Reloads the areas when their file changes.
@@ -314,7 +315,7 @@ async fn reload_areas(map: &LiveMap, aoi: Option<&str>) -> Infallible {
         {
             map.replace_areas(&areas);
         }
-        print_reload(file, &reload);
+        output::notice(&Notice::of_reload(file.as_ref(), reload));
     };
     watch(file.as_ref(), areas, reload).await
 }

@@ -10,7 +10,7 @@ use std::{
 };
 
 use clap::Args;
-use geoclaim_common::{kafka::Membership, telemetry::metrics};
+use geoclaim::{ConsumeStatus, common::telemetry::metrics};
 use metrics_exporter_prometheus::{PrometheusBuilder, PrometheusHandle};
 use metrics_util::MetricKindMask;
 use tokio::net::TcpListener;
@@ -59,19 +59,18 @@ pub(crate) fn address(text: &str) -> Result<SocketAddr, String> {
 
 /// State of the service that the probes report.
 #[derive(Debug, Default)]
-pub(crate) struct Health(OnceLock<Option<Membership>>);
+pub(crate) struct Health(OnceLock<ConsumeStatus>);
 
 impl Health {
     /// Declares that the service has started. With Kafka, it is ready once its group has assigned
     /// its partitions.
-    pub(crate) fn started(&self, membership: Option<Membership>) {
-        let _ = self.0.set(membership);
+    pub(crate) fn started(&self, status: ConsumeStatus) {
+        let _ = self.0.set(status);
     }
 
     /// Returns why the service must be restarted, if it must.
     fn check_alive(&self) -> Result<(), String> {
-        let member = self.0.get().and_then(Option::as_ref);
-        match member.and_then(Membership::since_last_poll) {
+        match self.0.get().and_then(ConsumeStatus::since_last_poll) {
             Some(silent) if silent > LONGEST_POLL => {
                 Err(format!("no poll for {} s", silent.as_secs()))
             }
@@ -83,7 +82,7 @@ impl Health {
     fn check_ready(&self) -> Result<(), String> {
         match self.0.get() {
             None => Err("starting".to_owned()),
-            Some(Some(member)) if member.assignments() == 0 => {
+            Some(status) if !status.has_joined() => {
                 Err("waiting for the consumer group".to_owned())
             }
             Some(_) => self.check_alive(),

@@ -2,7 +2,7 @@
 
 use std::{io::IsTerminal, sync::OnceLock};
 
-use geoclaim_common::{Clock as _, clock::SystemClock, telemetry::trace};
+use geoclaim::common::{Clock as _, clock::SystemClock, telemetry::trace};
 use serde_json::json;
 use tracing_subscriber::{
     EnvFilter, Layer,

@@ -17,9 +17,10 @@ use std::{
 
 use anstyle::{AnsiColor, Style};
 use bytesize::ByteSize;
+use geoclaim::Notice;
 use serde::Serialize;
 
-use crate::failure::Failure;
+use crate::failure::{Failure, with_options};
 
 fn styled(style: Style, word: &str) -> String {
     let colour =
@@ -46,6 +47,16 @@ pub(crate) fn note(message: &str) {
     print("INFO", message, || {
         format!("{}: {message}", styled(cyan, "geoclaim"))
     });
+}
+
+/// Prints a notice of the library.
+pub(crate) fn notice(notice: &Notice) {
+    let text = with_options(&notice.to_string());
+    match notice {
+        Notice::AreasKept { .. } => error(&text),
+        Notice::UnregisteredTopic { .. } => warning(&printable(&text)),
+        _ => note(&printable(&text)),
+    }
 }
 
 /// Prints a warning.

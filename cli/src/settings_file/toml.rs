@@ -23,11 +23,11 @@ use std::{
 };
 
 use clap::{Arg, ArgAction, Command, error::ErrorKind};
-use geoclaim_consumer::areas::parse_box;
+use geoclaim::{consumer::areas::parse_box, sink::SinkUrl};
 use strsim::levenshtein;
 use toml::{Table, Value};
 
-use crate::{args::KAFKA_PROPERTIES, failure::Failure, sinks::SinkTarget};
+use crate::{args::KAFKA_PROPERTIES, failure::Failure};
 
 /// Name of a file that is found without `--config`.
 const NAME: &str = "geoclaim.toml";
@@ -320,8 +320,8 @@ fn problem(command: &Command, setting: &Setting<'_>) -> Option<String> {
             .and_then(Result::err)
             .map(|error| error.problem),
         (Some("sink"), Some(sink)) => {
-            let checked = SinkTarget::from(sink).check("", "");
-            checked.err().map(|failure| failure.message)
+            let checked = SinkUrl::from(sink).check();
+            checked.err().map(|fault| Failure::from(fault).message)
         }
         _ => None,
     };

@@ -1,22 +1,22 @@
 //! Options of `geoclaim consume`.
 
-use std::{
-    path::{Path, PathBuf},
-    time::Duration,
-};
+use std::{path::PathBuf, time::Duration};
 
 use bytesize::ByteSize;
 use clap::Args;
-use geoclaim_common::{Digest, Fault, limits, stream::FileTopic};
-use geoclaim_consumer::{ConsumeSettings, areas::Area, resolve::BodyCache, sink::OnLeft};
+use geoclaim::{
+    BodyCache, ConsumeSettings, Fault,
+    common::{fault::RetrySettings, limits},
+    sink::{OnLeft, SinkUrl},
+};
 
-use super::replay::ReplayArgs;
+use super::{copies::ObjectArgs, output_topic::TopicArgs, replay::ReplayArgs};
 use crate::{
     args::{
         ConnectionArgs, DeadLetterArgs, LedgerArgs, ReportArgs, SpoolArgs, areas::AreaArgs, time,
     },
+    failure::Failure,
     monitoring::MonitoringArgs,
-    sinks::{ObjectArgs, SinkTarget, TopicArgs},
 };
 
 #[derive(Debug, Args)]
@@ -26,7 +26,7 @@ pub(crate) struct ConsumeArgs {
     /// Consumer group: consumers of a group share the events [default: geoclaim; with --local, one
     /// for each sink]
     #[arg(long, env = "GEOCLAIM_GROUP")]
-    group: Option<String>,
+    pub(super) group: Option<String>,
     /// Name of the consumer in the ledger [default: the value of --group; without it geoclaim, or
     /// with --local a name made from the topic]
     #[arg(long, value_name = "NAME")]
@@ -41,7 +41,7 @@ pub(crate) struct ConsumeArgs {
         hide_env_values = true,
         default_value = "gpkg:geoclaim.gpkg"
     )]
-    pub(super) sink: SinkTarget,
+    pub(super) sink: SinkUrl,
     #[command(flatten)]
     pub(super) dead_letters: DeadLetterArgs,
     /// Stop at the end of the topic. By default, the consumer waits for more events
@@ -115,72 +115,36 @@ impl CacheArgs {
     }
 }
 
-/// Consumer group and name in the ledger, unless the user names others.
-const GROUP: &str = "geoclaim";
-
 impl ConsumeArgs {
-    /// Returns the consumer group.
-    pub(super) fn group(&self) -> String {
-        let is_local = self.connection.local().is_some();
-        let own = || is_local.then(|| self.group_of_sink());
-        let group = self.group.clone().or_else(own);
-        group.unwrap_or_else(|| GROUP.to_owned())
+    /// Checks that each option is one of the sink.
+    pub(super) fn check(&self) -> Result<(), Failure> {
+        self.sink.check()?;
+        if self.objects.is_given() && !matches!(self.sink, SinkUrl::Objects(_)) {
+            return Err(Failure::misuse(
+                "cannot use these options: --existing, --generation, --simplify and --lease need clipped copies; give --sink file://… or s3://…",
+            ));
+        }
+        if self.output.is_given() && !matches!(self.sink, SinkUrl::Topic(_)) {
+            return Err(Failure::misuse(
+                "cannot use these options: --emit, --transactional-id and --create-topic need a topic; give --sink kafka:TOPIC",
+            ));
+        }
+        self.replay.check(&self.sink)
     }
 
-    /// Returns whether each run reads the topic from its start: standard output keeps nothing of
-    /// the last run.
-    pub(super) fn reads_all(&self) -> bool {
-        self.group.is_none() && self.sink == SinkTarget::StandardOutput
-    }
-
-    /// Returns a group for the sink and its consumer alone, so that they get all events.
-    fn group_of_sink(&self) -> String {
-        let (place, digits) = match &self.sink {
-            SinkTarget::GeoPackage(file) => (file, short_digest(file.as_ref())),
-            SinkTarget::Postgis(url) => {
-                // Without the user and the password.
-                let server = url.rsplit('@').next().unwrap_or_default();
-                // Each consumer has its own rows.
-                let rows = match &self.consumer {
-                    Some(consumer) => format!("{server} {consumer}"),
-                    None => server.to_owned(),
-                };
-                return format!("postgis-{}", eight_digits(&rows));
-            }
-            SinkTarget::Objects(url) => {
-                // Other areas and parameters need other copies.
-                let areas = self.areas.read().unwrap_or_default();
-                let areas: Vec<u64> = areas.iter().map(Area::digest).collect();
-                let copies = format!("{url} {areas:?} {:?}", self.objects.parameters());
-                (url, eight_digits(&copies))
-            }
-            SinkTarget::StandardOutput => return "stdout".to_owned(),
-            SinkTarget::Topic(_) | SinkTarget::Unknown => return GROUP.to_owned(),
-        };
-        let name = Path::new(place).file_stem().unwrap_or_default();
-        let name: String = name.to_string_lossy().chars().take(40).collect();
-        format!("{name}-{digits}")
-    }
-
-    /// Returns the name that the consumer has in the ledger without `--consumer`. `local` is the
-    /// topic of `--local`.
-    pub(super) fn default_consumer(&self, local: Option<&FileTopic>) -> Result<String, Fault> {
-        Ok(match (&self.group, local) {
-            (Some(name), _) => name.clone(),
-            // Two topics can fill one GeoPackage. The id of a topic stays the same if its directory
-            // is moved.
-            (None, Some(topic)) => format!("local-{}", eight_digits(&topic.id()?)),
-            (None, None) => GROUP.to_owned(),
+    pub(super) fn settings(&self) -> Result<ConsumeSettings, Fault> {
+        Ok(ConsumeSettings {
+            budget_bytes: self.memory_budget.as_u64(),
+            body_bytes: self.max_body.as_u64(),
+            partial_fetch_bytes: self.partial_from.as_u64(),
+            spool: self.spool.spool()?,
+            concurrency: self.concurrency,
+            ledger_retention: self.ledger.retention(),
+            retry: RetrySettings {
+                fresh_window: self.fresh_window,
+                ..RetrySettings::default()
+            },
+            ..ConsumeSettings::default()
         })
     }
-}
-
-/// Returns eight hexadecimal digits for a path.
-fn short_digest(path: &Path) -> String {
-    let path = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
-    eight_digits(&path.to_string_lossy())
-}
-
-fn eight_digits(text: &str) -> String {
-    Digest::of(text.as_bytes()).to_string()[..8].to_owned()
 }

@@ -3,10 +3,14 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use geoclaim_common::{Timestamp, stream::ReplayFrom};
-use geoclaim_consumer::compare::{Comparison, compare};
+use geoclaim::{
+    ConsumeStatus,
+    common::{Timestamp, stream::ReplayFrom},
+    consumer::compare::{Comparison, compare},
+    sink::SinkUrl,
+};
 
-use crate::{args::time, failure::Failure, output, sinks::SinkTarget};
+use crate::{args::time, failure::Failure, output};
 
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Replay")]
@@ -28,7 +32,7 @@ pub(crate) struct ReplayArgs {
     pub(super) areas_only: Vec<String>,
     /// Compare the sink after the replay with another one: gpkg:FILE or postgres://…
     #[arg(long, value_name = "SINK", requires = "replay")]
-    compare: Option<SinkTarget>,
+    compare: Option<SinkUrl>,
     /// Name of the consumer whose features are compared in the other sink [default: the name that
     /// this consumer has without --consumer]
     #[arg(long, value_name = "NAME", requires = "compare")]
@@ -39,11 +43,6 @@ impl ReplayArgs {
     /// Returns whether the topic is read again.
     pub(super) fn is_given(&self) -> bool {
         self.from_start || self.from.is_some() || self.from_offsets.is_some()
-    }
-
-    /// Returns whether the whole topic is read again.
-    pub(super) fn is_from_start(&self) -> bool {
-        self.from_start
     }
 
     /// Returns where the replay starts; `None` without a replay.
@@ -67,7 +66,7 @@ impl ReplayArgs {
     }
 
     /// Checks that both sinks can be compared.
-    pub(super) fn check(&self, sink: &SinkTarget) -> Result<(), Failure> {
+    pub(super) fn check(&self, sink: &SinkUrl) -> Result<(), Failure> {
         let Some(other) = &self.compare else {
             return Ok(());
         };
@@ -87,15 +86,17 @@ impl ReplayArgs {
     /// Compares the features of the sink with those of the other one.
     pub(super) async fn compared(
         &self,
-        sink: &SinkTarget,
-        consumer: &str,
-        default_consumer: &str,
+        sink: &SinkUrl,
+        job: &ConsumeStatus,
     ) -> Result<Option<Comparison>, Failure> {
         let Some(other) = &self.compare else {
             return Ok(None);
         };
-        let new = sink.features(consumer).await?;
-        let consumer = self.compare_consumer.as_deref().unwrap_or(default_consumer);
+        let new = sink.features(job.name()).await?;
+        let consumer = self
+            .compare_consumer
+            .as_deref()
+            .unwrap_or(job.default_name());
         let old = other.features(consumer).await?;
         Ok(Some(compare(new.as_ref(), old.as_ref()).await?))
     }

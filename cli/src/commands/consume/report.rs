@@ -1,10 +1,14 @@
 //! Result of `geoclaim consume`, as text or JSON.
 
-use geoclaim_consumer::{ConsumeReport, compare::Comparison, sink::OnLeft};
+use geoclaim::{
+    ConsumeReport, Consumed, Notice,
+    consumer::compare::Comparison,
+    sink::{OnLeft, SinkUrl, gpkg::LAYER},
+};
 use serde::Serialize;
 
-use super::notices::Notice;
-use crate::output;
+use super::ConsumeArgs;
+use crate::{failure::with_options, output};
 
 /// Result in JSON.
 #[derive(Serialize)]
@@ -14,14 +18,66 @@ pub(super) struct ConsumeOutput {
     /// Whether a signal ended the run before the end of the topic.
     pub(super) interrupted: bool,
     /// Why the result can be smaller than expected.
-    pub(super) notices: Vec<Notice>,
+    pub(super) notices: Vec<&'static str>,
     /// Result of `--compare`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) compared: Option<Comparison>,
 }
 
-/// Prints the report of the consumer as text.
-pub(super) fn print(report: &ConsumeReport, on_left: OnLeft) {
+/// Returns whether a notice is about the whole run, and therefore follows the report.
+pub(super) fn follows_report(notice: &Notice) -> bool {
+    matches!(
+        notice,
+        Notice::AlreadyRead { .. }
+            | Notice::EmptyTopic
+            | Notice::ReadByOthers { .. }
+            | Notice::NothingInAreas { .. }
+    )
+}
+
+/// Prints the result as text. `letters` is the topic for dead letters.
+pub(super) fn print(args: &ConsumeArgs, consumed: &Consumed, letters: &str) {
+    print_counts(&consumed.report, args.on_left);
+    if consumed.report.dead_lettered > 0 {
+        output::line(&match args.connection.local() {
+            Some(directory) => format!(
+                "the topic {letters} has the reasons; after the repair, consume with --from-start:\n  geoclaim inspect --local {} --topic {letters}",
+                output::shell_word(directory)
+            ),
+            None => format!(
+                "the topic {letters} has the reasons; geoclaim redrive lists them, and with --send sends the events again"
+            ),
+        });
+    }
+    for notice in consumed
+        .notices
+        .iter()
+        .filter(|notice| follows_report(notice))
+    {
+        let corners: Vec<&str> = args.areas.text().split(',').map(str::trim).collect();
+        output::line(&match (notice, &corners[..]) {
+            // In words, so that swapped axes are noticed.
+            (Notice::NothingInAreas { .. }, [west, south, east, north])
+                if args.areas.file().is_none() =>
+            {
+                format!(
+                    "no feature is from {west} to {east} degrees of longitude and {south} to {north} of latitude; the order is WEST,SOUTH,EAST,NORTH, and positions in GeoJSON are [longitude, latitude]"
+                )
+            }
+            _ => with_options(&notice.to_string()),
+        });
+    }
+    let place = match &args.sink {
+        SinkUrl::GeoPackage(file) => format!("{file}, layer {LAYER}"),
+        SinkUrl::Postgis(_) => "the PostGIS table features".to_owned(),
+        SinkUrl::Objects(url) => url.clone(),
+        SinkUrl::Topic(topic) => format!("the topic {topic}"),
+        _ => return,
+    };
+    output::line(&format!("the features are in {place}"));
+}
+
+fn print_counts(report: &ConsumeReport, on_left: OnLeft) {
     let ConsumeReport {
         consumed,
         discarded,

@@ -1,31 +1,24 @@
 //! Status lines that a running consumer prints at regular intervals.
 
-use std::{convert::Infallible, sync::Arc, time::Duration};
+use std::{convert::Infallible, time::Duration};
 
-use geoclaim_consumer::{ConsumeReport, report::ConsumeCounters};
+use geoclaim::{ConsumeReport, ConsumeStatus};
 
-use crate::{output, topics::TopicPlace};
+use crate::output;
 
 /// Prints a line after each `period`. The line has the number of events that the group has not read
 /// yet.
-pub(super) async fn print_regularly(
-    period: Duration,
-    counters: Arc<ConsumeCounters>,
-    place: TopicPlace,
-    topic: &str,
-    group: &str,
-) -> Infallible {
+pub(super) async fn print_regularly(period: Duration, status: &ConsumeStatus) -> Infallible {
     if period.is_zero() {
         return std::future::pending().await;
     }
-    let mut before = counters.report(0.0);
+    let mut before = status.now().report;
     let mut ticks = tokio::time::interval(period);
     ticks.tick().await;
     loop {
         ticks.tick().await;
-        let now = counters.report(0.0);
-        let progress = place.progress(topic, group).await;
-        let unread = progress.ok().map(|progress| progress.unread);
+        let now = status.now().report;
+        let unread = status.unread().await.ok();
         output::note(&line(&before, &now, period, unread));
         before = now;
     }

@@ -2,8 +2,10 @@
 
 use std::{io::Read as _, path::PathBuf};
 
-use geoclaim_geometry::{geojson::BodyCrs, reproject};
-use geoclaim_producer::Source;
+use geoclaim::{
+    geometry::{geojson::BodyCrs, reproject},
+    producer::Source,
+};
 use serde_json::Value;
 
 use crate::{

@@ -5,12 +5,9 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use geoclaim_common::stream::FileTopic;
+use geoclaim::{Connection, stream::FileTopic, topics::LocalDirectory};
 
-use crate::{failure::Failure, output, topics::LocalDirectory};
-
-/// Topic of the demo.
-const TOPIC: &str = "features";
+use crate::{failure::Failure, output};
 
 /// Name of the GeoPackage.
 pub(super) const GEOPACKAGE: &str = "features.gpkg";
@@ -45,7 +42,6 @@ fn is_result(path: &Path) -> bool {
 #[derive(Debug)]
 pub(super) struct DemoDirectory {
     path: PathBuf,
-    local: LocalDirectory,
 }
 
 impl DemoDirectory {
@@ -80,26 +76,18 @@ impl DemoDirectory {
         }
         std::fs::write(path.join(MARKER), EXPLANATION)
             .map_err(|error| cannot("write to", &error))?;
-        let local = LocalDirectory::new(path);
         Ok(Self {
             path: path.to_owned(),
-            local,
         })
     }
 
+    /// Returns the connection to the directory. The demo explains its result itself.
+    pub(super) fn connection(&self) -> Connection {
+        Connection::local(&self.path).on_notice(|_| {})
+    }
+
     pub(super) fn topic(&self) -> Result<FileTopic, Failure> {
-        Ok(self.local.create(TOPIC)?)
-    }
-
-    pub(super) fn dead_letters(&self) -> Result<FileTopic, Failure> {
-        Ok(self
-            .local
-            .create(&crate::args::default_dead_letters(TOPIC))?)
-    }
-
-    /// Returns the path of the store.
-    pub(super) fn store(&self) -> String {
-        self.local.store()
+        Ok(LocalDirectory::new(&self.path).open(Connection::LOCAL_TOPIC)?)
     }
 
     pub(super) fn geopackage(&self) -> PathBuf {

@@ -9,10 +9,12 @@ mod survey;
 use std::{path::PathBuf, process::ExitCode};
 
 use clap::Args;
-use geoclaim_consumer::{ConsumeReport, areas::parse_areas};
-use geoclaim_geometry::geojson::BodyCrs;
+use geoclaim::{
+    consumer::{ConsumeReport, areas::parse_areas},
+    geometry::geojson::BodyCrs,
+    producer::{PublishReport, Source},
+};
 use geoclaim_map::MapReport;
-use geoclaim_producer::{PublishReport, Source};
 use serde::Serialize;
 
 use crate::{
@@ -93,20 +95,19 @@ pub(crate) async fn run(args: DemoArgs) -> Result<ExitCode, Failure> {
         None => crs::declared(&args.files)?,
     };
     let directory = DemoDirectory::create(&args.dir)?;
-    let topic = directory.topic()?;
     let stop = Stop::listen();
-    let publish = pipeline::publish_all(sources, crs, &topic, &directory, &stop).await?;
+    let publish = pipeline::publish_all(sources, crs, &directory, &stop).await?;
     if publish.interrupted {
         return Err(Failure::wrong(
             "cannot finish the demo: interrupted; run it again to see its result",
         ));
     }
-    let envelopes = survey::Envelopes::read(&topic)?;
+    let envelopes = survey::Envelopes::read(&directory.topic()?)?;
     let areas = match given {
         Some(areas) => areas,
         None => vec![envelopes.middle()?],
     };
-    let (consume, met) = pipeline::consume_all(&areas, topic, &directory, &stop).await?;
+    let (consume, met) = pipeline::consume_all(&areas, &directory, &stop).await?;
     let progress = ProgressLine::of_work();
     let found = survey::survey(args.sources()?, crs, envelopes, &areas, met, &progress).await?;
     let page = MapReport {

@@ -2,20 +2,21 @@
 
 use std::{collections::HashMap, sync::Arc};
 
-use geoclaim_common::{store, stream::FileTopic};
-use geoclaim_consumer::{
-    ConsumeReport, Consumer, DeadLetters,
-    areas::{Area, AreaSet},
-    sink::{
-        Change, Effect,
-        gpkg::{GeoPackageHook, GeoPackageSink, rusqlite},
+use geoclaim::{
+    consumer::{
+        ConsumeReport,
+        areas::{Area, AreaSet},
+        sink::{
+            Change, Effect,
+            gpkg::{GeoPackageHook, GeoPackageSink, rusqlite},
+        },
     },
+    geometry::{
+        extent::MeasureOptions,
+        geojson::{BodyCrs, ScanOptions},
+    },
+    producer::{IdRule, PublishReport, PublishSettings, Source},
 };
-use geoclaim_geometry::{
-    extent::MeasureOptions,
-    geojson::{BodyCrs, ScanOptions},
-};
-use geoclaim_producer::{IdRule, PublishReport, PublishSettings, Publisher, Source};
 use parking_lot::Mutex;
 
 use super::directory::DemoDirectory;
@@ -39,12 +40,13 @@ pub(super) type MetAreas = HashMap<String, Vec<Arc<str>>>;
 pub(super) async fn publish_all(
     sources: Vec<Source>,
     crs: BodyCrs,
-    topic: &FileTopic,
     directory: &DemoDirectory,
     stop: &Stop,
 ) -> Result<PublishReport, Failure> {
     let progress = ProgressLine::of_work();
-    let publisher = Publisher::builder(store::open(&directory.store())?, topic.writer()?)
+    let job = directory
+        .connection()
+        .publish(sources)
         .settings(PublishSettings {
             id_rule: ID_RULE,
             measure: MeasureOptions {
@@ -52,38 +54,39 @@ pub(super) async fn publish_all(
                     crs,
                     ..ScanOptions::default()
                 },
-                cover_bytes: geoclaim_common::limits::COVER_BYTES,
+                cover_bytes: geoclaim::common::limits::COVER_BYTES,
                 ..MeasureOptions::default()
             },
             ..PublishSettings::default()
         })
         .on_problem(print_problems())
-        .build()?;
-    let (report, failure) = publish(publisher, sources, &progress, stop.requested()).await;
-    failure.map_or(Ok(report), Err)
+        .open()
+        .await?;
+    let (published, failure) = publish(job, &progress, stop.requested()).await;
+    failure.map_or(Ok(published.report), Err)
 }
 
 /// Consumes the whole topic. Also returns the areas of each feature.
 pub(super) async fn consume_all(
     areas: &[Area],
-    topic: FileTopic,
     directory: &DemoDirectory,
     stop: &Stop,
 ) -> Result<(ConsumeReport, MetAreas), Failure> {
     let met = Arc::new(EffectLog::default());
     let sink = GeoPackageSink::open(directory.geopackage(), "demo")?
         .with_statements(Arc::clone(&met) as Arc<dyn GeoPackageHook>);
-    let consumer = Consumer::builder(store::open(&directory.store())?, sink)
+    let job = directory.connection().consume_into(sink).name("demo");
+    let job = job
         .areas(AreaSet::new(areas.to_vec()))
-        .dead_letters(DeadLetters::new(directory.dead_letters()?.writer()?))
-        .build()?;
-    let progress = ProgressLine::of_work();
-    let (report, failure) = consume(consumer, topic.until_end(), &progress, stop.requested()).await;
+        .until_end()
+        .open()
+        .await?;
+    let (consumed, failure) = consume(job, &ProgressLine::of_work(), stop.requested()).await;
     if let Some(failure) = failure {
         return Err(failure);
     }
     let met = std::mem::take(&mut *met.0.lock());
-    Ok((report, met))
+    Ok((consumed.report, met))
 }
 
 /// Remembers the areas of each feature that the sink stores.

@@ -1,9 +1,11 @@
 //! Report of the demo, on the terminal and at the top of the map.
 
-use geoclaim_consumer::{ConsumeReport, areas::Area};
-use geoclaim_geometry::geojson::BodyCrs;
+use geoclaim::{
+    consumer::{ConsumeReport, areas::Area},
+    geometry::geojson::BodyCrs,
+    producer::PublishReport,
+};
 use geoclaim_map::{FeatureResult, MapFeature};
-use geoclaim_producer::PublishReport;
 
 use super::{
     DemoArgs,

@@ -6,19 +6,21 @@ use std::{
     ops::ControlFlow,
 };
 
-use geoclaim_common::{Envelope, envelope::Content, stream::FileTopic};
-use geoclaim_consumer::areas::{Area, AreaIndex};
-use geoclaim_geometry::{
-    Bbox,
-    cover::Cover,
-    geojson::{BodyCrs, MemberRanges, ScanOptions, member, scalar_text},
-    reproject::scan,
+use geoclaim::{
+    common::{Envelope, envelope::Content, stream::FileTopic},
+    consumer::areas::{Area, AreaIndex},
+    geometry::{
+        Bbox,
+        cover::Cover,
+        geojson::{BodyCrs, MemberRanges, ScanOptions, member, scalar_text},
+        reproject::scan,
+    },
+    producer::{
+        Source,
+        read::{RawBody, ReadOptions, Reader},
+    },
 };
 use geoclaim_map::{FeatureResult, MapFeature, Outline};
-use geoclaim_producer::{
-    Source,
-    read::{RawBody, ReadOptions, Reader},
-};
 
 use super::pipeline::{ID_RULE, MetAreas};
 use crate::{failure::Failure, output::progress::ProgressLine};

@@ -1,12 +1,15 @@
 //! Prints the ledger entries of an event or a feature. With the records of the topic, they show
 //! whether an event was published twice or redelivered.
 
-use geoclaim_common::Fault;
-use geoclaim_consumer::ledger::{LedgerEntry, LedgerKey};
+use geoclaim::{
+    common::Fault,
+    consumer::ledger::{LedgerEntry, LedgerKey},
+    sink::SinkUrl,
+};
 use serde::Serialize;
 
 use super::InspectOutput;
-use crate::{failure::Failure, output, sinks::SinkTarget};
+use crate::{failure::Failure, output};
 
 /// Entry of a ledger in the JSON report.
 #[derive(Debug, Serialize)]
@@ -32,7 +35,7 @@ impl From<LedgerEntry> for RecordedEvent {
 
 /// Reads the entries of all consumers that use the sink.
 pub(super) async fn read(
-    sink: &SinkTarget,
+    sink: &SinkUrl,
     sought: &LedgerKey,
 ) -> Result<Vec<RecordedEvent>, Failure> {
     let found: Result<_, Fault> = sink.ledger().await?.find(sought).await;

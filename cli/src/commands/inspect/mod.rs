@@ -5,19 +5,18 @@ mod ledger;
 use std::{ops::ControlFlow, process::ExitCode, time::Duration};
 
 use clap::Args;
-use geoclaim_common::{
-    ClaimCheck, Envelope, Fault, envelope::Content, store::Bucket, stream::StoredRecord,
+use geoclaim::{
+    common::{ClaimCheck, Envelope, Fault, envelope::Content, store::Bucket, stream::StoredRecord},
+    consumer::{dead_letter::HEADER_PREFIX, ledger::LedgerKey, resolve::Resolver},
+    sink::SinkUrl,
 };
-use geoclaim_consumer::{dead_letter::HEADER_PREFIX, ledger::LedgerKey, resolve::Resolver};
 use serde::Serialize;
 use tokio::sync::mpsc;
 
 use crate::{
     args::{ConnectionArgs, ReportArgs},
-    bodies,
     failure::{Failure, status},
     output::{self, escape},
-    sinks::SinkTarget,
 };
 
 /// Validity of the URLs of --urls.
@@ -41,7 +40,7 @@ pub(crate) struct InspectArgs {
     /// With --feature or --event, also print the ledger entries of this sink: gpkg:FILE or
     /// postgres://…
     #[arg(long)]
-    sink: Option<SinkTarget>,
+    sink: Option<SinkUrl>,
     /// Maximum number of envelopes
     #[arg(short = 'n', long, value_name = "N")]
     limit: Option<u64>,
@@ -78,7 +77,7 @@ impl InspectArgs {
 
 pub(crate) async fn run(args: InspectArgs) -> Result<ExitCode, Failure> {
     let resolver = match args.resolve {
-        true => Some(bodies::resolver(&args.connection.store()?).await?),
+        true => Some(args.connection.connect()?.resolver().await?),
         false => None,
     };
     let bucket = match args.urls {

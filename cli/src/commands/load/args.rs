@@ -4,12 +4,12 @@ use std::{fs::OpenOptions, path::PathBuf, time::Duration};
 
 use bytesize::ByteSize;
 use clap::Args;
+use geoclaim::sink::SinkUrl;
 use geoclaim_load::synthetic::{EventMix, SizeMix};
 
 use crate::{
     args::{ConnectionArgs, ReportArgs, time},
     failure::Failure,
-    sinks::SinkTarget,
 };
 
 #[derive(Debug, Args)]
@@ -36,7 +36,7 @@ pub(crate) struct LoadArgs {
     /// Sink of the consumers: gpkg:FILE or postgres://USER@HOST/DATABASE. The synthetic features
     /// stay in it [default: a temporary GeoPackage]
     #[arg(long)]
-    pub(super) sink: Option<SinkTarget>,
+    pub(super) sink: Option<SinkUrl>,
     /// Consumer group, and name of the consumer in the ledger [default: a new name]
     #[arg(long, value_name = "NAME")]
     pub(super) group: Option<String>,
@@ -144,7 +144,7 @@ impl MixArgs {
 impl LoadArgs {
     /// Checks that the options fit together.
     pub(super) fn check(&self) -> Result<(), Failure> {
-        let has_ledger = self.sink.as_ref().is_none_or(SinkTarget::keeps_state);
+        let has_ledger = self.sink.as_ref().is_none_or(SinkUrl::keeps_state);
         if !has_ledger {
             return Err(Failure::misuse(
                 "cannot measure latencies with this sink: it has no ledger; use --sink gpkg:FILE or postgres://…",

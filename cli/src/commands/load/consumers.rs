@@ -7,16 +7,14 @@ use std::{
     time::Duration,
 };
 
-use geoclaim_common::{Fault, clock::Stopwatch, kafka::group_state};
+#[cfg(feature = "kafka")]
+use geoclaim::kafka::{KafkaSettings, group_state};
+use geoclaim::{Fault, common::clock::Stopwatch, topics::blocking};
 use serde::Serialize;
 use serde_json::Value;
 
 use super::LoadArgs;
-use crate::{
-    failure::Failure,
-    monitoring::process,
-    topics::{TopicPlace, blocking},
-};
+use crate::{failure::Failure, monitoring::process};
 
 /// Maximum time until all consumers have joined their group.
 const LONGEST_START: Duration = Duration::from_secs(60);
@@ -49,22 +47,21 @@ struct ConsumerProcess {
 }
 
 impl Consumers {
-    /// Starts the consumers, and waits until they have joined their group.
-    pub(super) async fn start(
-        args: &LoadArgs,
-        place: &TopicPlace,
-        sink: &str,
-        group: &str,
-    ) -> Result<Self, Failure> {
+    /// Starts the consumers.
+    pub(super) fn start(args: &LoadArgs, sink: &str, group: &str) -> Result<Self, Failure> {
         let start = |_| ConsumerProcess::start(args, sink, group);
-        let consumers = (0..args.consumers).map(start).collect::<Result<_, _>>();
-        let mut consumers = Self(consumers?);
+        (0..args.consumers)
+            .map(start)
+            .collect::<Result<_, _>>()
+            .map(Self)
+    }
+
+    /// Waits until the consumers have joined their group.
+    #[cfg(feature = "kafka")]
+    pub(super) async fn join(&mut self, kafka: &KafkaSettings, group: &str) -> Result<(), Fault> {
         let waiting = Stopwatch::start();
-        while !consumers.0.is_empty() && waiting.elapsed() < LONGEST_START {
-            consumers.check()?;
-            let TopicPlace::Kafka(kafka) = place else {
-                break;
-            };
+        while !self.0.is_empty() && waiting.elapsed() < LONGEST_START {
+            self.check()?;
             let kafka = kafka.clone();
             let group = group.to_owned();
             // The broker may not know yet which of its nodes coordinates the group.
@@ -72,14 +69,12 @@ impl Consumers {
                 .await
                 .ok()
                 .flatten();
-            if state
-                .is_some_and(|state| !state.is_rebalancing && state.members >= consumers.0.len())
-            {
+            if state.is_some_and(|state| !state.is_rebalancing && state.members >= self.0.len()) {
                 break;
             }
             tokio::time::sleep(CHECK_INTERVAL).await;
         }
-        Ok(consumers)
+        Ok(())
     }
 
     /// Returns an error if a consumer has ended.

@@ -3,17 +3,16 @@
 mod args;
 mod consumers;
 
-use std::{collections::BTreeMap, process::ExitCode, sync::Arc};
+use std::{process::ExitCode, sync::Arc};
 
-use geoclaim_common::{
-    kafka::{KafkaTopic, NewTopic, begin_at, ensure_topic},
-    limits, store,
-    stream::{EnvelopeWriter, ReplayFrom},
+use geoclaim::{
+    common::limits,
+    consumer::areas::AreaSet,
+    geometry::extent::MeasureOptions,
+    producer::{PublishSettings, identity::new_run},
+    sink::{self, SinkUrl},
 };
-use geoclaim_consumer::areas::AreaSet;
-use geoclaim_geometry::extent::MeasureOptions;
 use geoclaim_load::{LoadProgress, LoadReport, LoadSettings, LoadTarget, LoadTest, plot};
-use geoclaim_producer::{PublishSettings, identity::new_run};
 use serde::Serialize;
 
 pub(crate) use args::LoadArgs;
@@ -25,8 +24,6 @@ use crate::{
     monitoring::process,
     output::{self, progress::ProgressLine},
     signals::Stop,
-    sinks::SinkTarget,
-    topics::{TopicPlace, blocking},
 };
 
 /// Maximum number of differences that are printed. The report in JSON has the counts of all.
@@ -43,41 +40,52 @@ pub(crate) async fn run(mut args: LoadArgs) -> Result<ExitCode, Failure> {
         args.connection.use_directory(folder.path().join("data"));
         output::note("no brokers given; using a temporary directory on this machine");
     }
-    let place = args.connection.place()?;
-    if args.consumers > 1 && matches!(place, TopicPlace::Local(_)) {
+    let connection = args.connection.connect()?;
+    let place = connection.place();
+    if args.consumers > 1 && place.is_local() {
         return Err(Failure::misuse(
             "cannot start several consumers without Kafka: a consumer group of a local topic has one member; give --brokers, or --consumers 1",
         ));
     }
-    let sink_url = match args.sink.as_ref().and_then(SinkTarget::url) {
-        Some(url) => url,
-        None => format!("gpkg:{}", folder.path().join("load.gpkg").display()),
+    let sink_url = match &args.sink {
+        Some(SinkUrl::GeoPackage(file)) => format!("gpkg:{file}"),
+        Some(SinkUrl::Postgis(url)) => url.clone(),
+        _ => format!("gpkg:{}", folder.path().join("load.gpkg").display()),
     };
-    let sink = SinkTarget::from(&*sink_url);
-    let topic = open_topic(&args, &place).await?;
-    let store = store::open(&args.connection.store()?)?;
-    store::check(&store).await?;
-    store::check_creates(&store).await?;
+    let sink = SinkUrl::from(&sink_url);
+    sink.check()?;
+    let topic = place
+        .writer(connection.topic_name(), Some(args.partitions))
+        .await?;
+    let store = connection.writable_store().await?;
 
     // Short, because each feature id begins with it.
     let run = format!("load{}", &new_run().replace('-', "")[20..]);
     let group = &args.group.clone().unwrap_or_else(|| run.clone());
-    if let (None, TopicPlace::Kafka(kafka)) = (&args.group, &place) {
+    #[cfg(feature = "kafka")]
+    if let (None, Some(kafka)) = (&args.group, place.kafka()) {
         // The topic can have events of earlier tests.
         let kafka = kafka.clone();
-        let name = args.connection.topic()?.to_owned();
+        let name = connection.topic_name().to_owned();
         let group = group.clone();
-        let from = ReplayFrom::Offsets(BTreeMap::new());
-        blocking(move || begin_at(&kafka, &name, &group, &from).map(drop)).await?;
+        let from = geoclaim::stream::ReplayFrom::Offsets(Default::default());
+        let begin = move || geoclaim::kafka::begin_at(&kafka, &name, &group, &from);
+        geoclaim::topics::blocking(begin).await?;
     }
     // From now on, a signal ends the test in order.
     let stop = Stop::listen();
-    let mut consumers = Consumers::start(&args, &place, &sink_url, group).await?;
-    let (ledger, writes) = sink.observe(group, args.check.then_some(&*run)).await?;
-    let check = match writes {
-        Some(writes) => Some((sink.features(group).await?, writes)),
-        None => None,
+    let mut consumers = Consumers::start(&args, &sink_url, group)?;
+    #[cfg(feature = "kafka")]
+    if let Some(kafka) = place.kafka() {
+        consumers.join(kafka, group).await?;
+    }
+    // Opening the sink creates its tables.
+    sink::open(sink.clone(), group).await?.close().await?;
+    let check = match args.check {
+        true => Some((sink.features(group).await?, sink.log_writes(&run).await?)),
+        false => None,
     };
+    let ledger = sink.ledger().await?;
     let settings = LoadSettings {
         run,
         rate: args.rate.0,
@@ -140,30 +148,6 @@ struct LoadOutput {
     consumers: Option<ConsumerUse>,
     /// CPU time of the test itself: generator and publisher, in seconds.
     publisher_cpu_seconds: f64,
-}
-
-/// Opens the topic, and creates it if it does not exist.
-async fn open_topic(
-    args: &LoadArgs,
-    place: &TopicPlace,
-) -> Result<Arc<dyn EnvelopeWriter>, Failure> {
-    let topic = args.connection.topic()?.to_owned();
-    let partitions = args.partitions;
-    let place = place.clone();
-    blocking(move || match place {
-        TopicPlace::Local(directory) => Ok(Arc::new(directory.create(&topic)?.writer()?) as _),
-        TopicPlace::Kafka(kafka) => {
-            let new = || {
-                Ok(NewTopic {
-                    partitions,
-                    ..NewTopic::default()
-                })
-            };
-            let facts = ensure_topic(&kafka, &topic, new)?;
-            Ok(Arc::new(KafkaTopic::new(kafka, topic).writer_with(&facts)?) as _)
-        }
-    })
-    .await
 }
 
 fn described(progress: LoadProgress) -> String {

@@ -2,7 +2,7 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use geoclaim_producer::{Problem, ProblemKind, PublishReport, read::SourceLocation};
+use geoclaim::producer::{Problem, ProblemKind, PublishReport, read::SourceLocation};
 
 use crate::{failure::with_options, output};
 
@@ -24,9 +24,11 @@ pub(super) fn print_problems_of_topic() -> impl Fn(&Problem) + Send + Sync + 'st
         |_| true,
         |problem| {
             let place = place_of_record(problem);
-            // Each record has its own indexes.
-            let text = with_options(&problem.problem).replace("--id index", "--id content");
-            format!("{}: {text}", place.unwrap_or_else(|| problem.at()))
+            format!(
+                "{}: {}",
+                place.unwrap_or_else(|| problem.at()),
+                problem.problem
+            )
         },
     )
 }

@@ -1,4 +1,4 @@
-//! Directory of `--local`: one file for each topic, and a store.
+//! Local directory: one file for each topic, and a store.
 
 use std::path::{Path, PathBuf};
 
@@ -6,20 +6,21 @@ use geoclaim_common::{Fault, stream::FileTopic};
 
 /// Directory that replaces Kafka and the store.
 #[derive(Clone, Debug)]
-pub(crate) struct LocalDirectory(PathBuf);
+pub struct LocalDirectory(PathBuf);
 
 impl LocalDirectory {
-    pub(crate) fn new(path: impl AsRef<Path>) -> Self {
+    /// Names a directory. It need not exist yet.
+    pub fn new(path: impl AsRef<Path>) -> Self {
         Self(path.as_ref().to_owned())
     }
 
     /// Returns the path of the store.
-    pub(crate) fn store(&self) -> String {
+    pub fn store(&self) -> String {
         self.0.join("bodies").to_string_lossy().into_owned()
     }
 
     /// Opens a topic, and creates it if it does not exist.
-    pub(crate) fn create(&self, topic: &str) -> Result<FileTopic, Fault> {
+    pub fn create(&self, topic: &str) -> Result<FileTopic, Fault> {
         let path = self.file(topic)?;
         std::fs::create_dir_all(&self.0).map_err(|error| {
             Fault::configuration(format!("cannot create {}: {error}", self.0.display()))
@@ -28,7 +29,7 @@ impl LocalDirectory {
     }
 
     /// Opens an existing topic.
-    pub(crate) fn open(&self, topic: &str) -> Result<FileTopic, Fault> {
+    pub fn open(&self, topic: &str) -> Result<FileTopic, Fault> {
         FileTopic::open(self.file(topic)?)
     }
 

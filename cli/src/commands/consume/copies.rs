@@ -1,16 +1,11 @@
 //! Options for clipped copies in an object store.
 
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 
 use clap::{Args, builder::NonEmptyStringValueParser};
-use geoclaim_common::store::{self};
-use geoclaim_consumer::{
-    lease::StoreLeases,
-    sink::object::{ClipParameters, Existing, ObjectSink},
-};
+use geoclaim::sink::{CopyOptions, object::Existing};
 
-use super::SinkSettings;
-use crate::{args::time, failure::Failure};
+use crate::args::time;
 
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Clipped copies (with --sink file://, s3://, gs:// or az://)")]
@@ -39,12 +34,13 @@ fn lease_duration(text: &str) -> Result<Duration, String> {
 }
 
 impl ObjectArgs {
-    /// Returns the parameters that are part of the name of each copy.
-    pub(crate) fn parameters(&self) -> ClipParameters {
-        ClipParameters {
-            simplify_degrees: self.simplify,
-            generation: self.generation.clone(),
-        }
+    pub(super) fn options(&self) -> CopyOptions {
+        let mut options = CopyOptions::default();
+        options.parameters.simplify_degrees = self.simplify;
+        options.parameters.generation.clone_from(&self.generation);
+        options.existing = self.existing.unwrap_or_default();
+        options.lease = self.lease;
+        options
     }
 
     pub(super) fn is_given(&self) -> bool {
@@ -56,35 +52,4 @@ impl ObjectArgs {
         } = self;
         existing.is_some() || generation.is_some() || simplify.is_some() || lease.is_some()
     }
-}
-
-/// Opens the sink in the store at `url`.
-pub(super) async fn open_objects(
-    url: &str,
-    settings: SinkSettings<'_>,
-) -> Result<ObjectSink, Failure> {
-    let ObjectArgs {
-        existing, lease, ..
-    } = settings.objects;
-    let store = store::open(url)?;
-    let parameters = settings.objects.parameters();
-    let sink = ObjectSink::open(
-        Arc::clone(&store),
-        &place(settings.store),
-        parameters,
-        existing.unwrap_or_default(),
-    )
-    .await?;
-    let sink = sink.clipping_up_to(settings.clip_bytes);
-    Ok(match lease {
-        Some(duration) => sink.with_leases(Arc::new(StoreLeases::new(store, *duration))),
-        None => sink,
-    })
-}
-
-/// Returns the same text for a local store, however its path is written. It is part of the name of
-/// each copy.
-fn place(store: &str) -> String {
-    let path = std::fs::canonicalize(store);
-    path.map_or_else(|_| store.to_owned(), |path| path.display().to_string())
 }

@@ -3,9 +3,9 @@
 //! Applications that embed the libraries can test their own implementations:
 //!
 //! ```
+//! # #[cfg(feature = "gpkg")] {
 //! use std::{future::ready, sync::Arc};
-//! use geoclaim_consumer::sink::{Sink, gpkg::GeoPackageSink};
-//! use geoclaim_tests::contract;
+//! use geoclaim::{contract, sink::{Sink, gpkg::GeoPackageSink}};
 //!
 //! # let folder = tempfile::tempdir()?;
 //! # let file = folder.path().join("f.gpkg");
@@ -13,6 +13,7 @@
 //! let open = || Arc::new(GeoPackageSink::open(&file, "region").unwrap()) as Arc<dyn Sink>;
 //! contract::sink(|| ready(open())).await;
 //! # });
+//! # }
 //! # Ok::<(), std::io::Error>(())
 //! ```
 

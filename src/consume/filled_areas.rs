@@ -3,14 +3,11 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use geoclaim_common::{
-    Fault,
-    stream::{FileTopic, GroupProgress},
-};
+use geoclaim_common::{Fault, stream::GroupProgress};
 use geoclaim_consumer::{areas::AreaSet, sink::Sink};
 
-use super::notices::Notice;
-use crate::output;
+use super::input::Rewind;
+use crate::{Notice, notice::NoticeList};
 
 /// Areas of a run, compared with those that the sink was filled with.
 pub(super) struct FilledAreas {
@@ -40,29 +37,31 @@ impl FilledAreas {
     pub(super) async fn begin(
         &self,
         sink: &Arc<dyn Sink>,
-        local: Option<&FileTopic>,
+        rewind: Option<&Rewind>,
         progress: &mut GroupProgress,
+        notices: &NoticeList,
     ) -> Result<Option<Notice>, Fault> {
-        if let Some(topic) = local {
-            // Check first that this consumer can use the group. Otherwise, `lacking` could mark the
-            // sink as filled although the consumer cannot start.
-            topic.check_group()?;
-        }
         let lacking = self.lacking(sink, *progress).await?;
-        let (Some(notice), Some(topic)) = (lacking, local) else {
+        let (Some(notice), Some(rewind)) = (&lacking, rewind) else {
             return Ok(lacking);
         };
-        output::note(&format!(
-            "{}; reading all {} events again",
-            notice.cause(),
-            progress.read
-        ));
-        topic.rewind()?;
+        notices.give(Notice::ReadingAgain {
+            is_new_sink: *notice == Notice::NewSink,
+            events: progress.read,
+        });
+        rewind()?;
         // Deletes the notes about discarded events, because all of them are read again.
         sink.store_discarded(Vec::new(), 0).await?;
         self.store(sink).await?;
         progress.read = 0;
         Ok(None)
+    }
+
+    /// Returns whether a sink of the caller stores its areas. If it has none yet, marks it as
+    /// incomplete to find that out.
+    pub(super) async fn are_kept_by(&self, sink: &Arc<dyn Sink>) -> Result<bool, Fault> {
+        self.begin_replay(sink).await?;
+        Ok(sink.areas().await?.is_some())
     }
 
     /// Marks a new sink as incomplete until a replay has filled it.

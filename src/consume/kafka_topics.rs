@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use geoclaim_common::{
-    Clock as _, Fault, FaultKind,
+    Clock as _, Fault, FaultKind, Setting,
     clock::{SystemClock, short_duration},
     kafka::{
         DEFAULT_MESSAGE_BYTES, KafkaSettings, NewTopic, TopicFacts, ensure_topic, facts_of_existing,
@@ -12,7 +12,7 @@ use geoclaim_common::{
     retention::{LogRetention, ProtocolTiming, boundary, readable_for},
 };
 
-use crate::{failure::Failure, output, topics::blocking};
+use crate::{Notice, notice::NoticeList, topics::blocking};
 
 /// Additional record size of a new topic for dead letters, for their headers.
 const LETTER_OVERHEAD_BYTES: usize = 64 << 10;
@@ -33,7 +33,8 @@ impl KafkaTopics {
         kafka: &KafkaSettings,
         topic: &str,
         letters: &str,
-    ) -> Result<Self, Failure> {
+        notices: NoticeList,
+    ) -> Result<Self, Fault> {
         let kafka = kafka.clone();
         let topic = topic.to_owned();
         let letters = letters.to_owned();
@@ -51,18 +52,18 @@ impl KafkaTopics {
                 })
             });
             let found = found.map_err(|fault| match fault.kind {
-                FaultKind::Configuration => Fault::configuration(format!(
-                    "{}; create the topic, or name another one with --dead-letter-topic",
-                    fault.detail
-                )),
+                FaultKind::Configuration => fault
+                    .advising("create the topic, or name another one")
+                    .about(Setting::DeadLetterTopic),
                 _ => fault,
             })?;
             let letter_bytes = found.max_message_bytes.unwrap_or(wanted_bytes);
             if letter_bytes < record_bytes + limits::LETTER_HEADER_BYTES {
-                output::note(&format!(
-                    "topic {letters} accepts records of {letter_bytes} bytes; the largest records of {topic} do not fit with \
-                     their headers and would lose their value; set its max.message.bytes to {wanted_bytes}"
-                ));
+                notices.give(Notice::SmallDeadLetterTopic {
+                    topic: letters.clone(),
+                    bytes: letter_bytes,
+                    needed_bytes: wanted_bytes,
+                });
             }
             Ok(Self {
                 letter_bytes,
@@ -84,7 +85,7 @@ impl KafkaTopics {
         &self,
         kafka: &KafkaSettings,
         retention: Option<Duration>,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), Fault> {
         let Some(retention) = retention else {
             return Ok(());
         };
@@ -93,13 +94,9 @@ impl KafkaTopics {
         let [(topic, _), (letters, _)] = &self.facts;
         let needed = blocking(move || {
             deliverable_for(&kafka, &facts).map_err(|fault| {
-                let detail = fault.detail;
-                Fault::new(
-                    fault.kind,
-                    format!(
-                        "{detail}; or omit --ledger-retention, so that the ledger keeps every event"
-                    ),
-                )
+                fault
+                    .advising("or set no retention of the ledger, so that it keeps every event")
+                    .about(Setting::LedgerRetention)
             })
         })
         .await?;
@@ -114,10 +111,10 @@ impl KafkaTopics {
         let needed = Duration::from_secs(needed.as_secs().next_multiple_of(unit));
         let kept = short_duration(retention);
         let needed = short_duration(needed);
-        Err(Failure::misuse(format!(
+        Err(Fault::configuration(format!(
             "cannot delete events from the ledger after {kept}: {topic} or {letters} can deliver them again for {needed}, \
-             and they would be applied twice; give --ledger-retention {needed} or more, or omit it"
-        )))
+             and they would be applied twice; keep them for {needed} or more, or set no retention"
+        )).about(Setting::LedgerRetention))
     }
 }
 

@@ -1,0 +1,202 @@
+//! Jobs that keep a regional copy up to date.
+
+mod filled_areas;
+mod input;
+#[cfg(feature = "kafka")]
+mod kafka_topics;
+mod names;
+mod open;
+mod run;
+mod start;
+mod status;
+#[cfg(feature = "kafka")]
+mod waiting;
+
+use std::{path::PathBuf, sync::Arc};
+
+use geoclaim_common::{Fault, stream::ReplayFrom};
+use geoclaim_consumer::{
+    ConsumeSettings,
+    areas::AreaSet,
+    resolve::BodyCache,
+    sink::{OnLeft, Sink},
+};
+
+use crate::{
+    Connection, JobFuture,
+    sink::{SinkOptions, SinkUrl},
+};
+pub use run::OpenConsume;
+pub use status::{ConsumeStatus, Consumed};
+
+/// Job that applies the events of some areas to a sink. Await it, or [open](Self::open) it to watch
+/// and stop it.
+///
+/// A record that cannot be applied goes to the topic for dead letters, which the job creates.
+///
+/// Made by [`Connection::consume`] and [`Connection::consume_into`].
+#[derive(Debug)]
+#[must_use = "a job does nothing until it is awaited"]
+pub struct ConsumeJob {
+    connection: Connection,
+    /// Kind and place of the sink. `None` for a sink of the caller.
+    url: Option<SinkUrl>,
+    /// Sink that is used instead of opening `url`.
+    sink: Option<Arc<dyn Sink>>,
+    options: SinkOptions,
+    is_clipping: bool,
+    areas: AreaSet,
+    areas_file: Option<PathBuf>,
+    group: Option<String>,
+    name: Option<String>,
+    until_end: bool,
+    replay: Option<ReplayFrom>,
+    settings: ConsumeSettings,
+    cache: Option<BodyCache>,
+}
+
+impl Connection {
+    /// Keeps the sink at this [URL](SinkUrl) up to date, such as `alps.gpkg` or
+    /// `postgres://user@host/database`.
+    pub fn consume(&self, sink: impl Into<SinkUrl>) -> ConsumeJob {
+        ConsumeJob::new(self, Some(sink.into()), None)
+    }
+
+    /// Keeps a sink of your own up to date. The job closes it at the end.
+    pub fn consume_into(&self, sink: impl Sink + 'static) -> ConsumeJob {
+        ConsumeJob::new(self, None, Some(Arc::new(sink)))
+    }
+
+    /// Writes lines of GeoJSON to `out`, as the sink `stdout:` does to standard output. With a
+    /// local directory and without a [group](ConsumeJob::group), each job writes all events.
+    pub fn consume_lines(&self, out: impl std::io::Write + Send + 'static) -> ConsumeJob {
+        let sink = Arc::new(crate::sink::LineSink::new(out));
+        ConsumeJob::new(self, Some(SinkUrl::StandardOutput), Some(sink))
+    }
+}
+
+impl ConsumeJob {
+    fn new(connection: &Connection, url: Option<SinkUrl>, sink: Option<Arc<dyn Sink>>) -> Self {
+        Self {
+            connection: connection.clone(),
+            url,
+            sink,
+            options: SinkOptions::default(),
+            is_clipping: false,
+            areas: AreaSet::world(),
+            areas_file: None,
+            group: None,
+            name: None,
+            until_end: false,
+            replay: None,
+            settings: ConsumeSettings::default(),
+            cache: None,
+        }
+    }
+
+    /// Sets the areas of interest. Default: the whole world.
+    pub fn areas(mut self, areas: AreaSet) -> Self {
+        self.areas = areas;
+        self
+    }
+
+    /// Reads the areas of interest from a GeoJSON file, and again whenever the file changes while
+    /// the job runs. A replay keeps its first areas.
+    ///
+    /// # Errors
+    /// [`FaultKind::Configuration`](crate::FaultKind::Configuration) if the file cannot be read or
+    /// has no valid areas.
+    pub fn areas_file(self, path: impl Into<PathBuf>) -> Result<Self, Fault> {
+        let path = path.into();
+        let cannot = |why: &dyn std::fmt::Display| {
+            Fault::configuration(format!("cannot read areas from {}: {why}", path.display()))
+        };
+        let text = std::fs::read(&path).map_err(|error| cannot(&error))?;
+        let areas = crate::areas::parse_areas(&text).map_err(|error| cannot(&error))?;
+        Ok(self.areas(AreaSet::new(areas)).reload_areas(path))
+    }
+
+    /// Replaces the [areas](Self::areas) by those of a file whenever it changes while the job runs.
+    pub fn reload_areas(mut self, path: impl Into<PathBuf>) -> Self {
+        self.areas_file = Some(path.into());
+        self
+    }
+
+    /// Sets the consumer group. Consumers of a group share the events, so each regional copy needs
+    /// its own. Default: `geoclaim`; with a local directory, a group for each sink URL.
+    pub fn group(mut self, group: impl Into<String>) -> Self {
+        self.group = Some(group.into());
+        self
+    }
+
+    /// Sets the name of the consumer in the ledger. Default: the [group](Self::group); without it
+    /// `geoclaim`, or with a local directory a name made from the topic.
+    pub fn name(mut self, name: impl Into<String>) -> Self {
+        self.name = Some(name.into());
+        self
+    }
+
+    /// Stops at the end of the topic. By default, the job waits for more events.
+    pub fn until_end(mut self) -> Self {
+        self.until_end = true;
+        self
+    }
+
+    /// Reads the topic again from this position to its end. The group keeps its offsets, and a sink
+    /// with a ledger skips the events that it has applied.
+    pub fn replay(mut self, from: ReplayFrom) -> Self {
+        self.replay = Some(from);
+        self
+    }
+
+    /// Stores only the part of each feature that lies in the areas. Of a large compressed feature,
+    /// only that part is downloaded.
+    #[cfg(feature = "objects")]
+    pub fn clip(mut self) -> Self {
+        self.is_clipping = true;
+        self
+    }
+
+    /// Sets how a GeoPackage or PostGIS treats a feature that leaves all areas. Default: it is
+    /// removed.
+    pub fn on_left(mut self, on_left: OnLeft) -> Self {
+        self.options.on_left = on_left;
+        self
+    }
+
+    /// Sets the options of a sink with clipped copies. Other sinks do not use them.
+    #[cfg(feature = "objects")]
+    pub fn copies(mut self, options: crate::sink::CopyOptions) -> Self {
+        self.options.copies = options;
+        self
+    }
+
+    /// Sets the options of a sink `kafka:TOPIC`. Other sinks do not use them.
+    #[cfg(feature = "kafka")]
+    pub fn output(mut self, options: crate::sink::OutputOptions) -> Self {
+        self.options.output = options;
+        self
+    }
+
+    /// Sets limits, batching, retries and the retention of the ledger. Default:
+    /// [`ConsumeSettings::default`].
+    pub fn settings(mut self, settings: ConsumeSettings) -> Self {
+        self.settings = settings;
+        self
+    }
+
+    /// Sets a cache of fetched bodies. Default: none.
+    pub fn cache(mut self, cache: BodyCache) -> Self {
+        self.cache = Some(cache);
+        self
+    }
+}
+
+impl IntoFuture for ConsumeJob {
+    type Output = Result<Consumed, Fault>;
+    type IntoFuture = JobFuture<Consumed>;
+
+    fn into_future(self) -> Self::IntoFuture {
+        Box::pin(async { self.open().await?.run_until(std::future::pending()).await })
+    }
+}

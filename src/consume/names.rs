@@ -1,0 +1,74 @@
+//! Default names of a consumer: its group, and its name in the ledger.
+//!
+//! Topics and sinks store these names, so they must stay the same in later versions.
+
+use std::path::Path;
+
+use geoclaim_common::Digest;
+
+use super::ConsumeJob;
+use crate::sink::SinkUrl;
+
+/// Consumer group and name in the ledger, unless the caller names others.
+const GROUP: &str = "geoclaim";
+
+impl ConsumeJob {
+    /// Returns the consumer group.
+    pub(super) fn group_name(&self) -> String {
+        let is_local = self.connection.place().is_local();
+        let own = || is_local.then(|| self.group_of_sink()).flatten();
+        let group = self.group.clone().or_else(own);
+        group.unwrap_or_else(|| GROUP.to_owned())
+    }
+
+    /// Returns a group for the sink and its consumer alone, so that they get all events.
+    fn group_of_sink(&self) -> Option<String> {
+        let (place, digits) = match self.url.as_ref()? {
+            SinkUrl::GeoPackage(file) => (file, short_digest(file.as_ref())),
+            SinkUrl::Postgis(url) => {
+                // Without the user and the password.
+                let server = url.rsplit('@').next().unwrap_or_default();
+                // Each consumer has its own rows.
+                let rows = match &self.name {
+                    Some(consumer) => format!("{server} {consumer}"),
+                    None => server.to_owned(),
+                };
+                return Some(format!("postgis-{}", eight_digits(&rows)));
+            }
+            #[cfg(feature = "objects")]
+            SinkUrl::Objects(url) => {
+                // Other areas and parameters need other copies.
+                let areas: Vec<u64> = self.areas.selected_digests().collect();
+                let copies = format!("{url} {areas:?} {:?}", self.options.copies.parameters);
+                (url, eight_digits(&copies))
+            }
+            SinkUrl::StandardOutput => return Some("stdout".to_owned()),
+            _ => return None,
+        };
+        let name = Path::new(place).file_stem().unwrap_or_default();
+        let name: String = name.to_string_lossy().chars().take(40).collect();
+        Some(format!("{name}-{digits}"))
+    }
+
+    /// Returns the name that the consumer has in the ledger if the caller gives none. `topic_id` is
+    /// the id of a local topic.
+    pub(super) fn default_name(&self, topic_id: Option<&str>) -> String {
+        match (&self.group, topic_id) {
+            (Some(name), _) => name.clone(),
+            // Two topics can fill one GeoPackage. The id of a topic stays the same if its directory
+            // is moved.
+            (None, Some(id)) => format!("local-{}", eight_digits(id)),
+            (None, None) => GROUP.to_owned(),
+        }
+    }
+}
+
+/// Returns eight hexadecimal digits for a path.
+fn short_digest(path: &Path) -> String {
+    let path = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
+    eight_digits(&path.to_string_lossy())
+}
+
+fn eight_digits(text: &str) -> String {
+    Digest::of(text.as_bytes()).to_string()[..8].to_owned()
+}

@@ -1,0 +1,136 @@
+//! Everything that refers to the bodies of a store: topics and archives.
+
+use std::{collections::BTreeSet, path::PathBuf, sync::Arc};
+
+use geoclaim_common::{
+    Fault, Setting,
+    kafka::{KafkaSettings, TopicFacts, topic_facts},
+    retention::{listed_name, remove_topic},
+    store::{Bucket, Lifecycle, Store},
+};
+use geoclaim_producer::sweep::{ArchiveLog, ReferenceLog, TopicLog};
+
+use crate::{
+    Connection, Notice,
+    topics::{blocking, default_dead_letters},
+};
+
+/// What refers to the bodies of a store, besides the topic of the connection and its dead letters.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct Referrers {
+    /// Other topics with envelopes of the store. Their dead letters in `TOPIC.dead-letters` are
+    /// read, too. Default: none.
+    pub also_topics: Vec<String>,
+    /// Files with envelopes that may be sent again, one JSON object per line. Default: none.
+    pub archives: Vec<PathBuf>,
+    /// Deleted topics that a sweep no longer requires. `TOPIC@CLUSTER` is a topic of another Kafka
+    /// cluster. Default: none.
+    pub forgotten_topics: Vec<String>,
+    /// When the bucket deletes bodies automatically. Needed if the store does not report it, as S3
+    /// does. Default: `None`.
+    pub lifecycle: Option<Lifecycle>,
+}
+
+impl Referrers {
+    /// Returns all topics with references, that of the envelopes first. Also returns the one with
+    /// its dead letters, if it exists.
+    pub(super) async fn topics(
+        &self,
+        connection: &Connection,
+        kafka: &KafkaSettings,
+    ) -> Result<(Vec<String>, Option<String>), Fault> {
+        let topic = connection.dead_letter_topic_name();
+        let exists = connection.names_dead_letters() || facts_of(kafka, &topic).await?.is_some();
+        let letters = exists.then(|| topic.clone());
+        if !exists {
+            connection.notice_handler()(&Notice::NoDeadLetterTopic { topic });
+        }
+        let mut topics = vec![connection.topic_name().to_owned()];
+        topics.extend(letters.clone());
+        for topic in &self.also_topics {
+            let letters = default_dead_letters(topic);
+            topics.push(topic.clone());
+            topics.extend(facts_of(kafka, &letters).await?.map(|_| letters));
+        }
+        let mut seen = BTreeSet::new();
+        topics.retain(|topic| seen.insert(topic.clone()));
+        Ok((topics, letters))
+    }
+
+    /// Returns the logs of these topics and of the archives.
+    pub(super) fn logs(
+        &self,
+        kafka: &KafkaSettings,
+        topics: Vec<String>,
+    ) -> Vec<Arc<dyn ReferenceLog>> {
+        let topics = topics.into_iter().map(|topic| {
+            let kafka = kafka.clone();
+            Arc::new(TopicLog { kafka, topic }) as Arc<dyn ReferenceLog>
+        });
+        let archives = self.archives.iter();
+        let archives = archives.map(|path| Arc::new(ArchiveLog::new(path.clone())) as _);
+        topics.chain(archives).collect()
+    }
+
+    /// Returns when the bucket deletes bodies: what the bucket reports or what the caller says,
+    /// whichever is earlier.
+    pub(super) async fn lifecycle(&self, store: &str) -> Result<Lifecycle, Fault> {
+        let reported = Bucket::open(store)?.lifecycle().await;
+        Ok(match (reported, self.lifecycle.clone()) {
+            (reported, None) => reported,
+            (Lifecycle::After(reported), Some(Lifecycle::After(said))) => {
+                Lifecycle::After(reported.min(said))
+            }
+            (reported @ (Lifecycle::After(_) | Lifecycle::Wrong(_)), Some(_)) => reported,
+            (_, Some(said)) => said,
+        })
+    }
+
+    /// Forgets deleted topics, and topics that this cluster does not have.
+    pub(super) async fn forget(
+        &self,
+        kafka: &KafkaSettings,
+        topic: &str,
+        store: &Store,
+    ) -> Result<(), Fault> {
+        if self.forgotten_topics.is_empty() {
+            return Ok(());
+        }
+        let facts = facts_of(kafka, topic).await?.ok_or_else(|| {
+            Fault::configuration(format!(
+                "cannot forget topics: topic {topic} does not exist at {}; name an existing one",
+                kafka.brokers
+            ))
+            .about(Setting::Topic)
+        })?;
+        let cluster = facts.cluster;
+        for listed in &self.forgotten_topics {
+            let (name, of_cluster) = match listed.split_once('@') {
+                Some((name, of_cluster)) => (name, Some(of_cluster)),
+                None => (&**listed, None),
+            };
+            let is_here = of_cluster.is_none() || of_cluster == cluster.as_deref();
+            // A local topic has a name that Kafka does not allow.
+            let is_kafka = !name.contains(':');
+            if is_here && is_kafka && facts_of(kafka, name).await?.is_some() {
+                return Err(Fault::configuration(format!(
+                    "cannot forget topic {name}: it exists at {}, and its envelopes can refer to bodies; let the sweep read it",
+                    kafka.brokers
+                ))
+                .about(Setting::AlsoTopics));
+            }
+            remove_topic(store, listed).await?;
+            if of_cluster.is_none() {
+                remove_topic(store, &listed_name(name, cluster.as_deref())).await?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Returns the facts of a topic; `None` if it does not exist.
+async fn facts_of(kafka: &KafkaSettings, topic: &str) -> Result<Option<TopicFacts>, Fault> {
+    let (kafka, topic) = (kafka.clone(), topic.to_owned());
+    blocking(move || topic_facts(&kafka, &topic)).await
+}

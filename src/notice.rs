@@ -1,0 +1,269 @@
+//! Notices: what a job wants a person to know, although it continues.
+
+use std::{fmt, path::Path, sync::Arc, time::Duration};
+
+use geoclaim_common::Setting;
+use geoclaim_consumer::areas::watch::Reload;
+use parking_lot::Mutex;
+
+/// Something that a job wants a person to know, although the job continues.
+///
+/// `Display` gives a sentence. It can end with [settings](Setting::split) that help.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Notice {
+    /// The group has read the topic before, and there was nothing new.
+    #[non_exhaustive]
+    AlreadyRead {
+        /// Consumer group.
+        group: String,
+        /// Number of events that the group has read and the topic still has.
+        events: u64,
+    },
+    /// The topic has no events.
+    EmptyTopic,
+    /// Other consumers of the group read all partitions.
+    #[non_exhaustive]
+    ReadByOthers {
+        /// Consumer group.
+        group: String,
+    },
+    /// No feature met an area.
+    #[non_exhaustive]
+    NothingInAreas {
+        /// Number of areas.
+        areas: usize,
+    },
+    /// Kafka has deleted events that the consumer needs.
+    #[non_exhaustive]
+    DeletedEvents {
+        /// Number of these events.
+        events: u64,
+    },
+    /// The group has read events that this new sink does not have.
+    NewSink,
+    /// The group has read events, and the output topic has none.
+    EmptyOutput,
+    /// The areas or the clipping were changed after the sink was filled.
+    NewAreas,
+    /// The sink lacked features, so the consumer reads the local topic again.
+    #[non_exhaustive]
+    ReadingAgain {
+        /// Whether the sink is new. Otherwise, the areas have changed.
+        is_new_sink: bool,
+        /// Number of events that are read again.
+        events: u64,
+    },
+    /// The file of areas has changed, and the consumer uses the new areas.
+    #[non_exhaustive]
+    AreasLoaded {
+        /// Path of the file.
+        file: String,
+        /// Number of areas.
+        areas: usize,
+    },
+    /// The file of areas has changed, but is invalid. The consumer keeps its areas.
+    #[non_exhaustive]
+    AreasKept {
+        /// Path of the file.
+        file: String,
+        /// What is wrong with the file.
+        cause: String,
+    },
+    /// A running consumer has new areas, for which the sink lacks earlier features.
+    #[non_exhaustive]
+    AreasNotFilled {
+        /// Whether the next start loads these features by itself.
+        until_restart: bool,
+    },
+    /// The GeoPackage also has features of another consumer.
+    #[non_exhaustive]
+    SharedGeoPackage {
+        /// Path of the file.
+        file: String,
+        /// Name of the other consumer.
+        consumer: String,
+    },
+    /// The consumer group has not assigned partitions yet.
+    #[non_exhaustive]
+    WaitingForGroup {
+        /// Consumer group.
+        group: String,
+        /// Why, if the broker says it.
+        cause: Option<String>,
+    },
+    /// The consumer group has assigned the partitions, after [`Notice::WaitingForGroup`].
+    #[non_exhaustive]
+    JoinedGroup {
+        /// Consumer group.
+        group: String,
+        /// Time since the start.
+        after: Duration,
+    },
+    /// The largest records of the topic do not fit into the topic for dead letters.
+    #[non_exhaustive]
+    SmallDeadLetterTopic {
+        /// Topic for dead letters.
+        topic: String,
+        /// Its `max.message.bytes`.
+        bytes: usize,
+        /// The value that it needs.
+        needed_bytes: usize,
+    },
+    /// The default topic for dead letters does not exist, so a sweep or an audit does not read it.
+    #[non_exhaustive]
+    NoDeadLetterTopic {
+        /// Name of the missing topic.
+        topic: String,
+    },
+    /// The consumer creates its output topic.
+    #[non_exhaustive]
+    CreatingTopic {
+        /// Name of the new topic.
+        topic: String,
+        /// Its number of partitions, which is that of the input.
+        partitions: usize,
+    },
+    /// The consumer cannot register a topic that it writes, so a sweep does not require the topic.
+    #[non_exhaustive]
+    UnregisteredTopic {
+        /// Name of the topic.
+        topic: String,
+        /// Error of the store.
+        cause: String,
+    },
+    /// Envelopes go to Kafka, but their bodies to a directory of this machine.
+    #[non_exhaustive]
+    LocalStore {
+        /// Path of the directory.
+        directory: String,
+    },
+}
+
+impl Notice {
+    /// Returns the notice about a changed file of areas.
+    pub fn of_reload(file: &Path, reload: Reload) -> Self {
+        let file = file.display().to_string();
+        match reload {
+            Reload::Loaded(areas) => Self::AreasLoaded { file, areas },
+            Reload::Kept(cause) => Self::AreasKept { file, cause },
+        }
+    }
+
+    /// Returns the name of a notice that explains why a consumer's result can be smaller than
+    /// expected. JSON reports list these names. Returns `None` for other notices.
+    pub fn reason(&self) -> Option<&'static str> {
+        Some(match self {
+            Self::AlreadyRead { .. } => "already_read",
+            Self::EmptyTopic => "empty_topic",
+            Self::ReadByOthers { .. } => "read_by_others",
+            Self::NothingInAreas { .. } => "nothing_in_areas",
+            Self::DeletedEvents { .. } => "deleted_events",
+            Self::NewSink => "new_sink",
+            Self::EmptyOutput => "empty_output",
+            Self::NewAreas => "new_areas",
+            _ => return None,
+        })
+    }
+
+    /// Returns whether a person should act. Other notices only say what the job does.
+    pub fn is_warning(&self) -> bool {
+        !matches!(
+            self,
+            Self::AlreadyRead { .. }
+                | Self::ReadingAgain { .. }
+                | Self::AreasLoaded { .. }
+                | Self::WaitingForGroup { .. }
+                | Self::JoinedGroup { .. }
+                | Self::CreatingTopic { .. }
+        )
+    }
+}
+
+impl fmt::Display for Notice {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        const NEW_SINK: &str = "the sink is new";
+        const NEW_AREAS: &str = "the areas or the clipping have changed, or a replay has not ended";
+        const REPLAY: &str = "read the topic once from its start";
+        let replay = |text: String| Setting::Replay.after(text);
+        f.write_str(&match self {
+            Self::AlreadyRead { group, events: 0 } => format!("nothing new: group {group} has read all events before"),
+            Self::AlreadyRead { group, events } => replay(format!("nothing new: group {group} has read all {events} events before; a replay reads them again")),
+            Self::EmptyTopic => "the topic has no events yet; publish some, or check its name".to_owned(),
+            Self::ReadByOthers { group } => format!("no events for this consumer: others of group {group} read all partitions"),
+            Self::NothingInAreas { areas: 1 } => "no feature is in the area".to_owned(),
+            Self::NothingInAreas { areas } => format!("no feature is in any of the {areas} areas"),
+            Self::DeletedEvents { events } => format!("Kafka has deleted {events} older events of the topic, which this consumer cannot read; if features are missing, publish them again"),
+            Self::NewSink => replay(format!("{NEW_SINK}, so it lacks features that were published before; {REPLAY} to load them")),
+            Self::EmptyOutput => replay(format!("the output topic has no features yet; if it is new, {REPLAY} to load those that were published before")),
+            Self::NewAreas => replay(format!("{NEW_AREAS}, so the sink can lack features, or have some of removed areas; {REPLAY} to update it")),
+            Self::ReadingAgain { is_new_sink, events } => {
+                let cause = if *is_new_sink { NEW_SINK } else { NEW_AREAS };
+                format!("{cause}; reading all {events} events again")
+            }
+            Self::AreasLoaded { file, areas } => format!("loaded {areas} areas from {file}"),
+            Self::AreasKept { file, cause } => format!("cannot reload areas from {file}: {cause}; keeping the previous areas"),
+            Self::AreasNotFilled { until_restart: true } => "features that were published before are missing in new areas until the next start".to_owned(),
+            Self::AreasNotFilled { .. } => replay(format!("features that were published before are missing in new areas; {REPLAY} to load them")),
+            Self::SharedGeoPackage { file, consumer } => format!("{file} also has features of the consumer {consumer}; each consumer deletes features outside its own areas, so give each one its own file"),
+            Self::WaitingForGroup { group, cause: Some(cause) } => format!("waiting for consumer group {group}: {cause}"),
+            Self::WaitingForGroup { group, .. } => format!("waiting for consumer group {group} to assign the partitions"),
+            Self::JoinedGroup { group, after } => format!("consumer group {group} has assigned the partitions after {} s", after.as_secs()),
+            Self::SmallDeadLetterTopic { topic, bytes, needed_bytes } => format!("topic {topic} accepts records of {bytes} bytes; the largest envelopes do not fit with their headers and would lose their value; set its max.message.bytes to {needed_bytes}"),
+            Self::NoDeadLetterTopic { topic } => Setting::DeadLetterTopic.after(format!("topic {topic} does not exist; if dead letters go elsewhere, name their topic")),
+            Self::CreatingTopic { topic, partitions } => format!("creating the topic {topic} with {partitions} partitions, as the input has"),
+            Self::UnregisteredTopic { topic, cause } => Setting::AlsoTopics.after(format!("cannot register the topic {topic} in the store: {cause}; name it to each sweep")),
+            Self::LocalStore { directory } => format!("large features go to the local directory {directory}; consumers on other machines need access to it"),
+        })
+    }
+}
+
+/// Function that receives each notice.
+pub(crate) type NoticeHandler = Arc<dyn Fn(&Notice) + Send + Sync>;
+
+/// Logs a notice.
+pub(crate) fn log(notice: &Notice) {
+    match notice.is_warning() {
+        true => tracing::warn!("{notice}"),
+        false => tracing::info!("{notice}"),
+    }
+}
+
+/// Notices of one job.
+#[derive(Clone)]
+pub(crate) struct NoticeList {
+    handler: NoticeHandler,
+    given: Arc<Mutex<Vec<Notice>>>,
+}
+
+/// Maximum number of notices that a job keeps. A consumer can run for years.
+const MAX_KEPT: usize = 100;
+
+impl NoticeList {
+    pub(crate) fn new(handler: NoticeHandler) -> Self {
+        Self {
+            handler,
+            given: Arc::default(),
+        }
+    }
+
+    /// Passes a notice to the handler, and keeps it for the result.
+    pub(crate) fn give(&self, notice: Notice) {
+        (self.handler)(&notice);
+        let mut given = self.given.lock();
+        if given.len() < MAX_KEPT {
+            given.push(notice);
+        }
+    }
+
+    /// Returns the notices so far.
+    pub(crate) fn all(&self) -> Vec<Notice> {
+        self.given.lock().clone()
+    }
+}
+
+impl fmt::Debug for NoticeList {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_list().entries(self.all()).finish()
+    }
+}

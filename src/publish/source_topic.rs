@@ -1,0 +1,132 @@
+//! A Kafka topic of another system as the input of a publisher.
+
+use geoclaim_common::{
+    Fault, Setting,
+    kafka::{DEFAULT_MESSAGE_BYTES, KafkaTopic, TransactionalWriter, facts_of_existing},
+};
+use geoclaim_producer::{IdRule, publish::from_topic::FeatureTopic};
+
+use super::{JobInput, PublishJob};
+use crate::{Connection, topics::blocking};
+
+/// What a local directory cannot do.
+const ACTION: &str = "publish the features of a topic";
+
+/// Topic with features to publish: GeoJSON, CloudEvents, Debezium change events, WIS2 notifications,
+/// or claim checks of other libraries. It is in the cluster of the connection.
+#[derive(Clone, Debug)]
+#[must_use]
+pub struct SourceTopic {
+    name: String,
+    group: Option<String>,
+    transactional_id: Option<String>,
+    until_end: bool,
+    allowed_urls: Vec<String>,
+}
+
+/// Source topic, and the writer that commits its offsets.
+pub(super) struct OpenSourceTopic {
+    pub(super) input: FeatureTopic,
+    pub(super) output: TransactionalWriter,
+}
+
+impl Connection {
+    /// Publishes each record of another topic exactly once. The job runs until it is stopped,
+    /// unless the source is read [until its end](SourceTopic::until_end).
+    pub fn publish_topic(&self, source: SourceTopic) -> PublishJob {
+        PublishJob::new(self, JobInput::Topic(source))
+    }
+}
+
+impl SourceTopic {
+    /// Names the topic.
+    pub fn new(name: impl Into<String>) -> Self {
+        Self {
+            name: name.into(),
+            group: None,
+            transactional_id: None,
+            until_end: false,
+            allowed_urls: Vec::new(),
+        }
+    }
+
+    /// Sets the consumer group that reads the topic. Default: `geoclaim-publish.TARGET`, with the
+    /// topic of the connection.
+    pub fn group(mut self, group: impl Into<String>) -> Self {
+        self.group = Some(group.into());
+        self
+    }
+
+    /// Sets the transactional id. Each publisher of a group needs its own, and must keep it after a
+    /// restart. Default: `GROUP:SOURCE`.
+    pub fn transactional_id(mut self, id: impl Into<String>) -> Self {
+        self.transactional_id = Some(id.into());
+        self
+    }
+
+    /// Stops at the end of the topic. By default, the publisher waits for more records.
+    pub fn until_end(mut self) -> Self {
+        self.until_end = true;
+        self
+    }
+
+    /// Sets the folders from which features may be fetched, such as `s3://bucket/`. Default: none.
+    pub fn allowed_urls(mut self, urls: impl IntoIterator<Item = impl Into<String>>) -> Self {
+        self.allowed_urls = urls.into_iter().map(Into::into).collect();
+        self
+    }
+
+    /// Checks that the settings of a job fit a source topic.
+    pub(super) fn check(&self, job: &PublishJob) -> Result<(), Fault> {
+        job.connection.place().kafka_to(ACTION)?;
+        let cannot = |why: &str, setting| {
+            let detail = format!("cannot publish from topic {}{why}", self.name);
+            Err(Fault::configuration(detail).about(setting))
+        };
+        if self.name == job.connection.topic_name() {
+            return cannot(" to itself; choose another target", Setting::Topic);
+        }
+        if *job.id_rule.as_ref().unwrap_or(&job.settings.id_rule) == IdRule::Index {
+            let why = " with the index as the id: the first feature of each record would have the id 0; take the id from a property, or from the content";
+            return cannot(why, Setting::IdRule);
+        }
+        if job.deletes_missing {
+            let why = " and delete missing features: a topic is not a whole dataset; publish files instead";
+            return cannot(why, Setting::DeleteMissing);
+        }
+        Ok(())
+    }
+
+    /// Opens the writer. `record_bytes` is the largest record that the target accepts.
+    pub(super) async fn open(
+        self,
+        connection: &Connection,
+        record_bytes: Option<usize>,
+    ) -> Result<OpenSourceTopic, Fault> {
+        let kafka = connection.place().kafka_to(ACTION)?.clone();
+        let target = connection.topic_name().to_owned();
+        // A source topic can feed several topics, each with its own group.
+        let group = self
+            .group
+            .unwrap_or_else(|| format!("geoclaim-publish.{target}"));
+        let id = self
+            .transactional_id
+            .unwrap_or_else(|| format!("{group}:{}", self.name));
+        let mut topic = KafkaTopic::new(kafka.clone(), &self.name).group(group);
+        if self.until_end {
+            topic = topic.until_end();
+        }
+        let membership = topic.input();
+        let output = blocking(move || {
+            facts_of_existing(&kafka, &membership.topic)?;
+            let bytes = record_bytes.unwrap_or(DEFAULT_MESSAGE_BYTES);
+            TransactionalWriter::open(&kafka, &target, bytes, &id, membership)
+        })
+        .await?;
+        let input = FeatureTopic {
+            topic,
+            allowed_urls: self.allowed_urls,
+        };
+        Ok(OpenSourceTopic { input, output })
+    }
+}

@@ -1,0 +1,21 @@
+//! Sinks: destinations for feature changes.
+//!
+//! [`open`] opens a sink from its [URL](SinkUrl). To write your own, implement [`Sink`]; with the
+//! Cargo feature `contract`, the module `contract` tests it.
+
+#[cfg(feature = "objects")]
+mod copies;
+mod open;
+#[cfg(feature = "kafka")]
+mod topic;
+mod url;
+
+pub use geoclaim_consumer::sink::*;
+
+#[cfg(feature = "objects")]
+pub use copies::CopyOptions;
+pub use open::open;
+pub(crate) use open::{SinkContext, SinkOptions};
+#[cfg(feature = "kafka")]
+pub use topic::OutputOptions;
+pub use url::SinkUrl;

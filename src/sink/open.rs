@@ -1,0 +1,136 @@
+//! Opens the sink that a URL names.
+
+// Each sink uses another part of the options, and not every sink is compiled in.
+#![cfg_attr(
+    not(all(
+        feature = "gpkg",
+        feature = "kafka",
+        feature = "objects",
+        feature = "postgis"
+    )),
+    allow(dead_code, unused_variables)
+)]
+
+use std::sync::Arc;
+
+use geoclaim_common::{Fault, Spool, limits};
+use geoclaim_consumer::sink::{LineSink, OnLeft, Sink};
+
+use super::SinkUrl;
+use crate::notice::{NoticeList, log};
+
+/// Options of the sinks. Each sink uses those that apply to it.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct SinkOptions {
+    pub(crate) on_left: OnLeft,
+    #[cfg(feature = "objects")]
+    pub(crate) copies: super::CopyOptions,
+    #[cfg(feature = "kafka")]
+    pub(crate) output: super::OutputOptions,
+}
+
+/// What a sink needs to know about its consumer.
+pub(crate) struct SinkContext<'a> {
+    /// Name of the consumer in the ledger.
+    pub(crate) consumer: &'a str,
+    /// URL of the store of the bodies.
+    pub(crate) store: &'a str,
+    /// Size of the largest body that is clipped in memory.
+    pub(crate) clip_bytes: u64,
+    /// Temporary files of large geometries.
+    pub(crate) spool: Spool,
+    /// Topic that the consumer reads, and its consumer group.
+    #[cfg(feature = "kafka")]
+    pub(crate) input: Option<(&'a geoclaim_common::kafka::KafkaTopic, &'a str)>,
+    pub(crate) notices: NoticeList,
+}
+
+/// Opens a sink from its [URL](SinkUrl), and creates it if it does not exist. `consumer` is the name
+/// under which a ledger records the events.
+///
+/// `Connection::consume` takes the URL itself. Only it can open `kafka:TOPIC`, because that sink
+/// commits the offsets of its consumer.
+///
+/// ```
+/// # #[tokio::main]
+/// # async fn main() -> Result<(), geoclaim::Fault> {
+/// let sink = geoclaim::sink::open("stdout:", "alps").await?;
+/// let consumer = geoclaim::Consumer::builder(geoclaim::store::open("memory://")?, sink);
+/// # Ok(())
+/// # }
+/// ```
+///
+/// # Errors
+/// [`FaultKind::Configuration`](crate::FaultKind::Configuration) if the URL is wrong or needs a
+/// missing Cargo feature, and the errors of the sink.
+pub async fn open(url: impl Into<SinkUrl>, consumer: &str) -> Result<Arc<dyn Sink>, Fault> {
+    let context = SinkContext {
+        consumer,
+        store: "",
+        clip_bytes: limits::CONSUME_IN_FLIGHT_BYTES / 2,
+        spool: Spool::default(),
+        #[cfg(feature = "kafka")]
+        input: None,
+        notices: NoticeList::new(Arc::new(log)),
+    };
+    url.into().open(&SinkOptions::default(), context).await
+}
+
+impl SinkUrl {
+    /// Opens the sink.
+    pub(crate) async fn open(
+        &self,
+        options: &SinkOptions,
+        context: SinkContext<'_>,
+    ) -> Result<Arc<dyn Sink>, Fault> {
+        Ok(match self {
+            #[cfg(feature = "gpkg")]
+            Self::GeoPackage(file) => {
+                check_file(file.as_ref())?;
+                let sink = super::gpkg::GeoPackageSink::open(file, context.consumer)?;
+                if let Some(consumer) = sink.other_consumer().await? {
+                    let file = file.clone();
+                    let notice = crate::Notice::SharedGeoPackage { file, consumer };
+                    context.notices.give(notice);
+                }
+                Arc::new(sink.on_left(options.on_left).spool(context.spool))
+            }
+            #[cfg(feature = "postgis")]
+            Self::Postgis(url) => {
+                let sink = super::postgis::PostgisSink::open(url, context.consumer).await?;
+                Arc::new(sink.on_left(options.on_left).spool(context.spool))
+            }
+            #[cfg(feature = "objects")]
+            Self::Objects(url) => Arc::new(options.copies.open(url, context).await?),
+            #[cfg(feature = "kafka")]
+            Self::Topic(topic) => Arc::new(options.output.open(topic, context).await?),
+            Self::StandardOutput => Arc::new(LineSink::stdout()),
+            _ => return Err(self.refusal("cannot open the sink")),
+        })
+    }
+}
+
+/// Checks that a GeoPackage can be opened or created.
+#[cfg(feature = "gpkg")]
+fn check_file(path: &std::path::Path) -> Result<(), Fault> {
+    use geoclaim_producer::read::{file_start, other_format};
+
+    let cannot = |why| {
+        Err(super::url::wrong(format!(
+            "cannot open {}: {why}",
+            path.display()
+        )))
+    };
+    let directory = path
+        .parent()
+        .filter(|parent| !parent.as_os_str().is_empty());
+    if directory.is_some_and(|directory| !directory.is_dir()) {
+        return cannot("its directory does not exist; create it");
+    }
+    // A new database is empty at first.
+    let start = file_start(path).filter(|start| !start.is_empty());
+    match start.is_some_and(|start| other_format(&start) != Some("GeoPackage")) {
+        true => cannot("it is not a GeoPackage; choose another name"),
+        false => Ok(()),
+    }
+}

@@ -1,0 +1,93 @@
+//! Another Kafka topic as the sink of a consumer.
+
+use geoclaim_common::{
+    Fault, Setting,
+    kafka::{DEFAULT_MESSAGE_BYTES, KafkaSettings, NewTopic, ensure_topic, facts_of_existing},
+};
+use geoclaim_consumer::sink::kafka::{Emit, OutputTopic, TopicSink};
+
+use super::{SinkContext, url::wrong};
+use crate::{Notice, topics::blocking};
+
+/// Additional record size of a new topic, for the ledger header of the sink.
+const LEDGER_HEADER_BYTES: usize = 4 << 10;
+
+/// Options of a sink that writes to another Kafka topic.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct OutputOptions {
+    /// Format of the records. Default: envelopes.
+    pub emit: Emit,
+    /// Transactional id. Each member of the group needs its own, and must keep it after a restart.
+    /// Default: `geoclaim.GROUP.TOPIC`.
+    pub transactional_id: Option<String>,
+    /// Whether a missing topic is created, with the partitions and the retention of the input.
+    /// Default: `false`.
+    pub create_topic: bool,
+}
+
+impl OutputOptions {
+    /// Opens the sink. Creates the topic if the options say so.
+    pub(super) async fn open(
+        &self,
+        name: &str,
+        context: SinkContext<'_>,
+    ) -> Result<TopicSink, Fault> {
+        let (input, group) = context.input.ok_or_else(|| {
+            wrong(format!(
+                "cannot write to topic {name}: this sink needs a consumer that reads Kafka; use another sink, or connect to brokers"
+            ))
+            .about(Setting::Brokers)
+        })?;
+        let (kafka, input) = (input.kafka().clone(), input.input());
+        let id = self.transactional_id.clone();
+        let id = id.unwrap_or_else(|| format!("geoclaim.{group}.{name}"));
+        let (emit, creates) = (self.emit, self.create_topic);
+        let name = name.to_owned();
+        let consumer = context.consumer.to_owned();
+        let notices = context.notices;
+        blocking(move || {
+            let facts = ensure_topic(&kafka, &name, || {
+                if !creates {
+                    let detail = format!(
+                        "cannot write to topic {name}: it does not exist at {}; check its name, or let the consumer create it",
+                        kafka.brokers
+                    );
+                    return Err(Fault::configuration(detail).about(Setting::CreateTopic));
+                }
+                let new = like(&kafka, &input.topic)?;
+                notices.give(Notice::CreatingTopic {
+                    topic: name.clone(),
+                    partitions: new.partitions,
+                });
+                Ok(new)
+            })?;
+            let output = OutputTopic {
+                topic: name,
+                partitions: facts.partitions,
+                message_bytes: facts.max_message_bytes.unwrap_or(DEFAULT_MESSAGE_BYTES),
+                emit,
+            };
+            TopicSink::open(&kafka, &output, input, &consumer, &id)
+        })
+        .await
+    }
+}
+
+/// Returns a new topic with the partitions and the retention of `input`.
+fn like(kafka: &KafkaSettings, input: &str) -> Result<NewTopic, Fault> {
+    let facts = facts_of_existing(kafka, input)?;
+    let bytes = facts.max_message_bytes.map(|bytes| {
+        (
+            "max.message.bytes".to_owned(),
+            (bytes + LEDGER_HEADER_BYTES).to_string(),
+        )
+    });
+    let retention = facts
+        .retention_ms
+        .map(|retention| ("retention.ms".to_owned(), retention.to_string()));
+    Ok(NewTopic {
+        partitions: facts.partitions,
+        settings: bytes.into_iter().chain(retention).collect(),
+    })
+}

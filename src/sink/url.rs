@@ -1,0 +1,185 @@
+//! Destination of a consumer, parsed from a text.
+
+use geoclaim_common::{Fault, Setting};
+use geoclaim_consumer::{
+    compare::FeatureReader,
+    ledger::{LedgerReader, WriteLog},
+};
+#[cfg(feature = "gpkg")]
+use geoclaim_consumer::{
+    compare::GeoPackageFeatures,
+    ledger::{GeoPackageLedger, GeoPackageWrites},
+};
+#[cfg(feature = "postgis")]
+use geoclaim_consumer::{
+    compare::PostgisFeatures,
+    ledger::{PostgisLedger, PostgisWrites},
+};
+
+const EXPECTED: &str = "unknown kind of sink; give FILE.gpkg (a GeoPackage), postgres://USER@HOST/DATABASE (PostGIS), file:///DIRECTORY, s3://BUCKET/PREFIX, \
+     gs:// or az:// (a clipped copy of each body as an object), kafka:TOPIC (another topic), or stdout: (one GeoJSON feature a line; for a file, add > features.geojsonl)";
+
+/// Destination of a consumer. Any text converts into it; [`SinkUrl::check`] reports a wrong one.
+///
+/// `Debug` prints only the kind, because a URL can contain a password.
+#[derive(Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum SinkUrl {
+    /// `FILE.gpkg` or `gpkg:FILE`: a GeoPackage. Needs the Cargo feature `gpkg`.
+    GeoPackage(String),
+    /// `postgres://USER@HOST/DATABASE`: PostGIS. Needs the Cargo feature `postgis`.
+    Postgis(String),
+    /// `file:///DIRECTORY`, `s3://BUCKET/PREFIX`, `gs://…` or `az://…`: a clipped copy of each body
+    /// as an object. Needs the Cargo feature `objects`.
+    Objects(String),
+    /// `kafka:TOPIC`: another topic. Needs the Cargo feature `kafka`.
+    Topic(String),
+    /// `stdout:`: lines of GeoJSON on standard output.
+    StandardOutput,
+    /// Any other text. It is not kept, because it can contain a password.
+    Unknown,
+}
+
+impl From<&String> for SinkUrl {
+    fn from(text: &String) -> Self {
+        text.as_str().into()
+    }
+}
+
+impl From<String> for SinkUrl {
+    fn from(text: String) -> Self {
+        text.as_str().into()
+    }
+}
+
+impl From<&str> for SinkUrl {
+    fn from(text: &str) -> Self {
+        let Some((scheme, rest)) = text.split_once(':') else {
+            return match text {
+                "stdout" | "-" => Self::StandardOutput,
+                _ if text.ends_with(".gpkg") => Self::GeoPackage(text.to_owned()),
+                _ => Self::Unknown,
+            };
+        };
+        let scheme = scheme.to_ascii_lowercase();
+        let is_url = rest.starts_with("//");
+        let name = rest.trim_start_matches('/');
+        match &*scheme {
+            "gpkg" if !rest.is_empty() => {
+                Self::GeoPackage(rest.strip_prefix("//").unwrap_or(rest).to_owned())
+            }
+            "postgres" | "postgresql" if is_url => Self::Postgis(format!("{scheme}:{rest}")),
+            "file" | "s3" | "gs" | "az" if is_url => Self::Objects(format!("{scheme}:{rest}")),
+            "kafka" if !name.is_empty() => Self::Topic(name.to_owned()),
+            "stdout" if rest.is_empty() => Self::StandardOutput,
+            _ if text.ends_with(".gpkg") && !is_url => Self::GeoPackage(text.to_owned()),
+            _ => Self::Unknown,
+        }
+    }
+}
+
+impl std::fmt::Debug for SinkUrl {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(match self {
+            Self::GeoPackage(_) => "GeoPackage",
+            Self::Postgis(_) => "Postgis",
+            Self::Objects(_) => "Objects",
+            Self::Topic(_) => "Topic",
+            Self::StandardOutput => "StandardOutput",
+            Self::Unknown => "Unknown",
+        })
+    }
+}
+
+#[cfg_attr(
+    not(all(feature = "gpkg", feature = "postgis")),
+    allow(unused_variables, reason = "only some sinks take a consumer or a name")
+)]
+impl SinkUrl {
+    /// Checks that the kind of the sink is known, and that geoclaim is compiled with it.
+    ///
+    /// # Errors
+    /// [`FaultKind::Configuration`](crate::FaultKind::Configuration) with the kinds of sinks, or
+    /// with the missing Cargo feature.
+    pub fn check(&self) -> Result<(), Fault> {
+        let (feature, is_there) = match self {
+            Self::GeoPackage(_) => ("gpkg", cfg!(feature = "gpkg")),
+            Self::Postgis(_) => ("postgis", cfg!(feature = "postgis")),
+            Self::Objects(_) => ("objects", cfg!(feature = "objects")),
+            Self::Topic(_) => ("kafka", cfg!(feature = "kafka")),
+            Self::StandardOutput => return Ok(()),
+            Self::Unknown => return Err(wrong(format!("cannot use the sink: {EXPECTED}"))),
+        };
+        if is_there {
+            return Ok(());
+        }
+        let detail = format!(
+            "cannot use the sink: it is not compiled in; build geoclaim with the feature {feature}"
+        );
+        Err(Fault::configuration(detail).about(Setting::CargoFeatures))
+    }
+
+    /// Returns the error for a sink that cannot do something: that of [`SinkUrl::check`], or else
+    /// one with this detail.
+    pub(super) fn refusal(&self, detail: &str) -> Fault {
+        self.check().err().unwrap_or_else(|| wrong(detail))
+    }
+
+    /// Returns whether the sink stores features and a ledger.
+    pub fn keeps_state(&self) -> bool {
+        matches!(self, Self::GeoPackage(_) | Self::Postgis(_))
+    }
+
+    /// Opens the features of a consumer in the sink for reading.
+    ///
+    /// # Errors
+    /// Returns an error if the sink stores no features or cannot be opened.
+    pub async fn features(&self, consumer: &str) -> Result<Box<dyn FeatureReader>, Fault> {
+        match self {
+            #[cfg(feature = "gpkg")]
+            Self::GeoPackage(file) => Ok(Box::new(GeoPackageFeatures::open(file)?)),
+            #[cfg(feature = "postgis")]
+            Self::Postgis(url) => Ok(Box::new(PostgisFeatures::open(url, consumer).await?)),
+            _ => Err(self.refusal(
+                "cannot read features from this sink: it stores none; use gpkg:FILE or postgres://…",
+            )),
+        }
+    }
+
+    /// Opens the ledger of the sink for reading.
+    ///
+    /// # Errors
+    /// Returns an error if the sink has no ledger or cannot be opened.
+    pub async fn ledger(&self) -> Result<Box<dyn LedgerReader>, Fault> {
+        match self {
+            #[cfg(feature = "gpkg")]
+            Self::GeoPackage(file) => Ok(Box::new(GeoPackageLedger::open(file)?)),
+            #[cfg(feature = "postgis")]
+            Self::Postgis(url) => Ok(Box::new(PostgisLedger::open(url).await?)),
+            _ => Err(self.refusal(
+                "cannot read a ledger from this sink: it has none; use gpkg:FILE or postgres://…",
+            )),
+        }
+    }
+
+    /// Installs a log of all writes to the features of an existing sink, under this name.
+    ///
+    /// # Errors
+    /// Returns an error if the sink stores no features or cannot be changed.
+    pub async fn log_writes(&self, name: &str) -> Result<Box<dyn WriteLog>, Fault> {
+        match self {
+            #[cfg(feature = "gpkg")]
+            Self::GeoPackage(file) => Ok(Box::new(GeoPackageWrites::install(file, name).await?)),
+            #[cfg(feature = "postgis")]
+            Self::Postgis(url) => Ok(Box::new(PostgisWrites::install(url, name).await?)),
+            _ => Err(self.refusal(
+                "cannot log the writes to this sink: it stores no features; use gpkg:FILE or postgres://…",
+            )),
+        }
+    }
+}
+
+/// Returns the error for a sink that cannot be used.
+pub(super) fn wrong(detail: impl Into<String>) -> Fault {
+    Fault::configuration(detail).about(Setting::Sink)
+}
