@@ -1,9 +1,9 @@
 # syntax=docker/dockerfile:1
 
 FROM rust:1.95-bookworm AS build
-# librdkafka, SQLite and zstd are built from source.
+# librdkafka, SQLite and zstd are built from source. OpenSSL is that of Debian.
 RUN apt-get update \
-    && apt-get install -y --no-install-recommends cmake g++ make perl \
+    && apt-get install -y --no-install-recommends cmake g++ libssl-dev make pkg-config \
     && rm -rf /var/lib/apt/lists/*
 WORKDIR /src
 COPY . .
@@ -17,7 +17,7 @@ RUN --mount=type=cache,target=/usr/local/cargo/registry \
 
 FROM debian:bookworm-slim
 RUN apt-get update \
-    && apt-get install -y --no-install-recommends ca-certificates tini \
+    && apt-get install -y --no-install-recommends ca-certificates libssl3 tini \
     && rm -rf /var/lib/apt/lists/* \
     && useradd --system --uid 10001 --no-create-home --shell /usr/sbin/nologin geoclaim \
     && install --directory --owner=10001 --mode=0755 /out

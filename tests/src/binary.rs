@@ -3,7 +3,7 @@
 use std::{
     collections::BTreeMap,
     fs,
-    io::{self, Write},
+    io::Write,
     path::{Path, PathBuf},
     process::{Child, Command, ExitStatus, Stdio},
     sync::OnceLock,
@@ -33,78 +33,44 @@ pub fn dies_at() -> &'static Path {
     example("dies-at")
 }
 
-/// Returns the path of an example. The first call builds all programs that the tests run.
+/// Returns the path of an example, or of the program.
+///
+/// `cargo test` does not build the programs of other packages, so the first call asks Cargo for
+/// them. After `tests/run` has built them, that compiles nothing.
 ///
 /// # Panics
 /// If the build fails.
 pub fn example(name: &str) -> &'static Path {
     static BUILT: OnceLock<BTreeMap<String, PathBuf>> = OnceLock::new();
-    // One command for all: examples use the same features of the dependencies as the tests, so
-    // nothing is built twice.
-    let targets = [
-        "--workspace",
-        "--bin",
-        "geoclaim",
-        "--example",
-        "dies-at",
-        "--example",
-        "service",
-    ];
-    &BUILT.get_or_init(|| build(&targets, !cfg!(debug_assertions)))[name]
+    &BUILT.get_or_init(build)[name]
 }
 
-/// Returns the path of `tests/instructions`, the work whose instructions are counted.
-///
-/// It is always built with optimisations. Its package has no optional features, so this takes about
-/// a minute.
-///
-/// # Panics
-/// If the build fails.
-pub fn instructions() -> &'static Path {
-    static BUILT: OnceLock<BTreeMap<String, PathBuf>> = OnceLock::new();
-    let package = "geoclaim-instructions";
-    &BUILT.get_or_init(|| build(&["--package", package], true))[package]
-}
-
-/// Builds programs. Returns their paths by name.
-fn build(targets: &[&str], is_optimised: bool) -> BTreeMap<String, PathBuf> {
+/// Builds the programs that the tests run. Returns their paths by name.
+fn build() -> BTreeMap<String, PathBuf> {
     let mut cargo = Command::new(option_env!("CARGO").unwrap_or("cargo"));
+    // With the whole workspace and an example, the dependencies have the features that they have in
+    // `cargo test --workspace`, so nothing is built twice.
     cargo
-        .args(["build", "--message-format=json"])
-        .args(targets)
+        .args(["build", "--message-format=json-render-diagnostics"])
+        .args(["--workspace", "--bin", "geoclaim"])
+        .args(["--example", "dies-at", "--example", "service"])
+        .args(["--example", "countries"])
         .current_dir(components::workspace());
-    if is_optimised {
+    if !cfg!(debug_assertions) {
         cargo.arg("--release");
     }
     without_test_variables(&mut cargo);
     let output = cargo.stderr(Stdio::inherit()).output().expect("cargo runs");
-    assert!(output.status.success(), "cannot build {targets:?}");
+    assert!(output.status.success(), "cannot build the programs");
     let messages = String::from_utf8_lossy(&output.stdout).into_owned();
     let programs = messages
         .lines()
         .filter_map(|line| serde_json::from_str::<Value>(line).ok())
         .filter_map(|message| {
             let name = message["target"]["name"].as_str()?.to_owned();
-            let program = linked(Path::new(message["executable"].as_str()?));
-            Some((name, program.expect("a hard link to a program")))
+            Some((name, PathBuf::from(message["executable"].as_str()?)))
         });
     programs.collect()
-}
-
-/// Links a program into a folder of the tests. Cargo and maturin remove the original for a moment
-/// when another test builds the wheel.
-fn linked(program: &Path) -> io::Result<PathBuf> {
-    let folder = program.with_file_name("started-by-tests");
-    fs::create_dir_all(&folder)?;
-    let link = folder.join(program.file_name().unwrap_or_default());
-    let new = link.with_extension(std::process::id().to_string());
-    fs::hard_link(program, &new)?;
-    fs::rename(&new, &link)?;
-    // If both names belong to the same file, the rename leaves them as they are.
-    match fs::remove_file(&new) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
-        _ => Ok(link),
-    }
 }
 
 /// Removes variables that only test programs have. They would make Cargo build some dependencies
@@ -187,6 +153,13 @@ pub fn start(args: &[&str], env: &[(String, String)], folder: Option<&Path>) -> 
     let out = scratch.path().join("out");
     let err = scratch.path().join("err");
     let mut command = Command::new(path());
+    // The user's settings, such as those of `tests/services up`, would change what a test runs.
+    let is_setting = |name: &str| {
+        name.starts_with("AWS_") || (name.starts_with("GEOCLAIM_") && name != "GEOCLAIM_LOG")
+    };
+    for (name, _) in std::env::vars().filter(|(name, _)| is_setting(name)) {
+        command.env_remove(name);
+    }
     command
         .args(args)
         .envs(env.iter().cloned())
@@ -270,6 +243,19 @@ impl RunningProcess {
     /// Returns the standard error written so far.
     pub fn stderr(&self) -> String {
         fs::read_to_string(&self.err).unwrap_or_default()
+    }
+
+    /// Waits until `holds` returns `true`, while the process works.
+    ///
+    /// # Panics
+    /// After two minutes, with `what` and the standard error of the process.
+    pub fn wait_until(&self, what: &str, mut holds: impl FnMut() -> bool) {
+        let since = Instant::now();
+        while !holds() {
+            let is_in_time = since.elapsed() < Duration::from_secs(120);
+            assert!(is_in_time, "{what}\n{}", self.stderr());
+            std::thread::sleep(Duration::from_millis(100));
+        }
     }
 
     /// Returns the standard output written so far.

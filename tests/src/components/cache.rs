@@ -89,6 +89,21 @@ pub fn java() -> Result<PathBuf, Unavailable> {
         })
 }
 
+/// As [`java`], for programs that run from their sources.
+///
+/// # Errors
+///
+/// If there is no `java`, or no compiler beside it.
+pub fn java_with_compiler() -> Result<PathBuf, Unavailable> {
+    let java = java()?;
+    if java.with_file_name("javac").is_file() {
+        return Ok(java);
+    }
+    Err(Unavailable(
+        "javac not found; apt-get install openjdk-17-jdk-headless".into(),
+    ))
+}
+
 /// Returns the SeaweedFS program, `weed`.
 ///
 /// # Errors

@@ -61,7 +61,7 @@ fn a_table_of_postgis_arrives_with_all_changes() {
         require("debezium", cache::interop_jars("debezium")),
         require("postgres", Postgres::start_with_logical_log()),
         require("postgres", Postgres::shared()),
-        require("java", cache::java()),
+        require("java", cache::java_with_compiler()),
     ) else {
         return;
     };

@@ -31,7 +31,7 @@ fn records_of_other_libraries_are_resolved_and_converted() {
     let identity = r#"{"name":"tests","credentials":[{"accessKey":"geoclaim","secretKey":"geoclaim-tests"}],"actions":["Admin"]}"#;
     let (Some(jars), Some(java), Some(python), Some(store)) = (
         require("large-messages", cache::interop_jars("large-messages")),
-        require("java", cache::java()),
+        require("java", cache::java_with_compiler()),
         require("python", cache::python()),
         require("seaweedfs", SeaweedFs::start_with_identities(identity)),
     ) else {

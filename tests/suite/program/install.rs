@@ -5,7 +5,10 @@ use std::{
     process::Command,
 };
 
-use geoclaim_tests::{binary, components::workspace};
+use geoclaim_tests::{
+    binary,
+    components::{cache, require, workspace},
+};
 
 fn run(command: &mut Command) -> String {
     let run = command.output().unwrap();
@@ -25,19 +28,23 @@ fn file(folder: &Path, end: &str) -> PathBuf {
 
 #[test]
 fn the_wheel_and_the_archive_run_the_demo_without_a_compiler() {
-    // The other tests need their programs before this build replaces the originals.
-    binary::path();
-    let mut build = Command::new(workspace().join("packaging/build"));
-    binary::without_test_variables(&mut build);
-    run(build.args(["--profile", "dev"]));
-    let dist = workspace().join("dist");
+    let Some(maturin) = require("maturin", cache::maturin()) else {
+        return;
+    };
     let folder = tempfile::tempdir().unwrap();
     let path = |name: &str| folder.path().join(name);
+    let dist = path("dist");
+    run(Command::new(workspace().join("packaging/build"))
+        .env("MATURIN", maturin)
+        .arg("--program")
+        .arg(binary::path())
+        .arg("--out")
+        .arg(&dist));
     run(Command::new("python3")
         .args(["-m", "venv", "installed"])
         .current_dir(&folder));
     run(Command::new(path("installed/bin/pip"))
-        .args(["install", "--no-deps"])
+        .args(["install", "--no-index", "--disable-pip-version-check"])
         .arg(file(&dist, ".whl")));
     run(Command::new("tar")
         .arg("-xzf")
@@ -52,6 +59,8 @@ fn the_wheel_and_the_archive_run_the_demo_without_a_compiler() {
             .current_dir(&folder);
         let text = run(&mut demo);
         assert!(text.contains("geoclaim-demo/map.html"), "{text}");
+        assert!(path("geoclaim-demo/map.html").is_file(), "{program}");
+        std::fs::remove_dir_all(path("geoclaim-demo")).unwrap();
     }
     for name in [
         "LICENSE-MIT",

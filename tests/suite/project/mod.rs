@@ -1,5 +1,5 @@
 //! Rules of the code base, and its examples.
 
 mod architecture;
-mod cpu_cost;
 mod examples;
+mod services;

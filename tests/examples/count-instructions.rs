@@ -4,6 +4,12 @@
 //!
 //! A count may exceed its record by at most 5 %. A commit that needs more must update the record
 //! and explain the reason.
+//!
+//! `tests/instruction-counts` runs it, with the optimised program of `tests/instructions`:
+//!
+//! ```text
+//! count-instructions PROGRAM
+//! ```
 
 use std::{
     path::Path,
@@ -11,8 +17,7 @@ use std::{
 };
 
 use geoclaim_tests::{
-    binary,
-    components::{Unavailable, datasets, require, workspace},
+    components::{datasets, require, workspace},
     sample::{beyond_180, fifteen_digits, largest, squares},
 };
 use serde_json::Value;
@@ -29,7 +34,7 @@ fn count(work: &[&str], folder: &Path) -> u64 {
             "--quiet",
             &format!("--callgrind-out-file={}", out.display()),
         ])
-        .arg(binary::instructions())
+        .arg(std::env::args_os().nth(1).expect("a program"))
         .args(work)
         .stdout(Stdio::null())
         .status()
@@ -61,26 +66,14 @@ fn hold_to_record(name: &str, counted: u64) {
         panic!("tests/instructions.json has no record of {name}; counted {counted}")
     });
     println!("{name}: {counted} instructions, {recorded} recorded");
+    // A count near zero means that the work was left out.
     assert!(
-        counted * 100 <= recorded * 105,
+        counted * 10 >= recorded && counted * 100 <= recorded * 105,
         "{name}: {counted} instructions, {recorded} recorded"
     );
 }
 
-#[test]
-fn scan_and_discard_take_no_more_instructions_than_recorded() {
-    let is_there = Command::new("valgrind")
-        .arg("--version")
-        .stdout(Stdio::null())
-        .status();
-    if require(
-        "valgrind",
-        is_there.map_err(|error| Unavailable(error.to_string())),
-    )
-    .is_none()
-    {
-        return;
-    }
+fn main() {
     let folder = tempfile::tempdir().unwrap();
     let mut bodies = vec![
         ("squares", squares(120).into(), 72_000),
