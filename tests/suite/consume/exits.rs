@@ -225,6 +225,7 @@ async fn a_sink_holds_what_a_fresh_computation_would_hold() {
     println!("seed {seed}");
     let mut random = Random::new(seed);
     let mut left = 0;
+    let mut fetches = 0;
     for case in 0..60 {
         let is_versioned = case % 2 == 0;
         let steps = walks(&mut random, is_versioned);
@@ -240,6 +241,10 @@ async fn a_sink_holds_what_a_fresh_computation_would_hold() {
         for (first, part) in [(0, &steps[..cut]), (again, &steps[again..])] {
             let (report, fetched) = consume(&bench, on_left, part, first).await;
             left += report.left;
+            let bodies = part.iter().filter_map(FeatureEvent::body);
+            fetches += bodies
+                .filter(|body| fetched.contains(&body.claim().key().to_string()))
+                .count();
             let of_exits: BTreeSet<String> = part
                 .iter()
                 .filter(|step| step.areas().is_empty())
@@ -256,6 +261,7 @@ async fn a_sink_holds_what_a_fresh_computation_would_hold() {
             "case {case} of seed {seed}, restarted at {cut}, repeated from {again}: {steps:#?}"
         );
     }
+    assert!(fetches > 60, "too few bodies were fetched: {fetches}");
     assert!(left > 60, "too few features left the areas: {left}");
 }
 

@@ -43,6 +43,8 @@ fn a_consumer_needs_no_more_than_its_budget_and_64_mib_for_a_body_of_any_size() 
             "consume",
             "--aoi=0,0,100,50",
             "-e",
+            "--report",
+            "json",
             "--memory-budget",
             &budget,
             "--group",
@@ -61,15 +63,17 @@ fn a_consumer_needs_no_more_than_its_budget_and_64_mib_for_a_body_of_any_size() 
             println!("{size:>4} MiB {:>4} MiB  {name}", run.peak_bytes >> 20);
             // Bodies above half of the budget are not clipped.
             let is_clipped = name != "copies" || size <= BUDGET / 2;
+            let report = run.report();
+            let outcome = if is_clipped { "applied" } else { "rejected" };
             assert_eq!(
-                run.code() == 0,
-                is_clipped,
-                "{name}, {size} MiB: {}",
+                (run.code(), &report[outcome]),
+                (i32::from(!is_clipped), &1.into()),
+                "{name}, {size} MiB: {report}\n{}",
                 run.stderr
             );
             let most = (BUDGET << 20) + MEMORY_SLACK_BYTES;
             assert!(
-                run.peak_bytes <= most,
+                (1..=most).contains(&run.peak_bytes),
                 "{name}, {size} MiB: {} bytes",
                 run.peak_bytes
             );

@@ -82,9 +82,7 @@ async fn envelopes_without_a_cover_are_discarded_without_a_trace() {
         let ledger = "SELECT (SELECT count(*) FROM geoclaim_ledger) + (SELECT count(*) FROM geoclaim_features)";
         assert_eq!(postgres.query(&database, ledger).unwrap(), "0", "{name}");
         let written = bounds(&settings, &output).unwrap();
-        assert!(
-            written.values().all(|partition| partition.end == 0),
-            "{name}"
-        );
+        let ends: Vec<_> = written.values().map(|partition| partition.end).collect();
+        assert_eq!(ends, [0], "{name}");
     }
 }

@@ -80,7 +80,7 @@ fn the_most_that_one_record_costs_is_printed() {
             .take(if most == usize::MAX { 2 } else { 1 })
             .map(|(name, sink)| {
                 let run = consume(&topic, name, sink);
-                assert!(run.code() <= 1, "{kind}: {}", run.stderr);
+                assert!(matches!(run.code(), 0 | 1), "{kind}: {}", run.stderr);
                 assert!(
                     run.report()["consumed"].as_u64() >= Some(1),
                     "{kind}: {}",

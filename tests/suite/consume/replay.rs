@@ -255,7 +255,11 @@ async fn a_replay_begins_at_a_time_or_at_offsets() {
         );
     }
     let both = consume(&place, folder, &["--from-start", "--from", "1h"]);
-    assert_eq!(both.code(), 2, "{}", both.stderr);
+    assert!(
+        both.code() == 2 && both.stderr.contains("cannot be used with"),
+        "{}",
+        both.stderr
+    );
     // Replays do not move the offsets of the group, so the group starts at the beginning.
     assert_eq!(
         counts(

@@ -261,6 +261,7 @@ async fn an_answer_lost_after_the_commit_is_a_duplicate_and_not_a_second_effect(
     let report = consumer.run(source).await.unwrap();
     assert_adds_up(&report);
     assert_eq!((report.applied + report.duplicate, report.consumed), (2, 2));
+    assert!(report.duplicate > 0, "{report:?}");
     assert_eq!(feature_ids(&bench.gpkg()), ["a", "b"]);
 }
 

@@ -6,12 +6,12 @@
 use std::{
     collections::BTreeSet,
     sync::{Arc, atomic::Ordering},
-    time::{Duration, Instant},
+    time::Duration,
 };
 
 use geoclaim_common::kafka::KafkaSettings;
 use geoclaim_tests::{
-    binary::{self, RunningProcess},
+    binary,
     components::{Kafka, Postgres, require},
     proxy::{Proxy, ProxyMode},
     random::Random,
@@ -53,9 +53,17 @@ async fn killed(real: &Components, target: TracedSink, name: &str) {
     for kill in 0..kills {
         let sink = target.url();
         let mut child = binary::start(&consume(&sink, &MEMBER), &place.env, None);
+        // On a slow machine, all kills could otherwise come before the consumer has started.
+        if kill % 10 == 0 {
+            child.wait_until("the consumer must apply events", || {
+                target.ledger().len() > advanced
+                    || (advanced > 0 && flow.is_done.load(Ordering::SeqCst))
+            });
+        }
         tokio::time::sleep(Duration::from_millis(150 + random.below(800))).await;
         child.signal("KILL");
-        child.wait();
+        let run = child.wait();
+        assert_eq!(run.code(), -1, "only the kill may end it: {}", run.stderr);
         if kill % 5 == 0 {
             let committed = committed(real.kafka.bootstrap(), &place.name);
             looks.push(ProgressSnapshot(committed, target.ledger()));
@@ -120,18 +128,6 @@ async fn a_consumer_into_a_topic_that_is_killed_at_any_moment_ends_as_one_clean_
     .await;
 }
 
-fn wait_for(what: &str, child: &RunningProcess, mut holds: impl FnMut() -> bool) {
-    let since = Instant::now();
-    while !holds() {
-        assert!(
-            since.elapsed() < Duration::from_secs(120),
-            "{what}\n{}",
-            child.stderr()
-        );
-        std::thread::sleep(Duration::from_millis(100));
-    }
-}
-
 /// Kills and restarts the broker, stops and restarts the database, and lets the store answer 503
 /// for ten seconds. One consumer must survive all of this without a restart.
 #[tokio::test(flavor = "multi_thread")]
@@ -188,25 +184,23 @@ async fn a_consumer_outlives_its_broker_its_database_and_its_store() {
             .parse()
             .unwrap()
     };
-    wait_for("the consumer must start to apply events", &child, || {
+    child.wait_until("the consumer must start to apply events", || {
         applied(&postgres) > count / 20
     });
     kafka.stop_hard();
     tokio::time::sleep(Duration::from_secs(2)).await;
     kafka.restart().unwrap();
     let after = applied(&postgres);
-    wait_for(
+    child.wait_until(
         "the consumer must continue after the broker restart",
-        &child,
         || applied(&postgres) > after + count / 20,
     );
     postgres.stop_immediately().unwrap();
     tokio::time::sleep(Duration::from_secs(2)).await;
     postgres.restart().unwrap();
     let after = applied(&postgres);
-    wait_for(
+    child.wait_until(
         "the consumer must continue after the database restart",
-        &child,
         || applied(&postgres) > after + count / 20,
     );
     proxy.set(ProxyMode::Unavailable);
@@ -219,7 +213,7 @@ async fn a_consumer_outlives_its_broker_its_database_and_its_store() {
         .filter(|(_, wanted)| *wanted)
         .map(|(event, _)| event)
         .collect();
-    wait_for("the consumer must apply all events", &child, || {
+    child.wait_until("the consumer must apply all events", || {
         applied(&postgres) >= all.len()
     });
     child.signal("TERM");

@@ -266,7 +266,7 @@ async fn hostile_envelopes_are_set_aside_and_fetch_nothing() {
     let good_key = key::of(&digest).to_string();
     let values: Vec<(String, &str)> = vec![
         (claim("../../etc/passwd", "1"), "hostile"),
-        (claim("http://169.254.169.254/", "1"), "hostile"),
+        (claim("http://127.0.0.1:1/", "1"), "hostile"),
         (claim(&good_key, "1099511627776"), "too_large"),
         (claim(&good_key, "-1"), "malformed"),
         (claim(&good_key, "1").replace("[1,1,2,2]", "[1,NaN,2,2]"), "malformed"),

@@ -356,6 +356,10 @@ async fn whatever_record_is_in_the_topic_the_next_valid_one_is_applied_in_every_
     for ended in futures_util::future::join_all(all).await {
         let (name, (report, applied)) = ended.unwrap();
         assert_adds_up(&report);
+        assert!(
+            report.dead_lettered > 0,
+            "{name}: no hostile record arrived"
+        );
         let valid: BTreeSet<_> = applied.iter().map(|(id, _)| id.clone()).collect();
         let missing: Vec<_> = (0..count / GROUP)
             .map(|n| format!("ok-{n}"))

@@ -197,7 +197,7 @@ fn sigterm_ends_a_publisher_whose_store_does_not_answer_within_thirty_seconds() 
         run.stderr
     );
     assert!(
-        run.code() != 0 && run.stderr.contains("--run r"),
+        run.code() == 1 && run.stderr.contains("--run r"),
         "{}: {}",
         run.code(),
         run.stderr

@@ -23,17 +23,23 @@ fn a_publisher_that_is_stopped_counts_what_the_topic_has() {
         return;
     };
     let place = real.place("queued", 1);
-    // The producer keeps its records for five seconds before it sends them.
-    let args = ["publish", "-", "--report", "json", "-X", "linger.ms=5000"];
+    // The producer keeps its records for ten seconds before it sends them.
+    let args = ["publish", "-", "--report", "json", "-X", "linger.ms=10000"];
     let mut publisher = binary::start(&args, &place.env, None);
     publisher.write(points(300).as_bytes());
-    thread::sleep(Duration::from_secs(2));
+    publisher.write(lines(&[large("last")]).as_bytes());
+    let last = geoclaim_common::key::of(&Digest::of(large("last").as_bytes()));
+    let last = format!("/{}/bodies/{last}", place.name);
+    publisher.wait_until(
+        "the publisher must store the body of the last feature",
+        || real.store.ask("HEAD", &last, b"").unwrap().0 == 200,
+    );
     publisher.signal("TERM");
     let run = publisher.wait();
     let published = run.report()["published"].as_u64().unwrap();
     let found = records(real.kafka.bootstrap(), &place.name).len() as u64;
     assert!(
-        published > 0 && published == found,
+        published >= 300 && published == found,
         "{published} reported, {found} found: {}",
         run.stderr
     );
@@ -101,6 +107,7 @@ fn a_signal_during_a_fetch_ends_the_consumer_in_time_and_a_second_one_at_once() 
     let stopped = Instant::now();
     consumer.signal("TERM");
     let run = consumer.wait();
+    assert_eq!(run.code(), 0, "{}", run.stderr);
     assert!(
         stopped.elapsed() < Duration::from_secs(30),
         "{:?}: {}",
@@ -111,6 +118,10 @@ fn a_signal_during_a_fetch_ends_the_consumer_in_time_and_a_second_one_at_once() 
     let mut consumer = fetching_consumer(&place, folder.path(), &proxy);
     let stopped = Instant::now();
     consumer.signal("TERM");
+    consumer.wait_until("the consumer must notice the first signal", || {
+        consumer.stderr().contains("finishing the work in flight")
+    });
+    // Two signals in quick succession count as one.
     thread::sleep(Duration::from_millis(300));
     consumer.signal("TERM");
     assert_eq!(consumer.wait().code(), 130);

@@ -99,6 +99,7 @@ const FAULTS: [InjectedFault; 8] = [
 
 impl Place {
     fn start() -> Option<Self> {
+        require("browser", playwright())?;
         let kafka = require("kafka", Kafka::start_cluster())?;
         let store = require("seaweedfs", SeaweedFs::start())?;
         let postgres = require("postgres", Postgres::start())?;
@@ -170,7 +171,7 @@ impl Place {
 
     /// Draws the dashboard of the last seconds. Returns the report about its panels.
     fn draw_dashboard(&self, seconds: u64) -> serde_json::Value {
-        let playwright = require("browser", playwright()).unwrap();
+        let playwright = playwright().unwrap();
         let tests = workspace().join("tests/browser/dashboard.mjs");
         let output = Command::new("node")
             .arg(tests)

@@ -217,14 +217,20 @@ fn a_full_disk_stops_the_sink_until_there_is_room_and_loses_nothing() {
     let consume = format!(
         "trap '' XFSZ; exec prlimit --fsize=2000000:unlimited {program} consume --local data --aoi=0,0,40,40 -e --sink x.gpkg --report json"
     );
-    let consumer = Command::new("sh")
+    let log = folder.path().join("log");
+    let mut consumer = Command::new("sh")
         .args(["-c", &consume])
         .current_dir(folder.path())
-        .stdout(std::process::Stdio::piped())
-        .stderr(std::process::Stdio::piped())
+        .stdout(std::process::Stdio::null())
+        .stderr(std::fs::File::create(&log).unwrap())
         .spawn()
         .unwrap();
-    thread::sleep(Duration::from_secs(4));
+    let log = || std::fs::read_to_string(&log).unwrap();
+    let has_failed = (0..1_200).any(|_| {
+        thread::sleep(Duration::from_millis(100));
+        log().contains("disk I/O error")
+    });
+    assert!(has_failed, "a write must fail: {}", log());
     let before = feature_ids(&folder.path().join("x.gpkg")).len();
     assert!(before < 12, "the limit must have had an effect");
     let id = consumer.id().to_string();
@@ -233,9 +239,9 @@ fn a_full_disk_stops_the_sink_until_there_is_room_and_loses_nothing() {
         .status()
         .unwrap();
     assert!(lifted.success());
-    let ended = consumer.wait_with_output().unwrap();
-    let log = String::from_utf8_lossy(&ended.stderr);
-    assert!(ended.status.success(), "{log}");
+    let ended = consumer.wait().unwrap();
+    let log = log();
+    assert!(ended.success(), "{log}");
     assert_eq!(
         feature_ids(&folder.path().join("x.gpkg")).len(),
         12,
@@ -291,18 +297,20 @@ fn a_transfer_that_is_cut_is_continued_or_repeated() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_body_that_is_replaced_while_it_is_read_is_refused() {
     let inner = memory();
-    let body = Body::new(lines(&(0..16).map(|n| large(&n.to_string())).collect::<Vec<_>>()).into());
+    let body = Body::new(vec![b'x'; 32 << 20].into());
     let other = vec![b' '; body.bytes().len()];
     let key = body.claim().key();
     overwrite(&inner, &key, body.bytes().to_vec()).await;
-    // Small pieces, so that the fetch continues with ranges after a slow start.
-    let pieces: Store = Arc::new(object_store::chunked::ChunkedStore::new(
-        Arc::clone(&inner),
-        4 << 20,
-    ));
+    // Small pieces at 5 MB/s, so that the fetch continues with ranges.
+    let pieces = object_store::chunked::ChunkedStore::new(Arc::clone(&inner), 256 << 10);
+    let slow = ThrottleConfig {
+        wait_get_per_byte: Duration::from_nanos(200),
+        ..ThrottleConfig::default()
+    };
+    let pieces: Store = Arc::new(ThrottledStore::new(pieces, slow));
     let replaced = Arc::clone(&inner);
     let script = move |operation, _: &str, before| match (operation, before) {
-        (Operation::Get, 0) => Behaviour::Slow(Duration::from_millis(1_500)),
+        // The request for the first range.
         (Operation::Get, 1) => {
             let put = overwrite(&replaced, &key, other.clone());
             futures_executor::block_on(put);
@@ -311,15 +319,11 @@ async fn a_body_that_is_replaced_while_it_is_read_is_refused() {
         _ => Behaviour::Pass,
     };
     let store: Store = Arc::new(FaultyStore::new(pieces, script));
-    let first = fetch(&store, body.claim(), BodyDestination::Memory).await;
-    let second = fetch(&store, body.claim(), BodyDestination::Memory)
-        .await
-        .unwrap_err();
-    assert_eq!(second.kind, FaultKind::Corrupt, "{second}");
-    assert!(
-        first.map_or(true, |read| read.unwrap() == body),
-        "the first fetch must not mix both bodies"
-    );
+    let fetched = fetch(&store, body.claim(), BodyDestination::Memory).await;
+    let fault = fetched.map(drop).unwrap_err();
+    assert!(fault.detail.contains("recondition"), "{fault}");
+    let again = fetch(&inner, body.claim(), BodyDestination::Memory).await;
+    assert_eq!(again.map(drop).unwrap_err().kind, FaultKind::Corrupt);
 }
 
 #[tokio::test(flavor = "multi_thread")]

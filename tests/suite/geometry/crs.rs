@@ -107,6 +107,7 @@ fn bodies_in_another_system_are_filtered_and_applied_like_any_other() {
         (&2.into(), &1.into())
     );
     let envelopes = binary::run(&["inspect", "--json"], &place.env, b"").lines();
+    assert_eq!(envelopes.len(), 3);
     assert!(
         envelopes
             .iter()

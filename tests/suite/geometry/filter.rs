@@ -334,6 +334,7 @@ fn python_reads_the_cells_as_rust_does() {
     let Some(read) = crate::interop::python::python("cover.py", &[], lines.as_bytes()) else {
         return;
     };
+    assert_eq!(read.lines().count(), envelopes.len());
     for (line, envelope) in read.lines().zip(&envelopes) {
         let read: Vec<[f64; 4]> = serde_json::from_str(line).unwrap();
         let as_planar =

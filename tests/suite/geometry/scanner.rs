@@ -115,11 +115,12 @@ fn every_country_is_measured_alike_by_vectors_and_by_grammar() {
         return;
     };
     let file = std::fs::File::open(countries).unwrap();
+    let mut count = 0;
     for body in geoclaim_producer::read::Reader::new(file, Default::default()) {
         let bytes = body.unwrap().bytes;
-        assert_eq!(
-            bbox_and_count(&bytes),
-            bbox_and_count(&by_the_grammar(&bytes))
-        );
+        let found = bbox_and_count(&bytes).unwrap();
+        assert_eq!(Some(found), bbox_and_count(&by_the_grammar(&bytes)));
+        count += 1;
     }
+    assert_eq!(count, 250);
 }

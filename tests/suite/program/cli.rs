@@ -454,14 +454,14 @@ fn a_killed_consumer_loses_nothing_and_applies_nothing_twice() {
         "json",
         "--sink",
         "gpkg:out.gpkg",
-        "-e",
         "-X",
         "session.timeout.ms=6000",
     ];
     let mut running = binary::start(&args, &place.env, Some(folder.path()));
     wait_for(|| gpkg.exists() && count(&gpkg) > 0, || running.stderr());
     running.signal("KILL");
-    running.wait();
+    assert_eq!(running.wait().code(), -1, "the kill must end the consumer");
+    let args = [&args[..], &["-e"]].concat();
     let applied = count(&gpkg);
     let report = binary::run_in(&args, &place.env, b"", Some(folder.path())).report();
     assert_eq!(count(&gpkg), 2_000);

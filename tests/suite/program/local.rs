@@ -239,9 +239,14 @@ fn processes_that_are_killed_lose_nothing_and_apply_nothing_twice() {
         })
         .collect();
     for _ in 0..8 {
-        let consumer = binary::start(&consume, &[], folder);
+        let mut consumer = binary::start(&consume, &[], folder);
+        consumer.wait_until("the consumer must open its sink", || {
+            machine.path().join("x.gpkg").exists()
+        });
         std::thread::sleep(Duration::from_millis(150));
         consumer.signal("KILL");
+        let run = consumer.wait();
+        assert_eq!(run.code(), -1, "only the kill may end it: {}", run.stderr);
     }
     for mut publisher in publishers {
         let run = publisher.wait();

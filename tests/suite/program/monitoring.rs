@@ -105,11 +105,14 @@ fn the_list_of_faults_names_tests_that_exist() {
         let named = row.trim_end_matches("` |").rsplit('`').next().unwrap();
         let (module, test) = named.rsplit_once("::").unwrap();
         let path = format!("tests/suite/{}", module.replace("::", "/"));
-        let is_folder = workspace().join(&path).is_dir();
-        assert!(
-            is_folder || file(&format!("{path}.rs")).contains(&format!("fn {test}")),
-            "{row}"
-        );
+        // A row names one test, or ends with `::` for all tests of a module.
+        let is_there = match test {
+            "" => [format!("{path}.rs"), path]
+                .iter()
+                .any(|path| workspace().join(path).exists()),
+            _ => file(&format!("{path}.rs")).contains(&format!("fn {test}(")),
+        };
+        assert!(is_there, "{row}");
     }
 }
 
@@ -135,20 +138,23 @@ fn settings_files_are_checked_as_a_whole() {
     }
     // Another command also refuses a file with mistakes, and an option takes precedence over a
     // correct one.
-    let extent = |file: &str| {
+    let extent = |file: &str, more: &[&str]| {
         fs::write(&path, file).unwrap();
-        binary::run_in(
-            &["extent", "-"],
-            &[],
-            point("a", 1.0, 2.0).as_bytes(),
-            Some(folder.path()),
-        )
+        let feature =
+            r#"{"type":"Feature","id":"a","properties":{"name":"b","code":"c"},"geometry":null}"#;
+        let args = [&["extent", "-"], more].concat();
+        binary::run_in(&args, &[], feature.as_bytes(), Some(folder.path()))
     };
-    assert_eq!(extent("x = 1").code(), 2);
-    assert_eq!(
-        extent("[extent]\nid-property = \"name\"").lines()[0]["feature_id"],
-        "a"
+    let wrong = extent("x = 1", &[]);
+    assert!(
+        wrong.code() == 2 && wrong.stderr.contains("x: unknown setting"),
+        "{}",
+        wrong.stderr
     );
+    let id = |more: &[&str]| {
+        extent("[extent]\nid-property = \"name\"", more).lines()[0]["feature_id"].clone()
+    };
+    assert_eq!([id(&[]), id(&["--id-property", "code"])], ["b", "c"]);
 }
 
 #[test]

@@ -82,7 +82,11 @@ fn one_trace_leads_from_the_publisher_to_the_sink() {
     };
     let consumed = consume("0,0,2,2");
     assert_eq!(consumed.code(), 0, "{}", consumed.stderr);
-    assert!(!consumed.stderr.contains("process{"), "{}", consumed.stderr);
+    assert!(
+        consumed.stderr.contains("outcome=\"applied\"") && !consumed.stderr.contains("process{"),
+        "the log must have the event without its span: {}",
+        consumed.stderr
+    );
 
     let spans = collector.spans();
     let counts: Vec<_> = spans

@@ -6,8 +6,9 @@ use geoclaim_common::Body;
 use geoclaim_tests::{
     binary,
     components::{
-        Azurite,
+        Azurite, SeaweedFs,
         azurite::{ACCOUNT, KEY},
+        require,
     },
     sample::{large, lines},
 };
@@ -20,7 +21,14 @@ async fn a_url_of_s3_is_signed_when_it_is_asked_for_and_anyone_can_fetch_it() {
     let Some(real) = Components::get() else {
         return;
     };
-    let place = real.place("urls", 1);
+    // Unlike the shared store, this one checks signatures.
+    let identity = r#"{"name":"tests","credentials":[{"accessKey":"geoclaim","secretKey":"geoclaim-tests"}],"actions":["Admin"]}"#;
+    let Some(store) = require("seaweedfs", SeaweedFs::start_with_identities(identity)) else {
+        return;
+    };
+    let mut place = real.place("urls", 1);
+    store.create_bucket(&place.name).unwrap();
+    place.env.extend(store.env());
     let feature = large("a");
     let run = binary::run(
         &["publish", "--run", "r"],
@@ -37,11 +45,10 @@ async fn a_url_of_s3_is_signed_when_it_is_asked_for_and_anyone_can_fetch_it() {
             url.contains("X-Amz-Signature=") && url.contains("X-Amz-Expires=300"),
             "{url}"
         );
-        let path = url.strip_prefix(&real.store.endpoint()).unwrap();
-        assert_eq!(
-            real.store.ask("GET", path, b"").unwrap(),
-            (200, feature.clone())
-        );
+        let path = url.strip_prefix(&store.endpoint()).unwrap();
+        assert_eq!(store.ask("GET", path, b"").unwrap(), (200, feature.clone()));
+        let longer = path.replace("X-Amz-Expires=300", "X-Amz-Expires=900");
+        assert_eq!(store.ask("GET", &longer, b"").unwrap().0, 403);
     }
     let run = binary::run(
         &["url", &claim.digest.to_string(), "--expires", "8d"],
@@ -49,7 +56,7 @@ async fn a_url_of_s3_is_signed_when_it_is_asked_for_and_anyone_can_fetch_it() {
         b"",
     );
     assert!(
-        run.code() == 2 && run.stdout.is_empty(),
+        run.code() == 2 && run.stdout.is_empty() && run.stderr.contains("seven days"),
         "stores do not accept such a long expiry: {}{}",
         run.stdout,
         run.stderr
@@ -70,9 +77,11 @@ async fn a_url_of_s3_is_signed_when_it_is_asked_for_and_anyone_can_fetch_it() {
         "{}",
         run.stderr
     );
-    assert_eq!(
-        binary::run(&["url", "geom/../etc/passwd"], &place.env, b"").code(),
-        2
+    let run = binary::run(&["url", "geom/../etc/passwd"], &place.env, b"");
+    assert!(
+        run.code() == 2 && run.stderr.contains("expected a body_key"),
+        "{}",
+        run.stderr
     );
     let folder = tempfile::tempdir().unwrap();
     let run = binary::run(
@@ -111,8 +120,10 @@ async fn a_url_of_azure_is_signed_and_anyone_can_fetch_it() {
         b"",
     );
     assert_eq!(run.code(), 0, "{}", run.stderr);
+    // A URL would have the key with its `/` and `=` encoded.
+    let (start_of_key, _) = KEY.split_once('/').unwrap();
     assert!(
-        run.stdout.contains("sig=") && !run.stdout.contains(KEY),
+        run.stdout.contains("sig=") && !run.stdout.contains(start_of_key),
         "{}",
         run.stdout
     );

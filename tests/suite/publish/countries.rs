@@ -271,6 +271,7 @@ fn the_plan_says_what_each_filter_would_fetch() {
         93,
         "bodies above the default inline limit"
     );
+    assert_eq!(report["areas"].as_array().unwrap().len(), AREAS.len());
     for (area, expected) in report["areas"]
         .as_array()
         .unwrap()

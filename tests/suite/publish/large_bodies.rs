@@ -3,7 +3,6 @@
 
 use std::{
     io::{self, Write},
-    path::PathBuf,
     sync::{Arc, Mutex},
     time::Duration,
 };
@@ -148,7 +147,8 @@ async fn a_complete_copy_has_no_size_limit_and_a_clipped_one_is_refused_above_it
 
 #[tokio::test]
 async fn a_missing_spool_directory_loses_no_event() {
-    let nowhere = PathBuf::from("/no/such/directory");
+    let folder = tempfile::tempdir().unwrap();
+    let nowhere = folder.path().join("spool");
     let settings = PublishSettings {
         spool: spool(&nowhere),
         event_unit: EventUnit::Body,
@@ -174,15 +174,18 @@ async fn a_missing_spool_directory_loses_no_event() {
     let consumer = bench.consumer(WORLD, bodies);
     let counters = consumer.counters();
     let source = MemorySource::new(records.records(), THEN);
-    let running = consumer.run(source);
+    let mut running = std::pin::pin!(consumer.run(source));
     assert!(
-        tokio::time::timeout(Duration::from_millis(500), running)
+        tokio::time::timeout(Duration::from_millis(500), &mut running)
             .await
             .is_err(),
         "the consumer must wait until the spool directory is usable"
     );
     let report = counters.report(0.0);
     assert_eq!((report.applied, report.dead_lettered), (0, 0), "{report:?}");
+    std::fs::create_dir(&nowhere).unwrap();
+    let report = running.await.unwrap();
+    assert_eq!((report.applied, report.dead_lettered), (1, 0), "{report:?}");
 }
 
 #[tokio::test]

@@ -224,13 +224,9 @@ impl EnvelopeWriter for StuckSink {
 
 const CHILD_STORE: &str = "GEOCLAIM_TEST_CHILD_STORE";
 
-/// Child process of the next test. Does nothing unless the test sets `GEOCLAIM_TEST_CHILD_STORE`.
-#[tokio::test(flavor = "multi_thread")]
-async fn child_that_stops_between_put_and_publish() {
-    let Ok(url) = std::env::var(CHILD_STORE) else {
-        return;
-    };
-    Publisher::builder(open(&url).unwrap(), StuckSink)
+/// Work of the child process of the next test.
+async fn stop_between_put_and_publish(url: &str) {
+    Publisher::builder(open(url).unwrap(), StuckSink)
         .settings(run_named("nightly"))
         .on_problem(|problem| panic!("{problem}"))
         .build()
@@ -243,14 +239,15 @@ async fn child_that_stops_between_put_and_publish() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_kill_between_put_and_publish_leaves_a_body_and_no_envelope_and_the_repeat_has_one_effect()
  {
+    if let Ok(url) = std::env::var(CHILD_STORE) {
+        return stop_between_put_and_publish(&url).await;
+    }
+    // The child runs this test too. The thread of a test has its name.
+    let test = std::thread::current().name().unwrap().to_owned();
     let folder = tempfile::tempdir().unwrap();
     let url = folder.path().join("bodies").to_string_lossy().into_owned();
     let mut child = Command::new(std::env::current_exe().unwrap())
-        .args([
-            "order::child_that_stops_between_put_and_publish",
-            "--exact",
-            "--nocapture",
-        ])
+        .args([&test, "--exact", "--nocapture"])
         .env(CHILD_STORE, &url)
         .stdout(Stdio::piped())
         .stderr(Stdio::null())

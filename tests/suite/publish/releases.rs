@@ -29,7 +29,13 @@ fn each_region_gets_only_the_changes_of_a_new_release() {
     let changes: Value = serde_json::from_str(&changes).unwrap();
     let database = postgres.create_database().unwrap();
     let url = postgres.url(&database);
-    for (release, expected) in [("first", 20_040), ("second", 19_740)] {
+    // Three places in Europe: the second release changes one, removes one and adds one.
+    let places = "SELECT string_agg(feature_id || ' ' || (properties ->> 'version'), ', ' ORDER BY feature_id) \
+                  FROM features WHERE feature_id IN ('new-47', 'place-8641', 'place-9000')";
+    for (release, expected, held) in [
+        ("first", 20_040, "place-8641 1, place-9000 1"),
+        ("second", 19_740, "new-47 1, place-8641 2"),
+    ] {
         let mut size = 0;
         for file in ["places.parquet", "areas.parquet"] {
             let bytes = fs::read(folder.path().join(release).join(file)).unwrap();
@@ -67,18 +73,12 @@ fn each_region_gets_only_the_changes_of_a_new_release() {
             if release == "second" {
                 let most = changes.as_object().unwrap().values();
                 let most: u64 = most.filter_map(Value::as_u64).sum();
-                assert!(report["applied"].as_u64().unwrap() <= most, "{report}");
+                let applied = report["applied"].as_u64().unwrap();
+                assert!((1..=most).contains(&applied), "{report}");
             }
         }
+        assert_eq!(postgres.query(&database, places).unwrap(), held);
     }
-    // The copy of each region is that of the last release.
-    let rows = |condition: &str| {
-        let query = format!("SELECT count(*) FROM features WHERE {condition}");
-        postgres.query(&database, &query).unwrap()
-    };
-    assert_eq!(rows("feature_id = 'place-50'"), "0", "removed");
-    assert_ne!(rows("feature_id LIKE 'new-%'"), "0", "added");
-    assert_eq!(rows("feature_id = 'place-8821' AND version <> 2"), "0");
 }
 
 #[test]

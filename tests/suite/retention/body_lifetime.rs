@@ -343,13 +343,14 @@ async fn soak(name: &str, place: TopicAndBucket, store: Store) {
     let watching = Arc::clone(&scene);
     let looks = tokio::spawn(async move { watching.watcher().await });
     for publisher in publishers {
-        println!("{name}: publisher: {:?}", publisher.await.unwrap());
+        let totals = publisher.await.unwrap();
+        println!("{name}: publisher: {totals:?}");
+        assert!(totals.sums.get("published") > Some(&0), "{totals:?}");
     }
     let swept = sweeper.await.unwrap();
-    println!(
-        "{name}: sweep: {swept:?}; checked bodies of envelopes {} times",
-        looks.await.unwrap()
-    );
+    let looks = looks.await.unwrap();
+    println!("{name}: sweep: {swept:?}; checked bodies of envelopes {looks} times");
+    assert!(looks > 0, "the watcher must have seen envelopes");
 
     let resolved = scene.resolve_all().await;
     assert!(resolved > 0);

@@ -236,9 +236,8 @@ fn a_sweep_wants_every_topic_that_has_published_to_its_store() {
         "forget topics that were deleted",
     );
     let forgotten = local.sweep(&["--delete", "--forget-topic", &other]);
-    assert_eq!(
-        forgotten.code(),
-        2,
+    assert!(
+        forgotten.code() == 2 && forgotten.stderr.contains("it exists at"),
         "an existing topic must not be forgotten: {}",
         forgotten.stderr
     );

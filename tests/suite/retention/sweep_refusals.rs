@@ -196,8 +196,9 @@ async fn a_last_look_that_fails_ends_the_sweep_and_the_next_one_goes_on() {
         ..scene.sweep(true, &log)
     };
     let report = run(sweep()).await;
+    let refused = report.refused.as_deref().unwrap_or_default();
     assert!(
-        report.refused.is_some() && report.deleted == 0 && scene.has(&orphan),
+        refused.contains("503") && report.deleted == 0 && scene.has(&orphan),
         "{report:?}"
     );
     let report = run(sweep()).await;

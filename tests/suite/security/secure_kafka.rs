@@ -241,7 +241,12 @@ async fn no_secret_is_in_the_most_verbose_log_or_in_a_dead_letter() {
     .unwrap();
     assert!(letters.contains("malformed"), "{letters}");
     let outputs = [published, consumed].map(|run| run.stdout + &run.stderr);
-    println!("{} bytes of log", outputs.concat().len());
+    for output in &outputs {
+        assert!(
+            output.contains("SCRAM-SHA-512"),
+            "the log must show the authentication: {output}"
+        );
+    }
     for output in outputs.iter().chain([&letters]) {
         for secret in SECRETS {
             let line = output.lines().find(|line| line.contains(secret));

@@ -129,5 +129,9 @@ fn a_refused_connection_says_why_and_what_to_do() {
         }
     }
     let run = secure.consume("alice", "", &[("PGPASSWORD", "wrong")]);
-    assert!(run.stderr.contains("PGPASSWORD"), "{}", run.stderr);
+    assert!(
+        run.code() == 2 && run.stderr.contains("PGPASSWORD"),
+        "{}",
+        run.stderr
+    );
 }

@@ -90,9 +90,9 @@ fn a_store_with_a_private_authority_needs_its_certificate() {
         binary::run_in(&args, &env, large("a").as_bytes(), Some(folder.path()))
     };
     let refused = publish("");
-    assert_ne!(refused.code(), 0);
+    let has = |words| refused.stderr.contains(words);
     assert!(
-        refused.stderr.contains("AWS_CA_BUNDLE"),
+        refused.code() > 0 && has("unknown authority") && has("AWS_CA_BUNDLE"),
         "{}",
         refused.stderr
     );

@@ -419,8 +419,12 @@ async fn the_command_line_keeps_clipped_copies() {
             .any(|text| text.contains("[5.0,2.0]") && !text.contains("[10")),
         "{texts:?}"
     );
-    let overwriting = consume(&["--sink", &local, "--existing", "overwrite"]);
+    let (path, text) = outputs(&store).await.remove(0);
+    store.put(&path, "damaged".into()).await.unwrap();
+    let again = ["--sink", &local, "--from-start", "--generation", "2"];
+    let overwriting = consume(&[&again[..], &["--existing", "overwrite"]].concat());
     assert_eq!(overwriting.code(), 0, "{}", overwriting.stderr);
+    assert_eq!(outputs(&store).await.remove(0), (path, text));
     let bodies = consume(&["--sink", &format!("s3://{}/bodies/", place.name)]);
     assert!(
         bodies.code() == 2 && bodies.stderr.contains("store of the bodies"),

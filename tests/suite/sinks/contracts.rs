@@ -183,10 +183,8 @@ async fn a_topic_in_a_file_keeps_the_contract_of_a_stream() {
 async fn a_group_of_a_file_topic_has_one_member_and_a_replay_needs_none() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("t.topic");
-    assert!(
-        FileTopic::open(&path).is_err(),
-        "the topic does not exist yet"
-    );
+    let fault = FileTopic::open(&path).unwrap_err();
+    assert!(fault.detail.contains("no such file"), "{fault}");
     let topic = FileTopic::create(&path).unwrap().until_end();
     let sink = topic.writer().unwrap();
     for n in 0..3 {
@@ -209,7 +207,8 @@ async fn a_group_of_a_file_topic_has_one_member_and_a_replay_needs_none() {
     };
     assert_eq!(record.ticket.offset(), 1);
     let wrong = ReplayFrom::Offsets([(0, 4)].into());
-    assert!(open(topic.replay(wrong)).is_err(), "the topic ends at 3");
+    let fault = open(topic.replay(wrong)).unwrap_err();
+    assert!(fault.detail.contains("it has offsets 0 to 3"), "{fault}");
 }
 
 #[test]

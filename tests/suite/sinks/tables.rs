@@ -301,14 +301,9 @@ async fn statements_of_an_embedder_are_in_the_same_transaction() {
         apply(&sink, batch()).await,
         [Effect::Duplicate, Effect::Duplicate, Effect::Duplicate]
     );
-    assert!(
-        sink.apply(Arc::new(vec![
-            change("h", "e3", None, 1),
-            change("h", "bad", None, 1)
-        ]))
-        .await
-        .is_err()
-    );
+    let refused = vec![change("h", "e3", None, 1), change("h", "bad", None, 1)];
+    let fault = sink.apply(Arc::new(refused)).await.unwrap_err();
+    assert_eq!(fault.detail, "no", "the fault must be that of the hook");
     assert_eq!(
         database.query("SELECT string_agg(event, ',' ORDER BY event) FROM tally"),
         "e1,e2"

@@ -396,6 +396,7 @@ fn the_command_line_writes_to_another_topic() {
         features.stderr
     );
     let values = records(&settings, &lines);
+    assert_eq!(values.len(), 3);
     assert!(
         values.iter().all(|record| record
             .value

@@ -167,6 +167,10 @@ pub fn check(
         .filter(|(_, wanted)| *wanted)
         .map(|(event, _)| event.clone())
         .collect();
+    assert!(
+        !expected.is_empty(),
+        "the topic must have events in the area"
+    );
     let effects = target.effects();
     let distinct: BTreeSet<String> = effects.iter().cloned().collect();
     assert_eq!(effects.len(), distinct.len(), "an effect happened twice");
@@ -180,6 +184,11 @@ pub fn check(
     let features = target.column("SELECT feature_id FROM features ORDER BY feature_id");
     let once: BTreeSet<&String> = features.iter().collect();
     assert_eq!(features.len(), once.len(), "the sink holds a feature twice");
+    let has_commits = |look: &ProgressSnapshot| !look.0.is_empty();
+    assert!(
+        looks.last().is_none_or(has_commits),
+        "the group must have offsets"
+    );
     for ProgressSnapshot(committed, ledger) in looks {
         for ((partition, offset), (event, _)) in
             events.iter().filter(|(_, (_, is_wanted))| *is_wanted)
