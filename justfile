@@ -7,9 +7,9 @@ _list:
 demo *ARGS:
     cargo demo {{ARGS}}
 
-# Run the tests that need no external components
+# Run the tests whose components are installed
 test *ARGS:
-    cargo test {{ARGS}}
+    cargo test --workspace {{ARGS}}
 
 # Run all tests against the real components, which are installed first
 test-all *ARGS:
@@ -26,6 +26,14 @@ check:
 # Run everything that a change must pass
 ci:
     .ci/run
+
+# Compare the public Rust API with the last release
+semver *ARGS:
+    tests/semver {{ARGS}}
+
+# Count the instructions of scanning and discarding, and compare them with their record
+instruction-counts:
+    tests/instruction-counts
 
 # Kill consumers 200 times among 20,000 events (about 30 minutes)
 crash-matrix:
