@@ -243,8 +243,8 @@ async fn no_secret_is_in_the_most_verbose_log_or_in_a_dead_letter() {
     let outputs = [published, consumed].map(|run| run.stdout + &run.stderr);
     for output in &outputs {
         assert!(
-            output.contains("SCRAM-SHA-512"),
-            "the log must show the authentication: {output}"
+            output.contains(" TRACE "),
+            "the log must be verbose: {output}"
         );
     }
     for output in outputs.iter().chain([&letters]) {
