@@ -53,7 +53,17 @@ fn crates_depend_only_on_lower_layers() {
     assert_eq!(ours("geoclaim-common"), ["geoclaim-geometry"]);
     assert_eq!(ours("geoclaim-producer"), base);
     assert_eq!(ours("geoclaim-consumer"), base);
-    for library in ["geoclaim-common", "geoclaim-producer", "geoclaim-consumer"] {
+    // What the program can do, an embedder can do.
+    assert_eq!(
+        ours("geoclaim-cli"),
+        ["geoclaim", "geoclaim-load", "geoclaim-map"]
+    );
+    for library in [
+        "geoclaim",
+        "geoclaim-common",
+        "geoclaim-producer",
+        "geoclaim-consumer",
+    ] {
         for foreign in ["clap", "tracing-subscriber", "indicatif", "anyhow", "ring"] {
             assert!(
                 !dependencies[library].iter().any(|name| name == foreign),
