@@ -185,3 +185,32 @@ async fn a_killed_publisher_publishes_each_record_exactly_once() {
     assert_eq!(copies.len(), count);
     assert!(copies.values().all(|copies| *copies == 1));
 }
+
+#[tokio::test]
+async fn records_at_the_same_offsets_of_a_recreated_topic_are_new_events() {
+    use rdkafka::{
+        ClientConfig,
+        admin::{AdminClient, AdminOptions},
+    };
+
+    let Some(topic) = Republish::new("recreated", 1) else {
+        return;
+    };
+    topic
+        .write([("a".into(), Some(point("a", 1.0, 1.0)))])
+        .await;
+    assert_eq!(topic.run(&[]).report()["published"], 1);
+    let mut config = ClientConfig::new();
+    config.set("bootstrap.servers", topic.real.kafka.bootstrap());
+    let admin: AdminClient<_> = config.create().unwrap();
+    let deleted = admin
+        .delete_topics(&[&topic.input], &AdminOptions::new())
+        .await;
+    deleted.unwrap().remove(0).unwrap();
+    topic.real.kafka.create_topic(&topic.input, 1, &[]).unwrap();
+    topic
+        .write([("a".into(), Some(point("a", 50.0, 1.0)))])
+        .await;
+    assert_eq!(topic.run(&[]).report()["published"], 1);
+    assert_eq!(topic.consume("40,0,60,2"), ["a"]);
+}

@@ -233,7 +233,9 @@ impl TopicRun {
         recorded: Option<Timestamp>,
         events: &mut RecordEvents,
     ) -> Result<Result<(), String>, Fault> {
-        let identity = event.id.clone().unwrap_or_else(|| source.to_string());
+        // With the time, because a recreated topic uses the same offsets again.
+        let place = || format!("{source}@{}", recorded.map_or(0, Timestamp::as_millis));
+        let identity = event.id.clone().unwrap_or_else(place);
         let change = match event.change.clone() {
             ForeignChange::DeletedFeature(feature, id) => match self.id_of(&feature).or(id) {
                 Some(id) => ForeignChange::Deleted(id),
