@@ -84,7 +84,7 @@ pub mod topics;
 pub use {
     connection::Connection,
     consume::{ConsumeJob, ConsumeStatus, Consumed, OpenConsume},
-    publish::{Compression, OpenPublish, PublishJob, PublishStatus, Published},
+    publish::{Compression, DeleteLimit, OpenPublish, PublishJob, PublishStatus, Published},
 };
 #[cfg(feature = "kafka")]
 pub use {geoclaim_common::kafka, maintenance::Referrers, publish::SourceTopic};

@@ -132,6 +132,14 @@ pub enum Notice {
         /// Error of the store.
         cause: String,
     },
+    /// The job deletes more than half of the features, and has no limit for that.
+    #[non_exhaustive]
+    LargeDeletion {
+        /// Number of features that the input lacks.
+        deleted: u64,
+        /// Number of features before the job.
+        existing: u64,
+    },
     /// Envelopes go to Kafka, but their bodies to a directory of this machine.
     #[non_exhaustive]
     LocalStore {
@@ -213,6 +221,7 @@ impl fmt::Display for Notice {
             Self::NoDeadLetterTopic { topic } => Setting::DeadLetterTopic.after(format!("topic {topic} does not exist; if dead letters go elsewhere, name their topic")),
             Self::CreatingTopic { topic, partitions } => format!("creating the topic {topic} with {partitions} partitions, as the input has"),
             Self::UnregisteredTopic { topic, cause } => Setting::AlsoTopics.after(format!("cannot register the topic {topic} in the store: {cause}; name it to each sweep")),
+            Self::LargeDeletion { deleted, existing } => Setting::MaxDelete.after(format!("deleting {deleted} of {existing} features, because the input lacks them; if it was not whole, publish the whole input, and set a limit")),
             Self::LocalStore { directory } => format!("large features go to the local directory {directory}; consumers on other machines need access to it"),
         })
     }

@@ -27,6 +27,7 @@ fn option(setting: Setting) -> &'static str {
         Setting::PublishDeadline => "--publish-deadline",
         Setting::Delete => "--delete ID",
         Setting::DeleteMissing => "--delete-missing",
+        Setting::MaxDelete => "--max-delete",
         Setting::SourceGroup => "--from-group",
         Setting::SourceTransactionalId => "--from-transactional-id",
         Setting::AllowedUrls => "--allow-url",

@@ -60,6 +60,8 @@ settings! {
     Delete = "delete",
     /// Whether features that the input lacks are deleted.
     DeleteMissing = "delete_missing",
+    /// Maximum number or share of missing features that are deleted.
+    MaxDelete = "max_delete",
     /// Consumer group that reads the source topic.
     SourceGroup = "SourceTopic::group",
     /// Transactional id of the publisher of a source topic.

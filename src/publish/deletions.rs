@@ -22,7 +22,8 @@ use geoclaim_producer::{
 };
 use parking_lot::Mutex;
 
-use crate::Connection;
+use super::DeleteLimit;
+use crate::{Connection, Notice, notice::NoticeList};
 
 /// Maximum time for the last deliveries.
 const DELIVERY: Duration = Duration::from_secs(120);
@@ -36,6 +37,8 @@ pub(super) struct Deletions {
     pub(super) form: EnvelopeForm,
     /// Ids that the caller has named.
     pub(super) named: Vec<String>,
+    pub(super) limit: Option<DeleteLimit>,
+    pub(super) notices: NoticeList,
 }
 
 impl Deletions {
@@ -49,9 +52,13 @@ impl Deletions {
         let mut ids = std::mem::take(&mut self.named);
         let sent = self.writer.ids.as_ref();
         let sent = sent.map(|sent| std::mem::take(&mut *sent.lock()));
-        let sent = sent.map(|sent| check_whole(report).map(|()| sent));
-        if let Some(Ok(sent)) = &sent {
-            ids.extend(self.missing(sent).await?);
+        let mut sent = sent.map(|sent| check_whole(report).map(|()| sent));
+        if let Some(Ok(whole)) = &sent {
+            let (missing, existing) = self.missing(whole).await?;
+            match self.check_limit(missing.len() as u64, existing) {
+                Ok(()) => ids.extend(missing),
+                Err(fault) => sent = Some(Err(fault)),
+            }
         }
         let mut seen = HashSet::new();
         ids.retain(|id| seen.insert(id.clone()));
@@ -68,32 +75,57 @@ impl Deletions {
         }
     }
 
-    /// Returns the features of the topic that exist, but were not sent. Reads the whole topic, and
-    /// the list of the previous publisher for features whose envelopes have expired.
-    async fn missing(&self, sent: &HashSet<String>) -> Result<Vec<String>, Fault> {
+    /// Checks that `deleted` of `existing` features may be deleted.
+    fn check_limit(&self, deleted: u64, existing: u64) -> Result<(), Fault> {
+        match self.limit {
+            Some(limit) if !limit.allows(deleted, existing) => Err(Fault::malformed(format!(
+                "cannot delete missing features: the input lacks {deleted} of {existing}, and the limit is {limit}; check that the input is whole, or raise the limit"
+            ))
+            .about(Setting::MaxDelete)),
+            None if deleted * 2 > existing => {
+                self.notices.give(Notice::LargeDeletion { deleted, existing });
+                Ok(())
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Returns the features of the topic that exist but were not sent, and the number of features
+    /// before this job. Reads the whole topic, and the list of the previous publisher for features
+    /// whose envelopes have expired.
+    async fn missing(&self, sent: &HashSet<String>) -> Result<(Vec<String>, u64), Fault> {
         let topic = self.connection.topic_name();
-        let listed = read_feature_list(&self.store, topic).await?;
-        let mut features: HashMap<String, bool> = listed.into_iter().map(|id| (id, true)).collect();
+        let listed = read_feature_list(&self.store, topic).await?.into_iter();
+        // Whether each feature existed before its last record, and whether it exists after it.
+        let mut features: HashMap<String, [bool; 2]> = listed.map(|id| (id, [true; 2])).collect();
         let place = self.connection.place();
         let mut records = place.read(topic, |_| ControlFlow::Continue(true));
         while let Some(record) = records.recv().await {
             let record = record?;
-            match record.value.as_deref().map(Envelope::decode) {
+            let (id, exists) = match record.value.as_deref().map(Envelope::decode) {
                 Some(Ok(envelope)) => {
                     let exists = !matches!(envelope.content, Content::Deleted);
-                    features.insert(envelope.feature_id, exists);
+                    (envelope.feature_id, exists)
                 }
-                Some(Err(_)) => {}
+                Some(Err(_)) => continue,
                 None => {
                     let id = String::from_utf8_lossy(record.key.as_deref().unwrap_or_default());
-                    features.insert(id.into_owned(), false);
+                    (id.into_owned(), false)
                 }
+            };
+            let states = features.entry(id).or_default();
+            *states = [states[1], exists];
+        }
+        let (mut missing, mut kept) = (Vec::new(), 0);
+        for (id, [existed, exists]) in features {
+            if sent.contains(&id) {
+                kept += u64::from(existed);
+            } else if exists {
+                missing.push(id);
             }
         }
-        let missing = features
-            .into_iter()
-            .filter(|(id, exists)| *exists && !sent.contains(id));
-        Ok(missing.map(|(id, _)| id).collect())
+        let existing = kept + missing.len() as u64;
+        Ok((missing, existing))
     }
 
     /// Publishes the deletion of features.

@@ -2,6 +2,7 @@
 
 mod deletions;
 mod history;
+mod limit;
 mod run;
 #[cfg(feature = "kafka")]
 mod source_topic;
@@ -23,6 +24,7 @@ use geoclaim_producer::{
 
 use crate::{Connection, JobFuture, Notice, notice::NoticeList};
 use deletions::Deletions;
+pub use limit::DeleteLimit;
 pub use run::{OpenPublish, PublishStatus, Published};
 use run::{ProblemHandler, PublishWork};
 #[cfg(feature = "kafka")]
@@ -75,6 +77,7 @@ pub struct PublishJob {
     new_partitions: Option<usize>,
     deleted: Vec<String>,
     deletes_missing: bool,
+    delete_limit: Option<DeleteLimit>,
     on_problem: Option<ProblemHandler>,
 }
 
@@ -111,6 +114,7 @@ impl PublishJob {
             new_partitions: None,
             deleted: Vec::new(),
             deletes_missing: false,
+            delete_limit: None,
             on_problem: None,
         }
     }
@@ -150,6 +154,14 @@ impl PublishJob {
     /// a feature is not published, the job deletes none of them and ends with an error.
     pub fn delete_missing(mut self) -> Self {
         self.deletes_missing = true;
+        self
+    }
+
+    /// Refuses to delete more [missing](Self::delete_missing) features than this. The job then
+    /// publishes its sources, deletes none of them, and ends with an error. Default: no limit, and a
+    /// notice if more than half of the features are deleted.
+    pub fn max_delete(mut self, limit: DeleteLimit) -> Self {
+        self.delete_limit = Some(limit);
         self
     }
 
@@ -226,6 +238,8 @@ impl PublishJob {
             writer: deletions::SentFeatures::new(writer, self.deletes_missing),
             form: settings.form,
             named: self.deleted,
+            limit: self.delete_limit,
+            notices: notices.clone(),
         };
         let publisher = Publisher::builder(store, Arc::clone(&deletions.writer))
             .settings(settings)

@@ -142,8 +142,8 @@ impl OpenPublish {
     /// - The errors of [`Publisher::run_until`].
     /// - An error with the first [`Problem`], unless the job has
     ///   [`on_problem`](super::PublishJob::on_problem).
-    /// - [`FaultKind::Malformed`] if missing features are not deleted, because the input is empty
-    ///   or not all of it was published.
+    /// - [`FaultKind::Malformed`] if missing features are not deleted, because the input is empty,
+    ///   not all of it was published, or they exceed the limit.
     pub async fn run_until(self, shutdown: impl Future<Output = ()>) -> Result<Published, Fault> {
         let report = match self.work {
             PublishWork::Sources(sources) => self.publisher.run_until(sources, shutdown).await?,

@@ -54,7 +54,9 @@ pub(crate) fn notice(notice: &Notice) {
     let text = with_options(&notice.to_string());
     match notice {
         Notice::AreasKept { .. } => error(&text),
-        Notice::UnregisteredTopic { .. } => warning(&printable(&text)),
+        Notice::UnregisteredTopic { .. } | Notice::LargeDeletion { .. } => {
+            warning(&printable(&text))
+        }
         _ => note(&printable(&text)),
     }
 }

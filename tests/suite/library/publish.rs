@@ -3,8 +3,8 @@
 use std::sync::{Arc, Mutex};
 
 use geoclaim::{
-    Compression, Connection, Consumer, FaultKind, PublishSettings, Publisher, Setting, Source,
-    sink, store, stream::MemoryTopic,
+    Compression, Connection, Consumer, FaultKind, Notice, PublishSettings, Publisher, Setting,
+    Source, sink, store, stream::MemoryTopic,
 };
 use geoclaim_tests::sample::{large, point};
 
@@ -153,4 +153,40 @@ async fn a_wrong_setting_is_named_and_nothing_is_created() {
         );
     }
     assert!(!folder.path().join("data").exists());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_partial_export_deletes_no_more_than_the_limit() {
+    let folder = tempfile::tempdir().unwrap();
+    let (data, file) = (Connection::local(&folder), folder.path().join("c.gpkg"));
+    let all = [("a", 1), ("b", 2), ("c", 3), ("d", 4)];
+    let publish = |places: &[(&str, i32)]| data.publish(points(places)).delete_missing();
+    publish(&all).await.unwrap();
+    // New features do not make the share smaller.
+    let other = [("a", 1), ("w", 20), ("x", 20), ("y", 20), ("z", 20)];
+    let fault = publish(&other)
+        .max_delete("50%".parse().unwrap())
+        .await
+        .unwrap_err();
+    assert!(fault.message().contains("lacks 3 of 4"), "{fault}");
+    assert_eq!(fault.settings(), [Setting::MaxDelete]);
+    copy(&data, &file, 10).await;
+    assert_eq!(rows(&file).len(), 4);
+    let published = publish(&all)
+        .max_delete("4".parse().unwrap())
+        .await
+        .unwrap();
+    assert_eq!((published.deleted, published.notices), (4, Vec::new()));
+    let notices = publish(&all[..1]).await.unwrap().notices;
+    assert!(
+        matches!(
+            notices[..],
+            [Notice::LargeDeletion {
+                deleted: 3,
+                existing: 4,
+                ..
+            }]
+        ),
+        "{notices:?}"
+    );
 }

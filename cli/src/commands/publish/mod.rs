@@ -8,7 +8,7 @@ use std::process::ExitCode;
 use bytesize::ByteSize;
 use clap::Args;
 use geoclaim::{
-    Compression, EnvelopeForm, OpenPublish, PublishJob, PublishSettings, Published,
+    Compression, DeleteLimit, EnvelopeForm, OpenPublish, PublishJob, PublishSettings, Published,
     common::{
         Encoding,
         encoding::{LEVEL, LEVELS},
@@ -100,6 +100,10 @@ struct DeletionArgs {
     /// all that you publish to it
     #[arg(long)]
     delete_missing: bool,
+    /// With --delete-missing, delete nothing if more features than this are missing: a number, or a
+    /// share such as 10% [default: no limit, and a warning above 50%]
+    #[arg(long, value_name = "N|N%")]
+    max_delete: Option<DeleteLimit>,
 }
 
 fn parse_box(text: &str) -> Result<Bbox, String> {
@@ -177,6 +181,7 @@ fn job_of_files(args: &PublishArgs) -> Result<PublishJob, Failure> {
     let DeletionArgs {
         delete,
         delete_missing,
+        max_delete,
     } = &args.deletions;
     let has_files = !args.input.files.is_empty();
     if *delete_missing && !has_files {
@@ -191,6 +196,7 @@ fn job_of_files(args: &PublishArgs) -> Result<PublishJob, Failure> {
     let job = args.connection.connect()?.publish(sources).delete(delete);
     Ok(job
         .when(*delete_missing, PublishJob::delete_missing)
+        .given(*max_delete, PublishJob::max_delete)
         .on_problem(print_problems()))
 }
 

@@ -1,0 +1,77 @@
+//! Limit for the deletion of missing features, against a partial export.
+
+use std::{fmt, str::FromStr};
+
+/// Maximum size of a deletion of missing features. Its text is a number such as `500`, or a share
+/// such as `5%`.
+#[derive(Clone, Copy, Debug, PartialEq)]
+#[non_exhaustive]
+pub enum DeleteLimit {
+    /// Number of features.
+    Count(u64),
+    /// Percentage of the features that the topic had before the job.
+    Percent(f64),
+}
+
+impl DeleteLimit {
+    /// Returns whether `deleted` of `existing` features may be deleted.
+    pub(super) fn allows(self, deleted: u64, existing: u64) -> bool {
+        match self {
+            Self::Count(most) => deleted <= most,
+            Self::Percent(most) => deleted == 0 || deleted as f64 * 100.0 / existing as f64 <= most,
+        }
+    }
+}
+
+impl FromStr for DeleteLimit {
+    type Err = geoclaim_common::Fault;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let limit = match text.strip_suffix('%') {
+            Some(share) => {
+                let share = share.trim().parse().ok();
+                share
+                    .filter(|share| (0.0..=100.0).contains(share))
+                    .map(Self::Percent)
+            }
+            None => text.parse().ok().map(Self::Count),
+        };
+        let expected = "expected a number of features such as 500, or a share from 0% to 100%";
+        limit.ok_or_else(|| Self::Err::configuration(expected))
+    }
+}
+
+impl fmt::Display for DeleteLimit {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Count(most) => write!(f, "{most}"),
+            Self::Percent(most) => write!(f, "{most}%"),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_limit_allows_exactly_its_number_or_share() {
+        for (text, most) in [
+            ("0", 0),
+            ("7", 7),
+            ("0%", 0),
+            ("2.9%", 29),
+            ("10 %", 100),
+            ("100%", 1_000),
+        ] {
+            let limit: DeleteLimit = text.parse().unwrap();
+            assert!(
+                limit.allows(most, 1_000) && !limit.allows(most + 1, 1_000),
+                "{text}"
+            );
+        }
+        for text in ["", "%", "-1", "1.5", "101%", "NaN%", "-1%"] {
+            assert!(text.parse::<DeleteLimit>().is_err(), "{text}");
+        }
+    }
+}
