@@ -5,8 +5,9 @@ use std::sync::Arc;
 use geoclaim_common::{Clock, Fault, clock::SystemClock, store::Store};
 
 use crate::{
-    ConsumeCounters, ConsumeSettings, Consumer, DeadLetters,
+    Bookmarks, ConsumeCounters, ConsumeSettings, Consumer, DeadLetters,
     areas::{AreaSet, LiveAreas},
+    feature_index::FeatureIndex,
     resolve::BodyCache,
     sink::Sink,
 };
@@ -24,6 +25,8 @@ pub struct ConsumerBuilder {
     clock: Arc<dyn Clock>,
     counters: Arc<ConsumeCounters>,
     closes_sink: bool,
+    bookmarks: Option<Arc<Bookmarks>>,
+    reads_again: bool,
 }
 
 impl ConsumerBuilder {
@@ -38,6 +41,8 @@ impl ConsumerBuilder {
             clock: Arc::new(SystemClock),
             counters: Arc::default(),
             closes_sink: true,
+            bookmarks: None,
+            reads_again: false,
         }
     }
 
@@ -88,12 +93,30 @@ impl ConsumerBuilder {
         self
     }
 
+    /// Keeps the position in the sink. The bookmarks serve one run, whose areas must not be
+    /// replaced. Default: only the consumer group has the position.
+    pub fn bookmarks(mut self, bookmarks: Arc<Bookmarks>) -> Self {
+        self.bookmarks = Some(bookmarks);
+        self
+    }
+
+    /// Declares that the run reads records again. The notes of earlier releases do not tell such a
+    /// record from a duplicate of its event.
+    pub fn reading_again(mut self) -> Self {
+        self.reads_again = true;
+        self
+    }
+
     /// Builds the consumer.
     ///
     /// # Errors
     /// Returns the errors of [`ConsumeSettings::validate`].
     pub fn build(self) -> Result<Consumer, Fault> {
         self.settings.validate()?;
+        let features = Arc::<FeatureIndex>::default();
+        if self.reads_again {
+            features.read_again();
+        }
         Ok(Consumer {
             settings: self.settings,
             areas: self
@@ -103,7 +126,8 @@ impl ConsumerBuilder {
             sink: self.sink,
             dead_letters: self.dead_letters,
             cache: self.cache,
-            features: Arc::default(),
+            features,
+            bookmarks: self.bookmarks,
             clock: self.clock,
             counters: self.counters,
             closes_sink: self.closes_sink,

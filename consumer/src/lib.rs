@@ -47,6 +47,7 @@
 )]
 
 pub mod areas;
+mod bookmarks;
 mod builder;
 #[cfg(feature = "clip")]
 mod clip;
@@ -65,6 +66,7 @@ pub mod resolve;
 mod settings;
 pub mod sink;
 
+pub use bookmarks::Bookmarks;
 pub use builder::ConsumerBuilder;
 pub use dead_letter::DeadLetters;
 pub use engine::Consumer;

@@ -34,10 +34,11 @@ pub struct ConsumeSettings {
     pub batch_bytes: u64,
     /// Maximum time that a batch waits for more events. Default: 20 ms.
     pub batch_linger: Duration,
-    /// Maximum number of discarded events that the consumer remembers, at about 40 bytes each.
+    /// Maximum number of discarded events that the consumer remembers, at about 70 bytes each.
     /// Default: 500,000.
     ///
-    /// With them, the consumer recognizes duplicates and late older versions of discarded events.
+    /// With them, the consumer recognizes duplicates of discarded events, and older versions and
+    /// redriven records of features that have left since.
     pub remembered_discards: usize,
     /// How long the ledger keeps an event. Default: `None`, without limit.
     ///

@@ -105,8 +105,8 @@ impl fmt::Debug for GroupReader {
 }
 
 /// Returns the committed offsets. Tries again while the group gets a new coordinator.
-fn committed(
-    client: &BaseConsumer,
+pub(super) fn committed<C: rdkafka::consumer::ConsumerContext>(
+    client: &BaseConsumer<C>,
     partitions: &TopicPartitionList,
 ) -> Result<TopicPartitionList, Fault> {
     let waiting = Stopwatch::start();

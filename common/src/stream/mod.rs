@@ -6,6 +6,7 @@
 
 #[cfg(feature = "sqlite")]
 pub mod file;
+mod keeper;
 mod memory;
 mod polled;
 mod prefilter;
@@ -24,6 +25,7 @@ use crate::{Digest, Fault, Timestamp};
 
 #[cfg(feature = "sqlite")]
 pub use file::FileTopic;
+pub use keeper::PositionKeeper;
 pub use memory::{MemorySource, MemoryTopic};
 pub use polled::PolledSource;
 pub use prefilter::{Decide, Decision, LogPosition, PassThroughPrefilter, Prefilter, RecordView};

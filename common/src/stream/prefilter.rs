@@ -1,5 +1,6 @@
 //! Prefilter: decides on records before they are copied out of the receive buffer.
 
+use super::PositionKeeper;
 use crate::Timestamp;
 
 /// A record in the receive buffer.
@@ -67,6 +68,12 @@ pub trait Prefilter: Send + Sync {
     /// Called when partitions are assigned, before their first record. Their previous owner has
     /// stopped.
     fn assigned(&self) {}
+
+    /// Returns the keeper of the consumer's positions. Default: `None`, and only the consumer group
+    /// has them.
+    fn keeper(&self) -> Option<&dyn PositionKeeper> {
+        None
+    }
 }
 
 /// Prefilter that passes every record.

@@ -116,6 +116,11 @@ impl AreaSet {
             .map(|(_, digest)| *digest)
     }
 
+    /// Returns the digests of all areas, selected or not.
+    pub fn digests(&self) -> &[u64] {
+        &self.digests
+    }
+
     /// Returns all areas, selected or not.
     pub fn all(&self) -> &AreaIndex {
         &self.all
@@ -157,8 +162,13 @@ pub struct LiveAreas {
 impl LiveAreas {
     /// Creates the handle with these areas.
     pub fn new(areas: AreaSet) -> Self {
+        Self::sharing(Arc::new(areas))
+    }
+
+    /// Creates the handle with areas that others use, too.
+    pub fn sharing(areas: Arc<AreaSet>) -> Self {
         Self {
-            current: RwLock::new(Arc::new(areas)),
+            current: RwLock::new(areas),
         }
     }
 

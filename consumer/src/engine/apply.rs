@@ -57,7 +57,7 @@ pub(super) async fn run(
             },
             // Errors are only logged: notes are best effort, and the next tick reads the features.
             _ = exchange.tick() => {
-                if let Err(fault) = exchange_with(&sink, &features).await {
+                if let Err(fault) = exchange_with(&context).await {
                     telemetry::retried("synchronize with the sink", &fault, 1);
                 }
                 forgetting.go_on(&sink).await;
@@ -103,15 +103,38 @@ impl LedgerPruner {
     }
 }
 
-/// Writes notes of discarded events to the sink, and reads the features that other processes added.
-async fn exchange_with(sink: &Arc<dyn Sink>, features: &FeatureIndex) -> Result<(), Fault> {
-    remember(sink, features).await?;
+/// Writes bookmarks and notes of discarded events to the sink, and reads what other processes added.
+async fn exchange_with(context: &EngineContext) -> Result<(), Fault> {
+    let EngineContext { sink, features, .. } = context;
+    match &context.bookmarks {
+        Some(bookmarks) => {
+            bookmarks.store(remember(sink, features)).await?;
+            bookmarks.refresh().await?;
+        }
+        None => remember(sink, features).await?,
+    }
     features.learn(sink.features(features.cursor()).await?);
     Ok(())
 }
 
+/// Gives new assignments their bookmarks, before their first change.
+async fn claim(context: &EngineContext) -> Result<(), Fault> {
+    match context
+        .bookmarks
+        .as_ref()
+        .filter(|marks| !marks.are_claimed())
+    {
+        Some(bookmarks) => {
+            bookmarks
+                .store(remember(&context.sink, &context.features))
+                .await
+        }
+        None => Ok(()),
+    }
+}
+
 /// Writes the note of events that were discarded since the last call.
-async fn remember(sink: &Arc<dyn Sink>, features: &FeatureIndex) -> Result<(), Fault> {
+pub(super) async fn remember(sink: &Arc<dyn Sink>, features: &FeatureIndex) -> Result<(), Fault> {
     match features.note() {
         Some(note) => sink.store_discarded(note, features.max_note_bytes()).await,
         None => Ok(()),
@@ -211,10 +234,15 @@ async fn apply_part(
             .map(|in_flight| trace::step(in_flight.ticket.span(), "apply"))
             .collect();
         let started = Stopwatch::start();
-        let applied = context
-            .sink
-            .apply_with_progress(Arc::clone(&changes), progress(context, &sources))
-            .await;
+        let applied = async {
+            claim(context).await?;
+            let progress = progress(context, &sources);
+            context
+                .sink
+                .apply_with_progress(Arc::clone(&changes), progress)
+                .await
+        };
+        let applied = applied.await;
         histogram!(metrics::APPLY_DURATION).record(started.elapsed());
         drop(spans);
         let fault = match applied {

@@ -1,5 +1,7 @@
 //! Decodes a record and compares it with the areas. The result is the record's next step.
 
+use std::sync::Arc;
+
 use geoclaim_common::{
     ClaimCheck, Envelope, Fault, FaultKind, Timestamp,
     clock::Stopwatch,
@@ -12,6 +14,7 @@ use geoclaim_common::{
 use super::record::{EngineContext, InFlightRecord, ParsedRecord, RecordStep};
 use super::{check_body, prefilter::tombstone_event_id, ticket::RecordTicket};
 use crate::{
+    Bookmarks,
     areas::AreaMatch,
     dead_letter::redriven_from,
     report::Outcome,
@@ -73,7 +76,8 @@ impl EngineContext {
         // A redriven record keeps its original position, so that it does not replace a newer state.
         // Other records get the latest timestamp so far: sinks compare timestamps, and these can
         // run backwards if they come from the clocks of producers.
-        let position = redriven_from(&record.headers).unwrap_or(LogPosition {
+        let original = redriven_from(&record.headers);
+        let position = original.unwrap_or(LogPosition {
             timestamp: latest,
             ..here
         });
@@ -89,7 +93,10 @@ impl EngineContext {
                 Ok(envelope) => {
                     occurred_at = envelope.occurred_at;
                     trace::identify(ticket.span(), &envelope);
-                    self.filter(envelope, position).await
+                    match original.is_some() && self.is_overtaken(&envelope, &position) {
+                        true => Ok(RecordStep::End(Outcome::Stale)),
+                        false => self.filter(envelope, position).await,
+                    }
                 }
                 Err(fault) => Err(fault),
             },
@@ -107,6 +114,14 @@ impl EngineContext {
             position,
             step: step.unwrap_or_else(RecordStep::Bad),
         }
+    }
+
+    /// Returns whether a redriven event is older than one that the sink does not know. The consumer
+    /// has discarded that event, or the topic had deleted it before the sink's first record.
+    fn is_overtaken(&self, envelope: &Envelope, original: &LogPosition) -> bool {
+        let began_later = |bookmarks: &Arc<Bookmarks>| bookmarks.begin_after(original);
+        self.bookmarks.as_ref().is_some_and(began_later)
+            || self.features.has_left_after(&envelope.feature_id, original)
     }
 
     /// Returns the deletion that a record without a value stands for. Its key is the feature id.

@@ -25,6 +25,7 @@ mod decode;
 mod delayed;
 mod fetch_body;
 mod fetch_chunks;
+mod keeper;
 mod outcome;
 mod partition;
 mod prefilter;
@@ -44,7 +45,7 @@ use geoclaim_common::{
 use tokio::time::MissedTickBehavior;
 
 use crate::{
-    ConsumeSettings, ConsumerBuilder,
+    Bookmarks, ConsumeSettings, ConsumerBuilder,
     areas::LiveAreas,
     dead_letter::DeadLetters,
     feature_index::FeatureIndex,
@@ -74,6 +75,7 @@ pub struct Consumer {
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) counters: Arc<ConsumeCounters>,
     pub(crate) closes_sink: bool,
+    pub(crate) bookmarks: Option<Arc<Bookmarks>>,
 }
 
 impl Consumer {

@@ -9,11 +9,11 @@ use std::{
 use geoclaim_common::{
     Envelope, Fault, FaultKind,
     envelope::{Identity, Peek, peek, peek_body_bytes, peek_identity},
-    stream::{Decide, Decision, LogPosition, Prefilter, RecordView},
+    stream::{Decide, Decision, LogPosition, PositionKeeper, Prefilter, RecordView},
     telemetry,
 };
 
-use super::Consumer;
+use super::{Consumer, keeper::SinkKeeper};
 use crate::{
     areas::{AreaMatch, AreaSet, LiveAreas},
     feature_index::{FeatureIndex, FeatureLookup},
@@ -39,6 +39,7 @@ pub(super) struct AreaPrefilter {
     sink: Arc<dyn Sink>,
     counters: Arc<ConsumeCounters>,
     runtime: tokio::runtime::Handle,
+    keeper: Option<SinkKeeper>,
 }
 
 impl AreaPrefilter {
@@ -65,6 +66,7 @@ impl AreaPrefilter {
             sink,
             counters,
             runtime,
+            keeper: SinkKeeper::of(consumer),
         })
     }
 
@@ -115,7 +117,11 @@ impl AreaPrefilter {
     fn judge_tombstone(&self, record: &RecordView<'_>, known: &mut FeatureLookup<'_>) -> Decision {
         let event_id = tombstone_event_id(&self.topic, &record.position);
         match record.key {
-            Some(feature) if known.discards([feature], event_id.as_bytes(), None) => Decision::Skip,
+            Some(feature)
+                if known.discards([feature], event_id.as_bytes(), None, &record.position) =>
+            {
+                Decision::Skip
+            }
             _ => Decision::Process,
         }
     }
@@ -135,7 +141,14 @@ fn judge_envelope(
     } = identity;
     match reach {
         AreaMatch::Unselected => Decision::Skip,
-        AreaMatch::None if known.discards(features(record.key, feature_id), event_id, version) => {
+        AreaMatch::None
+            if known.discards(
+                features(record.key, feature_id),
+                event_id,
+                version,
+                &record.position,
+            ) =>
+        {
             Decision::Skip
         }
         AreaMatch::None => Decision::Process,
@@ -236,6 +249,13 @@ impl Prefilter for AreaPrefilter {
             let _ = done.send(());
         });
         let _ = wait.recv_timeout(LONGEST_WAIT);
+        if let Some(keeper) = &self.keeper {
+            keeper.refresh();
+        }
+    }
+
+    fn keeper(&self) -> Option<&dyn PositionKeeper> {
+        self.keeper.as_ref().map(|keeper| keeper as _)
     }
 }
 

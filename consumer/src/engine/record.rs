@@ -15,6 +15,7 @@ use super::{
     ticket::RecordTicket,
 };
 use crate::{
+    Bookmarks,
     areas::LiveAreas,
     dead_letter::{DeadLetters, FinalFault},
     feature_index::FeatureIndex,
@@ -38,6 +39,7 @@ pub(super) struct EngineContext {
     pub(super) overtaken: DelayedOffsets,
     pub(super) area_labels: AreaLabels,
     pub(super) applied_check: AppliedCheck,
+    pub(super) bookmarks: Option<Arc<Bookmarks>>,
     /// Minimum stored length of a body that is fetched in part, in bytes.
     pub(super) partial_fetch_bytes: u64,
 }

@@ -40,6 +40,7 @@ impl ConsumerTasks {
             clock,
             counters,
             closes_sink: _,
+            bookmarks,
         } = consumer.clone();
         let resolver = Resolver::new(
             store,
@@ -65,6 +66,7 @@ impl ConsumerTasks {
             overtaken: Default::default(),
             area_labels: Default::default(),
             applied_check,
+            bookmarks,
             partial_fetch_bytes: consumer.settings.partial_fetch_bytes,
         });
         let batch_events = context.sink.max_events().unwrap_or(settings.batch_events);

@@ -15,10 +15,11 @@ use std::{
     hash::{BuildHasherDefault, Hasher},
 };
 
+use geoclaim_common::stream::LogPosition;
 use parking_lot::{Mutex, MutexGuard};
 use siphasher::sip::SipHasher13;
 
-use skipped::{DiscardedEvent, DiscardedEvents};
+use skipped::{DiscardedEvent, DiscardedEvents, Sighting};
 
 /// Returns the hash of an id. The hash is stable between runs, because sinks store it.
 pub(crate) fn hash(id: impl AsRef<[u8]>) -> u64 {
@@ -107,12 +108,20 @@ struct IndexState {
     discarded: DiscardedEvents,
     /// Features with an event that was discarded before, and now meets an area.
     reentered: HashSet<u64, ByHash>,
+    /// Whether the consumer reads records that it has read before.
+    reads_again: bool,
 }
 
 impl FeatureIndex {
     /// Sets the maximum number of traces of discarded events.
     pub(crate) fn remember_at_most(&self, events: usize) {
         self.inner().discarded.set_capacity(events);
+    }
+
+    /// Declares that the consumer reads records again. A trace without a position is then taken for
+    /// that of the record itself.
+    pub(crate) fn read_again(&self) {
+        self.inner().reads_again = true;
     }
 
     /// Locks the index for decisions on many events.
@@ -127,6 +136,13 @@ impl FeatureIndex {
             .discarded
             .newest(hash(feature_id))
             .is_some_and(|newest| version < newest)
+    }
+
+    /// Returns whether an event without a version was discarded after this record of the feature, so
+    /// that the feature has left the areas. It is slow, and meant for redriven records.
+    pub(crate) fn has_left_after(&self, feature_id: &str, record: &LogPosition) -> bool {
+        let discarded = &mut self.inner().discarded;
+        discarded.has_later(hash(feature_id), Sighting::at(record))
     }
 
     /// Treats every feature as possibly in the sink, until [`FeatureIndex::resume`] is called.
@@ -210,13 +226,14 @@ impl FeatureLookup<'_> {
     /// This is the case if none of its features can be in the sink. The index then stores a trace
     /// of the event.
     ///
-    /// An event without a version can also be discarded if the index already has its trace. The
+    /// An event without a version can also be discarded if an earlier record had the same event. The
     /// exception is a feature that entered the areas with an event that was discarded before.
     pub(crate) fn discards<'a>(
         &mut self,
         features: impl IntoIterator<Item = &'a [u8]>,
         event_id: &[u8],
         version: Option<i64>,
+        position: &LogPosition,
     ) -> bool {
         let inner = &mut *self.0;
         let mut last = 0;
@@ -226,17 +243,25 @@ impl FeatureLookup<'_> {
             may_be_held |= inner.known.contains(&last);
         }
         let traces @ [event, _] = traces(event_id, last);
+        let first = Sighting::at(position);
         if may_be_held {
+            let is_new_record = !inner.reads_again;
             return version.is_none()
                 && !inner.reentered.contains(&last)
-                && traces.iter().any(|trace| inner.discarded.has(*trace));
+                && traces
+                    .iter()
+                    .any(|trace| inner.discarded.is_repeated(*trace, first, is_new_record));
         }
         inner.discarded.add(match version {
             Some(version) => DiscardedEvent::Version {
                 feature: last,
                 version,
             },
-            None => DiscardedEvent::Event(event),
+            None => DiscardedEvent::Seen {
+                event,
+                feature: last,
+                first,
+            },
         });
         true
     }
@@ -251,87 +276,4 @@ fn traces(event_id: &[u8], feature: u64) -> [u64; 2] {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn an_event_that_entered_after_a_change_of_areas_can_leave_again() {
-        let first = FeatureIndex::default();
-        first.remember_at_most(10);
-        assert!(first.known().discards([&b"f"[..]], b"e1", None));
-        let second = FeatureIndex::default();
-        second.remember_at_most(10);
-        let skipped = first.note().unwrap();
-        second.recall(&skipped);
-        second.known().enter_by([&b"f"[..]], b"e1");
-        assert!(!second.known().discards([&b"f"[..]], b"e1", None));
-        let third = FeatureIndex::default();
-        third.remember_at_most(10);
-        third.recall(&skipped);
-        third.recall(&second.note().unwrap());
-        third.known().enter([&b"f"[..]]);
-        assert!(
-            !third.known().discards([&b"f"[..]], b"e1", None),
-            "also after a restart"
-        );
-    }
-
-    #[test]
-    fn the_sink_learns_of_an_exit_that_was_discarded_before_the_areas_changed() {
-        let first = FeatureIndex::default();
-        first.remember_at_most(10);
-        assert!(first.known().discards([&b"f"[..]], b"inside", None));
-        assert!(first.known().discards([&b"f"[..]], b"outside", None));
-        let replay = FeatureIndex::default();
-        replay.remember_at_most(10);
-        replay.recall(&first.note().unwrap());
-        replay.known().enter([&b"f"[..]]);
-        assert!(
-            replay.known().discards([&b"f"[..]], b"outside", None),
-            "with the same areas, a repeated event is no exit"
-        );
-        // The areas have changed, so the first event is now inside.
-        replay.known().enter_by([&b"f"[..]], b"inside");
-        assert!(!replay.known().discards([&b"f"[..]], b"outside", None));
-    }
-
-    #[test]
-    fn only_what_may_be_held_is_let_through() {
-        let features = FeatureIndex::default();
-        features.remember_at_most(10);
-        assert!(features.known().discards([&b"f"[..]], b"e1", None));
-        features.known().enter([&b"f"[..]]);
-        assert!(
-            features.known().discards([&b"f"[..]], b"e1", None),
-            "a repeated event that was discarded before is not an exit"
-        );
-        assert!(!features.known().discards([&b"f"[..]], b"e2", None));
-        assert!(features.known().discards([&b"g"[..]], b"e3", None));
-        features.suspend();
-        assert!(
-            !features.known().discards([&b"h"[..]], b"e4", None),
-            "a suspended index does not discard"
-        );
-        features.resume();
-        assert!(features.known().discards([&b"h"[..]], b"e4", None));
-    }
-
-    #[test]
-    fn an_older_version_than_one_that_was_discarded_is_outdated() {
-        let features = FeatureIndex::default();
-        features.remember_at_most(10);
-        assert!(features.known().discards([&b"f"[..]], b"e3", Some(3)));
-        assert!(features.is_outdated("f", Some(2)));
-        assert!(
-            !features.is_outdated("f", Some(3)),
-            "the same version can be the same event after a change of areas"
-        );
-        assert!(!features.is_outdated("f", None));
-        assert!(!features.is_outdated("g", Some(1)));
-        let later = FeatureIndex::default();
-        later.remember_at_most(10);
-        later.recall(&features.note().unwrap());
-        assert!(later.is_outdated("f", Some(2)), "also after a restart");
-        assert_eq!(later.note(), None, "recalled traces are not noted again");
-    }
-}
+mod tests;

@@ -19,7 +19,8 @@ use geoclaim_common::{Fault, FaultKind, limits, stream::PartitionProgress, telem
 use geoclaim_geometry::{extent::measure, geojson::BodyCrs};
 
 use super::{
-    Change, ChangeKind, Effect, FeatureState, Features, MatchedEnvelope, Sink, encoded_twice,
+    Bookmark, BookmarkMove, Change, ChangeKind, Effect, FeatureState, Features, MatchedEnvelope,
+    Sink, encoded_twice,
 };
 use crate::{
     areas::AreaSetDigest,
@@ -244,6 +245,14 @@ impl Sink for ClippingSink {
 
     async fn store_areas(&self, digests: Vec<u64>) -> Result<(), Fault> {
         self.sink.store_areas(digests).await
+    }
+
+    async fn bookmarks(&self, topic: &str) -> Result<Option<Vec<Bookmark>>, Fault> {
+        self.sink.bookmarks(topic).await
+    }
+
+    async fn move_bookmarks(&self, topic: &str, moves: Vec<BookmarkMove>) -> Result<bool, Fault> {
+        self.sink.move_bookmarks(topic, moves).await
     }
 
     async fn forget(&self, older_than: Duration, most: u32) -> Result<u64, Fault> {

@@ -11,6 +11,7 @@
 
 #[cfg(any(feature = "gpkg", feature = "postgis"))]
 mod attributes;
+mod bookmark;
 mod change;
 #[cfg(feature = "clip")]
 pub mod clipping;
@@ -34,6 +35,7 @@ use std::{sync::Arc, time::Duration};
 use async_trait::async_trait;
 use geoclaim_common::{Fault, stream::PartitionProgress};
 
+pub use bookmark::{Bookmark, BookmarkMove};
 pub use change::{Change, ChangeKind, Effect, FeatureState, MatchedEnvelope, OnLeft};
 pub use emit::Emit;
 pub use lines::LineSink;
@@ -197,13 +199,32 @@ pub trait Sink: Send + Sync + std::fmt::Debug {
         Ok(None)
     }
 
-    /// Stores the digests of the areas whose features the sink has. With them, a later run finds
-    /// out that areas were added or changed. Default: does nothing.
+    /// Stores the digests of the areas whose features the sink has. [Bookmarks](Sink::bookmarks)
+    /// supersede them: a consumer reads the digests only to continue a sink that has none. Default: does nothing.
     ///
     /// # Errors
     /// Returns an error if nothing was stored.
     async fn store_areas(&self, _digests: Vec<u64>) -> Result<(), Fault> {
         Ok(())
+    }
+
+    /// Returns the bookmarks of this consumer in a topic. With them, a consumer reads the records
+    /// again that a new or restored sink lacks, or that other areas need. Default: `None`, the sink
+    /// keeps no bookmarks, and the consumer starts at the offsets of its group.
+    ///
+    /// # Errors
+    /// Returns an error if the sink cannot be read.
+    async fn bookmarks(&self, _topic: &str) -> Result<Option<Vec<Bookmark>>, Fault> {
+        Ok(None)
+    }
+
+    /// Stores bookmarks in one transaction. If the sink lacks the records before the `from` of a
+    /// move, stores none and returns `false`. Default: does nothing.
+    ///
+    /// # Errors
+    /// The consumer retries after [`geoclaim_common::FaultKind::Unavailable`].
+    async fn move_bookmarks(&self, _topic: &str, _moves: Vec<BookmarkMove>) -> Result<bool, Fault> {
+        Ok(true)
     }
 
     /// Deletes up to `most` ledger entries that are older than `older_than` by the sink's clock.
@@ -282,6 +303,14 @@ impl Sink for Arc<dyn Sink> {
 
     async fn store_areas(&self, digests: Vec<u64>) -> Result<(), Fault> {
         (**self).store_areas(digests).await
+    }
+
+    async fn bookmarks(&self, topic: &str) -> Result<Option<Vec<Bookmark>>, Fault> {
+        (**self).bookmarks(topic).await
+    }
+
+    async fn move_bookmarks(&self, topic: &str, moves: Vec<BookmarkMove>) -> Result<bool, Fault> {
+        (**self).move_bookmarks(topic, moves).await
     }
 
     async fn forget(&self, older_than: Duration, most: u32) -> Result<u64, Fault> {

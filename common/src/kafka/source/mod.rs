@@ -15,6 +15,7 @@ mod membership;
 mod partition;
 mod partitions;
 mod poll_loop;
+mod start;
 #[cfg(test)]
 mod tests;
 

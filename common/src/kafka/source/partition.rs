@@ -23,6 +23,8 @@ pub(super) type TicketSender = mpsc::UnboundedSender<(Arc<Assignment>, TicketRes
 pub(super) struct Partition {
     pub(super) assignment: Arc<Assignment>,
     pub(super) watermark: Watermark,
+    /// Offset at which the assignment starts, if that is not the offset of the group.
+    pub(super) start: Option<i64>,
     /// Offset of the latest polled record.
     pub(super) last: Option<i64>,
     /// Timestamp of the latest polled record.

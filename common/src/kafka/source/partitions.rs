@@ -19,7 +19,7 @@ use crate::{
 pub(super) struct PartitionTable {
     pub(super) topic: String,
     pub(super) settings: SourceSettings,
-    prefilter: Arc<dyn Prefilter>,
+    pub(super) prefilter: Arc<dyn Prefilter>,
     events: Option<mpsc::UnboundedSender<SourceItem>>,
     settle: TicketSender,
     settled: mpsc::UnboundedReceiver<(Arc<Assignment>, TicketResult)>,
@@ -66,6 +66,13 @@ impl PartitionTable {
         }
     }
 
+    /// Records that a partition starts at `next`, and not at the offset of the group.
+    pub(super) fn start_at(&mut self, partition: i32, next: i64) {
+        if let Some(partition) = self.partitions.get_mut(&partition) {
+            partition.start = Some(next);
+        }
+    }
+
     /// Returns the paused partitions among these.
     pub(super) fn paused_of(&self, partitions: &[i32]) -> Vec<i32> {
         let is_paused = |id: &&i32| {
@@ -82,6 +89,9 @@ impl PartitionTable {
             if let Some(gone) = self.partitions.remove(partition) {
                 gone.assignment.revoke();
                 self.gone.push(*partition);
+                if let Some(keeper) = self.prefilter.keeper() {
+                    keeper.release(*partition);
+                }
             }
         }
     }
@@ -159,12 +169,12 @@ impl PartitionTable {
         self.send(SourceItem::Record(record));
     }
 
-    /// Returns the next offset to read of each assigned partition, or `None` before its first
-    /// record.
+    /// Returns the next offset to read of each assigned partition, or `None` if that is
+    /// the offset of the group.
     pub(super) fn next_offsets(&self) -> Vec<(i32, Option<i64>)> {
         self.partitions
             .iter()
-            .map(|(id, partition)| (*id, partition.last.map(|last| last + 1)))
+            .map(|(id, partition)| (*id, partition.last.map(|last| last + 1).or(partition.start)))
             .collect()
     }
 
@@ -231,11 +241,11 @@ impl PartitionTable {
     /// Returns the last finished offset of each partition whose watermark has moved. Marks it as
     /// stored.
     pub(super) fn advanced(&mut self) -> Vec<(i32, i64)> {
+        let keeper = self.prefilter.keeper();
         let moved = self.partitions.iter_mut().filter_map(|(id, partition)| {
-            let next = partition
-                .watermark
-                .next()
-                .filter(|next| partition.stored != Some(*next))?;
+            let next = partition.watermark.next()?;
+            let next = keeper.map_or(Some(next), |keeper| keeper.advance(*id, next));
+            let next = next.filter(|next| partition.stored != Some(*next))?;
             partition.stored = Some(next);
             Some((*id, next - 1))
         });

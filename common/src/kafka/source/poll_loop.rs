@@ -1,7 +1,10 @@
 //! Polling loop of the source, and its rebalance callbacks.
 
 use std::{
-    sync::atomic::{AtomicBool, Ordering},
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
     time::Duration,
 };
 
@@ -14,7 +17,7 @@ use rdkafka::{
     types::RDKafkaErrorCode as Code,
 };
 
-use super::{membership::Membership, partitions::PartitionTable};
+use super::{membership::Membership, partitions::PartitionTable, start};
 use crate::{
     Fault, FaultKind,
     clock::Stopwatch,
@@ -86,6 +89,11 @@ impl GroupContext {
     fn commit(&self, consumer: &BaseConsumer<Self>) {
         if self.membership.is_transactional() {
             return self.commit_idle(consumer);
+        }
+        let prefilter = Arc::clone(&self.state().prefilter);
+        if let Some(keeper) = prefilter.keeper() {
+            keeper.flush();
+            self.store_offsets(consumer);
         }
         match consumer.commit_consumer_state(CommitMode::Sync) {
             Ok(()) | Err(KafkaError::ConsumerCommit(Code::NoOffset)) => {}
@@ -251,11 +259,12 @@ impl ClientContext for GroupContext {
 impl ConsumerContext for GroupContext {
     fn pre_rebalance(&self, consumer: &BaseConsumer<Self>, rebalance: &Rebalance<'_>) {
         match rebalance {
-            Rebalance::Assign(partitions) => {
-                let partitions = ids(partitions);
+            Rebalance::Assign(assigned) => {
+                let partitions = ids(assigned);
                 telemetry::rebalanced("assigned", &partitions);
                 self.membership.assigned();
                 self.state().assign(&partitions);
+                start::choose(consumer, assigned, &mut self.state());
             }
             Rebalance::Revoke(partitions) => {
                 let partitions = ids(partitions);

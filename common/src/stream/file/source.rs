@@ -104,8 +104,15 @@ pub(super) fn open(
 impl Poller {
     fn run(mut self, stop: &AtomicBool) {
         self.prefilter.assigned();
+        if let Some(keeper) = self.prefilter.keeper() {
+            self.next = keeper.start(super::PARTITION, self.next);
+        }
         let polled = self.poll(stop);
         self.drain();
+        if let Some(keeper) = self.prefilter.keeper() {
+            self.committable();
+            keeper.flush();
+        }
         if let Err(error) = polled.and_then(|()| self.commit()) {
             let fault = fault_of(&self.topic.path, &error);
             let _ = self.events.send(SourceItem::Failed(fault));
@@ -117,6 +124,7 @@ impl Poller {
         let mut at_end: Option<Stopwatch> = None;
         while !stop.load(Ordering::Acquire) {
             self.take_back();
+            self.committable();
             if self.committed.1.elapsed() >= COMMIT_INTERVAL {
                 match self.commit() {
                     // The file is busy, or the disk is full. Continue: the next commit includes
@@ -235,12 +243,16 @@ impl Poller {
         self.assignment.revoke();
     }
 
+    /// Reports the watermark to the keeper of the positions. Returns the offset to commit.
+    fn committable(&self) -> Option<i64> {
+        let next = self.watermark.next()?;
+        let keeper = self.prefilter.keeper();
+        keeper.map_or(Some(next), |keeper| keeper.advance(super::PARTITION, next))
+    }
+
     fn commit(&mut self) -> rusqlite::Result<()> {
         self.committed.1 = Stopwatch::start();
-        let next = self
-            .watermark
-            .next()
-            .filter(|next| *next != self.committed.0);
+        let next = self.committable().filter(|next| *next != self.committed.0);
         if let (Some(next), Some(_)) = (next, &self.member) {
             commit(&self.connection, &self.topic.source.group, next)?;
             self.committed.0 = next;

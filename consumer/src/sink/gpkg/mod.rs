@@ -5,6 +5,7 @@
 //! changes have reached the disk. When the sink is idle, the file itself is complete, so that it
 //! can be copied.
 
+mod bookmarks;
 mod functions;
 mod geometry;
 mod layer;
@@ -24,7 +25,7 @@ use geoclaim_common::{Fault, Spool, sqlite::SqliteFile, telemetry};
 pub use rusqlite;
 use rusqlite::Transaction;
 
-use super::{Change, Effect, Features, MatchedEnvelope, OnLeft, Sink, wkb};
+use super::{Bookmark, BookmarkMove, Change, Effect, Features, MatchedEnvelope, OnLeft, Sink, wkb};
 use write::WriteSettings;
 
 pub use geometry::gpkg_geometry;
@@ -181,6 +182,21 @@ impl Sink for GeoPackageSink {
         self.file
             .with(move |connection| ledger::store_areas(connection, &consumer, &digests))
             .await
+    }
+
+    async fn bookmarks(&self, topic: &str) -> Result<Option<Vec<Bookmark>>, Fault> {
+        let (consumer, topic) = (Arc::clone(&self.settings.consumer), topic.to_owned());
+        let read = move |connection: &mut _| bookmarks::read(connection, &consumer, &topic);
+        self.file.with(read).await.map(Some)
+    }
+
+    async fn move_bookmarks(&self, topic: &str, moves: Vec<BookmarkMove>) -> Result<bool, Fault> {
+        let (consumer, topic) = (Arc::clone(&self.settings.consumer), topic.to_owned());
+        let store =
+            move |connection: &mut _| bookmarks::store(connection, &consumer, &topic, &moves);
+        let moved = self.file.with(store).await;
+        self.file.merge_log_when_idle();
+        moved
     }
 
     async fn forget(&self, older_than: Duration, most: u32) -> Result<u64, Fault> {

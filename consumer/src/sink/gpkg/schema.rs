@@ -3,7 +3,7 @@
 use geoclaim_common::sqlite::{is_empty_or_has, merge_log};
 use rusqlite::{Connection, Result, TransactionBehavior};
 
-use super::{functions, layer::LayerType, table};
+use super::{bookmarks, functions, layer::LayerType, table};
 
 /// "GPKG", the SQLite application id of a GeoPackage.
 const APPLICATION_ID: i32 = 0x4750_4b47;
@@ -124,6 +124,7 @@ pub(super) fn prepare(connection: &mut Connection) -> Result<()> {
         transaction.execute_batch(LEDGER_BY_FEATURE)?;
     }
     transaction.execute_batch(AREAS)?;
+    transaction.execute_batch(bookmarks::TABLE)?;
     if !transaction.column_exists(None, "features", "clipped_to")? {
         transaction.execute_batch(CLIPPED_TO)?;
     }

@@ -22,6 +22,7 @@
 //! batch. If the answer to a COMMIT is lost, the transaction may have been committed. The consumer
 //! then commits no offsets and retries; the ledger shows which events were applied.
 
+mod bookmarks;
 mod columns;
 mod decide;
 mod notes;
@@ -38,7 +39,7 @@ use tokio::sync::Mutex;
 pub use tokio_postgres;
 use tokio_postgres::Transaction;
 
-use super::{Change, Effect, Features, MatchedEnvelope, OnLeft, Sink, wkb};
+use super::{Bookmark, BookmarkMove, Change, Effect, Features, MatchedEnvelope, OnLeft, Sink, wkb};
 use crate::postgres::{Database, fault_of};
 use write::BatchSettings;
 use write::Connection;
@@ -248,6 +249,21 @@ impl Sink for PostgisSink {
         notes::store_areas(&connection.client, &self.consumer, &digests)
             .await
             .map_err(fault_of)
+    }
+
+    async fn bookmarks(&self, topic: &str) -> Result<Option<Vec<Bookmark>>, Fault> {
+        let mut slot = self.connection.lock().await;
+        let connection = self.connected(&mut slot).await?;
+        let read = bookmarks::read(&connection.client, &self.consumer, topic).await;
+        read.map(Some).map_err(fault_of)
+    }
+
+    async fn move_bookmarks(&self, topic: &str, moves: Vec<BookmarkMove>) -> Result<bool, Fault> {
+        let mut slot = self.connection.lock().await;
+        let connection = self.connected(&mut slot).await?;
+        let stored = bookmarks::store(&mut connection.client, &self.consumer, topic, &moves).await;
+        // As after a failed batch, the next attempt connects again.
+        stored.map_err(fault_of).inspect_err(|_| *slot = None)
     }
 
     async fn forget(&self, older_than: Duration, most: u32) -> Result<u64, Fault> {

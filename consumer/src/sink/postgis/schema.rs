@@ -80,6 +80,16 @@ ALTER TABLE geoclaim_features ADD COLUMN versioned boolean NOT NULL DEFAULT true
 -- The last change of a removed feature can have been a deletion, which has no version.
 UPDATE geoclaim_features SET versioned = false WHERE NOT held;
 COMMENT ON COLUMN geoclaim_features.versioned IS 'whether the last change had a version; version is the highest one seen';
+", "
+CREATE TABLE geoclaim_bookmarks (
+  consumer text COLLATE \"C\" NOT NULL,
+  topic text COLLATE \"C\" NOT NULL,
+  partition integer NOT NULL,
+  first_offset bigint NOT NULL,
+  next_offset bigint NOT NULL,
+  areas bigint NOT NULL,
+  PRIMARY KEY (consumer, topic, partition));
+COMMENT ON TABLE geoclaim_bookmarks IS 'how far each consumer has read each partition, and the digest of the areas with which it did';
 "];
 
 /// Advisory lock held while the schema is created or migrated. If several consumers start together,

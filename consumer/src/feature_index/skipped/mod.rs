@@ -3,33 +3,65 @@
 //! A feature can enter the areas after some of its events were discarded. Two cases then need a
 //! trace:
 //!
-//! - A discarded event is delivered again. It is a duplicate, not an exit of the feature.
-//! - An older version arrives late. The sink must not store it.
+//! - A discarded event is sent again. It is a duplicate, not an exit of the feature. If the same
+//!   record is read again, it is an exit: the sink may have got an earlier record since.
+//! - An older version or a redriven record arrives late. The sink must not store it.
 //!
-//! A trace holds the version of the event, or the event id if there is no version. The oldest
-//! traces are removed first.
+//! A trace holds the version of the event. Without a version, it holds the event id, and where the
+//! event first appeared. The oldest traces are removed first.
 
 use std::collections::{HashMap, VecDeque};
 
+use geoclaim_common::{Timestamp, stream::LogPosition};
+
 use super::ByHash;
+
+/// Offset and time of a record. The records of a feature are in one partition, unless the topic got
+/// more partitions. Then the time still orders them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Sighting {
+    offset: i64,
+    millis: i64,
+}
+
+impl Sighting {
+    pub(super) fn at(position: &LogPosition) -> Self {
+        Self {
+            offset: position.offset,
+            millis: position.timestamp.map_or(i64::MIN, Timestamp::as_millis),
+        }
+    }
+
+    /// Returns whether this record is certainly older, as [`LogPosition::is_before`] does.
+    fn is_before(self, other: Self) -> bool {
+        self.offset < other.offset && self.millis <= other.millis
+    }
+}
 
 /// Trace of a discarded event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum DiscardedEvent {
-    /// Hash of an event without a version.
+    /// Hash of an event without a version, as in the notes of earlier releases.
     Event(u64),
+    /// Event without a version: its hash, the hash of its feature, and its first record.
+    Seen {
+        event: u64,
+        feature: u64,
+        first: Sighting,
+    },
     /// Version of an event, with the hash of its feature.
     Version { feature: u64, version: i64 },
     /// Hash of an event that is no longer discarded, because the areas have changed.
     Entered(u64),
 }
 
-/// Maximum length of an encoded trace, in bytes: a tag, a hash and a version.
-const EVENT_BYTES: usize = 1 + 8 + 8;
+/// Maximum length of an encoded trace, in bytes: a tag, two hashes, an offset and a time.
+const EVENT_BYTES: usize = 1 + 4 * 8;
 
 const EVENT: u8 = 0;
 const VERSION: u8 = 1;
 const ENTERED: u8 = 2;
+const SEEN: u8 = 3;
 
 /// List of traces. Lookups are rare, so only they update the index, and adding a trace stays cheap.
 #[derive(Debug, Default)]
@@ -57,6 +89,33 @@ impl DiscardedEvents {
     pub(super) fn has(&mut self, event: u64) -> bool {
         self.index();
         self.events.contains_key(&event)
+    }
+
+    /// Returns whether a record repeats a discarded event from an earlier record. If the trace has
+    /// no position, returns `default`.
+    pub(super) fn is_repeated(&mut self, event: u64, record: Sighting, default: bool) -> bool {
+        self.index();
+        match self.latest(event) {
+            Some(DiscardedEvent::Seen { first, .. }) => first.is_before(record),
+            Some(_) => default,
+            None => false,
+        }
+    }
+
+    /// Returns whether an event of the feature was discarded that first appeared after this record.
+    /// Reads all traces, so call it only for the few records that are out of order.
+    pub(super) fn has_later(&mut self, of_feature: u64, record: Sighting) -> bool {
+        self.index();
+        self.order.iter().any(|trace| {
+            matches!(trace, DiscardedEvent::Seen { feature, first, .. }
+                if *feature == of_feature && record.is_before(*first))
+        })
+    }
+
+    /// Returns the latest indexed trace of an event.
+    fn latest(&self, event: u64) -> Option<DiscardedEvent> {
+        let at = self.events.get(&event)?.checked_sub(self.forgotten)?;
+        self.order.get(at as usize).copied()
     }
 
     /// Returns the highest discarded version of a feature.
@@ -100,10 +159,18 @@ impl DiscardedEvents {
     /// Adds the traces since the last lookup to the index.
     fn index(&mut self) {
         let indexed = self.unindexed.saturating_sub(self.forgotten) as usize;
-        for (number, event) in
-            (self.unindexed.max(self.forgotten)..).zip(self.order.range(indexed..))
-        {
-            match *event {
+        for (number, at) in (self.unindexed.max(self.forgotten)..).zip(indexed..self.order.len()) {
+            match self.order[at] {
+                DiscardedEvent::Seen { event, first, .. } => {
+                    // A repeated event keeps the position of its first record.
+                    if let Some(earlier @ DiscardedEvent::Seen { first: before, .. }) =
+                        self.latest(event)
+                        && before.is_before(first)
+                    {
+                        self.order[at] = earlier;
+                    }
+                    self.events.insert(event, number);
+                }
                 DiscardedEvent::Event(event) => drop(self.events.insert(event, number)),
                 DiscardedEvent::Entered(event) => drop(self.events.remove(&event)),
                 DiscardedEvent::Version { feature, version } => {
@@ -126,7 +193,9 @@ impl DiscardedEvents {
         }
         // An index entry with a higher sequence number belongs to a later trace and stays.
         match oldest {
-            DiscardedEvent::Event(event) if self.events.get(&event) == Some(&number) => {
+            DiscardedEvent::Event(event) | DiscardedEvent::Seen { event, .. }
+                if self.events.get(&event) == Some(&number) =>
+            {
                 self.events.remove(&event);
             }
             DiscardedEvent::Version { feature, .. }
@@ -138,6 +207,7 @@ impl DiscardedEvents {
                 self.newest.remove(&feature);
             }
             DiscardedEvent::Event(_)
+            | DiscardedEvent::Seen { .. }
             | DiscardedEvent::Version { .. }
             | DiscardedEvent::Entered(_) => {}
         }
@@ -149,6 +219,16 @@ fn encode(event: DiscardedEvent, note: &mut Vec<u8>) {
         DiscardedEvent::Event(event) => {
             note.push(EVENT);
             note.extend_from_slice(&event.to_le_bytes());
+        }
+        DiscardedEvent::Seen {
+            event,
+            feature,
+            first,
+        } => {
+            let mut trace = [SEEN; EVENT_BYTES];
+            let numbers = [event, feature, first.offset as u64, first.millis as u64];
+            trace[1..].copy_from_slice(numbers.map(u64::to_le_bytes).as_flattened());
+            note.extend_from_slice(&trace);
         }
         DiscardedEvent::Entered(event) => {
             note.push(ENTERED);
@@ -169,6 +249,20 @@ fn decode(note: &[u8]) -> Option<(DiscardedEvent, &[u8])> {
     match *tag {
         EVENT => Some((DiscardedEvent::Event(hash), rest)),
         ENTERED => Some((DiscardedEvent::Entered(hash), rest)),
+        SEEN => {
+            let (feature, rest) = rest.split_first_chunk()?;
+            let (offset, rest) = rest.split_first_chunk()?;
+            let (millis, rest) = rest.split_first_chunk()?;
+            let trace = DiscardedEvent::Seen {
+                event: hash,
+                feature: u64::from_le_bytes(*feature),
+                first: Sighting {
+                    offset: i64::from_le_bytes(*offset),
+                    millis: i64::from_le_bytes(*millis),
+                },
+            };
+            Some((trace, rest))
+        }
         VERSION => {
             let (version, rest) = rest.split_first_chunk()?;
             Some((
@@ -184,84 +278,4 @@ fn decode(note: &[u8]) -> Option<(DiscardedEvent, &[u8])> {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_oldest_are_forgotten_first() {
-        let mut discarded = DiscardedEvents::default();
-        discarded.set_capacity(4);
-        discarded.add(DiscardedEvent::Version {
-            feature: 1,
-            version: 1,
-        });
-        discarded.add(DiscardedEvent::Event(7));
-        discarded.add(DiscardedEvent::Version {
-            feature: 1,
-            version: 2,
-        });
-        discarded.add(DiscardedEvent::Event(8));
-        assert_eq!(
-            (discarded.newest(1), discarded.has(7), discarded.has(8)),
-            (Some(2), true, true)
-        );
-        discarded.add(DiscardedEvent::Event(7));
-        discarded.add(DiscardedEvent::Event(9));
-        assert_eq!(
-            (discarded.newest(1), discarded.has(7), discarded.has(9)),
-            (Some(2), true, true),
-            "the later trace of the event stays"
-        );
-        (10..14).for_each(|event| discarded.add(DiscardedEvent::Event(event)));
-        assert_eq!(
-            (
-                discarded.newest(1),
-                discarded.has(7),
-                discarded.has(10),
-                discarded.has(13)
-            ),
-            (None, false, true, true)
-        );
-        assert_eq!(
-            (
-                discarded.order.len(),
-                discarded.events.len(),
-                discarded.newest.len()
-            ),
-            (4, 4, 0)
-        );
-    }
-
-    #[test]
-    fn a_look_after_more_than_there_is_room_for_finds_what_is_left() {
-        let mut discarded = DiscardedEvents::default();
-        discarded.set_capacity(2);
-        assert!(!discarded.has(1));
-        (0..10).for_each(|event| discarded.add(DiscardedEvent::Event(event)));
-        assert_eq!(
-            [7, 8, 9].map(|event| discarded.has(event)),
-            [false, true, true]
-        );
-    }
-
-    #[test]
-    fn a_note_is_read_as_far_as_it_goes() {
-        let mut discarded = DiscardedEvents::default();
-        discarded.set_capacity(10);
-        discarded.add(DiscardedEvent::Version {
-            feature: u64::MAX,
-            version: -5,
-        });
-        discarded.add(DiscardedEvent::Event(u64::MAX));
-        let mut note = discarded.take_note().unwrap();
-        assert_eq!(discarded.take_note(), None);
-        note.extend_from_slice(&[VERSION, 1, 2, 3]);
-        let mut read = DiscardedEvents::default();
-        read.set_capacity(10);
-        read.recall(&note);
-        assert_eq!(
-            (read.newest(u64::MAX), read.has(u64::MAX), read.order.len()),
-            (Some(-5), true, 2)
-        );
-    }
-}
+mod tests;

@@ -1,0 +1,52 @@
+//! Chooses where assigned partitions start, if the consumer keeps positions of its own.
+
+use std::sync::Arc;
+
+use rdkafka::{
+    Offset, TopicPartitionList,
+    consumer::{BaseConsumer, ConsumerContext},
+};
+
+use super::partitions::PartitionTable;
+use crate::{kafka::progress::committed, stream::SourceItem};
+
+/// Sets the offsets in `assigned` at which the keeper of the positions is behind the group. The
+/// client then starts there.
+pub(super) fn choose<C: ConsumerContext>(
+    consumer: &BaseConsumer<C>,
+    assigned: &TopicPartitionList,
+    table: &mut PartitionTable,
+) {
+    let prefilter = Arc::clone(&table.prefilter);
+    let Some(keeper) = prefilter.keeper().filter(|_| assigned.count() > 0) else {
+        return;
+    };
+    // If the broker does not answer, the keeper decides alone.
+    let group =
+        committed(consumer, assigned).inspect_err(|fault| crate::telemetry::kafka_retried(fault));
+    for mut element in assigned.elements() {
+        let id = element.partition();
+        let of_group = group
+            .as_ref()
+            .ok()
+            .and_then(|group| group.find_partition(element.topic(), id));
+        let committed = match of_group.map(|found| found.offset()) {
+            Some(Offset::Offset(next)) => next,
+            Some(_) => 0,
+            None => i64::MAX,
+        };
+        let start = keeper.start(id, committed);
+        if start < committed {
+            table.start_at(id, start);
+            // With the offset 0, the client would report expired records as a loss.
+            let offset = if start == 0 {
+                Offset::Beginning
+            } else {
+                Offset::Offset(start)
+            };
+            if let Err(error) = element.set_offset(offset) {
+                table.send(SourceItem::Failed(error.into()));
+            }
+        }
+    }
+}

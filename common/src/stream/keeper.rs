@@ -1,0 +1,24 @@
+//! Positions that a consumer keeps beside its effects, so that they share the fate of these.
+
+/// Keeps how far a consumer has applied each partition, independently of the consumer group.
+///
+/// A source starts no later than the keeper says, and commits no offset that the keeper has not
+/// stored. So the offsets of the group are ahead only if the keeper has lost its positions together
+/// with the effects, and then the source reads these records again.
+///
+/// The polling thread calls all methods.
+pub trait PositionKeeper: Send + Sync {
+    /// Returns the offset at which an assigned partition starts. `committed` is the offset of the
+    /// group, or 0 without one. The result is not higher.
+    fn start(&self, partition: i32, committed: i64) -> i64;
+
+    /// Reports that all records before `next` are done. Returns the offset that the source may
+    /// commit; `None` if there is none yet.
+    fn advance(&self, partition: i32, next: i64) -> Option<i64>;
+
+    /// Stores the reported positions. Blocks for a few seconds at most.
+    fn flush(&self);
+
+    /// Ends the assignment of a partition.
+    fn release(&self, partition: i32);
+}

@@ -1,0 +1,84 @@
+//! Lets the polling thread use the bookmarks of the sink.
+
+use std::{
+    sync::{Arc, mpsc},
+    time::Duration,
+};
+
+use geoclaim_common::{Fault, stream::PositionKeeper, telemetry};
+use tokio::runtime::Handle;
+
+use super::{Consumer, apply::remember};
+use crate::{Bookmarks, feature_index::FeatureIndex, sink::Sink};
+
+/// Maximum time that the polling thread waits for the sink. After that, the next owner of a
+/// partition reads more records again.
+const LONGEST_WAIT: Duration = Duration::from_secs(5);
+
+/// Keeper of the positions in a sink.
+pub(super) struct SinkKeeper {
+    bookmarks: Arc<Bookmarks>,
+    sink: Arc<dyn Sink>,
+    features: Arc<FeatureIndex>,
+    runtime: Handle,
+}
+
+impl SinkKeeper {
+    /// Returns the keeper of a consumer, if that has bookmarks.
+    pub(super) fn of(consumer: &Consumer) -> Option<Self> {
+        Some(Self {
+            bookmarks: consumer
+                .bookmarks
+                .clone()
+                .filter(|marks| !marks.is_replay)?,
+            sink: Arc::clone(&consumer.sink),
+            features: Arc::clone(&consumer.features),
+            runtime: Handle::current(),
+        })
+    }
+
+    /// Reads the bookmarks that the last owners of assigned partitions have left.
+    pub(super) fn refresh(&self) {
+        let bookmarks = Arc::clone(&self.bookmarks);
+        self.wait_for(
+            "read the bookmarks",
+            async move { bookmarks.refresh().await },
+        );
+    }
+
+    fn wait_for(
+        &self,
+        what: &'static str,
+        request: impl Future<Output = Result<(), Fault>> + Send + 'static,
+    ) {
+        let (done, wait) = mpsc::channel();
+        self.runtime.spawn(async move {
+            if let Err(fault) = request.await {
+                telemetry::minor_failure(what, &fault);
+            }
+            let _ = done.send(());
+        });
+        let _ = wait.recv_timeout(LONGEST_WAIT);
+    }
+}
+
+impl PositionKeeper for SinkKeeper {
+    fn start(&self, partition: i32, committed: i64) -> i64 {
+        self.bookmarks.start(partition, committed)
+    }
+
+    fn advance(&self, partition: i32, next: i64) -> Option<i64> {
+        self.bookmarks.advance(partition, next)
+    }
+
+    fn flush(&self) {
+        let bookmarks = Arc::clone(&self.bookmarks);
+        let (sink, features) = (Arc::clone(&self.sink), Arc::clone(&self.features));
+        let store = async move { bookmarks.store(remember(&sink, &features)).await };
+        self.wait_for("store the bookmarks", store);
+    }
+
+    fn release(&self, partition: i32) {
+        self.bookmarks.release(partition);
+    }
+}

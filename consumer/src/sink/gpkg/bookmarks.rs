@@ -1,0 +1,58 @@
+//! Bookmarks in the GeoPackage.
+
+use rusqlite::{Connection, Result, TransactionBehavior, params};
+
+use crate::sink::{Bookmark, BookmarkMove};
+
+/// How far each consumer has read each partition, and with which areas.
+pub(super) const TABLE: &str = "
+CREATE TABLE IF NOT EXISTS geoclaim_bookmarks (
+  consumer TEXT NOT NULL, topic TEXT NOT NULL, partition INTEGER NOT NULL,
+  first_offset INTEGER NOT NULL, next_offset INTEGER NOT NULL, areas INTEGER NOT NULL,
+  PRIMARY KEY (consumer, topic, partition)) WITHOUT ROWID";
+
+/// Returns the bookmarks of a consumer in a topic.
+pub(super) fn read(connection: &Connection, consumer: &str, topic: &str) -> Result<Vec<Bookmark>> {
+    const READ: &str = "SELECT partition, first_offset, next_offset, areas FROM geoclaim_bookmarks
+      WHERE consumer = ?1 AND topic = ?2";
+    connection
+        .prepare_cached(READ)?
+        .query_map([consumer, topic], |row| {
+            Ok(Bookmark::new(
+                row.get(0)?,
+                row.get(1)?,
+                row.get(2)?,
+                row.get(3)?,
+            ))
+        })?
+        .collect()
+}
+
+/// Stores all bookmarks, or none if one of them does not continue the stored one.
+pub(super) fn store(
+    connection: &mut Connection,
+    consumer: &str,
+    topic: &str,
+    moves: &[BookmarkMove],
+) -> Result<bool> {
+    const STORE: &str = "INSERT INTO geoclaim_bookmarks SELECT ?1, ?2, ?3, ?4, ?5, ?6
+      WHERE ?7 = 0 OR EXISTS (SELECT 1 FROM geoclaim_bookmarks
+        WHERE consumer = ?1 AND topic = ?2 AND partition = ?3 AND areas = ?6 AND next_offset >= ?7)
+      ON CONFLICT DO UPDATE SET first_offset = min(first_offset, ?4), next_offset = ?5, areas = ?6";
+    let transaction = connection.transaction_with_behavior(TransactionBehavior::Immediate)?;
+    for BookmarkMove { to, from } in moves {
+        let values = params![
+            consumer,
+            topic,
+            to.partition,
+            to.first,
+            to.next,
+            to.areas,
+            from
+        ];
+        if transaction.prepare_cached(STORE)?.execute(values)? == 0 {
+            return Ok(false);
+        }
+    }
+    transaction.commit().map(|()| true)
+}

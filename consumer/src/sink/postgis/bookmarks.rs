@@ -1,0 +1,62 @@
+//! Bookmarks in PostgreSQL.
+
+use tokio_postgres::{Client, Error, Row};
+
+use crate::sink::{Bookmark, BookmarkMove};
+
+/// Returns the bookmarks of a consumer in a topic.
+pub(super) async fn read(
+    client: &Client,
+    consumer: &str,
+    topic: &str,
+) -> Result<Vec<Bookmark>, Error> {
+    const READ: &str = "SELECT partition, first_offset, next_offset, areas FROM geoclaim_bookmarks
+      WHERE consumer = $1 AND topic = $2";
+    let bookmark = |row: &Row| {
+        Ok(Bookmark::new(
+            row.try_get(0)?,
+            row.try_get(1)?,
+            row.try_get(2)?,
+            row.try_get(3)?,
+        ))
+    };
+    let rows = client.query(READ, &[&consumer, &topic]).await?;
+    rows.iter().map(bookmark).collect()
+}
+
+/// Stores all bookmarks, or none if one of them does not continue the stored one.
+pub(super) async fn store(
+    client: &mut Client,
+    consumer: &str,
+    topic: &str,
+    moves: &[BookmarkMove],
+) -> Result<bool, Error> {
+    const STORE: &str = "INSERT INTO geoclaim_bookmarks AS stored
+      SELECT $1::text, $2::text, $3::integer, $4::bigint, $5::bigint, $6::bigint
+      WHERE $7::bigint = 0 OR EXISTS (SELECT FROM geoclaim_bookmarks WHERE consumer = $1 AND topic = $2 AND partition = $3)
+      ON CONFLICT (consumer, topic, partition) DO UPDATE
+        SET first_offset = least(stored.first_offset, $4), next_offset = $5, areas = $6
+        WHERE $7 = 0 OR (stored.areas = $6 AND stored.next_offset >= $7)";
+    let transaction = client.transaction().await?;
+    let statement = transaction.prepare(STORE).await?;
+    for BookmarkMove { to, from } in moves {
+        let stored = transaction
+            .execute(
+                &statement,
+                &[
+                    &consumer,
+                    &topic,
+                    &to.partition,
+                    &to.first,
+                    &to.next,
+                    &to.areas,
+                    from,
+                ],
+            )
+            .await?;
+        if stored == 0 {
+            return Ok(false);
+        }
+    }
+    transaction.commit().await.map(|()| true)
+}
