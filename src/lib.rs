@@ -104,7 +104,7 @@ pub use geoclaim_producer::{
     IdRule, Problem, ProblemKind, PublishReport, PublishSettings, Publisher, PublisherBuilder,
     RunHistory, Source,
 };
-pub use notice::Notice;
+pub use notice::{Notice, Shortfall};
 
 /// The crates that geoclaim consists of. They have every type that a signature names.
 pub use {

@@ -40,17 +40,13 @@ pub enum Notice {
         /// Number of these events.
         events: u64,
     },
-    /// The group has read events that this new sink does not have.
-    NewSink,
     /// The group has read events, and the output topic has none.
     EmptyOutput,
-    /// The areas or the clipping were changed after the sink was filled.
-    NewAreas,
-    /// The sink lacked features, so the consumer reads the local topic again.
+    /// The sink lacks events that the group has read, so the consumer reads them again.
     #[non_exhaustive]
     ReadingAgain {
-        /// Whether the sink is new. Otherwise, the areas have changed.
-        is_new_sink: bool,
+        /// Why the sink lacks them.
+        cause: Shortfall,
         /// Number of events that are read again.
         events: u64,
     },
@@ -69,12 +65,6 @@ pub enum Notice {
         file: String,
         /// What is wrong with the file.
         cause: String,
-    },
-    /// A running consumer has new areas, for which the sink lacks earlier features.
-    #[non_exhaustive]
-    AreasNotFilled {
-        /// Whether the next start loads these features by itself.
-        until_restart: bool,
     },
     /// The GeoPackage also has features of another consumer.
     #[non_exhaustive]
@@ -148,6 +138,18 @@ pub enum Notice {
     },
 }
 
+/// Why a sink lacks events that its consumer group has read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Shortfall {
+    /// The sink has not read the topic yet.
+    NewSink,
+    /// The sink was filled with other areas, or with other clipping.
+    NewAreas,
+    /// The sink was restored from a backup, or another sink uses the same group.
+    OlderSink,
+}
+
 impl Notice {
     /// Returns the notice about a changed file of areas.
     pub fn of_reload(file: &Path, reload: Reload) -> Self {
@@ -167,9 +169,7 @@ impl Notice {
             Self::ReadByOthers { .. } => "read_by_others",
             Self::NothingInAreas { .. } => "nothing_in_areas",
             Self::DeletedEvents { .. } => "deleted_events",
-            Self::NewSink => "new_sink",
             Self::EmptyOutput => "empty_output",
-            Self::NewAreas => "new_areas",
             _ => return None,
         })
     }
@@ -190,8 +190,6 @@ impl Notice {
 
 impl fmt::Display for Notice {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        const NEW_SINK: &str = "the sink is new";
-        const NEW_AREAS: &str = "the areas or the clipping have changed, or a replay has not ended";
         const REPLAY: &str = "read the topic once from its start";
         let replay = |text: String| Setting::Replay.after(text);
         f.write_str(&match self {
@@ -202,17 +200,17 @@ impl fmt::Display for Notice {
             Self::NothingInAreas { areas: 1 } => "no feature is in the area".to_owned(),
             Self::NothingInAreas { areas } => format!("no feature is in any of the {areas} areas"),
             Self::DeletedEvents { events } => format!("Kafka has deleted {events} older events of the topic, which this consumer cannot read; if features are missing, publish them again"),
-            Self::NewSink => replay(format!("{NEW_SINK}, so it lacks features that were published before; {REPLAY} to load them")),
             Self::EmptyOutput => replay(format!("the output topic has no features yet; if it is new, {REPLAY} to load those that were published before")),
-            Self::NewAreas => replay(format!("{NEW_AREAS}, so the sink can lack features, or have some of removed areas; {REPLAY} to update it")),
-            Self::ReadingAgain { is_new_sink, events } => {
-                let cause = if *is_new_sink { NEW_SINK } else { NEW_AREAS };
-                format!("{cause}; reading all {events} events again")
+            Self::ReadingAgain { cause, events } => {
+                let cause = match cause {
+                    Shortfall::NewSink => "the sink is new",
+                    Shortfall::NewAreas => "the areas or the clipping have changed",
+                    Shortfall::OlderSink => "the sink is behind its consumer group, as after a restore",
+                };
+                format!("{cause}; reading {events} events again")
             }
             Self::AreasLoaded { file, areas } => format!("loaded {areas} areas from {file}"),
             Self::AreasKept { file, cause } => format!("cannot reload areas from {file}: {cause}; keeping the previous areas"),
-            Self::AreasNotFilled { until_restart: true } => "features that were published before are missing in new areas until the next start".to_owned(),
-            Self::AreasNotFilled { .. } => replay(format!("features that were published before are missing in new areas; {REPLAY} to load them")),
             Self::SharedGeoPackage { file, consumer } => format!("{file} also has features of the consumer {consumer}; each consumer deletes features outside its own areas, so give each one its own file"),
             Self::WaitingForGroup { group, cause: Some(cause) } => format!("waiting for consumer group {group}: {cause}"),
             Self::WaitingForGroup { group, .. } => format!("waiting for consumer group {group} to assign the partitions"),

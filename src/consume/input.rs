@@ -2,11 +2,14 @@
 
 use std::sync::Arc;
 
-#[cfg(feature = "kafka")]
-use geoclaim_common::kafka::{self, KafkaSettings, KafkaTopic, KafkaWriter};
 use geoclaim_common::{
     Fault,
-    stream::{EnvelopeWriter, GroupProgress, IntoSource, PolledSource, Prefilter, SourceSettings},
+    stream::{EnvelopeWriter, IntoSource, PolledSource, Prefilter, SourceSettings},
+};
+#[cfg(feature = "kafka")]
+use geoclaim_common::{
+    kafka::{self, KafkaSettings, KafkaTopic, KafkaWriter},
+    retention::listed_name,
 };
 
 use super::ConsumeJob;
@@ -15,14 +18,17 @@ use crate::{
     topics::{TopicPlace, blocking},
 };
 
-/// Topic of either kind, which a consumer can start to read.
-pub(super) struct AnyTopic(Box<OpenSource>);
+/// Topic of either kind, which a consumer can start to read, also several times.
+#[derive(Clone)]
+pub(super) struct AnyTopic(Arc<OpenSource>);
 
-type OpenSource = dyn FnOnce(Arc<dyn Prefilter>) -> Result<PolledSource, Fault> + Send + Sync;
+type OpenSource = dyn Fn(Arc<dyn Prefilter>) -> Result<PolledSource, Fault> + Send + Sync;
 
 impl AnyTopic {
-    fn new(topic: impl IntoSource<Source = PolledSource> + Send + Sync + 'static) -> Self {
-        Self(Box::new(|prefilter| topic.into_source(prefilter)))
+    fn new(topic: impl IntoSource<Source = PolledSource> + Clone + Send + Sync + 'static) -> Self {
+        Self(Arc::new(move |prefilter| {
+            topic.clone().into_source(prefilter)
+        }))
     }
 }
 
@@ -41,8 +47,8 @@ pub(super) type Rewind = Box<dyn Fn() -> Result<(), Fault> + Send + Sync>;
 pub(super) struct ConsumerInput {
     pub(super) source: AnyTopic,
     pub(super) dead_letters: Arc<dyn EnvelopeWriter>,
-    /// How much of the topic the group had read before.
-    pub(super) progress: GroupProgress,
+    /// Name under which a sink keeps its bookmarks in the topic.
+    pub(super) identity: String,
     /// Only a local topic can be read again at once, because its group has a single member.
     pub(super) rewind: Option<Rewind>,
     /// Id of a local topic.
@@ -90,15 +96,11 @@ impl ConsumerInput {
             let (kafka, topic, group) = (kafka.clone(), topic.to_owned(), source.group.clone());
             blocking(move || kafka::begin_at(&kafka, &topic, &group, &from)).await?;
         }
-        let progress = job
-            .connection
-            .place()
-            .progress(topic, &source.group)
-            .await?;
         let dead_letters = KafkaWriter::open_compressing(kafka, &letters, topics.letter_bytes)?;
+        let identity = listed_name(topic, topics.cluster().as_deref());
         let topic = KafkaTopic::new(kafka.clone(), topic).source_settings(source);
         Ok(Self {
-            progress,
+            identity,
             dead_letters: Arc::new(dead_letters),
             rewind: None,
             topic_id: None,
@@ -123,19 +125,19 @@ impl ConsumerInput {
         let replay = job.replay.clone();
         blocking(move || {
             let topic = directory.open(&topic)?;
-            let progress = topic.progress(&source.group)?;
+            let id = topic.id()?;
             let topic = topic.source_settings(source);
             let topic = match replay {
                 Some(from) => topic.replay(from),
-                // Before anything marks the sink as filled for a consumer that cannot start.
+                // A second consumer of the group must not touch the sink.
                 None => topic.check_group().map(|()| topic)?,
             };
             let rewound = topic.clone();
             Ok(Self {
-                progress,
+                identity: format!("local:{id}"),
                 dead_letters: Arc::new(directory.create(&letters)?.writer()?),
                 rewind: Some(Box::new(move || rewound.rewind())),
-                topic_id: Some(topic.id()?),
+                topic_id: Some(id),
                 cluster: None,
                 #[cfg(feature = "kafka")]
                 kafka: None,

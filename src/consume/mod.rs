@@ -1,6 +1,5 @@
 //! Jobs that keep a regional copy up to date.
 
-mod filled_areas;
 mod input;
 #[cfg(feature = "kafka")]
 mod kafka_topics;
@@ -32,6 +31,9 @@ pub use status::{ConsumeStatus, Consumed};
 /// Job that applies the events of some areas to a sink. Await it, or [open](Self::open) it to watch
 /// and stop it.
 ///
+/// A GeoPackage or PostGIS sink keeps [bookmarks](Sink::bookmarks). If it is new or restored, or the
+/// areas change, the job reads the events again that the sink lacks, as far as the topic has them.
+///
 /// A record that cannot be applied goes to the topic for dead letters, which the job creates.
 ///
 /// Made by [`Connection::consume`] and [`Connection::consume_into`].
@@ -45,11 +47,12 @@ pub struct ConsumeJob {
     sink: Option<Arc<dyn Sink>>,
     options: SinkOptions,
     is_clipping: bool,
-    areas: AreaSet,
+    areas: Arc<AreaSet>,
     areas_file: Option<PathBuf>,
     group: Option<String>,
     name: Option<String>,
     until_end: bool,
+    trusts_group: bool,
     replay: Option<ReplayFrom>,
     settings: ConsumeSettings,
     cache: Option<BodyCache>,
@@ -83,11 +86,12 @@ impl ConsumeJob {
             sink,
             options: SinkOptions::default(),
             is_clipping: false,
-            areas: AreaSet::world(),
+            areas: Arc::new(AreaSet::world()),
             areas_file: None,
             group: None,
             name: None,
             until_end: false,
+            trusts_group: false,
             replay: None,
             settings: ConsumeSettings::default(),
             cache: None,
@@ -96,7 +100,7 @@ impl ConsumeJob {
 
     /// Sets the areas of interest. Default: the whole world.
     pub fn areas(mut self, areas: AreaSet) -> Self {
-        self.areas = areas;
+        self.areas = Arc::new(areas);
         self
     }
 
@@ -139,6 +143,13 @@ impl ConsumeJob {
     /// Stops at the end of the topic. By default, the job waits for more events.
     pub fn until_end(mut self) -> Self {
         self.until_end = true;
+        self
+    }
+
+    /// Declares that a sink without bookmarks needs none of the events that the group has read. By
+    /// default, the job reads them again.
+    pub fn trust_group(mut self) -> Self {
+        self.trusts_group = true;
         self
     }
 

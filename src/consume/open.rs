@@ -9,14 +9,13 @@ use geoclaim_common::{
     stream::{SourceEnd, SourceSettings},
 };
 use geoclaim_consumer::{
-    Consumer, DeadLetters,
-    areas::LiveAreas,
+    ConsumeCounters, Consumer, DeadLetters,
     sink::{OnLeft, Sink},
 };
 use geoclaim_producer::identity::new_run;
 
 use super::{
-    ConsumeJob, ConsumeStatus, OpenConsume, input::ConsumerInput, run::AreaReload, start::RunStart,
+    ConsumeJob, ConsumeStatus, OpenConsume, input::ConsumerInput, run::JobParts, start::RunStart,
 };
 use crate::{
     Notice,
@@ -55,44 +54,35 @@ impl ConsumeJob {
             notices: notices.clone(),
         };
         let sink = self.open_sink(context).await?;
-        let start = RunStart::prepare(&self, &input, &sink, &notices).await?;
         self.register_topics(&store, input.cluster.as_deref(), &notices)
             .await;
-
-        let areas = Arc::new(LiveAreas::new(self.areas));
-        let consumer = Consumer::builder(store, Arc::clone(&sink))
-            .settings(self.settings)
-            .live_areas(Arc::clone(&areas))
-            .dead_letters(DeadLetters::new(input.dead_letters).of_consumer(&*name))
-            .cache(self.cache)
-            .without_closing()
-            .build()?;
-        let file = self.areas_file.filter(|_| self.replay.is_none());
-        let reload = file.map(|file| AreaReload {
-            file,
-            areas,
-            is_clipping: self.is_clipping,
-            is_local: self.connection.place().is_local(),
-        });
+        let counters = Arc::<ConsumeCounters>::default();
+        let engine = Consumer::builder(store, Arc::clone(&sink))
+            .settings(self.settings.clone())
+            .dead_letters(DeadLetters::new(Arc::clone(&input.dead_letters)).of_consumer(&*name))
+            .cache(self.cache.take())
+            .counters(Arc::clone(&counters))
+            .without_closing();
         let status = ConsumeStatus {
-            connection: self.connection,
+            connection: self.connection.clone(),
             group,
             name,
             default_name,
-            counters: consumer.counters(),
+            counters,
             started: geoclaim_common::clock::Stopwatch::start(),
             notices,
             #[cfg(feature = "kafka")]
-            membership: input.kafka.map(|topic| topic.input().membership),
+            membership: input.kafka.as_ref().map(|topic| topic.input().membership),
         };
-        Ok(OpenConsume {
-            consumer,
-            source: input.source,
+        let parts = JobParts {
+            job: self,
+            input,
             sink,
-            start,
-            reload,
+            engine,
             status,
-        })
+        };
+        let start = RunStart::prepare(&parts).await?;
+        Ok(OpenConsume { parts, start })
     }
 
     /// Checks that the settings fit together, before any request.

@@ -1,48 +1,63 @@
 //! Compares what the group has read with what the sink has, at the start and the end of a run.
 
-use std::sync::Arc;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use geoclaim_common::{
-    Fault,
-    stream::{GroupProgress, ReplayFrom},
+    Digest, Fault,
+    stream::{GroupPosition, GroupProgress, ReplayFrom},
 };
-use geoclaim_consumer::{ConsumeReport, sink::Sink};
+use geoclaim_consumer::{Bookmarks, ConsumeReport, areas::AreaSet};
 
-use super::{ConsumeJob, filled_areas::FilledAreas, input::ConsumerInput};
-use crate::{Notice, notice::NoticeList, sink::SinkUrl};
+use super::run::JobParts;
+use crate::{Notice, Shortfall, sink::SinkUrl, topics::blocking};
+
+type Positions = BTreeMap<i32, GroupPosition>;
 
 /// State of the group and of the sink at the start of a run.
 pub(super) struct RunStart {
-    /// Whether the run stops at the end of the topic.
-    pub(super) has_end: bool,
-    /// Digests of the areas whose features the sink has after a replay of the whole topic.
-    filled_by_replay: Option<Vec<u64>>,
-    /// Whether the end can need a notice.
-    explains_end: bool,
-    is_replay: bool,
-    /// How much of the topic the group had read before.
-    progress: GroupProgress,
-    group: String,
-    areas: usize,
+    /// `None` if the sink keeps no bookmarks.
+    pub(super) bookmarks: Option<Arc<Bookmarks>>,
+    /// Whether the run reads records that the group has read before.
+    pub(super) reads_again: bool,
+    /// Where the run starts in each partition.
+    positions: Positions,
 }
 
 impl RunStart {
-    /// Reads the state, and gives notices. Rewinds a local topic if the sink lacks features.
-    pub(super) async fn prepare(
-        job: &ConsumeJob,
-        input: &ConsumerInput,
-        sink: &Arc<dyn Sink>,
-        notices: &NoticeList,
-    ) -> Result<Self, Fault> {
+    /// Reads the state, and gives notices.
+    pub(super) async fn prepare(parts: &JobParts) -> Result<Self, Fault> {
+        let JobParts {
+            job,
+            input,
+            sink,
+            status,
+            ..
+        } = parts;
         let is_replay = job.replay.is_some();
-        let rewind = input.rewind.as_ref();
-        let mut progress = input.progress;
         // Lines keep nothing of the last run.
         let reads_all = job.group.is_none() && job.url == Some(SinkUrl::StandardOutput);
-        if let Some(rewind) = rewind.filter(|_| reads_all && !is_replay) {
+        if let Some(rewind) = input.rewind.as_ref().filter(|_| reads_all && !is_replay) {
             rewind()?;
-            progress.read = 0;
         }
+        let (connection, group) = (job.connection.clone(), status.group.clone());
+        let read = move || {
+            connection
+                .place()
+                .positions(connection.topic_name(), &group)?()
+        };
+        let mut positions = blocking(read).await?;
+        let of_group = GroupProgress::of(positions.values());
+        let bookmarks = open_bookmarks(parts, &positions).await?;
+        if let Some(bookmarks) = bookmarks.as_ref().filter(|_| !is_replay) {
+            for (partition, at) in &mut positions {
+                let next = bookmarks.reached(*partition).min(at.next - at.missed);
+                (at.next, at.missed) = (next.max(at.start), (at.start - next).max(0));
+            }
+        }
+        let progress = GroupProgress::of(positions.values());
         // A replay needs all deleted events.
         let events = if is_replay {
             progress.deleted
@@ -50,66 +65,51 @@ impl RunStart {
             progress.missed
         };
         if events > 0 {
-            notices.give(Notice::DeletedEvents { events });
+            status.notices.give(Notice::DeletedEvents { events });
         }
-        let filled = FilledAreas::read(sink, &job.areas, job.is_clipping).await?;
-        let keeps_state = match &job.url {
-            Some(url) => url.keeps_state(),
-            None => filled.are_kept_by(sink).await?,
-        };
-        let is_topic = matches!(job.url, Some(SinkUrl::Topic(_)));
-        let lacking = if is_replay {
-            filled.begin_replay(sink).await.map(|()| None)?
-        } else if keeps_state {
-            filled.begin(sink, rewind, &mut progress, notices).await?
-        } else {
-            (is_topic && progress.read > 0 && filled.is_new_sink).then_some(Notice::EmptyOutput)
-        };
-        let is_explained = matches!(lacking, Some(Notice::NewSink | Notice::NewAreas));
-        if let Some(notice) = lacking {
-            notices.give(notice);
+        let events = of_group.read - progress.read;
+        if let Some(bookmarks) = bookmarks.as_ref().filter(|_| events > 0) {
+            let cause = shortfall(parts, bookmarks).await?;
+            status.notices.give(Notice::ReadingAgain { cause, events });
         }
-        let areas = job.areas.all().ids().len();
-        let has_all_areas = job.areas.selected_digests().count() == areas;
-        let is_whole = matches!(job.replay, Some(ReplayFrom::Start));
+        let continues_topic = matches!(job.url, Some(SinkUrl::Topic(_))) && progress.read > 0;
+        if continues_topic && !is_replay && sink.features(0).await?.is_empty() {
+            status.notices.give(Notice::EmptyOutput);
+        }
         Ok(Self {
-            has_end: job.until_end || is_replay,
-            filled_by_replay: is_whole.then(|| filled.after_replay(has_all_areas)),
-            explains_end: job.until_end && !is_explained,
-            is_replay,
-            progress,
-            group: job.group_name(),
-            areas,
+            bookmarks: bookmarks.map(Arc::new),
+            reads_again: is_replay || events > 0,
+            positions,
         })
     }
 
-    /// Ends a run that has reached the end of the topic. Stores the areas that a replay has filled,
-    /// and says why the result can be smaller than expected.
-    pub(super) async fn end(
-        mut self,
-        sink: &Arc<dyn Sink>,
-        report: &ConsumeReport,
-        notices: &NoticeList,
-    ) -> Result<(), Fault> {
-        if let Some(digests) = self.filled_by_replay.take() {
-            sink.store_areas(digests).await?;
+    /// Ends a run that has reached the end of the topic. Records what a replay has filled, and says
+    /// why the result can be smaller than expected.
+    pub(super) async fn end(&self, parts: &JobParts, report: &ConsumeReport) -> Result<(), Fault> {
+        let job = &parts.job;
+        let has_all_areas = job.areas.selected_digests().count() == job.areas.digests().len();
+        let is_whole = matches!(job.replay, Some(ReplayFrom::Start)) && has_all_areas;
+        if let Some(bookmarks) = self.bookmarks.as_ref().filter(|_| is_whole) {
+            let behind = self
+                .positions
+                .iter()
+                .filter(|(id, at)| bookmarks.reached(**id) < at.end);
+            bookmarks
+                .set(behind.map(|(id, at)| (*id, at.start..at.end)).collect())
+                .await?;
         }
-        if let Some(notice) = self.notice_at_end(report) {
-            notices.give(notice);
+        if let Some(notice) = self.notice_at_end(parts, report).filter(|_| job.until_end) {
+            parts.status.notices.give(notice);
         }
         Ok(())
     }
 
-    fn notice_at_end(self, report: &ConsumeReport) -> Option<Notice> {
-        let Self {
-            progress,
-            group,
-            areas,
-            ..
-        } = self;
+    fn notice_at_end(&self, parts: &JobParts, report: &ConsumeReport) -> Option<Notice> {
+        let progress = GroupProgress::of(self.positions.values());
+        let group = parts.job.group_name();
+        let areas = parts.job.areas.digests().len();
         match (report.consumed, progress.read) {
-            _ if !self.explains_end => None,
-            (0, _) if self.is_replay => None,
+            (0, _) if parts.job.replay.is_some() => None,
             // The start has said what is missing.
             (0, 0) if progress.missed > 0 => None,
             (0, 0) if progress.unread > 0 => Some(Notice::ReadByOthers { group }),
@@ -119,4 +119,76 @@ impl RunStart {
             _ => None,
         }
     }
+}
+
+/// Reads the bookmarks of the sink. Gives a sink of an earlier release its first ones, and resets
+/// those that a replay with other areas makes wrong.
+async fn open_bookmarks(parts: &JobParts, group: &Positions) -> Result<Option<Bookmarks>, Fault> {
+    let JobParts {
+        job, input, sink, ..
+    } = parts;
+    let selected = digests(&job.areas, job.is_clipping);
+    let starts = group.iter().map(|(id, at)| (*id, at.start)).collect();
+    let opened = Bookmarks::open(
+        Arc::clone(sink),
+        input.identity.clone(),
+        combined(&selected),
+        starts,
+    );
+    let Some(bookmarks) = opened.await? else {
+        return Ok(None);
+    };
+    // Earlier releases stored only the areas for which the sink has all that its group has read.
+    let filled = sink.areas().await?.map(BTreeSet::from_iter);
+    let is_filled = filled.as_ref() == Some(&selected);
+    let is_replay = job.replay.is_some();
+    if is_replay && bookmarks.have_other_areas() {
+        let reset = bookmarks
+            .all()
+            .into_iter()
+            .map(|mark| (mark.partition, mark.first..0));
+        bookmarks.set(reset.collect()).await?;
+    } else if !is_replay && bookmarks.all().is_empty() && (is_filled || job.trusts_group) {
+        let read = group.iter().map(|(id, at)| (*id, 0..at.next - at.missed));
+        bookmarks.set(read.collect()).await?;
+    }
+    // They must not be trusted a second time, or after changes with other areas.
+    if filled.is_some_and(|filled| !filled.is_empty()) && !(is_replay && is_filled) {
+        sink.store_areas(Vec::new()).await?;
+    }
+    Ok(Some(if is_replay {
+        bookmarks.of_replay()
+    } else {
+        bookmarks
+    }))
+}
+
+/// Returns why a sink is behind its group.
+async fn shortfall(parts: &JobParts, bookmarks: &Bookmarks) -> Result<Shortfall, Fault> {
+    Ok(if bookmarks.have_other_areas() {
+        Shortfall::NewAreas
+    } else if !bookmarks.all().is_empty() {
+        Shortfall::OlderSink
+    } else if parts.sink.areas().await?.is_some() {
+        Shortfall::NewAreas
+    } else {
+        Shortfall::NewSink
+    })
+}
+
+/// Returns the digests of the areas. With clipping, they are inverted, so that a sink with whole
+/// features does not count as filled with clipped ones.
+pub(super) fn digests(areas: &AreaSet, is_clipping: bool) -> BTreeSet<u64> {
+    let digest = |area: &u64| if is_clipping { !area } else { *area };
+    areas.digests().iter().map(digest).collect()
+}
+
+/// Returns the digest that bookmarks have for these areas.
+fn combined(digests: &BTreeSet<u64>) -> i64 {
+    let bytes: Vec<u8> = digests
+        .iter()
+        .flat_map(|digest| digest.to_le_bytes())
+        .collect();
+    let [a, b, c, d, e, f, g, h, ..] = *Digest::of(&bytes).as_bytes();
+    i64::from_le_bytes([a, b, c, d, e, f, g, h])
 }

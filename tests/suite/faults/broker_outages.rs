@@ -303,7 +303,7 @@ fn a_consumer_says_that_records_expired_before_it_read_them() {
 }
 
 /// Deletes the records before an offset, as retention does.
-fn delete_before(brokers: &str, topic: &str, offset: i64) {
+pub(crate) fn delete_before(brokers: &str, topic: &str, offset: i64) {
     let mut config = ClientConfig::new();
     let admin: AdminClient<DefaultClientContext> =
         config.set("bootstrap.servers", brokers).create().unwrap();

@@ -3,15 +3,13 @@
 use std::{
     fs,
     sync::{Arc, Mutex},
-    time::Duration,
 };
 
 use geoclaim::{
-    Connection, Fault, FaultKind, Notice, Setting, Source, async_trait,
+    Connection, Fault, FaultKind, Notice, Setting, Shortfall, Source, async_trait,
     sink::{self, Change, Effect, Sink, gpkg::GeoPackageSink},
 };
 use geoclaim_tests::sample::large;
-use tokio::sync::{mpsc, oneshot};
 
 use super::{copy, points, rows};
 
@@ -31,7 +29,7 @@ async fn other_areas_and_a_lost_sink_are_filled_by_themselves() {
         matches!(
             wider[..],
             [Notice::ReadingAgain {
-                is_new_sink: false,
+                cause: Shortfall::NewAreas,
                 ..
             }]
         ),
@@ -44,7 +42,7 @@ async fn other_areas_and_a_lost_sink_are_filled_by_themselves() {
         matches!(
             lost[..],
             [Notice::ReadingAgain {
-                is_new_sink: true,
+                cause: Shortfall::NewSink,
                 ..
             }]
         ),
@@ -53,7 +51,7 @@ async fn other_areas_and_a_lost_sink_are_filled_by_themselves() {
     assert_eq!(rows(&file), ["a@1"]);
 }
 
-/// Sink that stores no areas, and lists the ids that it receives.
+/// Sink that keeps no bookmarks, and lists the ids that it receives.
 #[derive(Clone, Debug, Default)]
 struct IdList(Arc<Mutex<Vec<String>>>);
 
@@ -67,7 +65,7 @@ impl Sink for IdList {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_sink_of_the_caller_is_filled_again_only_if_it_stores_its_areas() {
+async fn a_sink_of_the_caller_is_filled_again_only_if_it_keeps_bookmarks() {
     let folder = tempfile::tempdir().unwrap();
     let (data, file) = (Connection::local(&folder), folder.path().join("c.gpkg"));
     data.publish(points(&[("a", 1), ("b", 20)])).await.unwrap();
@@ -80,44 +78,6 @@ async fn a_sink_of_the_caller_is_filled_again_only_if_it_stores_its_areas() {
         job.areas(areas.parse().unwrap()).until_end().await.unwrap();
         assert_eq!(rows(&file), expected);
     }
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_running_job_reports_new_areas_and_the_next_one_fills_them() {
-    let folder = tempfile::tempdir().unwrap();
-    let (file, areas) = (
-        folder.path().join("c.gpkg"),
-        folder.path().join("areas.json"),
-    );
-    let (sender, mut notices) = mpsc::unbounded_channel();
-    let data =
-        Connection::local(&folder).on_notice(move |notice| drop(sender.send(notice.clone())));
-    data.publish(points(&[("a", 1), ("b", 20)])).await.unwrap();
-    fs::write(&areas, "[0,0,10,2]").unwrap();
-    let job = || {
-        data.consume(file.to_str().unwrap())
-            .areas_file(&areas)
-            .unwrap()
-    };
-    let open = job().open().await.unwrap();
-    let status = open.status();
-    let (stop, stopped) = oneshot::channel::<()>();
-    let running = tokio::spawn(open.run_until(async { drop(stopped.await) }));
-    let watched = async {
-        while status.now().report.consumed < 2 {
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
-        fs::write(&areas, "[0, 0, 30, 2]").unwrap();
-        while !matches!(notices.recv().await, Some(Notice::AreasNotFilled { .. })) {}
-    };
-    tokio::time::timeout(Duration::from_secs(120), watched)
-        .await
-        .unwrap();
-    stop.send(()).unwrap();
-    assert!(running.await.unwrap().unwrap().is_complete());
-    assert_eq!(rows(&file), ["a@1"]);
-    job().until_end().await.unwrap();
-    assert_eq!(rows(&file), ["a@1", "b@20"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

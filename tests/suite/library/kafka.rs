@@ -3,8 +3,8 @@
 use std::{process::Command, time::Duration};
 
 use geoclaim::{
-    Connection, ConsumeSettings, Notice, Referrers, Setting, object_store::ObjectStoreExt as _,
-    producer::SweepSettings, sink::OutputOptions, store::Lifecycle, stream::ReplayFrom,
+    Connection, ConsumeSettings, Referrers, Setting, object_store::ObjectStoreExt as _,
+    producer::SweepSettings, sink::OutputOptions, store::Lifecycle,
 };
 use geoclaim_tests::{
     binary,
@@ -12,11 +12,11 @@ use geoclaim_tests::{
 };
 use tempfile::TempDir;
 
-use super::{points, rows};
+use super::points;
 use crate::support::{Components, s3};
 
 /// Returns a connection to a new topic with two points, and the folder with its store.
-async fn published(name: &str) -> Option<(Connection, TempDir)> {
+pub(super) async fn published(name: &str) -> Option<(Connection, TempDir)> {
     let kafka = require("kafka", Kafka::shared())?;
     let folder = tempfile::tempdir().unwrap();
     let store = format!("file://{}/store", folder.path().display());
@@ -77,38 +77,6 @@ async fn a_ledger_must_outlive_the_records_of_the_topics() {
     );
     assert_eq!(fault.settings(), [Setting::LedgerRetention]);
     assert_eq!(job(60).await.unwrap().report.applied, 2);
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_copy_that_lacks_features_says_so_until_a_replay_fills_it() {
-    let Some((connection, folder)) = published("areas").await else {
-        return;
-    };
-    let job = |file: &str, areas: &str| {
-        let job = connection.consume(folder.path().join(file).to_str().unwrap());
-        job.group("library-areas")
-            .areas(areas.parse().unwrap())
-            .until_end()
-    };
-    assert_eq!(job("c.gpkg", "0,0,10,2").await.unwrap().notices, []);
-    assert_eq!(
-        job("new.gpkg", "0,0,10,2").await.unwrap().notices,
-        [Notice::NewSink]
-    );
-    assert_eq!(
-        job("c.gpkg", "0,0,30,2").await.unwrap().notices,
-        [Notice::NewAreas]
-    );
-    job("c.gpkg", "0,0,30,2")
-        .replay(ReplayFrom::Start)
-        .await
-        .unwrap();
-    assert_eq!(rows(&folder.path().join("c.gpkg")), ["a@1", "b@20"]);
-    let notices = job("c.gpkg", "0,0,30,2").await.unwrap().notices;
-    assert!(
-        matches!(notices[..], [Notice::AlreadyRead { .. }]),
-        "{notices:?}"
-    );
 }
 
 #[tokio::test(flavor = "multi_thread")]

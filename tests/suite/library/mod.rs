@@ -2,7 +2,9 @@
 //! but `geoclaim`.
 
 mod consume;
+mod histories;
 mod kafka;
+mod positions;
 mod publish;
 
 use std::path::Path;

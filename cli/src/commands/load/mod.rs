@@ -71,6 +71,12 @@ pub(crate) async fn run(mut args: LoadArgs) -> Result<ExitCode, Failure> {
         let from = geoclaim::stream::ReplayFrom::Offsets(Default::default());
         let begin = move || geoclaim::kafka::begin_at(&kafka, &name, &group, &from);
         geoclaim::topics::blocking(begin).await?;
+        let job = connection.consume(sink.clone()).group(&run).trust_group();
+        drop(
+            job.areas(AreaSet::new(read_areas(&args.aoi)?))
+                .open()
+                .await?,
+        );
     }
     // From now on, a signal ends the test in order.
     let stop = Stop::listen();
