@@ -130,8 +130,13 @@ fn variables(text: &str) -> Result<Vec<(&str, String)>, String> {
             .split_once('=')
             .filter(|(name, _)| !name.trim().is_empty())
             .ok_or_else(|| format!("line {read} has no NAME=value"))?;
+        let plain = if is_secret(name) {
+            first.trim()
+        } else {
+            unquoted(first)
+        };
         let (value, more_lines) =
-            quoted(first.trim(), &lines[read..]).unwrap_or_else(|| (unquoted(first).to_owned(), 0));
+            quoted(first.trim(), &lines[read..]).unwrap_or_else(|| (plain.to_owned(), 0));
         found.push((name.trim(), value));
         read += more_lines;
     }
@@ -157,6 +162,12 @@ fn quoted(first: &str, following: &[&str]) -> Option<(String, usize)> {
     let (at, last) = lines.find_map(|(at, line)| Some((at, closed(line).filter(is_paired)?)))?;
     let lines = [&[first], &following[..at], &[last]].concat();
     Some((lines.join("\n"), at + 1))
+}
+
+/// Returns whether a variable can hold a password, in which no `#` begins a comment.
+fn is_secret(name: &str) -> bool {
+    let words = ["PASS", "SECRET", "KEY", "TOKEN", "PROPERTIES", "HEADERS"];
+    words.iter().any(|word| name.contains(word))
 }
 
 /// Returns a value without its comment. A `#` in a string of JSON begins no comment.
@@ -226,6 +237,8 @@ mod tests {
             ("A=data # my folder", "A=data"),
             ("A=it's\t# one # two", "A=it's"),
             ("A= # none", "A="),
+            ("PGPASSWORD=a # b", "PGPASSWORD=a # b"),
+            ("PGPASSWORD='a' # b", "PGPASSWORD=a"),
             ("A='a # b'", "A=a # b"),
             ("A='a # b' # c", "A=a # b"),
             (r#"A={"a": " # "} # JSON"#, r#"A={"a": " # "}"#),
