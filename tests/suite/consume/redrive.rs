@@ -339,7 +339,9 @@ fn a_ledger_that_would_forget_too_early_is_refused_at_the_start() {
     // input topic needs only 15: 7 + 7 + 1.
     assert_eq!(run.code(), 2);
     assert!(
-        run.stderr.contains("after 7d:") && run.stderr.contains("--ledger-retention 38d"),
+        run.stderr.contains("after 7d:")
+            && run.stderr.contains("keep them for 38d or more")
+            && run.stderr.contains("(--ledger-retention)"),
         "{}",
         run.stderr
     );

@@ -170,7 +170,9 @@ async fn a_consumer_outlives_its_broker_its_database_and_its_store() {
     assert_eq!(run.code(), 0, "{}", run.stderr);
     postgres.query(&database, POSTGIS_TRIGGER).unwrap();
     let records = envelopes(&real, &place, count).await;
-    let mut child = binary::start(&consume(&url, &MEMBER), &place.env, None);
+    // Not a static member: this consumer is never restarted, and a restarted broker can fence one.
+    let member = [&MEMBER[..2], &MEMBER[4..]].concat();
+    let mut child = binary::start(&consume(&url, &member), &place.env, None);
     let flow = Flow::start(
         &settings,
         &place.name,

@@ -127,7 +127,7 @@ async fn a_sweep_that_allows_no_time_for_a_delivery_ends_the_run_at_once() {
         fault.kind == FaultKind::Configuration
             && fault
                 .detail
-                .contains("run the sweep once with a longer publish_deadline"),
+                .contains("run the sweep once with a longer publish deadline"),
         "{fault}"
     );
     assert!(

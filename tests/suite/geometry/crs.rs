@@ -29,7 +29,9 @@ fn a_body_in_another_reference_system_is_refused_without_the_crs_flag() {
     let run = binary::run(&["extent"], &[], bern.as_bytes());
     assert_eq!(run.code(), 1, "{}", run.stderr);
     assert!(
-        run.stdout.contains("is not WGS 84") && run.stdout.contains("set --crs EPSG:2056"),
+        run.stdout.contains("is not WGS 84")
+            && run.stdout.contains("declare EPSG:2056")
+            && run.stdout.contains("(--crs or --ignore-crs)"),
         "{}",
         run.stdout
     );

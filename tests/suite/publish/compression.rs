@@ -99,7 +99,11 @@ async fn whoever_compresses_a_body_again_in_another_way_breaks_no_envelope() {
     let before = claim(&records[0]).encoded.unwrap().length;
     records.extend(compressed(&store, 19, large("a")).await);
     assert_ne!(before, claim(&records[1]).encoded.unwrap().length);
-    let objects: Vec<_> = store.list(None).try_collect().await.unwrap();
+    let objects: Vec<_> = store
+        .list(Some(&"geom".into()))
+        .try_collect()
+        .await
+        .unwrap();
     assert_eq!(objects.len(), 1);
     for record in records {
         let got = fetch(&store, claim(&record), BodyDestination::Memory)
