@@ -42,6 +42,8 @@ pub enum Notice {
     },
     /// The group has read events, and the output topic has none.
     EmptyOutput,
+    /// The areas have changed, and Kafka has deleted events that would remove or clip features.
+    OldAreas,
     /// The sink lacks events that the group has read, so the consumer reads them again.
     #[non_exhaustive]
     ReadingAgain {
@@ -144,9 +146,12 @@ pub enum Notice {
 pub enum Shortfall {
     /// The sink has not read the topic yet.
     NewSink,
+    /// The sink has no bookmarks in the topic, but other data, as from an earlier release.
+    NoBookmarks,
     /// The sink was filled with other areas, or with other clipping.
     NewAreas,
-    /// The sink was restored from a backup, or another sink uses the same group.
+    /// The sink was restored from a backup, another sink uses the same group, or a replay with other
+    /// areas has changed it.
     OlderSink,
 }
 
@@ -170,6 +175,7 @@ impl Notice {
             Self::NothingInAreas { .. } => "nothing_in_areas",
             Self::DeletedEvents { .. } => "deleted_events",
             Self::EmptyOutput => "empty_output",
+            Self::OldAreas => "new_areas",
             _ => return None,
         })
     }
@@ -201,11 +207,13 @@ impl fmt::Display for Notice {
             Self::NothingInAreas { areas } => format!("no feature is in any of the {areas} areas"),
             Self::DeletedEvents { events } => format!("Kafka has deleted {events} older events of the topic, which this consumer cannot read; if features are missing, publish them again"),
             Self::EmptyOutput => replay(format!("the output topic has no features yet; if it is new, {REPLAY} to load those that were published before")),
+            Self::OldAreas => "the areas or the clipping have changed, and features whose events Kafka has deleted stay as the old areas had them; publish them again".to_owned(),
             Self::ReadingAgain { cause, events } => {
                 let cause = match cause {
                     Shortfall::NewSink => "the sink is new",
+                    Shortfall::NoBookmarks => "the sink does not know its position in the topic yet",
                     Shortfall::NewAreas => "the areas or the clipping have changed",
-                    Shortfall::OlderSink => "the sink is behind its consumer group, as after a restore",
+                    Shortfall::OlderSink => "the sink is behind its consumer group",
                 };
                 format!("{cause}; reading {events} events again")
             }

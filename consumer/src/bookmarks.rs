@@ -164,7 +164,10 @@ impl Bookmarks {
     }
 
     /// Reads the bookmarks again, which other members of the group move, and a restore sets back.
-    pub(crate) async fn refresh(&self) -> Result<(), Fault> {
+    ///
+    /// # Errors
+    /// Returns an error if the sink cannot be read.
+    pub async fn refresh(&self) -> Result<(), Fault> {
         let _turn = self.turn.lock().await;
         let read = self.sink.bookmarks(&self.topic).await?.unwrap_or_default();
         self.state.lock().read = read;

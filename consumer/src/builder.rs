@@ -7,7 +7,6 @@ use geoclaim_common::{Clock, Fault, clock::SystemClock, store::Store};
 use crate::{
     Bookmarks, ConsumeCounters, ConsumeSettings, Consumer, DeadLetters,
     areas::{AreaSet, LiveAreas},
-    feature_index::FeatureIndex,
     resolve::BodyCache,
     sink::Sink,
 };
@@ -26,7 +25,6 @@ pub struct ConsumerBuilder {
     counters: Arc<ConsumeCounters>,
     closes_sink: bool,
     bookmarks: Option<Arc<Bookmarks>>,
-    reads_again: bool,
 }
 
 impl ConsumerBuilder {
@@ -42,7 +40,6 @@ impl ConsumerBuilder {
             counters: Arc::default(),
             closes_sink: true,
             bookmarks: None,
-            reads_again: false,
         }
     }
 
@@ -100,23 +97,12 @@ impl ConsumerBuilder {
         self
     }
 
-    /// Declares that the run reads records again. The notes of earlier releases do not tell such a
-    /// record from a duplicate of its event.
-    pub fn reading_again(mut self) -> Self {
-        self.reads_again = true;
-        self
-    }
-
     /// Builds the consumer.
     ///
     /// # Errors
     /// Returns the errors of [`ConsumeSettings::validate`].
     pub fn build(self) -> Result<Consumer, Fault> {
         self.settings.validate()?;
-        let features = Arc::<FeatureIndex>::default();
-        if self.reads_again {
-            features.read_again();
-        }
         Ok(Consumer {
             settings: self.settings,
             areas: self
@@ -126,7 +112,7 @@ impl ConsumerBuilder {
             sink: self.sink,
             dead_letters: self.dead_letters,
             cache: self.cache,
-            features,
+            features: Arc::default(),
             bookmarks: self.bookmarks,
             clock: self.clock,
             counters: self.counters,

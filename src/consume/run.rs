@@ -23,6 +23,9 @@ const MAX_LOSSES: u32 = 5;
 /// Time after which a lost bookmark is not blamed on another consumer.
 const CALM: Duration = Duration::from_secs(60);
 
+/// Pause after an outage that has ended a run.
+const RESTART_PAUSE: Duration = Duration::from_secs(1);
+
 /// Consume job whose topics, store and sink are open. Made by
 /// [`ConsumeJob::open`](super::ConsumeJob::open).
 #[must_use = "a job does nothing until `run_until` is called"]
@@ -115,9 +118,11 @@ impl OpenConsume {
     /// Runs the engine, and again after other areas or lost bookmarks.
     async fn run(mut self, control: &RunControl) -> Result<(), Fault> {
         let mut losses = 0;
+        let mut is_restarted = false;
         loop {
             let started = Stopwatch::start();
-            let is_outdated = self.run_engine(control).await?;
+            let is_outdated = self.run_engine(control, is_restarted).await?;
+            is_restarted = true;
             if *control.is_stopped.borrow() {
                 return Ok(());
             }
@@ -148,12 +153,9 @@ impl OpenConsume {
     }
 
     /// Runs the engine until its source ends, the job is stopped, or the bookmarks no longer fit.
-    /// Returns whether the bookmarks have ended it.
-    async fn run_engine(&self, control: &RunControl) -> Result<bool, Fault> {
-        let mut engine = self.parts.engine.clone();
-        if self.start.reads_again {
-            engine = engine.reading_again();
-        }
+    /// Returns whether it must run again.
+    async fn run_engine(&self, control: &RunControl, is_restarted: bool) -> Result<bool, Fault> {
+        let engine = self.parts.engine.clone();
         let engine = match &self.start.bookmarks {
             Some(bookmarks) => {
                 let areas = LiveAreas::sharing(Arc::clone(&self.parts.job.areas));
@@ -181,11 +183,24 @@ impl OpenConsume {
                 () = outdated => is_outdated = true,
             }
         };
-        engine
+        let consumed = || self.parts.status.now().report.consumed;
+        let before = consumed();
+        match engine
             .build()?
             .run_until(self.parts.input.source.clone(), stop)
-            .await?;
-        Ok(is_outdated)
+            .await
+        {
+            // An outage between two runs must not end a service that outlives all others.
+            Err(fault)
+                if fault.kind == FaultKind::Unavailable
+                    && (is_outdated || is_restarted && consumed() == before) =>
+            {
+                telemetry::retried("start the consumer again", &fault, 1);
+                tokio::time::sleep(RESTART_PAUSE).await;
+                Ok(true)
+            }
+            ended => ended.map(|_| is_outdated),
+        }
     }
 
     /// Returns whether the file has other areas than the engine.

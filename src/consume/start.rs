@@ -20,8 +20,6 @@ type Positions = BTreeMap<i32, GroupPosition>;
 pub(super) struct RunStart {
     /// `None` if the sink keeps no bookmarks.
     pub(super) bookmarks: Option<Arc<Bookmarks>>,
-    /// Whether the run reads records that the group has read before.
-    pub(super) reads_again: bool,
     /// Where the run starts in each partition.
     positions: Positions,
 }
@@ -50,7 +48,7 @@ impl RunStart {
         };
         let mut positions = blocking(read).await?;
         let of_group = GroupProgress::of(positions.values());
-        let bookmarks = open_bookmarks(parts, &positions).await?;
+        let (bookmarks, cause) = open_bookmarks(parts, &positions).await?.unzip();
         if let Some(bookmarks) = bookmarks.as_ref().filter(|_| !is_replay) {
             for (partition, at) in &mut positions {
                 let next = bookmarks.reached(*partition).min(at.next - at.missed);
@@ -68,9 +66,11 @@ impl RunStart {
             status.notices.give(Notice::DeletedEvents { events });
         }
         let events = of_group.read - progress.read;
-        if let Some(bookmarks) = bookmarks.as_ref().filter(|_| events > 0) {
-            let cause = shortfall(parts, bookmarks).await?;
+        if let Some(cause) = cause.filter(|_| events > 0) {
             status.notices.give(Notice::ReadingAgain { cause, events });
+        }
+        if cause == Some(Shortfall::NewAreas) && progress.deleted > 0 {
+            status.notices.give(Notice::OldAreas);
         }
         let continues_topic = matches!(job.url, Some(SinkUrl::Topic(_))) && progress.read > 0;
         if continues_topic && !is_replay && sink.features(0).await?.is_empty() {
@@ -78,7 +78,6 @@ impl RunStart {
         }
         Ok(Self {
             bookmarks: bookmarks.map(Arc::new),
-            reads_again: is_replay || events > 0,
             positions,
         })
     }
@@ -90,13 +89,17 @@ impl RunStart {
         let has_all_areas = job.areas.selected_digests().count() == job.areas.digests().len();
         let is_whole = matches!(job.replay, Some(ReplayFrom::Start)) && has_all_areas;
         if let Some(bookmarks) = self.bookmarks.as_ref().filter(|_| is_whole) {
-            let behind = self
-                .positions
-                .iter()
-                .filter(|(id, at)| bookmarks.reached(**id) < at.end);
-            bookmarks
-                .set(behind.map(|(id, at)| (*id, at.start..at.end)).collect())
-                .await?;
+            bookmarks.refresh().await?;
+            // Otherwise, a consumer with other areas has changed the sink during the replay.
+            if !bookmarks.have_other_areas() {
+                let behind = self
+                    .positions
+                    .iter()
+                    .filter(|(id, at)| bookmarks.reached(**id) < at.end);
+                bookmarks
+                    .set(behind.map(|(id, at)| (*id, at.start..at.end)).collect())
+                    .await?;
+            }
         }
         if let Some(notice) = self.notice_at_end(parts, report).filter(|_| job.until_end) {
             parts.status.notices.give(notice);
@@ -121,59 +124,53 @@ impl RunStart {
     }
 }
 
-/// Reads the bookmarks of the sink. Gives a sink of an earlier release its first ones, and resets
-/// those that a replay with other areas makes wrong.
-async fn open_bookmarks(parts: &JobParts, group: &Positions) -> Result<Option<Bookmarks>, Fault> {
+/// Reads the bookmarks of the sink. Also returns why the sink is behind its group, if it is.
+async fn open_bookmarks(
+    parts: &JobParts,
+    group: &Positions,
+) -> Result<Option<(Bookmarks, Shortfall)>, Fault> {
     let JobParts {
         job, input, sink, ..
     } = parts;
-    let selected = digests(&job.areas, job.is_clipping);
+    let areas = combined(&digests(&job.areas, job.is_clipping));
     let starts = group.iter().map(|(id, at)| (*id, at.start)).collect();
-    let opened = Bookmarks::open(
-        Arc::clone(sink),
-        input.identity.clone(),
-        combined(&selected),
-        starts,
-    );
+    let opened = Bookmarks::open(Arc::clone(sink), input.identity.clone(), areas, starts);
     let Some(bookmarks) = opened.await? else {
         return Ok(None);
     };
-    // Earlier releases stored only the areas for which the sink has all that its group has read.
-    let filled = sink.areas().await?.map(BTreeSet::from_iter);
-    let is_filled = filled.as_ref() == Some(&selected);
-    let is_replay = job.replay.is_some();
-    if is_replay && bookmarks.have_other_areas() {
-        let reset = bookmarks
-            .all()
-            .into_iter()
-            .map(|mark| (mark.partition, mark.first..0));
-        bookmarks.set(reset.collect()).await?;
-    } else if !is_replay && bookmarks.all().is_empty() && (is_filled || job.trusts_group) {
-        let read = group.iter().map(|(id, at)| (*id, 0..at.next - at.missed));
-        bookmarks.set(read.collect()).await?;
-    }
-    // They must not be trusted a second time, or after changes with other areas.
-    if filled.is_some_and(|filled| !filled.is_empty()) && !(is_replay && is_filled) {
-        sink.store_areas(Vec::new()).await?;
-    }
-    Ok(Some(if is_replay {
-        bookmarks.of_replay()
-    } else {
-        bookmarks
-    }))
-}
-
-/// Returns why a sink is behind its group.
-async fn shortfall(parts: &JobParts, bookmarks: &Bookmarks) -> Result<Shortfall, Fault> {
-    Ok(if bookmarks.have_other_areas() {
+    let cause = if bookmarks.have_other_areas() {
         Shortfall::NewAreas
     } else if !bookmarks.all().is_empty() {
         Shortfall::OlderSink
-    } else if parts.sink.areas().await?.is_some() {
-        Shortfall::NewAreas
+    } else if sink.areas().await?.is_some() || !sink.features(0).await?.is_empty() {
+        Shortfall::NoBookmarks
     } else {
         Shortfall::NewSink
-    })
+    };
+    let is_replay = job.replay.is_some();
+    let ranges: Vec<_> = match cause {
+        // The replay changes the sink with its own areas.
+        Shortfall::NewAreas if is_replay => {
+            let all = bookmarks.all().into_iter();
+            all.map(|mark| (mark.partition, mark.first..0)).collect()
+        }
+        Shortfall::NewSink | Shortfall::NoBookmarks if job.trusts_group && !is_replay => {
+            let read = group.iter().map(|(id, at)| (*id, 0..at.next - at.missed));
+            read.collect()
+        }
+        // The sink may have read records that the topic has deleted, and may wait for their redrive.
+        Shortfall::NoBookmarks => group.keys().map(|id| (*id, 0..0)).collect(),
+        _ => Vec::new(),
+    };
+    if !ranges.is_empty() {
+        bookmarks.set(ranges).await?;
+    }
+    let bookmarks = if is_replay {
+        bookmarks.of_replay()
+    } else {
+        bookmarks
+    };
+    Ok(Some((bookmarks, cause)))
 }
 
 /// Returns the digests of the areas. With clipping, they are inverted, so that a sink with whole

@@ -212,15 +212,13 @@ impl PublishJob {
         if let Some(name) = &properties.name {
             add_topic(&store, &listed_name(name, properties.cluster.as_deref())).await?;
         }
+        let named = history::name(connection, self.run, &self.settings.run);
         let (work, run) = match self.input {
-            JobInput::Sources(sources) => {
-                let run = history::name(connection, self.run, &self.settings.run).await?;
-                (PublishWork::Sources(sources), run)
+            JobInput::Sources(sources) => (PublishWork::Sources(sources), named.await?),
+            JobInput::Nothing => {
+                let sources = SourceList(Box::new(std::iter::empty()));
+                (PublishWork::Sources(sources), named.await?)
             }
-            JobInput::Nothing => (
-                PublishWork::Sources(SourceList(Box::new(std::iter::empty()))),
-                None,
-            ),
             #[cfg(feature = "kafka")]
             JobInput::Topic(source) => {
                 let opened = source.open(connection, properties.max_record_bytes).await?;
@@ -233,7 +231,7 @@ impl PublishJob {
         };
         settings.run = run.unwrap_or(settings.run);
         let deletions = Deletions {
-            connection: self.connection,
+            connection: connection.clone(),
             store: Arc::clone(&store),
             writer: deletions::SentFeatures::new(writer, self.deletes_missing),
             form: settings.form,
@@ -257,7 +255,7 @@ impl PublishJob {
                 id,
                 limits::FEATURE_ID_BYTES,
             )
-            .map_err(|fault| Fault::configuration(fault.detail).about(Setting::Delete))?;
+            .map_err(|fault| fault.about(Setting::Delete))?;
         }
         match &self.input {
             JobInput::Nothing if self.deletes_missing => Err(Fault::configuration(

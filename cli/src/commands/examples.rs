@@ -15,7 +15,7 @@ pub(super) const PUBLISH: &str = "Examples:
 pub(super) const CONSUME: &str = "Examples:
   geoclaim consume --local data --aoi=5,45,11,48 --sink alps.gpkg --until-end
   geoclaim consume --aoi areas.geojson --sink postgres://me@localhost/gis
-  geoclaim consume --aoi areas.geojson --sink new.gpkg --from-start --compare old.gpkg";
+  geoclaim consume --aoi areas.geojson --sink kafka:alps --from-start";
 
 pub(super) const EXTENT: &str = "Examples:
   geoclaim extent countries.geojson";

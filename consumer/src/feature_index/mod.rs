@@ -108,20 +108,12 @@ struct IndexState {
     discarded: DiscardedEvents,
     /// Features with an event that was discarded before, and now meets an area.
     reentered: HashSet<u64, ByHash>,
-    /// Whether the consumer reads records that it has read before.
-    reads_again: bool,
 }
 
 impl FeatureIndex {
     /// Sets the maximum number of traces of discarded events.
     pub(crate) fn remember_at_most(&self, events: usize) {
         self.inner().discarded.set_capacity(events);
-    }
-
-    /// Declares that the consumer reads records again. A trace without a position is then taken for
-    /// that of the record itself.
-    pub(crate) fn read_again(&self) {
-        self.inner().reads_again = true;
     }
 
     /// Locks the index for decisions on many events.
@@ -213,11 +205,10 @@ impl FeatureLookup<'_> {
             last = hash(feature);
             inner.known.insert(last);
         }
-        for event in traces(event_id, last) {
-            if inner.discarded.has(event) {
-                inner.discarded.add(DiscardedEvent::Entered(event));
-                inner.reentered.insert(last);
-            }
+        let event = trace(event_id, last);
+        if inner.discarded.has(event) {
+            inner.discarded.add(DiscardedEvent::Entered(event));
+            inner.reentered.insert(last);
         }
     }
 
@@ -242,15 +233,12 @@ impl FeatureLookup<'_> {
             last = hash(feature);
             may_be_held |= inner.known.contains(&last);
         }
-        let traces @ [event, _] = traces(event_id, last);
+        let event = trace(event_id, last);
         let first = Sighting::at(position);
         if may_be_held {
-            let is_new_record = !inner.reads_again;
             return version.is_none()
                 && !inner.reentered.contains(&last)
-                && traces
-                    .iter()
-                    .any(|trace| inner.discarded.is_repeated(*trace, first, is_new_record));
+                && inner.discarded.is_repeated(event, first);
         }
         inner.discarded.add(match version {
             Some(version) => DiscardedEvent::Version {
@@ -267,12 +255,10 @@ impl FeatureLookup<'_> {
     }
 }
 
-/// Returns the hashes by which an event can be remembered. The first one is of the event id and the
-/// feature, because two features can share an event id. Notes of older releases contain the second
-/// one, of the event id alone.
-fn traces(event_id: &[u8], feature: u64) -> [u64; 2] {
-    let event = hash(event_id);
-    [event.rotate_left(1) ^ feature, event]
+/// Returns the hash by which an event is remembered. It includes the feature, because two features
+/// can share an event id.
+fn trace(event_id: &[u8], feature: u64) -> u64 {
+    hash(event_id).rotate_left(1) ^ feature
 }
 
 #[cfg(test)]

@@ -45,14 +45,12 @@ fn an_exit_counts_at_its_first_record() {
 }
 
 #[test]
-fn a_trace_without_a_position_hides_no_exit_from_a_replay() {
-    let note = [&[0][..], &traces(b"out", hash("f"))[0].to_le_bytes()].concat();
+fn a_trace_without_a_position_hides_no_exit() {
+    let note = [&[0][..], &trace(b"out", hash("f")).to_le_bytes()].concat();
     let features = FeatureIndex::default();
     features.remember_at_most(10);
     features.recall(&note);
     features.known().enter([&b"f"[..]]);
-    assert!(features.known().discards([&b"f"[..]], b"out", None, &at(1)));
-    features.read_again();
     assert!(!features.known().discards([&b"f"[..]], b"out", None, &at(1)));
 }
 

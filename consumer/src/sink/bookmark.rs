@@ -30,7 +30,8 @@ impl Bookmark {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct BookmarkMove {
-    /// The new bookmark. A stored one keeps its `first` if that is lower.
+    /// The new bookmark. A stored one keeps its `first` if that is lower. It also keeps a higher
+    /// `next` if the move goes forward from above 0, because a former owner can be late.
     pub to: Bookmark,
     /// Offset up to which the sink must have the records already, with the same areas. With 0, the
     /// sink need not have a bookmark.

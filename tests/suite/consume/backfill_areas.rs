@@ -112,8 +112,8 @@ fn the_topic_is_read_again_for_areas_that_came_later() {
     let on = consume(&place, folder, &["-e"]).report();
     assert_eq!(
         (&on["consumed"], &on["applied"]),
-        (&1.into(), &1.into()),
-        "the group must continue at its old offsets: {on}"
+        (&6.into(), &1.into()),
+        "a replay of some areas leaves the bookmarks at the start: {on}"
     );
 
     let fresh = consume(

@@ -143,7 +143,6 @@ async fn a_wrong_setting_is_named_and_nothing_is_created() {
             Setting::InlineLimit,
         ),
         (data.publish(points(&[])).run(""), Setting::Run),
-        (data.delete([""]), Setting::Delete),
         (data.delete(["a"]).delete_missing(), Setting::DeleteMissing),
     ] {
         let fault = job.await.unwrap_err();
@@ -152,6 +151,8 @@ async fn a_wrong_setting_is_named_and_nothing_is_created() {
             (FaultKind::Configuration, vec![setting])
         );
     }
+    let fault = data.delete([""]).await.unwrap_err();
+    assert_eq!(fault.settings(), [Setting::Delete]);
     assert!(!folder.path().join("data").exists());
 }
 

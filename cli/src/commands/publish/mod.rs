@@ -102,7 +102,7 @@ struct DeletionArgs {
     delete_missing: bool,
     /// With --delete-missing, delete nothing if more features than this are missing: a number, or a
     /// share such as 10% [default: no limit, and a warning above 50%]
-    #[arg(long, value_name = "N|N%")]
+    #[arg(long, value_name = "N|N%", requires = "delete_missing")]
     max_delete: Option<DeleteLimit>,
 }
 

@@ -8,7 +8,10 @@ use rdkafka::{
 };
 
 use super::partitions::PartitionTable;
-use crate::{kafka::progress::committed, stream::SourceItem};
+use crate::{kafka::progress::committed, stream::SourceItem, telemetry};
+
+/// Number of requests for the offsets of the group.
+const ATTEMPTS: usize = 3;
 
 /// Sets the offsets in `assigned` at which the keeper of the positions is behind the group. The
 /// client then starts there.
@@ -21,22 +24,24 @@ pub(super) fn choose<C: ConsumerContext>(
     let Some(keeper) = prefilter.keeper().filter(|_| assigned.count() > 0) else {
         return;
     };
-    // If the broker does not answer, the keeper decides alone.
-    let group =
-        committed(consumer, assigned).inspect_err(|fault| crate::telemetry::kafka_retried(fault));
+    let ask = |_| {
+        committed(consumer, assigned)
+            .inspect_err(|fault| telemetry::kafka_retried(fault))
+            .ok()
+    };
+    let group = (0..ATTEMPTS).find_map(ask);
     for mut element in assigned.elements() {
         let id = element.partition();
         let of_group = group
             .as_ref()
-            .ok()
             .and_then(|group| group.find_partition(element.topic(), id));
         let committed = match of_group.map(|found| found.offset()) {
             Some(Offset::Offset(next)) => next,
-            Some(_) => 0,
-            None => i64::MAX,
+            _ => 0,
         };
         let start = keeper.start(id, committed);
-        if start < committed {
+        // Without an answer, the topic may have been recreated, and only its beginning is safe.
+        if start < committed || group.is_none() {
             table.start_at(id, start);
             // With the offset 0, the client would report expired records as a loss.
             let offset = if start == 0 {

@@ -91,15 +91,11 @@ impl DiscardedEvents {
         self.events.contains_key(&event)
     }
 
-    /// Returns whether a record repeats a discarded event from an earlier record. If the trace has
-    /// no position, returns `default`.
-    pub(super) fn is_repeated(&mut self, event: u64, record: Sighting, default: bool) -> bool {
+    /// Returns whether a record repeats a discarded event from an earlier record. A trace without a
+    /// position can be that of the record itself.
+    pub(super) fn is_repeated(&mut self, event: u64, record: Sighting) -> bool {
         self.index();
-        match self.latest(event) {
-            Some(DiscardedEvent::Seen { first, .. }) => first.is_before(record),
-            Some(_) => default,
-            None => false,
-        }
+        matches!(self.latest(event), Some(DiscardedEvent::Seen { first, .. }) if first.is_before(record))
     }
 
     /// Returns whether an event of the feature was discarded that first appeared after this record.

@@ -38,7 +38,8 @@ pub(super) fn store(
     const STORE: &str = "INSERT INTO geoclaim_bookmarks SELECT ?1, ?2, ?3, ?4, ?5, ?6
       WHERE ?7 = 0 OR EXISTS (SELECT 1 FROM geoclaim_bookmarks
         WHERE consumer = ?1 AND topic = ?2 AND partition = ?3 AND areas = ?6 AND next_offset >= ?7)
-      ON CONFLICT DO UPDATE SET first_offset = min(first_offset, ?4), next_offset = ?5, areas = ?6";
+      ON CONFLICT DO UPDATE SET first_offset = min(first_offset, ?4), areas = ?6,
+        next_offset = CASE WHEN ?7 > 0 AND ?5 > ?7 THEN max(next_offset, ?5) ELSE ?5 END";
     let transaction = connection.transaction_with_behavior(TransactionBehavior::Immediate)?;
     for BookmarkMove { to, from } in moves {
         let values = params![

@@ -194,9 +194,7 @@ impl Sink for GeoPackageSink {
         let (consumer, topic) = (Arc::clone(&self.settings.consumer), topic.to_owned());
         let store =
             move |connection: &mut _| bookmarks::store(connection, &consumer, &topic, &moves);
-        let moved = self.file.with(store).await;
-        self.file.merge_log_when_idle();
-        moved
+        self.file.with(store).await
     }
 
     async fn forget(&self, older_than: Duration, most: u32) -> Result<u64, Fault> {

@@ -35,7 +35,8 @@ pub(super) async fn store(
       SELECT $1::text, $2::text, $3::integer, $4::bigint, $5::bigint, $6::bigint
       WHERE $7::bigint = 0 OR EXISTS (SELECT FROM geoclaim_bookmarks WHERE consumer = $1 AND topic = $2 AND partition = $3)
       ON CONFLICT (consumer, topic, partition) DO UPDATE
-        SET first_offset = least(stored.first_offset, $4), next_offset = $5, areas = $6
+        SET first_offset = least(stored.first_offset, $4), areas = $6,
+          next_offset = CASE WHEN $7 > 0 AND $5 > $7 THEN greatest(stored.next_offset, $5) ELSE $5 END
         WHERE $7 = 0 OR (stored.areas = $6 AND stored.next_offset >= $7)";
     let transaction = client.transaction().await?;
     let statement = transaction.prepare(STORE).await?;
