@@ -270,9 +270,16 @@ impl ObjectStore for FaultyStore {
     }
 }
 
-/// Returns the number of objects in a store.
+/// Returns the number of objects in a store, without the histories of named runs.
+///
+/// # Panics
+/// If the store cannot be listed.
 pub async fn objects(store: &Arc<dyn ObjectStore>) -> usize {
-    store.list(None).count().await
+    let is_history = |meta: &ObjectMeta| meta.location.as_ref().starts_with("runs/");
+    let all = store.list(None).collect::<Vec<_>>().await.into_iter();
+    all.map(|meta| meta.expect("the store lists"))
+        .filter(|meta| !is_history(meta))
+        .count()
 }
 
 /// Writes an object, and replaces an existing one.

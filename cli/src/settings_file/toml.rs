@@ -449,7 +449,10 @@ mod tests {
         );
         assert!(has("consume.concurrency: invalid value"), "{mistakes:#?}");
         assert!(has("consume.aoi: a box has 4 numbers"), "{mistakes:#?}");
-        assert!(has("consume.sink: cannot use --sink"), "{mistakes:#?}");
+        assert!(
+            has("consume.sink: cannot use the sink: unknown kind"),
+            "{mistakes:#?}"
+        );
         assert!(has("[possible values: text, json]"), "{mistakes:#?}");
         assert!(has("[consum]: there is no such command"), "{mistakes:#?}");
         assert!(

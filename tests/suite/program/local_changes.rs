@@ -322,7 +322,7 @@ fn an_empty_file_deletes_nothing_and_says_so() {
     let run = machine.run(&args, r#"{"type":"FeatureCollection","features":[]}"#);
     assert_eq!(run.code(), 1);
     assert!(
-        run.stderr.contains("the files have no features"),
+        run.stderr.contains("the input has no features"),
         "{}",
         run.stderr
     );

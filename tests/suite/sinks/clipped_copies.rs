@@ -178,7 +178,7 @@ async fn is_never_taken_for_the_output(store: Store) {
         store.put(&path, damage.clone().into()).await.unwrap();
         let refused = apply(&skip).await;
         assert!(
-            matches!(&refused, Effect::Rejected(why) if why.contains("set existing to overwrite")),
+            matches!(&refused, Effect::Rejected(why) if why.contains("or overwrite it")),
             "{refused:?}"
         );
         assert_eq!(
