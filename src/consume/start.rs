@@ -20,6 +20,8 @@ type Positions = BTreeMap<i32, GroupPosition>;
 pub(super) struct RunStart {
     /// `None` if the sink keeps no bookmarks.
     pub(super) bookmarks: Option<Arc<Bookmarks>>,
+    /// Whether the sink has data from before its bookmarks.
+    is_older: bool,
     /// Where the run starts in each partition.
     positions: Positions,
 }
@@ -78,6 +80,7 @@ impl RunStart {
         }
         Ok(Self {
             bookmarks: bookmarks.map(Arc::new),
+            is_older: cause == Some(Shortfall::NoBookmarks),
             positions,
         })
     }
@@ -92,12 +95,13 @@ impl RunStart {
             bookmarks.refresh().await?;
             // Otherwise, a consumer with other areas has changed the sink during the replay.
             if !bookmarks.have_other_areas() {
+                let first = |at: &GroupPosition| if self.is_older { 0 } else { at.start };
                 let behind = self
                     .positions
                     .iter()
                     .filter(|(id, at)| bookmarks.reached(**id) < at.end);
                 bookmarks
-                    .set(behind.map(|(id, at)| (*id, at.start..at.end)).collect())
+                    .set(behind.map(|(id, at)| (*id, first(at)..at.end)).collect())
                     .await?;
             }
         }
@@ -132,17 +136,21 @@ async fn open_bookmarks(
     let JobParts {
         job, input, sink, ..
     } = parts;
-    let areas = combined(&digests(&job.areas, job.is_clipping));
+    let selected = digests(&job.areas, job.is_clipping);
+    let areas = combined(&selected);
     let starts = group.iter().map(|(id, at)| (*id, at.start)).collect();
     let opened = Bookmarks::open(Arc::clone(sink), input.identity.clone(), areas, starts);
     let Some(bookmarks) = opened.await? else {
         return Ok(None);
     };
+    // Earlier releases stored only the areas for which the sink has all that its group has read.
+    let filled = sink.areas().await?.map(BTreeSet::from_iter);
+    let is_filled = filled.as_ref() == Some(&selected);
     let cause = if bookmarks.have_other_areas() {
         Shortfall::NewAreas
     } else if !bookmarks.all().is_empty() {
         Shortfall::OlderSink
-    } else if sink.areas().await?.is_some() || !sink.features(0).await?.is_empty() {
+    } else if filled.is_some() || !sink.features(0).await?.is_empty() {
         Shortfall::NoBookmarks
     } else {
         Shortfall::NewSink
@@ -154,16 +162,23 @@ async fn open_bookmarks(
             let all = bookmarks.all().into_iter();
             all.map(|mark| (mark.partition, mark.first..0)).collect()
         }
-        Shortfall::NewSink | Shortfall::NoBookmarks if job.trusts_group && !is_replay => {
+        Shortfall::NewSink | Shortfall::NoBookmarks
+            if (is_filled || job.trusts_group) && !is_replay =>
+        {
             let read = group.iter().map(|(id, at)| (*id, 0..at.next - at.missed));
             read.collect()
         }
+        Shortfall::NoBookmarks if is_filled => Vec::new(),
         // The sink may have read records that the topic has deleted, and may wait for their redrive.
         Shortfall::NoBookmarks => group.keys().map(|id| (*id, 0..0)).collect(),
         _ => Vec::new(),
     };
     if !ranges.is_empty() {
         bookmarks.set(ranges).await?;
+    }
+    // These areas must not vouch for another topic, or for a sink with changes of other areas.
+    if filled.is_some_and(|filled| !filled.is_empty()) && !bookmarks.all().is_empty() {
+        sink.store_areas(Vec::new()).await?;
     }
     let bookmarks = if is_replay {
         bookmarks.of_replay()

@@ -200,7 +200,7 @@ pub trait Sink: Send + Sync + std::fmt::Debug {
     }
 
     /// Stores the digests of the areas whose features the sink has. [Bookmarks](Sink::bookmarks)
-    /// supersede them: only earlier releases call this. Default: does nothing.
+    /// supersede them: a consumer reads the digests only to continue a sink that has none. Default: does nothing.
     ///
     /// # Errors
     /// Returns an error if nothing was stored.

@@ -376,7 +376,7 @@ fn a_ledger_that_would_forget_too_early_is_refused_at_the_start() {
         b"",
     );
     assert!(
-        without.code() == 2 && without.stderr.contains("need a sink that stores features"),
+        without.code() == 2 && without.stderr.contains("needs a sink that stores features"),
         "{}",
         without.stderr
     );
