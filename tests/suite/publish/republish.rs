@@ -211,6 +211,8 @@ async fn records_at_the_same_offsets_of_a_recreated_topic_are_new_events() {
     topic
         .write([("a".into(), Some(point("a", 50.0, 1.0)))])
         .await;
-    assert_eq!(topic.run(&[]).report()["published"], 1);
-    assert_eq!(topic.consume("40,0,60,2"), ["a"]);
+    // The broker removes the offsets of the first group only some time after the topic.
+    topic.run(&["--from-group", &topic.input]);
+    let [old, new] = topic.envelopes().try_into().unwrap();
+    assert_ne!(old.event_id, new.event_id);
 }
