@@ -47,7 +47,7 @@ pub(crate) struct SettingsFile {
 }
 
 /// One setting: where it stands in the file, and its option and value.
-struct Setting<'a> {
+struct FileSetting<'a> {
     place: String,
     argument: &'a Arg,
     value: &'a Value,
@@ -126,7 +126,7 @@ impl SettingsFile {
             .iter()
             .any(|setting| setting.argument.get_long() == Some("brokers"));
         let replaced = super::env::replaced(&args, has_brokers);
-        let is_free = |setting: &Setting<'_>| {
+        let is_free = |setting: &FileSetting<'_>| {
             let variable = match setting.argument.get_long() {
                 Some("kafka-property") => Some(KAFKA_PROPERTIES.as_ref()),
                 _ => setting.argument.get_env(),
@@ -156,29 +156,29 @@ impl SettingsFile {
 
     /// Returns the settings that apply to a command. Those of its table come last, and replace the
     /// general ones.
-    fn settings<'a>(&'a self, command: &'a Command) -> Vec<Setting<'a>> {
+    fn settings<'a>(&'a self, command: &'a Command) -> Vec<FileSetting<'a>> {
         let own = self.table.get(command.get_name()).and_then(Value::as_table);
         let is_own =
             |key: &str| command.get_name() == "load" && OWN_SETTINGS_OF_LOAD.contains(&key);
         let own = own.into_iter().flatten();
         let own = own.filter_map(|(key, value)| {
-            Some(Setting {
+            Some(FileSetting {
                 place: format!("{}.{key}", command.get_name()),
                 argument: argument(command, key)?,
                 value,
             })
         });
-        let own: Vec<Setting<'a>> = own.collect();
+        let own: Vec<FileSetting<'a>> = own.collect();
         let general = self.table.iter().filter_map(|(key, value)| {
             let argument = general_argument(command, key)?;
             let is_replaced = own.iter().any(|setting| setting.argument == argument);
-            (!value.is_table() && !is_replaced && !is_own(key)).then(|| Setting {
+            (!value.is_table() && !is_replaced && !is_own(key)).then(|| FileSetting {
                 place: key.clone(),
                 argument,
                 value,
             })
         });
-        let mut settings: Vec<Setting<'a>> = general.collect();
+        let mut settings: Vec<FileSetting<'a>> = general.collect();
         settings.extend(own);
         settings
     }
@@ -297,8 +297,8 @@ fn takes_value(argument: &Arg) -> bool {
 }
 
 /// Returns why a value is invalid, if it is. Parses it like an option.
-fn problem(command: &Command, setting: &Setting<'_>) -> Option<String> {
-    let Setting {
+fn problem(command: &Command, setting: &FileSetting<'_>) -> Option<String> {
+    let FileSetting {
         argument, value, ..
     } = setting;
     let is_flag = !takes_value(argument);

@@ -42,7 +42,7 @@ use tokio_postgres::Transaction;
 use super::{Bookmark, BookmarkMove, Change, Effect, Features, MatchedEnvelope, OnLeft, Sink, wkb};
 use crate::postgres::{Database, fault_of};
 use write::BatchSettings;
-use write::Connection;
+use write::PreparedConnection;
 
 /// Statements that an embedding application adds to the transaction of each batch.
 #[async_trait]
@@ -72,7 +72,7 @@ pub struct PostgisSink {
     statements: Option<Arc<dyn PostgisHook>>,
     spool: Spool,
     /// `None` after the connection is lost, until the next use.
-    connection: Mutex<Option<Connection>>,
+    connection: Mutex<Option<PreparedConnection>>,
 }
 
 impl PostgisSink {
@@ -88,7 +88,7 @@ impl PostgisSink {
         let mut first = database.connect().await?;
         schema::prepare(&mut first).await?;
         columns::migrate(&mut first).await?;
-        let connection = Connection::ready(first).await?;
+        let connection = PreparedConnection::ready(first).await?;
         let consumer = consumer.into();
         Ok(Self {
             database,
@@ -158,11 +158,13 @@ impl PostgisSink {
     /// Returns the open connection, or connects again.
     async fn connected<'a>(
         &self,
-        slot: &'a mut Option<Connection>,
-    ) -> Result<&'a mut Connection, Fault> {
-        match slot.take().filter(Connection::is_open) {
+        slot: &'a mut Option<PreparedConnection>,
+    ) -> Result<&'a mut PreparedConnection, Fault> {
+        match slot.take().filter(PreparedConnection::is_open) {
             Some(open) => Ok(slot.insert(open)),
-            None => Ok(slot.insert(Connection::ready(self.database.connect().await?).await?)),
+            None => {
+                Ok(slot.insert(PreparedConnection::ready(self.database.connect().await?).await?))
+            }
         }
     }
 

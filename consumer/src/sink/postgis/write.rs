@@ -29,12 +29,12 @@ use crate::{
 
 /// Connection with its prepared statements.
 #[derive(Debug)]
-pub(super) struct Connection {
+pub(super) struct PreparedConnection {
     pub(super) client: Client,
     pub(super) prepared: PreparedStatements,
 }
 
-impl Connection {
+impl PreparedConnection {
     /// Prepares the statements. The tables must exist.
     pub(super) async fn ready(client: Client) -> Result<Self, Fault> {
         let unusable = |error| cannot("use the tables", &error);
@@ -300,7 +300,7 @@ fn digest_of(row: &Row, column: usize) -> Result<Option<AreaSetDigest>, tokio_po
 
 /// Returns for each event whether the ledger has it and its body would change nothing.
 pub(super) async fn has_applied(
-    Connection { client, prepared }: &Connection,
+    PreparedConnection { client, prepared }: &PreparedConnection,
     consumer: &str,
     events: &[MatchedEnvelope],
 ) -> Result<Vec<bool>, tokio_postgres::Error> {
