@@ -5,15 +5,13 @@ use std::{
     time::Duration,
 };
 
+use object_store::path::Path;
+use url::Url;
 #[cfg(feature = "cloud")]
 use {
     super::{Retries, cloud},
-    object_store::{
-        path::Path,
-        signer::{Method, Signer},
-    },
+    object_store::signer::{Method, Signer},
     std::sync::Arc,
-    url::Url,
 };
 
 use super::location::StoreLocation;
@@ -23,6 +21,9 @@ use crate::{Fault, Timestamp};
 
 /// Maximum validity of a signed URL in S3 and Google Cloud Storage: seven days.
 pub const LONGEST_URL: Duration = Duration::from_secs(7 * 24 * 3_600);
+
+/// Error for a signed URL of a local store.
+const NO_URLS: &str = "cannot sign a URL: a local store has no URLs; read the file instead";
 
 /// Rule by which a bucket deletes bodies automatically.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -167,11 +168,7 @@ impl Bucket {
             )));
         }
         let (signer, prefix): (&dyn Signer, &Path) = match &self.0 {
-            Provider::Local(_) | Provider::Memory => {
-                return Err(Fault::configuration(
-                    "cannot sign a URL: a local store has no URLs; read the file instead",
-                ));
-            }
+            Provider::Local(_) | Provider::Memory => return Err(Fault::configuration(NO_URLS)),
             #[cfg(feature = "aws")]
             Provider::S3(s3) => (s3.signer(), s3.prefix()),
             #[cfg(feature = "cloud")]
@@ -182,5 +179,11 @@ impl Bucket {
             .signed_url(Method::GET, &whole, expires_in)
             .await
             .map_err(Fault::from)
+    }
+
+    /// Returns an error: without a client for a cloud, each store is local.
+    #[cfg(not(feature = "cloud"))]
+    pub async fn presign(&self, _key: &Path, _expires_in: Duration) -> Result<Url, Fault> {
+        Err(Fault::configuration(NO_URLS))
     }
 }
