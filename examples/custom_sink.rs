@@ -16,7 +16,8 @@ use geoclaim::{
     stream::MemoryTopic,
 };
 
-/// Prints a line for each feature that enters or leaves.
+/// Prints a line for each feature that enters or leaves. To learn of features that entered in an
+/// earlier run, a sink also implements `Sink::features`.
 #[derive(Debug)]
 struct Alerts;
 

@@ -215,7 +215,8 @@ impl fmt::Display for Notice {
                     Shortfall::NewAreas => "the areas or the clipping have changed",
                     Shortfall::OlderSink => "the sink is behind its consumer group",
                 };
-                format!("{cause}; reading {events} events again")
+                let what = if *events == 1 { "event" } else { "events" };
+ format!("{cause}; reading {events} {what} again")
             }
             Self::AreasLoaded { file, areas } => format!("loaded {areas} areas from {file}"),
             Self::AreasKept { file, cause } => format!("cannot reload areas from {file}: {cause}; keeping the previous areas"),

@@ -79,7 +79,7 @@ impl Deletions {
     fn check_limit(&self, deleted: u64, existing: u64) -> Result<(), Fault> {
         match self.limit {
             Some(limit) if !limit.allows(deleted, existing) => Err(Fault::malformed(format!(
-                "cannot delete missing features: the input lacks {deleted} of {existing}, and the limit is {limit}; check that the input is whole, or raise the limit"
+                "cannot delete missing features: the input lacks {deleted} of {existing}, and the limit is {limit}; the input itself is published; check that it is whole, or raise the limit"
             ))
             .about(Setting::MaxDelete)),
             None if deleted * 2 > existing => {

@@ -173,6 +173,13 @@ fn not_published(report: &PublishReport, first: &Problem) -> Fault {
         ProblemKind::Failed => FaultKind::Unavailable,
         ProblemKind::NoId | ProblemKind::Invalid => FaultKind::Malformed,
     };
+    // A source that cannot be opened has no place.
+    if first.place == Default::default() {
+        return Fault::new(
+            kind,
+            format!("cannot publish {}: {}", first.source, first.problem),
+        );
+    }
     let count = report.rejected + report.failed;
     let read = report.read;
     Fault::new(
