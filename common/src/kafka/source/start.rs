@@ -26,7 +26,7 @@ pub(super) fn choose<C: ConsumerContext>(
     };
     let ask = |_| {
         committed(consumer, assigned)
-            .inspect_err(|fault| telemetry::kafka_retried(fault))
+            .inspect_err(telemetry::kafka_retried)
             .ok()
     };
     let group = (0..ATTEMPTS).find_map(ask);
