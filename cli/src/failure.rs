@@ -50,6 +50,9 @@ fn option(setting: Setting) -> &'static str {
         Setting::MaxShare => "--max-share",
         Setting::Lifecycle => "--body-lifecycle",
         Setting::SpoolDirectory => "--spool",
+        Setting::Layer => "--layer",
+        Setting::Resend => "--resend",
+        Setting::DeclareComplete => "--declare-complete",
         other => other.name(),
     }
 }

@@ -108,6 +108,12 @@ settings! {
     Lifecycle = "lifecycle",
     /// Directory for the temporary lists of a sweep.
     SpoolDirectory = "spool_directory",
+    /// Layer or table of a sink.
+    Layer = "layer",
+    /// Whether a publisher also sends unchanged features.
+    Resend = "resend",
+    /// Whether a snapshot is declared to have all features.
+    DeclareComplete = "declare_complete",
 }
 
 /// Text before the first name.

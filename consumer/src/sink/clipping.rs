@@ -20,7 +20,7 @@ use geoclaim_geometry::{extent::measure, geojson::BodyCrs};
 
 use super::{
     Bookmark, BookmarkMove, Change, ChangeKind, Effect, FeatureState, Features, MatchedEnvelope,
-    Sink, encoded_twice,
+    Replica, Sink, encoded_twice,
 };
 use crate::{
     areas::AreaSetDigest,
@@ -253,6 +253,10 @@ impl Sink for ClippingSink {
 
     async fn move_bookmarks(&self, topic: &str, moves: Vec<BookmarkMove>) -> Result<bool, Fault> {
         self.sink.move_bookmarks(topic, moves).await
+    }
+
+    fn replica(&self) -> Option<&dyn Replica> {
+        self.sink.replica()
     }
 
     async fn forget(&self, older_than: Duration, most: u32) -> Result<u64, Fault> {

@@ -26,6 +26,7 @@ pub mod object;
 mod order;
 #[cfg(feature = "postgis")]
 pub mod postgis;
+mod replica;
 pub mod side_effect;
 #[cfg(any(feature = "gpkg", feature = "postgis"))]
 mod wkb;
@@ -39,6 +40,7 @@ pub use bookmark::{Bookmark, BookmarkMove};
 pub use change::{Change, ChangeKind, Effect, FeatureState, MatchedEnvelope, OnLeft};
 pub use emit::Emit;
 pub use lines::LineSink;
+pub use replica::{CopyEntry, CopyPhase, CopyStatus, Difference, Replica};
 
 pub use crate::feature_index::Features;
 
@@ -227,6 +229,13 @@ pub trait Sink: Send + Sync + std::fmt::Debug {
         Ok(true)
     }
 
+    /// Returns the sink as a replica, which a consumer compares with the state of the topic whenever
+    /// events alone cannot keep it right. A replica must keep [bookmarks](Sink::bookmarks). Default:
+    /// `None`.
+    fn replica(&self) -> Option<&dyn Replica> {
+        None
+    }
+
     /// Deletes up to `most` ledger entries that are older than `older_than` by the sink's clock.
     /// Returns the number of deleted entries; fewer than `most` means that none are left. Default:
     /// does nothing.
@@ -311,6 +320,10 @@ impl Sink for Arc<dyn Sink> {
 
     async fn move_bookmarks(&self, topic: &str, moves: Vec<BookmarkMove>) -> Result<bool, Fault> {
         (**self).move_bookmarks(topic, moves).await
+    }
+
+    fn replica(&self) -> Option<&dyn Replica> {
+        (**self).replica()
     }
 
     async fn forget(&self, older_than: Duration, most: u32) -> Result<u64, Fault> {
