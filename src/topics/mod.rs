@@ -2,6 +2,7 @@
 
 #[cfg(feature = "gpkg")]
 mod local;
+mod log;
 
 use std::{collections::BTreeMap, ops::ControlFlow, sync::Arc};
 
@@ -18,6 +19,7 @@ use tokio::sync::mpsc;
 
 #[cfg(feature = "gpkg")]
 pub use local::LocalDirectory;
+pub(crate) use log::LogSpan;
 
 /// Function that reads the position of a group in each partition. It blocks.
 pub type ReadPositions = Arc<dyn Fn() -> Result<BTreeMap<i32, GroupPosition>, Fault> + Send + Sync>;
@@ -78,11 +80,22 @@ impl TopicPlace {
 
     /// Opens a writer for a topic. A missing Kafka topic is created if `new_partitions` is given,
     /// and a missing local topic always.
-    #[cfg_attr(not(feature = "kafka"), allow(unused_variables))]
     pub async fn writer(
         &self,
         topic: &str,
         new_partitions: Option<usize>,
+    ) -> Result<Arc<dyn EnvelopeWriter>, Fault> {
+        self.writer_of_new(topic, new_partitions, false).await
+    }
+
+    /// Opens a writer as [`TopicPlace::writer`] does. With `is_kept_forever`, the broker deletes no
+    /// record of a topic that this call creates.
+    #[cfg_attr(not(feature = "kafka"), allow(unused_variables))]
+    pub(crate) async fn writer_of_new(
+        &self,
+        topic: &str,
+        new_partitions: Option<usize>,
+        is_kept_forever: bool,
     ) -> Result<Arc<dyn EnvelopeWriter>, Fault> {
         let place = self.clone();
         let topic = topic.to_owned();
@@ -91,10 +104,12 @@ impl TopicPlace {
             Self::Local(directory) => Ok(Arc::new(directory.create(&topic)?.writer()?) as _),
             #[cfg(feature = "kafka")]
             Self::Kafka(kafka) => {
+                let limits = ["retention.ms", "retention.bytes"].into_iter();
+                let lifted = limits.filter(|_| is_kept_forever);
                 let new = || match new_partitions {
                     Some(partitions) => Ok(NewTopic {
                         partitions,
-                        ..NewTopic::default()
+                        settings: lifted.map(|name| (name.into(), "-1".into())).collect(),
                     }),
                     None => Err(Fault::configuration(format!(
                         "cannot publish: topic {topic} does not exist at {}; create it, or let the publisher create it",

@@ -6,9 +6,8 @@ use rdkafka::{Message, consumer::BaseConsumer, error::KafkaError};
 
 use super::{
     KafkaSettings,
-    contact::REQUEST_TIMEOUT,
     fault::fault_of,
-    reader::{assign_all, readable_partitions, stuck},
+    reader::{assign_all, poll, readable_partitions, stuck},
     topics::watermarks,
     unreadable,
 };
@@ -57,7 +56,7 @@ pub fn bounds(
         );
     }
     while !open.is_empty() {
-        match consumer.poll(REQUEST_TIMEOUT) {
+        match poll(&consumer) {
             None => return Err(stuck(topic, &open)),
             Some(Err(KafkaError::PartitionEOF(partition))) => drop(open.remove(&partition)),
             // Skip unreadable records. The next readable record gives the time.

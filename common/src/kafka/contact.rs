@@ -43,7 +43,7 @@ const STARTING: Duration = Duration::from_secs(5);
 const FIRST_ANSWER: Duration = Duration::from_millis(500);
 
 /// Client context that keeps the reason why a broker refuses the connection.
-struct KafkaErrorLog {
+pub(super) struct KafkaErrorLog {
     config: ClientConfig,
     reason: OnceLock<String>,
     /// Probable reason, from the first closed connection.
@@ -86,6 +86,16 @@ pub(super) fn metadata(
     settings: &KafkaSettings,
     topic: &str,
 ) -> Result<(Metadata, Option<String>), Fault> {
+    let (client, found) = contact(settings, topic)?;
+    // The client knows the id from the same answer.
+    Ok((found, client.client().fetch_cluster_id(Duration::ZERO)))
+}
+
+/// Does the same as [`metadata`], but returns the client for further requests.
+pub(super) fn contact(
+    settings: &KafkaSettings,
+    topic: &str,
+) -> Result<(BaseConsumer<KafkaErrorLog>, Metadata), Fault> {
     reach(settings)?;
     let mut config = settings.finish(settings.client());
     // Some reasons are only in messages of the level INFO.
@@ -106,8 +116,7 @@ pub(super) fn metadata(
         // The reasons of failed connections are in the queue of the client.
         while client.poll(Duration::ZERO).is_some() {}
         let answer = match answer {
-            // The client knows the id from the same answer.
-            Ok(found) => return Ok((found, client.client().fetch_cluster_id(Duration::ZERO))),
+            Ok(found) => return Ok((client, found)),
             Err(error) => error,
         };
         if let Some(reason) = client.context().reason.get() {

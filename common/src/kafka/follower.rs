@@ -14,8 +14,12 @@ use rdkafka::{
 };
 
 use super::{
-    DeliveredPosition, KafkaSettings, contact::REQUEST_TIMEOUT, fault::fault_of, reader::stored,
-    topics::watermarks, unreadable,
+    DeliveredPosition, KafkaSettings,
+    contact::REQUEST_TIMEOUT,
+    fault::fault_of,
+    reader::{poll, stored},
+    topics::watermarks,
+    unreadable,
 };
 use crate::{Fault, clock::Stopwatch, stream::StoredRecord, telemetry};
 
@@ -197,7 +201,7 @@ impl Follower {
         }
         self.reader.assign(&list)?;
         while !open.is_empty() {
-            match self.reader.poll(REQUEST_TIMEOUT) {
+            match poll(&self.reader) {
                 None => {
                     return Err(Fault::unavailable(format!(
                         "cannot read topic {}: no record for {} s",

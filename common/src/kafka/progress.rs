@@ -5,6 +5,7 @@ use std::{collections::BTreeMap, fmt, time::Duration};
 use rdkafka::{
     Offset, TopicPartitionList,
     consumer::{BaseConsumer, Consumer},
+    error::KafkaResult,
     types::RDKafkaErrorCode as Code,
 };
 
@@ -109,9 +110,14 @@ pub(super) fn committed<C: rdkafka::consumer::ConsumerContext>(
     client: &BaseConsumer<C>,
     partitions: &TopicPartitionList,
 ) -> Result<TopicPartitionList, Fault> {
+    while_moving(|| client.committed_offsets(partitions.clone(), REQUEST_TIMEOUT))
+}
+
+/// Repeats a request while the group gets a new coordinator.
+pub(super) fn while_moving<T>(ask: impl Fn() -> KafkaResult<T>) -> Result<T, Fault> {
     let waiting = Stopwatch::start();
     loop {
-        match client.committed_offsets(partitions.clone(), REQUEST_TIMEOUT) {
+        match ask() {
             Err(error)
                 if error
                     .rdkafka_error_code()

@@ -9,8 +9,9 @@ use bytes::Bytes;
 use rdkafka::{
     Message, Offset, TopicPartitionList,
     consumer::{BaseConsumer, Consumer},
-    error::KafkaError,
+    error::{KafkaError, KafkaResult},
     message::BorrowedMessage,
+    types::RDKafkaErrorCode as Code,
 };
 
 use super::{
@@ -20,7 +21,7 @@ use super::{
     native,
     unreadable::{self, UnreadableRecords},
 };
-use crate::{Fault, Timestamp, stream::StoredRecord, telemetry};
+use crate::{Fault, FaultKind, Timestamp, clock::Stopwatch, stream::StoredRecord, telemetry};
 
 /// Passes each record of a topic to `visit`, up to the current end of each partition. Stops early
 /// when `visit` breaks. Records of one partition arrive in order.
@@ -72,7 +73,7 @@ fn read(
     let mut open = assign_all(&consumer, topic, partitions)?;
     let mut next: BTreeMap<i32, i64> = BTreeMap::new();
     while !open.is_empty() {
-        match consumer.poll(REQUEST_TIMEOUT) {
+        match poll(&consumer) {
             None => return Err(stuck(topic, &open)),
             // The client can report the end of a partition several times. Only the first report
             // counts.
@@ -105,6 +106,35 @@ fn read(
         )));
     }
     Ok(())
+}
+
+/// Waits for the next record, end of a partition or lasting error of a reader without a group.
+///
+/// The client also reports each failed connection, and goes on with other brokers. Such an error is
+/// returned only if nothing else arrives in time.
+pub(super) fn poll(consumer: &BaseConsumer) -> Option<KafkaResult<BorrowedMessage<'_>>> {
+    let is_passing = |error: &KafkaError| {
+        matches!(error, KafkaError::MessageConsumption(_))
+            && !unreadable::is_unreadable(error)
+            && fault_of(error).kind == FaultKind::Unavailable
+    };
+    let waiting = Stopwatch::start();
+    let mut passing = None;
+    while let Some(left) = REQUEST_TIMEOUT.checked_sub(waiting.elapsed()) {
+        match consumer.poll(left) {
+            None => {}
+            Some(Err(error)) if concerns_group(&error) => {}
+            Some(Err(error)) if is_passing(&error) => passing = Some(Err(error)),
+            polled => return polled,
+        }
+    }
+    passing
+}
+
+/// Returns whether an error only says that the client has no right for its group. The client looks
+/// for the coordinator of the group even if it never uses the group.
+pub(super) fn concerns_group(error: &KafkaError) -> bool {
+    error.rdkafka_error_code() == Some(Code::GroupAuthorizationFailed)
 }
 
 /// Returns the number of partitions of a topic, after checking that each has a leader.

@@ -8,7 +8,8 @@ use rdkafka::{
 };
 
 use super::{
-    KafkaSettings, contact::REQUEST_TIMEOUT, reader::readable_partitions, topics::watermarks,
+    KafkaSettings, contact::REQUEST_TIMEOUT, progress::while_moving, reader::readable_partitions,
+    topics::watermarks,
 };
 use crate::{Fault, Timestamp, stream::ReplayFrom};
 
@@ -26,11 +27,7 @@ pub fn begin_at(
 ) -> Result<BTreeMap<i32, i64>, Fault> {
     let partitions = readable_partitions(settings, topic)?;
     let all: BTreeSet<i32> = (0..i32::try_from(partitions).unwrap_or(i32::MAX)).collect();
-    let mut config = settings.client();
-    config
-        .set("group.id", group)
-        .set("enable.auto.commit", "false");
-    let client: BaseConsumer = settings.finish(config).create()?;
+    let client = client_of(settings, group)?;
     let mut bounds = BTreeMap::new();
     for partition in &all {
         let found = watermarks(&client, topic, *partition)?;
@@ -44,12 +41,41 @@ pub fn begin_at(
         ReplayFrom::Time(time) => at_time(&client, topic, *time, &bounds)?,
         ReplayFrom::Offsets(offsets) => at_offsets(topic, offsets, &bounds)?,
     };
+    commit(&client, topic, &begin)?;
+    Ok(begin)
+}
+
+/// Sets the offsets of a group that has no members. Blocks.
+///
+/// # Errors
+/// Returns an error if the group has members, or no broker answers.
+pub fn commit_offsets(
+    settings: &KafkaSettings,
+    topic: &str,
+    group: &str,
+    offsets: &BTreeMap<i32, i64>,
+) -> Result<(), Fault> {
+    settings.validate()?;
+    match offsets.is_empty() {
+        true => Ok(()),
+        false => commit(&client_of(settings, group)?, topic, offsets),
+    }
+}
+
+fn client_of(settings: &KafkaSettings, group: &str) -> Result<BaseConsumer, Fault> {
+    let mut config = settings.client();
+    config
+        .set("group.id", group)
+        .set("enable.auto.commit", "false");
+    Ok(settings.finish(config).create()?)
+}
+
+fn commit(client: &BaseConsumer, topic: &str, offsets: &BTreeMap<i32, i64>) -> Result<(), Fault> {
     let mut list = TopicPartitionList::new();
-    for (partition, offset) in &begin {
+    for (partition, offset) in offsets {
         list.add_partition_offset(topic, *partition, Offset::Offset(*offset))?;
     }
-    client.commit(&list, CommitMode::Sync)?;
-    Ok(begin)
+    while_moving(|| client.commit(&list, CommitMode::Sync))
 }
 
 type Watermarks = BTreeMap<i32, (i64, i64)>;

@@ -11,7 +11,7 @@ use rdkafka::{
 use super::{
     KafkaSettings,
     fault::fault_of,
-    reader::{readable_partitions, stored},
+    reader::{concerns_group, readable_partitions, stored},
     replay::at_time,
     topics::watermarks,
     unreadable,
@@ -71,6 +71,7 @@ pub fn tail_topic(
                 next.insert(message.partition(), message.offset() + 1);
                 visit(Some(stored(&message)))
             }
+            Some(Err(error)) if concerns_group(&error) => visit(None),
             Some(Err(error)) if unreadable::is_unreadable(&error) => {
                 let places = next
                     .iter()
@@ -172,6 +173,7 @@ pub fn read_record(
                 return Ok(Some(stored(&message)).filter(|record| record.offset == offset));
             }
             Some(Err(KafkaError::PartitionEOF(_))) => return Ok(None),
+            Some(Err(error)) if concerns_group(&error) => {}
             Some(Err(error)) => {
                 let fault = fault_of(&error);
                 // The client connects again after other errors.

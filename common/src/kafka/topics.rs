@@ -8,6 +8,7 @@ use rdkafka::{
     },
     client::DefaultClientContext,
     consumer::{BaseConsumer, Consumer, ConsumerContext},
+    metadata::{Metadata, MetadataTopic},
     types::RDKafkaErrorCode as Code,
 };
 
@@ -82,12 +83,15 @@ pub struct NewTopic {
 /// # Errors
 /// Returns the errors of [`topic_facts`], and an error if the topic does not exist.
 pub fn facts_of_existing(settings: &KafkaSettings, topic: &str) -> Result<TopicFacts, Fault> {
-    topic_facts(settings, topic)?.ok_or_else(|| {
-        Fault::configuration(format!(
-            "cannot read topic {topic}: it does not exist at {}; check its name",
-            settings.brokers
-        ))
-    })
+    topic_facts(settings, topic)?.ok_or_else(|| missing(settings, topic))
+}
+
+/// Returns the error for a topic that does not exist.
+pub(super) fn missing(settings: &KafkaSettings, topic: &str) -> Fault {
+    Fault::configuration(format!(
+        "cannot read topic {topic}: it does not exist at {}; check its name",
+        settings.brokers
+    ))
 }
 
 /// Asks a broker for the facts of a topic. Returns `None` if the topic does not exist. Blocks, up
@@ -97,22 +101,9 @@ pub fn facts_of_existing(settings: &KafkaSettings, topic: &str) -> Result<TopicF
 /// Returns an error if no broker answers or the broker refuses access.
 pub fn topic_facts(settings: &KafkaSettings, topic: &str) -> Result<Option<TopicFacts>, Fault> {
     let (metadata, cluster) = metadata(settings, topic)?;
-    let Some(found) = metadata.topics().iter().find(|found| found.name() == topic) else {
+    let Some(found) = described(&metadata, topic)? else {
         return Ok(None);
     };
-    match found.error().map(Code::from) {
-        None => {}
-        Some(Code::UnknownTopicOrPartition | Code::UnknownTopic) => return Ok(None),
-        Some(code) => {
-            let why = match right_for(code) {
-                Some(right) => format!("the user has no access; {right}"),
-                None => code.to_string(),
-            };
-            return Err(Fault::configuration(format!(
-                "cannot use topic {topic}: {why}"
-            )));
-        }
-    }
     let partitions = found.partitions();
     let facts = configured(settings, topic).unwrap_or_default();
     let replicas = partitions
@@ -132,6 +123,30 @@ pub fn topic_facts(settings: &KafkaSettings, topic: &str) -> Result<Option<Topic
         brokers: metadata.brokers().len(),
         ..facts
     }))
+}
+
+/// Returns what the metadata say about a topic; `None` if it does not exist.
+pub(super) fn described<'a>(
+    metadata: &'a Metadata,
+    topic: &str,
+) -> Result<Option<&'a MetadataTopic>, Fault> {
+    let Some(found) = metadata.topics().iter().find(|found| found.name() == topic) else {
+        return Ok(None);
+    };
+    match found.error().map(Code::from) {
+        None => {}
+        Some(Code::UnknownTopicOrPartition | Code::UnknownTopic) => return Ok(None),
+        Some(code) => {
+            let why = match right_for(code) {
+                Some(right) => format!("the user has no access; {right}"),
+                None => code.to_string(),
+            };
+            return Err(Fault::configuration(format!(
+                "cannot use topic {topic}: {why}"
+            )));
+        }
+    }
+    Ok(Some(found))
 }
 
 /// Returns the first offset of a partition and the offset after its last record. Retries for a new

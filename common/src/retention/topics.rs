@@ -16,6 +16,9 @@ use crate::{
     store::{Store, fault_of, layout::TOPICS},
 };
 
+/// Entry of the list that is no topic. See [`bar_old_sweeps`].
+const BARRIER: [&str; 3] = [TOPICS, "state", "needs:newer-geoclaim"];
+
 fn path(topic: &str) -> Path {
     Path::from_iter([TOPICS, topic])
 }
@@ -40,6 +43,20 @@ pub async fn add_topic(store: &Store, topic: &str) -> Result<(), Fault> {
         .map_err(Fault::from)
 }
 
+/// Makes versions of geoclaim that know no snapshots refuse to sweep the store. They would delete
+/// the bodies of snapshots. Call it before the first snapshot is written.
+///
+/// Those versions take the entry for a topic that they were not given. No topic can have its name,
+/// and they cannot remove it, because it is in a subfolder.
+///
+/// # Errors
+/// Returns the errors of the store.
+pub async fn bar_old_sweeps(store: &Store) -> Result<(), Fault> {
+    let empty = bytes::Bytes::new().into();
+    store.put(&Path::from_iter(BARRIER), empty).await?;
+    Ok(())
+}
+
 /// Removes a deleted topic from the list.
 ///
 /// # Errors
@@ -60,7 +77,8 @@ pub async fn topics(store: &Store) -> Result<BTreeSet<String>, Fault> {
     let names = objects.try_filter_map(|object| {
         // The consoles of some stores create an object for the folder itself.
         let is_folder = object.location == Path::from(TOPICS);
-        let name = object.location.filename().filter(|_| !is_folder);
+        let is_topic = !is_folder && object.location != Path::from_iter(BARRIER);
+        let name = object.location.filename().filter(|_| is_topic);
         std::future::ready(Ok(name.map(str::to_owned)))
     });
     names.try_collect().await.map_err(Fault::from)
@@ -75,6 +93,7 @@ mod tests {
     async fn topics_are_listed_by_name_until_they_are_removed() {
         let store = open("memory://").unwrap();
         store.put(&Path::from(TOPICS), "".into()).await.unwrap();
+        bar_old_sweeps(&store).await.unwrap();
         for topic in ["features", "features", "a.b-c_D.dead-letters"] {
             add_topic(&store, topic).await.unwrap();
         }

@@ -3,6 +3,7 @@
 //! | Folder | Content | Written by |
 //! | --- | --- | --- |
 //! | `geom/` | bodies, named by their SHA-256 | publishers |
+//! | `state/` | snapshots of topics | publishers, sweeps, `geoclaim snapshot` |
 //! | `runs/` | events of named runs | publishers |
 //! | `features/` | ids of the features that were last published to a topic | publishers |
 //! | `topics/` | names of all topics with envelopes of the store | publishers, consumers |
@@ -12,7 +13,12 @@
 //! | `jobs/` | clipped copies | consumers |
 //! | `clock/`, `self-test/` | short-lived objects of checks | all |
 
-/// All folders.
+/// Returns all folders.
+pub fn folders() -> impl Iterator<Item = &'static str> + Clone {
+    FOLDERS.into_iter().chain([STATE])
+}
+
+/// All folders except [`STATE`]. [`folders`] returns all.
 pub const FOLDERS: [&str; 10] = [
     BODIES,
     RUNS,
@@ -28,6 +34,9 @@ pub const FOLDERS: [&str; 10] = [
 
 /// Bodies.
 pub const BODIES: &str = "geom";
+
+/// Snapshots, in one folder for each topic.
+pub const STATE: &str = "state";
 
 /// Histories of named runs.
 pub const RUNS: &str = "runs";

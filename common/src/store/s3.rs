@@ -192,7 +192,7 @@ impl S3 {
             let is_ours = |upload: &ListedUpload| {
                 let key = upload.key.strip_prefix(&under);
                 let folder = key.and_then(|key| key.split('/').next());
-                folder.is_some_and(|folder| layout::FOLDERS.contains(&folder))
+                folder.is_some_and(|folder| layout::folders().any(|ours| ours == folder))
             };
             uploads.extend(page.uploads.into_iter().filter(is_ours).map(|upload| {
                 Upload {

@@ -2,19 +2,25 @@
 
 /// Keeps how far a consumer has applied each partition, independently of the consumer group.
 ///
-/// A source starts no later than the keeper says, and commits no offset that the keeper has not
+/// A source starts where the keeper says, and commits no offset that the keeper has not
 /// stored. So the offsets of the group are ahead only if the keeper has lost its positions together
 /// with the effects, and then the source reads these records again.
 ///
 /// The polling thread calls all methods.
 pub trait PositionKeeper: Send + Sync {
     /// Returns the offset at which an assigned partition starts. `committed` is the offset of the
-    /// group, or 0 without one. The result is not higher.
+    /// group, or 0 without one. The result can be lower or higher. The source passes a result above
+    /// 0 to [`Self::advance`] even if no record follows.
     fn start(&self, partition: i32, committed: i64) -> i64;
 
     /// Reports that all records before `next` are done. Returns the offset that the source may
     /// commit; `None` if there is none yet.
     fn advance(&self, partition: i32, next: i64) -> Option<i64>;
+
+    /// Reports that the topic has deleted records that the source has not read, or no longer has the
+    /// position of the source. The call precedes [`Self::advance`] for all later positions. A start
+    /// below the first offset of a partition counts too, also a start at 0.
+    fn missed(&self) {}
 
     /// Stores the reported positions. Blocks for a few seconds at most.
     fn flush(&self);

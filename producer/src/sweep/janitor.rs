@@ -17,7 +17,7 @@ use geoclaim_common::{
     Fault, Timestamp,
     store::{
         Bucket, Store, StoreClock, Upload, fault_of,
-        layout::{CLOCKS, FOLDERS, LEASES, SELF_TESTS},
+        layout::{CLOCKS, LEASES, SELF_TESTS, folders},
     },
 };
 use object_store::{Error, ObjectMeta, ObjectStore as _, ObjectStoreExt as _, path::Path};
@@ -93,7 +93,8 @@ impl Janitor {
         let mut found = Vec::new();
         // The directory can have files of other programs, too.
         let directory = self.bucket.directory().into_iter();
-        for folder in directory.flat_map(|directory| FOLDERS.map(|folder| directory.join(folder))) {
+        for folder in directory.flat_map(|directory| folders().map(|folder| directory.join(folder)))
+        {
             staging_files(&folder, &is_old, &mut found).map_err(|error| {
                 let folder = folder.display();
                 Fault::configuration(format!("cannot read {folder}: {error}; make it readable"))

@@ -6,6 +6,7 @@
     reason = "librdkafka is a C library; each block says why it is sound"
 )]
 
+mod admin;
 mod gzip;
 
 use std::{
@@ -25,6 +26,7 @@ use rdkafka::{
 };
 
 use crate::stream::Header;
+pub(super) use admin::{topic_id, topic_settings};
 pub(super) use gzip::allow_unpacked;
 
 /// Converts a timeout for librdkafka.

@@ -49,11 +49,17 @@ impl Partition {
         self.last == Some(position.offset) && self.last_time == position.timestamp
     }
 
+    /// Returns whether the client has gone back, if it delivers this offset now.
+    pub(super) fn has_passed(&self, offset: i64) -> bool {
+        let next = self.last.map(|last| last + 1).or(self.start);
+        self.rewind_to.is_none() && next.is_some_and(|next| offset < next)
+    }
+
     /// Records the offset and the timestamp of the latest polled record. Returns `false` if the
     /// caller must ignore the record, because it comes again after a rewind.
     #[must_use]
     pub(super) fn reach(&mut self, offset: i64, time: Option<Timestamp>) -> bool {
-        if self.rewind_to.is_none() && self.last.is_some_and(|last| offset <= last) {
+        if self.has_passed(offset) {
             self.restart(offset);
         }
         if self.rewind_to.is_some() {

@@ -70,6 +70,17 @@ impl PartitionTable {
     pub(super) fn start_at(&mut self, partition: i32, next: i64) {
         if let Some(partition) = self.partitions.get_mut(&partition) {
             partition.start = Some(next);
+            // The group gets this offset even if no record follows.
+            if next > 0 {
+                partition.watermark.skip(next - 1);
+            }
+        }
+    }
+
+    /// Tells the keeper of the positions that records were deleted before they were read.
+    pub(super) fn miss(&self) {
+        if let Some(keeper) = self.prefilter.keeper() {
+            keeper.missed();
         }
     }
 
@@ -108,6 +119,7 @@ impl PartitionTable {
         let gone = std::mem::take(&mut self.gone);
         let prefilter = Arc::clone(&self.prefilter);
         let mut accepted = Vec::new();
+        let mut has_gone_back = false;
         let mut decide = prefilter.burst();
         for polled in burst {
             let view = view_of(polled);
@@ -117,9 +129,11 @@ impl PartitionTable {
             let Some(partition) = partition.filter(|_| !gone.contains(&id)) else {
                 continue;
             };
-            if partition.is_repeated(&view.position)
-                || !partition.reach(offset, view.position.timestamp)
-            {
+            if partition.is_repeated(&view.position) {
+                continue;
+            }
+            has_gone_back |= partition.has_passed(offset);
+            if !partition.reach(offset, view.position.timestamp) {
                 continue;
             }
             match decide(&view) {
@@ -129,6 +143,9 @@ impl PartitionTable {
         }
         // The prefilter can hold a lock, and copying large records takes a while.
         drop(decide);
+        if has_gone_back {
+            self.miss();
+        }
         for (polled, assignment) in accepted {
             let settle = self.settle.clone();
             let (record, bytes) = copy_record(polled, self.max_value_bytes, assignment, settle);

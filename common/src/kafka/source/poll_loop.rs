@@ -249,7 +249,13 @@ impl ClientContext for GroupContext {
     /// logs this, with the facility `OFFSET`.
     fn log(&self, level: RDKafkaLogLevel, facility: &str, text: &str) {
         match (level, facility) {
-            (RDKafkaLogLevel::Warning, "OFFSET") => telemetry::records_expired(text),
+            (RDKafkaLogLevel::Warning, "OFFSET") => {
+                self.state().miss();
+                // A consumer that has read nothing yet can begin in the middle of a topic.
+                if !text.contains("(at offset 0 ") || self.state().prefilter.keeper().is_none() {
+                    telemetry::records_expired(text);
+                }
+            }
             // Errors also arrive as results of a poll.
             _ => telemetry::minor_failure("use the Kafka client", &text),
         }

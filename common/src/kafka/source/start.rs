@@ -13,7 +13,7 @@ use crate::{kafka::progress::committed, stream::SourceItem, telemetry};
 /// Number of requests for the offsets of the group.
 const ATTEMPTS: usize = 3;
 
-/// Sets the offsets in `assigned` at which the keeper of the positions is behind the group. The
+/// Sets the offsets in `assigned` at which the keeper of the positions differs from the group. The
 /// client then starts there.
 pub(super) fn choose<C: ConsumerContext>(
     consumer: &BaseConsumer<C>,
@@ -40,16 +40,11 @@ pub(super) fn choose<C: ConsumerContext>(
             _ => 0,
         };
         let start = keeper.start(id, committed);
-        // Without an answer, the topic may have been recreated, and only its beginning is safe.
-        if start < committed || group.is_none() {
+        // Without an offset, the client would begin at the first record, and not report earlier ones
+        // as deleted.
+        if start != committed || committed == 0 {
             table.start_at(id, start);
-            // With the offset 0, the client would report expired records as a loss.
-            let offset = if start == 0 {
-                Offset::Beginning
-            } else {
-                Offset::Offset(start)
-            };
-            if let Err(error) = element.set_offset(offset) {
+            if let Err(error) = element.set_offset(Offset::Offset(start)) {
                 table.send(SourceItem::Failed(error.into()));
             }
         }

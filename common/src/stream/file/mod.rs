@@ -6,8 +6,9 @@
 //!
 //! - All processes run on the machine that has the file.
 //! - The topic has one partition, and a group has one member at a time.
-//! - Records are never deleted.
+//! - Only [`FileTopic::trim`] deletes records.
 
+mod log;
 mod source;
 mod tables;
 mod writer;
@@ -15,7 +16,7 @@ mod writer;
 use std::{
     collections::BTreeMap,
     fs::{File, TryLockError},
-    ops::ControlFlow,
+    ops::{ControlFlow, Range},
     path::PathBuf,
     sync::Arc,
 };
@@ -32,7 +33,7 @@ use crate::{
     sqlite::{fault_of, file_number},
 };
 
-use tables::{SELECT, commit, connect, end, position, records_from, stored};
+use tables::{SELECT, connect, end, offsets, position, records_from, stored};
 pub use writer::FileWriter;
 
 /// The only partition.
@@ -161,11 +162,13 @@ impl FileTopic {
     /// Returns an error if the file cannot be read.
     pub fn positions(&self, group: &str) -> Result<BTreeMap<i32, GroupPosition>, Fault> {
         self.with(|connection| {
+            let committed = position(connection, group)?.unwrap_or(0);
+            let Range { start, end } = offsets(connection)?;
             let position = GroupPosition {
-                start: 0,
-                next: position(connection, group)?.unwrap_or(0),
-                end: end(connection)?,
-                missed: 0,
+                start,
+                next: committed.clamp(start, end),
+                end,
+                missed: (start - committed).max(0),
             };
             Ok(BTreeMap::from([(PARTITION, position)]))
         })
@@ -188,25 +191,27 @@ impl FileTopic {
     /// # Errors
     /// [`FaultKind::Configuration`]: another process reads as this group, or the file cannot be written.
     pub fn rewind(&self) -> Result<(), Fault> {
-        let _member = self.join()?;
-        self.with(|connection| commit(connection, &self.source.group, 0))
+        self.commit(0)
     }
 
     /// Returns the offset at which a replay starts.
-    fn begin(&self, from: &ReplayFrom) -> Result<i64, Fault> {
-        let end = self.end()?;
+    ///
+    /// # Errors
+    /// Returns an error if the file cannot be read, or the topic lacks a given offset.
+    pub fn begin(&self, from: &ReplayFrom) -> Result<i64, Fault> {
+        let Range { start, end } = self.with(|connection| offsets(connection))?;
         match from {
-            ReplayFrom::Start => Ok(0),
+            ReplayFrom::Start => Ok(start),
             ReplayFrom::Time(time) => self.with(|connection| {
                 let first = "SELECT min(record_offset) FROM geoclaim_records WHERE time >= ?1";
                 let first = connection.query_row(first, [time.as_millis()], |row| row.get(0));
                 first.map(|first: Option<i64>| first.unwrap_or(end))
             }),
-            ReplayFrom::Offsets(offsets) => self.given(offsets, end),
+            ReplayFrom::Offsets(offsets) => self.given(offsets, start, end),
         }
     }
 
-    fn given(&self, offsets: &BTreeMap<i32, i64>, end: i64) -> Result<i64, Fault> {
+    fn given(&self, offsets: &BTreeMap<i32, i64>, start: i64, end: i64) -> Result<i64, Fault> {
         let wrong = |what: String| {
             Err(Fault::configuration(format!(
                 "cannot replay topic {}: {what}",
@@ -214,10 +219,12 @@ impl FileTopic {
             )))
         };
         match offsets.first_key_value() {
-            Some((&PARTITION, offset)) if offsets.len() == 1 => match (0..=end).contains(offset) {
-                true => Ok(*offset),
-                false => wrong(format!("it has offsets 0 to {end}, not {offset}")),
-            },
+            Some((&PARTITION, offset)) if offsets.len() == 1 => {
+                match (start..=end).contains(offset) {
+                    true => Ok(*offset),
+                    false => wrong(format!("it has offsets {start} to {end}, not {offset}")),
+                }
+            }
             _ => wrong(format!("its only partition is {PARTITION}")),
         }
     }

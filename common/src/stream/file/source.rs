@@ -16,7 +16,7 @@ use tokio::sync::mpsc;
 
 use super::{
     FileTopic,
-    tables::{SELECT, commit, connect, position, stored},
+    tables::{SELECT, commit, connect, offsets, position, stored},
 };
 use crate::{
     Fault, FaultKind, Timestamp,
@@ -27,6 +27,7 @@ use crate::{
         Assignment, Decision, IncomingRecord, LogPosition, PolledSource, Prefilter, RecordView,
         SourceEnd, SourceItem, StoredRecord, Ticket, TicketResult, Watermark,
     },
+    telemetry,
 };
 
 /// Pause between two looks for new records at the end of the topic.
@@ -107,7 +108,7 @@ impl Poller {
         if let Some(keeper) = self.prefilter.keeper() {
             self.next = keeper.start(super::PARTITION, self.next);
         }
-        let polled = self.poll(stop);
+        let polled = self.begin().and_then(|()| self.poll(stop));
         self.drain();
         if let Some(keeper) = self.prefilter.keeper() {
             self.committable();
@@ -116,6 +117,32 @@ impl Poller {
         if let Err(error) = polled.and_then(|()| self.commit()) {
             let fault = fault_of(&self.topic.path, &error);
             let _ = self.events.send(SourceItem::Failed(fault));
+        }
+    }
+
+    /// Makes the first position count as done, so that it is committed even if no record follows.
+    fn begin(&mut self) -> rusqlite::Result<()> {
+        let offsets = offsets(&self.connection)?;
+        // The file is an older copy of the topic.
+        if self.next > offsets.end {
+            self.miss(offsets.start);
+            self.next = offsets.start;
+        }
+        if self.next > 0 {
+            self.watermark.skip(self.next - 1);
+        }
+        Ok(())
+    }
+
+    /// Reports that the source continues at `found`, because the topic lacks the next offset.
+    fn miss(&self, found: i64) {
+        if let Some(keeper) = self.prefilter.keeper() {
+            keeper.missed();
+        }
+        // A consumer that has read nothing yet can begin in the middle of a topic.
+        if self.next > 0 {
+            let (topic, next) = (&self.topic.name, self.next);
+            telemetry::records_expired(&format!("{topic}: offset reset from {next} to {found}"));
         }
     }
 
@@ -181,6 +208,9 @@ impl Poller {
                         timestamp: Some(Timestamp::from_millis(row.get(1)?)),
                     },
                 };
+                if offset > self.next {
+                    self.miss(offset);
+                }
                 self.next = offset + 1;
                 if self.prefilter.decide(&view) == Decision::Skip {
                     self.watermark.skip(offset);

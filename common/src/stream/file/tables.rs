@@ -1,6 +1,6 @@
 //! Tables of a topic in an SQLite file.
 
-use std::path::Path;
+use std::{ops::Range, path::Path};
 
 use base64::{Engine as _, engine::general_purpose::STANDARD_NO_PAD as BASE64};
 use bytes::Bytes;
@@ -53,6 +53,14 @@ fn is_topic(connection: &Connection) -> rusqlite::Result<bool> {
 pub(super) fn end(connection: &Connection) -> rusqlite::Result<i64> {
     let last = "SELECT coalesce(max(record_offset) + 1, 0) FROM geoclaim_records";
     connection.query_row(last, [], |row| row.get(0))
+}
+
+/// Returns the first offset, and the offset after the last record.
+pub(super) fn offsets(connection: &Connection) -> rusqlite::Result<Range<i64>> {
+    // SQLite reads only one row for a single `min` or `max`.
+    let both = "SELECT coalesce((SELECT min(record_offset) FROM geoclaim_records), 0),
+        coalesce((SELECT max(record_offset) FROM geoclaim_records) + 1, 0)";
+    connection.query_row(both, [], |row| Ok(row.get(0)?..row.get(1)?))
 }
 
 pub(super) fn position(connection: &Connection, group: &str) -> rusqlite::Result<Option<i64>> {

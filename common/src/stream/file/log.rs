@@ -1,0 +1,97 @@
+//! Offsets of a topic in a file: reading a range of them, and deleting the oldest.
+
+use std::ops::Range;
+
+use rusqlite::OptionalExtension as _;
+
+use super::{
+    FileTopic,
+    tables::{SELECT, commit, connect, offsets, stored},
+};
+use crate::{Fault, Timestamp, sqlite::fault_of, stream::StoredRecord};
+
+/// Maximum size of the remaining records for which the file is rewritten after trimming, in bytes.
+/// Writers must wait meanwhile. A larger file keeps its size, and reuses the free space.
+const REWRITE_BYTES: i64 = 64 << 20;
+
+impl FileTopic {
+    /// Returns the id of the topic, its first offset, and the offset after its last record.
+    ///
+    /// # Errors
+    /// Returns an error if the file cannot be read.
+    pub fn extent(&self) -> Result<(String, Range<i64>), Fault> {
+        self.with(|connection| {
+            let id = connection.query_row("SELECT id FROM geoclaim_topic", [], |row| row.get(0))?;
+            Ok((id, offsets(connection)?))
+        })
+    }
+
+    /// Passes the records with these offsets to `visit`, in order. Blocks.
+    ///
+    /// # Errors
+    /// Returns the error of `visit`. [`crate::FaultKind::Unavailable`]: the topic does not have all
+    /// of these offsets.
+    pub fn read_range(
+        &self,
+        mut range: Range<i64>,
+        visit: &mut dyn FnMut(StoredRecord) -> Result<(), Fault>,
+    ) -> Result<(), Fault> {
+        let fault = |error| fault_of(&self.path, &error);
+        let connection = connect(&self.path)?;
+        let select = format!("{SELECT} ORDER BY record_offset");
+        let mut select = connection.prepare(&select).map_err(fault)?;
+        let mut records = select.query_map([range.start], stored).map_err(fault)?;
+        range.try_for_each(|offset| match records.next().transpose().map_err(fault)? {
+            Some(record) if record.offset == offset => visit(record),
+            _ => Err(Fault::unavailable(format!(
+                "cannot read topic {}: records were deleted before they were read; try again",
+                self.name
+            ))),
+        })
+    }
+
+    /// Sets the offset of the group.
+    ///
+    /// # Errors
+    /// [`crate::FaultKind::Configuration`]: another process reads as this group, or the file cannot
+    /// be written.
+    pub fn commit(&self, next: i64) -> Result<(), Fault> {
+        let _member = self.join()?;
+        self.with(|connection| commit(connection, &self.source.group, next))
+    }
+
+    /// Returns the time of the oldest record; `None` if the topic is empty.
+    ///
+    /// # Errors
+    /// Returns an error if the file cannot be read.
+    pub fn earliest(&self) -> Result<Option<Timestamp>, Fault> {
+        let first = "SELECT time FROM geoclaim_records ORDER BY time LIMIT 1";
+        let time = self.with(|connection| {
+            let time = connection.query_row(first, [], |row| row.get(0));
+            time.optional()
+        })?;
+        Ok(time.map(Timestamp::from_millis))
+    }
+
+    /// Deletes the records before an offset, and returns their number. Always keeps the last record,
+    /// because the next offset follows from it.
+    ///
+    /// # Errors
+    /// Returns an error if the file cannot be written.
+    pub fn trim(&self, before: i64) -> Result<u64, Fault> {
+        self.with(|connection| {
+            let delete = "DELETE FROM geoclaim_records
+                WHERE record_offset < min(?1, (SELECT max(record_offset) FROM geoclaim_records))";
+            let deleted = connection.execute(delete, [before])?;
+            let number =
+                |name| connection.pragma_query_value(None, name, |row| row.get::<_, i64>(0));
+            let free = number("freelist_count")?;
+            let used = number("page_count")? - free;
+            if deleted > 0 && free > used && used * number("page_size")? <= REWRITE_BYTES {
+                // A busy file or a full disk leaves the free space in the file, which is harmless.
+                let _ = connection.execute_batch("VACUUM");
+            }
+            Ok(deleted as u64)
+        })
+    }
+}
