@@ -213,6 +213,12 @@ impl AttributeColumns {
         changes
     }
 
+    /// Returns whether one of these properties has no column, and would get one.
+    pub(super) fn would_add(&self, attributes: &BTreeMap<String, Attribute>, most: usize) -> bool {
+        let changes = self.changes(attributes, most);
+        changes.iter().any(|change| change.before.is_none())
+    }
+
     /// Adds a change that the database has made.
     pub(super) fn accept(&mut self, change: ColumnChange) {
         self.taken.insert(change.column.name.to_lowercase());

@@ -11,6 +11,8 @@
 
 #[cfg(any(feature = "gpkg", feature = "postgis"))]
 mod attributes;
+#[cfg(any(feature = "gpkg", feature = "postgis"))]
+mod binding;
 mod bookmark;
 mod change;
 #[cfg(feature = "clip")]
@@ -24,6 +26,8 @@ pub mod lines;
 #[cfg(feature = "objects")]
 pub mod object;
 mod order;
+#[cfg(any(feature = "gpkg", feature = "postgis"))]
+mod overrule;
 #[cfg(feature = "postgis")]
 pub mod postgis;
 mod replica;

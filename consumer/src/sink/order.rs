@@ -39,6 +39,17 @@ pub(super) enum ApplyDecision {
     Stale,
 }
 
+/// Decides like [`decide_by_ledger`]. The last event of a feature counts as recorded even if the
+/// ledger has forgotten it, because an unchanged feature can be sent again at any time.
+pub(super) fn decide(
+    change: &Change,
+    last_change: Option<&LastChange>,
+    is_recorded: bool,
+) -> ApplyDecision {
+    let is_last = || last_change.is_some_and(|last| last.is_of(&change.event_id));
+    decide_by_ledger(change, last_change, is_recorded || is_last())
+}
+
 /// Decides what to do with a change. `last_change` is the last accepted change of its feature, and
 /// `is_recorded` is whether the ledger contains its event.
 ///
@@ -48,7 +59,7 @@ pub(super) enum ApplyDecision {
 ///
 /// A recorded event is applied again only if it is the feature's last event and the areas changed
 /// in between. The same event can then make the feature enter or leave, or clip it to other areas.
-pub(super) fn decide(
+pub(super) fn decide_by_ledger(
     change: &Change,
     last_change: Option<&LastChange>,
     is_recorded: bool,
@@ -61,7 +72,7 @@ pub(super) fn decide(
         };
     };
     if is_recorded {
-        let is_last = last_change.event == hash(&change.event_id);
+        let is_last = last_change.is_of(&change.event_id);
         return match (&change.kind, last_change.is_held) {
             (ChangeKind::Upsert(state), true)
                 if is_last && state.clipped_to != last_change.clipped_to =>
@@ -123,6 +134,11 @@ pub(super) fn effect_of(
 }
 
 impl LastChange {
+    /// Returns whether this event made the change.
+    pub(super) fn is_of(&self, event_id: &str) -> bool {
+        self.event == hash(event_id)
+    }
+
     /// Returns the feature's last change after `change` has been applied.
     pub(super) fn after(change: &Change, before: Option<&Self>) -> Self {
         Self {
@@ -198,6 +214,17 @@ mod tests {
             verdict(leave("e", Some(6), 12), true),
             ApplyDecision::Duplicate
         );
+    }
+
+    #[test]
+    fn the_last_event_is_a_duplicate_after_the_ledger_has_forgotten_it() {
+        for version in [None, Some(5)] {
+            let last = LastChange::after(&leave("last", version, 10), None);
+            assert_eq!(
+                decide(&leave("last", version, 99), Some(&last), false),
+                ApplyDecision::Duplicate
+            );
+        }
     }
 
     #[test]

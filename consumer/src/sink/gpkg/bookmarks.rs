@@ -2,7 +2,8 @@
 
 use rusqlite::{Connection, Result, TransactionBehavior, params};
 
-use crate::sink::{Bookmark, BookmarkMove};
+use super::replica::is_fenced;
+use crate::sink::{Bookmark, BookmarkMove, binding::Binding};
 
 /// How far each consumer has read each partition, and with which areas.
 pub(super) const TABLE: &str = "
@@ -28,10 +29,12 @@ pub(super) fn read(connection: &Connection, consumer: &str, topic: &str) -> Resu
         .collect()
 }
 
-/// Stores all bookmarks, or none if one of them does not continue the stored one.
+/// Stores all bookmarks, or none if one of them does not continue the stored one or the sink is
+/// fenced.
 pub(super) fn store(
     connection: &mut Connection,
     consumer: &str,
+    binding: Option<Binding>,
     topic: &str,
     moves: &[BookmarkMove],
 ) -> Result<bool> {
@@ -41,6 +44,9 @@ pub(super) fn store(
       ON CONFLICT DO UPDATE SET first_offset = min(first_offset, ?4), areas = ?6,
         next_offset = CASE WHEN ?7 > 0 AND ?5 > ?7 THEN max(next_offset, ?5) ELSE ?5 END";
     let transaction = connection.transaction_with_behavior(TransactionBehavior::Immediate)?;
+    if is_fenced(&transaction, consumer, binding)? {
+        return Ok(false);
+    }
     for BookmarkMove { to, from } in moves {
         let values = params![
             consumer,

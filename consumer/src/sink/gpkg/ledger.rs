@@ -15,16 +15,48 @@ use crate::{
     },
 };
 
-/// Returns whether the ledger has an event.
+/// Returns whether the ledger has an event. The feature's last change `last` counts after the ledger
+/// has forgotten it, unless it is the work of another consumer.
 pub(super) fn is_recorded(
     connection: &Connection,
     consumer: &str,
     event_id: &str,
     feature_id: &str,
+    last: Option<&LastChange>,
 ) -> Result<bool> {
+    const OWN: &str =
+        "SELECT 1 FROM geoclaim_ledger WHERE consumer = ?1 AND event_id = ?2 AND feature_id = ?3";
+    // Steps from one consumer to the next, because the key begins with the consumer.
+    const ANY: &str = "WITH RECURSIVE names (name) AS (SELECT min(consumer) FROM geoclaim_ledger
+        UNION ALL SELECT (SELECT min(consumer) FROM geoclaim_ledger WHERE consumer > name) FROM names WHERE name IS NOT NULL)
+      SELECT 1 FROM names CROSS JOIN geoclaim_ledger ON consumer = name AND event_id = ?1 AND feature_id = ?2";
+    if connection
+        .prepare_cached(OWN)?
+        .exists([consumer, event_id, feature_id])?
+    {
+        return Ok(true);
+    }
+    Ok(last.is_some_and(|last| last.is_of(event_id))
+        && !connection
+            .prepare_cached(ANY)?
+            .exists([event_id, feature_id])?)
+}
+
+/// Records the event of a change. An entry that exists gets the outcome only if `replaces` is set.
+pub(super) fn record(
+    connection: &Connection,
+    consumer: &str,
+    change: &Change,
+    outcome: &str,
+    replaces: bool,
+) -> Result<()> {
     connection
-        .prepare_cached("SELECT 1 FROM geoclaim_ledger WHERE consumer = ?1 AND event_id = ?2 AND feature_id = ?3")?
-        .exists([consumer, event_id, feature_id])
+        .prepare_cached(
+            "INSERT INTO geoclaim_ledger (consumer, event_id, feature_id, outcome) VALUES (?1, ?2, ?3, ?4)
+             ON CONFLICT (consumer, event_id, feature_id) DO UPDATE SET outcome = excluded.outcome WHERE ?5",
+        )?
+        .execute(params![consumer, change.event_id, change.feature_id, outcome, replaces])
+        .map(drop)
 }
 
 /// Returns whether the ledger has the event of an envelope, and its body would change nothing.
@@ -38,10 +70,10 @@ pub(super) fn has_applied(
         feature_id,
         ..
     } = &event.envelope;
-    if !is_recorded(connection, consumer, event_id, feature_id)? {
+    let last = last_change(connection, feature_id)?;
+    if !is_recorded(connection, consumer, event_id, feature_id, last.as_ref())? {
         return Ok(false);
     }
-    let last = last_change(connection, feature_id)?;
     Ok(is_settled(
         event,
         last.map(|last| (last.event, last.near_areas)),
@@ -78,6 +110,7 @@ pub(super) fn store_last_change(
     connection: &Connection,
     change: &Change,
     last_change: &LastChange,
+    dataset: Option<i64>,
 ) -> Result<()> {
     let LogPosition {
         partition,
@@ -89,15 +122,16 @@ pub(super) fn store_last_change(
     connection
         .prepare_cached(
             "INSERT INTO geoclaim_features
-               (feature_id, event_id, version, held, partition, record_offset, record_time, near_areas, versioned)
-             VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9)
+               (feature_id, event_id, version, held, partition, record_offset, record_time, near_areas, versioned, dataset)
+             VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9, ?10)
              ON CONFLICT (feature_id) DO UPDATE SET event_id = excluded.event_id, version = excluded.version,
                held = excluded.held, partition = excluded.partition, record_offset = excluded.record_offset,
-               record_time = excluded.record_time, near_areas = excluded.near_areas, versioned = excluded.versioned",
+               record_time = excluded.record_time, near_areas = excluded.near_areas, versioned = excluded.versioned,
+               dataset = excluded.dataset",
         )?
         .execute(params![
             change.feature_id, change.event_id, last_change.version, last_change.is_held, partition, offset, time, near_areas,
-            last_change.is_versioned
+            last_change.is_versioned, dataset
         ])?;
     Ok(())
 }

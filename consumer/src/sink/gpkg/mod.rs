@@ -6,10 +6,13 @@
 //! can be copied.
 
 mod bookmarks;
+mod compare;
 mod functions;
 mod geometry;
 mod layer;
 mod ledger;
+mod replica;
+mod row;
 mod schema;
 mod table;
 mod write;
@@ -22,10 +25,16 @@ use std::{
 
 use async_trait::async_trait;
 use geoclaim_common::{Fault, Spool, sqlite::SqliteFile, telemetry};
+use parking_lot::Mutex;
 pub use rusqlite;
 use rusqlite::Transaction;
 
-use super::{Bookmark, BookmarkMove, Change, Effect, Features, MatchedEnvelope, OnLeft, Sink, wkb};
+use super::{
+    Bookmark, BookmarkMove, Change, Effect, Features, MatchedEnvelope, OnLeft, Replica, Sink,
+    binding::{Binding, fenced},
+    overrule::WriteMode,
+    wkb,
+};
 use write::WriteSettings;
 
 pub use geometry::gpkg_geometry;
@@ -56,6 +65,7 @@ pub trait GeoPackageHook: Send + Sync + std::fmt::Debug {
 pub struct GeoPackageSink {
     file: SqliteFile,
     settings: WriteSettings,
+    binding: Mutex<Option<Binding>>,
 }
 
 impl GeoPackageSink {
@@ -69,6 +79,7 @@ impl GeoPackageSink {
         let file = SqliteFile::open(path.as_ref(), schema::is_ours, schema::prepare)?;
         Ok(Self {
             file,
+            binding: Mutex::default(),
             settings: WriteSettings {
                 consumer: consumer.into(),
                 on_left: OnLeft::default(),
@@ -113,6 +124,16 @@ impl GeoPackageSink {
             .with(move |connection| ledger::other_consumer(connection, &consumer))
             .await
     }
+
+    async fn write(&self, batch: Arc<Vec<Change>>, mode: WriteMode) -> Result<Vec<Effect>, Fault> {
+        let (settings, binding) = (self.settings.clone(), *self.binding.lock());
+        let applied = self
+            .file
+            .with(move |connection| write::apply(connection, &settings, binding, &batch, mode))
+            .await;
+        self.file.merge_log_when_idle();
+        applied?.ok_or_else(fenced)
+    }
 }
 
 #[async_trait]
@@ -129,13 +150,7 @@ impl Sink for GeoPackageSink {
     }
 
     async fn apply(&self, batch: Arc<Vec<Change>>) -> Result<Vec<Effect>, Fault> {
-        let settings = self.settings.clone();
-        let applied = self
-            .file
-            .with(move |connection| write::apply(connection, &settings, &batch))
-            .await;
-        self.file.merge_log_when_idle();
-        applied
+        self.write(batch, WriteMode::Apply).await
     }
 
     async fn has_applied(&self, events: Arc<Vec<MatchedEnvelope>>) -> Result<Vec<bool>, Fault> {
@@ -192,9 +207,15 @@ impl Sink for GeoPackageSink {
 
     async fn move_bookmarks(&self, topic: &str, moves: Vec<BookmarkMove>) -> Result<bool, Fault> {
         let (consumer, topic) = (Arc::clone(&self.settings.consumer), topic.to_owned());
-        let store =
-            move |connection: &mut _| bookmarks::store(connection, &consumer, &topic, &moves);
+        let binding = *self.binding.lock();
+        let store = move |connection: &mut _| {
+            bookmarks::store(connection, &consumer, binding, &topic, &moves)
+        };
         self.file.with(store).await
+    }
+
+    fn replica(&self) -> Option<&dyn Replica> {
+        Some(self)
     }
 
     async fn forget(&self, older_than: Duration, most: u32) -> Result<u64, Fault> {

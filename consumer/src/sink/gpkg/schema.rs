@@ -3,7 +3,7 @@
 use geoclaim_common::sqlite::{is_empty_or_has, merge_log};
 use rusqlite::{Connection, Result, TransactionBehavior};
 
-use super::{bookmarks, functions, layer::LayerType, table};
+use super::{bookmarks, functions, layer::LayerType, replica, table};
 
 /// "GPKG", the SQLite application id of a GeoPackage.
 const APPLICATION_ID: i32 = 0x4750_4b47;
@@ -89,6 +89,9 @@ ALTER TABLE geoclaim_features ADD COLUMN versioned INTEGER NOT NULL DEFAULT 1;
 UPDATE geoclaim_features SET versioned = held;
 ";
 
+/// Adds the dataset of each last change.
+const DATASET: &str = "ALTER TABLE geoclaim_features ADD COLUMN dataset INTEGER";
+
 /// Renames the column of a property with the name `clipped_to`, because the sink uses this name for
 /// a column of its own.
 const FREE_CLIPPED_TO: &str = "UPDATE geoclaim_columns SET column_name = 'clipped_to (property)' WHERE column_name = 'clipped_to' COLLATE NOCASE";
@@ -106,6 +109,8 @@ pub(super) fn is_ours(connection: &Connection) -> Result<bool> {
 /// Creates missing tables and migrates old ones.
 pub(super) fn prepare(connection: &mut Connection) -> Result<()> {
     connection.pragma_update(None, "cache_size", -8_000)?;
+    // A batch uses more statements than the default of 16.
+    connection.set_prepared_statement_cache_capacity(40);
     functions::register(connection)?;
     // Immediate: if two processes open a new file together, only one creates the tables.
     let transaction = connection.transaction_with_behavior(TransactionBehavior::Immediate)?;
@@ -125,6 +130,7 @@ pub(super) fn prepare(connection: &mut Connection) -> Result<()> {
     }
     transaction.execute_batch(AREAS)?;
     transaction.execute_batch(bookmarks::TABLE)?;
+    transaction.execute_batch(replica::TABLE)?;
     if !transaction.column_exists(None, "features", "clipped_to")? {
         transaction.execute_batch(CLIPPED_TO)?;
     }
@@ -133,6 +139,9 @@ pub(super) fn prepare(connection: &mut Connection) -> Result<()> {
     }
     if !transaction.column_exists(None, "geoclaim_features", "versioned")? {
         transaction.execute_batch(VERSIONED)?;
+    }
+    if !transaction.column_exists(None, "geoclaim_features", "dataset")? {
+        transaction.execute_batch(DATASET)?;
     }
     if !has(&transaction, "table", "geoclaim_columns")? {
         table::migrate(&transaction)?;

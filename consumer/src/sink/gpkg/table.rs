@@ -15,7 +15,7 @@ use crate::sink::attributes::{
 };
 
 /// Maximum number of attribute columns. SQLite allows 2,000 columns.
-const MAX_COLUMNS: usize = 1_500;
+pub(super) const MAX_COLUMNS: usize = 1_500;
 
 /// Columns of the properties. The file lists them, so that a property keeps its column.
 const TABLE: &str = "CREATE TABLE geoclaim_columns (
@@ -60,6 +60,10 @@ impl<'t> FeatureTable<'t> {
 
     pub(super) fn transaction(&self) -> &'t Transaction<'t> {
         self.transaction
+    }
+
+    pub(super) fn columns(&self) -> &AttributeColumns {
+        &self.columns
     }
 
     /// Returns the attribute columns after the transaction.
@@ -121,9 +125,11 @@ fn statements(columns: &AttributeColumns) -> [String; 2] {
     ]
 }
 
-fn load(connection: &Connection) -> Result<AttributeColumns> {
-    let mut columns =
-        connection.prepare_cached("SELECT property, column_name, type FROM geoclaim_columns")?;
+/// Reads the columns, without those that another program has renamed or deleted.
+pub(super) fn load(connection: &Connection) -> Result<AttributeColumns> {
+    let columns = "SELECT property, column_name, type FROM geoclaim_columns
+       WHERE column_name COLLATE NOCASE IN (SELECT name FROM pragma_table_xinfo('features'))";
+    let mut columns = connection.prepare_cached(columns)?;
     let columns = columns.query_map([], |row| {
         let column = AttributeColumn {
             name: row.get(1)?,
@@ -249,7 +255,7 @@ fn indexes(connection: &Connection, column: &str) -> Result<Vec<(String, String)
 }
 
 /// Returns the value of each column. A column without a value that fits is null.
-fn values(
+pub(super) fn values(
     columns: &AttributeColumns,
     attributes: &BTreeMap<String, Attribute>,
 ) -> impl Iterator<Item = Value> {

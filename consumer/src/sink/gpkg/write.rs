@@ -1,33 +1,28 @@
-//! Writes a batch in one transaction.
+//! Writes a batch in one transaction, or compares it with the rows.
 
-use std::{
-    io,
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering},
-    },
+use std::sync::{
+    Arc,
+    atomic::{AtomicBool, Ordering},
 };
 
 use geoclaim_common::Spool;
 use parking_lot::Mutex;
-use rusqlite::{Connection, Result, Transaction, TransactionBehavior, ffi, params, types::Value};
+use rusqlite::{Connection, Result, Transaction, TransactionBehavior, params};
 
 use super::{
     GeoPackageHook,
-    geometry::encode,
-    ledger,
-    table::{FIXED, FeatureTable},
+    compare::stored_row,
+    ledger, replica,
+    row::{FeatureRow, WantedRow, areas_of},
+    table::{self, FeatureTable},
 };
 use crate::sink::{
-    Change, ChangeKind, Effect, FeatureState, OnLeft,
+    Change, ChangeKind, Difference, Effect, OnLeft,
     attributes::AttributeColumns,
-    order::{ApplyDecision, LastChange, decide},
-    wkb::Wkb,
+    binding::Binding,
+    order::{ApplyDecision, LastChange, decide_by_ledger},
+    overrule::WriteMode,
 };
-
-/// Maximum length of a geometry blob, in bytes. A row of SQLite can have 1,000,000,000 bytes; the
-/// rest is for the properties.
-const MAX_BLOB_BYTES: usize = 900_000_000;
 
 /// Settings of the sink, and the state that its batches share.
 #[derive(Clone, Debug)]
@@ -43,103 +38,141 @@ pub(super) struct WriteSettings {
     pub(super) spool: Spool,
 }
 
-/// Applies a batch in order and records it in the ledger. The transaction is immediate, because a
-/// deferred transaction that has already read cannot wait for another writer.
+/// Applies a batch in order and records it in the ledger. Returns `None` if the sink is fenced. The
+/// transaction is immediate, because a deferred transaction that has already read cannot wait for
+/// another writer.
 pub(super) fn apply(
     connection: &mut Connection,
     settings: &WriteSettings,
+    binding: Option<Binding>,
     batch: &[Change],
-) -> Result<Vec<Effect>> {
+    mode: WriteMode,
+) -> Result<Option<Vec<Effect>>> {
     let transaction = connection.transaction_with_behavior(TransactionBehavior::Immediate)?;
+    if replica::is_fenced(&transaction, &settings.consumer, binding)? {
+        return Ok(None);
+    }
+    let dataset = binding.map(|binding| binding.dataset);
     let mut columns = settings.columns.lock();
     let mut table = FeatureTable::open(&transaction, &columns)?;
+    let write_one = match mode {
+        WriteMode::Apply => apply_one,
+        WriteMode::Overrule => overrule_one,
+    };
     let effects = batch
         .iter()
-        .map(|change| apply_one(&mut table, settings, change))
+        .map(|change| write_one(&mut table, settings, dataset, change))
         .collect::<Result<Vec<_>>>()?;
     *columns = table.into_columns();
     if let Some(statements) = &settings.statements {
         statements.run(&transaction, batch, &effects)?;
     }
+    let is_rejected = |effect: &Effect| matches!(effect, Effect::Rejected(_));
+    if let Some(dataset) = dataset.filter(|_| effects.iter().any(is_rejected)) {
+        replica::doubt(&transaction, &settings.consumer, dataset)?;
+    }
     transaction.commit()?;
-    Ok(effects)
+    Ok(Some(effects))
+}
+
+/// Returns how the rows differ from a batch. The transaction only reads, and sees one state of the
+/// rows and their columns.
+pub(super) fn differences(
+    connection: &mut Connection,
+    settings: &WriteSettings,
+    batch: &[Change],
+) -> Result<Vec<Option<Difference>>> {
+    let transaction = connection.transaction()?;
+    let columns = table::load(&transaction)?.refusing_as(&settings.columns.lock());
+    let difference = |change: &Change| {
+        let wanted = WantedRow::of(change, change.version, &settings.spool)?;
+        let stored = stored_row(&transaction, &columns, &change.feature_id, wanted.row())?;
+        Ok(stored.difference(change, settings.on_left))
+    };
+    batch.iter().map(difference).collect()
 }
 
 fn apply_one(
     table: &mut FeatureTable<'_>,
     settings: &WriteSettings,
+    dataset: Option<i64>,
     change: &Change,
 ) -> Result<Effect> {
     let consumer = &*settings.consumer;
     let transaction = table.transaction();
+    let (event_id, feature_id) = (&change.event_id, &change.feature_id);
+    let before = ledger::last_change(transaction, feature_id)?;
     let is_recorded =
-        ledger::is_recorded(transaction, consumer, &change.event_id, &change.feature_id)?;
-    let before = ledger::last_change(transaction, &change.feature_id)?;
+        ledger::is_recorded(transaction, consumer, event_id, feature_id, before.as_ref())?;
     let after = LastChange::after(change, before.as_ref());
-    let effect = match decide(change, before.as_ref(), is_recorded) {
+    let effect = match decide_by_ledger(change, before.as_ref(), is_recorded) {
         ApplyDecision::Duplicate => return Ok(Effect::Duplicate),
         ApplyDecision::Renew => {
             renew_areas(transaction, change)?;
             if let Some(renewed) = before.and_then(|before| before.renewed(change)) {
-                ledger::store_last_change(transaction, change, &renewed)?;
+                ledger::store_last_change(transaction, change, &renewed, dataset)?;
             }
             return Ok(Effect::Duplicate);
         }
         ApplyDecision::Stale => Effect::Stale,
-        ApplyDecision::Apply => take_effect(table, settings, change, after.version)?,
+        ApplyDecision::Apply => {
+            let wanted = WantedRow::of(change, after.version, &settings.spool)?;
+            take_effect(table, settings, change, wanted)?
+        }
     };
     let outcome = effect.recorded_as().unwrap_or_default();
-    transaction
-        .prepare_cached(
-            "INSERT INTO geoclaim_ledger (consumer, event_id, feature_id, outcome) VALUES (?1, ?2, ?3, ?4)
-             ON CONFLICT (consumer, event_id, feature_id) DO UPDATE SET outcome = excluded.outcome",
-        )?
-        .execute(params![consumer, change.event_id, change.feature_id, outcome])?;
+    ledger::record(transaction, consumer, change, outcome, true)?;
     // A stale or rejected change does not replace the last accepted change.
     if !matches!(effect, Effect::Stale | Effect::Rejected(_)) {
-        ledger::store_last_change(transaction, change, &after)?;
+        ledger::store_last_change(transaction, change, &after, dataset)?;
     }
     Ok(effect)
 }
 
-/// Returns the error for a temporary file that cannot be written. The consumer retries it, as if
-/// the disk of the GeoPackage were full.
-fn full(error: io::Error) -> rusqlite::Error {
-    rusqlite::Error::SqliteFailure(ffi::Error::new(ffi::SQLITE_FULL), Some(error.to_string()))
+fn overrule_one(
+    table: &mut FeatureTable<'_>,
+    settings: &WriteSettings,
+    dataset: Option<i64>,
+    change: &Change,
+) -> Result<Effect> {
+    let transaction = table.transaction();
+    let wanted = WantedRow::of(change, change.version, &settings.spool)?;
+    let columns = table.columns();
+    let stored = stored_row(transaction, columns, &change.feature_id, wanted.row())?;
+    let differs = stored.difference(change, settings.on_left).is_some();
+    let (effect, outcome) = if differs {
+        let effect = take_effect(table, settings, change, wanted)?;
+        let outcome = effect.recorded_as().unwrap_or_default();
+        (effect, outcome)
+    } else {
+        (stored.unchanged(), stored.outcome())
+    };
+    ledger::record(transaction, &settings.consumer, change, outcome, differs)?;
+    if !matches!(effect, Effect::Rejected(_)) {
+        let after = LastChange::after(change, None);
+        ledger::store_last_change(transaction, change, &after, dataset)?;
+    }
+    Ok(effect)
 }
 
 fn take_effect(
     table: &mut FeatureTable<'_>,
     settings: &WriteSettings,
     change: &Change,
-    version: Option<i64>,
+    wanted: WantedRow<'_>,
 ) -> Result<Effect> {
-    let gone = match (&change.kind, settings.on_left) {
-        (ChangeKind::Upsert(state), _) => {
-            if let Some(why) = state.properties_flaw() {
-                return Ok(Effect::Rejected(why));
-            }
-            let encoded = encode(state, &settings.spool).map_err(full)?;
-            if encoded
-                .as_ref()
-                .is_some_and(|wkb| wkb.bytes.len() > MAX_BLOB_BYTES)
-            {
-                let why = format!(
-                    "cannot store the geometry: it needs more than {MAX_BLOB_BYTES} bytes, the limit of a GeoPackage"
-                );
-                return Ok(Effect::Rejected(why));
-            }
-            if upsert(table, change, version, state, encoded)? {
+    let gone = match (wanted, &change.kind, settings.on_left) {
+        (WantedRow::Flawed(why), ..) => return Ok(Effect::Rejected(why)),
+        (WantedRow::Row(row), ..) => {
+            if upsert(table, &row)? {
                 settings.has_shrunk.store(true, Ordering::Relaxed);
             }
             return Ok(Effect::Applied);
         }
-        (ChangeKind::Leave, OnLeft::Mark) => {
+        (WantedRow::Gone, ChangeKind::Leave, OnLeft::Mark) => {
             "UPDATE features SET left_at = strftime('%Y-%m-%dT%H:%M:%fZ','now') WHERE feature_id = ?1 AND left_at IS NULL"
         }
-        (ChangeKind::Leave, OnLeft::Remove) | (ChangeKind::Delete, _) => {
-            "DELETE FROM features WHERE feature_id = ?1"
-        }
+        (WantedRow::Gone, ..) => "DELETE FROM features WHERE feature_id = ?1",
     };
     match table
         .transaction()
@@ -165,11 +198,6 @@ fn renew_areas(transaction: &Transaction<'_>, change: &Change) -> Result<()> {
     Ok(())
 }
 
-fn areas_of(state: &FeatureState) -> String {
-    let areas: Vec<&str> = state.areas.iter().map(|id| &**id).collect();
-    serde_json::to_string(&areas).unwrap_or_default()
-}
-
 /// Updates the time of the layer's last change.
 fn touch(transaction: &Transaction<'_>) -> Result<()> {
     transaction
@@ -181,31 +209,9 @@ fn touch(transaction: &Transaction<'_>) -> Result<()> {
 }
 
 /// Inserts or replaces a feature. Returns whether it replaced one.
-fn upsert(
-    table: &mut FeatureTable<'_>,
-    change: &Change,
-    version: Option<i64>,
-    state: &FeatureState,
-    encoded: Option<Wkb>,
-) -> Result<bool> {
-    let bounds = encoded.as_ref().and_then(|wkb| wkb.bounds);
-    let geometry = encoded.map(|wkb| wkb.bytes);
-    let occurred_at = change
-        .occurred_at
-        .map(|moment| moment.to_rfc3339_with_millis());
-    let digest = state.body.claim().map(|claim| claim.digest.to_string());
-    let fixed: [Value; FIXED.len()] = [
-        change.feature_id.clone().into(),
-        state.properties().map(str::to_owned).into(),
-        areas_of(state).into(),
-        change.event_id.clone().into(),
-        version.into(),
-        occurred_at.into(),
-        digest.into(),
-        state.clipped_to.map(|digest| digest.to_string()).into(),
-    ];
-    let is_replaced = table.upsert(geometry, fixed, state.properties())?;
-    let Some([west, south, east, north]) = bounds else {
+fn upsert(table: &mut FeatureTable<'_>, row: &FeatureRow<'_>) -> Result<bool> {
+    let is_replaced = table.upsert(row.geometry(), row.fixed(), row.properties)?;
+    let Some([west, south, east, north]) = row.bounds() else {
         return Ok(is_replaced);
     };
     table

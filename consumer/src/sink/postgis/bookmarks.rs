@@ -2,7 +2,8 @@
 
 use tokio_postgres::{Client, Error, Row};
 
-use crate::sink::{Bookmark, BookmarkMove};
+use super::statements::PreparedConnection;
+use crate::sink::{Bookmark, BookmarkMove, binding::Binding};
 
 /// Returns the bookmarks of a consumer in a topic.
 pub(super) async fn read(
@@ -24,10 +25,12 @@ pub(super) async fn read(
     rows.iter().map(bookmark).collect()
 }
 
-/// Stores all bookmarks, or none if one of them does not continue the stored one.
+/// Stores all bookmarks, or none if one of them does not continue the stored one or the sink is
+/// fenced.
 pub(super) async fn store(
-    client: &mut Client,
+    PreparedConnection { client, prepared }: &mut PreparedConnection,
     consumer: &str,
+    binding: Option<Binding>,
     topic: &str,
     moves: &[BookmarkMove],
 ) -> Result<bool, Error> {
@@ -39,7 +42,11 @@ pub(super) async fn store(
           next_offset = CASE WHEN $7 > 0 AND $5 > $7 THEN greatest(stored.next_offset, $5) ELSE $5 END
         WHERE $7 = 0 OR (stored.areas = $6 AND stored.next_offset >= $7)";
     let transaction = client.transaction().await?;
-    let statement = transaction.prepare(STORE).await?;
+    let pass = prepared.fence.pass(&transaction, consumer, binding);
+    let (has_passed, statement) = futures_util::try_join!(pass, transaction.prepare(STORE))?;
+    if !has_passed {
+        return Ok(false);
+    }
     for BookmarkMove { to, from } in moves {
         let stored = transaction
             .execute(

@@ -72,6 +72,18 @@ pub(super) async fn fit(
     Ok(columns)
 }
 
+/// Returns whether one of these properties has no column, and the sink would try to add one.
+pub(super) fn would_add(columns: &AttributeColumns, properties: Option<&str>) -> bool {
+    columns.would_add(&attributes(properties), MAX_COLUMNS)
+}
+
+/// Returns whether the user may add columns.
+pub(super) async fn may_add(client: &impl GenericClient) -> Result<bool, Error> {
+    const OWNS: &str =
+        "SELECT pg_has_role(relowner, 'USAGE') FROM pg_class WHERE oid = 'features'::regclass";
+    client.query_one(OWNS, &[]).await?.try_get(0)
+}
+
 async fn add_for(
     client: &mut Client,
     columns: &mut AttributeColumns,
@@ -224,7 +236,7 @@ async fn fill(
     }
     let update = format!(
         "UPDATE features SET {} FROM (SELECT fid AS number, members::jsonb AS members
-           FROM unnest($1::bigint[], $2::text[]) AS given (fid, members)) AS given WHERE fid = number",
+           FROM unnest($1::bigint[], $2::text[]) AS given (fid, members)) AS given WHERE fid = given.number",
         sets.join(", ")
     );
     let numbers: Vec<i64> = rows.iter().map(|(fid, _)| *fid).collect();
@@ -240,6 +252,11 @@ async fn fill(
 
 /// Returns the SQL expression for the value of a column, from the result of [`values`].
 pub(super) fn expression(column: &AttributeColumn) -> String {
-    let name = column.name.replace('\'', "''");
-    format!("(members ->> '{name}')::{}", type_of(column.kind))
+    let name = literal(&column.name);
+    format!("(given.members ->> {name})::{}", type_of(column.kind))
+}
+
+/// Returns a text in single quotes, for SQL.
+pub(super) fn literal(text: &str) -> String {
+    format!("'{}'", text.replace('\'', "''"))
 }

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use crate::sink::{
     Change, ChangeKind, Effect, FeatureState, OnLeft,
     order::{self, ApplyDecision, LastChange},
+    overrule::StoredRow,
 };
 
 /// Change of a feature's row.
@@ -81,14 +82,52 @@ pub(super) fn decide<'a>(
                 .last_changes
                 .insert(&change.feature_id, (after, &change.event_id));
         }
-        if let Some(outcome) = effect.recorded_as()
-            && (outcome != CLAIMED || is_recorded)
-        {
-            decision
-                .outcomes
-                .insert((&change.event_id, &change.feature_id), outcome);
+        // The claim has recorded a last event again that the ledger had forgotten.
+        let is_forgotten_removal = !is_recorded && change.state().is_none();
+        let forgotten = Effect::NotStored
+            .recorded_as()
+            .filter(|_| is_forgotten_removal);
+        if let Some(outcome) = effect.recorded_as().or(forgotten) {
+            decision.record(change, outcome, is_recorded);
         }
         recorded.insert(event);
+        decision.effects.push(effect);
+    }
+    decision
+}
+
+/// Decides changes of distinct features by their rows, whatever the ledger and the last changes say.
+pub(super) fn overrule<'a>(
+    batch: &'a [Change],
+    on_left: OnLeft,
+    recorded: &HashSet<EventOfFeature>,
+    stored: &[StoredRow],
+    flaw: impl Fn(usize) -> Option<String>,
+) -> BatchRows<'a> {
+    let mut decision = BatchRows::default();
+    for (place, (change, row)) in batch.iter().zip(stored).enumerate() {
+        let is_recorded = recorded.contains(&(change.event_id.clone(), change.feature_id.clone()));
+        let effect = if row.difference(change, on_left).is_some() {
+            let effect = match change.state().and_then(|_| flaw(place)) {
+                Some(why) => Effect::Rejected(why),
+                None => decision.take_effect(place, change, on_left, true),
+            };
+            decision.record(
+                change,
+                effect.recorded_as().unwrap_or_default(),
+                is_recorded,
+            );
+            effect
+        } else {
+            if !is_recorded {
+                decision.record(change, row.outcome(), false);
+            }
+            row.unchanged()
+        };
+        if !matches!(effect, Effect::Rejected(_)) {
+            let after = (LastChange::after(change, None), &*change.event_id);
+            decision.last_changes.insert(&change.feature_id, after);
+        }
         decision.effects.push(effect);
     }
     decision
@@ -98,6 +137,14 @@ pub(super) fn decide<'a>(
 pub(super) const CLAIMED: &str = "applied";
 
 impl<'a> BatchRows<'a> {
+    /// Sets the outcome of a change in the ledger, unless its claim has done so.
+    fn record(&mut self, change: &'a Change, outcome: &'static str, is_recorded: bool) {
+        if outcome != CLAIMED || is_recorded {
+            self.outcomes
+                .insert((&change.event_id, &change.feature_id), outcome);
+        }
+    }
+
     fn take_effect(
         &mut self,
         place: usize,

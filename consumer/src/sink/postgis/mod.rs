@@ -9,6 +9,7 @@
 //! geoclaim_features last change of every feature, including deletions
 //! geoclaim_notes    notes about skipped events
 //! geoclaim_areas    digests of the areas whose features each consumer has stored
+//! geoclaim_copies   status of each consumer's copy of each dataset
 //! geoclaim_columns  attribute column of each property
 //! geoclaim_schema   one row: the version of these tables
 //! ```
@@ -24,10 +25,14 @@
 
 mod bookmarks;
 mod columns;
+mod compare;
 mod decide;
+mod fence;
 mod notes;
+mod replica;
 mod rows;
 mod schema;
+mod statements;
 mod upload;
 mod write;
 
@@ -39,10 +44,13 @@ use tokio::sync::Mutex;
 pub use tokio_postgres;
 use tokio_postgres::Transaction;
 
-use super::{Bookmark, BookmarkMove, Change, Effect, Features, MatchedEnvelope, OnLeft, Sink, wkb};
+use super::{
+    Bookmark, BookmarkMove, Change, Effect, Features, MatchedEnvelope, OnLeft, Replica, Sink,
+    binding::Binding, overrule::WriteMode, wkb,
+};
 use crate::postgres::{Database, fault_of};
+use statements::PreparedConnection;
 use write::BatchSettings;
-use write::PreparedConnection;
 
 /// Statements that an embedding application adds to the transaction of each batch.
 #[async_trait]
@@ -71,6 +79,7 @@ pub struct PostgisSink {
     on_left: OnLeft,
     statements: Option<Arc<dyn PostgisHook>>,
     spool: Spool,
+    binding: parking_lot::Mutex<Option<Binding>>,
     /// `None` after the connection is lost, until the next use.
     connection: Mutex<Option<PreparedConnection>>,
 }
@@ -96,6 +105,7 @@ impl PostgisSink {
             on_left: OnLeft::default(),
             statements: None,
             spool: wkb::spool(Spool::default()),
+            binding: parking_lot::Mutex::default(),
             connection: Mutex::new(Some(connection)),
         })
     }
@@ -125,28 +135,35 @@ impl PostgisSink {
         }
     }
 
-    async fn apply_once(
-        &self,
-        batch: &[Change],
-        refused: Option<&str>,
-    ) -> Result<Vec<Effect>, Fault> {
-        let mut slot = self.connection.lock().await;
-        let connection = self.connected(&mut slot).await?;
-        connection.fit(batch).await?;
-        let applying = BatchSettings {
+    fn settings<'a>(&'a self, refused: Option<&'a str>) -> BatchSettings<'a> {
+        BatchSettings {
             consumer: &self.consumer,
             on_left: self.on_left,
             statements: self.statements.as_deref(),
             spool: &self.spool,
             refused,
-        };
-        let applied = write::apply(
-            &mut connection.client,
-            &connection.prepared,
-            &applying,
-            batch,
-        )
-        .await;
+            binding: *self.binding.lock(),
+        }
+    }
+
+    async fn write(&self, batch: &[Change], mode: WriteMode) -> Result<Vec<Effect>, Fault> {
+        match self.apply_once(batch, mode, None).await {
+            Err(fault) if fault.kind == FaultKind::Rejected => self.apply_singly(batch, mode).await,
+            applied => applied,
+        }
+    }
+
+    async fn apply_once(
+        &self,
+        batch: &[Change],
+        mode: WriteMode,
+        refused: Option<&str>,
+    ) -> Result<Vec<Effect>, Fault> {
+        let mut slot = self.connection.lock().await;
+        let connection = self.connected(&mut slot).await?;
+        connection.fit(batch).await?;
+        let PreparedConnection { client, prepared } = connection;
+        let applied = write::apply(client, prepared, &self.settings(refused), batch, mode).await;
         // After a failover, the old server still answers, but only reads. The next attempt connects
         // again.
         if matches!(&applied, Err(fault) if fault.kind == FaultKind::Unavailable) {
@@ -170,13 +187,13 @@ impl PostgisSink {
 
     /// Applies changes one by one, after PostgreSQL has refused one of them. That change is
     /// recorded as rejected, with PostgreSQL's message.
-    async fn apply_singly(&self, batch: &[Change]) -> Result<Vec<Effect>, Fault> {
+    async fn apply_singly(&self, batch: &[Change], mode: WriteMode) -> Result<Vec<Effect>, Fault> {
         let mut effects = Vec::with_capacity(batch.len());
         for change in batch {
             let one = std::slice::from_ref(change);
-            let applied = match self.apply_once(one, None).await {
+            let applied = match self.apply_once(one, mode, None).await {
                 Err(fault) if fault.kind == FaultKind::Rejected && change.state().is_some() => {
-                    self.apply_once(one, Some(&fault.one_line())).await
+                    self.apply_once(one, mode, Some(&fault.one_line())).await
                 }
                 applied => applied,
             };
@@ -199,10 +216,7 @@ impl Sink for PostgisSink {
     }
 
     async fn apply(&self, batch: Arc<Vec<Change>>) -> Result<Vec<Effect>, Fault> {
-        match self.apply_once(&batch, None).await {
-            Err(fault) if fault.kind == FaultKind::Rejected => self.apply_singly(&batch).await,
-            applied => applied,
-        }
+        self.write(&batch, WriteMode::Apply).await
     }
 
     async fn has_applied(&self, events: Arc<Vec<MatchedEnvelope>>) -> Result<Vec<bool>, Fault> {
@@ -263,9 +277,14 @@ impl Sink for PostgisSink {
     async fn move_bookmarks(&self, topic: &str, moves: Vec<BookmarkMove>) -> Result<bool, Fault> {
         let mut slot = self.connection.lock().await;
         let connection = self.connected(&mut slot).await?;
-        let stored = bookmarks::store(&mut connection.client, &self.consumer, topic, &moves).await;
+        let binding = *self.binding.lock();
+        let stored = bookmarks::store(connection, &self.consumer, binding, topic, &moves).await;
         // As after a failed batch, the next attempt connects again.
         stored.map_err(fault_of).inspect_err(|_| *slot = None)
+    }
+
+    fn replica(&self) -> Option<&dyn Replica> {
+        Some(self)
     }
 
     async fn forget(&self, older_than: Duration, most: u32) -> Result<u64, Fault> {

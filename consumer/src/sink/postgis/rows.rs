@@ -3,6 +3,7 @@
 use std::{borrow::Cow, collections::BTreeMap, io};
 
 use geoclaim_common::{Fault, Spool, Timestamp};
+use tokio_postgres::types::ToSql;
 
 use super::{columns, decide::BatchRows};
 use crate::sink::{
@@ -64,6 +65,8 @@ impl<'a> LastChanges<'a> {
 pub(super) struct EncodedBatch<'a> {
     batch: &'a [Change],
     wkbs: Vec<Option<Wkb>>,
+    /// Reason why the states cannot be stored, if an earlier attempt has found one.
+    refused: Option<&'a str>,
 }
 
 /// Rows of features, as columns.
@@ -90,25 +93,57 @@ pub(super) struct FeatureColumns<'a> {
     pub(super) renewed_areas: Vec<String>,
 }
 
+impl FeatureColumns<'_> {
+    /// Returns the parameters of the statements that write and compare rows.
+    pub(super) fn parameters<'p>(&'p self, consumer: &'p &str) -> [&'p (dyn ToSql + Sync); 13] {
+        [
+            consumer,
+            &self.features,
+            &self.wkbs,
+            &self.has_z,
+            &self.properties,
+            &self.areas,
+            &self.events,
+            &self.versions,
+            &self.occurred,
+            &self.digests,
+            &self.left,
+            &self.clipped_to,
+            &self.attributes,
+        ]
+    }
+}
+
 impl<'b> EncodedBatch<'b> {
     /// Encodes the geometries.
     ///
     /// # Errors
     /// [`geoclaim_common::FaultKind::Unavailable`] if the temporary file of a large geometry cannot
     /// be written.
-    pub(super) fn prepare(batch: &'b [Change], spool: &Spool) -> Result<Self, Fault> {
+    pub(super) fn prepare(
+        batch: &'b [Change],
+        spool: &Spool,
+        refused: Option<&'b str>,
+    ) -> Result<Self, Fault> {
         let encoded = |change: &Change| match change.state() {
             Some(state) => wkb::encode(state, spool, |_| []),
             None => Ok(None),
         };
         let wkbs = batch.iter().map(encoded).collect::<io::Result<_>>();
         let wkbs = wkbs.map_err(|error| Fault::unavailable(error.to_string()))?;
-        Ok(Self { batch, wkbs })
+        Ok(Self {
+            batch,
+            wkbs,
+            refused,
+        })
     }
 
     /// Returns the reason why PostgreSQL or PostGIS would refuse the state at an index, as far as
     /// it can be known in advance.
     pub(super) fn flaw(&self, place: usize) -> Option<String> {
+        if let Some(why) = self.refused {
+            return Some(why.to_owned());
+        }
         let wkb = self.wkbs[place].as_ref();
         if let Some(flaw) = wkb.and_then(|wkb| wkb.flaw) {
             return Some(format!(
@@ -130,6 +165,32 @@ impl<'b> EncodedBatch<'b> {
         })
     }
 
+    /// Returns whether the change at an index has a state without a flaw.
+    pub(super) fn is_storable(&self, place: usize) -> bool {
+        self.batch[place].state().is_some() && self.flaw(place).is_none()
+    }
+
+    pub(super) fn properties(&self, place: usize) -> Option<&str> {
+        self.batch[place].state()?.properties()
+    }
+
+    /// Returns the rows of the states at these indexes.
+    pub(super) fn states(
+        &self,
+        places: &[usize],
+        attributes: &AttributeColumns,
+    ) -> FeatureColumns<'_> {
+        let mut columns = FeatureColumns::default();
+        for &place in places {
+            let change = &self.batch[place];
+            if let Some(state) = change.state() {
+                columns.versions.push(change.version);
+                self.add(&mut columns, place, state, false, attributes);
+            }
+        }
+        columns
+    }
+
     pub(super) fn columns<'a>(
         &'a self,
         decision: &BatchRows<'a>,
@@ -149,9 +210,7 @@ impl<'b> EncodedBatch<'b> {
                             .get(feature)
                             .and_then(|(last_change, _)| last_change.version),
                     );
-                    self.add(&mut columns, place, state, row.has_left);
-                    let values = columns::values(attributes, state.properties());
-                    columns.attributes.push(values);
+                    self.add(&mut columns, place, state, row.has_left, attributes);
                 }
                 (None, _) if row.has_left => columns.marked.push(feature),
                 (None, Some(state)) => {
@@ -170,6 +229,7 @@ impl<'b> EncodedBatch<'b> {
         place: usize,
         state: &'a FeatureState,
         has_left: bool,
+        attributes: &AttributeColumns,
     ) {
         let change = &self.batch[place];
         columns.features.push(&change.feature_id);
@@ -193,6 +253,8 @@ impl<'b> EncodedBatch<'b> {
         columns.left.push(has_left);
         let clipped_to = state.clipped_to.map(|digest| digest.to_string());
         columns.clipped_to.push(clipped_to);
+        let values = columns::values(attributes, state.properties());
+        columns.attributes.push(values);
     }
 }
 

@@ -90,6 +90,17 @@ CREATE TABLE geoclaim_bookmarks (
   areas bigint NOT NULL,
   PRIMARY KEY (consumer, topic, partition));
 COMMENT ON TABLE geoclaim_bookmarks IS 'how far each consumer has read each partition, and the digest of the areas with which it did';
+CREATE TABLE geoclaim_copies (
+  consumer text COLLATE \"C\" NOT NULL,
+  dataset bigint NOT NULL,
+  phase text NOT NULL,
+  token bigint NOT NULL,
+  beat bigint NOT NULL,
+  basis text NOT NULL,
+  PRIMARY KEY (consumer, dataset));
+COMMENT ON TABLE geoclaim_copies IS 'whether the copy that each consumer has of each dataset is right, and the token of its writers';
+ALTER TABLE geoclaim_features ADD COLUMN dataset bigint;
+COMMENT ON COLUMN geoclaim_features.dataset IS 'dataset of the last change; null if it is unknown';
 "];
 
 /// Advisory lock held while the schema is created or migrated. If several consumers start together,

@@ -1,0 +1,18 @@
+//! Binding of a replica to a dataset and a fencing token.
+
+use geoclaim_common::{Fault, FaultKind};
+
+/// Arguments of [`Replica::bind`](super::Replica::bind).
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Binding {
+    pub(super) dataset: i64,
+    pub(super) token: i64,
+}
+
+/// Returns the error for a write whose token is not the stored one.
+pub(super) fn fenced() -> Fault {
+    Fault::new(
+        FaultKind::Fenced,
+        "cannot write to the sink: another consumer has begun to load it, or it was restored",
+    )
+}

@@ -1,0 +1,175 @@
+//! The GeoPackage as a replica: its status, its entries, and how its rows differ from changes.
+
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use geoclaim_common::Fault;
+use rusqlite::{Connection, OptionalExtension as _, Result, TransactionBehavior, params};
+
+use super::{GeoPackageSink, ledger, write};
+use crate::sink::{
+    Change, CopyEntry, CopyPhase, CopyStatus, Difference, Effect, Replica, binding::Binding,
+    overrule::WriteMode,
+};
+
+/// Status of each consumer's copy of each dataset.
+pub(super) const TABLE: &str = "
+CREATE TABLE IF NOT EXISTS geoclaim_copies (
+  consumer TEXT NOT NULL, dataset INTEGER NOT NULL, phase TEXT NOT NULL, token INTEGER NOT NULL,
+  beat INTEGER NOT NULL, basis TEXT NOT NULL, PRIMARY KEY (consumer, dataset)) WITHOUT ROWID";
+
+#[async_trait]
+impl Replica for GeoPackageSink {
+    async fn status(&self, dataset: i64) -> Result<Option<CopyStatus>, Fault> {
+        let consumer = Arc::clone(&self.settings.consumer);
+        self.file
+            .with(move |connection| status(connection, &consumer, dataset))
+            .await
+    }
+
+    async fn replace_status(
+        &self,
+        dataset: i64,
+        old: Option<CopyStatus>,
+        new: CopyStatus,
+        forgets: Option<String>,
+    ) -> Result<bool, Fault> {
+        let consumer = Arc::clone(&self.settings.consumer);
+        let replace = move |connection: &mut Connection| {
+            let transaction =
+                connection.transaction_with_behavior(TransactionBehavior::Immediate)?;
+            if status(&transaction, &consumer, dataset)? != old {
+                return Ok(false);
+            }
+            store_status(&transaction, &consumer, dataset, &new)?;
+            if let Some(topic) = forgets {
+                forget_position(&transaction, &consumer, &topic)?;
+            }
+            transaction.commit().map(|()| true)
+        };
+        let replaced = self.file.with(replace).await;
+        self.file.merge_log_when_idle();
+        replaced
+    }
+
+    fn bind(&self, dataset: i64, token: i64) {
+        *self.binding.lock() = Some(Binding { dataset, token });
+    }
+
+    async fn is_shared(&self, dataset: i64) -> Result<bool, Fault> {
+        let consumer = Arc::clone(&self.settings.consumer);
+        self.file
+            .with(move |connection| is_shared(connection, &consumer, dataset))
+            .await
+    }
+
+    async fn entries(&self, after: Option<String>, most: u32) -> Result<Vec<CopyEntry>, Fault> {
+        self.file
+            .with(move |connection| entries(connection, after.as_deref(), most))
+            .await
+    }
+
+    async fn differences(&self, batch: Arc<Vec<Change>>) -> Result<Vec<Option<Difference>>, Fault> {
+        let settings = self.settings.clone();
+        self.file
+            .with(move |connection| write::differences(connection, &settings, &batch))
+            .await
+    }
+
+    async fn overrule(&self, batch: Arc<Vec<Change>>) -> Result<Vec<Effect>, Fault> {
+        self.write(batch, WriteMode::Overrule).await
+    }
+}
+
+fn status(connection: &Connection, consumer: &str, dataset: i64) -> Result<Option<CopyStatus>> {
+    const READ: &str = "SELECT phase, token, beat, basis FROM geoclaim_copies
+      WHERE consumer = ?1 AND dataset = ?2";
+    connection
+        .prepare_cached(READ)?
+        .query_row(params![consumer, dataset], |row| {
+            let phase = CopyPhase::of_name(row.get_ref(0)?.as_str()?);
+            Ok(CopyStatus::new(
+                phase,
+                row.get(1)?,
+                row.get(2)?,
+                row.get(3)?,
+            ))
+        })
+        .optional()
+}
+
+fn store_status(
+    connection: &Connection,
+    consumer: &str,
+    dataset: i64,
+    status: &CopyStatus,
+) -> Result<()> {
+    const STORE: &str = "INSERT OR REPLACE INTO geoclaim_copies VALUES (?1, ?2, ?3, ?4, ?5, ?6)";
+    let CopyStatus {
+        phase,
+        token,
+        beat,
+        basis,
+    } = status;
+    let values = params![consumer, dataset, phase.name(), token, beat, basis];
+    connection.prepare_cached(STORE)?.execute(values).map(drop)
+}
+
+/// Deletes the notes of a consumer, and its bookmarks in a topic.
+fn forget_position(connection: &Connection, consumer: &str, topic: &str) -> Result<()> {
+    const NOTES: &str = "DELETE FROM geoclaim_notes WHERE consumer = ?1";
+    const BOOKMARKS: &str = "DELETE FROM geoclaim_bookmarks WHERE consumer = ?1 AND topic = ?2";
+    connection.execute(NOTES, [consumer])?;
+    connection.execute(BOOKMARKS, [consumer, topic]).map(drop)
+}
+
+/// Returns whether the sink is bound to another token than the stored one.
+pub(super) fn is_fenced(
+    connection: &Connection,
+    consumer: &str,
+    binding: Option<Binding>,
+) -> Result<bool> {
+    let Some(Binding { dataset, token }) = binding else {
+        return Ok(false);
+    };
+    Ok(status(connection, consumer, dataset)?.is_none_or(|status| status.token != token))
+}
+
+/// Turns a current copy into a doubtful one.
+pub(super) fn doubt(connection: &Connection, consumer: &str, dataset: i64) -> Result<()> {
+    const DOUBT: &str =
+        "UPDATE geoclaim_copies SET phase = ?4 WHERE consumer = ?1 AND dataset = ?2 AND phase = ?3";
+    let [from, to] = [CopyPhase::Current, CopyPhase::Doubtful].map(CopyPhase::name);
+    let values = params![consumer, dataset, from, to];
+    connection.execute(DOUBT, values).map(drop)
+}
+
+fn is_shared(connection: &Connection, consumer: &str, dataset: i64) -> Result<bool> {
+    const OTHER: &str = "SELECT 1 FROM geoclaim_copies WHERE dataset <> ?1";
+    Ok(ledger::other_consumer(connection, consumer)?.is_some()
+        || connection.prepare_cached(OTHER)?.exists([dataset])?)
+}
+
+fn entries(connection: &Connection, after: Option<&str>, most: u32) -> Result<Vec<CopyEntry>> {
+    // SQLite merges the two indexes, and stops at the limit.
+    const PAGE: &str = "SELECT page.id, last.event_id, last.held IS TRUE, last.dataset, stored.fid IS NOT NULL,
+        stored.left_at IS NOT NULL
+      FROM (SELECT feature_id AS id FROM features WHERE feature_id >= coalesce(?1, '') AND feature_id IS NOT ?1
+        UNION SELECT feature_id FROM geoclaim_features WHERE feature_id >= coalesce(?1, '') AND feature_id IS NOT ?1
+        ORDER BY 1 LIMIT ?2) AS page
+      LEFT JOIN geoclaim_features AS last ON last.feature_id = page.id
+      LEFT JOIN features AS stored ON stored.feature_id = page.id ORDER BY 1";
+    connection
+        .prepare_cached(PAGE)?
+        .query_map(params![after, most], |row| {
+            Ok(CopyEntry {
+                feature_id: row.get(0)?,
+                event_id: row.get(1)?,
+                is_held: row.get(2)?,
+                dataset: row.get(3)?,
+                has_row: row.get(4)?,
+                is_marked: row.get(5)?,
+            })
+        })?
+        .collect()
+}

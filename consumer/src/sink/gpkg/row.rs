@@ -1,0 +1,110 @@
+//! Row that the GeoPackage has for the state of a feature.
+
+use std::io;
+
+use bytes::Bytes;
+use geoclaim_common::Spool;
+use rusqlite::{Result, ffi, types::Value};
+
+use super::{geometry::encode, table::FIXED};
+use crate::sink::{Change, FeatureState, wkb::Wkb};
+
+/// Maximum length of a geometry blob, in bytes. A row of SQLite can have 1,000,000,000 bytes; the
+/// rest is for the properties.
+const MAX_BLOB_BYTES: usize = 900_000_000;
+
+/// Values of a row.
+pub(super) struct FeatureRow<'a> {
+    change: &'a Change,
+    state: &'a FeatureState,
+    version: Option<i64>,
+    encoded: Option<Wkb>,
+    pub(super) properties: Option<&'a str>,
+}
+
+/// What a change asks of the table.
+pub(super) enum WantedRow<'a> {
+    /// Write this row.
+    Row(FeatureRow<'a>),
+    /// Remove or mark the row.
+    Gone,
+    /// Nothing: a GeoPackage cannot store the state, for this reason.
+    Flawed(String),
+}
+
+impl<'a> WantedRow<'a> {
+    /// Encodes the state of a change. `version` is the value of that column.
+    pub(super) fn of(change: &'a Change, version: Option<i64>, spool: &Spool) -> Result<Self> {
+        let Some(state) = change.state() else {
+            return Ok(Self::Gone);
+        };
+        if let Some(why) = state.properties_flaw() {
+            return Ok(Self::Flawed(why));
+        }
+        let encoded = encode(state, spool).map_err(full)?;
+        if encoded
+            .as_ref()
+            .is_some_and(|wkb| wkb.bytes.len() > MAX_BLOB_BYTES)
+        {
+            return Ok(Self::Flawed(format!(
+                "cannot store the geometry: it needs more than {MAX_BLOB_BYTES} bytes, the limit of a GeoPackage"
+            )));
+        }
+        Ok(Self::Row(FeatureRow {
+            change,
+            state,
+            version,
+            encoded,
+            properties: state.properties(),
+        }))
+    }
+
+    pub(super) fn row(&self) -> Option<&FeatureRow<'a>> {
+        match self {
+            Self::Row(row) => Some(row),
+            Self::Gone | Self::Flawed(_) => None,
+        }
+    }
+}
+
+impl FeatureRow<'_> {
+    pub(super) fn geometry(&self) -> Option<Bytes> {
+        self.encoded.as_ref().map(|wkb| wkb.bytes.clone())
+    }
+
+    /// Returns the planar bounding box: west, south, east, north.
+    pub(super) fn bounds(&self) -> Option<[f64; 4]> {
+        self.encoded.as_ref().and_then(|wkb| wkb.bounds)
+    }
+
+    /// Returns the values of [`FIXED`].
+    pub(super) fn fixed(&self) -> [Value; FIXED.len()] {
+        let Self { change, state, .. } = self;
+        let occurred_at = change
+            .occurred_at
+            .map(|moment| moment.to_rfc3339_with_millis());
+        let digest = state.body.claim().map(|claim| claim.digest.to_string());
+        [
+            change.feature_id.clone().into(),
+            self.properties.map(str::to_owned).into(),
+            areas_of(state).into(),
+            change.event_id.clone().into(),
+            self.version.into(),
+            occurred_at.into(),
+            digest.into(),
+            state.clipped_to.map(|digest| digest.to_string()).into(),
+        ]
+    }
+}
+
+/// Returns the value of the column `areas`.
+pub(super) fn areas_of(state: &FeatureState) -> String {
+    let areas: Vec<&str> = state.areas.iter().map(|id| &**id).collect();
+    serde_json::to_string(&areas).unwrap_or_default()
+}
+
+/// Returns the error for a temporary file that cannot be written. The consumer retries it, as if
+/// the disk of the GeoPackage were full.
+fn full(error: io::Error) -> rusqlite::Error {
+    rusqlite::Error::SqliteFailure(ffi::Error::new(ffi::SQLITE_FULL), Some(error.to_string()))
+}

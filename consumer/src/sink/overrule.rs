@@ -1,0 +1,65 @@
+//! Rules by which replicas compare a row with a change, and overrule it.
+
+use super::{Change, ChangeKind, Difference, Effect, OnLeft};
+
+/// How a replica decides which changes take effect.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum WriteMode {
+    /// By the ledger and the last changes.
+    Apply,
+    /// By the rows.
+    Overrule,
+}
+
+/// What a replica has in the row of a feature, compared with a change.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum StoredRow {
+    /// The feature has no row.
+    Absent,
+    /// The row is marked as left.
+    Marked,
+    /// The row is not marked, and is not known to have the state of the change.
+    Unmarked,
+    /// The row has the state of the change.
+    Same,
+}
+
+impl StoredRow {
+    /// Returns the row before its values are compared. `is_marked` is `None` without a row.
+    pub(super) fn of(is_marked: Option<bool>) -> Self {
+        match is_marked {
+            None => Self::Absent,
+            Some(true) => Self::Marked,
+            Some(false) => Self::Unmarked,
+        }
+    }
+
+    /// Returns how the row differs from what the change would leave.
+    pub(super) fn difference(self, change: &Change, on_left: OnLeft) -> Option<Difference> {
+        match (&change.kind, self) {
+            (ChangeKind::Upsert(_), Self::Absent) => Some(Difference::Missing),
+            (ChangeKind::Upsert(_), Self::Same) | (_, Self::Absent) => None,
+            (ChangeKind::Upsert(_), _) => Some(Difference::Different),
+            (ChangeKind::Leave, Self::Marked) if on_left == OnLeft::Mark => None,
+            _ => Some(Difference::Extra),
+        }
+    }
+
+    /// Returns the effect of a change whose row has no difference.
+    pub(super) fn unchanged(self) -> Effect {
+        match self {
+            Self::Absent => Effect::NotStored,
+            _ => Effect::Duplicate,
+        }
+    }
+
+    /// Returns the outcome of such a change, for a ledger that lacks its event.
+    pub(super) fn outcome(self) -> &'static str {
+        let effect = match self {
+            Self::Absent => Effect::NotStored,
+            Self::Marked => Effect::Left,
+            Self::Unmarked | Self::Same => Effect::Applied,
+        };
+        effect.recorded_as().unwrap_or_default()
+    }
+}

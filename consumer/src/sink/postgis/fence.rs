@@ -1,0 +1,126 @@
+//! Status of a copy in PostgreSQL, and the fence that it puts before writers with another token.
+//!
+//! Writers share an advisory lock, which a change of the status takes alone. A lock on the row would
+//! not do: overlapping writers could starve that change, and two writers that doubt the copy would
+//! deadlock.
+
+use tokio_postgres::{Client, Error, GenericClient, Row, Statement, Transaction, types::ToSql};
+
+use crate::{
+    feature_index::hash,
+    sink::{CopyPhase, CopyStatus, binding::Binding},
+};
+
+const STATUS: &str =
+    "SELECT phase, token, beat, basis FROM geoclaim_copies WHERE consumer = $1 AND dataset = $2";
+
+/// Prepared statements of the fence.
+#[derive(Debug)]
+pub(super) struct Fence {
+    share: Statement,
+    status: Statement,
+}
+
+impl Fence {
+    pub(super) async fn on(client: &Client) -> Result<Self, Error> {
+        let (share, status) = futures_util::try_join!(
+            client.prepare("SELECT pg_advisory_xact_lock_shared($1)"),
+            client.prepare(STATUS)
+        )?;
+        Ok(Self { share, status })
+    }
+
+    /// Returns whether the sink may write. If so, the token stays until the transaction ends. Must
+    /// be the first statement that takes a lock.
+    pub(super) async fn pass(
+        &self,
+        transaction: &Transaction<'_>,
+        consumer: &str,
+        binding: Option<Binding>,
+    ) -> Result<bool, Error> {
+        let Some(Binding { dataset, token }) = binding else {
+            return Ok(true);
+        };
+        let lock: [&(dyn ToSql + Sync); 1] = [&lock_of(consumer, dataset)];
+        let key: [&(dyn ToSql + Sync); 2] = [&consumer, &dataset];
+        // The second statement sees what was committed while the first one waited.
+        let (_, row) = futures_util::try_join!(
+            transaction.execute(&self.share, &lock),
+            transaction.query_opt(&self.status, &key)
+        )?;
+        let status = row.as_ref().map(status_of).transpose()?;
+        Ok(status.is_some_and(|status| status.token == token))
+    }
+}
+
+/// Returns the key of the advisory lock of a copy.
+fn lock_of(consumer: &str, dataset: i64) -> i64 {
+    hash(consumer).cast_signed() ^ dataset
+}
+
+fn status_of(row: &Row) -> Result<CopyStatus, Error> {
+    Ok(CopyStatus::new(
+        CopyPhase::of_name(row.try_get(0)?),
+        row.try_get(1)?,
+        row.try_get(2)?,
+        row.try_get(3)?,
+    ))
+}
+
+pub(super) async fn status(
+    client: &impl GenericClient,
+    consumer: &str,
+    dataset: i64,
+) -> Result<Option<CopyStatus>, Error> {
+    let row = client.query_opt(STATUS, &[&consumer, &dataset]).await?;
+    row.as_ref().map(status_of).transpose()
+}
+
+/// Stores a status if the stored one equals `old`. With `forgets`, also deletes the notes, and the
+/// bookmarks in that topic.
+pub(super) async fn replace_status(
+    client: &mut Client,
+    consumer: &str,
+    dataset: i64,
+    (old, new): (Option<CopyStatus>, CopyStatus),
+    forgets: Option<String>,
+) -> Result<bool, Error> {
+    const STORE: &str = "INSERT INTO geoclaim_copies VALUES ($1, $2, $3, $4, $5, $6)
+      ON CONFLICT (consumer, dataset) DO UPDATE SET phase = $3, token = $4, beat = $5, basis = $6";
+    const NOTES: &str = "DELETE FROM geoclaim_notes WHERE consumer = $1";
+    const BOOKMARKS: &str = "DELETE FROM geoclaim_bookmarks WHERE consumer = $1 AND topic = $2";
+    let transaction = client.transaction().await?;
+    let lock = lock_of(consumer, dataset);
+    transaction
+        .execute("SELECT pg_advisory_xact_lock($1)", &[&lock])
+        .await?;
+    if status(&transaction, consumer, dataset).await? != old {
+        return transaction.rollback().await.map(|()| false);
+    }
+    let phase = new.phase.name();
+    let values: [&(dyn ToSql + Sync); 6] = [
+        &consumer, &dataset, &phase, &new.token, &new.beat, &new.basis,
+    ];
+    transaction.execute(STORE, &values).await?;
+    if let Some(topic) = forgets {
+        transaction.execute(NOTES, &[&consumer]).await?;
+        transaction.execute(BOOKMARKS, &[&consumer, &topic]).await?;
+    }
+    transaction.commit().await.map(|()| true)
+}
+
+/// Turns a current copy into a doubtful one. Must be the last statement before COMMIT, so that the
+/// holder of the row waits for nobody.
+pub(super) async fn doubt(
+    transaction: &Transaction<'_>,
+    consumer: &str,
+    dataset: i64,
+) -> Result<(), Error> {
+    const DOUBT: &str =
+        "UPDATE geoclaim_copies SET phase = $4 WHERE consumer = $1 AND dataset = $2 AND phase = $3";
+    let [from, to] = [CopyPhase::Current, CopyPhase::Doubtful].map(CopyPhase::name);
+    transaction
+        .execute(DOUBT, &[&consumer, &dataset, &from, &to])
+        .await
+        .map(drop)
+}

@@ -1,0 +1,217 @@
+//! Statements that read and write a batch, and the connection on which they are prepared.
+
+use geoclaim_common::Fault;
+use tokio_postgres::{Client, Statement};
+
+use super::{columns, fence::Fence, upload};
+use crate::{
+    postgres::{cannot, fault_of},
+    sink::{
+        Change,
+        attributes::{AttributeColumns, quoted},
+    },
+};
+
+/// Connection with its prepared statements.
+#[derive(Debug)]
+pub(super) struct PreparedConnection {
+    pub(super) client: Client,
+    pub(super) prepared: PreparedStatements,
+}
+
+impl PreparedConnection {
+    /// Prepares the statements. The tables must exist.
+    pub(super) async fn ready(client: Client) -> Result<Self, Fault> {
+        let unusable = |error| cannot("use the tables", &error);
+        let columns = columns::load(&client).await.map_err(unusable)?;
+        let prepared = PreparedStatements::on(&client, columns).await;
+        Ok(Self {
+            prepared: prepared.map_err(unusable)?,
+            client,
+        })
+    }
+
+    /// Adds the columns that the properties of a batch need.
+    pub(super) async fn fit(&mut self, batch: &[Change]) -> Result<(), Fault> {
+        let columns = columns::fit(&mut self.client, &self.prepared.columns, batch).await?;
+        if !columns.is_same(&self.prepared.columns) {
+            let write = self.client.prepare(&write_into(&columns, false)).await;
+            self.prepared.write = write.map_err(fault_of)?;
+        }
+        self.prepared.columns = columns;
+        Ok(())
+    }
+
+    pub(super) fn is_open(&self) -> bool {
+        !self.client.is_closed()
+    }
+}
+
+/// Prepared statements of a connection.
+#[derive(Debug)]
+pub(super) struct PreparedStatements {
+    pub(super) claim: Statement,
+    pub(super) enter: Statement,
+    pub(super) lock: Statement,
+    pub(super) keep: Statement,
+    pub(super) remove: Statement,
+    pub(super) write: Statement,
+    pub(super) mark: Statement,
+    pub(super) areas: Statement,
+    pub(super) outcome: Statement,
+    pub(super) recorded: Statement,
+    pub(super) hold: Statement,
+    pub(super) marks: Statement,
+    pub(super) fence: Fence,
+    /// Attribute columns that `write` fills.
+    pub(super) columns: AttributeColumns,
+}
+
+// These statements find rows by key and avoid joins. PostgreSQL keeps the plan of a prepared
+// statement as long as the connection lives. A plan made for small tables would read whole tables
+// for every later batch. Updates of existing rows are therefore written as inserts with ON CONFLICT
+// DO UPDATE.
+const CLAIM: &str = "INSERT INTO geoclaim_ledger (consumer, event_id, feature_id, outcome)
+  SELECT $1, event_id, feature_id, $4 FROM unnest($2::text[], $3::text[]) AS given (event_id, feature_id)
+  ON CONFLICT (consumer, event_id, feature_id) DO NOTHING RETURNING event_id, feature_id";
+
+const ENTER: &str = "INSERT INTO geoclaim_features (consumer, feature_id)
+  SELECT $1, feature_id FROM unnest($2::text[]) AS given (feature_id) ON CONFLICT (consumer, feature_id) DO NOTHING";
+
+const LOCK: &str = "SELECT feature.* FROM unnest($2::text[]) AS given (feature_id) CROSS JOIN LATERAL (
+  SELECT feature_id, event_id, version, held, partition, record_offset, record_time, near_areas, versioned,
+    (SELECT clipped_to FROM features WHERE consumer = $1 AND feature_id = given.feature_id) FROM geoclaim_features
+  WHERE consumer = $1 AND feature_id = given.feature_id FOR UPDATE) AS feature";
+
+const KEEP: &str = "INSERT INTO geoclaim_features
+    (consumer, feature_id, event_id, version, held, partition, record_offset, record_time, near_areas, versioned, dataset)
+  SELECT $1, given.*, $11::bigint FROM unnest($2::text[], $3::text[], $4::bigint[], $5::boolean[], $6::integer[], $7::bigint[], $8::bigint[],
+    $9::text[], $10::boolean[]) AS given
+  ON CONFLICT (consumer, feature_id) DO UPDATE SET event_id = excluded.event_id, version = excluded.version,
+    held = excluded.held, partition = excluded.partition, record_offset = excluded.record_offset,
+    record_time = excluded.record_time, near_areas = excluded.near_areas, versioned = excluded.versioned,
+    dataset = excluded.dataset";
+
+const RECORDED: &str = "SELECT
+    (SELECT true FROM geoclaim_ledger WHERE consumer = $1 AND event_id = given.event_id AND feature_id = given.feature_id),
+    (SELECT event_id FROM geoclaim_features WHERE consumer = $1 AND feature_id = given.feature_id),
+    (SELECT near_areas FROM geoclaim_features WHERE consumer = $1 AND feature_id = given.feature_id)
+  FROM unnest($2::text[], $3::text[]) WITH ORDINALITY AS given (event_id, feature_id, number) ORDER BY number";
+
+const REMOVE: &str = "DELETE FROM features WHERE consumer = $1 AND feature_id = ANY ($2)";
+
+/// Locks the last changes like `ENTER` and `LOCK` together, without reading them.
+const HOLD: &str = "INSERT INTO geoclaim_features (consumer, feature_id)
+  SELECT $1, feature_id FROM unnest($2::text[]) AS given (feature_id)
+  ON CONFLICT (consumer, feature_id) DO UPDATE SET held = false WHERE false";
+
+const MARKS: &str = "SELECT (SELECT left_at IS NOT NULL FROM features WHERE consumer = $1 AND feature_id = given.feature_id)
+  FROM unnest($2::text[]) WITH ORDINALITY AS given (feature_id, number) ORDER BY number";
+
+/// Returns the rows of the parameters as the table `given`. With `has_pieces`, some geometries were
+/// [uploaded](upload).
+fn given(has_pieces: bool) -> String {
+    let wkb = match has_pieces {
+        true => format!("coalesce(wkb, {})", upload::JOINED),
+        false => "wkb".to_owned(),
+    };
+    // OFFSET 0 prevents PostgreSQL from building each geometry twice.
+    format!(
+        "(SELECT *, ST_GeomFromWKB({wkb}, 4326) AS made, attributes::jsonb AS members
+    FROM unnest($2::text[], $3::bytea[], $4::boolean[], $5::text[], $6::text[], $7::text[], $8::bigint[], $9::bigint[],
+      $10::text[], $11::boolean[], $12::text[], $13::text[]) WITH ORDINALITY
+      AS given (feature_id, wkb, has_z, properties, areas, event_id, version, occurred_at, body_sha256, has_left, clipped_to,
+        attributes, number) OFFSET 0) AS given"
+    )
+}
+
+/// Values of `geom`, `geom_z`, `areas`, `event_id`, `occurred_at`, `body_sha256` and `clipped_to`.
+const VALUES: &str = "ST_Force2D(given.made), CASE WHEN given.has_z THEN given.made END,
+    ARRAY (SELECT jsonb_array_elements_text(given.areas::jsonb)), given.event_id,
+    to_timestamp(given.occurred_at / 1000.0), given.body_sha256, given.clipped_to";
+
+/// Returns the query whether each row has the values that [`write_into`] would write; null without a
+/// row.
+pub(super) fn compare_with(columns: &AttributeColumns, has_pieces: bool) -> String {
+    let mut attributes = String::new();
+    for (property, column) in columns.iter() {
+        let (name, value) = (quoted(&column.name), columns::expression(column));
+        // A column that was filled or widened from `properties` has the value as jsonb prints it.
+        attributes += &format!(
+            " AND (stored.{name} IS NOT DISTINCT FROM {value} OR stored.{name}::text = stored.properties ->> {})",
+            columns::literal(property)
+        );
+    }
+    // As jsonb, 1.0 equals 1.00. A row keeps the highest version when a state has none.
+    format!(
+        "SELECT (SELECT ((stored.geom, stored.geom_z, stored.areas, stored.event_id, stored.occurred_at,
+        stored.body_sha256, stored.clipped_to) IS NOT DISTINCT FROM ({VALUES})
+      AND stored.properties::text IS NOT DISTINCT FROM given.properties::jsonb::text AND stored.left_at IS NULL
+      AND (given.version IS NULL OR stored.version = given.version){attributes}) IS TRUE
+    FROM features AS stored WHERE stored.consumer = $1 AND stored.feature_id = given.feature_id)
+  FROM {} ORDER BY given.number",
+        given(has_pieces)
+    )
+}
+
+/// Returns the statement that inserts or replaces features, with all their attribute columns.
+pub(super) fn write_into(columns: &AttributeColumns, has_pieces: bool) -> String {
+    let mut names = String::new();
+    let mut values = String::new();
+    let mut updates = String::new();
+    for (_, column) in columns.iter() {
+        let name = quoted(&column.name);
+        names += &format!(", {name}");
+        values += &format!(", {}", columns::expression(column));
+        updates += &format!(", {name} = excluded.{name}");
+    }
+    let given = given(has_pieces);
+    format!(
+        "INSERT INTO features AS feature
+    (consumer, feature_id, geom, geom_z, areas, event_id, occurred_at, body_sha256, clipped_to, properties, version,
+      left_at{names})
+  SELECT $1, feature_id, {VALUES}, properties::jsonb, version, CASE WHEN has_left THEN now() END{values}
+  FROM {given}
+  ON CONFLICT (consumer, feature_id) DO UPDATE SET geom = excluded.geom, geom_z = excluded.geom_z,
+    properties = excluded.properties, areas = excluded.areas, event_id = excluded.event_id,
+    version = excluded.version, occurred_at = excluded.occurred_at,
+    body_sha256 = excluded.body_sha256, left_at = excluded.left_at, clipped_to = excluded.clipped_to{updates}"
+    )
+}
+
+const MARK: &str = "UPDATE features SET left_at = now() WHERE consumer = $1 AND feature_id = ANY ($2) AND left_at IS NULL";
+
+const AREAS: &str = "UPDATE features AS feature SET areas = given.areas
+  FROM (SELECT feature_id, ARRAY (SELECT jsonb_array_elements_text(areas::jsonb)) AS areas
+    FROM unnest($2::text[], $3::text[]) AS given (feature_id, areas)) AS given
+  WHERE feature.consumer = $1 AND feature.feature_id = given.feature_id AND feature.areas <> given.areas";
+
+const OUTCOME: &str = "INSERT INTO geoclaim_ledger (consumer, event_id, feature_id, outcome)
+  SELECT $1, event_id, feature_id, outcome FROM unnest($2::text[], $3::text[], $4::text[]) AS given (event_id, feature_id, outcome)
+  ON CONFLICT (consumer, event_id, feature_id) DO UPDATE SET outcome = excluded.outcome";
+
+impl PreparedStatements {
+    pub(super) async fn on(
+        client: &Client,
+        columns: AttributeColumns,
+    ) -> Result<Self, tokio_postgres::Error> {
+        let prepare = |sql| client.prepare(sql);
+        let write = write_into(&columns, false);
+        Ok(Self {
+            claim: prepare(CLAIM).await?,
+            enter: prepare(ENTER).await?,
+            lock: prepare(LOCK).await?,
+            keep: prepare(KEEP).await?,
+            remove: prepare(REMOVE).await?,
+            write: prepare(&write).await?,
+            mark: prepare(MARK).await?,
+            areas: prepare(AREAS).await?,
+            outcome: prepare(OUTCOME).await?,
+            recorded: prepare(RECORDED).await?,
+            hold: prepare(HOLD).await?,
+            marks: prepare(MARKS).await?,
+            fence: Fence::on(client).await?,
+            columns,
+        })
+    }
+}
