@@ -78,6 +78,8 @@ mod maintenance;
 #[cfg(any(feature = "kafka", feature = "gpkg"))]
 mod publish;
 #[cfg(any(feature = "kafka", feature = "gpkg"))]
+mod state;
+#[cfg(any(feature = "kafka", feature = "gpkg"))]
 pub mod topics;
 
 #[cfg(any(feature = "kafka", feature = "gpkg"))]
@@ -85,6 +87,7 @@ pub use {
     connection::Connection,
     consume::{ConsumeJob, ConsumeStatus, Consumed, OpenConsume},
     publish::{Compression, DeleteLimit, OpenPublish, PublishJob, PublishStatus, Published},
+    state::{SnapshotJob, SnapshotReport, StateProgress},
 };
 #[cfg(feature = "kafka")]
 pub use {geoclaim_common::kafka, maintenance::Referrers, publish::SourceTopic};

@@ -138,6 +138,18 @@ pub enum Notice {
         /// Path of the directory.
         directory: String,
     },
+    /// The store refuses to list the snapshots, so the job treats the topic as a plain one.
+    #[non_exhaustive]
+    UnreadableState {
+        /// Error of the store.
+        cause: String,
+    },
+    /// A snapshot is damaged, and the job uses the one before it.
+    #[non_exhaustive]
+    DamagedSnapshot {
+        /// What is damaged.
+        cause: String,
+    },
 }
 
 /// Why a sink lacks events that its consumer group has read.
@@ -229,6 +241,8 @@ impl fmt::Display for Notice {
             Self::CreatingTopic { topic, partitions } => format!("creating the topic {topic} with {partitions} partitions, as the input has"),
             Self::UnregisteredTopic { topic, cause } => Setting::AlsoTopics.after(format!("cannot register the topic {topic} in the store: {cause}; name it to each sweep")),
             Self::LargeDeletion { deleted, existing } => Setting::MaxDelete.after(format!("deleting {deleted} of {existing} features, because the input lacks them; if it was not whole, publish the whole input, and set a limit")),
+            Self::UnreadableState { cause } => format!("cannot list the snapshots of the topic: {cause}; allow this client to list and read the folder state/ of the store"),
+            Self::DamagedSnapshot { cause } => format!("{}; using the snapshot before it", cause.split(';').next().unwrap_or_default()),
             Self::LocalStore { directory } => format!("large features go to the local directory {directory}; consumers on other machines need access to it"),
         })
     }

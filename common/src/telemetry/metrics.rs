@@ -74,6 +74,8 @@ metrics! {
         "Changes of the assigned partitions: assigned or revoked";
     EXPIRED = Counter "geoclaim_consumer_expired_total" []
         "Partitions whose next records were deleted by retention before the consumer read them";
+    COPY_INCOMPLETE = Gauge "geoclaim_copy_incomplete" []
+        "1 while the consumer knows that its copy may differ from the published state, otherwise 0";
     RETRIES = Counter "geoclaim_retries_total" ["operation", "reason"]
         "Failed operations that are retried, such as fetch, put or apply";
     PUBLISHED = Counter "geoclaim_publisher_events_total" ["outcome"]

@@ -1,0 +1,103 @@
+//! Manifest: the file that makes a snapshot count, and lists its parts.
+
+use std::collections::BTreeMap;
+
+use geoclaim_common::{Digest, Fault};
+use serde::{Deserialize, Serialize};
+
+/// Version of the manifest and its parts.
+const FORMAT: u32 = 1;
+
+/// Description of a snapshot.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Manifest {
+    /// The snapshot with the highest number is current.
+    pub(crate) number: u64,
+    /// Id of the topic to which the offsets belong.
+    pub(crate) topic_id: String,
+    /// Offset of the first record of each partition that the snapshot does not have.
+    pub(crate) offsets: BTreeMap<i32, i64>,
+    /// Whether no record before these offsets is missing.
+    pub(crate) complete: bool,
+    /// Number of the last snapshot that a copy cannot reach by events alone; 0 if there is none.
+    pub(crate) epoch: u64,
+    /// Time of writing, in milliseconds since 1970.
+    pub(crate) written_ms: i64,
+    /// Size of all envelopes.
+    pub(crate) envelope_bytes: u64,
+    /// Parts with the envelopes, in spatial order.
+    pub(crate) parts: Vec<PartFile>,
+    /// Parts with all ids, also of deleted features, in their order.
+    pub(crate) index: Vec<PartFile>,
+}
+
+/// File of a snapshot.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct PartFile {
+    /// Key in the store, below the folder of the manifest.
+    pub(crate) key: String,
+    pub(crate) rows: u64,
+    pub(crate) bytes: u64,
+    pub(crate) sha256: String,
+    /// Box around all features; `None` if they have no place, and in the index.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) bbox: Option<[f64; 4]>,
+    /// First id of a part of the index.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) first_id: Option<String>,
+}
+
+/// Content of the file. The digest is that of the text of `snapshot`.
+#[derive(Serialize, Deserialize)]
+struct ManifestFile<'a> {
+    format: u32,
+    sha256: String,
+    #[serde(borrow)]
+    snapshot: &'a serde_json::value::RawValue,
+}
+
+impl Manifest {
+    /// Returns the number of features that exist.
+    pub(crate) fn features(&self) -> u64 {
+        self.parts.iter().map(|part| part.rows).sum()
+    }
+
+    /// Returns the size of all parts.
+    pub(crate) fn bytes(&self) -> u64 {
+        let all = self.parts.iter().chain(&self.index);
+        all.map(|part| part.bytes).sum()
+    }
+
+    /// Returns the offset of a partition. One that was added later begins at 0.
+    pub(crate) fn offset(&self, partition: i32) -> i64 {
+        self.offsets.get(&partition).copied().unwrap_or(0)
+    }
+
+    pub(super) fn encode(&self) -> serde_json::Result<Vec<u8>> {
+        let snapshot = serde_json::value::to_raw_value(self)?;
+        serde_json::to_vec(&ManifestFile {
+            format: FORMAT,
+            sha256: Digest::of(snapshot.get().as_bytes()).to_string(),
+            snapshot: &snapshot,
+        })
+    }
+
+    /// Reads the manifest `key`. `damaged` makes the fault for a cause.
+    pub(super) fn decode(
+        key: &str,
+        text: &[u8],
+        damaged: impl Fn(&dyn std::fmt::Display) -> Fault,
+    ) -> Result<Self, Fault> {
+        let file: ManifestFile<'_> = serde_json::from_slice(text).map_err(|why| damaged(&why))?;
+        if file.format != FORMAT {
+            return Err(Fault::configuration(format!(
+                "cannot read {key}: it has format {}, and this geoclaim reads format {FORMAT}; upgrade geoclaim",
+                file.format
+            )));
+        }
+        if Digest::of(file.snapshot.get().as_bytes()).to_string() != file.sha256 {
+            return Err(damaged(&"its digest is wrong"));
+        }
+        serde_json::from_str(file.snapshot.get()).map_err(|why| damaged(&why))
+    }
+}

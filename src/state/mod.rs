@@ -1,0 +1,44 @@
+//! The state of a topic: the latest envelope of each feature.
+//!
+//! The state is the last *snapshot* in the store, plus the *tail*: the records after it. A snapshot
+//! has a [manifest] and two kinds of Parquet [parts](part): the envelopes in spatial order, and an
+//! index in the order of the ids. `docs/state.md` describes the files.
+//!
+//! - [`Snapshots`] lists, reads and deletes the files of a topic.
+//! - [`TopicState`] relates the last snapshot to the log: is it complete, is a new one due?
+//! - [`StateReader`] folds snapshot and tail in a temporary database. On it build [`Region`] for
+//!   consumers, [`KnownFeatures`] for publishers, and [`write`](mod@write) for the next snapshot.
+//! - [`SnapshotJob`] is the public way to write one.
+//!
+//! Invariants:
+//!
+//! 1. A snapshot is the [fold](entry::Entry::after) of all committed records before its offsets.
+//! 2. Parts are written first, then the manifest with a conditional create. Of two writers, one loses.
+//! 3. A state is *complete* only if the log begins at or before these offsets, in the same topic.
+//!    An incomplete state never overrules a copy.
+
+mod entry;
+mod job;
+mod known;
+mod manifest;
+mod part;
+mod place;
+mod reader;
+mod region;
+mod scratch;
+mod snapshots;
+mod topic;
+mod worker;
+mod write;
+
+pub(crate) use entry::{Entry, content_of};
+pub use job::{SnapshotJob, SnapshotReport};
+pub(crate) use known::{Encounter, KnownFeatures};
+pub(crate) use manifest::Manifest;
+pub(crate) use part::FeatureRow;
+pub(crate) use reader::StateReader;
+pub(crate) use region::Region;
+pub(crate) use snapshots::Snapshots;
+pub(crate) use topic::{TopicState, span};
+pub use worker::StateProgress;
+pub(crate) use worker::Worker;

@@ -1,0 +1,183 @@
+//! Files of the snapshots of one topic.
+
+use std::fmt::Display;
+
+use bytes::Bytes;
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use geoclaim_common::{
+    Digest, Fault, FaultKind, Setting,
+    retention::bar_old_sweeps,
+    store::{self, Store, layout::STATE},
+};
+use object_store::{Error, ObjectStore as _, ObjectStoreExt as _, PutMode, path::Path};
+
+use super::{
+    Manifest, Worker,
+    manifest::PartFile,
+    part::{self, FeatureRow, PartRow},
+};
+
+/// Maximum size of a manifest, in bytes.
+const MANIFEST_BYTES: u64 = 64 << 20;
+
+/// Number of parts that are transferred at the same time.
+pub(super) const TRANSFERS: usize = 4;
+
+/// Folder with the snapshots of a topic: `N.json` is a manifest, and `N-RANDOM/` has its parts.
+///
+/// A damaged or missing file is a [`FaultKind::Corrupt`].
+#[derive(Clone, Debug)]
+pub(crate) struct Snapshots {
+    pub(crate) store: Store,
+    pub(crate) folder: Path,
+}
+
+/// Content of the folder.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct SnapshotList {
+    /// Numbers of the manifests, in rising order.
+    pub(crate) numbers: Vec<u64>,
+    /// Folders of parts, with the number that they were written for.
+    pub(crate) folders: Vec<(u64, Path)>,
+}
+
+impl Snapshots {
+    /// Returns the snapshots of a Kafka topic, or of the local topic with this id. Several
+    /// directories with the same names of topics can share a store.
+    pub(crate) fn of(store: &Store, topic: &str, local_id: Option<&str>) -> Self {
+        let name = local_id.map_or_else(|| topic.to_owned(), |id| format!("{topic}.{id}"));
+        Self {
+            store: Store::clone(store),
+            folder: Path::from_iter([STATE, &name]),
+        }
+    }
+
+    pub(crate) async fn list(&self) -> Result<SnapshotList, Fault> {
+        let found = self.store.list_with_delimiter(Some(&self.folder)).await?;
+        let number = |path: &Path, end| path.filename()?.split_once(end)?.0.parse::<u64>().ok();
+        let files = found.objects.iter().map(|file| &file.location);
+        let manifests = files.filter(|path| path.extension() == Some("json"));
+        let mut numbers: Vec<u64> = manifests.filter_map(|path| number(path, '.')).collect();
+        numbers.sort_unstable();
+        let folders = found.common_prefixes.into_iter();
+        let folders = folders.filter_map(|path| Some((number(&path, '-')?, path)));
+        Ok(SnapshotList {
+            numbers,
+            folders: folders.collect(),
+        })
+    }
+
+    /// Returns the key of a manifest.
+    pub(crate) fn key(&self, number: u64) -> Path {
+        self.below(&format!("{number}.json"))
+    }
+
+    fn below(&self, key: &str) -> Path {
+        self.folder.parts().chain(Path::from(key).parts()).collect()
+    }
+
+    pub(crate) async fn manifest(&self, number: u64) -> Result<Manifest, Fault> {
+        let key = self.key(number);
+        let text = self.read(&key, MANIFEST_BYTES).await?;
+        Manifest::decode(key.as_ref(), &text, |why| damaged(&key, why))
+    }
+
+    /// Writes a manifest. Returns `false` if its number is taken.
+    pub(super) async fn commit(&self, manifest: &Manifest) -> Result<bool, Fault> {
+        bar_old_sweeps(&self.store).await?;
+        let key = self.key(manifest.number);
+        let text = manifest.encode().map(Bytes::from);
+        let text =
+            text.map_err(|error| Fault::unavailable(format!("cannot write {key}: {error}")))?;
+        let create = PutMode::Create.into();
+        match self.store.put_opts(&key, text.clone().into(), create).await {
+            Ok(_) => Ok(true),
+            // A repeated request finds the manifest of its first attempt.
+            Err(Error::AlreadyExists { .. } | Error::Precondition { .. }) => {
+                Ok(store::read(&self.store, &key, MANIFEST_BYTES).await? == Some(text))
+            }
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    pub(super) async fn put(self, key: String, file: Bytes) -> Result<(), Fault> {
+        let written = self.store.put(&self.below(&key), file.into()).await;
+        written.map(drop).map_err(Fault::from)
+    }
+
+    /// Deletes a folder of parts.
+    pub(crate) async fn delete_parts(&self, folder: &Path) -> Result<(), Fault> {
+        let files = self.store.list(Some(folder)).map_err(Fault::from);
+        let delete = async |file: object_store::ObjectMeta| {
+            store::found(self.store.delete(&file.location).await).map(drop)
+        };
+        files.try_for_each_concurrent(TRANSFERS, delete).await
+    }
+
+    async fn read(&self, key: &Path, max_bytes: u64) -> Result<Bytes, Fault> {
+        match store::read(&self.store, key, max_bytes).await {
+            Ok(Some(bytes)) => Ok(bytes),
+            Ok(None) => Err(damaged(key, &"it is missing")),
+            Err(fault) if fault.kind == FaultKind::TooLarge => Err(damaged(key, &"it is too long")),
+            Err(fault) => Err(fault),
+        }
+    }
+
+    /// Downloads and verifies parts, and returns the rows of one after the other.
+    pub(super) fn rows<'a, R: PartRow>(
+        &self,
+        parts: Vec<PartFile>,
+        worker: &'a Worker,
+    ) -> impl Iterator<Item = Result<Vec<R>, Fault>> + use<'a, R> {
+        let snapshots = self.clone();
+        let download = move |part: PartFile| {
+            let snapshots = snapshots.clone();
+            // In a task, so that the download continues while this thread works.
+            worker.runtime.spawn(async move {
+                let key = snapshots.below(&part.key);
+                let file = snapshots.read(&key, part.bytes).await?;
+                match Digest::of(&file).to_string() == part.sha256 {
+                    true => Ok((key, file)),
+                    false => Err(damaged(&key, &"its digest is wrong")),
+                }
+            })
+        };
+        let mut files = stream::iter(parts).map(download).buffered(TRANSFERS);
+        let mut next = move || {
+            let file = worker.wait(async {
+                let joined = files.next().await.transpose();
+                joined.map_err(|error| Fault::unavailable(error.to_string()))
+            })?;
+            let Some((key, file)) = file.transpose()? else {
+                return Ok(None);
+            };
+            worker.progress.add_bytes(file.len() as u64);
+            part::decode(file)
+                .map(Some)
+                .map_err(|why| damaged(&key, &why))
+        };
+        std::iter::from_fn(move || next().transpose())
+    }
+
+    /// Passes the value of each record in a snapshot to `visit`.
+    pub(crate) fn envelopes(
+        &self,
+        manifest: &Manifest,
+        worker: &Worker,
+        mut visit: impl FnMut(&[u8]) -> Result<(), Fault>,
+    ) -> Result<(), Fault> {
+        for rows in self.rows::<FeatureRow>(manifest.parts.clone(), worker) {
+            rows?
+                .iter()
+                .try_for_each(|row| visit(row.envelope.as_bytes()))?;
+        }
+        Ok(())
+    }
+}
+
+fn damaged(key: &Path, why: &dyn Display) -> Fault {
+    let detail = format!(
+        "cannot read {key} of a snapshot: {why}; restore the file, or resend the whole dataset and delete missing features"
+    );
+    Fault::new(FaultKind::Corrupt, detail).about(Setting::Resend)
+}

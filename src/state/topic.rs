@@ -1,0 +1,235 @@
+//! The last snapshot of a topic, in relation to its log.
+
+use std::{collections::BTreeMap, ops::Range, time::Duration};
+
+use geoclaim_common::{
+    Clock as _, Fault, FaultKind, Timestamp,
+    clock::SystemClock,
+    store::{Bucket, Lifecycle, Store},
+};
+
+use super::{Manifest, Snapshots, StateProgress, Worker, snapshots::SnapshotList};
+use crate::{
+    Connection, Notice,
+    topics::{LogSpan, blocking},
+};
+
+/// Age at which a snapshot is replaced if the topic has new records.
+const MAX_AGE: Duration = Duration::from_secs(7 * 86_400);
+
+/// The same for a topic that deletes records by itself.
+const MAX_AGE_WITH_RETENTION: Duration = Duration::from_secs(3_600);
+
+/// State of a topic at one moment.
+#[derive(Clone, Debug)]
+pub(crate) struct TopicState {
+    pub(super) connection: Connection,
+    pub(crate) snapshots: Snapshots,
+    pub(crate) list: SnapshotList,
+    pub(crate) span: LogSpan,
+    /// The snapshot. For a plain topic, an empty one at the offsets 0.
+    pub(crate) manifest: Manifest,
+    /// Why no snapshot can be used, although the topic has some.
+    pub(crate) damage: Option<Fault>,
+}
+
+impl TopicState {
+    /// Reads the last intact manifest and the offsets of the log.
+    pub(crate) async fn find(connection: &Connection, store: &Store) -> Result<Self, Fault> {
+        let local = match connection.place().is_local() {
+            true => Some(span(connection).await?.id),
+            false => None,
+        };
+        let snapshots = Snapshots::of(store, connection.topic_name(), local.as_deref());
+        let list = match snapshots.list().await {
+            // The store may allow this client to use only bodies.
+            Err(fault) if fault.kind == FaultKind::Configuration => {
+                let cause = fault.one_line();
+                connection.notice_handler()(&Notice::UnreadableState { cause });
+                SnapshotList::default()
+            }
+            list => list?,
+        };
+        Self::of(connection.clone(), snapshots, list, None).await
+    }
+
+    /// Takes the last intact manifest of the list. With `failed`, takes an earlier one than that.
+    async fn of(
+        connection: Connection,
+        snapshots: Snapshots,
+        list: SnapshotList,
+        failed: Option<(u64, Fault)>,
+    ) -> Result<Self, Fault> {
+        let (end, mut damage) = failed.unzip();
+        let mut found = None;
+        let usable = |number: &&u64| end.is_none_or(|end| **number < end);
+        for number in list.numbers.iter().rev().filter(usable) {
+            match snapshots.manifest(*number).await {
+                Err(fault) if fault.kind == FaultKind::Corrupt => damage = damage.or(Some(fault)),
+                manifest => {
+                    found = Some(manifest?);
+                    break;
+                }
+            }
+        }
+        // After the manifest, so that its offsets are not beyond the end.
+        let span = span(&connection).await?;
+        let mut state = Self {
+            manifest: found.unwrap_or_else(|| Self::origin(&span)),
+            connection,
+            snapshots,
+            list,
+            span,
+            damage,
+        };
+        if let Some(fault) = state.damage.clone().filter(|_| state.is_complete()) {
+            let cause = fault.one_line();
+            state.connection.notice_handler()(&Notice::DamagedSnapshot { cause });
+            state.damage = None;
+        }
+        Ok(state)
+    }
+
+    /// Returns the snapshot of a topic without records.
+    fn origin(span: &LogSpan) -> Manifest {
+        Manifest {
+            topic_id: span.id.clone(),
+            offsets: span.offsets.keys().map(|id| (*id, 0)).collect(),
+            complete: true,
+            written_ms: SystemClock.now().as_millis(),
+            ..Manifest::default()
+        }
+    }
+
+    /// Returns the state of the log alone, for a job that does without the snapshots.
+    pub(crate) fn without_snapshot(self) -> Self {
+        Self {
+            manifest: Self::origin(&self.span),
+            damage: None,
+            ..self
+        }
+    }
+
+    /// Lets a topic keep a state if nothing was ever written to it.
+    pub(crate) async fn begin(mut self) -> Result<Self, Fault> {
+        let is_new = self.span.offsets.values().all(|range| range.end == 0);
+        if is_new && self.span.is_kept_forever && !self.is_kept() {
+            // If this fails, another publisher has begun the same state.
+            self.snapshots.commit(&self.manifest).await?;
+            self.list.numbers.push(self.manifest.number);
+        }
+        Ok(self)
+    }
+
+    /// Runs `work` on another thread. If it finds a damaged part, runs it again with the snapshot
+    /// before, provided that the log still continues that one.
+    pub(crate) async fn read<T: Send + 'static>(
+        mut self,
+        progress: &StateProgress,
+        work: impl Fn(Self, &Worker) -> Result<T, Fault> + Clone + Send + 'static,
+    ) -> Result<T, Fault> {
+        loop {
+            if let Some(damage) = self.damage {
+                return Err(damage);
+            }
+            let (state, work) = (self.clone(), work.clone());
+            let fault = match Worker::run(progress, move |worker| work(state, worker)).await {
+                Err(fault) if fault.kind == FaultKind::Corrupt => fault,
+                done => return done,
+            };
+            let list = self.snapshots.list().await?;
+            // A replaced snapshot may have been deleted meanwhile.
+            let is_replaced = list.numbers.last() > self.list.numbers.last();
+            let failed = Some((self.manifest.number, fault)).filter(|_| !is_replaced);
+            self = Self::of(self.connection, self.snapshots, list, failed).await?;
+        }
+    }
+
+    /// Returns whether the topic keeps a state. Otherwise it is *plain*.
+    pub(crate) fn is_kept(&self) -> bool {
+        !(self.list.numbers.is_empty() && self.list.folders.is_empty())
+    }
+
+    /// Returns whether the offsets of the snapshot are those of the log. They are not after the
+    /// topic was recreated or has lost its end.
+    pub(crate) fn is_of_log(&self) -> bool {
+        let has = |(partition, offset): (&i32, &i64)| {
+            let range = self.span.offsets.get(partition);
+            range.is_some_and(|range| *offset <= range.end)
+        };
+        self.manifest.topic_id == self.span.id && self.manifest.offsets.iter().all(has)
+    }
+
+    /// Returns whether snapshot and tail have all records that were ever published.
+    pub(crate) fn is_complete(&self) -> bool {
+        let continues = |(id, range): (&i32, &Range<i64>)| range.start <= self.manifest.offset(*id);
+        self.manifest.complete && self.is_of_log() && self.span.offsets.iter().all(continues)
+    }
+
+    /// Returns whether the log has as many partitions as at the snapshot.
+    pub(crate) fn has_same_partitions(&self) -> bool {
+        self.span.offsets.keys().eq(self.manifest.offsets.keys())
+    }
+
+    /// Returns the offsets of the records after the snapshot.
+    pub(crate) fn tail(&self) -> BTreeMap<i32, Range<i64>> {
+        let is_of_log = self.is_of_log();
+        let after = |(id, range): (&i32, &Range<i64>)| {
+            let start = if is_of_log {
+                self.manifest.offset(*id)
+            } else {
+                0
+            };
+            (*id, start.max(range.start)..range.end)
+        };
+        self.span.offsets.iter().map(after).collect()
+    }
+
+    /// Returns the number of records after the snapshot.
+    pub(crate) fn tail_records(&self) -> u64 {
+        let length = |range: Range<i64>| range.end.abs_diff(range.start);
+        self.tail().into_values().map(length).sum()
+    }
+
+    /// Returns whether the snapshot is the one with the highest number, and has all of the log.
+    pub(super) fn is_current(&self) -> bool {
+        self.list.numbers.last() == Some(&self.manifest.number)
+            && self.is_of_log()
+            && self.has_same_partitions()
+            && self.tail_records() == 0
+    }
+
+    /// Returns whether a new snapshot is worth its cost, or needed before records expire.
+    pub(crate) fn is_due(&self) -> bool {
+        let written = Timestamp::from_millis(self.manifest.written_ms);
+        let max_age = match self.span.is_kept_forever {
+            true => MAX_AGE,
+            false => MAX_AGE_WITH_RETENTION,
+        };
+        let is_worth = 4 * self.tail_records() > self.manifest.features()
+            || SystemClock.now().since(written) > max_age
+            || self.list.numbers.last() != Some(&self.manifest.number);
+        self.is_kept() && !self.is_current() && is_worth
+    }
+
+    /// Returns a text that changes whenever events alone can have left a copy wrong.
+    pub(crate) fn basis(&self) -> String {
+        let partitions = self.span.offsets.len();
+        format!("{} {}/{partitions}", self.span.id, self.manifest.epoch)
+    }
+
+    /// Returns whether a rule of the bucket deletes bodies, which a state needs for good.
+    pub(crate) async fn has_lifecycle(connection: &Connection) -> Result<bool, Fault> {
+        let lifecycle = Bucket::open(connection.store_url())?.lifecycle().await;
+        Ok(matches!(
+            lifecycle,
+            Lifecycle::After(_) | Lifecycle::Wrong(_)
+        ))
+    }
+}
+
+/// Reads the id and the offsets of the topic of a connection.
+pub(crate) async fn span(connection: &Connection) -> Result<LogSpan, Fault> {
+    let connection = connection.clone();
+    blocking(move || connection.place().span(connection.topic_name())).await
+}

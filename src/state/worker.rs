@@ -1,0 +1,133 @@
+//! Long work on a state: its thread, its progress and its end.
+
+use std::{
+    fmt,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, AtomicU64, Ordering},
+    },
+};
+
+use geoclaim_common::Fault;
+use parking_lot::Mutex;
+use tokio::runtime::Handle;
+
+use crate::topics::blocking;
+
+/// Progress of a job that reads or writes the state of a topic. Other tasks can read it.
+///
+/// `Display` gives the current step and its count, or nothing between two steps.
+#[derive(Clone, Debug, Default)]
+pub struct StateProgress(Arc<StepCounters>);
+
+#[derive(Debug, Default)]
+struct StepCounters {
+    step: Mutex<Option<&'static str>>,
+    count: AtomicU64,
+    bytes_read: AtomicU64,
+}
+
+impl StateProgress {
+    /// Returns the number of bytes of snapshots that were downloaded.
+    pub fn bytes_read(&self) -> u64 {
+        self.0.bytes_read.load(Ordering::Relaxed)
+    }
+
+    /// Returns whether a step is running.
+    pub fn is_busy(&self) -> bool {
+        self.0.step.lock().is_some()
+    }
+
+    pub(super) fn add_bytes(&self, bytes: u64) {
+        self.0.bytes_read.fetch_add(bytes, Ordering::Relaxed);
+    }
+}
+
+impl fmt::Display for StateProgress {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let count = self.0.count.load(Ordering::Relaxed);
+        let step = *self.0.step.lock();
+        step.map_or(Ok(()), |step| write!(f, "{step}: {count}"))
+    }
+}
+
+/// Context of work on a thread that may block.
+pub(crate) struct Worker {
+    pub(super) progress: StateProgress,
+    pub(super) runtime: Handle,
+    is_abandoned: Arc<AtomicBool>,
+}
+
+/// Tells the thread that nobody waits for its result.
+struct Abandon(Arc<AtomicBool>);
+
+impl Drop for Abandon {
+    fn drop(&mut self) {
+        self.0.store(true, Ordering::Relaxed);
+    }
+}
+
+impl Worker {
+    /// Runs `work` on another thread. If the future is dropped, the work fails at its next
+    /// [`count`](Self::count).
+    pub(crate) async fn run<T: Send + 'static>(
+        progress: &StateProgress,
+        work: impl FnOnce(&Self) -> Result<T, Fault> + Send + 'static,
+    ) -> Result<T, Fault> {
+        let abandon = Abandon(Arc::default());
+        let worker = Self {
+            progress: progress.clone(),
+            runtime: Handle::current(),
+            is_abandoned: Arc::clone(&abandon.0),
+        };
+        blocking(move || {
+            let done = work(&worker);
+            *worker.progress.0.step.lock() = None;
+            done
+        })
+        .await
+    }
+
+    /// Begins a step. `step` says what it counts.
+    pub(crate) fn begin(&self, step: &'static str) {
+        *self.progress.0.step.lock() = Some(step);
+        self.progress.0.count.store(0, Ordering::Relaxed);
+    }
+
+    /// Counts one item of the step.
+    pub(crate) fn count(&self) -> Result<(), Fault> {
+        self.progress.0.count.fetch_add(1, Ordering::Relaxed);
+        self.check()
+    }
+
+    /// Waits for a request.
+    pub(crate) fn wait<T>(
+        &self,
+        request: impl Future<Output = Result<T, Fault>>,
+    ) -> Result<T, Fault> {
+        // A runtime that shuts down drives no requests, but waits for this thread.
+        let abandoned = async {
+            loop {
+                self.check()?;
+                tokio::time::sleep(std::time::Duration::from_millis(100)).await;
+            }
+        };
+        self.check()?;
+        self.runtime.block_on(async {
+            tokio::select! {
+                biased;
+                answer = request => answer,
+                stopped = abandoned => stopped,
+            }
+        })
+    }
+
+    fn check(&self) -> Result<(), Fault> {
+        match self.is_abandoned.load(Ordering::Relaxed) {
+            true => Err(Fault::unavailable(
+                "cannot read the state: the job was stopped",
+            )),
+            false => Ok(()),
+        }
+    }
+}
