@@ -73,6 +73,8 @@ pub mod sink;
 mod connection;
 #[cfg(any(feature = "kafka", feature = "gpkg"))]
 mod consume;
+#[cfg(any(feature = "kafka", feature = "gpkg"))]
+mod copy;
 #[cfg(feature = "kafka")]
 mod maintenance;
 #[cfg(any(feature = "kafka", feature = "gpkg"))]
@@ -85,8 +87,10 @@ pub mod topics;
 #[cfg(any(feature = "kafka", feature = "gpkg"))]
 pub use {
     connection::Connection,
-    consume::{ConsumeJob, ConsumeStatus, Consumed, OpenConsume},
-    publish::{Compression, DeleteLimit, OpenPublish, PublishJob, PublishStatus, Published},
+    consume::{ConsumeJob, ConsumeStatus, Consumed, OpenConsume, Verified, VerifyJob},
+    publish::{
+        ChangeCounts, Compression, DeleteLimit, OpenPublish, PublishJob, PublishStatus, Published,
+    },
     state::{SnapshotJob, SnapshotReport, StateProgress},
 };
 #[cfg(feature = "kafka")]
@@ -107,7 +111,7 @@ pub use geoclaim_producer::{
     IdRule, Problem, ProblemKind, PublishReport, PublishSettings, Publisher, PublisherBuilder,
     RunHistory, Source,
 };
-pub use notice::{Notice, Shortfall};
+pub use notice::{CopyGap, Notice, Shortfall};
 
 /// The crates that geoclaim consists of. They have every type that a signature names.
 pub use {

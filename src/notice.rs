@@ -150,6 +150,47 @@ pub enum Notice {
         /// What is damaged.
         cause: String,
     },
+    /// The topic keeps no state, so the job sends all features.
+    PlainTopic,
+    /// The state of the topic may lack features, so no copy can be compared with it.
+    IncompleteState,
+    /// A snapshot was due, but is not written.
+    #[non_exhaustive]
+    NoSnapshot {
+        /// Why.
+        cause: String,
+    },
+    /// Features have changed, but their versions have not grown.
+    #[non_exhaustive]
+    HiddenChanges {
+        /// Number of these features.
+        features: u64,
+        /// Id of the first.
+        example: String,
+    },
+    /// Another publisher sends the whole dataset, and the job waits for its end.
+    WaitingForPublisher,
+    /// Another consumer loads the state into the sink, and the job waits for its end.
+    WaitingForLoad,
+    /// The consumer has compared its copy with the state of the topic, and made it equal.
+    #[non_exhaustive]
+    Loaded {
+        /// Number of features that were written.
+        applied: u64,
+        /// Number of features that were removed or marked.
+        left: u64,
+        /// Bytes of the snapshot that were downloaded.
+        snapshot_bytes: u64,
+    },
+    /// The copy may differ from the published state, and the consumer cannot make it equal.
+    #[non_exhaustive]
+    IncompleteCopy {
+        /// Why.
+        cause: CopyGap,
+    },
+    /// The output topic has lost records, so the consumer passes on a deletion for every event outside
+    /// its areas.
+    ForgetfulOutput,
 }
 
 /// Why a sink lacks events that its consumer group has read.
@@ -165,6 +206,34 @@ pub enum Shortfall {
     /// The sink was restored from a backup, another sink uses the same group, or a replay with other
     /// areas has changed it.
     OlderSink,
+}
+
+/// Why a copy may differ from the published state.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum CopyGap {
+    /// A plain topic has deleted records that the copy has not read.
+    ExpiredRecords,
+    /// The copy must be compared with the state, but that is incomplete.
+    IncompleteState,
+    /// Features were dead-lettered, or refused by the sink.
+    FailedFeatures,
+    /// The sink has this number of rows from an earlier release, which the state does not know.
+    UnknownRows(u64),
+}
+
+/// How an incomplete state becomes complete.
+pub(crate) const COMPLETING: &str = "publish the whole dataset and delete missing features";
+
+impl fmt::Display for CopyGap {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&match self {
+            Self::ExpiredRecords => format!("the topic has deleted events that this copy has not read, and keeps no state; write a snapshot (geoclaim snapshot), then {COMPLETING}"),
+            Self::IncompleteState => format!("the topic was recreated, or has lost events that no snapshot has; {COMPLETING}"),
+            Self::FailedFeatures => "features could not be applied, and the log has the reasons; repair their bodies or publish them corrected, and the next run applies them".to_owned(),
+            Self::UnknownRows(rows) => format!("it has {rows} rows of an earlier release that the topic does not know; unless another topic fills this layer, remove them with a repair (geoclaim verify --repair)"),
+        })
+    }
 }
 
 impl Notice {
@@ -188,6 +257,7 @@ impl Notice {
             Self::DeletedEvents { .. } => "deleted_events",
             Self::EmptyOutput => "empty_output",
             Self::OldAreas => "new_areas",
+            Self::IncompleteCopy { .. } => "incomplete_copy",
             _ => return None,
         })
     }
@@ -202,6 +272,10 @@ impl Notice {
                 | Self::WaitingForGroup { .. }
                 | Self::JoinedGroup { .. }
                 | Self::CreatingTopic { .. }
+                | Self::PlainTopic
+                | Self::WaitingForPublisher
+                | Self::WaitingForLoad
+                | Self::Loaded { .. }
         )
     }
 }
@@ -243,6 +317,15 @@ impl fmt::Display for Notice {
             Self::LargeDeletion { deleted, existing } => Setting::MaxDelete.after(format!("deleting {deleted} of {existing} features, because the input lacks them; if it was not whole, publish the whole input, and set a limit")),
             Self::UnreadableState { cause } => format!("cannot list the snapshots of the topic: {cause}; allow this client to list and read the folder state/ of the store"),
             Self::DamagedSnapshot { cause } => format!("{}; using the snapshot before it", cause.split(';').next().unwrap_or_default()),
+            Self::PlainTopic => "the topic keeps no state, so all features are sent; after a snapshot (geoclaim snapshot), only changes are".to_owned(),
+            Self::IncompleteState => Setting::DeleteMissing.after(format!("the state may lack features, because the topic was recreated or has lost events that no snapshot has; until it is complete, all features are sent, and no new copy is right; {COMPLETING}")),
+            Self::NoSnapshot { cause } => format!("a snapshot is due, but was not written: {cause}"),
+            Self::HiddenChanges { features, example } => format!("copies ignore {features} changed features, such as {example:?}, because their version is not above the published one; raise the versions, or publish once without versions"),
+            Self::WaitingForPublisher => "waiting for another publisher of the whole dataset".to_owned(),
+            Self::WaitingForLoad => "waiting for another consumer that loads the state into the sink".to_owned(),
+            Self::Loaded { applied, left, .. } => format!("compared the copy with the state of the topic: {applied} features written, {left} removed"),
+            Self::IncompleteCopy { cause } => format!("the copy is not complete: {cause}"),
+            Self::ForgetfulOutput => "the output topic has deleted records, so the consumer does not know its features, and passes on a deletion for every event outside the areas; let the output topic keep a complete state (geoclaim snapshot)".to_owned(),
             Self::LocalStore { directory } => format!("large features go to the local directory {directory}; consumers on other machines need access to it"),
         })
     }

@@ -136,10 +136,16 @@ impl Bookmarks {
         self.refresh().await
     }
 
-    /// Completes when the sink no longer has records that this consumer has applied. The consumer
-    /// then commits no more offsets, and must be started again to read these records.
+    /// Completes when the sink no longer has records that this consumer has applied, or the topic
+    /// lacks records that it has not read. The consumer then commits no more offsets, and must be
+    /// started again.
     pub async fn lost(&self) {
         let _ = self.is_lost.subscribe().wait_for(|is_lost| *is_lost).await;
+    }
+
+    /// Completes [`Bookmarks::lost`]. No bookmark moves any more.
+    pub(crate) fn lose(&self) {
+        self.is_lost.send_replace(true);
     }
 
     /// Returns whether [`Bookmarks::lost`] is complete.
@@ -176,14 +182,28 @@ impl Bookmarks {
             at.is_claimed && self.reached(partition) < at.stored
         };
         if assigned.into_iter().any(is_behind) {
-            self.is_lost.send_replace(true);
+            self.lose();
         }
         Ok(())
     }
 
+    /// Returns where the consumer continues in a partition: at its bookmark, or at the offset of its
+    /// group if someone has set that back to records that the sink has read.
+    pub fn next(&self, partition: i32, committed: i64) -> i64 {
+        let at = LogPosition {
+            partition,
+            offset: committed,
+            timestamp: None,
+        };
+        match committed < self.log_start(partition) || self.begin_after(&at) {
+            true => self.reached(partition),
+            false => self.reached(partition).min(committed),
+        }
+    }
+
     /// Begins an assignment, and returns its first offset.
     pub(crate) fn start(&self, partition: i32, committed: i64) -> i64 {
-        let start = self.reached(partition).min(committed);
+        let start = self.next(partition, committed);
         let mut state = self.state.lock();
         state.assignments += 1;
         let assigned = AssignedPartition {
@@ -241,7 +261,7 @@ impl Bookmarks {
             .move_bookmarks(&self.topic, moves.collect())
             .await?
         {
-            self.is_lost.send_replace(true);
+            self.lose();
             return Ok(());
         }
         let mut state = self.state.lock();

@@ -24,6 +24,7 @@ pub struct ConsumerBuilder {
     clock: Arc<dyn Clock>,
     counters: Arc<ConsumeCounters>,
     closes_sink: bool,
+    reports_progress: bool,
     bookmarks: Option<Arc<Bookmarks>>,
 }
 
@@ -39,8 +40,21 @@ impl ConsumerBuilder {
             clock: Arc::new(SystemClock),
             counters: Arc::default(),
             closes_sink: true,
+            reports_progress: true,
             bookmarks: None,
         }
+    }
+
+    /// Replaces the sink.
+    pub fn sink(mut self, sink: Arc<dyn Sink>) -> Self {
+        self.sink = sink;
+        self
+    }
+
+    /// Gives the sink no offsets to commit, for a source whose records are not in their order.
+    pub fn without_progress(mut self) -> Self {
+        self.reports_progress = false;
+        self
     }
 
     /// Sets the areas of interest. Default: the whole world.
@@ -117,6 +131,7 @@ impl ConsumerBuilder {
             clock: self.clock,
             counters: self.counters,
             closes_sink: self.closes_sink,
+            reports_progress: self.reports_progress,
         })
     }
 }

@@ -2,14 +2,11 @@
 
 use std::sync::Arc;
 
+#[cfg(feature = "kafka")]
+use geoclaim_common::kafka::{self, KafkaSettings, KafkaTopic, KafkaWriter};
 use geoclaim_common::{
     Fault,
     stream::{EnvelopeWriter, IntoSource, PolledSource, Prefilter, SourceSettings},
-};
-#[cfg(feature = "kafka")]
-use geoclaim_common::{
-    kafka::{self, KafkaSettings, KafkaTopic, KafkaWriter},
-    retention::listed_name,
 };
 
 use super::ConsumeJob;
@@ -47,8 +44,8 @@ pub(super) type Rewind = Box<dyn Fn() -> Result<(), Fault> + Send + Sync>;
 pub(super) struct ConsumerInput {
     pub(super) source: AnyTopic,
     pub(super) dead_letters: Arc<dyn EnvelopeWriter>,
-    /// Name under which a sink keeps its bookmarks in the topic.
-    pub(super) identity: String,
+    /// Whether the retention of the ledger fits the topics, if they are plain.
+    pub(super) ledger_check: Result<(), Fault>,
     /// Only a local topic can be read again at once, because its group has a single member.
     pub(super) rewind: Option<Rewind>,
     /// Id of a local topic.
@@ -89,18 +86,16 @@ impl ConsumerInput {
         let letters = job.connection.dead_letter_topic_name();
         let topics =
             super::kafka_topics::KafkaTopics::open(kafka, topic, &letters, notices.clone()).await?;
-        topics
-            .check_ledger(kafka, job.settings.ledger_retention)
-            .await?;
+        let retention = job.settings.ledger_retention;
+        let ledger_check = topics.check_ledger(kafka, retention).await;
         if let Some(from) = job.replay.clone() {
             let (kafka, topic, group) = (kafka.clone(), topic.to_owned(), source.group.clone());
             blocking(move || kafka::begin_at(&kafka, &topic, &group, &from)).await?;
         }
         let dead_letters = KafkaWriter::open_compressing(kafka, &letters, topics.letter_bytes)?;
-        let identity = listed_name(topic, topics.cluster().as_deref());
         let topic = KafkaTopic::new(kafka.clone(), topic).source_settings(source);
         Ok(Self {
-            identity,
+            ledger_check,
             dead_letters: Arc::new(dead_letters),
             rewind: None,
             topic_id: None,
@@ -116,10 +111,10 @@ impl ConsumerInput {
         directory: crate::topics::LocalDirectory,
         source: SourceSettings,
     ) -> Result<Self, Fault> {
-        if job.settings.ledger_retention.is_some() {
+        let ledger_check = job.settings.ledger_retention.map_or(Ok(()), |_| {
             let detail = "cannot delete events from the ledger with a local directory: the topic keeps all events, so the ledger must, too; set no retention";
-            return Err(Fault::configuration(detail).about(crate::Setting::LedgerRetention));
-        }
+            Err(Fault::configuration(detail).about(crate::Setting::LedgerRetention))
+        });
         let topic = job.connection.topic_name().to_owned();
         let letters = job.connection.dead_letter_topic_name();
         let replay = job.replay.clone();
@@ -134,7 +129,7 @@ impl ConsumerInput {
             };
             let rewound = topic.clone();
             Ok(Self {
-                identity: format!("local:{id}"),
+                ledger_check,
                 dead_letters: Arc::new(directory.create(&letters)?.writer()?),
                 rewind: Some(Box::new(move || rewound.rewind())),
                 topic_id: Some(id),

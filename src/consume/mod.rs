@@ -6,8 +6,10 @@ mod kafka_topics;
 mod names;
 mod open;
 mod run;
+mod standing;
 mod start;
 mod status;
+mod verify;
 #[cfg(feature = "kafka")]
 mod waiting;
 
@@ -27,12 +29,15 @@ use crate::{
 };
 pub use run::OpenConsume;
 pub use status::{ConsumeStatus, Consumed};
+pub use verify::{Verified, VerifyJob};
 
 /// Job that applies the events of some areas to a sink. Await it, or [open](Self::open) it to watch
 /// and stop it.
 ///
-/// A GeoPackage or PostGIS sink keeps [bookmarks](Sink::bookmarks). If it is new or restored, or the
-/// areas change, the job reads the events again that the sink lacks, as far as the topic has them.
+/// If the topic keeps a state, a GeoPackage or PostGIS sink ends equal to it within the areas, or the
+/// result is not [complete](Consumed::is_complete). This holds also if the sink is new or restored,
+/// the areas have changed, or the topic has deleted events. Other sinks get the last change of each
+/// feature whose events they have missed.
 ///
 /// A record that cannot be applied goes to the topic for dead letters, which the job creates.
 ///

@@ -8,24 +8,30 @@ use geoclaim_common::{
     store::Store,
     stream::{SourceEnd, SourceSettings},
 };
-use geoclaim_consumer::{
-    ConsumeCounters, Consumer, DeadLetters,
-    sink::{OnLeft, Sink},
-};
+use geoclaim_consumer::{ConsumeSettings, Consumer, DeadLetters, sink::OnLeft};
 use geoclaim_producer::identity::new_run;
 
 use super::{
-    ConsumeJob, ConsumeStatus, OpenConsume, input::ConsumerInput, run::JobParts, start::RunStart,
+    ConsumeJob, ConsumeStatus, OpenConsume, input::ConsumerInput, run::JobParts,
+    standing::LoadHistory, start::RunStart,
 };
 use crate::{
     Notice,
+    copy::{Copy, CopyContext, dataset_of},
     notice::NoticeList,
     sink::{SinkContext, SinkUrl},
+    state::TopicState,
 };
 
 /// Time that a replay waits at the end of the topic before it stops. During this time, the regular
 /// consumer group learns which features the replay has added.
 const REPLAY_LINGER: Duration = Duration::from_secs(2);
+
+/// Kafka topic that a consumer reads, and its consumer group.
+#[cfg(feature = "kafka")]
+type GroupInput<'a> = (&'a geoclaim_common::kafka::KafkaTopic, &'a str);
+#[cfg(not(feature = "kafka"))]
+type GroupInput<'a> = &'a std::convert::Infallible;
 
 impl ConsumeJob {
     /// Checks the settings, and opens the topics, the store and the sink. Applies nothing yet.
@@ -36,7 +42,6 @@ impl ConsumeJob {
     /// database does not answer.
     pub async fn open(mut self) -> Result<OpenConsume, Fault> {
         self.check()?;
-        self.settings.topic = self.connection.topic_name().to_owned();
         let notices = NoticeList::new(self.connection.notice_handler());
         let source = self.source_settings();
         let group = source.group.clone();
@@ -44,49 +49,57 @@ impl ConsumeJob {
         let store = self.connection.readable_store().await?;
         let default_name = self.default_name(input.topic_id.as_deref());
         let name = self.name.clone().unwrap_or_else(|| default_name.clone());
-        let context = SinkContext {
-            consumer: &name,
-            store: self.connection.store_url(),
-            clip_bytes: self.settings.budget_bytes / 2,
-            spool: self.settings.spool.clone(),
-            #[cfg(feature = "kafka")]
-            input: input.kafka.as_ref().map(|topic| (topic, &*group)),
-            notices: notices.clone(),
-        };
-        let sink = self.open_sink(context).await?;
-        self.register_topics(&store, input.cluster.as_deref(), &notices)
+        let state = TopicState::find(&self.connection, &store).await?;
+        if !state.is_kept() {
+            input.ledger_check.clone()?;
+        }
+        #[cfg(feature = "kafka")]
+        let of_group = input.kafka.as_ref().map(|topic| (topic, &*group));
+        #[cfg(not(feature = "kafka"))]
+        let of_group = None;
+        let mut context = self
+            .open_sink(store, &name, of_group, notices.clone())
+            .await?;
+        self.register_topics(&context.store, input.cluster.as_deref(), &notices)
             .await;
-        let counters = Arc::<ConsumeCounters>::default();
-        let engine = Consumer::builder(store, Arc::clone(&sink))
-            .settings(self.settings.clone())
-            .dead_letters(DeadLetters::new(Arc::clone(&input.dead_letters)).of_consumer(&*name))
-            .cache(self.cache.take())
-            .counters(Arc::clone(&counters))
-            .without_closing();
+        let letters = DeadLetters::new(Arc::clone(&input.dead_letters)).of_consumer(&*name);
+        context.engine = context.engine.dead_letters(letters);
+        if state.is_kept() {
+            // The job prunes the ledger by what the topic still has.
+            context.engine = context.engine.settings(ConsumeSettings {
+                ledger_retention: None,
+                ..self.settings.clone()
+            });
+        }
         let status = ConsumeStatus {
             connection: self.connection.clone(),
             group,
             name,
             default_name,
-            counters,
+            counters: Arc::clone(&context.counters),
+            progress: context.progress.clone(),
+            copy: Arc::default(),
             started: geoclaim_common::clock::Stopwatch::start(),
             notices,
             #[cfg(feature = "kafka")]
             membership: input.kafka.as_ref().map(|topic| topic.input().membership),
         };
         let parts = JobParts {
+            copy: Copy::of(&context.sink, dataset_of(&self.connection)),
             job: self,
             input,
-            sink,
-            engine,
+            context,
             status,
+            loads: Default::default(),
+            lifecycle: Default::default(),
         };
-        let start = RunStart::prepare(&parts).await?;
+        let start = RunStart::prepare(&parts, state).await?;
+        *parts.loads.lock() = LoadHistory::beginning_with(start.status.as_ref());
         Ok(OpenConsume { parts, start })
     }
 
     /// Checks that the settings fit together, before any request.
-    fn check(&self) -> Result<(), Fault> {
+    pub(super) fn check(&self) -> Result<(), Fault> {
         let cannot = |detail: &str, setting| Err(Fault::configuration(detail).about(setting));
         self.connection.place().validate()?;
         self.settings.validate()?;
@@ -152,21 +165,50 @@ impl ConsumeJob {
         SourceSettings { end, ..source }
     }
 
-    async fn open_sink(&self, context: SinkContext<'_>) -> Result<Arc<dyn Sink>, Fault> {
-        #[cfg(feature = "objects")]
-        let clip_bytes = context.clip_bytes;
+    /// Opens the sink for the consumer with this name, and makes the engine for it.
+    #[cfg_attr(not(feature = "kafka"), allow(unused_variables))]
+    pub(super) async fn open_sink(
+        &mut self,
+        store: Store,
+        name: &str,
+        input: Option<GroupInput<'_>>,
+        notices: NoticeList,
+    ) -> Result<CopyContext, Fault> {
+        self.settings.topic = self.connection.topic_name().to_owned();
+        let clip_bytes = self.settings.budget_bytes / 2;
+        let context = SinkContext {
+            consumer: name,
+            store: self.connection.store_url(),
+            clip_bytes,
+            spool: self.settings.spool.clone(),
+            #[cfg(feature = "kafka")]
+            input,
+            #[cfg(feature = "kafka")]
+            connection: Some(&self.connection),
+            notices: notices.clone(),
+        };
         let url = self.url.as_ref().unwrap_or(&SinkUrl::Unknown);
         let sink = match &self.sink {
             Some(sink) => Arc::clone(sink),
             None => url.open(&self.options, context).await?,
         };
+        let engine = Consumer::builder(Arc::clone(&store), Arc::clone(&sink))
+            .settings(self.settings.clone())
+            .cache(self.cache.take())
+            .without_closing();
         // A sink in an object store always clips.
-        #[cfg(feature = "objects")]
-        if self.is_clipping && !matches!(url, SinkUrl::Objects(_)) {
-            let sink = crate::sink::clipping::ClippingSink::new(sink);
-            return Ok(Arc::new(sink.clipping_up_to(clip_bytes)));
-        }
-        Ok(sink)
+        let clips = self.is_clipping && !matches!(url, SinkUrl::Objects(_));
+        Ok(CopyContext {
+            connection: self.connection.clone(),
+            store,
+            sink,
+            clip_bytes: clips.then_some(clip_bytes),
+            engine,
+            counters: Arc::default(),
+            areas: Arc::clone(&self.areas),
+            progress: Default::default(),
+            notices,
+        })
     }
 
     /// Registers the topics that this consumer writes in the store, so that a sweep reads them. The

@@ -1,21 +1,35 @@
 //! Run of a consume job. It starts its engine again whenever the sink needs earlier records.
 
-use std::{convert::Infallible, fmt, future::pending, sync::Arc, time::Duration};
-
-use geoclaim_common::{Fault, FaultKind, Setting, clock::Stopwatch, fault::pause, telemetry};
-use geoclaim_consumer::{
-    ConsumerBuilder,
-    areas::{LiveAreas, watch::watch},
-    sink::Sink,
+use std::{
+    collections::BTreeSet,
+    convert::Infallible,
+    fmt,
+    future::pending,
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
 };
-use tokio::sync::{Notify, watch};
+
+use geoclaim_common::{
+    Fault, FaultKind, Setting, clock::Stopwatch, fault::pause, stream::ReplayFrom, telemetry,
+};
+use geoclaim_consumer::{
+    ConsumerBuilder, DeadLetters,
+    areas::{AreaSet, LiveAreas, watch::watch},
+};
+use parking_lot::Mutex;
+use tokio::sync::{Notify, OnceCell, watch};
 
 use super::{
     ConsumeJob, ConsumeStatus, Consumed,
     input::ConsumerInput,
-    start::{RunStart, digests},
+    standing::{Interruption, LoadHistory},
+    start::{Preparation, RunStart, commit},
 };
-use crate::Notice;
+use crate::{
+    Notice, Shortfall,
+    copy::{Copy, CopyContext, DoubtingWriter},
+    state::TopicState,
+};
 
 /// Number of times in a row that the bookmarks may be lost, each within [`CALM`] of the last start.
 const MAX_LOSSES: u32 = 5;
@@ -38,10 +52,26 @@ pub struct OpenConsume {
 pub(super) struct JobParts {
     pub(super) job: ConsumeJob,
     pub(super) input: ConsumerInput,
-    pub(super) sink: Arc<dyn Sink>,
-    /// Engine without its areas and bookmarks.
-    pub(super) engine: ConsumerBuilder,
+    pub(super) context: CopyContext,
+    /// `None` if the sink is no replica.
+    pub(super) copy: Option<Copy>,
     pub(super) status: ConsumeStatus,
+    pub(super) loads: Mutex<LoadHistory>,
+    /// Whether the bucket has a lifecycle rule.
+    pub(super) lifecycle: OnceCell<bool>,
+}
+
+impl JobParts {
+    /// Returns whether the job is a replay of the whole topic, for all its areas.
+    pub(super) fn replays_all(&self) -> bool {
+        let areas = &self.context.areas;
+        let has_all_areas = areas.selected_digests().count() == areas.digests().len();
+        matches!(self.job.replay, Some(ReplayFrom::Start)) && has_all_areas
+    }
+
+    fn has_end(&self) -> bool {
+        self.job.until_end || self.job.replay.is_some()
+    }
 }
 
 /// What can end a run from outside.
@@ -74,8 +104,8 @@ impl OpenConsume {
     /// # Errors
     /// The errors of [`Consumer::run_until`](crate::Consumer::run_until).
     pub async fn run_until(self, shutdown: impl Future<Output = ()>) -> Result<Consumed, Fault> {
-        let (job, status, sink) = (&self.parts.job, self.status(), Arc::clone(&self.parts.sink));
-        let has_end = job.until_end || job.replay.is_some();
+        let (job, status) = (&self.parts.job, self.status());
+        let (sink, has_end) = (Arc::clone(&self.parts.context.sink), self.parts.has_end());
         let file = job.areas_file.clone().filter(|_| job.replay.is_none());
         let control = RunControl {
             is_stopped: watch::Sender::new(false),
@@ -97,16 +127,10 @@ impl OpenConsume {
             };
             watch(file, Arc::clone(&control.areas), report).await
         };
-        let waiting = async {
-            #[cfg(feature = "kafka")]
-            super::waiting::explain(&status).await;
-            pending::<Infallible>().await
-        };
         let ended = tokio::select! {
             ended = self.run(&control) => ended,
             never = stopping => match never {},
             never = reloading => match never {},
-            never = waiting => match never {},
         };
         let closed = sink.close().await;
         ended.and(closed).map(|()| Consumed {
@@ -115,28 +139,56 @@ impl OpenConsume {
         })
     }
 
-    /// Runs the engine, and again after other areas or lost bookmarks.
+    /// Runs the engine, and again after a load, other areas, another topic or lost bookmarks.
     async fn run(mut self, control: &RunControl) -> Result<(), Fault> {
         let mut losses = 0;
         let mut is_restarted = false;
         loop {
             let started = Stopwatch::start();
-            let is_outdated = self.run_engine(control, is_restarted).await?;
+            let interruption = match self.start.first.take() {
+                None => self.run_engine(control, is_restarted).await?,
+                Some(Preparation::Load) => Some(Interruption::Load),
+                Some(first) => {
+                    let is_missed = matches!(first, Preparation::Missed(_));
+                    let prepared = tokio::select! {
+                        prepared = self.prepare_for(first) => prepared,
+                        () = control.stopped() => return Ok(()),
+                    };
+                    if self.outlive(prepared).await? && is_missed {
+                        continue;
+                    }
+                    Some(Interruption::Restart)
+                }
+            };
             is_restarted = true;
             if *control.is_stopped.borrow() {
                 return Ok(());
             }
             let bookmarks = self.start.bookmarks.as_ref();
             let is_lost = bookmarks.is_some_and(|marks| marks.is_lost());
-            if !is_lost && !is_outdated {
-                let report = self.parts.status.now().report;
-                return self.start.end(&self.parts, &report).await;
+            match (interruption, &self.parts.copy) {
+                (None, _) if !is_lost && !self.end(control).await? => return Ok(()),
+                (Some(Interruption::Load), Some(copy)) => {
+                    let loaded = self.parts.load(copy, control.stopped()).await;
+                    self.outlive(loaded).await?;
+                }
+                _ => {}
             }
-            losses = if is_lost && started.elapsed() < CALM {
-                losses + 1
-            } else {
-                0
+            let has_new_areas = self.has_other_areas(control);
+            self.parts.context.areas = control.areas.now();
+            let start = tokio::select! {
+                biased;
+                () = control.stopped() => return Ok(()),
+                start = self.prepare_patiently() => start?,
             };
+            // A load of another member is no loss, unless it has other areas.
+            let token = |start: &RunStart| start.status.as_ref().map(|status| status.token);
+            let is_contested = (is_lost && token(&start) == token(&self.start))
+                || (start.cause == Some(Shortfall::NewAreas) && !has_new_areas);
+            if started.elapsed() > CALM {
+                losses = 0;
+            }
+            losses += u32::from(is_contested);
             if losses > MAX_LOSSES {
                 let detail = format!(
                     "cannot keep the position in the sink: another consumer with the name {} changes it; give each regional copy its own group and name",
@@ -144,27 +196,75 @@ impl OpenConsume {
                 );
                 return Err(Fault::configuration(detail).about(Setting::Group));
             }
-            self.parts.job.areas = control.areas.now();
-            self.start = tokio::select! {
-                start = self.prepare_patiently() => start?,
-                () = control.stopped() => return Ok(()),
-            };
+            self.start = start;
+        }
+    }
+
+    /// Waits for another load, or applies missed changes.
+    async fn prepare_for(&self, first: Preparation) -> Result<(), Fault> {
+        match (first, &self.parts.copy) {
+            (Preparation::Missed(missed), _) => self.start.pass_missed(&self.parts, missed).await,
+            (_, Some(copy)) => copy.wait_for_load(&self.parts.status.notices).await,
+            (_, None) => Ok(()),
+        }
+    }
+
+    /// Returns whether a step has succeeded. A running consumer outlives an outage, and any consumer
+    /// the load of another one.
+    async fn outlive(&self, step: Result<(), Fault>) -> Result<bool, Fault> {
+        match step {
+            Err(fault) if self.is_fenced(&fault) => Ok(false),
+            Err(fault) if fault.kind == FaultKind::Unavailable && !self.parts.has_end() => {
+                telemetry::retried("load the state", &fault, 1);
+                tokio::time::sleep(RESTART_PAUSE).await;
+                Ok(false)
+            }
+            step => step.map(|()| true),
+        }
+    }
+
+    fn is_fenced(&self, fault: &Fault) -> bool {
+        fault.kind == FaultKind::Fenced && self.parts.copy.is_some()
+    }
+
+    /// Ends a run that has reached the end of the topic. Returns whether another one must follow.
+    async fn end(&self, control: &RunControl) -> Result<bool, Fault> {
+        let report = self.parts.status.now().report;
+        self.start.end(&self.parts, &report).await?;
+        // A replay of a part makes no copy.
+        if self.parts.job.replay.is_some() && !self.parts.replays_all() {
+            return Ok(false);
+        }
+        self.parts.settle(&self.start, || control.stopped()).await
+    }
+
+    /// Returns the engine for the records of the topic.
+    fn engine(&self, control: &RunControl) -> ConsumerBuilder {
+        let JobParts { context, input, .. } = &self.parts;
+        let mut engine = context.engine_of(Arc::clone(&context.sink));
+        if let Some(copy) = self
+            .parts
+            .copy
+            .clone()
+            .filter(|_| self.start.state.is_kept())
+        {
+            let letters = DeadLetters::new(DoubtingWriter(copy, Arc::clone(&input.dead_letters)));
+            engine = engine.dead_letters(letters.of_consumer(&*self.parts.status.name));
+        }
+        match &self.start.bookmarks {
+            Some(bookmarks) => engine.bookmarks(Arc::clone(bookmarks)),
+            None => engine.live_areas(Arc::clone(&control.areas)),
         }
     }
 
     /// Runs the engine until its source ends, the job is stopped, or the bookmarks no longer fit.
-    /// Returns whether it must run again.
-    async fn run_engine(&self, control: &RunControl, is_restarted: bool) -> Result<bool, Fault> {
-        let engine = self.parts.engine.clone();
-        let engine = match &self.start.bookmarks {
-            Some(bookmarks) => {
-                let areas = LiveAreas::sharing(Arc::clone(&self.parts.job.areas));
-                engine
-                    .bookmarks(Arc::clone(bookmarks))
-                    .live_areas(Arc::new(areas))
-            }
-            None => engine.live_areas(Arc::clone(&control.areas)),
-        };
+    /// Returns why it must run again, if not for lost bookmarks.
+    async fn run_engine(
+        &self,
+        control: &RunControl,
+        is_restarted: bool,
+    ) -> Result<Option<Interruption>, Fault> {
+        let status = &self.parts.status;
         let outdated = async {
             let Some(bookmarks) = &self.start.bookmarks else {
                 return pending().await;
@@ -176,48 +276,71 @@ impl OpenConsume {
                 }
             }
         };
-        let mut is_outdated = false;
+        let waiting = async {
+            #[cfg(feature = "kafka")]
+            super::waiting::explain(status).await;
+            pending::<Infallible>().await
+        };
+        let mut interruption = None;
         let stop = async {
             tokio::select! {
                 () = control.stopped() => {}
-                () = outdated => is_outdated = true,
+                () = outdated => interruption = Some(Interruption::Restart),
+                found = self.parts.watch(&self.start), if !self.parts.has_end() => interruption = Some(found),
+                never = waiting => match never {},
             }
         };
-        let consumed = || self.parts.status.now().report.consumed;
+        let consumed = || status.now().report.consumed;
         let before = consumed();
-        match engine
-            .build()?
+        let engine = self.engine(control).build()?;
+        status.copy.is_paused.store(false, Ordering::Relaxed);
+        let ended = engine
             .run_until(self.parts.input.source.clone(), stop)
-            .await
-        {
+            .await;
+        status.copy.is_paused.store(true, Ordering::Relaxed);
+        match ended {
+            Err(fault) if self.is_fenced(&fault) => Ok(Some(Interruption::Restart)),
             // An outage between two runs must not end a service that outlives all others.
             Err(fault)
                 if fault.kind == FaultKind::Unavailable
-                    && (is_outdated || is_restarted && consumed() == before) =>
+                    && (interruption.is_some() || is_restarted && consumed() == before) =>
             {
                 telemetry::retried("start the consumer again", &fault, 1);
                 tokio::time::sleep(RESTART_PAUSE).await;
-                Ok(true)
+                Ok(Some(Interruption::Restart))
             }
-            ended => ended.map(|_| is_outdated),
+            ended => ended.map(|_| interruption),
         }
     }
 
     /// Returns whether the file has other areas than the engine.
     fn has_other_areas(&self, control: &RunControl) -> bool {
-        let (latest, used) = (control.areas.now(), &self.parts.job.areas);
-        !Arc::ptr_eq(&latest, used) && digests(&latest, false) != digests(used, false)
+        let (latest, used) = (control.areas.now(), &self.parts.context.areas);
+        let digests = |areas: &AreaSet| BTreeSet::from_iter(areas.digests().iter().copied());
+        !Arc::ptr_eq(&latest, used) && digests(&latest) != digests(used)
+    }
+
+    /// Prepares the next run.
+    async fn prepare(&self) -> Result<RunStart, Fault> {
+        let parts = &self.parts;
+        let state = TopicState::find(&parts.job.connection, &parts.context.store).await?;
+        // The group may have committed its old offsets in the new topic.
+        if state.span.id != self.start.state.span.id {
+            let starts = state.span.offsets.iter().map(|(id, at)| (*id, at.start));
+            commit(parts, starts.collect()).await;
+        }
+        RunStart::prepare(parts, state).await
     }
 
     /// Prepares the next run. A running consumer outlives an outage of the broker or the sink.
     async fn prepare_patiently(&self) -> Result<RunStart, Fault> {
-        let mut failures = 0;
+        let (parts, mut failures) = (&self.parts, 0);
         loop {
-            match RunStart::prepare(&self.parts).await {
+            match self.prepare().await {
                 Err(fault) if fault.kind == FaultKind::Unavailable => {
                     failures += 1;
                     telemetry::retried("compare the sink with its group", &fault, failures);
-                    tokio::time::sleep(pause(failures, &self.parts.job.settings.retry)).await;
+                    tokio::time::sleep(pause(failures, &parts.job.settings.retry)).await;
                 }
                 prepared => return prepared,
             }

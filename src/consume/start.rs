@@ -2,100 +2,240 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    ops::Range,
     sync::Arc,
 };
 
 use geoclaim_common::{
-    Digest, Fault,
+    Fault,
     stream::{GroupPosition, GroupProgress, ReplayFrom},
+    telemetry,
 };
-use geoclaim_consumer::{Bookmarks, ConsumeReport, areas::AreaSet};
+use geoclaim_consumer::{
+    Bookmarks, ConsumeReport,
+    sink::{CopyPhase, CopyStatus},
+};
 
 use super::run::JobParts;
-use crate::{Notice, Shortfall, sink::SinkUrl, topics::blocking};
+use crate::{CopyGap, Notice, Shortfall, sink::SinkUrl, state::TopicState, topics::blocking};
 
 type Positions = BTreeMap<i32, GroupPosition>;
 
-/// State of the group and of the sink at the start of a run.
+/// Number of records before a snapshot from which on a new copy loads it. A shorter log costs
+/// little, and has every event.
+const WORTH_A_LOAD: i64 = 10_000;
+
+/// What must happen before the engine can follow the topic.
+pub(super) enum Preparation {
+    /// Another process loads the copy.
+    Wait,
+    /// The copy has no position in the log, or is faster with the snapshot.
+    Load,
+    /// The sink has missed these records, and cannot be loaded.
+    Missed(BTreeMap<i32, Range<i64>>),
+}
+
+/// State of the topic, the group and the sink at the start of a run.
 pub(super) struct RunStart {
+    pub(super) state: TopicState,
+    /// `None` if the sink is no replica.
+    pub(super) status: Option<CopyStatus>,
     /// `None` if the sink keeps no bookmarks.
     pub(super) bookmarks: Option<Arc<Bookmarks>>,
-    /// Whether the sink has data from before its bookmarks.
-    is_older: bool,
+    /// Why the sink is behind its group, if it is.
+    pub(super) cause: Option<Shortfall>,
+    pub(super) first: Option<Preparation>,
+    is_kept: bool,
     /// Where the run starts in each partition.
     positions: Positions,
 }
 
 impl RunStart {
-    /// Reads the state, and gives notices.
-    pub(super) async fn prepare(parts: &JobParts) -> Result<Self, Fault> {
-        let JobParts {
-            job,
-            input,
-            sink,
-            status,
-            ..
-        } = parts;
-        let is_replay = job.replay.is_some();
+    /// Reads group and sink, and gives notices.
+    pub(super) async fn prepare(parts: &JobParts, state: TopicState) -> Result<Self, Fault> {
+        let JobParts { job, input, .. } = parts;
+        let mut start = Self {
+            is_kept: state.is_kept() && !parts.has_lifecycle(&state).await,
+            state,
+            status: None,
+            bookmarks: None,
+            cause: None,
+            first: None,
+            positions: Positions::new(),
+        };
+        if let Some(copy) = &parts.copy {
+            let is_enough = start.state.is_log_enough();
+            let basis = if is_enough {
+                &start.state.basis()
+            } else {
+                "new"
+            };
+            let status = start.status.insert(copy.status(basis).await?);
+            copy.bind(status)?;
+            if status.phase == CopyPhase::Loading {
+                start.first = Some(Preparation::Wait);
+                return Ok(start);
+            }
+        }
         // Lines keep nothing of the last run.
         let reads_all = job.group.is_none() && job.url == Some(SinkUrl::StandardOutput);
-        if let Some(rewind) = input.rewind.as_ref().filter(|_| reads_all && !is_replay) {
+        if let Some(rewind) = input
+            .rewind
+            .as_ref()
+            .filter(|_| reads_all && job.replay.is_none())
+        {
             rewind()?;
         }
-        let (connection, group) = (job.connection.clone(), status.group.clone());
+        let (connection, group) = (job.connection.clone(), parts.status.group.clone());
         let read = move || {
             connection
                 .place()
                 .positions(connection.topic_name(), &group)?()
         };
-        let mut positions = blocking(read).await?;
-        let of_group = GroupProgress::of(positions.values());
-        let (bookmarks, cause) = open_bookmarks(parts, &positions).await?.unzip();
-        if let Some(bookmarks) = bookmarks.as_ref().filter(|_| !is_replay) {
-            for (partition, at) in &mut positions {
-                let next = bookmarks.reached(*partition).min(at.next - at.missed);
-                (at.next, at.missed) = (next.max(at.start), (at.start - next).max(0));
+        start.positions = blocking(read).await?;
+        let of_group = GroupProgress::of(start.positions.values());
+        let opened = open_bookmarks(parts, &start.state, &start.positions).await?;
+        (start.bookmarks, start.cause) = opened.map(|(it, cause)| (Arc::new(it), cause)).unzip();
+        if let Some(bookmarks) = start.bookmarks.as_ref().filter(|_| job.replay.is_none()) {
+            for (partition, at) in &mut start.positions {
+                let next = bookmarks.next(*partition, at.next - at.missed);
+                (at.next, at.missed) = (next.clamp(at.start, at.end), (at.start - next).max(0));
             }
         }
-        let progress = GroupProgress::of(positions.values());
+        start.first = start.preparation(parts).await?;
+        if !matches!(start.first, Some(Preparation::Load)) {
+            start.give_notices(parts, of_group).await?;
+        }
+        Ok(start)
+    }
+
+    /// Returns the offsets that the run needs, and that the topic has deleted.
+    fn missed(&self, parts: &JobParts) -> BTreeMap<i32, Range<i64>> {
+        let missed = |(id, at): (&i32, &GroupPosition)| match parts.job.replay {
+            None => (*id, at.start - at.missed..at.start),
+            Some(ReplayFrom::Start) => (*id, 0..at.start),
+            Some(_) => (*id, 0..0),
+        };
+        let missed = self.positions.iter().map(missed);
+        missed.filter(|(_, range)| !range.is_empty()).collect()
+    }
+
+    /// Decides what comes before the engine. Records in the sink that it will not be right without.
+    async fn preparation(&self, parts: &JobParts) -> Result<Option<Preparation>, Fault> {
+        let missed = self.missed(parts);
+        let can_load = self.is_kept && parts.loads.lock().can_load(&self.state);
+        let Some((copy, bookmarks)) = parts.copy.as_ref().zip(self.bookmarks.as_ref()) else {
+            return Ok((!missed.is_empty()).then_some(Preparation::Missed(missed)));
+        };
+        if parts.job.replay.is_some() {
+            // The ledger lacks the events before a load, so a replay applies them for a while.
+            let marks = bookmarks.all();
+            if self.is_kept && (!missed.is_empty() || marks.iter().any(|mark| mark.first > 0)) {
+                copy.lower(CopyPhase::Doubtful).await?;
+            }
+            return Ok(None);
+        }
+        let reached = |id: &i32| bookmarks.reached(*id);
+        let is_new = self.positions.keys().all(|id| reached(id) == 0);
+        let is_long = self.state.manifest.offsets.values().sum::<i64>() > WORTH_A_LOAD;
+        // A topic can lose its end, or be recreated at a broker that has no ids for topics.
+        let mut is_beyond = self.positions.iter().any(|(id, at)| reached(id) > at.end);
+        if is_beyond {
+            let now = crate::state::span(&parts.job.connection).await?.offsets;
+            is_beyond = now.iter().any(|(id, range)| reached(id) > range.end);
+        }
+        if can_load && (!missed.is_empty() || is_beyond || (is_new && is_long)) {
+            return Ok(Some(Preparation::Load));
+        }
+        // A copy may begin in the middle of a plain topic.
+        let has_begun = self.cause == Some(Shortfall::OlderSink) || !is_new;
+        if (!missed.is_empty() && (self.is_kept || has_begun)) || (is_beyond && self.is_kept) {
+            copy.lower(CopyPhase::Incomplete).await?;
+        }
+        if is_beyond {
+            let starts = self
+                .positions
+                .iter()
+                .map(|(id, at)| (*id, at.start..at.start));
+            bookmarks.set(starts.collect()).await?;
+        }
+        Ok((!missed.is_empty()).then_some(Preparation::Missed(missed)))
+    }
+
+    /// Gives the sink what the state has of missed records, and moves its position past them.
+    pub(super) async fn pass_missed(
+        &self,
+        parts: &JobParts,
+        missed: BTreeMap<i32, Range<i64>>,
+    ) -> Result<(), Fault> {
+        let ends: BTreeMap<i32, i64> = missed.iter().map(|(id, at)| (*id, at.end)).collect();
+        if self.is_kept {
+            parts
+                .context
+                .apply_missed(self.state.clone(), missed)
+                .await?;
+        }
+        if self.is_kept && !self.state.is_complete() {
+            parts.status.show(Some(CopyGap::IncompleteState), false);
+        }
+        match &self.bookmarks {
+            _ if parts.job.replay.is_some() => Ok(()),
+            Some(bookmarks) => {
+                let ranges = ends.iter().map(|(id, next)| (*id, *next..*next));
+                // An older sink has read from a lower offset, and keeps that as its first.
+                bookmarks.set(ranges.collect()).await
+            }
+            None if self.is_kept && self.state.is_complete() => {
+                commit(parts, ends).await;
+                Ok(())
+            }
+            None => Ok(()),
+        }
+    }
+
+    async fn give_notices(&self, parts: &JobParts, of_group: GroupProgress) -> Result<(), Fault> {
+        let (job, notices) = (&parts.job, &parts.status.notices);
+        let is_replay = job.replay.is_some();
+        let progress = GroupProgress::of(self.positions.values());
         // A replay needs all deleted events.
         let events = if is_replay {
             progress.deleted
         } else {
             progress.missed
         };
-        if events > 0 {
-            status.notices.give(Notice::DeletedEvents { events });
+        if events > 0 && !(self.is_kept && self.state.is_complete()) {
+            notices.give(Notice::DeletedEvents { events });
         }
-        let events = of_group.read - progress.read;
-        if let Some(cause) = cause.filter(|_| events > 0) {
-            status.notices.give(Notice::ReadingAgain { cause, events });
+        let events = of_group.read.saturating_sub(progress.read);
+        if let Some(cause) = self.cause.filter(|_| events > 0) {
+            notices.give(Notice::ReadingAgain { cause, events });
         }
-        if cause == Some(Shortfall::NewAreas) && progress.deleted > 0 {
-            status.notices.give(Notice::OldAreas);
+        if self.cause == Some(Shortfall::NewAreas) && progress.deleted > 0 && !self.is_kept {
+            notices.give(Notice::OldAreas);
         }
         let continues_topic = matches!(job.url, Some(SinkUrl::Topic(_))) && progress.read > 0;
-        if continues_topic && !is_replay && sink.features(0).await?.is_empty() {
-            status.notices.give(Notice::EmptyOutput);
+        if continues_topic && !is_replay && parts.context.sink.features(0).await?.is_empty() {
+            notices.give(Notice::EmptyOutput);
         }
-        Ok(Self {
-            bookmarks: bookmarks.map(Arc::new),
-            is_older: cause == Some(Shortfall::NoBookmarks),
-            positions,
-        })
+        Ok(())
     }
 
     /// Ends a run that has reached the end of the topic. Records what a replay has filled, and says
     /// why the result can be smaller than expected.
     pub(super) async fn end(&self, parts: &JobParts, report: &ConsumeReport) -> Result<(), Fault> {
         let job = &parts.job;
-        let has_all_areas = job.areas.selected_digests().count() == job.areas.digests().len();
-        let is_whole = matches!(job.replay, Some(ReplayFrom::Start)) && has_all_areas;
-        if let Some(bookmarks) = self.bookmarks.as_ref().filter(|_| is_whole) {
+        // After a trim, only a load gives a position.
+        let has_all = !self.is_kept || self.positions.values().all(|at| at.start == 0);
+        if let Some(bookmarks) = self
+            .bookmarks
+            .as_ref()
+            .filter(|_| parts.replays_all() && has_all)
+        {
             bookmarks.refresh().await?;
             // Otherwise, a consumer with other areas has changed the sink during the replay.
             if !bookmarks.have_other_areas() {
-                let first = |at: &GroupPosition| if self.is_older { 0 } else { at.start };
+                let is_older = self.cause == Some(Shortfall::NoBookmarks);
+                let first = |at: &GroupPosition| if is_older { 0 } else { at.start };
                 let behind = self
                     .positions
                     .iter()
@@ -114,8 +254,9 @@ impl RunStart {
     fn notice_at_end(&self, parts: &JobParts, report: &ConsumeReport) -> Option<Notice> {
         let progress = GroupProgress::of(self.positions.values());
         let group = parts.job.group_name();
-        let areas = parts.job.areas.digests().len();
+        let areas = parts.context.areas.digests().len();
         match (report.consumed, progress.read) {
+            _ if parts.loads.lock().has_loaded() => None,
             (0, _) if parts.job.replay.is_some() => None,
             // The start has said what is missing.
             (0, 0) if progress.missed > 0 => None,
@@ -131,21 +272,16 @@ impl RunStart {
 /// Reads the bookmarks of the sink. Also returns why the sink is behind its group, if it is.
 async fn open_bookmarks(
     parts: &JobParts,
+    state: &TopicState,
     group: &Positions,
 ) -> Result<Option<(Bookmarks, Shortfall)>, Fault> {
-    let JobParts {
-        job, input, sink, ..
-    } = parts;
-    let selected = digests(&job.areas, job.is_clipping);
-    let areas = combined(&selected);
-    let starts = group.iter().map(|(id, at)| (*id, at.start)).collect();
-    let opened = Bookmarks::open(Arc::clone(sink), input.identity.clone(), areas, starts);
-    let Some(bookmarks) = opened.await? else {
+    let (job, sink) = (&parts.job, &parts.context.sink);
+    let Some(bookmarks) = parts.context.bookmarks(state).await? else {
         return Ok(None);
     };
     // Earlier releases stored only the areas for which the sink has all that its group has read.
     let filled = sink.areas().await?.map(BTreeSet::from_iter);
-    let is_filled = filled.as_ref() == Some(&selected);
+    let is_filled = filled.as_ref() == Some(&parts.context.digests());
     let cause = if bookmarks.have_other_areas() {
         Shortfall::NewAreas
     } else if !bookmarks.all().is_empty() {
@@ -188,19 +324,15 @@ async fn open_bookmarks(
     Ok(Some((bookmarks, cause)))
 }
 
-/// Returns the digests of the areas. With clipping, they are inverted, so that a sink with whole
-/// features does not count as filled with clipped ones.
-pub(super) fn digests(areas: &AreaSet, is_clipping: bool) -> BTreeSet<u64> {
-    let digest = |area: &u64| if is_clipping { !area } else { *area };
-    areas.digests().iter().map(digest).collect()
-}
-
-/// Returns the digest that bookmarks have for these areas.
-fn combined(digests: &BTreeSet<u64>) -> i64 {
-    let bytes: Vec<u8> = digests
-        .iter()
-        .flat_map(|digest| digest.to_le_bytes())
-        .collect();
-    let [a, b, c, d, e, f, g, h, ..] = *Digest::of(&bytes).as_bytes();
-    i64::from_le_bytes([a, b, c, d, e, f, g, h])
+/// Sets the offsets of the group. This fails while it has members, which commit their own.
+pub(super) async fn commit(parts: &JobParts, offsets: BTreeMap<i32, i64>) {
+    let (connection, group) = (parts.job.connection.clone(), parts.status.group.clone());
+    let commit = move || {
+        connection
+            .place()
+            .commit(connection.topic_name(), &group, &offsets)
+    };
+    if let Err(fault) = blocking(commit).await {
+        telemetry::minor_failure("set the offsets of the group", &fault);
+    }
 }

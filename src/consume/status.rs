@@ -1,11 +1,18 @@
 //! Progress and result of a consume job.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
 
-use geoclaim_common::{Fault, clock::Stopwatch};
+use geoclaim_common::{Fault, clock::Stopwatch, telemetry::metrics::COPY_INCOMPLETE};
 use geoclaim_consumer::{ConsumeCounters, ConsumeReport};
+use parking_lot::Mutex;
 
-use crate::{Connection, Notice, notice::NoticeList};
+use crate::{Connection, CopyGap, Notice, StateProgress, notice::NoticeList};
 
 /// Result of a consume job.
 #[derive(Clone, Debug)]
@@ -15,15 +22,19 @@ pub struct Consumed {
     pub report: ConsumeReport,
     /// Whether a shutdown stopped a job that should have read the topic to its end.
     pub interrupted: bool,
+    /// Why the copy may differ from the published state, if the job knows that it may.
+    pub gap: Option<CopyGap>,
     /// Notices of the job, in order. Only the first hundred are kept.
     pub notices: Vec<Notice>,
 }
 
 impl Consumed {
-    /// Returns whether the job was not interrupted, and no event was dead-lettered or refused by
-    /// the sink.
+    /// Returns whether the job was not interrupted, no event was dead-lettered or refused by the
+    /// sink, and the copy has no [gap](Self::gap).
     pub fn is_complete(&self) -> bool {
-        !self.interrupted && self.report.dead_lettered + self.report.rejected == 0
+        !self.interrupted
+            && self.gap.is_none()
+            && self.report.dead_lettered + self.report.rejected == 0
     }
 }
 
@@ -37,18 +48,46 @@ pub struct ConsumeStatus {
     pub(super) name: String,
     pub(super) default_name: String,
     pub(super) counters: Arc<ConsumeCounters>,
+    pub(super) progress: StateProgress,
+    pub(super) copy: Arc<CopyHealth>,
     pub(super) started: Stopwatch,
     pub(super) notices: NoticeList,
     #[cfg(feature = "kafka")]
     pub(super) membership: Option<geoclaim_common::kafka::Membership>,
 }
 
+/// What a job knows about its copy.
+#[derive(Debug, Default)]
+pub(super) struct CopyHealth {
+    gap: Mutex<Option<CopyGap>>,
+    /// Whether the job is between two runs of its engine, and polls no broker.
+    pub(super) is_paused: AtomicBool,
+}
+
 impl ConsumeStatus {
+    /// Shows whether the copy is right. `is_unchecked` says that a load has yet to tell.
+    pub(super) fn show(&self, gap: Option<CopyGap>, is_unchecked: bool) {
+        metrics::gauge!(COPY_INCOMPLETE).set(u8::from(gap.is_some() || is_unchecked));
+        if is_unchecked {
+            return;
+        }
+        let before = std::mem::replace(&mut *self.copy.gap.lock(), gap);
+        if let Some(cause) = gap.filter(|_| gap != before) {
+            self.notices.give(Notice::IncompleteCopy { cause });
+        }
+    }
+
+    /// Returns the progress of reading the state of the topic.
+    pub fn state(&self) -> &StateProgress {
+        &self.progress
+    }
+
     /// Returns what the job has done so far.
     pub fn now(&self) -> Consumed {
         Consumed {
             report: self.counters.report(self.started.elapsed().as_secs_f64()),
             interrupted: false,
+            gap: *self.copy.gap.lock(),
             notices: self.notices.all(),
         }
     }
@@ -82,9 +121,12 @@ impl ConsumeStatus {
         true
     }
 
-    /// Returns the time since the consumer last polled Kafka; `None` before its first poll, and for
-    /// a local topic. A consumer that does not poll for minutes is stuck.
+    /// Returns the time since the consumer last polled Kafka; `None` before its first poll, while it
+    /// loads the state, and for a local topic. A consumer that does not poll for minutes is stuck.
     pub fn since_last_poll(&self) -> Option<Duration> {
+        if self.copy.is_paused.load(Ordering::Relaxed) {
+            return None;
+        }
         #[cfg(feature = "kafka")]
         if let Some(membership) = &self.membership {
             return membership.since_last_poll();

@@ -1,31 +1,13 @@
-//! Name and history of a run that later runs repeat.
+//! History of a named run in a plain topic. It gives unchanged features their earlier event ids.
 
 use std::ops::ControlFlow;
 
 use geoclaim_common::{
     Clock as _, Envelope, Fault, clock::SystemClock, store::Store, stream::StoredRecord,
 };
-use geoclaim_producer::{RunHistory, identity::is_named};
+use geoclaim_producer::RunHistory;
 
 use crate::Connection;
-
-/// Returns the name of the run if another run can repeat it: the name that the caller gives, in the
-/// job or in its settings, or one for the local topic.
-#[cfg_attr(not(feature = "gpkg"), allow(unused_variables))]
-pub(super) async fn name(
-    connection: &Connection,
-    of_job: Option<String>,
-    of_settings: &str,
-) -> Result<Option<String>, Fault> {
-    let given = of_job.or_else(|| is_named(of_settings).then(|| of_settings.to_owned()));
-    #[cfg(feature = "gpkg")]
-    if let (None, crate::topics::TopicPlace::Local(directory)) = (&given, connection.place()) {
-        let topic = directory.open(connection.topic_name())?;
-        let id = crate::topics::blocking(move || topic.id()).await?;
-        return Ok(Some(format!("local-{id}")));
-    }
-    Ok(given)
-}
 
 /// Returns what earlier runs of the same name have published. If the last one was killed, its
 /// events are read from the topic.

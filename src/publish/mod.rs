@@ -1,32 +1,28 @@
 //! Jobs that publish and delete features.
 
+mod changes;
 mod deletions;
+mod feature_list;
 mod history;
 mod limit;
+mod open;
 mod run;
 #[cfg(feature = "kafka")]
 mod source_topic;
+mod turn;
+mod upkeep;
 
 use std::{fmt, sync::Arc};
 
-use geoclaim_common::{
-    Fault, Setting,
-    encoding::LEVEL,
-    envelope::check_id,
-    limits,
-    retention::{add_topic, listed_name},
-    store,
-};
-use geoclaim_producer::{
-    IdRule, Problem, PublishSettings, Publisher, RunHistory, Source,
-    identity::{is_named, new_run},
-};
+use geoclaim_common::Fault;
+use geoclaim_producer::{IdRule, Problem, PublishSettings, Source};
+use parking_lot::Mutex;
 
-use crate::{Connection, JobFuture, Notice, notice::NoticeList};
-use deletions::Deletions;
+use crate::{Connection, JobFuture};
+pub use changes::ChangeCounts;
 pub use limit::DeleteLimit;
+use run::ProblemHandler;
 pub use run::{OpenPublish, PublishStatus, Published};
-use run::{ProblemHandler, PublishWork};
 #[cfg(feature = "kafka")]
 pub use source_topic::SourceTopic;
 
@@ -52,14 +48,20 @@ enum JobInput {
     Topic(SourceTopic),
 }
 
-/// Sources of a job. With a bare `Box<dyn …>`, the compiler cannot prove that the job is `Send`.
-struct SourceList(Box<dyn Iterator<Item = Source> + Send>);
+/// Sources of a job. The mutex makes the job `Sync`, which its futures need to be `Send`.
+struct SourceList(Mutex<Box<dyn Iterator<Item = Source> + Send>>);
+
+impl SourceList {
+    fn new(sources: impl Iterator<Item = Source> + Send + 'static) -> Self {
+        Self(Mutex::new(Box::new(sources)))
+    }
+}
 
 impl Iterator for SourceList {
     type Item = Source;
 
     fn next(&mut self) -> Option<Source> {
-        self.0.next()
+        self.0.get_mut().next()
     }
 }
 
@@ -78,6 +80,8 @@ pub struct PublishJob {
     deleted: Vec<String>,
     deletes_missing: bool,
     delete_limit: Option<DeleteLimit>,
+    resends: bool,
+    is_dry_run: bool,
     on_problem: Option<ProblemHandler>,
 }
 
@@ -92,7 +96,7 @@ impl Connection {
     {
         PublishJob::new(
             self,
-            JobInput::Sources(SourceList(Box::new(sources.into_iter()))),
+            JobInput::Sources(SourceList::new(sources.into_iter())),
         )
     }
 
@@ -115,12 +119,16 @@ impl PublishJob {
             deleted: Vec::new(),
             deletes_missing: false,
             delete_limit: None,
+            resends: false,
+            is_dry_run: false,
             on_problem: None,
         }
     }
 
-    /// Names the run. Consumers skip a feature that is published again unchanged under the same
-    /// name. Default: a new name with Kafka, and always the same name with a local directory.
+    /// Names the run, which declares that a dataset is published again. Only its changes are then
+    /// sent, as always with a local directory or [`delete_missing`](Self::delete_missing). In a plain
+    /// topic, everything is sent, and consumers skip what is unchanged under the same name. Default: a
+    /// new name with Kafka, and always the same name with a local directory.
     pub fn run(mut self, name: impl Into<String>) -> Self {
         self.run = Some(name.into());
         self
@@ -138,7 +146,7 @@ impl PublishJob {
     }
 
     /// Creates the Kafka topic with this number of partitions if it does not exist. A local topic
-    /// is always created.
+    /// is always created. A new topic keeps a state, unless the bucket has a lifecycle rule.
     pub fn create_topic(mut self, partitions: usize) -> Self {
         self.new_partitions = Some(partitions);
         self
@@ -151,7 +159,8 @@ impl PublishJob {
     }
 
     /// Deletes all features of the topic that the sources do not have. If the sources are empty, or
-    /// a feature is not published, the job deletes none of them and ends with an error.
+    /// a feature is not published, the job deletes none of them and ends with an error. Such
+    /// jobs of one topic wait for each other.
     pub fn delete_missing(mut self) -> Self {
         self.deletes_missing = true;
         self
@@ -162,6 +171,18 @@ impl PublishJob {
     /// notice if more than half of the features are deleted.
     pub fn max_delete(mut self, limit: DeleteLimit) -> Self {
         self.delete_limit = Some(limit);
+        self
+    }
+
+    /// Also sends the features that the state of the topic has unchanged.
+    pub fn resend(mut self) -> Self {
+        self.resends = true;
+        self
+    }
+
+    /// Only compares the sources with the state of the topic. Sends, stores and creates nothing.
+    pub fn dry_run(mut self) -> Self {
+        self.is_dry_run = true;
         self
     }
 
@@ -185,110 +206,6 @@ impl PublishJob {
     pub fn on_problem(mut self, on_problem: impl Fn(&Problem) + Send + Sync + 'static) -> Self {
         self.on_problem = Some(Arc::new(on_problem));
         self
-    }
-
-    /// Checks the settings, and opens the topic and the store. Publishes nothing yet.
-    ///
-    /// # Errors
-    /// [`FaultKind::Configuration`](crate::FaultKind::Configuration) if a setting is wrong, and
-    /// [`FaultKind::Unavailable`](crate::FaultKind::Unavailable) if the broker or the store does not
-    /// answer.
-    pub async fn open(self) -> Result<OpenPublish, Fault> {
-        self.check()?;
-        let mut settings = self.resolved_settings()?;
-        settings.validate(None)?;
-        let connection = &self.connection;
-        let (place, topic) = (connection.place(), connection.topic_name());
-        let notices = NoticeList::new(connection.notice_handler());
-        if !place.is_local() && !connection.store_url().contains("://") {
-            let directory = connection.store_url().to_owned();
-            notices.give(Notice::LocalStore { directory });
-        }
-        let writer = place.writer(topic, self.new_partitions).await?;
-        let properties = writer.topic();
-        settings.validate(properties.max_record_bytes)?;
-        let store = connection.writable_store().await?;
-        // Before the history, which marks the run as started.
-        if let Some(name) = &properties.name {
-            add_topic(&store, &listed_name(name, properties.cluster.as_deref())).await?;
-        }
-        let named = history::name(connection, self.run, &self.settings.run);
-        let (work, run) = match self.input {
-            JobInput::Sources(sources) => (PublishWork::Sources(sources), named.await?),
-            JobInput::Nothing => {
-                let sources = SourceList(Box::new(std::iter::empty()));
-                (PublishWork::Sources(sources), named.await?)
-            }
-            #[cfg(feature = "kafka")]
-            JobInput::Topic(source) => {
-                let opened = source.open(connection, properties.max_record_bytes).await?;
-                (PublishWork::Topic(Box::new(opened)), None)
-            }
-        };
-        let history = match &run {
-            Some(run) => history::open(connection, &store, run).await?,
-            None => RunHistory::new(&settings.run),
-        };
-        settings.run = run.unwrap_or(settings.run);
-        let deletions = Deletions {
-            connection: connection.clone(),
-            store: Arc::clone(&store),
-            writer: deletions::SentFeatures::new(writer, self.deletes_missing),
-            form: settings.form,
-            named: self.deleted,
-            limit: self.delete_limit,
-            notices: notices.clone(),
-        };
-        let publisher = Publisher::builder(store, Arc::clone(&deletions.writer))
-            .settings(settings)
-            .history(history)
-            .without_registration();
-        OpenPublish::new(publisher, work, deletions, notices, self.on_problem)
-    }
-
-    /// Checks that the settings fit together, before any request.
-    fn check(&self) -> Result<(), Fault> {
-        self.connection.place().validate()?;
-        for id in &self.deleted {
-            check_id(
-                "the id of a feature to delete",
-                id,
-                limits::FEATURE_ID_BYTES,
-            )
-            .map_err(|fault| fault.about(Setting::Delete))?;
-        }
-        match &self.input {
-            JobInput::Nothing if self.deletes_missing => Err(Fault::configuration(
-                "cannot delete missing features without input: they are those that the input does not have; name the input",
-            )
-            .about(Setting::DeleteMissing)),
-            #[cfg(feature = "kafka")]
-            JobInput::Topic(source) => source.check(self),
-            _ => Ok(()),
-        }
-    }
-
-    /// Returns the settings with those of the methods and of the connection.
-    fn resolved_settings(&self) -> Result<PublishSettings, Fault> {
-        let mut settings = self.settings.clone();
-        settings.run = match &self.run {
-            Some(run) => run.clone(),
-            None if is_named(&settings.run) => settings.run,
-            // Two jobs with a copy of the same settings are two runs.
-            None => new_run(),
-        };
-        settings.id_rule = self.id_rule.clone().unwrap_or(settings.id_rule);
-        let of_settings = settings.zstd_level.map(Compression::Zstd);
-        settings.zstd_level = match self.compression.or(of_settings).unwrap_or_default() {
-            Compression::Auto => store::is_remote(self.connection.store_url())?.then_some(LEVEL),
-            Compression::None => None,
-            Compression::Zstd(level) => Some(level),
-        };
-        #[cfg(feature = "kafka")]
-        if let Some(kafka) = self.connection.place().kafka() {
-            settings.delivery_timeout = Some(kafka.delivery_timeout()?);
-        }
-        Ok(settings)
     }
 }
 

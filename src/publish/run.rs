@@ -8,14 +8,17 @@ use std::{
     },
 };
 
+use futures_util::{FutureExt as _, future::Shared};
 use geoclaim_common::{Fault, FaultKind, clock::Stopwatch};
 use geoclaim_producer::{
     Problem, ProblemKind, PublishCounters, PublishReport, Publisher, PublisherBuilder,
 };
 use serde::Serialize;
 
-use super::{SourceList, deletions::Deletions};
-use crate::{Notice, notice::NoticeList};
+use super::{
+    ChangeCounts, SourceList, changes::ChangeGate, deletions::Deletions, turn::Turn, upkeep::Upkeep,
+};
+use crate::{Notice, StateProgress, notice::NoticeList, state::TopicState};
 
 /// Function that receives each feature that is not published.
 pub(super) type ProblemHandler = Arc<dyn Fn(&Problem) + Send + Sync>;
@@ -27,6 +30,17 @@ pub(super) enum PublishWork {
     Topic(Box<super::source_topic::OpenSourceTopic>),
 }
 
+/// What a job needs besides its publisher and its input.
+pub(super) struct PublishParts {
+    pub(super) deletions: Deletions,
+    pub(super) gate: Option<Arc<ChangeGate>>,
+    /// `None` if the job treats the topic as plain.
+    pub(super) state: Option<TopicState>,
+    /// Whether other publishers of the whole dataset must wait for this one.
+    pub(super) takes_turn: bool,
+    pub(super) progress: StateProgress,
+}
+
 /// Result of a publish job.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 #[non_exhaustive]
@@ -34,7 +48,10 @@ pub struct Published {
     /// Numbers of features and bytes.
     #[serde(flatten)]
     pub report: PublishReport,
-    /// Number of deletions that were published.
+    /// How the input differs from the state; `None` for a feed, and for a plain topic.
+    #[serde(flatten)]
+    pub changes: Option<ChangeCounts>,
+    /// Number of deletions that were published, or that a dry run would publish.
     pub deleted: u64,
     /// Notices of the job, in order.
     #[serde(skip)]
@@ -49,10 +66,9 @@ impl Published {
 }
 
 /// Progress of a publish job. It stays readable after the job has ended, also with an error.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub struct PublishStatus(Arc<PublishState>);
 
-#[derive(Debug)]
 struct PublishState {
     run: String,
     started: Stopwatch,
@@ -60,6 +76,8 @@ struct PublishState {
     /// Report of the publisher, once it has read its input.
     report: OnceLock<PublishReport>,
     deleted: AtomicU64,
+    gate: Option<Arc<ChangeGate>>,
+    progress: StateProgress,
     notices: NoticeList,
 }
 
@@ -69,11 +87,18 @@ impl PublishStatus {
         let state = &*self.0;
         let seconds = state.started.elapsed().as_secs_f64();
         let counted = || state.counters.report(&state.run, seconds);
+        let report = state.report.get().cloned().unwrap_or_else(counted);
         Published {
-            report: state.report.get().cloned().unwrap_or_else(counted),
+            report: PublishReport { seconds, ..report },
+            changes: state.gate.as_ref().and_then(|gate| gate.counts()),
             deleted: state.deleted.load(Ordering::Relaxed),
             notices: state.notices.all(),
         }
+    }
+
+    /// Returns the progress of reading the state before the input, and of the snapshot after it.
+    pub fn state(&self) -> &StateProgress {
+        &self.0.progress
     }
 
     /// Returns whether the publisher has ended without an error. Only deletions can still fail.
@@ -87,7 +112,7 @@ impl PublishStatus {
 pub struct OpenPublish {
     publisher: Publisher,
     work: PublishWork,
-    deletions: Deletions,
+    parts: PublishParts,
     status: PublishStatus,
     /// First problem, if the caller has no function for problems.
     unhandled: Arc<OnceLock<Problem>>,
@@ -97,8 +122,7 @@ impl OpenPublish {
     pub(super) fn new(
         publisher: PublisherBuilder,
         work: PublishWork,
-        deletions: Deletions,
-        notices: NoticeList,
+        parts: PublishParts,
         on_problem: Option<ProblemHandler>,
     ) -> Result<Self, Fault> {
         let unhandled = Arc::new(OnceLock::new());
@@ -119,12 +143,14 @@ impl OpenPublish {
             counters: publisher.counters(),
             report: OnceLock::new(),
             deleted: AtomicU64::new(0),
-            notices,
+            gate: parts.gate.clone(),
+            progress: parts.progress.clone(),
+            notices: parts.deletions.notices.clone(),
         }));
         Ok(Self {
             publisher,
             work,
-            deletions,
+            parts,
             status,
             unhandled,
         })
@@ -135,7 +161,7 @@ impl OpenPublish {
         self.status.clone()
     }
 
-    /// Publishes the input, then the deletions. When `shutdown` completes, reads no more input and
+    /// Publishes the input, then the deletions, then a snapshot if one is due. When `shutdown` completes, reads no more input and
     /// finishes the events in flight.
     ///
     /// # Errors
@@ -145,25 +171,126 @@ impl OpenPublish {
     /// - [`FaultKind::Malformed`] if missing features are not deleted, because the input is empty,
     ///   not all of it was published, or they exceed the limit.
     pub async fn run_until(self, shutdown: impl Future<Output = ()>) -> Result<Published, Fault> {
-        let report = match self.work {
-            PublishWork::Sources(sources) => self.publisher.run_until(sources, shutdown).await?,
-            #[cfg(feature = "kafka")]
-            PublishWork::Topic(topic) => {
-                let publisher = self.publisher;
-                publisher
-                    .run_topic(topic.input, topic.output, shutdown)
-                    .await?
+        let shutdown = shutdown.shared();
+        let Deletions {
+            connection,
+            store,
+            notices,
+            ..
+        } = &self.parts.deletions;
+        let turn = match self.parts.takes_turn {
+            true => tokio::select! {
+                biased;
+                turn = Turn::take(connection, store, notices) => turn?,
+                () = shutdown.clone() => return Ok(self.status.interrupted()),
+            },
+            false => Turn::Free,
+        };
+        turn.during(self.run(shutdown)).await
+    }
+
+    async fn run(self, shutdown: Shared<impl Future<Output = ()>>) -> Result<Published, Fault> {
+        let (parts, status) = (&self.parts, &*self.status.0);
+        let is_complete = tokio::select! {
+            biased;
+            opened = parts.open_gate() => opened?,
+            () = shutdown.clone() => return Ok(self.status.interrupted()),
+        };
+        let upkeep = parts.upkeep();
+        let publishing = async {
+            match self.work {
+                PublishWork::Sources(all) => self.publisher.run_until(all, shutdown.clone()).await,
+                #[cfg(feature = "kafka")]
+                PublishWork::Topic(topic) => {
+                    let publisher = self.publisher;
+                    publisher
+                        .run_topic(topic.input, topic.output, shutdown.clone())
+                        .await
+                }
             }
         };
-        let state = &*self.status.0;
-        let report = state.report.get_or_init(|| report);
-        let count = |deleted| state.deleted.store(deleted, Ordering::Relaxed);
-        let deleted = self.deletions.publish(report, count).await;
+        let regular = async {
+            match upkeep.as_ref().filter(|_| !parts.takes_turn) {
+                Some(upkeep) => upkeep.keep_regularly().await,
+                None => std::future::pending().await,
+            }
+        };
+        let report = tokio::select! {
+            report = publishing => report?,
+            never = regular => match never {},
+        };
+        let report = status.report.get_or_init(|| report);
+        let gate = parts.gate.as_deref();
+        if let Some(gate) = gate {
+            gate.report_hidden().await;
+        }
+        let count = |deleted| {
+            status.deleted.fetch_add(deleted, Ordering::Relaxed);
+        };
+        let with_state = gate.map(|gate| (gate, is_complete));
+        let deleted = parts.deletions.publish(report, with_state, count).await;
+        let has_sent_all = gate.is_some_and(|gate| gate.mode.resends) || !is_complete;
+        match upkeep.filter(|_| deleted.is_ok() && !report.interrupted) {
+            Some(upkeep) if parts.takes_turn && has_sent_all => tokio::select! {
+                completed = upkeep.complete() => completed?,
+                () = shutdown => return Ok(self.status.interrupted()),
+            },
+            Some(upkeep) => {
+                if !is_complete {
+                    status.notices.give(Notice::IncompleteState);
+                }
+                tokio::select! {
+                    () = upkeep.keep() => {}
+                    () = shutdown => {}
+                }
+            }
+            None => {}
+        }
         match (self.unhandled.get(), deleted) {
             (_, Err(fault)) if fault.kind != FaultKind::Malformed => Err(fault),
             (Some(problem), _) => Err(not_published(report, problem)),
             (None, deleted) => deleted.map(|()| self.status.now()),
         }
+    }
+}
+
+impl PublishParts {
+    /// Lets the gate read the state. Returns `false` if it compares with an incomplete one.
+    async fn open_gate(&self) -> Result<bool, Fault> {
+        let Some(gate) = &self.gate else {
+            return Ok(true);
+        };
+        let state = match self.state.as_ref().filter(|_| gate.mode.compares) {
+            // The job may have waited since it was opened.
+            Some(state) => Some(state.again().await?),
+            None => None,
+        };
+        gate.open(state).await
+    }
+
+    fn upkeep(&self) -> Option<Upkeep> {
+        let keeps = self.state.is_some() && !self.deletions.is_dry_run;
+        keeps.then(|| Upkeep {
+            connection: self.deletions.connection.clone(),
+            store: Arc::clone(&self.deletions.store),
+            progress: self.progress.clone(),
+            notices: self.deletions.notices.clone(),
+        })
+    }
+}
+
+impl PublishStatus {
+    /// Returns the result of a job that a shutdown has stopped while it used the state.
+    fn interrupted(&self) -> Published {
+        let mut published = self.now();
+        published.report.interrupted = true;
+        published
+    }
+}
+
+impl fmt::Debug for PublishStatus {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("PublishStatus").field(&self.now()).finish()
     }
 }
 

@@ -90,6 +90,10 @@ impl SourceTopic {
             let why = " with the index as the id: the first feature of each record would have the id 0; take the id from a property, or from the content";
             return cannot(why, Setting::IdRule);
         }
+        if job.is_dry_run {
+            let why = " as a dry run: a topic is a feed, which is not compared with the state; publish files instead";
+            return cannot(why, Setting::Topic);
+        }
         if job.deletes_missing {
             let why = " and delete missing features: a topic is not a whole dataset; publish files instead";
             return cannot(why, Setting::DeleteMissing);

@@ -42,6 +42,9 @@ pub(crate) struct SinkContext<'a> {
     /// Topic that the consumer reads, and its consumer group.
     #[cfg(feature = "kafka")]
     pub(crate) input: Option<(&'a geoclaim_common::kafka::KafkaTopic, &'a str)>,
+    /// Connection of that consumer.
+    #[cfg(feature = "kafka")]
+    pub(crate) connection: Option<&'a crate::Connection>,
     pub(crate) notices: NoticeList,
 }
 
@@ -71,6 +74,8 @@ pub async fn open(url: impl Into<SinkUrl>, consumer: &str) -> Result<Arc<dyn Sin
         spool: Spool::default(),
         #[cfg(feature = "kafka")]
         input: None,
+        #[cfg(feature = "kafka")]
+        connection: None,
         notices: NoticeList::new(Arc::new(log)),
     };
     url.into().open(&SinkOptions::default(), context).await

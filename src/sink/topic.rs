@@ -4,10 +4,17 @@ use geoclaim_common::{
     Fault, Setting,
     kafka::{DEFAULT_MESSAGE_BYTES, KafkaSettings, NewTopic, ensure_topic, facts_of_existing},
 };
-use geoclaim_consumer::sink::kafka::{Emit, OutputTopic, TopicSink};
+use geoclaim_consumer::sink::{
+    Features,
+    kafka::{Emit, OutputTopic, TopicSink},
+};
 
 use super::{SinkContext, url::wrong};
-use crate::{Notice, topics::blocking};
+use crate::{
+    Notice,
+    state::{TopicState, Worker},
+    topics::blocking,
+};
 
 /// Additional record size of a new topic, for the ledger header of the sink.
 const LEDGER_HEADER_BYTES: usize = 4 << 10;
@@ -43,10 +50,11 @@ impl OutputOptions {
         let id = self.transactional_id.clone();
         let id = id.unwrap_or_else(|| format!("geoclaim.{group}.{name}"));
         let (emit, creates) = (self.emit, self.create_topic);
+        let output = context.connection.map(|it| it.clone().topic(name));
         let name = name.to_owned();
         let consumer = context.consumer.to_owned();
-        let notices = context.notices;
-        blocking(move || {
+        let notices = context.notices.clone();
+        let sink = blocking(move || {
             let facts = ensure_topic(&kafka, &name, || {
                 if !creates {
                     let detail = format!(
@@ -70,8 +78,37 @@ impl OutputOptions {
             };
             TopicSink::open(&kafka, &output, input, &consumer, &id)
         })
-        .await
+        .await?;
+        let Some(output) = output else {
+            return Ok(sink);
+        };
+        let store = output.readable_store().await?;
+        let mut state = TopicState::find(&output, &store).await?;
+        if creates && emit == Emit::Envelope && !TopicState::has_lifecycle(&output).await {
+            // The consumer may lack the permission to write to the store.
+            match state.clone().begin().await {
+                Ok(begun) => state = begun,
+                Err(fault) => context.notices.give(Notice::NoSnapshot {
+                    cause: fault.one_line(),
+                }),
+            }
+        }
+        if state.span.offsets.values().all(|range| range.start == 0) {
+            return Ok(sink);
+        }
+        if !state.is_complete() {
+            context.notices.give(Notice::ForgetfulOutput);
+            return Ok(sink);
+        }
+        Ok(sink.holding(state.read(&Default::default(), features_of).await?))
     }
+}
+
+/// Returns the features of a snapshot. The sink itself reads the records after it.
+fn features_of(state: TopicState, worker: &Worker) -> Result<Features, Fault> {
+    let mut features = Features::default();
+    state.each_id(worker, |id| features.add(id))?;
+    Ok(features)
 }
 
 /// Returns a new topic with the partitions and the retention of `input`.

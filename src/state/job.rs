@@ -92,7 +92,7 @@ impl SnapshotJob {
             ));
         }
         let store = self.connection.readable_store().await?;
-        if !self.is_only_due && TopicState::has_lifecycle(&self.connection).await? {
+        if !self.is_only_due && TopicState::has_lifecycle(&self.connection).await {
             let why = "a lifecycle rule of the bucket would delete its bodies; remove the rule, and let the sweep delete bodies";
             return Err(cannot(why).about(Setting::Store));
         }

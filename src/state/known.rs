@@ -106,27 +106,25 @@ impl KnownFeatures {
     }
 
     /// Reads the records that were published since the last look, and marks their features as stale.
-    pub(crate) fn catch_up(&mut self, worker: &Worker) -> Result<(), Fault> {
+    /// Returns whether the topic still had all of them.
+    pub(crate) fn catch_up(&mut self, worker: &Worker) -> Result<bool, Fault> {
         let Some(StateReader { state, .. }) = &self.reader else {
-            return Ok(());
+            return Ok(true);
         };
         let now = worker.wait(span(&state.connection))?;
         let mut ranges = now.offsets.clone();
         for (partition, range) in &mut ranges {
             let start = self.ends.insert(*partition, range.end).unwrap_or(0);
             if now.id != state.span.id || start < range.start || start > range.end {
-                // Nothing is known about the records in between.
-                self.reader = None;
-                return self.scratch.script("UPDATE known SET stale = 1");
+                return Ok(false);
             }
             range.start = start;
         }
         let sql = "INSERT INTO known VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, 0, 1) ON CONFLICT DO UPDATE SET stale = 1";
-        let mark = state.records(&ranges, worker, |entry, _, _| {
+        state.records(&ranges, worker, |entry, _, _| {
             let values = rusqlite::params_from_iter(entry.into_values());
             self.scratch.execute(sql, values)
-        });
-        mark.map(drop)
+        })
     }
 
     /// Returns what is known about a feature.
@@ -150,6 +148,12 @@ impl KnownFeatures {
             "INSERT INTO known VALUES (?1, ?2, NULL, NULL, 0, 0, 0, NULL, NULL, 1, 0)
           ON CONFLICT DO UPDATE SET event = ?2, met = 1";
         self.scratch.execute(MEET, [id, event_id])
+    }
+
+    /// Adds a feature that exists, unless something is known about it.
+    pub(crate) fn assume(&self, id: &str) -> Result<(), Fault> {
+        let sql = "INSERT OR IGNORE INTO known VALUES (?1, '', 0, NULL, 0, 0, 0, NULL, NULL, 0, 0)";
+        self.scratch.execute(sql, [id])
     }
 
     /// Returns how many features the state has that the input has not had, and how many it has.

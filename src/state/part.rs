@@ -42,6 +42,13 @@ pub(crate) struct FeatureRow {
     pub(super) bbox: Option<[f64; 4]>,
 }
 
+impl FeatureRow {
+    /// Returns whether the envelope may have a claim check, without decoding it.
+    pub(crate) fn has_claim(&self) -> bool {
+        self.envelope.contains("\"body_key\"")
+    }
+}
+
 /// Row of one of the two kinds of parts.
 pub(super) trait PartRow: Sized {
     const COLUMNS: [&str; 2];

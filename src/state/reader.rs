@@ -233,6 +233,23 @@ impl TopicState {
         })
     }
 
+    /// Passes the id of each feature that exists in the snapshot to `visit`.
+    #[cfg(feature = "kafka")]
+    pub(crate) fn each_id(
+        &self,
+        worker: &Worker,
+        mut visit: impl FnMut(&str),
+    ) -> Result<(), Fault> {
+        for entries in self
+            .snapshots
+            .rows::<Entry>(self.manifest.index.clone(), worker)
+        {
+            let existing = entries?.into_iter().filter(|entry| entry.content.is_some());
+            existing.for_each(|entry| visit(&entry.feature_id));
+        }
+        Ok(())
+    }
+
     /// Adjusts an entry of the snapshot. A position in an earlier topic is in no partition of this one.
     pub(super) fn adopt(&self, mut entry: Entry) -> Entry {
         if !self.is_of_log() {

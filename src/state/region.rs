@@ -36,8 +36,7 @@ impl Region {
                 worker.count()?;
                 // Only a claim check has a cover that is finer than its box.
                 let decoded = || Envelope::decode(row.envelope.as_bytes());
-                let has_cells = row.envelope.contains("\"body_key\"");
-                if !has_cells || decoded().is_ok_and(|envelope| reaches(&envelope, areas)) {
+                if !row.has_claim() || decoded().is_ok_and(|envelope| reaches(&envelope, areas)) {
                     let entry = state.adopt(row.entry);
                     scratch.insert("region", FeatureRow { entry, ..row }.into_values())?;
                 }

@@ -53,6 +53,25 @@ impl TopicState {
         Self::of(connection.clone(), snapshots, list, None).await
     }
 
+    /// Returns the state now. Reads a manifest only if there is a new one.
+    pub(crate) async fn again(&self) -> Result<Self, Fault> {
+        let list = match self.snapshots.list().await {
+            Err(fault) if fault.kind == FaultKind::Configuration && !self.is_kept() => {
+                SnapshotList::default()
+            }
+            list => list?,
+        };
+        if self.is_kept() && list.numbers.last() == self.list.numbers.last() {
+            let span = span(&self.connection).await?;
+            return Ok(Self {
+                list,
+                span,
+                ..self.clone()
+            });
+        }
+        Self::of(self.connection.clone(), self.snapshots.clone(), list, None).await
+    }
+
     /// Takes the last intact manifest of the list. With `failed`, takes an earlier one than that.
     async fn of(
         connection: Connection,
@@ -171,6 +190,13 @@ impl TopicState {
         self.span.offsets.keys().eq(self.manifest.offsets.keys())
     }
 
+    /// Returns whether the records of the log, from their first on, make a new copy equal to the state.
+    pub(crate) fn is_log_enough(&self) -> bool {
+        let is_listed = self.list.numbers.contains(&self.manifest.number);
+        let is_intact = !self.is_kept() || (is_listed && self.manifest.complete);
+        is_intact && self.manifest.epoch == 0 && self.is_of_log() && self.has_same_partitions()
+    }
+
     /// Returns the offsets of the records after the snapshot.
     pub(crate) fn tail(&self) -> BTreeMap<i32, Range<i64>> {
         let is_of_log = self.is_of_log();
@@ -219,12 +245,13 @@ impl TopicState {
     }
 
     /// Returns whether a rule of the bucket deletes bodies, which a state needs for good.
-    pub(crate) async fn has_lifecycle(connection: &Connection) -> Result<bool, Fault> {
-        let lifecycle = Bucket::open(connection.store_url())?.lifecycle().await;
-        Ok(matches!(
-            lifecycle,
-            Lifecycle::After(_) | Lifecycle::Wrong(_)
-        ))
+    pub(crate) async fn has_lifecycle(connection: &Connection) -> bool {
+        // Opening the store reports a wrong URL.
+        let Ok(bucket) = Bucket::open(connection.store_url()) else {
+            return false;
+        };
+        let lifecycle = bucket.lifecycle().await;
+        matches!(lifecycle, Lifecycle::After(_) | Lifecycle::Wrong(_))
     }
 }
 

@@ -33,7 +33,8 @@ impl LocalDirectory {
         FileTopic::open(self.file(topic)?)
     }
 
-    fn file(&self, topic: &str) -> Result<PathBuf, Fault> {
+    /// Returns the path of the file of a topic.
+    pub(crate) fn file(&self, topic: &str) -> Result<PathBuf, Fault> {
         let is_allowed = |letter: char| letter.is_ascii_alphanumeric() || "._-".contains(letter);
         if topic.is_empty() || topic.starts_with('.') || !topic.chars().all(is_allowed) {
             return Err(Fault::configuration(format!(

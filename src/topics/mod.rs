@@ -49,6 +49,16 @@ impl TopicPlace {
         }
     }
 
+    /// Returns the directory; `None` for Kafka.
+    #[cfg(feature = "gpkg")]
+    pub(crate) fn directory(&self) -> Option<&LocalDirectory> {
+        match self {
+            #[cfg(feature = "kafka")]
+            Self::Kafka(_) => None,
+            Self::Local(directory) => Some(directory),
+        }
+    }
+
     /// Returns the settings of the brokers; `None` for a directory.
     #[cfg(feature = "kafka")]
     pub fn kafka(&self) -> Option<&KafkaSettings> {

@@ -17,6 +17,14 @@ pub(super) const CONSUME: &str = "Examples:
   geoclaim consume --aoi areas.geojson --sink postgres://me@localhost/gis
   geoclaim consume --aoi areas.geojson --sink kafka:alps --from-start";
 
+pub(super) const VERIFY: &str = "Examples:
+  geoclaim verify --local data --aoi=5,45,11,48 --sink alps.gpkg
+  geoclaim verify --aoi areas.geojson --sink postgres://me@localhost/gis --repair";
+
+pub(super) const SNAPSHOT: &str = "Examples:
+  geoclaim snapshot
+  geoclaim snapshot --local data";
+
 pub(super) const EXTENT: &str = "Examples:
   geoclaim extent countries.geojson";
 

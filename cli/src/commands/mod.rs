@@ -13,6 +13,7 @@ mod plan;
 mod publish;
 mod redrive;
 mod shell;
+mod snapshot;
 mod sweep;
 mod url;
 mod watch;
@@ -34,6 +35,12 @@ pub(crate) enum Command {
     /// Apply the events of your areas of interest to a GeoPackage, a database or another sink
     #[command(after_help = examples::CONSUME)]
     Consume(consume::ConsumeArgs),
+    /// Check that a regional copy is complete and current, and with --repair, make it so
+    #[command(after_help = examples::VERIFY, mut_args(consume::verify::without_effect))]
+    Verify(consume::verify::VerifyArgs),
+    /// Write the current state of a topic to the store. An older topic keeps a state from then on
+    #[command(after_help = examples::SNAPSHOT)]
+    Snapshot(snapshot::SnapshotArgs),
     /// Print the bounding box, vertex count and size of each feature, one JSON line each
     #[command(after_help = examples::EXTENT)]
     Extent(extent::ExtentArgs),
@@ -105,6 +112,8 @@ impl Command {
             Self::Demo(args) => demo::run(args).await,
             Self::Publish(args) => publish::run(args).await,
             Self::Consume(args) => consume::run(args).await,
+            Self::Verify(args) => consume::verify::run(args).await,
+            Self::Snapshot(args) => snapshot::run(args).await,
             Self::Extent(args) => extent::run(args).await,
             Self::Plan(args) => plan::run(args, log.is_verbose()).await,
             Self::Watch(args) => watch::run(args).await,

@@ -47,6 +47,15 @@ impl ProgressLine {
         )
     }
 
+    /// Runs a job that reads or writes the state of a topic, and shows its steps.
+    pub(crate) async fn of_state<T>(
+        progress: geoclaim::StateProgress,
+        job: impl IntoFuture<Output = T>,
+    ) -> T {
+        let show = |bar: &ProgressBar| bar.set_message(progress.to_string());
+        Self::of_work().during(job.into_future(), show).await
+    }
+
     fn shown(bar: ProgressBar) -> Self {
         if !std::io::stderr().is_terminal() {
             bar.set_draw_target(indicatif::ProgressDrawTarget::hidden());

@@ -17,7 +17,7 @@ use tokio::{sync::mpsc, time::MissedTickBehavior};
 
 use super::record::{EngineContext, InFlightRecord, PendingChange};
 use crate::{
-    ConsumeSettings,
+    Bookmarks, ConsumeSettings,
     dead_letter::FinalFault,
     feature_index::FeatureIndex,
     report::Outcome,
@@ -106,12 +106,10 @@ impl LedgerPruner {
 /// Writes bookmarks and notes of discarded events to the sink, and reads what other processes added.
 async fn exchange_with(context: &EngineContext) -> Result<(), Fault> {
     let EngineContext { sink, features, .. } = context;
-    match &context.bookmarks {
-        Some(bookmarks) => {
-            bookmarks.store(remember(sink, features)).await?;
-            bookmarks.refresh().await?;
-        }
-        None => remember(sink, features).await?,
+    let bookmarks = context.bookmarks.as_deref();
+    store_position(bookmarks, sink, features).await?;
+    if let Some(bookmarks) = bookmarks.filter(|bookmarks| !bookmarks.is_replay) {
+        bookmarks.refresh().await?;
     }
     features.learn(sink.features(features.cursor()).await?);
     Ok(())
@@ -119,22 +117,27 @@ async fn exchange_with(context: &EngineContext) -> Result<(), Fault> {
 
 /// Gives new assignments their bookmarks, before their first change.
 async fn claim(context: &EngineContext) -> Result<(), Fault> {
-    match context
-        .bookmarks
-        .as_ref()
-        .filter(|marks| !marks.are_claimed())
-    {
-        Some(bookmarks) => {
-            bookmarks
-                .store(remember(&context.sink, &context.features))
-                .await
-        }
-        None => Ok(()),
+    let bookmarks = context.bookmarks.as_deref();
+    match bookmarks.is_some_and(|bookmarks| !bookmarks.are_claimed()) {
+        true => store_position(bookmarks, &context.sink, &context.features).await,
+        false => Ok(()),
+    }
+}
+
+/// Writes the note of discarded events, and then the bookmarks that pass these events.
+pub(super) async fn store_position(
+    bookmarks: Option<&Bookmarks>,
+    sink: &Arc<dyn Sink>,
+    features: &FeatureIndex,
+) -> Result<(), Fault> {
+    match bookmarks {
+        Some(bookmarks) => bookmarks.store(remember(sink, features)).await,
+        None => remember(sink, features).await,
     }
 }
 
 /// Writes the note of events that were discarded since the last call.
-pub(super) async fn remember(sink: &Arc<dyn Sink>, features: &FeatureIndex) -> Result<(), Fault> {
+async fn remember(sink: &Arc<dyn Sink>, features: &FeatureIndex) -> Result<(), Fault> {
     match features.note() {
         Some(note) => sink.store_discarded(note, features.max_note_bytes()).await,
         None => Ok(()),
@@ -292,6 +295,7 @@ async fn apply_part(
 /// offset never passes the first of them.
 fn progress(context: &EngineContext, batch: &[InFlightRecord]) -> Vec<PartitionProgress> {
     let mut partitions: BTreeMap<i32, PartitionProgress> = BTreeMap::new();
+    let batch = if context.reports_progress { batch } else { &[] };
     for ticket in batch.iter().map(|in_flight| &in_flight.ticket) {
         let partition = ticket.partition();
         let next = ticket.offset() + 1;

@@ -8,7 +8,7 @@ use std::{
 use geoclaim_common::{Fault, stream::PositionKeeper, telemetry};
 use tokio::runtime::Handle;
 
-use super::{Consumer, apply::remember};
+use super::{Consumer, apply::store_position};
 use crate::{Bookmarks, feature_index::FeatureIndex, sink::Sink};
 
 /// Maximum time that the polling thread waits for the sink. After that, the next owner of a
@@ -51,15 +51,26 @@ impl SinkKeeper {
         what: &'static str,
         request: impl Future<Output = Result<(), Fault>> + Send + 'static,
     ) {
-        let (done, wait) = mpsc::channel();
-        self.runtime.spawn(async move {
+        wait_for_task(&self.runtime, LONGEST_WAIT, async move {
             if let Err(fault) = request.await {
                 telemetry::minor_failure(what, &fault);
             }
-            let _ = done.send(());
         });
-        let _ = wait.recv_timeout(LONGEST_WAIT);
     }
+}
+
+/// Runs a task, and lets the polling thread wait for it, for at most `longest`.
+pub(super) fn wait_for_task(
+    runtime: &Handle,
+    longest: Duration,
+    task: impl Future<Output = ()> + Send + 'static,
+) {
+    let (done, wait) = mpsc::channel();
+    runtime.spawn(async move {
+        task.await;
+        let _ = done.send(());
+    });
+    let _ = wait.recv_timeout(longest);
 }
 
 impl PositionKeeper for SinkKeeper {
@@ -71,10 +82,14 @@ impl PositionKeeper for SinkKeeper {
         self.bookmarks.advance(partition, next)
     }
 
+    fn missed(&self) {
+        self.bookmarks.lose();
+    }
+
     fn flush(&self) {
         let bookmarks = Arc::clone(&self.bookmarks);
         let (sink, features) = (Arc::clone(&self.sink), Arc::clone(&self.features));
-        let store = async move { bookmarks.store(remember(&sink, &features)).await };
+        let store = async move { store_position(Some(&bookmarks), &sink, &features).await };
         self.wait_for("store the bookmarks", store);
     }
 

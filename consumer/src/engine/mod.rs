@@ -75,6 +75,7 @@ pub struct Consumer {
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) counters: Arc<ConsumeCounters>,
     pub(crate) closes_sink: bool,
+    pub(crate) reports_progress: bool,
     pub(crate) bookmarks: Option<Arc<Bookmarks>>,
 }
 

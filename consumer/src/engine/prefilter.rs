@@ -1,10 +1,7 @@
 //! Filters on the polling thread: skips records that match no area and whose feature is not in the
 //! sink.
 
-use std::{
-    sync::{Arc, mpsc},
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
 use geoclaim_common::{
     Envelope, Fault, FaultKind,
@@ -13,7 +10,10 @@ use geoclaim_common::{
     telemetry,
 };
 
-use super::{Consumer, keeper::SinkKeeper};
+use super::{
+    Consumer,
+    keeper::{SinkKeeper, wait_for_task},
+};
 use crate::{
     areas::{AreaMatch, AreaSet, LiveAreas},
     feature_index::{FeatureIndex, FeatureLookup},
@@ -232,8 +232,7 @@ impl Prefilter for AreaPrefilter {
         self.features.suspend();
         let features = Arc::clone(&self.features);
         let sink = Arc::clone(&self.sink);
-        let (done, wait) = mpsc::channel();
-        self.runtime.spawn(async move {
+        wait_for_task(&self.runtime, LONGEST_WAIT, async move {
             let mut failures = 0;
             while let Err(fault) = learn(&features, &sink).await {
                 failures += 1;
@@ -246,9 +245,7 @@ impl Prefilter for AreaPrefilter {
                 tokio::time::sleep(PAUSE).await;
             }
             features.resume();
-            let _ = done.send(());
         });
-        let _ = wait.recv_timeout(LONGEST_WAIT);
         if let Some(keeper) = &self.keeper {
             keeper.refresh();
         }

@@ -39,6 +39,8 @@ pub(super) struct EngineContext {
     pub(super) overtaken: DelayedOffsets,
     pub(super) area_labels: AreaLabels,
     pub(super) applied_check: AppliedCheck,
+    /// Whether the sink gets the offsets of each batch.
+    pub(super) reports_progress: bool,
     pub(super) bookmarks: Option<Arc<Bookmarks>>,
     /// Minimum stored length of a body that is fetched in part, in bytes.
     pub(super) partial_fetch_bytes: u64,

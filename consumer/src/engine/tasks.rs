@@ -40,6 +40,7 @@ impl ConsumerTasks {
             clock,
             counters,
             closes_sink: _,
+            reports_progress,
             bookmarks,
         } = consumer.clone();
         let resolver = Resolver::new(
@@ -66,6 +67,7 @@ impl ConsumerTasks {
             overtaken: Default::default(),
             area_labels: Default::default(),
             applied_check,
+            reports_progress,
             bookmarks,
             partial_fetch_bytes: consumer.settings.partial_fetch_bytes,
         });

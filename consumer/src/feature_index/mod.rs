@@ -30,6 +30,8 @@ pub(crate) fn hash(id: impl AsRef<[u8]>) -> u64 {
 #[derive(Clone, Debug, Default)]
 pub struct Features {
     ids: Vec<u64>,
+    /// Whether the sink may hold other features, too.
+    is_partial: bool,
     /// Cursor for the next call of [`crate::sink::Sink::features`].
     pub cursor: u64,
 }
@@ -46,7 +48,32 @@ impl Features {
     }
 
     pub(crate) fn of(ids: Vec<u64>, cursor: u64) -> Self {
-        Self { ids, cursor }
+        Self {
+            ids,
+            is_partial: false,
+            cursor,
+        }
+    }
+
+    /// Adds the features of another list.
+    pub fn extend(&mut self, other: &Self) {
+        self.ids.extend(&other.ids);
+        self.is_partial |= other.is_partial;
+    }
+
+    /// Says that the sink may hold any other feature, too. It then gets every event.
+    #[must_use]
+    pub fn partial(self) -> Self {
+        Self {
+            is_partial: true,
+            ..self
+        }
+    }
+
+    /// Returns a function that tells whether the sink may hold a feature.
+    pub fn into_test(mut self) -> impl Fn(&str) -> bool + Send + use<> {
+        self.ids.sort_unstable();
+        move |id| self.is_partial || self.ids.binary_search(&hash(id)).is_ok()
     }
 
     /// Returns the number of features.
@@ -56,7 +83,7 @@ impl Features {
 
     /// Returns whether there are no features.
     pub fn is_empty(&self) -> bool {
-        self.ids.is_empty()
+        self.ids.is_empty() && !self.is_partial
     }
 
     pub(crate) fn into_ids(self) -> Vec<u64> {
@@ -105,6 +132,8 @@ struct IndexState {
     cursor: u64,
     /// Number of unfinished reads from the sink. Until it is 0, every feature may be in the sink.
     suspensions: usize,
+    /// Whether the sink has said that it may hold any feature.
+    is_partial: bool,
     discarded: DiscardedEvents,
     /// Features with an event that was discarded before, and now meets an area.
     reentered: HashSet<u64, ByHash>,
@@ -157,6 +186,7 @@ impl FeatureIndex {
     pub(crate) fn learn(&self, features: Features) {
         let mut inner = self.inner();
         inner.cursor = inner.cursor.max(features.cursor);
+        inner.is_partial |= features.is_partial;
         inner.known.extend(features.into_ids());
     }
 
@@ -228,7 +258,7 @@ impl FeatureLookup<'_> {
     ) -> bool {
         let inner = &mut *self.0;
         let mut last = 0;
-        let mut may_be_held = inner.suspensions > 0;
+        let mut may_be_held = inner.suspensions > 0 || inner.is_partial;
         for feature in features {
             last = hash(feature);
             may_be_held |= inner.known.contains(&last);

@@ -6,7 +6,7 @@
 pub struct Bookmark {
     /// The partition.
     pub partition: i32,
-    /// Start of the partition when the sink first read it. The sink knows nothing of earlier records.
+    /// First record that the sink has read. Of earlier ones, it has at most the state.
     pub first: i64,
     /// Offset of the next record to read.
     pub next: i64,

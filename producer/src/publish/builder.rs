@@ -6,7 +6,7 @@ use geoclaim_common::{
     Clock, Fault, clock::SystemClock, retention::listed_name, store::Store, stream::EnvelopeWriter,
 };
 
-use super::{Problem, PublishCounters, PublishSettings, Publisher};
+use super::{EventGate, Problem, PublishCounters, PublishSettings, Publisher};
 use crate::history::RunHistory;
 
 /// Builder for a [`Publisher`]. Made by [`Publisher::builder`].
@@ -16,6 +16,7 @@ pub struct PublisherBuilder {
     writer: Arc<dyn EnvelopeWriter>,
     settings: PublishSettings,
     history: Option<RunHistory>,
+    gate: Option<Arc<dyn EventGate>>,
     registers_topic: bool,
     clock: Arc<dyn Clock>,
     counters: Arc<PublishCounters>,
@@ -29,6 +30,7 @@ impl PublisherBuilder {
             writer,
             settings: PublishSettings::default(),
             history: None,
+            gate: None,
             registers_topic: true,
             clock: Arc::new(SystemClock),
             counters: Arc::default(),
@@ -48,6 +50,13 @@ impl PublisherBuilder {
     /// history in the store if the run has a name, without the events of a killed publisher.
     pub fn history(mut self, history: RunHistory) -> Self {
         self.history = Some(history);
+        self
+    }
+
+    /// Lets a gate identify the events instead of a history, and decide which are sent. Default: none,
+    /// and all events are sent.
+    pub fn gate(mut self, gate: Arc<dyn EventGate>) -> Self {
+        self.gate = Some(gate);
         self
     }
 
@@ -87,6 +96,7 @@ impl PublisherBuilder {
         let name = topic.name.as_deref().filter(|_| self.registers_topic);
         Ok(Publisher {
             history: self.history,
+            gate: self.gate,
             settings,
             listed_as: name.map(|name| listed_name(name, topic.cluster.as_deref())),
             topic: topic.name,

@@ -16,7 +16,7 @@ use tokio::{
 };
 
 use super::{
-    DRAIN, Publisher,
+    DRAIN, GateDecision, Publisher,
     input::InputItem,
     prepare::record_of,
     report::{ProblemKind, add},
@@ -37,6 +37,8 @@ pub(super) struct PublishRun<'a> {
     publisher: &'a Publisher,
     putter: Arc<Putter>,
     history: RunHistory,
+    /// Number of events that the gate has held back.
+    skipped: u64,
     /// Features with an event that was not published. Their later events are not sent.
     held_back: HashSet<String>,
     deliveries: JoinSet<DeliveryOutcome>,
@@ -83,6 +85,7 @@ impl<'a> PublishRun<'a> {
             publisher,
             putter,
             history,
+            skipped: 0,
             held_back,
             deliveries,
             unacknowledged,
@@ -122,9 +125,10 @@ impl<'a> PublishRun<'a> {
         let _ = tokio::time::timeout(longest, settle).await;
     }
 
-    /// Returns the history of the run, and the fault that stopped it, if any.
-    pub(super) fn end(self) -> (RunHistory, Option<Fault>) {
-        (self.history, self.stopped)
+    /// Returns the history of the run, the number of events that the gate has held back, and the fault
+    /// that stopped the run, if any.
+    pub(super) fn end(self) -> (RunHistory, u64, Option<Fault>) {
+        (self.history, self.skipped, self.stopped)
     }
 
     /// Sends the record of an event. First checks its body again if the last check expires before
@@ -150,6 +154,27 @@ impl<'a> PublishRun<'a> {
                 Some(envelope.feature_id),
             ));
         }
+        let decided = match &publisher.gate {
+            Some(gate) => gate.decide(&mut envelope).await,
+            None => Ok(GateDecision {
+                is_sent: true,
+                is_repeated: self.history.identify(&mut envelope),
+            }),
+        };
+        let decision = match decided {
+            Ok(decision) => decision,
+            Err(fault) => return self.stopped = self.stopped.take().or(Some(fault)),
+        };
+        if decision.is_repeated {
+            let counters = &publisher.counters;
+            add(&counters.repeated_ids, 1);
+            counters
+                .repeated_id
+                .get_or_init(|| envelope.feature_id.clone());
+        }
+        if !decision.is_sent {
+            return self.skipped += 1;
+        }
         if let Some((body, seen)) = &mut stored
             && let Err(fault) = self.see_again(body, seen).await
         {
@@ -157,13 +182,6 @@ impl<'a> PublishRun<'a> {
                 .not_stored(&source, place, envelope.feature_id, fault, &self.putter)
                 .await;
             return self.fail(unready);
-        }
-        if self.history.identify(&mut envelope) {
-            let counters = &publisher.counters;
-            add(&counters.repeated_ids, 1);
-            counters
-                .repeated_id
-                .get_or_init(|| envelope.feature_id.clone());
         }
         add(&publisher.counters.long_edges, u64::from(envelope.suspect));
         trace::identify(&span, &envelope);

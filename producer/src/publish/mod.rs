@@ -13,6 +13,7 @@ mod decompress;
 mod delivery;
 #[cfg(feature = "kafka")]
 pub mod from_topic;
+mod gate;
 mod input;
 mod missing_ids;
 mod prepare;
@@ -39,6 +40,7 @@ use missing_ids::MissingIds;
 
 pub use builder::PublisherBuilder;
 pub use decompress::is_compressed;
+pub use gate::{EventGate, GateDecision};
 pub use input::Source;
 pub use prepare::{HashedBody, PreparedRecord, prepare, prepare_measured};
 pub use report::{Problem, ProblemKind, PublishCounters, PublishReport, at};
@@ -64,6 +66,7 @@ pub struct Publisher {
     store: Store,
     writer: Arc<dyn EnvelopeWriter>,
     history: Option<RunHistory>,
+    gate: Option<Arc<dyn EventGate>>,
     clock: Arc<dyn Clock>,
     counters: Arc<PublishCounters>,
     on_problem: Arc<dyn Fn(&Problem) + Send + Sync>,
@@ -142,7 +145,7 @@ impl Publisher {
             () = run.publish(items, shutdown.clone()) => {}
             () = drained => {}
         }
-        let (history, stopped) = run.end();
+        let (history, skipped, stopped) = run.end();
         let is_stopped = stopped.is_some() || shutdown.peek().is_some();
         let is_whole = !is_stopped && self.counters.failed.load(Ordering::Relaxed) == 0;
         let longest = if is_stopped {
@@ -153,7 +156,7 @@ impl Publisher {
         if let Err(fault) = within(longest, history.end(&self.store, is_whole)).await {
             telemetry::history_not_written(&self.settings.run, &fault);
         }
-        self.counters.count_unfinished();
+        self.counters.count_unfinished(skipped);
         let mut report = self
             .counters
             .report(&self.settings.run, started.elapsed().as_secs_f64());
@@ -167,7 +170,7 @@ impl Publisher {
     /// run, a feature that returns to an earlier state would repeat an event id.
     async fn own_history(&self, shutdown: impl Future<Output = ()>) -> RunHistory {
         let run = &*self.settings.run;
-        if is_named(run) {
+        if is_named(run) && self.gate.is_none() {
             let open = RunHistory::open(&self.store, run, self.clock.now());
             let opened = tokio::select! {
                 opened = within(self.settings.put_timeout, open) => opened,

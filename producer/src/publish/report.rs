@@ -88,7 +88,8 @@ pub(super) fn add(counter: &AtomicU64, amount: u64) {
     counter.fetch_add(amount, Ordering::Relaxed);
 }
 
-/// Result of a run. `read` is the sum of `published`, `rejected` and `failed`.
+/// Result of a run. `read` is the sum of `published`, `rejected` and `failed`, and of the
+/// features that a [gate](super::EventGate) has held back.
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
 pub struct PublishReport {
     /// Name of the run. Use it to repeat the run.
@@ -148,8 +149,8 @@ impl PublishReport {
 
 impl PublishCounters {
     /// Counts the remaining events as failed. These were read but not finished when the run
-    /// stopped.
-    pub(super) fn count_unfinished(&self) {
+    /// stopped. A gate has held back `skipped` others.
+    pub(super) fn count_unfinished(&self, skipped: u64) {
         let PublishReport {
             read,
             rejected,
@@ -159,7 +160,7 @@ impl PublishCounters {
         } = self.report("", 0.0);
         add(
             &self.failed,
-            read.saturating_sub(rejected + failed + published),
+            read.saturating_sub(rejected + failed + published + skipped),
         );
     }
 

@@ -84,7 +84,8 @@ impl Publisher {
         } = prepared
             .map_err(|(problem, has_no_id)| self.unpublishable(&source, problem, has_no_id))?;
         add(&self.counters.open_rings, u64::from(has_open_ring));
-        let stored = match body {
+        let is_closed = self.gate.as_ref().is_some_and(|gate| gate.is_closed());
+        let stored = match body.filter(|_| !is_closed) {
             Some(body) => match self
                 .put(putter, &body)
                 .instrument(trace::step(span, "store body"))

@@ -6,6 +6,7 @@ mod output_topic;
 mod replay;
 mod report;
 mod status;
+pub(super) mod verify;
 
 use std::process::ExitCode;
 
@@ -57,6 +58,7 @@ pub(crate) async fn run(args: ConsumeArgs) -> Result<ExitCode, Failure> {
         output::json(&ConsumeOutput {
             notices: consumed.notices.iter().filter_map(Notice::reason).collect(),
             report: consumed.report,
+            incomplete: consumed.gap.is_some(),
             interrupted: consumed.interrupted,
             compared,
         })?;
@@ -115,6 +117,9 @@ pub(crate) async fn consume(
     let status = job.status();
     let show = |bar: &indicatif::ProgressBar| {
         let report = status.now().report;
+        if status.state().is_busy() {
+            return bar.set_message(status.state().to_string());
+        }
         let (applied, discarded) = (report.applied, report.discarded);
         let others = report.consumed.saturating_sub(applied + discarded);
         bar.set_message(format!(

@@ -17,6 +17,8 @@ pub(super) struct ConsumeOutput {
     pub(super) report: ConsumeReport,
     /// Whether a signal ended the run before the end of the topic.
     pub(super) interrupted: bool,
+    /// Whether the copy may differ from the published state.
+    pub(super) incomplete: bool,
     /// Why the result can be smaller than expected.
     pub(super) notices: Vec<&'static str>,
     /// Result of `--compare`.

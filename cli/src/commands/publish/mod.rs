@@ -64,10 +64,16 @@ pub(crate) struct PublishArgs {
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Events")]
 struct EventArgs {
-    /// Name of the run. Consumers skip unchanged features if you publish a file again under the
-    /// same name [default: a new name; with --local, always the same]
+    /// Name of the run. With it, only what has changed is sent, as with --local or --delete-missing
+    /// [default: a new name; with --local, always the same]
     #[arg(long, value_name = "NAME")]
     run: Option<String>,
+    /// Also send the features that have not changed
+    #[arg(long)]
+    resend: bool,
+    /// Only print what would be added, changed and deleted
+    #[arg(long)]
+    dry_run: bool,
     /// Property with the version of a feature, an integer that grows with each change
     #[arg(long, value_name = "NAME")]
     version_property: Option<String>,
@@ -153,6 +159,8 @@ pub(crate) async fn run(args: PublishArgs) -> Result<ExitCode, Failure> {
     let job = job
         .settings(settings(&args)?)
         .compression(args.events.encode)
+        .when(args.events.resend, PublishJob::resend)
+        .when(args.events.dry_run, PublishJob::dry_run)
         .given(args.events.run.as_ref(), PublishJob::run)
         .given(
             args.create_topic.then_some(args.partitions),
@@ -166,10 +174,7 @@ pub(crate) async fn run(args: PublishArgs) -> Result<ExitCode, Failure> {
     if args.report.is_json() {
         output::json(&published)?;
     } else {
-        report::print(&published.report);
-        if published.deleted > 0 {
-            output::line(&format!("deleted features: {}", published.deleted));
-        }
+        report::print(&published, args.events.dry_run);
     }
     if job_status.has_read_input() && args.from.topic().is_none() {
         print_missing_ids(&published.report, args.input.id_property());
@@ -210,6 +215,9 @@ pub(crate) async fn publish(
     let look = |bar: &indicatif::ProgressBar| {
         let report = status.now().report;
         bar.set_position(report.bytes_read);
+        if status.state().is_busy() {
+            return bar.set_message(status.state().to_string());
+        }
         bar.set_message(format!(
             "{} published, {} with a stored body",
             report.published, report.stored

@@ -2,7 +2,10 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use geoclaim::producer::{Problem, ProblemKind, PublishReport, read::SourceLocation};
+use geoclaim::{
+    Published,
+    producer::{Problem, ProblemKind, PublishReport, read::SourceLocation},
+};
 
 use crate::{failure::with_options, output};
 
@@ -115,7 +118,29 @@ pub(crate) fn print_missing_ids(report: &PublishReport, id_property: Option<&str
 }
 
 /// Prints the report.
-pub(super) fn print(report: &PublishReport) {
+pub(super) fn print(published: &Published, is_dry_run: bool) {
+    let deleted = published.deleted;
+    let changes = published.changes.map(|it| {
+        let hidden = match it.hidden {
+            0 => String::new(),
+            hidden => format!(", {hidden} hidden by their version"),
+        };
+        let (added, changed, unchanged) = (it.added, it.changed, it.unchanged);
+        format!(
+            "{added} added, {changed} changed, {unchanged} unchanged, {deleted} deleted{hidden}"
+        )
+    });
+    if is_dry_run {
+        let changes = changes.unwrap_or_else(|| format!("{deleted} deleted"));
+        return output::line(&format!("dry run, nothing is sent: {changes}"));
+    }
+    print_counts(&published.report, changes.as_deref());
+    if deleted > 0 && changes.is_none() {
+        output::line(&format!("deleted features: {deleted}"));
+    }
+}
+
+fn print_counts(report: &PublishReport, changes: Option<&str>) {
     let PublishReport {
         read,
         rejected,
@@ -133,6 +158,7 @@ pub(super) fn print(report: &PublishReport) {
         output::bytes(*bytes_read),
         report.seconds,
     ));
+    changes.into_iter().for_each(output::line);
     if *published > 0 {
         let saved = match report.bytes_saved {
             0 => String::new(),

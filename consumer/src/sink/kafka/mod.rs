@@ -103,6 +103,8 @@ struct TopicState {
     /// Number of partition assignments when the topic was last read.
     assignments: u64,
     read_since: Stopwatch,
+    /// Features whose records the topic had deleted at the start. `None` until the first read.
+    earlier: Option<Features>,
 }
 
 /// Settings of the output topic.
@@ -158,6 +160,7 @@ impl TopicSink {
             known: Vec::new(),
             assignments: 0,
             read_since: Stopwatch::start(),
+            earlier: None,
         };
         Ok(Self {
             inner: Arc::new(TopicSinkInner {
@@ -166,6 +169,14 @@ impl TopicSink {
                 state: Mutex::new(state),
             }),
         })
+    }
+
+    /// Names the features that the output topic holds, also if it has deleted their records. Without
+    /// them, a sink whose topic has deleted records passes on every event outside the areas.
+    #[must_use]
+    pub fn holding(self, features: Features) -> Self {
+        self.inner.state().earlier = Some(features);
+        self
     }
 
     async fn with<T: Send + 'static>(
@@ -199,7 +210,12 @@ impl TopicSinkInner {
         // replace a newer one in the ledger.
         state.is_unread = true;
         let starts = follower.catch_up(|record| ledger.read(&record, &self.writer.consumer))?;
+        let has_deleted = starts.values().any(|start| *start > 0);
         ledger.forget(starts);
+        state.earlier.get_or_insert_with(|| match has_deleted {
+            true => Features::default().partial(),
+            false => Features::default(),
+        });
         (state.is_unread, state.assignments, state.read_since) =
             (false, assignments, Stopwatch::start());
         Ok(())
@@ -308,7 +324,13 @@ impl Sink for TopicSink {
                     false => state.read_since = Stopwatch::start(),
                 }
             }
-            Ok(state.ledger.features(cursor))
+            let mut features = state.ledger.features(cursor.saturating_sub(1));
+            if let Some(earlier) = state.earlier.as_ref().filter(|_| cursor == 0) {
+                features.extend(earlier);
+            }
+            // Above 0, so that the earlier features are listed once.
+            features.cursor += 1;
+            Ok(features)
         })
         .await
     }

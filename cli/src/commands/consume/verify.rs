@@ -1,0 +1,138 @@
+//! `geoclaim verify`.
+
+use std::process::ExitCode;
+
+use clap::{Arg, Args};
+use geoclaim::{Verified, VerifyJob, sink::Difference};
+use serde::Serialize;
+
+use super::ConsumeArgs;
+use crate::{
+    args::Given as _,
+    failure::{Failure, status},
+    output::{self, progress::ProgressLine},
+};
+
+/// Number of ids that are printed for each kind of difference.
+const PRINTED: usize = 10;
+
+#[derive(Debug, Args)]
+pub(crate) struct VerifyArgs {
+    /// Make the copy equal first. A running consumer pauses meanwhile
+    #[arg(long)]
+    repair: bool,
+    #[command(flatten)]
+    consume: ConsumeArgs,
+}
+
+/// Hides an option of `consume` that has no effect here. It is accepted, so that one command line
+/// serves both commands.
+pub(crate) fn without_effect(option: Arg) -> Arg {
+    let headings = ["Replay", "Clipped copies", "Another topic"];
+    let names = [
+        "until_end",
+        "status",
+        "metrics",
+        "ledger_retention",
+        "dead_letter_topic",
+    ];
+    let is_hidden = option
+        .get_help_heading()
+        .is_some_and(|it| headings.iter().any(|start| it.starts_with(start)))
+        || names.contains(&option.get_id().as_str());
+    if is_hidden { option.hide(true) } else { option }
+}
+
+/// Result in JSON.
+#[derive(Serialize)]
+struct VerifyOutput<'a> {
+    is_equal: bool,
+    #[serde(flatten)]
+    verified: &'a Verified,
+}
+
+pub(crate) async fn run(VerifyArgs { repair, consume }: VerifyArgs) -> Result<ExitCode, Failure> {
+    if consume.replay.is_given() {
+        return Err(Failure::misuse(
+            "cannot verify a replay: a verification compares with the current state; leave out --from-start, --from and --from-offsets",
+        ));
+    }
+    let connection = consume.connection.connect()?;
+    let job = super::job(&consume, &connection)?.verify();
+    let job = job.when(repair, VerifyJob::repair);
+    let verified = ProgressLine::of_state(job.progress(), job).await?;
+    let is_equal = verified.is_equal();
+    match consume.report.is_json() {
+        true => output::json(&VerifyOutput {
+            is_equal,
+            verified: &verified,
+        })?,
+        false => print(&verified, repair),
+    }
+    Ok(status(!is_equal))
+}
+
+fn print(verified: &Verified, repair: bool) {
+    let features = |count| output::counted(count, "feature", "features");
+    output::line(&match verified.is_equal() {
+        true => format!(
+            "the copy is {}: {}",
+            output::strong("equal"),
+            features(verified.equal)
+        ),
+        false => format!(
+            "the copy is {}; {} right",
+            output::strong("not equal"),
+            features(verified.equal)
+        ),
+    });
+    for (count, kind, name) in [
+        (verified.missing, Difference::Missing, "missing"),
+        (verified.extra, Difference::Extra, "extra"),
+        (verified.different, Difference::Different, "different"),
+    ] {
+        let ids = verified
+            .examples
+            .iter()
+            .filter(|(_, found)| **found == kind);
+        let mut ids: Vec<String> = ids
+            .take(PRINTED)
+            .map(|(id, _)| output::printable(id))
+            .collect();
+        ids.extend((count > ids.len() as u64).then(|| "…".to_owned()));
+        if count > 0 {
+            output::line(&format!("{count} {name}: {}", ids.join(", ")));
+        }
+    }
+    for (count, what) in [
+        (
+            verified.foreign,
+            "from another topic; give each topic its own --layer",
+        ),
+        (
+            verified.unreadable,
+            "with a missing or invalid body; publish them again",
+        ),
+    ] {
+        if count > 0 {
+            output::line(&format!("{} {what}", features(count)));
+        }
+    }
+    output::line(&match verified.behind {
+        Some(0) => "it has read the topic to its end".to_owned(),
+        Some(events) => format!(
+            "it is {} behind",
+            output::counted(events, "event", "events")
+        ),
+        None => "it has no position in the topic for these areas and this consumer".to_owned(),
+    });
+    if verified.missing + verified.extra + verified.different > 0 && !repair {
+        output::line(match verified.behind {
+            Some(0) => "to make it equal, repeat with --repair",
+            None => {
+                "check that --aoi, --clip and --group are those of the consumer; --repair makes the copy equal to the given ones"
+            }
+            Some(_) => "run the consumer, or repeat with --repair",
+        });
+    }
+}

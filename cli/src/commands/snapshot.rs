@@ -1,0 +1,61 @@
+//! `geoclaim snapshot`.
+
+use std::process::ExitCode;
+
+use clap::Args;
+use geoclaim::{SnapshotJob, SnapshotReport};
+
+use crate::{
+    args::{ConnectionArgs, Given as _, ReportArgs},
+    failure::Failure,
+    output::{self, progress::ProgressLine},
+};
+
+#[derive(Debug, Args)]
+pub(crate) struct SnapshotArgs {
+    /// Write a snapshot only if the topic keeps a state, and the last one is too far behind
+    #[arg(long)]
+    if_due: bool,
+    /// Declare that the state has all features, although the topic has lost events. Copies then lose
+    /// the features that it lacks
+    #[arg(long)]
+    declare_complete: bool,
+    #[command(flatten)]
+    connection: ConnectionArgs,
+    #[command(flatten)]
+    report: ReportArgs,
+}
+
+pub(crate) async fn run(args: SnapshotArgs) -> Result<ExitCode, Failure> {
+    let connection = args.connection.connect()?;
+    let job = connection
+        .snapshot()
+        .when(args.if_due, SnapshotJob::if_due)
+        .when(args.declare_complete, SnapshotJob::declare_complete);
+    let report = ProgressLine::of_state(job.progress(), job).await?;
+    match args.report.is_json() {
+        true => output::json(&report)?,
+        false => print(&report),
+    }
+    if !report.complete && report.manifest.is_some() {
+        output::warning(
+            "the snapshot may lack features, because the topic was recreated or has deleted events; no new copy is right until you publish the whole dataset with --delete-missing; if it has all features, repeat this command with --declare-complete",
+        );
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+fn print(report: &SnapshotReport) {
+    let Some(manifest) = &report.manifest else {
+        return output::line("no snapshot is due: the topic keeps no state");
+    };
+    let features = output::strong(output::counted(report.features, "feature", "features"));
+    let size = output::bytes(report.bytes);
+    output::line(&match report.written {
+        true => format!(
+            "wrote {manifest}: {features} ({size}) in {:.1} s",
+            report.seconds
+        ),
+        false => format!("no new snapshot is needed: {manifest} has {features} ({size})"),
+    });
+}

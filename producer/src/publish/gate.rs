@@ -1,0 +1,31 @@
+//! Gate: decides which events of a publisher are sent, and gives them their ids.
+
+use futures_util::future::BoxFuture;
+use geoclaim_common::{Envelope, Fault};
+
+/// Decision about an event.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct GateDecision {
+    /// Whether the event is sent.
+    pub is_sent: bool,
+    /// Whether the input has had its feature before.
+    pub is_repeated: bool,
+}
+
+/// Replaces the history of a run, for a publisher that knows the state of its topic.
+pub trait EventGate: Send + Sync {
+    /// Sets the event id of the next event of the input, and decides whether it is sent. Its body is
+    /// in the store already, so a missing or damaged one is repaired in any case.
+    ///
+    /// # Errors
+    /// An error stops the run.
+    fn decide<'a>(
+        &'a self,
+        envelope: &'a mut Envelope,
+    ) -> BoxFuture<'a, Result<GateDecision, Fault>>;
+
+    /// Returns whether the gate sends nothing, so that no body needs to be stored. Default: `false`.
+    fn is_closed(&self) -> bool {
+        false
+    }
+}

@@ -1,0 +1,259 @@
+//! Job that compares a regional copy with the state of its topic.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use geoclaim_common::{Fault, FaultKind, Setting, clock::Stopwatch};
+use geoclaim_consumer::{Bookmarks, sink::Difference};
+use serde::Serialize;
+
+use super::ConsumeJob;
+use crate::{
+    CopyGap, JobFuture, StateProgress,
+    copy::{Copy, CopyContext, Depth, Findings, LoadEnd, dataset_of},
+    notice::{COMPLETING, NoticeList},
+    sink::SinkUrl,
+    state::{TopicState, Worker},
+};
+
+/// Number of features of each kind that the result names.
+const EXAMPLES: usize = 100;
+
+/// Time within which the bookmarks of a running consumer move.
+const PATIENCE: Duration = Duration::from_millis(1_500);
+
+/// Longest wait for a running consumer.
+const LONGEST_WAIT: Duration = Duration::from_secs(30);
+
+/// Job that answers whether a copy is complete and current. It compares the values of all rows, so
+/// it downloads the stored bodies of the region. It can run beside a consumer.
+///
+/// Made by [`ConsumeJob::verify`].
+#[derive(Debug)]
+#[must_use = "a job does nothing until it is awaited"]
+pub struct VerifyJob {
+    job: ConsumeJob,
+    repairs: bool,
+    progress: StateProgress,
+}
+
+/// Result of a verification.
+#[derive(Clone, Debug, Default, PartialEq, Serialize)]
+#[non_exhaustive]
+pub struct Verified {
+    /// Records of the topic that the copy has not read, in any region; `None` if it has no position
+    /// for these areas.
+    pub behind: Option<u64>,
+    /// Features in the areas whose rows are right.
+    pub equal: u64,
+    /// Features in the areas without a row.
+    pub missing: u64,
+    /// Rows of features that are deleted, unknown or outside the areas.
+    pub extra: u64,
+    /// Rows with other values.
+    pub different: u64,
+    /// Rows that another topic has written to the same layer. A repair leaves them.
+    pub foreign: u64,
+    /// Features that cannot be compared, because their body is missing or invalid.
+    pub unreadable: u64,
+    /// Ids of up to 100 features for each kind of difference.
+    pub examples: BTreeMap<String, Difference>,
+    /// Number of rows that a repair has written or removed. The other fields describe the copy after it.
+    pub repaired: u64,
+    /// Bytes of the snapshot that were downloaded.
+    pub snapshot_bytes: u64,
+    /// Duration of the job, in seconds.
+    pub seconds: f64,
+}
+
+impl Verified {
+    /// Returns whether the copy equals the published state within its areas.
+    pub fn is_equal(&self) -> bool {
+        self.missing + self.extra + self.different + self.foreign + self.unreadable == 0
+    }
+}
+
+impl ConsumeJob {
+    /// Compares the sink with the state of the topic, instead of consuming. Give the job the areas,
+    /// the clipping and the names of the consumer. The sink must be a GeoPackage or PostGIS.
+    pub fn verify(self) -> VerifyJob {
+        VerifyJob {
+            job: self,
+            repairs: false,
+            progress: StateProgress::default(),
+        }
+    }
+}
+
+impl VerifyJob {
+    /// Makes the copy equal first. A running consumer pauses meanwhile.
+    pub fn repair(mut self) -> Self {
+        self.repairs = true;
+        self
+    }
+
+    /// Returns a handle for the progress, which other tasks can read.
+    pub fn progress(&self) -> StateProgress {
+        self.progress.clone()
+    }
+
+    async fn run(mut self) -> Result<Verified, Fault> {
+        let started = Stopwatch::start();
+        self.job.check()?;
+        let no_replica = || {
+            let detail =
+                "cannot verify the sink: it does not keep features; use gpkg:FILE or postgres://…";
+            Fault::configuration(detail).about(Setting::Sink)
+        };
+        match &self.job.url {
+            Some(url) if !url.keeps_state() => return Err(no_replica()),
+            Some(SinkUrl::GeoPackage(file))
+                if !self.repairs && !std::path::Path::new(file).exists() =>
+            {
+                let detail = format!(
+                    "cannot verify {file}: it does not exist; check its name, or consume into it"
+                );
+                return Err(Fault::new(FaultKind::Missing, detail));
+            }
+            _ => {}
+        }
+        let connection = self.job.connection.clone();
+        let span = crate::state::span(&connection).await?;
+        let store = connection.readable_store().await?;
+        let local_id = connection.place().is_local().then_some(&*span.id);
+        let name = self.job.name.clone();
+        let name = name.unwrap_or_else(|| self.job.default_name(local_id));
+        let notices = NoticeList::new(connection.notice_handler());
+        let mut context = self.job.open_sink(store, &name, None, notices).await?;
+        context.progress = self.progress;
+        let copy = Copy::of(&context.sink, dataset_of(&connection));
+        let verified = match copy {
+            Some(copy) => verify(&context, &copy, self.repairs).await,
+            None => Err(no_replica()),
+        };
+        let closed = context.sink.close().await;
+        let verified = verified?;
+        closed.map(|()| Verified {
+            snapshot_bytes: context.progress.bytes_read(),
+            seconds: started.elapsed().as_secs_f64(),
+            ..verified
+        })
+    }
+}
+
+async fn verify(context: &CopyContext, copy: &Copy, repairs: bool) -> Result<Verified, Fault> {
+    let mut state = TopicState::find(&context.connection, &context.store).await?;
+    if !state.is_complete() {
+        return Err(unknown(state));
+    }
+    let mut is_repaired = !repairs;
+    while !is_repaired {
+        copy.wait_for_load(&context.notices).await?;
+        let ended = context.load(copy, true, std::future::pending()).await?;
+        is_repaired = ended != LoadEnd::Left;
+        state = state.again().await?;
+    }
+    let repair = context.counters.report(0.0);
+    let region = context.region(state).await?;
+    let state = region.reader.state.clone();
+    if !region.reader.is_complete() {
+        return Err(unknown(state));
+    }
+    let behind = match context.bookmarks(&state).await? {
+        Some(bookmarks) => behind(&bookmarks, &state).await?,
+        None => None,
+    };
+    let (findings, strangers) = context
+        .reconcile(copy, region, Depth::Bodies, false)
+        .await?;
+    let Findings {
+        equal,
+        named,
+        mut unnamed,
+    } = without_later_changes(findings, state, &context.progress).await?;
+    let mut shown = [0; 3];
+    let examples = BTreeMap::from_iter(named).into_iter().filter(|(_, kind)| {
+        let at = Findings::place(*kind);
+        (unnamed[at], shown[at]) = (unnamed[at] + 1, shown[at] + 1);
+        shown[at] <= EXAMPLES
+    });
+    let examples = examples.collect();
+    let [missing, extra, different] = unnamed;
+    Ok(Verified {
+        behind,
+        equal,
+        missing,
+        extra,
+        different,
+        foreign: strangers.foreign,
+        unreadable: context.counters.report(0.0).dead_lettered - repair.dead_lettered,
+        examples,
+        repaired: repair.applied + repair.left,
+        ..Verified::default()
+    })
+}
+
+/// Returns the fault for a state that a copy cannot be compared with.
+fn unknown(state: TopicState) -> Fault {
+    let why = match state.is_kept() {
+        true => CopyGap::IncompleteState.to_string(),
+        false => format!(
+            "the topic has deleted events, and keeps no state; write a snapshot (geoclaim snapshot), then {COMPLETING}"
+        ),
+    };
+    let fault = || Fault::new(FaultKind::Missing, format!("cannot verify the copy: {why}"));
+    state.damage.unwrap_or_else(fault)
+}
+
+/// Returns how many records of the state the copy has not read. Waits for a consumer that is reading
+/// them.
+async fn behind(bookmarks: &Bookmarks, state: &TopicState) -> Result<Option<u64>, Fault> {
+    let count = || {
+        let ranges = state.span.offsets.iter();
+        let unread = ranges.map(|(id, range)| (range.end - bookmarks.reached(*id)).max(0));
+        let has_position = !bookmarks.all().is_empty() && !bookmarks.have_other_areas();
+        has_position.then(|| unread.sum::<i64>().unsigned_abs())
+    };
+    let (waiting, mut last) = (Stopwatch::start(), (count(), Stopwatch::start()));
+    while last.0 > Some(0) && last.1.elapsed() < PATIENCE && waiting.elapsed() < LONGEST_WAIT {
+        tokio::time::sleep(PATIENCE / 10).await;
+        bookmarks.refresh().await?;
+        if count() != last.0 {
+            last = (count(), Stopwatch::start());
+        }
+    }
+    Ok(last.0)
+}
+
+/// Drops the differences of features that were published again since the state was read. A running
+/// consumer may have applied these records.
+async fn without_later_changes(
+    mut findings: Findings,
+    state: TopicState,
+    progress: &StateProgress,
+) -> Result<Findings, Fault> {
+    if findings.named.is_empty() {
+        return Ok(findings);
+    }
+    let mut later = state.again().await?.span.offsets;
+    for (partition, range) in &mut later {
+        let end = state.span.offsets.get(partition).map_or(0, |old| old.end);
+        range.start = end.clamp(range.start, range.end);
+    }
+    Worker::run(progress, move |worker| {
+        let read = state.records(&later, worker, |entry, _, _| {
+            findings.named.remove(&entry.feature_id);
+            Ok(())
+        });
+        read.map(|_| findings)
+    })
+    .await
+}
+
+impl IntoFuture for VerifyJob {
+    type Output = Result<Verified, Fault>;
+    type IntoFuture = JobFuture<Verified>;
+
+    fn into_future(self) -> Self::IntoFuture {
+        Box::pin(self.run())
+    }
+}

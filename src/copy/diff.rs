@@ -1,0 +1,210 @@
+//! Walks through the state of a region and the entries of a sink, and finds what may differ.
+
+use std::{
+    cmp::Ordering,
+    collections::{BTreeMap, VecDeque},
+    sync::Arc,
+};
+
+use geoclaim_common::Fault;
+use geoclaim_consumer::{DeadLetters, sink::CopyEntry};
+use parking_lot::Mutex;
+
+use super::{
+    Copy, CopyContext, Findings,
+    feed::Feed,
+    reconcile::{NoLetters, Reconciler},
+};
+use crate::state::{FeatureRow, Region, Worker};
+
+/// Number of entries that are read from the sink at once.
+const PAGE: u32 = 2_000;
+
+/// How closely a copy is compared.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Depth {
+    /// By event ids, for a copy that has followed the topic up to these offsets with its present
+    /// areas. Features with later records are left to their events.
+    Events(BTreeMap<i32, i64>),
+    /// By the values of the rows. A stored body is not downloaded again.
+    Rows,
+    /// By the values of all rows, and a row of unknown origin counts as extra.
+    Bodies,
+}
+
+/// Rows that the state does not know, and that may belong to another topic. They stay.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Strangers {
+    /// Rows of a layer that other datasets fill, too.
+    pub(crate) foreign: u64,
+    /// Rows of an earlier release, in a layer without a sign of other datasets.
+    pub(crate) unknown: u64,
+}
+
+struct Diff<'a> {
+    region: Region,
+    depth: Depth,
+    sink: &'a Reconciler,
+    feed: &'a Feed,
+    worker: &'a Worker,
+    is_shared: bool,
+    strangers: Strangers,
+}
+
+impl Diff<'_> {
+    fn run(&mut self) -> Result<(), Fault> {
+        let replica = self.sink.copy.replica()?;
+        self.is_shared = self
+            .worker
+            .wait(replica.is_shared(self.sink.copy.dataset))?;
+        self.worker.begin("features compared");
+        let mut entries = Pages::new(|entry: &CopyEntry| &entry.feature_id);
+        let mut rows = Pages::new(|row: &FeatureRow| &row.entry.feature_id);
+        loop {
+            self.worker.count()?;
+            // The engine writes only ids that the walk has passed, so no page has them.
+            let held = entries.first(|last| self.worker.wait(replica.entries(last, PAGE)))?;
+            let wanted = rows.first(|last| self.region.after(last.as_deref()))?;
+            let order = match (held, wanted) {
+                (None, None) => return Ok(()),
+                (Some(held), Some(wanted)) => held.cmp(wanted),
+                (Some(_), None) => Ordering::Less,
+                (None, Some(_)) => Ordering::Greater,
+            };
+            let entry = order.is_le().then(|| entries.take()).flatten();
+            match (order.is_ge().then(|| rows.take()).flatten(), entry) {
+                (Some(row), entry) => self.in_region(row, entry)?,
+                (None, Some(entry)) => self.outside(entry)?,
+                (None, None) => {}
+            }
+        }
+    }
+
+    fn in_region(&self, row: FeatureRow, entry: Option<CopyEntry>) -> Result<(), Fault> {
+        let has_event = entry.is_some_and(|entry| {
+            entry.event_id.as_ref() == Some(&row.entry.event_id)
+                && entry.is_held == (entry.has_row && !entry.is_marked)
+        });
+        match self.depth {
+            Depth::Events(_) if has_event || self.is_pending(&row.entry.feature_id)? => {
+                return Ok(());
+            }
+            Depth::Rows if has_event && row.has_claim() => {
+                self.sink.held.lock().insert(row.entry.feature_id.clone());
+            }
+            _ => {}
+        }
+        self.feed.feature(row)
+    }
+
+    fn outside(&mut self, entry: CopyEntry) -> Result<(), Fault> {
+        let id = entry.feature_id;
+        if !(entry.has_row || entry.is_held) || self.is_pending(&id)? {
+            return Ok(());
+        }
+        let last = self.region.reader.entry(&id, self.worker)?;
+        let is_mine = entry.dataset == Some(self.sink.copy.dataset) || entry.event_id.is_none();
+        let is_foreign = entry.dataset.is_some() || self.is_shared;
+        let strangers = match (last.is_some() || is_mine, is_foreign) {
+            (false, true) => &mut self.strangers.foreign,
+            (false, false) if self.depth != Depth::Bodies => &mut self.strangers.unknown,
+            _ => return self.feed.absence(id, last),
+        };
+        *strangers += u64::from(entry.has_row);
+        Ok(())
+    }
+
+    /// Returns whether a feature has a record that the copy is going to read.
+    fn is_pending(&self, id: &str) -> Result<bool, Fault> {
+        let Depth::Events(next) = &self.depth else {
+            return Ok(false);
+        };
+        let records = self.region.reader.records_of(id)?;
+        let mut positions = records.iter().map(|record| record.position);
+        Ok(positions.any(|at| {
+            next.get(&at.partition)
+                .is_none_or(|next| at.offset >= *next)
+        }))
+    }
+}
+
+/// Items in the order of their ids, which are read in pages.
+struct Pages<T> {
+    page: VecDeque<T>,
+    id: fn(&T) -> &String,
+    last: Option<String>,
+    is_ended: bool,
+}
+
+impl<T> Pages<T> {
+    fn new(id: fn(&T) -> &String) -> Self {
+        Self {
+            page: VecDeque::new(),
+            id,
+            last: None,
+            is_ended: false,
+        }
+    }
+
+    /// Returns the id of the next item. `read` returns the page after an id.
+    fn first(
+        &mut self,
+        read: impl FnOnce(Option<String>) -> Result<Vec<T>, Fault>,
+    ) -> Result<Option<&String>, Fault> {
+        if self.page.is_empty() && !self.is_ended {
+            self.page = read(self.last.take())?.into();
+            self.last = self.page.back().map(self.id).cloned();
+            self.is_ended = self.page.is_empty();
+        }
+        Ok(self.page.front().map(self.id))
+    }
+
+    fn take(&mut self) -> Option<T> {
+        self.page.pop_front()
+    }
+}
+
+impl CopyContext {
+    /// Compares a copy with the state of its region. Makes it equal if `writes`, and otherwise
+    /// returns the differences.
+    pub(crate) async fn reconcile(
+        &self,
+        copy: &Copy,
+        region: Region,
+        depth: Depth,
+        writes: bool,
+    ) -> Result<(Findings, Strangers), Fault> {
+        let sink = Arc::new(Reconciler {
+            sink: Arc::clone(&self.sink),
+            copy: copy.clone(),
+            held: Mutex::default(),
+            findings: (!writes).then(Mutex::default),
+        });
+        let mut context = self.clone();
+        // The caller has wrapped its own sink for clipping.
+        if self.sink.takes_parts() {
+            context.clip_bytes.get_or_insert(u64::MAX);
+        }
+        let mut engine = context.engine_of(Arc::clone(&sink) as _);
+        if depth != Depth::Rows {
+            engine = engine.dead_letters(DeadLetters::new(NoLetters));
+        }
+        let reconciler = Arc::clone(&sink);
+        let walk = move |feed: &Feed, worker: &Worker| {
+            let mut diff = Diff {
+                region,
+                depth,
+                sink: &reconciler,
+                feed,
+                worker,
+                is_shared: false,
+                strangers: Strangers::default(),
+            };
+            diff.run().map(|()| diff.strangers)
+        };
+        let strangers = self.feed(engine, walk).await?;
+        let findings = sink.findings.as_ref();
+        let findings = findings.map(|findings| std::mem::take(&mut *findings.lock()));
+        Ok((findings.unwrap_or_default(), strangers))
+    }
+}

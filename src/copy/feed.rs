@@ -1,0 +1,177 @@
+//! Source that gives features of the state to the consumer's engine, as if they were records.
+
+use std::sync::{
+    Arc,
+    atomic::{AtomicBool, Ordering},
+};
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use geoclaim_common::{
+    Envelope, Fault,
+    envelope::{Content, InlineBody, InlineMember},
+    stream::{
+        Assignment, EnvelopeSource, IncomingRecord, IntoSource, LogPosition, Prefilter, SourceItem,
+        Ticket, TicketResult,
+    },
+};
+use geoclaim_consumer::{ConsumeCounters, ConsumerBuilder};
+use tokio::sync::mpsc;
+
+use super::CopyContext;
+use crate::state::{Entry, FeatureRow, Worker};
+
+/// Maximum number and size of the records in flight.
+const IN_FLIGHT: (usize, usize) = (5_000, 16 << 20);
+
+/// Record that stands for the state of a feature.
+struct StateRecord {
+    key: String,
+    value: Bytes,
+    position: LogPosition,
+}
+
+/// Sender of features to the engine. Its methods block while the engine is busy.
+pub(super) struct Feed(mpsc::Sender<StateRecord>);
+
+impl Feed {
+    /// Sends a feature that may meet the areas.
+    pub(super) fn feature(&self, row: FeatureRow) -> Result<(), Fault> {
+        self.send(
+            row.entry.feature_id,
+            row.envelope.into(),
+            row.entry.position,
+        )
+    }
+
+    /// Sends a feature that is outside the areas or deleted. Without an entry, the state does not
+    /// know it.
+    pub(super) fn absence(&self, id: String, entry: Option<Entry>) -> Result<(), Fault> {
+        let mut envelope = Envelope::deleted(&id, "absent");
+        let mut position = LogPosition {
+            partition: -1,
+            offset: -1,
+            timestamp: None,
+        };
+        if let Some(entry) = entry {
+            position = entry.position;
+            envelope.event_id = entry.event_id;
+            envelope.version = entry.version.filter(|_| entry.is_versioned);
+            // The engine lets a feature without a place leave.
+            if entry.content.is_some() {
+                envelope.vertex_count = Some(0);
+                envelope.content = Content::Inline(InlineBody {
+                    member: InlineMember::Geojson,
+                    bytes: Bytes::from_static(br#"{"type":"Feature","geometry":null}"#),
+                });
+            }
+        }
+        self.send(id, envelope.encode().into(), position)
+    }
+
+    fn send(&self, key: String, value: Bytes, position: LogPosition) -> Result<(), Fault> {
+        let sent = self.0.blocking_send(StateRecord {
+            key,
+            value,
+            position,
+        });
+        sent.map_err(|_| Fault::unavailable("cannot load the state: the consumer has stopped"))
+    }
+}
+
+struct FeedSource {
+    records: mpsc::Receiver<StateRecord>,
+    counters: Arc<ConsumeCounters>,
+    assignment: Arc<Assignment>,
+    settle: mpsc::UnboundedSender<(Arc<Assignment>, TicketResult)>,
+    settled: mpsc::UnboundedReceiver<(Arc<Assignment>, TicketResult)>,
+    /// Number and size of the records in flight.
+    out: (usize, usize),
+    has_dropped: Arc<AtomicBool>,
+}
+
+#[async_trait]
+impl EnvelopeSource for FeedSource {
+    async fn next(&mut self) -> Option<SourceItem> {
+        let mut has_more = !self.assignment.is_ending();
+        while has_more || self.out.0 > 0 {
+            let has_room = self.out.0 < IN_FLIGHT.0 && self.out.1 < IN_FLIGHT.1;
+            let record = tokio::select! {
+                biased;
+                Some((_, settled)) = self.settled.recv() => {
+                    self.out = (self.out.0 - 1, self.out.1 - settled.bytes);
+                    self.has_dropped.fetch_or(!settled.done, Ordering::Relaxed);
+                    continue;
+                }
+                record = self.records.recv(), if has_more && has_room => record,
+            };
+            match record {
+                Some(record) => return Some(SourceItem::Record(self.pass(record))),
+                None => has_more = false,
+            }
+        }
+        None
+    }
+
+    fn stop(&self) {
+        self.assignment.end_soon();
+    }
+}
+
+impl IntoSource for FeedSource {
+    type Source = Self;
+
+    /// The state has been filtered already.
+    fn into_source(self, _prefilter: Arc<dyn Prefilter>) -> Result<Self, Fault> {
+        Ok(self)
+    }
+}
+
+impl FeedSource {
+    fn pass(&mut self, record: StateRecord) -> IncomingRecord {
+        let (at, bytes) = (record.position, record.value.len());
+        self.out = (self.out.0 + 1, self.out.1 + bytes);
+        self.counters.received.fetch_add(1, Ordering::Relaxed);
+        let (assignment, settle) = (Arc::clone(&self.assignment), self.settle.clone());
+        IncomingRecord {
+            key: Some(record.key.into()),
+            value: Some(record.value),
+            headers: Vec::new(),
+            timestamp: at.timestamp,
+            defect: None,
+            ticket: Ticket::new(at.partition, at.offset, bytes, assignment, settle),
+        }
+    }
+}
+
+impl CopyContext {
+    /// Runs an engine on the features that `produce` sends from another thread.
+    pub(super) async fn feed<T: Send + 'static>(
+        &self,
+        engine: ConsumerBuilder,
+        produce: impl FnOnce(&Feed, &Worker) -> Result<T, Fault> + Send + 'static,
+    ) -> Result<T, Fault> {
+        let (sender, records) = mpsc::channel(64);
+        let (settle, settled) = mpsc::unbounded_channel();
+        let has_dropped = Arc::new(AtomicBool::new(false));
+        let source = FeedSource {
+            records,
+            counters: Arc::clone(&self.counters),
+            assignment: Arc::default(),
+            settle,
+            settled,
+            out: (0, 0),
+            has_dropped: Arc::clone(&has_dropped),
+        };
+        let produce = move |worker: &Worker| produce(&Feed(sender), worker);
+        let consume = async { engine.build()?.run(source).await };
+        let (consumed, produced) = tokio::join!(consume, Worker::run(&self.progress, produce));
+        consumed?;
+        match has_dropped.load(Ordering::Relaxed) {
+            true => Err(Fault::unavailable(
+                "cannot load the state: a feature was left unfinished; run the consumer again",
+            )),
+            false => produced,
+        }
+    }
+}

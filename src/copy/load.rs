@@ -1,0 +1,117 @@
+//! Load: makes a copy equal to the state of its topic.
+//!
+//! The load fences all other writers *before* it reads the state. So the sink has no change that the
+//! state lacks, and gets none until the load ends. A load that is killed leaves the copy doubtful.
+
+use std::collections::BTreeMap;
+
+use geoclaim_common::{Fault, FaultKind};
+use geoclaim_consumer::{Bookmarks, sink::CopyPhase};
+
+use super::{Copy, CopyContext, Depth, status::LoadTurn};
+use crate::{CopyGap, Notice, state::TopicState};
+
+/// How a load has ended.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum LoadEnd {
+    /// The copy was compared with the state of this basis. Without a gap, it is equal.
+    Compared(String, Option<CopyGap>),
+    /// Another process loads the copy, or the job was stopped.
+    Left,
+}
+
+impl CopyContext {
+    /// Loads the state into a copy, until `stop` completes. `is_deep` also undoes edits by hand.
+    pub(crate) async fn load(
+        &self,
+        copy: &Copy,
+        is_deep: bool,
+        stop: impl Future<Output = ()>,
+    ) -> Result<LoadEnd, Fault> {
+        let Some(turn) = copy.begin_load().await? else {
+            return Ok(LoadEnd::Left);
+        };
+        let loaded = tokio::select! {
+            loaded = self.compare(copy, &turn, is_deep) => loaded,
+            fenced = turn.beat() => Err(fenced),
+            () = stop => Ok(LoadEnd::Left),
+        };
+        let is_finished = |gap: &Option<CopyGap>| *gap != Some(CopyGap::IncompleteState);
+        if !matches!(&loaded, Ok(LoadEnd::Compared(_, gap)) if is_finished(gap)) {
+            turn.abandon().await;
+        }
+        match loaded {
+            Err(fault) if fault.kind == FaultKind::Fenced => Ok(LoadEnd::Left),
+            loaded => loaded,
+        }
+    }
+
+    async fn compare(
+        &self,
+        copy: &Copy,
+        turn: &LoadTurn<'_>,
+        is_deep: bool,
+    ) -> Result<LoadEnd, Fault> {
+        let (before, bytes_before) = (self.counters.report(0.0), self.progress.bytes_read());
+        let state = TopicState::find(&self.connection, &self.store).await?;
+        let region = self.region(state).await?;
+        let state = region.reader.state.clone();
+        if !region.reader.is_complete() {
+            let gap = Some(CopyGap::IncompleteState);
+            return Ok(LoadEnd::Compared(state.basis(), gap));
+        }
+        let followed = self.bookmarks(&state).await?;
+        let depth = match followed.and_then(|bookmarks| position_in_tail(&bookmarks, &state)) {
+            _ if is_deep => Depth::Bodies,
+            Some(next) => Depth::Events(next),
+            None => Depth::Rows,
+        };
+        let jumps = !matches!(depth, Depth::Events(_));
+        if jumps {
+            turn.forget(&self.identity(&state)).await?;
+        }
+        let (_, strangers) = self.reconcile(copy, region, depth, true).await?;
+        if let Some(bookmarks) = self.bookmarks(&state).await?.filter(|_| jumps) {
+            let ends = state.span.offsets.iter();
+            let ends = ends.map(|(id, range)| (*id, range.end..range.end));
+            bookmarks.set(ends.collect()).await?;
+        }
+        let after = self.counters.report(0.0);
+        let failed = after.dead_lettered + after.rejected - before.dead_lettered - before.rejected;
+        let gap = match (failed, strangers.unknown) {
+            (0, 0) => None,
+            (0, rows) => Some(CopyGap::UnknownRows(rows)),
+            _ => Some(CopyGap::FailedFeatures),
+        };
+        let phase = match gap.is_none() {
+            true => CopyPhase::Current,
+            false => CopyPhase::Doubtful,
+        };
+        turn.finish(phase, &state.basis()).await?;
+        let (applied, left) = (after.applied - before.applied, after.left - before.left);
+        if jumps || applied + left > 0 {
+            self.notices.give(Notice::Loaded {
+                applied,
+                left,
+                snapshot_bytes: self.progress.bytes_read() - bytes_before,
+            });
+        }
+        Ok(LoadEnd::Compared(state.basis(), gap))
+    }
+}
+
+/// Returns the offsets of the bookmarks, if the copy has followed the topic beyond the snapshot.
+pub(crate) fn position_in_tail(
+    bookmarks: &Bookmarks,
+    state: &TopicState,
+) -> Option<BTreeMap<i32, i64>> {
+    let reached = |(id, tail): (i32, std::ops::Range<i64>)| {
+        let next = bookmarks.reached(id);
+        (tail.start..=tail.end)
+            .contains(&next)
+            .then_some((id, next))
+    };
+    let is_mine = !bookmarks.have_other_areas() && !bookmarks.all().is_empty();
+    let all: Option<_> = state.tail().into_iter().map(reached).collect();
+    all.filter(|_| is_mine)
+}

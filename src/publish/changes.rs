@@ -1,0 +1,243 @@
+//! Compares the input with the state of the topic, so that only changes are sent.
+
+use std::{
+    sync::atomic::{AtomicU64, Ordering},
+    time::Duration,
+};
+
+use futures_util::future::BoxFuture;
+use geoclaim_common::{Digest, Envelope, Fault, FaultKind, clock::Stopwatch};
+use geoclaim_producer::{
+    identity::new_run,
+    publish::{EventGate, GateDecision},
+};
+use serde::Serialize;
+use tokio::sync::Mutex;
+
+use crate::{
+    Notice,
+    notice::NoticeList,
+    state::{Encounter, KnownFeatures, StateProgress, TopicState, Worker, content_of},
+};
+
+/// Time after which a job that is not the whole dataset looks for records of other publishers. It
+/// can be a feed that runs for years.
+const LOOK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// How the input differs from the state of the topic. Counts the first event of each feature.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct ChangeCounts {
+    /// Features that the state does not have.
+    pub added: u64,
+    /// Features that the state has with other content.
+    pub changed: u64,
+    /// Features that the state has with the same content. They are not sent.
+    pub unchanged: u64,
+    /// Changed features whose version is not above the published one. They are not sent, because
+    /// copies would ignore them.
+    pub hidden: u64,
+}
+
+/// What a job does with the state.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct GateMode {
+    /// Whether the input is compared with the state. A feed is not.
+    pub(super) compares: bool,
+    /// Whether the input is the whole dataset.
+    pub(super) is_whole: bool,
+    pub(super) resends: bool,
+    pub(super) is_dry_run: bool,
+}
+
+/// Gate of a publisher whose topic keeps a state.
+pub(super) struct ChangeGate {
+    pub(super) mode: GateMode,
+    progress: StateProgress,
+    notices: NoticeList,
+    /// Added, changed, unchanged and hidden features.
+    counts: [AtomicU64; 4],
+    inner: Mutex<GateState>,
+}
+
+struct GateState {
+    /// `None` before the state is read, and while another thread uses it.
+    known: Option<KnownFeatures>,
+    /// Identity of the snapshot, if the state is complete. Only then is a feature left out.
+    salt: Option<String>,
+    /// Time since the last look at the topic, and the time until the next.
+    look: (Stopwatch, Duration),
+    first_hidden: Option<String>,
+}
+
+impl ChangeGate {
+    pub(super) fn new(mode: GateMode, progress: StateProgress, notices: NoticeList) -> Self {
+        Self {
+            mode,
+            progress,
+            notices,
+            counts: Default::default(),
+            inner: Mutex::new(GateState {
+                known: None,
+                salt: None,
+                look: (Stopwatch::start(), LOOK_INTERVAL),
+                first_hidden: None,
+            }),
+        }
+    }
+
+    /// Reads the state, if the job compares with one. Returns whether that state is complete.
+    pub(super) async fn open(&self, state: Option<TopicState>) -> Result<bool, Fault> {
+        let GateMode { is_whole, .. } = self.mode;
+        let read = move |state, worker: &Worker| KnownFeatures::read(state, is_whole, worker);
+        let known = match state.filter(|_| self.mode.compares) {
+            None => KnownFeatures::empty()?,
+            Some(state) => match state.clone().read(&self.progress, read).await {
+                // Without deletions, or when everything is sent, a job needs no snapshot.
+                Err(fault)
+                    if fault.kind == FaultKind::Corrupt && (!is_whole || self.mode.resends) =>
+                {
+                    state.without_snapshot().read(&self.progress, read).await?
+                }
+                known => known?,
+            },
+        };
+        let mut inner = self.inner.lock().await;
+        let reader = known.reader();
+        let is_complete = reader.is_none_or(|reader| reader.is_complete());
+        inner.salt = reader.filter(|_| is_complete).map(|reader| {
+            let manifest = &reader.state.manifest;
+            format!("{} {}", manifest.topic_id, manifest.number)
+        });
+        inner.known = Some(known);
+        inner.look.0 = Stopwatch::start();
+        Ok(is_complete)
+    }
+
+    /// Returns the counts so far; `None` for a job that does not compare.
+    pub(super) fn counts(&self) -> Option<ChangeCounts> {
+        let [added, changed, unchanged, hidden] =
+            [0, 1, 2, 3].map(|at| self.counts[at].load(Ordering::Relaxed));
+        self.mode.compares.then_some(ChangeCounts {
+            added,
+            changed,
+            unchanged,
+            hidden,
+        })
+    }
+
+    /// Says which changes their versions have hidden.
+    pub(super) async fn report_hidden(&self) {
+        if let Some(example) = self.inner.lock().await.first_hidden.take() {
+            let features = self.counts[3].load(Ordering::Relaxed);
+            self.notices
+                .give(Notice::HiddenChanges { features, example });
+        }
+    }
+
+    /// Runs `work` with the known features on another thread.
+    pub(super) async fn with_known<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&mut KnownFeatures, &Worker) -> Result<T, Fault> + Send + 'static,
+    ) -> Result<T, Fault> {
+        self.inner.lock().await.with_known(work).await
+    }
+
+    /// Returns what the state has of a feature now.
+    async fn meet(&self, inner: &mut GateState, id: &str) -> Result<Encounter, Fault> {
+        if inner.known()?.lacks(id) {
+            let id = id.to_owned();
+            match inner.with_known(move |known, on| known.load(&id, on)).await {
+                // From now on, everything is sent.
+                Err(fault) if fault.kind == FaultKind::Corrupt => inner.salt = None,
+                loaded => loaded?,
+            }
+        }
+        let is_old = !self.mode.is_whole && inner.look.0.elapsed() > inner.look.1;
+        if is_old && inner.salt.is_some() {
+            let looking = Stopwatch::start();
+            // Without an answer, the writer decides whether the broker is gone.
+            if inner.with_known(KnownFeatures::catch_up).await != Ok(true) {
+                inner.salt = None;
+            }
+            inner.look = (Stopwatch::start(), LOOK_INTERVAL.max(4 * looking.elapsed()));
+        }
+        inner.known()?.get(id)
+    }
+
+    async fn decide(&self, envelope: &mut Envelope) -> Result<GateDecision, Fault> {
+        let inner = &mut *self.inner.lock().await;
+        let met = self.meet(inner, &envelope.feature_id).await?;
+        let (before, is_repeated) = (met.before.as_ref(), met.is_repeated);
+        let content = self.mode.compares.then(|| content_of(envelope)).flatten();
+        let is_same = before.is_some_and(|before| before.content == content);
+        let is_hidden = !is_same && before.is_some_and(|before| before.hides(envelope.version));
+        if !is_repeated {
+            let existed = before.is_some_and(|before| before.content.is_some());
+            let kinds = [!existed, existed, is_same && !met.is_stale, is_hidden];
+            let kind = kinds.iter().rposition(|is_kind| *is_kind).unwrap_or(0);
+            self.counts[kind].fetch_add(1, Ordering::Relaxed);
+            if is_hidden && inner.first_hidden.is_none() {
+                inner.first_hidden = Some(envelope.feature_id.clone());
+            }
+        }
+        let salt = inner.salt.as_deref().filter(|_| !met.is_stale);
+        let is_known = salt.is_some() && !is_repeated;
+        // Two publishers that make the same change to the same state send the same event.
+        envelope.event_id = match (salt, before) {
+            (_, Some(before)) if is_known && is_same => before.event_id.clone(),
+            (Some(_), Some(before)) => event_id(&(&before.event_id, &envelope.feature_id, content)),
+            (Some(salt), None) => event_id(&(salt, &envelope.feature_id, content)),
+            (None, _) => event_id(&new_run()),
+        };
+        if self.mode.compares || !is_repeated {
+            inner
+                .known()?
+                .meet(&envelope.feature_id, &envelope.event_id)?;
+        }
+        let is_needless = is_known && (is_same || is_hidden) && !self.mode.resends;
+        Ok(GateDecision {
+            is_sent: !is_needless && !self.mode.is_dry_run,
+            is_repeated,
+        })
+    }
+}
+
+impl GateState {
+    fn known(&mut self) -> Result<&mut KnownFeatures, Fault> {
+        self.known.as_mut().ok_or_else(stopped)
+    }
+
+    async fn with_known<T: Send + 'static>(
+        &mut self,
+        work: impl FnOnce(&mut KnownFeatures, &Worker) -> Result<T, Fault> + Send + 'static,
+    ) -> Result<T, Fault> {
+        let mut known = self.known.take().ok_or_else(stopped)?;
+        let work = move |worker: &Worker| Ok((work(&mut known, worker), known));
+        let (done, known) = Worker::run(&StateProgress::default(), work).await?;
+        self.known = Some(known);
+        done
+    }
+}
+
+fn stopped() -> Fault {
+    Fault::unavailable("cannot compare with the state: the job was stopped")
+}
+
+fn event_id(cause: &impl Serialize) -> String {
+    let text = serde_json::to_vec(cause).unwrap_or_default();
+    Digest::of(&text).to_string()[..32].to_owned()
+}
+
+impl EventGate for ChangeGate {
+    fn decide<'a>(
+        &'a self,
+        envelope: &'a mut Envelope,
+    ) -> BoxFuture<'a, Result<GateDecision, Fault>> {
+        Box::pin(self.decide(envelope))
+    }
+
+    fn is_closed(&self) -> bool {
+        self.mode.is_dry_run
+    }
+}

@@ -1,0 +1,50 @@
+//! Keeps the snapshots of a topic current, so that publishing needs no second job.
+
+use std::{convert::Infallible, time::Duration};
+
+use geoclaim_common::{Fault, FaultKind, store::Store};
+
+use crate::{Connection, Notice, StateProgress, notice::NoticeList};
+
+/// Time between two looks of a running feed at the last snapshot.
+const FEED_INTERVAL: Duration = Duration::from_secs(600);
+
+/// Snapshots of a publisher whose topic keeps a state.
+pub(super) struct Upkeep {
+    pub(super) connection: Connection,
+    pub(super) store: Store,
+    pub(super) progress: StateProgress,
+    pub(super) notices: NoticeList,
+}
+
+impl Upkeep {
+    /// Writes a snapshot if one is due. The events are published in any case, so a failure is only
+    /// a notice.
+    pub(super) async fn keep(&self) {
+        let job = self.connection.snapshot().within(&self.progress).if_due();
+        if let Err(fault) = job.run_in(&self.store, false).await {
+            let cause = fault.one_line();
+            self.notices.give(Notice::NoSnapshot { cause });
+        }
+    }
+
+    /// Does the same again and again, beside a feed.
+    pub(super) async fn keep_regularly(&self) -> Infallible {
+        loop {
+            tokio::time::sleep(FEED_INTERVAL).await;
+            self.keep().await;
+        }
+    }
+
+    /// Writes a complete snapshot, after all features were sent and all others deleted.
+    pub(super) async fn complete(&self) -> Result<(), Fault> {
+        let job = || self.connection.snapshot().within(&self.progress);
+        match job().declare_complete().run_in(&self.store, false).await {
+            Err(fault) if fault.kind == FaultKind::Corrupt => {
+                job().declare_complete().run_in(&self.store, true).await
+            }
+            written => written,
+        }
+        .map(drop)
+    }
+}
