@@ -191,6 +191,12 @@ pub enum Notice {
     /// The output topic has lost records, so the consumer passes on a deletion for every event outside
     /// its areas.
     ForgetfulOutput,
+    /// The consumer cannot note in the store with which areas it writes its output topic.
+    #[non_exhaustive]
+    UnwatchedOutput {
+        /// Error of the store.
+        cause: String,
+    },
 }
 
 /// Why a sink lacks events that its consumer group has read.
@@ -326,6 +332,7 @@ impl fmt::Display for Notice {
             Self::Loaded { applied, left, .. } => format!("compared the copy with the state of the topic: {applied} features written, {left} removed"),
             Self::IncompleteCopy { cause } => format!("the copy is not complete: {cause}"),
             Self::ForgetfulOutput => "the output topic has deleted records, so the consumer does not know its features, and passes on a deletion for every event outside the areas; let the output topic keep a complete state (geoclaim snapshot)".to_owned(),
+            Self::UnwatchedOutput { cause } => format!("cannot note the areas of the output topic in the store: {cause}; allow this consumer to write to the folder topics/, or replay the topic after each change of the areas"),
             Self::LocalStore { directory } => format!("large features go to the local directory {directory}; consumers on other machines need access to it"),
         })
     }

@@ -86,6 +86,15 @@ impl ConsumeJob {
         };
         let parts = JobParts {
             copy: Copy::of(&context.sink, dataset_of(&self.connection)),
+            #[cfg(feature = "kafka")]
+            output: match &self.url {
+                Some(SinkUrl::Topic(topic)) => Some(crate::copy::Output::new(
+                    &self.connection,
+                    topic,
+                    &status.name,
+                )),
+                _ => None,
+            },
             job: self,
             input,
             context,

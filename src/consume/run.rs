@@ -9,11 +9,12 @@ use std::{
     time::Duration,
 };
 
+use futures_util::future::OptionFuture;
 use geoclaim_common::{
     Fault, FaultKind, Setting, clock::Stopwatch, fault::pause, stream::ReplayFrom, telemetry,
 };
 use geoclaim_consumer::{
-    ConsumerBuilder, DeadLetters,
+    Bookmarks, ConsumerBuilder, DeadLetters,
     areas::{AreaSet, LiveAreas, watch::watch},
 };
 use parking_lot::Mutex;
@@ -55,6 +56,9 @@ pub(super) struct JobParts {
     pub(super) context: CopyContext,
     /// `None` if the sink is no replica.
     pub(super) copy: Option<Copy>,
+    /// `None` if the sink is no topic.
+    #[cfg(feature = "kafka")]
+    pub(super) output: Option<crate::copy::Output>,
     pub(super) status: ConsumeStatus,
     pub(super) loads: Mutex<LoadHistory>,
     /// Whether the bucket has a lifecycle rule.
@@ -149,12 +153,12 @@ impl OpenConsume {
                 None => self.run_engine(control, is_restarted).await?,
                 Some(Preparation::Load) => Some(Interruption::Load),
                 Some(first) => {
-                    let is_missed = matches!(first, Preparation::Missed(_));
+                    let is_last = !matches!(first, Preparation::Wait);
                     let prepared = tokio::select! {
                         prepared = self.prepare_for(first) => prepared,
                         () = control.stopped() => return Ok(()),
                     };
-                    if self.outlive(prepared).await? && is_missed {
+                    if self.outlive(prepared).await? && is_last {
                         continue;
                     }
                     Some(Interruption::Restart)
@@ -204,6 +208,8 @@ impl OpenConsume {
     async fn prepare_for(&self, first: Preparation) -> Result<(), Fault> {
         match (first, &self.parts.copy) {
             (Preparation::Missed(missed), _) => self.start.pass_missed(&self.parts, missed).await,
+            #[cfg(feature = "kafka")]
+            (Preparation::Renew, _) => self.start.renew_output(&self.parts).await,
             (_, Some(copy)) => copy.wait_for_load(&self.parts.status.notices).await,
             (_, None) => Ok(()),
         }
@@ -253,6 +259,7 @@ impl OpenConsume {
         }
         match &self.start.bookmarks {
             Some(bookmarks) => engine.bookmarks(Arc::clone(bookmarks)),
+            None if self.start.watches_output => engine,
             None => engine.live_areas(Arc::clone(&control.areas)),
         }
     }
@@ -266,12 +273,13 @@ impl OpenConsume {
     ) -> Result<Option<Interruption>, Fault> {
         let status = &self.parts.status;
         let outdated = async {
-            let Some(bookmarks) = &self.start.bookmarks else {
+            let bookmarks = self.start.bookmarks.as_deref();
+            if bookmarks.is_none() && !self.start.watches_output {
                 return pending().await;
-            };
+            }
             while !self.has_other_areas(control) {
                 tokio::select! {
-                    () = bookmarks.lost() => return,
+                    Some(()) = OptionFuture::from(bookmarks.map(Bookmarks::lost)) => return,
                     () = control.reloaded.notified() => {}
                 }
             }

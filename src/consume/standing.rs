@@ -219,7 +219,8 @@ impl JobParts {
         state: &TopicState,
     ) -> Result<Option<Interruption>, Fault> {
         // The client would keep its offsets in the new topic.
-        if state.span.id != start.state.span.id {
+        let is_recreated = state.span.id != start.state.span.id;
+        if is_recreated || (start.watches_output && state.basis() != start.state.basis()) {
             return Ok(Some(Interruption::Restart));
         }
         let Some((copy, bookmarks)) = self.copy.as_ref().zip(start.bookmarks.as_ref()) else {

@@ -33,6 +33,9 @@ pub(super) enum Preparation {
     Load,
     /// The sink has missed these records, and cannot be loaded.
     Missed(BTreeMap<i32, Range<i64>>),
+    /// The output topic agrees with other areas, or with another state.
+    #[cfg(feature = "kafka")]
+    Renew,
 }
 
 /// State of the topic, the group and the sink at the start of a run.
@@ -45,6 +48,8 @@ pub(super) struct RunStart {
     /// Why the sink is behind its group, if it is.
     pub(super) cause: Option<Shortfall>,
     pub(super) first: Option<Preparation>,
+    /// Whether the sink is a topic that is renewed after other areas or another state.
+    pub(super) watches_output: bool,
     is_kept: bool,
     /// Where the run starts in each partition.
     positions: Positions,
@@ -61,6 +66,7 @@ impl RunStart {
             bookmarks: None,
             cause: None,
             first: None,
+            watches_output: false,
             positions: Positions::new(),
         };
         if let Some(copy) = &parts.copy {
@@ -103,7 +109,9 @@ impl RunStart {
             }
         }
         start.first = start.preparation(parts).await?;
-        if !matches!(start.first, Some(Preparation::Load)) {
+        #[cfg(feature = "kafka")]
+        start.prepare_output(parts).await?;
+        if matches!(start.first, None | Some(Preparation::Missed(_))) {
             start.give_notices(parts, of_group).await?;
         }
         Ok(start)
@@ -160,6 +168,40 @@ impl RunStart {
             bookmarks.set(starts.collect()).await?;
         }
         Ok((!missed.is_empty()).then_some(Preparation::Missed(missed)))
+    }
+
+    /// Decides whether an output topic must be renewed, and says so if it cannot be.
+    #[cfg(feature = "kafka")]
+    async fn prepare_output(&mut self, parts: &JobParts) -> Result<(), Fault> {
+        let is_watched = self.is_kept && parts.job.replay.is_none();
+        let Some(output) = parts.output.as_ref().filter(|_| is_watched) else {
+            return Ok(());
+        };
+        self.watches_output = true;
+        let (context, is_complete) = (&parts.context, self.state.is_complete());
+        if self.first.is_some() && !is_complete {
+            output.mark_incomplete(context).await;
+        }
+        let has_read = self.positions.values().any(|at| at.next > 0);
+        let is_outdated = output.is_outdated(context, &self.state, has_read).await?;
+        if is_outdated && is_complete {
+            self.first = Some(Preparation::Renew);
+        }
+        let gap = (is_outdated && !is_complete).then_some(CopyGap::IncompleteState);
+        parts.status.show(gap, false);
+        Ok(())
+    }
+
+    /// Renews the output topic, which includes the records that the group has missed.
+    #[cfg(feature = "kafka")]
+    pub(super) async fn renew_output(&self, parts: &JobParts) -> Result<(), Fault> {
+        let next = self.positions.iter().map(|(id, at)| (*id, at.next));
+        if let Some(output) = &parts.output {
+            output.renew(&parts.context, next.collect()).await?;
+        }
+        let missed = self.missed(parts).into_iter();
+        commit(parts, missed.map(|(id, range)| (id, range.end)).collect()).await;
+        Ok(())
     }
 
     /// Gives the sink what the state has of missed records, and moves its position past them.
@@ -326,6 +368,9 @@ async fn open_bookmarks(
 
 /// Sets the offsets of the group. This fails while it has members, which commit their own.
 pub(super) async fn commit(parts: &JobParts, offsets: BTreeMap<i32, i64>) {
+    if offsets.is_empty() {
+        return;
+    }
     let (connection, group) = (parts.job.connection.clone(), parts.status.group.clone());
     let commit = move || {
         connection

@@ -47,7 +47,7 @@ impl Feed {
     /// Sends a feature that is outside the areas or deleted. Without an entry, the state does not
     /// know it.
     pub(super) fn absence(&self, id: String, entry: Option<Entry>) -> Result<(), Fault> {
-        let mut envelope = Envelope::deleted(&id, "absent");
+        let mut envelope = Envelope::deleted(&id, geoclaim_producer::identity::new_run());
         let mut position = LogPosition {
             partition: -1,
             offset: -1,

@@ -32,16 +32,10 @@ impl CopyContext {
         };
         let produce = move |feed: &Feed, worker: &Worker| {
             worker.begin("features compared");
-            let mut rows = region.after(None)?;
-            while let Some(last) = rows.last() {
-                let next = region.after(Some(&last.entry.feature_id))?;
-                for row in std::mem::replace(&mut rows, next) {
-                    worker.count()?;
-                    if is_missed(&row.entry) {
-                        feed.feature(row)?;
-                    }
-                }
-            }
+            region.each_row(worker, |row| match is_missed(&row.entry) {
+                true => feed.feature(row),
+                false => Ok(()),
+            })?;
             if is_new {
                 return Ok(());
             }

@@ -10,11 +10,14 @@
 //! - `reconcile.rs`: the sink at the engine's end.
 //! - `load.rs`: the steps of a load.
 //! - `missed.rs`: the same source for other sinks, with only the changes that they have missed.
+//! - `output.rs`: the same source for an output topic, after other areas or another state.
 
 mod diff;
 mod feed;
 mod load;
 mod missed;
+#[cfg(feature = "kafka")]
+mod output;
 mod reconcile;
 mod status;
 
@@ -30,6 +33,8 @@ use crate::{
 };
 pub(crate) use diff::Depth;
 pub(crate) use load::{LoadEnd, position_in_tail};
+#[cfg(feature = "kafka")]
+pub(crate) use output::Output;
 pub(crate) use reconcile::Findings;
 pub(crate) use status::{Copy, DoubtingWriter};
 

@@ -53,7 +53,7 @@ impl KnownFeatures {
     pub(crate) fn read(state: TopicState, is_whole: bool, worker: &Worker) -> Result<Self, Fault> {
         let ends = state.span.offsets.iter().map(|(id, at)| (*id, at.end));
         let ends = ends.collect();
-        let reader = StateReader::open(state, |_| false, worker)?;
+        let reader = StateReader::of_entries(state, worker)?;
         // Leaves the memory to the other database.
         reader.scratch.script("PRAGMA cache_size = -4096")?;
         let ranges = reader.ranges();

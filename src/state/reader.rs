@@ -82,6 +82,11 @@ impl StateReader {
         })
     }
 
+    /// Reads the tail without its envelopes.
+    pub(crate) fn of_entries(state: TopicState, worker: &Worker) -> Result<Self, Fault> {
+        Self::open(state, |_| false, worker)
+    }
+
     /// Returns whether the state is complete, and each record of the tail could be read.
     pub(crate) fn is_complete(&self) -> bool {
         self.has_read_all && self.state.is_complete()

@@ -77,6 +77,17 @@ impl Region {
         self.reader.scratch.all(&sql, [id.unwrap_or_default()])
     }
 
+    /// Passes each feature to `visit`, in the order of the ids.
+    pub(crate) fn each_row(
+        &self,
+        worker: &Worker,
+        mut visit: impl FnMut(FeatureRow) -> Result<(), Fault>,
+    ) -> Result<(), Fault> {
+        let sql = format!("SELECT {ENTRY}, {FEATURE} FROM region ORDER BY id");
+        let visit = |row, _: &_| worker.count().and_then(|()| visit(row));
+        self.reader.scratch.each(&sql, [], visit)
+    }
+
     /// Returns whether a feature is in the region.
     pub(crate) fn has(&self, id: &str) -> Result<bool, Fault> {
         let count = "SELECT count(*) FROM region WHERE id = ?1";

@@ -166,7 +166,10 @@ impl TopicState {
 
     /// Returns whether the topic keeps a state. Otherwise it is *plain*.
     pub(crate) fn is_kept(&self) -> bool {
+        // Only a local topic with a state is ever trimmed, so its snapshots are lost if it has none.
+        let is_trimmed = self.span.offsets.values().any(|range| range.start > 0);
         !(self.list.numbers.is_empty() && self.list.folders.is_empty())
+            || (is_trimmed && self.connection.place().is_local())
     }
 
     /// Returns whether the offsets of the snapshot are those of the log. They are not after the

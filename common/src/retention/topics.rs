@@ -16,8 +16,14 @@ use crate::{
     store::{Store, fault_of, layout::TOPICS},
 };
 
-/// Entry of the list that is no topic. See [`bar_old_sweeps`].
-const BARRIER: [&str; 3] = [TOPICS, "state", "needs:newer-geoclaim"];
+/// Subfolder of the list, whose entries are no topics.
+const OTHERS: [&str; 2] = [TOPICS, "state"];
+
+/// Returns the key under which a consumer notes what its output topic agrees with. It is in the folder
+/// of the list, which consumers may write.
+pub fn output_status(consumer: crate::Digest) -> Path {
+    Path::from_iter(OTHERS.into_iter().chain([&*format!("output:{consumer}")]))
+}
 
 fn path(topic: &str) -> Path {
     Path::from_iter([TOPICS, topic])
@@ -53,7 +59,8 @@ pub async fn add_topic(store: &Store, topic: &str) -> Result<(), Fault> {
 /// Returns the errors of the store.
 pub async fn bar_old_sweeps(store: &Store) -> Result<(), Fault> {
     let empty = bytes::Bytes::new().into();
-    store.put(&Path::from_iter(BARRIER), empty).await?;
+    let key = OTHERS.into_iter().chain(["needs:newer-geoclaim"]);
+    store.put(&Path::from_iter(key), empty).await?;
     Ok(())
 }
 
@@ -77,7 +84,11 @@ pub async fn topics(store: &Store) -> Result<BTreeSet<String>, Fault> {
     let names = objects.try_filter_map(|object| {
         // The consoles of some stores create an object for the folder itself.
         let is_folder = object.location == Path::from(TOPICS);
-        let is_topic = !is_folder && object.location != Path::from_iter(BARRIER);
+        let is_topic = !is_folder
+            && !object
+                .location
+                .as_ref()
+                .starts_with(&(OTHERS.join("/") + "/"));
         let name = object.location.filename().filter(|_| is_topic);
         std::future::ready(Ok(name.map(str::to_owned)))
     });
