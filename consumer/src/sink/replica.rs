@@ -49,6 +49,9 @@ pub trait Replica: Send + Sync {
 
     /// Returns for each change how the row of its feature differs from what the change would leave.
     /// Compares the stored values, so that it notices edits by hand. Writes nothing.
+    ///
+    /// An earlier `occurred_at` is no difference: a row keeps the first time of an event that is sent
+    /// again.
     async fn differences(&self, batch: Arc<Vec<Change>>) -> Result<Vec<Option<Difference>>, Fault>;
 
     /// Applies changes of distinct features in one transaction, whatever the ledger and the last

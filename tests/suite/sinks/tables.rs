@@ -363,6 +363,11 @@ async fn forgets(sink: &dyn Sink, other: &dyn Sink, age: impl Fn()) {
     );
     assert_eq!(
         apply(sink, vec![change("f1", "e1", Some(1), 1)]).await,
+        [Effect::Duplicate],
+        "the last event of the feature is still known"
+    );
+    assert_eq!(
+        apply(sink, vec![change("f1", "earlier", Some(1), 1)]).await,
         [Effect::Stale],
         "the version of the feature is still known"
     );

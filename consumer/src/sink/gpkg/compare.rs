@@ -51,9 +51,10 @@ fn statement(columns: &AttributeColumns) -> String {
     let fixed = FIXED.iter().zip(1..).map(|(name, at)| match *name {
         // A row keeps the highest version when a state has none.
         "version" => format!("version IS coalesce(?{at}, version)"),
-        // An earlier release wrote times without trailing zeros.
+        // A row keeps the first time of an event that is sent again. An earlier release wrote times
+        // without trailing zeros.
         "occurred_at" => {
-            format!("({name} IS ?{at} OR julianday({name}) = julianday(?{at})) IS TRUE")
+            format!("({name} IS ?{at} OR julianday({name}) <= julianday(?{at})) IS TRUE")
         }
         _ => format!("{name} IS ?{at}"),
     });

@@ -125,10 +125,12 @@ fn given(has_pieces: bool) -> String {
     )
 }
 
-/// Values of `geom`, `geom_z`, `areas`, `event_id`, `occurred_at`, `body_sha256` and `clipped_to`.
+/// Values of `geom`, `geom_z`, `areas`, `event_id`, `body_sha256` and `clipped_to`.
 const VALUES: &str = "ST_Force2D(given.made), CASE WHEN given.has_z THEN given.made END,
-    ARRAY (SELECT jsonb_array_elements_text(given.areas::jsonb)), given.event_id,
-    to_timestamp(given.occurred_at / 1000.0), given.body_sha256, given.clipped_to";
+    ARRAY (SELECT jsonb_array_elements_text(given.areas::jsonb)), given.event_id, given.body_sha256, given.clipped_to";
+
+/// Value of `occurred_at`.
+const TIME: &str = "to_timestamp(given.occurred_at / 1000.0)";
 
 /// Returns the query whether each row has the values that [`write_into`] would write; null without a
 /// row.
@@ -142,11 +144,13 @@ pub(super) fn compare_with(columns: &AttributeColumns, has_pieces: bool) -> Stri
             columns::literal(property)
         );
     }
-    // As jsonb, 1.0 equals 1.00. A row keeps the highest version when a state has none.
+    // As jsonb, 1.0 equals 1.00. A row keeps the highest version when a state has none, and the
+    // first time of an event that is sent again.
     format!(
-        "SELECT (SELECT ((stored.geom, stored.geom_z, stored.areas, stored.event_id, stored.occurred_at,
+        "SELECT (SELECT ((stored.geom, stored.geom_z, stored.areas, stored.event_id,
         stored.body_sha256, stored.clipped_to) IS NOT DISTINCT FROM ({VALUES})
       AND stored.properties::text IS NOT DISTINCT FROM given.properties::jsonb::text AND stored.left_at IS NULL
+      AND (stored.occurred_at <= {TIME} OR stored.occurred_at IS NOT DISTINCT FROM {TIME})
       AND (given.version IS NULL OR stored.version = given.version){attributes}) IS TRUE
     FROM features AS stored WHERE stored.consumer = $1 AND stored.feature_id = given.feature_id)
   FROM {} ORDER BY given.number",
@@ -168,9 +172,9 @@ pub(super) fn write_into(columns: &AttributeColumns, has_pieces: bool) -> String
     let given = given(has_pieces);
     format!(
         "INSERT INTO features AS feature
-    (consumer, feature_id, geom, geom_z, areas, event_id, occurred_at, body_sha256, clipped_to, properties, version,
+    (consumer, feature_id, geom, geom_z, areas, event_id, body_sha256, clipped_to, occurred_at, properties, version,
       left_at{names})
-  SELECT $1, feature_id, {VALUES}, properties::jsonb, version, CASE WHEN has_left THEN now() END{values}
+  SELECT $1, feature_id, {VALUES}, {TIME}, properties::jsonb, version, CASE WHEN has_left THEN now() END{values}
   FROM {given}
   ON CONFLICT (consumer, feature_id) DO UPDATE SET geom = excluded.geom, geom_z = excluded.geom_z,
     properties = excluded.properties, areas = excluded.areas, event_id = excluded.event_id,
