@@ -14,7 +14,7 @@
 use std::sync::Arc;
 
 use geoclaim_common::{Fault, Spool, limits};
-use geoclaim_consumer::sink::{LineSink, OnLeft, Sink};
+use geoclaim_consumer::sink::{DEFAULT_LAYER, LineSink, OnLeft, Sink};
 
 use super::SinkUrl;
 use crate::notice::{NoticeList, log};
@@ -23,6 +23,8 @@ use crate::notice::{NoticeList, log};
 #[derive(Clone, Debug, Default)]
 pub(crate) struct SinkOptions {
     pub(crate) on_left: OnLeft,
+    /// Layer of a GeoPackage, or `[SCHEMA.]TABLE` of PostGIS, if the caller has named one.
+    pub(crate) layer: Option<String>,
     #[cfg(feature = "objects")]
     pub(crate) copies: super::CopyOptions,
     #[cfg(feature = "kafka")]
@@ -88,11 +90,12 @@ impl SinkUrl {
         options: &SinkOptions,
         context: SinkContext<'_>,
     ) -> Result<Arc<dyn Sink>, Fault> {
+        let layer = options.layer.as_deref().unwrap_or(DEFAULT_LAYER);
         Ok(match self {
             #[cfg(feature = "gpkg")]
             Self::GeoPackage(file) => {
                 check_file(file.as_ref())?;
-                let sink = super::gpkg::GeoPackageSink::open(file, context.consumer)?;
+                let sink = super::gpkg::GeoPackageSink::open_layer(file, layer, context.consumer)?;
                 if let Some(consumer) = sink.other_consumer().await? {
                     let file = file.clone();
                     let notice = crate::Notice::SharedGeoPackage { file, consumer };
@@ -102,7 +105,8 @@ impl SinkUrl {
             }
             #[cfg(feature = "postgis")]
             Self::Postgis(url) => {
-                let sink = super::postgis::PostgisSink::open(url, context.consumer).await?;
+                let sink =
+                    super::postgis::PostgisSink::open_layer(url, layer, context.consumer).await?;
                 Arc::new(sink.on_left(options.on_left).spool(context.spool))
             }
             #[cfg(feature = "objects")]

@@ -4,6 +4,7 @@ use geoclaim_common::{Fault, Setting};
 use geoclaim_consumer::{
     compare::FeatureReader,
     ledger::{LedgerReader, WriteLog},
+    sink::DEFAULT_LAYER,
 };
 #[cfg(feature = "gpkg")]
 use geoclaim_consumer::{
@@ -135,11 +136,23 @@ impl SinkUrl {
     /// # Errors
     /// Returns an error if the sink stores no features or cannot be opened.
     pub async fn features(&self, consumer: &str) -> Result<Box<dyn FeatureReader>, Fault> {
+        self.features_in(DEFAULT_LAYER, consumer).await
+    }
+
+    /// Opens the features of a consumer in a layer for reading.
+    ///
+    /// # Errors
+    /// Returns the errors of [`SinkUrl::features`], and one for a name that no layer can have.
+    pub async fn features_in(
+        &self,
+        layer: &str,
+        consumer: &str,
+    ) -> Result<Box<dyn FeatureReader>, Fault> {
         match self {
             #[cfg(feature = "gpkg")]
-            Self::GeoPackage(file) => Ok(Box::new(GeoPackageFeatures::open(file)?)),
+            Self::GeoPackage(file) => Ok(Box::new(GeoPackageFeatures::open_layer(file, layer)?)),
             #[cfg(feature = "postgis")]
-            Self::Postgis(url) => Ok(Box::new(PostgisFeatures::open(url, consumer).await?)),
+            Self::Postgis(url) => Ok(Box::new(PostgisFeatures::open_layer(url, layer, consumer).await?)),
             _ => Err(self.refusal(
                 "cannot read features from this sink: it stores none; use gpkg:FILE or postgres://…",
             )),
@@ -151,11 +164,19 @@ impl SinkUrl {
     /// # Errors
     /// Returns an error if the sink has no ledger or cannot be opened.
     pub async fn ledger(&self) -> Result<Box<dyn LedgerReader>, Fault> {
+        self.ledger_of(DEFAULT_LAYER).await
+    }
+
+    /// Opens the ledger of a layer for reading.
+    ///
+    /// # Errors
+    /// Returns the errors of [`SinkUrl::ledger`], and one for a name that no layer can have.
+    pub async fn ledger_of(&self, layer: &str) -> Result<Box<dyn LedgerReader>, Fault> {
         match self {
             #[cfg(feature = "gpkg")]
-            Self::GeoPackage(file) => Ok(Box::new(GeoPackageLedger::open(file)?)),
+            Self::GeoPackage(file) => Ok(Box::new(GeoPackageLedger::open_layer(file, layer)?)),
             #[cfg(feature = "postgis")]
-            Self::Postgis(url) => Ok(Box::new(PostgisLedger::open(url).await?)),
+            Self::Postgis(url) => Ok(Box::new(PostgisLedger::open_layer(url, layer).await?)),
             _ => Err(self.refusal(
                 "cannot read a ledger from this sink: it has none; use gpkg:FILE or postgres://…",
             )),

@@ -11,11 +11,13 @@ use parking_lot::Mutex;
 use rusqlite::{Connection, OpenFlags, Row, params};
 
 use super::{FeatureReader, StoredFeature};
+use crate::sink::{DEFAULT_LAYER, gpkg::layer_names, tables::LayerTables};
 
 /// Read-only access to the features of a GeoPackage that a sink has written.
 #[derive(Clone, Debug)]
 pub struct GeoPackageFeatures {
     path: PathBuf,
+    tables: LayerTables,
     connection: Arc<Mutex<Connection>>,
 }
 
@@ -25,11 +27,21 @@ impl GeoPackageFeatures {
     /// # Errors
     /// [`geoclaim_common::FaultKind::Configuration`] if the file cannot be opened.
     pub fn open(path: impl AsRef<Path>) -> Result<Self, Fault> {
+        Self::open_layer(path, DEFAULT_LAYER)
+    }
+
+    /// Opens a layer like [`Self::open`].
+    ///
+    /// # Errors
+    /// Also if no layer can have this name.
+    pub fn open_layer(path: impl AsRef<Path>, layer: &str) -> Result<Self, Fault> {
         let path = path.as_ref().to_owned();
         let flags = OpenFlags::SQLITE_OPEN_READ_ONLY | OpenFlags::SQLITE_OPEN_NO_MUTEX;
         let connection =
             Connection::open_with_flags(&path, flags).map_err(|error| failed(&path, &error))?;
+        let present = layer_names(&connection).map_err(|error| failed(&path, &error))?;
         Ok(Self {
+            tables: LayerTables::of_gpkg(layer, &present)?,
             path,
             connection: Arc::new(Mutex::new(connection)),
         })
@@ -72,14 +84,15 @@ impl FeatureReader for GeoPackageFeatures {
         let read = move || {
             let connection = features.connection.lock();
             // A file of an earlier version has no such column.
-            let clipped_to = match connection.column_exists(None, "features", "clipped_to")? {
-                true => "clipped_to",
-                false => "NULL",
-            };
-            let mut rows = connection.prepare_cached(&format!(
+            let clipped_to =
+                match connection.column_exists(None, features.tables.name(), "clipped_to")? {
+                    true => "clipped_to",
+                    false => "NULL",
+                };
+            let mut rows = connection.prepare_cached(&features.tables.sql(&format!(
                 "SELECT feature_id, event_id, version, body_sha256, areas, left_at IS NOT NULL, geom, properties, {clipped_to} FROM features
                  WHERE ?1 IS NULL OR feature_id > ?1 ORDER BY feature_id LIMIT ?2",
-            ))?;
+            )))?;
             rows.query_map(params![after, most], held)?
                 .collect::<rusqlite::Result<Vec<_>>>()
         };

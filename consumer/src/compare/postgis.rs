@@ -5,7 +5,10 @@ use geoclaim_common::Fault;
 use tokio_postgres::{Error, Row, types::ToSql};
 
 use super::{FeatureReader, StoredFeature};
-use crate::postgres::QueryClient;
+use crate::{
+    postgres::{FIND_POSTGIS, QueryClient},
+    sink::{DEFAULT_LAYER, tables::LayerTables},
+};
 
 /// Query for features. `CLIPPED_TO` stands for a column that tables of earlier versions lack.
 const READ: &str = "SELECT feature_id, event_id, version, body_sha256, areas, left_at IS NOT NULL,
@@ -28,11 +31,25 @@ impl PostgisFeatures {
     /// - [`geoclaim_common::FaultKind::Configuration`] if the URL is invalid or access is denied.
     /// - [`geoclaim_common::FaultKind::Unavailable`] if the server does not answer.
     pub async fn open(url: &str, consumer: impl Into<String>) -> Result<Self, Fault> {
+        Self::open_layer(url, DEFAULT_LAYER, consumer).await
+    }
+
+    /// Opens the table `[SCHEMA.]TABLE` like [`Self::open`].
+    ///
+    /// # Errors
+    /// Also if no table can have this name.
+    pub async fn open_layer(
+        url: &str,
+        layer: &str,
+        consumer: impl Into<String>,
+    ) -> Result<Self, Fault> {
+        let tables = LayerTables::of_postgis(layer)?;
         let client = QueryClient::open(url).await?;
+        client.execute("find PostGIS", FIND_POSTGIS).await?;
         let has_column = "SELECT EXISTS (SELECT FROM pg_attribute WHERE attrelid = to_regclass('features') AND attname = 'clipped_to')";
         let read = |row: &Row| row.try_get::<_, bool>(0);
         let found = client
-            .rows("read the columns", has_column, &[], read)
+            .rows("read the columns", &tables.sql(has_column), &[], read)
             .await?;
         let clipped_to = if found == [true] {
             "clipped_to"
@@ -42,7 +59,9 @@ impl PostgisFeatures {
         Ok(Self {
             client,
             consumer: consumer.into(),
-            sql: READ.replace("CLIPPED_TO", clipped_to),
+            sql: tables
+                .sql(&READ.replace("CLIPPED_TO", clipped_to))
+                .into_owned(),
         })
     }
 }

@@ -8,13 +8,17 @@ use parking_lot::Mutex;
 use rusqlite::{Connection, OpenFlags, Params, Row};
 
 use super::{LedgerEntry, LedgerKey, LedgerReader, WriteLog};
+use crate::sink::{DEFAULT_LAYER, tables::LayerTables};
 
 /// Maximum wait for a consumer that writes to the file.
 const BUSY: Duration = Duration::from_secs(10);
 
 /// Read-only access to the ledger of a GeoPackage.
 #[derive(Clone, Debug)]
-pub struct GeoPackageLedger(Arc<Mutex<Connection>>);
+pub struct GeoPackageLedger {
+    connection: Arc<Mutex<Connection>>,
+    tables: LayerTables,
+}
 
 impl GeoPackageLedger {
     /// Opens an existing file.
@@ -22,6 +26,15 @@ impl GeoPackageLedger {
     /// # Errors
     /// [`geoclaim_common::FaultKind::Configuration`] if the file cannot be opened.
     pub fn open(path: impl AsRef<Path>) -> Result<Self, Fault> {
+        Self::open_layer(path, DEFAULT_LAYER)
+    }
+
+    /// Opens a layer like [`Self::open`].
+    ///
+    /// # Errors
+    /// Also if no layer can have this name.
+    pub fn open_layer(path: impl AsRef<Path>, layer: &str) -> Result<Self, Fault> {
+        let tables = LayerTables::of_gpkg(layer, &[])?;
         let path = path.as_ref();
         let flags = OpenFlags::SQLITE_OPEN_READ_ONLY | OpenFlags::SQLITE_OPEN_NO_MUTEX;
         let opened = Connection::open_with_flags(path, flags);
@@ -32,7 +45,10 @@ impl GeoPackageLedger {
         let connection = connection.map_err(|error| {
             Fault::configuration(format!("cannot read {}: {error}", path.display()))
         })?;
-        Ok(Self(Arc::new(Mutex::new(connection))))
+        Ok(Self {
+            connection: Arc::new(Mutex::new(connection)),
+            tables,
+        })
     }
 
     async fn read(
@@ -40,12 +56,12 @@ impl GeoPackageLedger {
         condition: &'static str,
         parameter: impl Params + Send + 'static,
     ) -> Result<Vec<LedgerEntry>, Fault> {
-        let connection = Arc::clone(&self.0);
+        let Self { connection, tables } = self.clone();
         let read = move || {
             let connection = connection.lock();
-            let mut rows = connection.prepare_cached(&format!(
+            let mut rows = connection.prepare_cached(&tables.sql(&format!(
                 "SELECT consumer, event_id, feature_id, outcome, recorded_at FROM geoclaim_ledger WHERE {condition}"
-            ))?;
+            )))?;
             rows.query_map(parameter, entry)?.collect()
         };
         blocking(read).await

@@ -5,11 +5,17 @@ use geoclaim_common::{Fault, Timestamp};
 use tokio_postgres::{Error, Row, types::ToSql};
 
 use super::{LedgerEntry, LedgerKey, LedgerReader, WriteLog};
-use crate::postgres::QueryClient;
+use crate::{
+    postgres::QueryClient,
+    sink::{DEFAULT_LAYER, tables::LayerTables},
+};
 
 /// Read-only access to the ledger of a PostGIS database.
 #[derive(Debug)]
-pub struct PostgisLedger(QueryClient);
+pub struct PostgisLedger {
+    client: QueryClient,
+    tables: LayerTables,
+}
 
 impl PostgisLedger {
     /// Connects to the database.
@@ -18,7 +24,17 @@ impl PostgisLedger {
     /// - [`geoclaim_common::FaultKind::Configuration`] if the URL is invalid or access is denied.
     /// - [`geoclaim_common::FaultKind::Unavailable`] if the server does not answer.
     pub async fn open(url: &str) -> Result<Self, Fault> {
-        QueryClient::open(url).await.map(Self)
+        Self::open_layer(url, DEFAULT_LAYER).await
+    }
+
+    /// Opens the table `[SCHEMA.]TABLE` like [`Self::open`].
+    ///
+    /// # Errors
+    /// Also if no table can have this name.
+    pub async fn open_layer(url: &str, layer: &str) -> Result<Self, Fault> {
+        let tables = LayerTables::of_postgis(layer)?;
+        let client = QueryClient::open(url).await?;
+        Ok(Self { client, tables })
     }
 
     async fn read(
@@ -30,8 +46,8 @@ impl PostgisLedger {
             "SELECT consumer, event_id, feature_id, outcome, (extract(epoch FROM recorded_at) * 1000)::bigint
              FROM geoclaim_ledger WHERE {condition}"
         );
-        self.0
-            .rows("read the ledger", &sql, parameters, entry)
+        self.client
+            .rows("read the ledger", &self.tables.sql(&sql), parameters, entry)
             .await
     }
 }

@@ -40,6 +40,12 @@ const SESSION: &str =
     "SET default_transaction_isolation = 'read committed'; SET synchronous_commit = on;
   SET idle_in_transaction_session_timeout = '60s'; SET client_min_messages = warning";
 
+/// Adds the schema of PostGIS to the end of the search path, if it is not in it.
+pub(crate) const FIND_POSTGIS: &str =
+    "SELECT set_config('search_path', concat_ws(', ', nullif(current_setting('search_path'), ''), quote_ident(nspname)), false)
+  FROM pg_extension JOIN pg_namespace ON pg_namespace.oid = extnamespace
+  WHERE extname = 'postgis' AND nspname <> ALL (current_schemas(true))";
+
 /// Settings of a connection to a database.
 #[derive(Clone)]
 pub(crate) struct Database {

@@ -33,6 +33,8 @@ pub mod postgis;
 mod replica;
 pub mod side_effect;
 #[cfg(any(feature = "gpkg", feature = "postgis"))]
+pub(crate) mod tables;
+#[cfg(any(feature = "gpkg", feature = "postgis"))]
 mod wkb;
 
 use std::{sync::Arc, time::Duration};
@@ -47,6 +49,9 @@ pub use lines::LineSink;
 pub use replica::{CopyEntry, CopyPhase, CopyStatus, Difference, Replica};
 
 pub use crate::feature_index::Features;
+
+/// Layer of a GeoPackage, or table of PostGIS, that has the features unless the caller names another.
+pub const DEFAULT_LAYER: &str = "features";
 
 /// Maximum length of an encoded vertex, in bytes: a point with its own header and three ordinates.
 const ENCODED_VERTEX_BYTES: u64 = 5 + 3 * 8;

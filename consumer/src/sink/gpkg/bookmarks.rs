@@ -1,8 +1,8 @@
 //! Bookmarks in the GeoPackage.
 
-use rusqlite::{Connection, Result, TransactionBehavior, params};
+use rusqlite::{Result, params};
 
-use super::replica::is_fenced;
+use super::{connection::LayerConnection, replica::is_fenced};
 use crate::sink::{Bookmark, BookmarkMove, binding::Binding};
 
 /// How far each consumer has read each partition, and with which areas.
@@ -13,7 +13,11 @@ CREATE TABLE IF NOT EXISTS geoclaim_bookmarks (
   PRIMARY KEY (consumer, topic, partition)) WITHOUT ROWID";
 
 /// Returns the bookmarks of a consumer in a topic.
-pub(super) fn read(connection: &Connection, consumer: &str, topic: &str) -> Result<Vec<Bookmark>> {
+pub(super) fn read(
+    connection: LayerConnection<'_>,
+    consumer: &str,
+    topic: &str,
+) -> Result<Vec<Bookmark>> {
     const READ: &str = "SELECT partition, first_offset, next_offset, areas FROM geoclaim_bookmarks
       WHERE consumer = ?1 AND topic = ?2";
     connection
@@ -32,7 +36,7 @@ pub(super) fn read(connection: &Connection, consumer: &str, topic: &str) -> Resu
 /// Stores all bookmarks, or none if one of them does not continue the stored one or the sink is
 /// fenced.
 pub(super) fn store(
-    connection: &mut Connection,
+    connection: LayerConnection<'_>,
     consumer: &str,
     binding: Option<Binding>,
     topic: &str,
@@ -43,8 +47,8 @@ pub(super) fn store(
         WHERE consumer = ?1 AND topic = ?2 AND partition = ?3 AND areas = ?6 AND next_offset >= ?7)
       ON CONFLICT DO UPDATE SET first_offset = min(first_offset, ?4), areas = ?6,
         next_offset = CASE WHEN ?7 > 0 AND ?5 > ?7 THEN max(next_offset, ?5) ELSE ?5 END";
-    let transaction = connection.transaction_with_behavior(TransactionBehavior::Immediate)?;
-    if is_fenced(&transaction, consumer, binding)? {
+    let transaction = connection.begin()?;
+    if is_fenced(connection, consumer, binding)? {
         return Ok(false);
     }
     for BookmarkMove { to, from } in moves {
@@ -57,7 +61,7 @@ pub(super) fn store(
             to.areas,
             from
         ];
-        if transaction.prepare_cached(STORE)?.execute(values)? == 0 {
+        if connection.prepare_cached(STORE)?.execute(values)? == 0 {
             return Ok(false);
         }
     }

@@ -1,10 +1,11 @@
 //! Compares rows of the GeoPackage with those that the sink would write.
 
-use rusqlite::{Connection, OptionalExtension as _, Result, params_from_iter};
+use rusqlite::{OptionalExtension as _, Result, params_from_iter};
 
 use super::{
+    connection::LayerConnection,
     functions::{GEOMETRY, with_geometry},
-    row::FeatureRow,
+    row::LayerRow,
     table::{self, FIXED, MAX_COLUMNS},
 };
 use crate::sink::{
@@ -14,10 +15,10 @@ use crate::sink::{
 
 /// Returns what the table has of a feature. `row` is the row that the sink would write, if any.
 pub(super) fn stored_row(
-    connection: &Connection,
+    connection: LayerConnection<'_>,
     columns: &AttributeColumns,
     feature_id: &str,
-    row: Option<&FeatureRow<'_>>,
+    row: Option<&LayerRow<'_>>,
 ) -> Result<StoredRow> {
     let is_marked = connection
         .prepare_cached("SELECT left_at IS NOT NULL FROM features WHERE feature_id = ?1")?
@@ -30,9 +31,9 @@ pub(super) fn stored_row(
 }
 
 fn is_same(
-    connection: &Connection,
+    connection: LayerConnection<'_>,
     columns: &AttributeColumns,
-    row: &FeatureRow<'_>,
+    row: &LayerRow<'_>,
 ) -> Result<bool> {
     let attributes = attributes(row.properties);
     if columns.would_add(&attributes, MAX_COLUMNS) {

@@ -1,11 +1,8 @@
 //! Geometry type and bounds of the layer, as the GeoPackage standard records them.
 
-use rusqlite::{
-    Connection, MAIN_DB, OptionalExtension as _, Result, Transaction, TransactionBehavior,
-    blob::Blob, params,
-};
+use rusqlite::{MAIN_DB, OptionalExtension as _, Result, blob::Blob, params};
 
-use super::{functions::edge, geometry::HEADER_BYTES};
+use super::{connection::LayerConnection, functions::edge, geometry::HEADER_BYTES};
 
 /// Names of the geometry types, by their codes. The first one is for layers with several types.
 const GEOMETRY_TYPES: [&str; 8] = [
@@ -28,7 +25,7 @@ pub(super) struct LayerType {
 }
 
 impl LayerType {
-    pub(super) fn load(connection: &Connection) -> Result<Self> {
+    pub(super) fn load(connection: LayerConnection<'_>) -> Result<Self> {
         let layer =
             "SELECT geometry_type_name, z FROM gpkg_geometry_columns WHERE table_name = 'features'";
         connection.query_row(layer, [], |row| {
@@ -41,7 +38,11 @@ impl LayerType {
 
     /// Adjusts the type of the layer to a new geometry. The layer has the type of its geometries as
     /// long as all have the same one.
-    pub(super) fn fit(&mut self, transaction: &Transaction<'_>, blob: Option<&[u8]>) -> Result<()> {
+    pub(super) fn fit(
+        &mut self,
+        transaction: LayerConnection<'_>,
+        blob: Option<&[u8]>,
+    ) -> Result<()> {
         let Some(found) = blob.and_then(Self::of) else {
             return Ok(());
         };
@@ -68,7 +69,7 @@ impl LayerType {
     ///
     /// SQLite has no statement for this. Its documentation recommends to edit the schema if the
     /// stored values stay the same.
-    pub(super) fn declare(&self, transaction: &Transaction<'_>) -> Result<()> {
+    pub(super) fn declare(&self, transaction: LayerConnection<'_>) -> Result<()> {
         let declared = "SELECT type FROM pragma_table_info('features') WHERE name = 'geom'";
         let declared: Option<String> = transaction
             .query_row(declared, [], |row| row.get(0))
@@ -76,21 +77,32 @@ impl LayerType {
         let Some(declared) = declared.filter(|declared| *declared != self.name) else {
             return Ok(());
         };
-        transaction.pragma_update(None, "writable_schema", true)?;
+        transaction
+            .file
+            .pragma_update(None, "writable_schema", true)?;
+        let name_end = format!("CREATE TABLE {}", transaction.tables.name())
+            .chars()
+            .count() as i64;
         // Other programs can have written the name of the column in double quotes.
         let edited = [" geom", "\"geom\""].into_iter().try_for_each(|column| {
-            let edit = "UPDATE sqlite_schema SET sql = replace(sql, ?1, ?2) WHERE type = 'table' AND name = 'features'";
+            let edit = "UPDATE sqlite_schema SET sql = substr(sql, 1, ?3) || replace(substr(sql, ?3 + 1), ?1, ?2)
+              WHERE type = 'table' AND name = 'features'";
             let [from, to] = [&declared, &self.name].map(|name| format!("{column} {name},"));
-            transaction.execute(edit, [from, to]).map(drop)
+            transaction.execute(edit, params![from, to, name_end]).map(drop)
         });
         // Ends the editing and reads the schema again.
-        transaction.pragma_update(None, "writable_schema", "RESET")?;
+        transaction
+            .file
+            .pragma_update(None, "writable_schema", "RESET")?;
         edited?;
         // Other connections then read it again, too. This must come last: after a rollback, SQLite
         // forgets the edited schema only if it knows of a change.
-        let version: i64 =
-            transaction.pragma_query_value(None, "schema_version", |row| row.get(0))?;
-        transaction.pragma_update(None, "schema_version", version + 1)
+        let version: i64 = transaction
+            .file
+            .pragma_query_value(None, "schema_version", |row| row.get(0))?;
+        transaction
+            .file
+            .pragma_update(None, "schema_version", version + 1)
     }
 
     /// Returns the type of a geometry blob.
@@ -118,15 +130,17 @@ impl LayerType {
 }
 
 /// Computes the bounds of the layer again. Changes of single features only extend them.
-pub(super) fn refresh_bounds(connection: &mut Connection) -> Result<()> {
-    let transaction = connection.transaction_with_behavior(TransactionBehavior::Immediate)?;
-    compute_bounds(&transaction)?;
+pub(super) fn refresh_bounds(connection: LayerConnection<'_>) -> Result<()> {
+    let transaction = connection.begin()?;
+    compute_bounds(connection)?;
     transaction.commit()
 }
 
-fn compute_bounds(connection: &Connection) -> Result<()> {
-    let mut numbers = connection.prepare("SELECT fid FROM features WHERE geom IS NOT NULL")?;
+fn compute_bounds(connection: LayerConnection<'_>) -> Result<()> {
+    let mut numbers =
+        connection.prepare_cached("SELECT fid FROM features WHERE geom IS NOT NULL")?;
     let mut numbers = numbers.query([])?;
+    let name = connection.tables.name();
     // Reads only the headers: a geometry can be hundreds of megabytes large.
     let mut blob: Option<Blob<'_>> = None;
     let mut bounds: [Option<f64>; 4] = [None; 4];
@@ -137,7 +151,11 @@ fn compute_bounds(connection: &Connection) -> Result<()> {
                 blob.reopen(number)?;
                 blob
             }
-            None => blob.insert(connection.blob_open(MAIN_DB, "features", "geom", number, true)?),
+            None => blob.insert(
+                connection
+                    .file
+                    .blob_open(MAIN_DB, name, "geom", number, true)?,
+            ),
         };
         let mut header = [0; HEADER_BYTES];
         let header = &mut header[..HEADER_BYTES.min(blob.len())];
@@ -159,6 +177,8 @@ fn compute_bounds(connection: &Connection) -> Result<()> {
 
 #[cfg(test)]
 mod tests {
+    use rusqlite::Connection;
+
     use super::*;
     use crate::sink::gpkg::schema;
 
@@ -169,13 +189,18 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let open = || Connection::open(folder.path().join("x.gpkg")).unwrap();
         let mut consumer = open();
-        schema::prepare(&mut consumer).unwrap();
+        let tables = &schema::prepare(&mut consumer, "features").unwrap().unwrap();
         let transaction = consumer.transaction().unwrap();
         let points = LayerType {
             name: "POINT".into(),
             z: 0,
         };
-        points.declare(&transaction).unwrap();
+        points
+            .declare(LayerConnection {
+                file: &transaction,
+                tables,
+            })
+            .unwrap();
         transaction.rollback().unwrap();
         let other = open();
         let index = "CREATE INDEX other ON features (areas)";

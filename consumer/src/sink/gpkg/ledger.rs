@@ -4,8 +4,9 @@
 use std::time::Duration;
 
 use geoclaim_common::{Envelope, Timestamp, stream::LogPosition};
-use rusqlite::{Connection, OptionalExtension as _, Result, Row, params};
+use rusqlite::{OptionalExtension as _, Result, Row, params};
 
+use super::connection::LayerConnection;
 use crate::{
     areas::{AreaSetDigest, bytes_of, digests_of},
     feature_index::hash,
@@ -18,7 +19,7 @@ use crate::{
 /// Returns whether the ledger has an event. The feature's last change `last` counts after the ledger
 /// has forgotten it, unless it is the work of another consumer.
 pub(super) fn is_recorded(
-    connection: &Connection,
+    connection: LayerConnection<'_>,
     consumer: &str,
     event_id: &str,
     feature_id: &str,
@@ -44,7 +45,7 @@ pub(super) fn is_recorded(
 
 /// Records the event of a change. An entry that exists gets the outcome only if `replaces` is set.
 pub(super) fn record(
-    connection: &Connection,
+    connection: LayerConnection<'_>,
     consumer: &str,
     change: &Change,
     outcome: &str,
@@ -61,7 +62,7 @@ pub(super) fn record(
 
 /// Returns whether the ledger has the event of an envelope, and its body would change nothing.
 pub(super) fn has_applied(
-    connection: &Connection,
+    connection: LayerConnection<'_>,
     consumer: &str,
     event: &MatchedEnvelope,
 ) -> Result<bool> {
@@ -81,7 +82,10 @@ pub(super) fn has_applied(
 }
 
 /// Returns the last change of a feature.
-pub(super) fn last_change(connection: &Connection, feature_id: &str) -> Result<Option<LastChange>> {
+pub(super) fn last_change(
+    connection: LayerConnection<'_>,
+    feature_id: &str,
+) -> Result<Option<LastChange>> {
     connection
         .prepare_cached(
             "SELECT event_id, version, held, partition, record_offset, record_time, near_areas, versioned,
@@ -107,7 +111,7 @@ fn digest_of(row: &Row<'_>, column: usize) -> Result<Option<AreaSetDigest>> {
 
 /// Stores the last change of a feature.
 pub(super) fn store_last_change(
-    connection: &Connection,
+    connection: LayerConnection<'_>,
     change: &Change,
     last_change: &LastChange,
     dataset: Option<i64>,
@@ -138,7 +142,7 @@ pub(super) fn store_last_change(
 
 /// Returns the features added since the cursor `cursor`, and the next cursor. Numbers increase in
 /// commit order, because SQLite has only one writer at a time.
-pub(super) fn features(connection: &Connection, cursor: u64) -> Result<Features> {
+pub(super) fn features(connection: LayerConnection<'_>, cursor: u64) -> Result<Features> {
     let mut found = Features::since(cursor);
     let after = i64::try_from(cursor).unwrap_or(i64::MAX);
     let mut rows = connection.prepare_cached(
@@ -153,7 +157,10 @@ pub(super) fn features(connection: &Connection, cursor: u64) -> Result<Features>
 }
 
 /// Returns the name of another consumer in the ledger.
-pub(super) fn other_consumer(connection: &Connection, consumer: &str) -> Result<Option<String>> {
+pub(super) fn other_consumer(
+    connection: LayerConnection<'_>,
+    consumer: &str,
+) -> Result<Option<String>> {
     // The index finds the first and the last name without reading the ledger.
     const NAMES: &str = "SELECT name FROM (SELECT min(consumer) AS name FROM geoclaim_ledger
          UNION SELECT max(consumer) FROM geoclaim_ledger) WHERE name <> ?1 LIMIT 1";
@@ -164,18 +171,17 @@ pub(super) fn other_consumer(connection: &Connection, consumer: &str) -> Result<
 
 /// Stores a note, and deletes the consumer's oldest notes beyond `max_bytes`.
 pub(super) fn store_discarded(
-    connection: &mut Connection,
+    connection: LayerConnection<'_>,
     consumer: &str,
     note: &[u8],
     max_bytes: u64,
 ) -> Result<()> {
-    let transaction =
-        connection.transaction_with_behavior(rusqlite::TransactionBehavior::Immediate)?;
-    transaction
+    let transaction = connection.begin()?;
+    connection
         .prepare_cached("INSERT INTO geoclaim_notes (consumer, note) VALUES (?1, ?2)")?
         .execute(params![consumer, note])?;
     let kept = i64::try_from(max_bytes).unwrap_or(i64::MAX);
-    transaction
+    connection
         .prepare_cached(
             "DELETE FROM geoclaim_notes WHERE consumer = ?1 AND number IN (
                SELECT number FROM (SELECT number, sum(length(note)) OVER (ORDER BY number DESC) AS newer FROM geoclaim_notes
@@ -186,14 +192,17 @@ pub(super) fn store_discarded(
 }
 
 /// Returns the consumer's notes, oldest first.
-pub(super) fn load_discarded(connection: &Connection, consumer: &str) -> Result<Vec<Vec<u8>>> {
+pub(super) fn load_discarded(
+    connection: LayerConnection<'_>,
+    consumer: &str,
+) -> Result<Vec<Vec<u8>>> {
     let mut notes = connection
         .prepare_cached("SELECT note FROM geoclaim_notes WHERE consumer = ?1 ORDER BY number")?;
     notes.query_map([consumer], |row| row.get(0))?.collect()
 }
 
 /// Returns the digests of the consumer's areas.
-pub(super) fn areas(connection: &Connection, consumer: &str) -> Result<Option<Vec<u64>>> {
+pub(super) fn areas(connection: LayerConnection<'_>, consumer: &str) -> Result<Option<Vec<u64>>> {
     connection
         .prepare_cached("SELECT digests FROM geoclaim_areas WHERE consumer = ?1")?
         .query_row([consumer], |row| Ok(digests_of(row.get_ref(0)?.as_blob()?)))
@@ -201,7 +210,11 @@ pub(super) fn areas(connection: &Connection, consumer: &str) -> Result<Option<Ve
 }
 
 /// Stores the digests of the consumer's areas.
-pub(super) fn store_areas(connection: &Connection, consumer: &str, digests: &[u64]) -> Result<()> {
+pub(super) fn store_areas(
+    connection: LayerConnection<'_>,
+    consumer: &str,
+    digests: &[u64],
+) -> Result<()> {
     connection
         .prepare_cached("INSERT OR REPLACE INTO geoclaim_areas VALUES (?1, ?2)")?
         .execute(params![consumer, bytes_of(digests)])
@@ -211,7 +224,7 @@ pub(super) fn store_areas(connection: &Connection, consumer: &str, digests: &[u6
 /// Deletes old ledger events. Creates the index on their age at the first call, so that consumers
 /// that keep all events do without it.
 pub(super) fn forget(
-    connection: &Connection,
+    connection: LayerConnection<'_>,
     consumer: &str,
     older_than: Duration,
     most: u32,

@@ -7,6 +7,7 @@
 
 mod bookmarks;
 mod compare;
+mod connection;
 mod functions;
 mod geometry;
 mod layer;
@@ -18,6 +19,7 @@ mod table;
 mod write;
 
 use std::{
+    cell::Cell,
     path::Path,
     sync::{Arc, atomic::Ordering},
     time::Duration,
@@ -33,14 +35,17 @@ use super::{
     Bookmark, BookmarkMove, Change, Effect, Features, MatchedEnvelope, OnLeft, Replica, Sink,
     binding::{Binding, fenced},
     overrule::WriteMode,
+    tables::LayerTables,
     wkb,
 };
+use connection::LayerConnection;
 use write::WriteSettings;
 
+pub(crate) use connection::layer_names;
 pub use geometry::gpkg_geometry;
 
-/// Name of the layer that contains the features.
-pub const LAYER: &str = "features";
+/// Name of the layer that contains the features, unless the caller names another.
+pub const LAYER: &str = super::DEFAULT_LAYER;
 
 /// Statements that an embedding application adds to the transaction of each batch.
 pub trait GeoPackageHook: Send + Sync + std::fmt::Debug {
@@ -64,6 +69,7 @@ pub trait GeoPackageHook: Send + Sync + std::fmt::Debug {
 #[derive(Debug)]
 pub struct GeoPackageSink {
     file: SqliteFile,
+    tables: Arc<LayerTables>,
     settings: WriteSettings,
     binding: Mutex<Option<Binding>>,
 }
@@ -76,9 +82,26 @@ impl GeoPackageSink {
     /// [`geoclaim_common::FaultKind::Configuration`] if the file cannot be opened, or is not a
     /// GeoPackage of geoclaim.
     pub fn open(path: impl AsRef<Path>, consumer: impl Into<Arc<str>>) -> Result<Self, Fault> {
-        let file = SqliteFile::open(path.as_ref(), schema::is_ours, schema::prepare)?;
+        Self::open_layer(path, LAYER, consumer)
+    }
+
+    /// Opens a layer of a GeoPackage like [`Self::open`]. Each layer has its own features, columns,
+    /// ledger and bookmarks. Names that differ only in case are one layer.
+    ///
+    /// # Errors
+    /// Also if the name is empty, reserved or longer than 63 bytes, or if another table has it.
+    pub fn open_layer(
+        path: impl AsRef<Path>,
+        layer: &str,
+        consumer: impl Into<Arc<str>>,
+    ) -> Result<Self, Fault> {
+        // Checks the name before the file is created.
+        let tables = Cell::new(Ok(LayerTables::of_gpkg(layer, &[])?));
+        let prepare = |file: &mut _| schema::prepare(file, layer).map(|found| tables.set(found));
+        let file = SqliteFile::open(path.as_ref(), schema::is_ours, prepare)?;
         Ok(Self {
             file,
+            tables: Arc::new(tables.into_inner()?),
             binding: Mutex::default(),
             settings: WriteSettings {
                 consumer: consumer.into(),
@@ -113,22 +136,36 @@ impl GeoPackageSink {
         self
     }
 
-    /// Returns the name of another consumer that has written to the file. The file has one row for
+    /// Returns the name of another consumer that has written to the layer. The layer has one row for
     /// each feature id, so features of several consumers can replace each other.
     ///
     /// # Errors
     /// Returns an error if the file cannot be read.
     pub async fn other_consumer(&self) -> Result<Option<String>, Fault> {
         let consumer = Arc::clone(&self.settings.consumer);
+        self.with(move |connection| ledger::other_consumer(connection, &consumer))
+            .await
+    }
+
+    /// Runs `work` on the tables of the layer, on a blocking thread.
+    async fn with<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(LayerConnection<'_>) -> rusqlite::Result<T> + Send + 'static,
+    ) -> Result<T, Fault> {
+        let tables = Arc::clone(&self.tables);
         self.file
-            .with(move |connection| ledger::other_consumer(connection, &consumer))
+            .with(move |file| {
+                work(LayerConnection {
+                    file,
+                    tables: &tables,
+                })
+            })
             .await
     }
 
     async fn write(&self, batch: Arc<Vec<Change>>, mode: WriteMode) -> Result<Vec<Effect>, Fault> {
         let (settings, binding) = (self.settings.clone(), *self.binding.lock());
         let applied = self
-            .file
             .with(move |connection| write::apply(connection, &settings, binding, &batch, mode))
             .await;
         self.file.merge_log_when_idle();
@@ -155,63 +192,58 @@ impl Sink for GeoPackageSink {
 
     async fn has_applied(&self, events: Arc<Vec<MatchedEnvelope>>) -> Result<Vec<bool>, Fault> {
         let consumer = Arc::clone(&self.settings.consumer);
-        self.file
-            .with(move |connection| {
-                let has_applied = |event| ledger::has_applied(connection, &consumer, event);
-                events.iter().map(has_applied).collect()
-            })
-            .await
+        self.with(move |connection| {
+            let has_applied = |event| ledger::has_applied(connection, &consumer, event);
+            events.iter().map(has_applied).collect()
+        })
+        .await
     }
 
     async fn features(&self, cursor: u64) -> Result<Features, Fault> {
-        self.file
-            .with(move |connection| ledger::features(connection, cursor))
+        self.with(move |connection| ledger::features(connection, cursor))
             .await
     }
 
     async fn store_discarded(&self, note: Vec<u8>, max_bytes: u64) -> Result<(), Fault> {
         let consumer = Arc::clone(&self.settings.consumer);
-        self.file
-            .with(move |connection| {
-                ledger::store_discarded(connection, &consumer, &note, max_bytes)
-            })
-            .await
+        self.with(move |connection| {
+            ledger::store_discarded(connection, &consumer, &note, max_bytes)
+        })
+        .await
     }
 
     async fn load_discarded(&self) -> Result<Vec<Vec<u8>>, Fault> {
         let consumer = Arc::clone(&self.settings.consumer);
-        self.file
-            .with(move |connection| ledger::load_discarded(connection, &consumer))
+        self.with(move |connection| ledger::load_discarded(connection, &consumer))
             .await
     }
 
     async fn areas(&self) -> Result<Option<Vec<u64>>, Fault> {
         let consumer = Arc::clone(&self.settings.consumer);
-        self.file
-            .with(move |connection| ledger::areas(connection, &consumer))
+        self.with(move |connection| ledger::areas(connection, &consumer))
             .await
     }
 
     async fn store_areas(&self, digests: Vec<u64>) -> Result<(), Fault> {
         let consumer = Arc::clone(&self.settings.consumer);
-        self.file
-            .with(move |connection| ledger::store_areas(connection, &consumer, &digests))
+        self.with(move |connection| ledger::store_areas(connection, &consumer, &digests))
             .await
     }
 
     async fn bookmarks(&self, topic: &str) -> Result<Option<Vec<Bookmark>>, Fault> {
         let (consumer, topic) = (Arc::clone(&self.settings.consumer), topic.to_owned());
-        let read = move |connection: &mut _| bookmarks::read(connection, &consumer, &topic);
-        self.file.with(read).await.map(Some)
+        let read =
+            move |connection: LayerConnection<'_>| bookmarks::read(connection, &consumer, &topic);
+        self.with(read).await.map(Some)
     }
 
     async fn move_bookmarks(&self, topic: &str, moves: Vec<BookmarkMove>) -> Result<bool, Fault> {
         let (consumer, topic) = (Arc::clone(&self.settings.consumer), topic.to_owned());
         let binding = *self.binding.lock();
-        let store = move |connection: &mut _| {
+        let store = move |connection: LayerConnection<'_>| {
             bookmarks::store(connection, &consumer, binding, &topic, &moves)
         };
-        self.file.with(store).await
+        self.with(store).await
     }
 
     fn replica(&self) -> Option<&dyn Replica> {
@@ -220,15 +252,14 @@ impl Sink for GeoPackageSink {
 
     async fn forget(&self, older_than: Duration, most: u32) -> Result<u64, Fault> {
         let consumer = Arc::clone(&self.settings.consumer);
-        self.file
-            .with(move |connection| ledger::forget(connection, &consumer, older_than, most))
+        self.with(move |connection| ledger::forget(connection, &consumer, older_than, most))
             .await
     }
 
     async fn close(&self) -> Result<(), Fault> {
         if self.settings.has_shrunk.swap(false, Ordering::Relaxed) {
             // Another program can use the file. The features are complete without this.
-            let refreshed = self.file.with(layer::refresh_bounds).await;
+            let refreshed = self.with(layer::refresh_bounds).await;
             if let Err(fault) = refreshed {
                 telemetry::minor_failure("update the bounds of the layer", &fault);
             }

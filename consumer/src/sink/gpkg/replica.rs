@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use geoclaim_common::Fault;
-use rusqlite::{Connection, OptionalExtension as _, Result, TransactionBehavior, params};
+use rusqlite::{OptionalExtension as _, Result, params};
 
-use super::{GeoPackageSink, ledger, write};
+use super::{GeoPackageSink, connection::LayerConnection, ledger, write};
 use crate::sink::{
     Change, CopyEntry, CopyPhase, CopyStatus, Difference, Effect, Replica, binding::Binding,
     overrule::WriteMode,
@@ -22,8 +22,7 @@ CREATE TABLE IF NOT EXISTS geoclaim_copies (
 impl Replica for GeoPackageSink {
     async fn status(&self, dataset: i64) -> Result<Option<CopyStatus>, Fault> {
         let consumer = Arc::clone(&self.settings.consumer);
-        self.file
-            .with(move |connection| status(connection, &consumer, dataset))
+        self.with(move |connection| status(connection, &consumer, dataset))
             .await
     }
 
@@ -35,19 +34,18 @@ impl Replica for GeoPackageSink {
         forgets: Option<String>,
     ) -> Result<bool, Fault> {
         let consumer = Arc::clone(&self.settings.consumer);
-        let replace = move |connection: &mut Connection| {
-            let transaction =
-                connection.transaction_with_behavior(TransactionBehavior::Immediate)?;
-            if status(&transaction, &consumer, dataset)? != old {
+        let replace = move |connection: LayerConnection<'_>| {
+            let transaction = connection.begin()?;
+            if status(connection, &consumer, dataset)? != old {
                 return Ok(false);
             }
-            store_status(&transaction, &consumer, dataset, &new)?;
+            store_status(connection, &consumer, dataset, &new)?;
             if let Some(topic) = forgets {
-                forget_position(&transaction, &consumer, &topic)?;
+                forget_position(connection, &consumer, &topic)?;
             }
             transaction.commit().map(|()| true)
         };
-        let replaced = self.file.with(replace).await;
+        let replaced = self.with(replace).await;
         self.file.merge_log_when_idle();
         replaced
     }
@@ -58,21 +56,18 @@ impl Replica for GeoPackageSink {
 
     async fn is_shared(&self, dataset: i64) -> Result<bool, Fault> {
         let consumer = Arc::clone(&self.settings.consumer);
-        self.file
-            .with(move |connection| is_shared(connection, &consumer, dataset))
+        self.with(move |connection| is_shared(connection, &consumer, dataset))
             .await
     }
 
     async fn entries(&self, after: Option<String>, most: u32) -> Result<Vec<CopyEntry>, Fault> {
-        self.file
-            .with(move |connection| entries(connection, after.as_deref(), most))
+        self.with(move |connection| entries(connection, after.as_deref(), most))
             .await
     }
 
     async fn differences(&self, batch: Arc<Vec<Change>>) -> Result<Vec<Option<Difference>>, Fault> {
         let settings = self.settings.clone();
-        self.file
-            .with(move |connection| write::differences(connection, &settings, &batch))
+        self.with(move |connection| write::differences(connection, &settings, &batch))
             .await
     }
 
@@ -81,7 +76,11 @@ impl Replica for GeoPackageSink {
     }
 }
 
-fn status(connection: &Connection, consumer: &str, dataset: i64) -> Result<Option<CopyStatus>> {
+fn status(
+    connection: LayerConnection<'_>,
+    consumer: &str,
+    dataset: i64,
+) -> Result<Option<CopyStatus>> {
     const READ: &str = "SELECT phase, token, beat, basis FROM geoclaim_copies
       WHERE consumer = ?1 AND dataset = ?2";
     connection
@@ -99,7 +98,7 @@ fn status(connection: &Connection, consumer: &str, dataset: i64) -> Result<Optio
 }
 
 fn store_status(
-    connection: &Connection,
+    connection: LayerConnection<'_>,
     consumer: &str,
     dataset: i64,
     status: &CopyStatus,
@@ -116,7 +115,7 @@ fn store_status(
 }
 
 /// Deletes the notes of a consumer, and its bookmarks in a topic.
-fn forget_position(connection: &Connection, consumer: &str, topic: &str) -> Result<()> {
+fn forget_position(connection: LayerConnection<'_>, consumer: &str, topic: &str) -> Result<()> {
     const NOTES: &str = "DELETE FROM geoclaim_notes WHERE consumer = ?1";
     const BOOKMARKS: &str = "DELETE FROM geoclaim_bookmarks WHERE consumer = ?1 AND topic = ?2";
     connection.execute(NOTES, [consumer])?;
@@ -125,7 +124,7 @@ fn forget_position(connection: &Connection, consumer: &str, topic: &str) -> Resu
 
 /// Returns whether the sink is bound to another token than the stored one.
 pub(super) fn is_fenced(
-    connection: &Connection,
+    connection: LayerConnection<'_>,
     consumer: &str,
     binding: Option<Binding>,
 ) -> Result<bool> {
@@ -136,7 +135,7 @@ pub(super) fn is_fenced(
 }
 
 /// Turns a current copy into a doubtful one.
-pub(super) fn doubt(connection: &Connection, consumer: &str, dataset: i64) -> Result<()> {
+pub(super) fn doubt(connection: LayerConnection<'_>, consumer: &str, dataset: i64) -> Result<()> {
     const DOUBT: &str =
         "UPDATE geoclaim_copies SET phase = ?4 WHERE consumer = ?1 AND dataset = ?2 AND phase = ?3";
     let [from, to] = [CopyPhase::Current, CopyPhase::Doubtful].map(CopyPhase::name);
@@ -144,13 +143,17 @@ pub(super) fn doubt(connection: &Connection, consumer: &str, dataset: i64) -> Re
     connection.execute(DOUBT, values).map(drop)
 }
 
-fn is_shared(connection: &Connection, consumer: &str, dataset: i64) -> Result<bool> {
+fn is_shared(connection: LayerConnection<'_>, consumer: &str, dataset: i64) -> Result<bool> {
     const OTHER: &str = "SELECT 1 FROM geoclaim_copies WHERE dataset <> ?1";
     Ok(ledger::other_consumer(connection, consumer)?.is_some()
         || connection.prepare_cached(OTHER)?.exists([dataset])?)
 }
 
-fn entries(connection: &Connection, after: Option<&str>, most: u32) -> Result<Vec<CopyEntry>> {
+fn entries(
+    connection: LayerConnection<'_>,
+    after: Option<&str>,
+    most: u32,
+) -> Result<Vec<CopyEntry>> {
     // SQLite merges the two indexes, and stops at the limit.
     const PAGE: &str = "SELECT page.id, last.event_id, last.held IS TRUE, last.dataset, stored.fid IS NOT NULL,
         stored.left_at IS NOT NULL

@@ -14,7 +14,7 @@ use crate::sink::{Change, FeatureState, wkb::Wkb};
 const MAX_BLOB_BYTES: usize = 900_000_000;
 
 /// Values of a row.
-pub(super) struct FeatureRow<'a> {
+pub(super) struct LayerRow<'a> {
     change: &'a Change,
     state: &'a FeatureState,
     version: Option<i64>,
@@ -25,7 +25,7 @@ pub(super) struct FeatureRow<'a> {
 /// What a change asks of the table.
 pub(super) enum WantedRow<'a> {
     /// Write this row.
-    Row(FeatureRow<'a>),
+    Row(LayerRow<'a>),
     /// Remove or mark the row.
     Gone,
     /// Nothing: a GeoPackage cannot store the state, for this reason.
@@ -50,7 +50,7 @@ impl<'a> WantedRow<'a> {
                 "cannot store the geometry: it needs more than {MAX_BLOB_BYTES} bytes, the limit of a GeoPackage"
             )));
         }
-        Ok(Self::Row(FeatureRow {
+        Ok(Self::Row(LayerRow {
             change,
             state,
             version,
@@ -59,7 +59,7 @@ impl<'a> WantedRow<'a> {
         }))
     }
 
-    pub(super) fn row(&self) -> Option<&FeatureRow<'a>> {
+    pub(super) fn row(&self) -> Option<&LayerRow<'a>> {
         match self {
             Self::Row(row) => Some(row),
             Self::Gone | Self::Flawed(_) => None,
@@ -67,7 +67,7 @@ impl<'a> WantedRow<'a> {
     }
 }
 
-impl FeatureRow<'_> {
+impl LayerRow<'_> {
     pub(super) fn geometry(&self) -> Option<Bytes> {
         self.encoded.as_ref().map(|wkb| wkb.bytes.clone())
     }

@@ -1,9 +1,19 @@
 //! Tables of the GeoPackage: those of OGC 12-128r18 (GeoPackage 1.3), the features, and the ledger.
 
-use geoclaim_common::sqlite::{is_empty_or_has, merge_log};
+use geoclaim_common::{
+    Fault,
+    sqlite::{is_empty_or_has, merge_log},
+};
 use rusqlite::{Connection, Result, TransactionBehavior};
 
-use super::{bookmarks, functions, layer::LayerType, replica, table};
+use super::{
+    bookmarks,
+    connection::{LayerConnection, layer_names},
+    functions,
+    layer::LayerType,
+    replica, table,
+};
+use crate::sink::{attributes::quoted, tables::LayerTables};
 
 /// "GPKG", the SQLite application id of a GeoPackage.
 const APPLICATION_ID: i32 = 0x4750_4b47;
@@ -11,7 +21,8 @@ const APPLICATION_ID: i32 = 0x4750_4b47;
 /// GeoPackage 1.3, the newest version that common versions of GDAL read without a warning.
 const USER_VERSION: i32 = 10_300;
 
-const TABLES: &str = r#"
+/// Tables of the standard, which all layers share.
+const FILE_TABLES: &str = r#"
 CREATE TABLE gpkg_spatial_ref_sys (
   srs_name TEXT NOT NULL, srs_id INTEGER PRIMARY KEY, organization TEXT NOT NULL,
   organization_coordsys_id INTEGER NOT NULL, definition TEXT NOT NULL, description TEXT);
@@ -36,18 +47,38 @@ CREATE TABLE gpkg_extensions (
 -- Keeps GDAL from listing the ledger as a layer.
 INSERT INTO gpkg_extensions VALUES
   (NULL, NULL, 'gdal_aspatial', 'http://gdal.org/geopackage_aspatial.html', 'read-write');
+"#;
+
+/// Tables of a layer, as the first files had them.
+const LAYER_TABLES: &str = r#"
 CREATE TABLE features (
   fid INTEGER PRIMARY KEY AUTOINCREMENT NOT NULL, geom GEOMETRY, feature_id TEXT NOT NULL UNIQUE, properties TEXT,
   areas TEXT NOT NULL, event_id TEXT NOT NULL, version INTEGER, occurred_at DATETIME, body_sha256 TEXT,
   left_at DATETIME, clipped_to TEXT);
-INSERT INTO gpkg_contents (table_name, data_type, identifier, description, srs_id) VALUES
-  ('features', 'features', 'features', 'the latest state of each feature that meets an area of interest', 4326);
-INSERT INTO gpkg_geometry_columns VALUES ('features', 'geom', 'GEOMETRY', 4326, 2, 0);
 CREATE TABLE geoclaim_ledger (
   consumer TEXT NOT NULL, event_id TEXT NOT NULL, feature_id TEXT NOT NULL, outcome TEXT NOT NULL,
   recorded_at TEXT NOT NULL DEFAULT (strftime('%Y-%m-%dT%H:%M:%fZ','now')),
   PRIMARY KEY (consumer, event_id, feature_id)) WITHOUT ROWID;
 "#;
+
+/// Lists a layer with the name `?1` and the data type `?2`. A renamed layer can still have the name as
+/// its identifier.
+const CONTENTS: &str =
+    "INSERT INTO gpkg_contents (table_name, data_type, identifier, description, srs_id) VALUES
+  (?1, ?2, (SELECT ?1 EXCEPT SELECT identifier FROM gpkg_contents),
+   'the latest state of each feature that meets an area of interest', 4326)";
+const GEOMETRY_COLUMN: &str =
+    "INSERT INTO gpkg_geometry_columns VALUES ('features', 'geom', 'GEOMETRY', 4326, 2, 0)";
+
+/// Tables that can still list a layer after `DROP TABLE`.
+const CATALOGS: [&str; 6] = [
+    "gpkg_geometry_columns",
+    "gpkg_extensions",
+    "gpkg_ogr_contents",
+    "gpkg_data_columns",
+    "gpkg_metadata_reference",
+    "gpkg_contents",
+];
 
 /// Migrates the ledger. In the first files, it had one row per event, even if two features share
 /// the event.
@@ -102,69 +133,107 @@ ALTER TABLE features ADD COLUMN clipped_to TEXT;
 
 /// Returns whether a file is new, or was made by this sink.
 pub(super) fn is_ours(connection: &Connection) -> Result<bool> {
-    Ok(is_empty_or_has(connection, "geoclaim_ledger")?
-        || is_empty_or_has(connection, "geoclaim_leases")?)
+    let ledgers = "SELECT 1 FROM sqlite_schema WHERE name GLOB 'geoclaim_*ledger'";
+    Ok(
+        is_empty_or_has(connection, "geoclaim_leases")?
+            || connection.prepare(ledgers)?.exists([])?,
+    )
 }
 
-/// Creates missing tables and migrates old ones.
-pub(super) fn prepare(connection: &mut Connection) -> Result<()> {
-    connection.pragma_update(None, "cache_size", -8_000)?;
+/// Creates the missing tables of a layer, and migrates old ones. The inner error says why the layer
+/// cannot have this name; nothing is changed then.
+pub(super) fn prepare(file: &mut Connection, layer: &str) -> Result<Result<LayerTables, Fault>> {
+    file.pragma_update(None, "cache_size", -8_000)?;
     // A batch uses more statements than the default of 16.
-    connection.set_prepared_statement_cache_capacity(40);
-    functions::register(connection)?;
+    file.set_prepared_statement_cache_capacity(40);
+    functions::register(file)?;
     // Immediate: if two processes open a new file together, only one creates the tables.
-    let transaction = connection.transaction_with_behavior(TransactionBehavior::Immediate)?;
-    if !has(&transaction, "table", "geoclaim_ledger")? {
-        transaction.execute_batch(TABLES)?;
-        transaction.pragma_update(None, "application_id", APPLICATION_ID)?;
-        transaction.pragma_update(None, "user_version", USER_VERSION)?;
+    let transaction = file.transaction_with_behavior(TransactionBehavior::Immediate)?;
+    let tables = match LayerTables::of_gpkg(layer, &layer_names(&transaction)?) {
+        Ok(tables) => tables,
+        Err(fault) => return Ok(Err(fault)),
+    };
+    let connection = LayerConnection {
+        file: &transaction,
+        tables: &tables,
+    };
+    if !connection.has_table("features")? {
+        create(connection)?;
+    } else if !is_our_layer(connection)? {
+        return Ok(Err(tables.taken()));
     }
-    if !has(&transaction, "table", "geoclaim_features")? {
+    migrate(connection)?;
+    transaction.commit()?;
+    merge_log(file).map(|_| Ok(tables))
+}
+
+/// Returns whether a sink has created the table of the features. A user can have replaced it.
+fn is_our_layer(connection: LayerConnection<'_>) -> Result<bool> {
+    Ok(connection.has_table("geoclaim_ledger")?
+        && connection.has_column("features", "feature_id")?
+        && connection.has_column("features", "event_id")?)
+}
+
+/// Creates a layer. Removes what is left of a dropped one, so that the layer is filled again.
+fn create(connection: LayerConnection<'_>) -> Result<()> {
+    let LayerConnection { file, tables } = connection;
+    if !file.table_exists(None, "gpkg_contents")? {
+        file.execute_batch(FILE_TABLES)?;
+        file.pragma_update(None, "application_id", APPLICATION_ID)?;
+        file.pragma_update(None, "user_version", USER_VERSION)?;
+    }
+    connection.execute_batch(&LayerTables::dropping_bookkeeping())?;
+    let index = quoted(&format!("rtree_{}_geom", tables.name()));
+    file.execute_batch(&format!("DROP TABLE IF EXISTS {index}"))?;
+    for catalog in CATALOGS {
+        if file.table_exists(None, catalog)? {
+            let forget = format!("DELETE FROM {catalog} WHERE table_name = ?1 COLLATE NOCASE");
+            file.execute(&forget, [tables.name()])?;
+        }
+    }
+    connection.execute_batch(LAYER_TABLES)?;
+    file.execute(CONTENTS, [tables.name(), "features"])?;
+    connection.execute_batch(GEOMETRY_COLUMN)
+}
+
+fn migrate(transaction: LayerConnection<'_>) -> Result<()> {
+    if !transaction.has_table("geoclaim_features")? {
         transaction.execute_batch(LATER_TABLES)?;
-        if !transaction.column_exists(None, "features", "left_at")? {
+        if !transaction.has_column("features", "left_at")? {
             transaction.execute_batch("ALTER TABLE features ADD COLUMN left_at DATETIME")?;
         }
     }
-    if !has_ledger_by_feature(&transaction)? {
+    if !has_ledger_by_feature(transaction)? {
         transaction.execute_batch(LEDGER_BY_FEATURE)?;
     }
     transaction.execute_batch(AREAS)?;
     transaction.execute_batch(bookmarks::TABLE)?;
     transaction.execute_batch(replica::TABLE)?;
-    if !transaction.column_exists(None, "features", "clipped_to")? {
+    if !transaction.has_column("features", "clipped_to")? {
         transaction.execute_batch(CLIPPED_TO)?;
     }
-    if !transaction.column_exists(None, "geoclaim_features", "near_areas")? {
+    if !transaction.has_column("geoclaim_features", "near_areas")? {
         transaction.execute_batch(NEAR_AREAS)?;
     }
-    if !transaction.column_exists(None, "geoclaim_features", "versioned")? {
+    if !transaction.has_column("geoclaim_features", "versioned")? {
         transaction.execute_batch(VERSIONED)?;
     }
-    if !transaction.column_exists(None, "geoclaim_features", "dataset")? {
+    if !transaction.has_column("geoclaim_features", "dataset")? {
         transaction.execute_batch(DATASET)?;
     }
-    if !has(&transaction, "table", "geoclaim_columns")? {
-        table::migrate(&transaction)?;
+    if !transaction.has_table("geoclaim_columns")? {
+        table::migrate(transaction)?;
     } else if transaction.execute(FREE_CLIPPED_TO, [])? > 0 {
         // SQLite does not distinguish upper and lower case in names.
         transaction.execute_batch(RENAME_CLIPPED_TO)?;
     }
-    LayerType::load(&transaction)?.declare(&transaction)?;
-    transaction.commit()?;
-    merge_log(connection).map(drop)
+    LayerType::load(transaction)?.declare(transaction)
 }
 
-fn has_ledger_by_feature(connection: &Connection) -> Result<bool> {
-    let keys = "SELECT count(*) FROM pragma_table_info('geoclaim_ledger') WHERE pk > 0";
+fn has_ledger_by_feature(connection: LayerConnection<'_>) -> Result<bool> {
+    let keys = "SELECT count(*) FROM pragma_table_info(?1) WHERE pk > 0";
+    let ledger = connection.tables.name_of("geoclaim_ledger");
     connection
-        .query_row(keys, [], |row| row.get::<_, i64>(0))
+        .query_row(keys, [ledger], |row| row.get::<_, i64>(0))
         .map(|keys| keys == 3)
-}
-
-fn has(connection: &Connection, kind: &str, name: &str) -> Result<bool> {
-    connection.query_row(
-        "SELECT count(*) > 0 FROM sqlite_master WHERE type = ?1 AND name = ?2",
-        [kind, name],
-        |row| row.get(0),
-    )
 }

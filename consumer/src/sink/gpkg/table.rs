@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use geoclaim_common::{sqlite::is_busy, telemetry};
-use rusqlite::{Connection, Result, Transaction, params, params_from_iter, types::Value};
+use rusqlite::{Result, params, params_from_iter, types::Value};
 
 use super::{
+    connection::LayerConnection,
     functions::{GEOMETRY, with_geometry},
     layer::LayerType,
 };
@@ -35,7 +36,7 @@ pub(super) const FIXED: [&str; 8] = [
 
 /// Table of the features during one transaction.
 pub(super) struct FeatureTable<'t> {
-    transaction: &'t Transaction<'t>,
+    transaction: LayerConnection<'t>,
     columns: AttributeColumns,
     /// Statements that insert and update a row with all columns.
     statements: [String; 2],
@@ -45,7 +46,7 @@ pub(super) struct FeatureTable<'t> {
 impl<'t> FeatureTable<'t> {
     /// Opens the table. `before` has the columns of the last transaction.
     pub(super) fn open(
-        transaction: &'t Transaction<'t>,
+        transaction: LayerConnection<'t>,
         before: &AttributeColumns,
     ) -> Result<Self> {
         restore(transaction)?;
@@ -58,7 +59,7 @@ impl<'t> FeatureTable<'t> {
         })
     }
 
-    pub(super) fn transaction(&self) -> &'t Transaction<'t> {
+    pub(super) fn transaction(&self) -> LayerConnection<'t> {
         self.transaction
     }
 
@@ -126,7 +127,7 @@ fn statements(columns: &AttributeColumns) -> [String; 2] {
 }
 
 /// Reads the columns, without those that another program has renamed or deleted.
-pub(super) fn load(connection: &Connection) -> Result<AttributeColumns> {
+pub(super) fn load(connection: LayerConnection<'_>) -> Result<AttributeColumns> {
     let columns = "SELECT property, column_name, type FROM geoclaim_columns
        WHERE column_name COLLATE NOCASE IN (SELECT name FROM pragma_table_xinfo('features'))";
     let mut columns = connection.prepare_cached(columns)?;
@@ -152,7 +153,7 @@ pub(super) fn load(connection: &Connection) -> Result<AttributeColumns> {
 /// Adds or widens columns, so that they can hold the attributes. Returns whether a column has
 /// changed.
 fn fit(
-    transaction: &Transaction<'_>,
+    transaction: LayerConnection<'_>,
     columns: &mut AttributeColumns,
     attributes: &BTreeMap<String, Attribute>,
 ) -> Result<bool> {
@@ -162,7 +163,7 @@ fn fit(
         // A trigger or a view of the user can depend on the column.
         let changed = apply(transaction, &change);
         if changed.is_err() {
-            if transaction.is_autocommit() {
+            if transaction.file.is_autocommit() {
                 // On a full disk, SQLite ends the whole transaction.
                 return changed.map(|()| false);
             }
@@ -184,7 +185,7 @@ fn fit(
     Ok(has_changed)
 }
 
-fn apply(transaction: &Transaction<'_>, change: &ColumnChange) -> Result<()> {
+fn apply(transaction: LayerConnection<'_>, change: &ColumnChange) -> Result<()> {
     let AttributeColumn { name, kind } = &change.column;
     match change.before {
         None => add(transaction, name, *kind)?,
@@ -196,7 +197,7 @@ fn apply(transaction: &Transaction<'_>, change: &ColumnChange) -> Result<()> {
         .map(drop)
 }
 
-fn add(transaction: &Transaction<'_>, name: &str, kind: AttributeType) -> Result<()> {
+fn add(transaction: LayerConnection<'_>, name: &str, kind: AttributeType) -> Result<()> {
     // Types of the GeoPackage standard.
     let kind = match kind {
         AttributeType::Boolean => "BOOLEAN",
@@ -210,7 +211,7 @@ fn add(transaction: &Transaction<'_>, name: &str, kind: AttributeType) -> Result
 
 /// Replaces a column by one with a wider type. SQLite cannot change the type of a column.
 fn widen(
-    transaction: &Transaction<'_>,
+    transaction: LayerConnection<'_>,
     change: &ColumnChange,
     before: AttributeType,
 ) -> Result<()> {
@@ -242,14 +243,14 @@ fn widen(
     transaction.execute(&update, [written])?;
     transaction.execute_batch(&format!("ALTER TABLE features DROP COLUMN {old}"))?;
     let mut statements = indexes.iter().map(|(_, statement)| statement);
-    statements.try_for_each(|statement| transaction.execute_batch(statement))
+    statements.try_for_each(|statement| transaction.file.execute_batch(statement))
 }
 
 /// Returns the names of the indexes on a column, with the statements that create them.
-fn indexes(connection: &Connection, column: &str) -> Result<Vec<(String, String)>> {
+fn indexes(connection: LayerConnection<'_>, column: &str) -> Result<Vec<(String, String)>> {
     let indexes = "SELECT name, sql FROM sqlite_schema WHERE type = 'index' AND tbl_name = 'features' AND sql IS NOT NULL
        AND EXISTS (SELECT 1 FROM pragma_index_info(sqlite_schema.name) AS part WHERE part.name = ?1)";
-    let mut indexes = connection.prepare(indexes)?;
+    let mut indexes = connection.prepare_cached(indexes)?;
     let indexes = indexes.query_map([column], |row| Ok((row.get(0)?, row.get(1)?)))?;
     indexes.collect()
 }
@@ -278,13 +279,13 @@ pub(super) fn values(
 const MIGRATED_ROWS: i64 = 500;
 
 /// Creates the columns for the features of a file that has none yet.
-pub(super) fn migrate(transaction: &Transaction<'_>) -> Result<()> {
+pub(super) fn migrate(transaction: LayerConnection<'_>) -> Result<()> {
     transaction.execute_batch(TABLE)?;
     fill(transaction)
 }
 
 /// Creates columns again that another program has renamed or deleted.
-fn restore(transaction: &Transaction<'_>) -> Result<()> {
+fn restore(transaction: LayerConnection<'_>) -> Result<()> {
     let forget = "DELETE FROM geoclaim_columns
        WHERE column_name COLLATE NOCASE NOT IN (SELECT name FROM pragma_table_xinfo('features'))";
     match transaction.prepare_cached(forget)?.execute([])? {
@@ -294,7 +295,7 @@ fn restore(transaction: &Transaction<'_>) -> Result<()> {
 }
 
 /// Creates missing columns, and sets the values of all columns.
-fn fill(transaction: &Transaction<'_>) -> Result<()> {
+fn fill(transaction: LayerConnection<'_>) -> Result<()> {
     let mut columns = load(transaction)?;
     each_feature(transaction, |_, properties| {
         fit(transaction, &mut columns, &attributes(properties)).map(drop)
@@ -319,7 +320,7 @@ fn fill(transaction: &Transaction<'_>) -> Result<()> {
 
 /// Runs `work` on the number and the properties of each feature.
 fn each_feature(
-    transaction: &Transaction<'_>,
+    transaction: LayerConnection<'_>,
     mut work: impl FnMut(i64, Option<&str>) -> Result<()>,
 ) -> Result<()> {
     let next = "SELECT fid, properties FROM features WHERE fid > ?1 ORDER BY fid LIMIT ?2";

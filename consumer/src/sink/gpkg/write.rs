@@ -7,13 +7,14 @@ use std::sync::{
 
 use geoclaim_common::Spool;
 use parking_lot::Mutex;
-use rusqlite::{Connection, Result, Transaction, TransactionBehavior, params};
+use rusqlite::{Result, params};
 
 use super::{
     GeoPackageHook,
     compare::stored_row,
+    connection::LayerConnection,
     ledger, replica,
-    row::{FeatureRow, WantedRow, areas_of},
+    row::{LayerRow, WantedRow, areas_of},
     table::{self, FeatureTable},
 };
 use crate::sink::{
@@ -42,19 +43,19 @@ pub(super) struct WriteSettings {
 /// transaction is immediate, because a deferred transaction that has already read cannot wait for
 /// another writer.
 pub(super) fn apply(
-    connection: &mut Connection,
+    connection: LayerConnection<'_>,
     settings: &WriteSettings,
     binding: Option<Binding>,
     batch: &[Change],
     mode: WriteMode,
 ) -> Result<Option<Vec<Effect>>> {
-    let transaction = connection.transaction_with_behavior(TransactionBehavior::Immediate)?;
-    if replica::is_fenced(&transaction, &settings.consumer, binding)? {
+    let transaction = connection.begin()?;
+    if replica::is_fenced(connection, &settings.consumer, binding)? {
         return Ok(None);
     }
     let dataset = binding.map(|binding| binding.dataset);
     let mut columns = settings.columns.lock();
-    let mut table = FeatureTable::open(&transaction, &columns)?;
+    let mut table = FeatureTable::open(connection, &columns)?;
     let write_one = match mode {
         WriteMode::Apply => apply_one,
         WriteMode::Overrule => overrule_one,
@@ -69,7 +70,7 @@ pub(super) fn apply(
     }
     let is_rejected = |effect: &Effect| matches!(effect, Effect::Rejected(_));
     if let Some(dataset) = dataset.filter(|_| effects.iter().any(is_rejected)) {
-        replica::doubt(&transaction, &settings.consumer, dataset)?;
+        replica::doubt(connection, &settings.consumer, dataset)?;
     }
     transaction.commit()?;
     Ok(Some(effects))
@@ -78,15 +79,15 @@ pub(super) fn apply(
 /// Returns how the rows differ from a batch. The transaction only reads, and sees one state of the
 /// rows and their columns.
 pub(super) fn differences(
-    connection: &mut Connection,
+    connection: LayerConnection<'_>,
     settings: &WriteSettings,
     batch: &[Change],
 ) -> Result<Vec<Option<Difference>>> {
-    let transaction = connection.transaction()?;
-    let columns = table::load(&transaction)?.refusing_as(&settings.columns.lock());
+    let _transaction = connection.file.unchecked_transaction()?;
+    let columns = table::load(connection)?.refusing_as(&settings.columns.lock());
     let difference = |change: &Change| {
         let wanted = WantedRow::of(change, change.version, &settings.spool)?;
-        let stored = stored_row(&transaction, &columns, &change.feature_id, wanted.row())?;
+        let stored = stored_row(connection, &columns, &change.feature_id, wanted.row())?;
         Ok(stored.difference(change, settings.on_left))
     };
     batch.iter().map(difference).collect()
@@ -188,7 +189,7 @@ fn take_effect(
 }
 
 /// Updates the areas of a stored state after the configured areas have changed.
-fn renew_areas(transaction: &Transaction<'_>, change: &Change) -> Result<()> {
+fn renew_areas(transaction: LayerConnection<'_>, change: &Change) -> Result<()> {
     let Some(state) = change.state() else {
         return Ok(());
     };
@@ -199,7 +200,7 @@ fn renew_areas(transaction: &Transaction<'_>, change: &Change) -> Result<()> {
 }
 
 /// Updates the time of the layer's last change.
-fn touch(transaction: &Transaction<'_>) -> Result<()> {
+fn touch(transaction: LayerConnection<'_>) -> Result<()> {
     transaction
         .prepare_cached(
             "UPDATE gpkg_contents SET last_change = strftime('%Y-%m-%dT%H:%M:%fZ','now') WHERE table_name = 'features'",
@@ -209,7 +210,7 @@ fn touch(transaction: &Transaction<'_>) -> Result<()> {
 }
 
 /// Inserts or replaces a feature. Returns whether it replaced one.
-fn upsert(table: &mut FeatureTable<'_>, row: &FeatureRow<'_>) -> Result<bool> {
+fn upsert(table: &mut FeatureTable<'_>, row: &LayerRow<'_>) -> Result<bool> {
     let is_replaced = table.upsert(row.geometry(), row.fixed(), row.properties)?;
     let Some([west, south, east, north]) = row.bounds() else {
         return Ok(is_replaced);

@@ -3,11 +3,12 @@
 use tokio_postgres::{Client, Error, Row};
 
 use super::statements::PreparedConnection;
-use crate::sink::{Bookmark, BookmarkMove, binding::Binding};
+use crate::sink::{Bookmark, BookmarkMove, binding::Binding, tables::LayerTables};
 
 /// Returns the bookmarks of a consumer in a topic.
 pub(super) async fn read(
     client: &Client,
+    tables: &LayerTables,
     consumer: &str,
     topic: &str,
 ) -> Result<Vec<Bookmark>, Error> {
@@ -21,7 +22,9 @@ pub(super) async fn read(
             row.try_get(3)?,
         ))
     };
-    let rows = client.query(READ, &[&consumer, &topic]).await?;
+    let rows = client
+        .query(&*tables.sql(READ), &[&consumer, &topic])
+        .await?;
     rows.iter().map(bookmark).collect()
 }
 
@@ -41,9 +44,10 @@ pub(super) async fn store(
         SET first_offset = least(stored.first_offset, $4), areas = $6,
           next_offset = CASE WHEN $7 > 0 AND $5 > $7 THEN greatest(stored.next_offset, $5) ELSE $5 END
         WHERE $7 = 0 OR (stored.areas = $6 AND stored.next_offset >= $7)";
+    let store = prepared.tables.sql(STORE);
     let transaction = client.transaction().await?;
     let pass = prepared.fence.pass(&transaction, consumer, binding);
-    let (has_passed, statement) = futures_util::try_join!(pass, transaction.prepare(STORE))?;
+    let (has_passed, statement) = futures_util::try_join!(pass, transaction.prepare(&store))?;
     if !has_passed {
         return Ok(false);
     }

@@ -17,6 +17,7 @@ use crate::{
             Attribute, AttributeColumn, AttributeColumns, AttributeType, ColumnChange, attributes,
             quoted,
         },
+        tables::LayerTables,
     },
 };
 
@@ -33,14 +34,41 @@ const TURNS: usize = 5;
 /// Number of rows that the migration reads at once.
 const MIGRATED_ROWS: i64 = 500;
 
+/// Condition for a listed column that no user has dropped or renamed.
+const EXISTS: &str =
+    "column_name IN (SELECT attname::text FROM pg_attribute WHERE attrelid = 'features'::regclass)";
+
+/// Deletes the columns from the list that a user has dropped or renamed. Returns whether there were any.
+async fn forget_dropped(client: &impl GenericClient, tables: &LayerTables) -> Result<bool, Error> {
+    let dropped = format!("FROM geoclaim_columns WHERE NOT {EXISTS}");
+    let dropped = tables.sql(&dropped);
+    // A user who adds no columns need not have the privilege to delete.
+    if client
+        .query(&format!("SELECT {dropped}"), &[])
+        .await?
+        .is_empty()
+    {
+        return Ok(false);
+    }
+    client
+        .execute(&format!("DELETE {dropped}"), &[])
+        .await
+        .map(|_| true)
+}
+
 /// Reads the columns.
-pub(super) async fn load(client: &impl GenericClient) -> Result<AttributeColumns, Error> {
+pub(super) async fn load(
+    client: &impl GenericClient,
+    tables: &LayerTables,
+) -> Result<AttributeColumns, Error> {
     // Includes the system columns.
     const NAMES: &str =
         "SELECT attname::text FROM pg_attribute WHERE attrelid = 'features'::regclass";
-    const COLUMNS: &str = "SELECT property, column_name, type FROM geoclaim_columns";
+    let columns =
+        format!("SELECT property, column_name, type FROM geoclaim_columns WHERE {EXISTS}");
+    let (columns, names) = (tables.sql(&columns), tables.sql(NAMES));
     let (rows, names) =
-        futures_util::try_join!(client.query(COLUMNS, &[]), client.query(NAMES, &[]))?;
+        futures_util::try_join!(client.query(&*columns, &[]), client.query(&*names, &[]))?;
     let columns = rows.iter().map(|row| {
         let column = AttributeColumn {
             name: row.try_get(1)?,
@@ -60,14 +88,18 @@ pub(super) async fn load(client: &impl GenericClient) -> Result<AttributeColumns
 /// Returns an error if the server cannot be reached. A refusal of the server is no error.
 pub(super) async fn fit(
     client: &mut Client,
+    tables: &LayerTables,
     before: &AttributeColumns,
     batch: &[Change],
 ) -> Result<AttributeColumns, Fault> {
     // Another consumer can have changed the columns meanwhile.
-    let mut columns = load(client).await.map_err(fault_of)?.refusing_as(before);
+    let mut columns = load(client, tables)
+        .await
+        .map_err(fault_of)?
+        .refusing_as(before);
     for change in batch {
         let attributes = attributes(change.state().and_then(FeatureState::properties));
-        add_for(client, &mut columns, &attributes).await?;
+        add_for(client, tables, &mut columns, &attributes).await?;
     }
     Ok(columns)
 }
@@ -78,21 +110,25 @@ pub(super) fn would_add(columns: &AttributeColumns, properties: Option<&str>) ->
 }
 
 /// Returns whether the user may add columns.
-pub(super) async fn may_add(client: &impl GenericClient) -> Result<bool, Error> {
+pub(super) async fn may_add(
+    client: &impl GenericClient,
+    tables: &LayerTables,
+) -> Result<bool, Error> {
     const OWNS: &str =
         "SELECT pg_has_role(relowner, 'USAGE') FROM pg_class WHERE oid = 'features'::regclass";
-    client.query_one(OWNS, &[]).await?.try_get(0)
+    client.query_one(&*tables.sql(OWNS), &[]).await?.try_get(0)
 }
 
 async fn add_for(
     client: &mut Client,
+    tables: &LayerTables,
     columns: &mut AttributeColumns,
     attributes: &BTreeMap<String, Attribute>,
 ) -> Result<(), Fault> {
     for _ in 0..TURNS {
         let mut is_current = true;
         for change in columns.changes(attributes, MAX_COLUMNS) {
-            match apply(client, &change).await {
+            match apply(client, tables, &change).await {
                 Ok(true) => columns.accept(change),
                 Ok(false) => is_current = false,
                 Err(error) if error.code() == Some(&SqlState::DUPLICATE_COLUMN) => {
@@ -111,14 +147,21 @@ async fn add_for(
             return Ok(());
         }
         // Another consumer has changed the columns since they were read.
-        *columns = load(client).await.map_err(fault_of)?.refusing_as(columns);
+        *columns = load(client, tables)
+            .await
+            .map_err(fault_of)?
+            .refusing_as(columns);
     }
     Ok(())
 }
 
 /// Adds or widens a column. Returns `false` if another consumer has changed the column since it was
 /// read.
-async fn apply(client: &mut Client, change: &ColumnChange) -> Result<bool, Error> {
+async fn apply(
+    client: &mut Client,
+    tables: &LayerTables,
+    change: &ColumnChange,
+) -> Result<bool, Error> {
     let AttributeColumn { name, kind } = &change.column;
     let quoted = quoted(name);
     let sql_type = type_of(*kind);
@@ -129,8 +172,8 @@ async fn apply(client: &mut Client, change: &ColumnChange) -> Result<bool, Error
             // number.
             let value = match kind {
                 AttributeType::Text => format!(
-                    "CASE WHEN {quoted} IS NOT NULL THEN coalesce(properties ->> '{}', {quoted}::text) END",
-                    change.property.replace('\'', "''")
+                    "CASE WHEN {quoted} IS NOT NULL THEN coalesce(properties ->> {}, {quoted}::text) END",
+                    literal(&change.property)
                 ),
                 _ => format!("{quoted}::{sql_type}"),
             };
@@ -145,17 +188,22 @@ async fn apply(client: &mut Client, change: &ColumnChange) -> Result<bool, Error
     transaction
         .execute("SELECT pg_advisory_xact_lock($1)", &[&LOCK])
         .await?;
+    forget_dropped(&transaction, tables).await?;
     let column = "SELECT type FROM geoclaim_columns WHERE property = $1";
-    let column = transaction.query_opt(column, &[&change.property]).await?;
+    let column = transaction
+        .query_opt(&*tables.sql(column), &[&change.property])
+        .await?;
     let present = column.map(|row| row.try_get(0).map(AttributeType::of_name));
     if present.transpose()? != change.before {
         return Ok(false);
     }
-    transaction.batch_execute(&statement).await?;
+    transaction.batch_execute(&tables.sql(&statement)).await?;
     transaction
         .execute(
-            "INSERT INTO geoclaim_columns VALUES ($1, $2, $3)
+            &*tables.sql(
+                "INSERT INTO geoclaim_columns VALUES ($1, $2, $3)
              ON CONFLICT (property) DO UPDATE SET type = excluded.type",
+            ),
             &[&change.property, name, &kind.name()],
         )
         .await?;
@@ -187,21 +235,24 @@ pub(super) fn values(columns: &AttributeColumns, properties: Option<&str>) -> St
     Value::Object(values).to_string()
 }
 
-/// Fills the columns for the features of a database that has none yet.
+/// Fills the columns for the features of a database that has none yet, or has lost some.
 ///
 /// # Errors
 /// Returns an error if the server cannot be reached.
-pub(super) async fn migrate(client: &mut Client) -> Result<(), Fault> {
+pub(super) async fn migrate(client: &mut Client, tables: &LayerTables) -> Result<(), Fault> {
     const NEXT: &str =
         "SELECT fid, properties::text FROM features WHERE fid > $1 ORDER BY fid LIMIT $2";
-    let mut columns = load(client).await.map_err(fault_of)?;
-    if columns.iter().next().is_some() {
+    let mut columns = load(client, tables).await.map_err(fault_of)?;
+    let has_lost = forget_dropped(client, tables).await.map_err(fault_of)?;
+    if columns.iter().next().is_some() && !has_lost {
         return Ok(());
     }
     for is_filling in [false, true] {
         let mut last = i64::MIN;
         loop {
-            let rows = client.query(NEXT, &[&last, &MIGRATED_ROWS]).await;
+            let rows = client
+                .query(&*tables.sql(NEXT), &[&last, &MIGRATED_ROWS])
+                .await;
             let rows = rows.map_err(fault_of)?;
             let Some(row) = rows.last() else {
                 break;
@@ -210,11 +261,13 @@ pub(super) async fn migrate(client: &mut Client) -> Result<(), Fault> {
             let rows = rows.iter().map(|row| (row.get(0), row.get(1)));
             let rows: Vec<(i64, Option<&str>)> = rows.collect();
             if is_filling {
-                fill(client, &columns, &rows).await.map_err(fault_of)?;
+                fill(client, tables, &columns, &rows)
+                    .await
+                    .map_err(fault_of)?;
                 continue;
             }
             for (_, properties) in rows {
-                add_for(client, &mut columns, &attributes(properties)).await?;
+                add_for(client, tables, &mut columns, &attributes(properties)).await?;
             }
         }
     }
@@ -223,6 +276,7 @@ pub(super) async fn migrate(client: &mut Client) -> Result<(), Fault> {
 
 async fn fill(
     client: &Client,
+    tables: &LayerTables,
     columns: &AttributeColumns,
     rows: &[(i64, Option<&str>)],
 ) -> Result<(), Error> {
@@ -234,9 +288,11 @@ async fn fill(
     if sets.is_empty() {
         return Ok(());
     }
+    // Skips rows that another consumer has changed since they were read.
     let update = format!(
-        "UPDATE features SET {} FROM (SELECT fid AS number, members::jsonb AS members
-           FROM unnest($1::bigint[], $2::text[]) AS given (fid, members)) AS given WHERE fid = given.number",
+        "UPDATE features SET {} FROM (SELECT fid AS number, members::jsonb AS members, read
+           FROM unnest($1::bigint[], $2::text[], $3::text[]) AS given (fid, members, read)) AS given
+         WHERE fid = given.number AND properties::text = given.read",
         sets.join(", ")
     );
     let numbers: Vec<i64> = rows.iter().map(|(fid, _)| *fid).collect();
@@ -244,8 +300,9 @@ async fn fill(
         .iter()
         .map(|(_, properties)| values(columns, *properties));
     let members: Vec<String> = members.collect();
+    let read: Vec<Option<&str>> = rows.iter().map(|(_, properties)| *properties).collect();
     client
-        .execute(&update, &[&numbers, &members])
+        .execute(&*tables.sql(&update), &[&numbers, &members, &read])
         .await
         .map(drop)
 }
@@ -256,7 +313,7 @@ pub(super) fn expression(column: &AttributeColumn) -> String {
     format!("(given.members ->> {name})::{}", type_of(column.kind))
 }
 
-/// Returns a text in single quotes, for SQL.
+/// Returns a text in single quotes, for SQL. [`LayerTables::sql`] does not change it.
 pub(super) fn literal(text: &str) -> String {
-    format!("'{}'", text.replace('\'', "''"))
+    format!("E'{}'", text.replace('\\', "\\\\").replace('\'', "''"))
 }

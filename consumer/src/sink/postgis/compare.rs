@@ -66,13 +66,13 @@ pub(super) async fn compare_values(
         return Ok(());
     }
     // The transaction has read the table, so nobody can change its columns now.
-    let columns = columns::load(transaction).await?;
+    let columns = columns::load(transaction, &prepared.tables).await?;
     let columns = columns.refusing_as(&prepared.columns);
     let lacks_column = |place: &usize| columns::would_add(&columns, encoded.properties(*place));
-    if places.iter().any(lacks_column) && columns::may_add(transaction).await? {
+    if places.iter().any(lacks_column) && columns::may_add(transaction, &prepared.tables).await? {
         places.retain(|place| !lacks_column(place));
     }
-    let found = are_same(transaction, consumer, encoded, &columns, &places).await?;
+    let found = are_same(transaction, prepared, consumer, encoded, &columns, &places).await?;
     for (place, found) in places.into_iter().zip(found) {
         stored[place] = match found {
             // Another writer has removed the row meanwhile.
@@ -86,6 +86,7 @@ pub(super) async fn compare_values(
 
 async fn are_same(
     transaction: &Transaction<'_>,
+    prepared: &PreparedStatements,
     consumer: &str,
     encoded: &EncodedBatch<'_>,
     columns: &AttributeColumns,
@@ -95,7 +96,7 @@ async fn are_same(
     upload::send(transaction, &rows.large).await?;
     let query = statements::compare_with(columns, !rows.large.is_empty());
     let found = transaction
-        .query(&query, &rows.parameters(&consumer))
+        .query(&*prepared.tables.sql(&query), &rows.parameters(&consumer))
         .await?;
     found.iter().map(|row| row.try_get(0)).collect()
 }

@@ -8,7 +8,7 @@ use tokio_postgres::{Client, Error, GenericClient, Row, Statement, Transaction, 
 
 use crate::{
     feature_index::hash,
-    sink::{CopyPhase, CopyStatus, binding::Binding},
+    sink::{CopyPhase, CopyStatus, binding::Binding, tables::LayerTables},
 };
 
 const STATUS: &str =
@@ -22,10 +22,11 @@ pub(super) struct Fence {
 }
 
 impl Fence {
-    pub(super) async fn on(client: &Client) -> Result<Self, Error> {
+    pub(super) async fn on(client: &Client, tables: &LayerTables) -> Result<Self, Error> {
+        let status = tables.sql(STATUS);
         let (share, status) = futures_util::try_join!(
             client.prepare("SELECT pg_advisory_xact_lock_shared($1)"),
-            client.prepare(STATUS)
+            client.prepare(&status)
         )?;
         Ok(Self { share, status })
     }
@@ -69,10 +70,13 @@ fn status_of(row: &Row) -> Result<CopyStatus, Error> {
 
 pub(super) async fn status(
     client: &impl GenericClient,
+    tables: &LayerTables,
     consumer: &str,
     dataset: i64,
 ) -> Result<Option<CopyStatus>, Error> {
-    let row = client.query_opt(STATUS, &[&consumer, &dataset]).await?;
+    let row = client
+        .query_opt(&*tables.sql(STATUS), &[&consumer, &dataset])
+        .await?;
     row.as_ref().map(status_of).transpose()
 }
 
@@ -80,6 +84,7 @@ pub(super) async fn status(
 /// bookmarks in that topic.
 pub(super) async fn replace_status(
     client: &mut Client,
+    tables: &LayerTables,
     consumer: &str,
     dataset: i64,
     (old, new): (Option<CopyStatus>, CopyStatus),
@@ -94,17 +99,21 @@ pub(super) async fn replace_status(
     transaction
         .execute("SELECT pg_advisory_xact_lock($1)", &[&lock])
         .await?;
-    if status(&transaction, consumer, dataset).await? != old {
+    if status(&transaction, tables, consumer, dataset).await? != old {
         return transaction.rollback().await.map(|()| false);
     }
     let phase = new.phase.name();
     let values: [&(dyn ToSql + Sync); 6] = [
         &consumer, &dataset, &phase, &new.token, &new.beat, &new.basis,
     ];
-    transaction.execute(STORE, &values).await?;
+    transaction.execute(&*tables.sql(STORE), &values).await?;
     if let Some(topic) = forgets {
-        transaction.execute(NOTES, &[&consumer]).await?;
-        transaction.execute(BOOKMARKS, &[&consumer, &topic]).await?;
+        transaction
+            .execute(&*tables.sql(NOTES), &[&consumer])
+            .await?;
+        transaction
+            .execute(&*tables.sql(BOOKMARKS), &[&consumer, &topic])
+            .await?;
     }
     transaction.commit().await.map(|()| true)
 }
@@ -113,6 +122,7 @@ pub(super) async fn replace_status(
 /// holder of the row waits for nobody.
 pub(super) async fn doubt(
     transaction: &Transaction<'_>,
+    tables: &LayerTables,
     consumer: &str,
     dataset: i64,
 ) -> Result<(), Error> {
@@ -120,7 +130,7 @@ pub(super) async fn doubt(
         "UPDATE geoclaim_copies SET phase = $4 WHERE consumer = $1 AND dataset = $2 AND phase = $3";
     let [from, to] = [CopyPhase::Current, CopyPhase::Doubtful].map(CopyPhase::name);
     transaction
-        .execute(DOUBT, &[&consumer, &dataset, &from, &to])
+        .execute(&*tables.sql(DOUBT), &[&consumer, &dataset, &from, &to])
         .await
         .map(drop)
 }

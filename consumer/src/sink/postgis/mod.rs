@@ -15,8 +15,9 @@
 //! ```
 //!
 //! Each consumer name has its own features and ledger. Regional consumers can therefore share a
-//! database without changing each other's features. The tables are in the first schema of the
-//! search path (`?options=-csearch_path%3Dregion,public`). PostGIS must be in the search path, too.
+//! database without changing each other's features. Another layer, such as `roads`, has the tables
+//! `roads`, `geoclaim_roads_ledger` and so on. They are in the schema of the layer, or else in the
+//! first schema of the search path.
 //!
 //! A batch is one transaction at READ COMMITTED. Serialisation failures, deadlocks and lost
 //! connections are [`geoclaim_common::FaultKind::Unavailable`]: the consumer retries the whole
@@ -45,8 +46,8 @@ pub use tokio_postgres;
 use tokio_postgres::Transaction;
 
 use super::{
-    Bookmark, BookmarkMove, Change, Effect, Features, MatchedEnvelope, OnLeft, Replica, Sink,
-    binding::Binding, overrule::WriteMode, wkb,
+    Bookmark, BookmarkMove, Change, DEFAULT_LAYER, Effect, Features, MatchedEnvelope, OnLeft,
+    Replica, Sink, binding::Binding, overrule::WriteMode, tables::LayerTables, wkb,
 };
 use crate::postgres::{Database, fault_of};
 use statements::PreparedConnection;
@@ -75,6 +76,7 @@ pub trait PostgisHook: Send + Sync + std::fmt::Debug {
 #[derive(Debug)]
 pub struct PostgisSink {
     database: Database,
+    tables: Arc<LayerTables>,
     consumer: String,
     on_left: OnLeft,
     statements: Option<Arc<dyn PostgisHook>>,
@@ -93,14 +95,29 @@ impl PostgisSink {
     /// newer geoclaim has migrated the tables. [`FaultKind::Unavailable`] if the server does not
     /// answer.
     pub async fn open(url: &str, consumer: impl Into<String>) -> Result<Self, Fault> {
+        Self::open_layer(url, DEFAULT_LAYER, consumer).await
+    }
+
+    /// Opens the table `[SCHEMA.]TABLE` like [`Self::open`], and creates a missing schema. Each table
+    /// has its own features, columns, ledger and bookmarks. Upper and lower case differ.
+    ///
+    /// # Errors
+    /// Also if a name is empty, reserved or longer than 63 bytes, or if another table has it.
+    pub async fn open_layer(
+        url: &str,
+        layer: &str,
+        consumer: impl Into<String>,
+    ) -> Result<Self, Fault> {
+        let tables = Arc::new(LayerTables::of_postgis(layer)?);
+        let consumer = consumer.into();
         let database = Database::parse(url)?;
         let mut first = database.connect().await?;
-        schema::prepare(&mut first).await?;
-        columns::migrate(&mut first).await?;
-        let connection = PreparedConnection::ready(first).await?;
-        let consumer = consumer.into();
+        schema::prepare(&mut first, &tables, &consumer).await?;
+        columns::migrate(&mut first, &tables).await?;
+        let connection = PreparedConnection::ready(first, &tables).await?;
         Ok(Self {
             database,
+            tables,
             consumer,
             on_left: OnLeft::default(),
             statements: None,
@@ -179,9 +196,9 @@ impl PostgisSink {
     ) -> Result<&'a mut PreparedConnection, Fault> {
         match slot.take().filter(PreparedConnection::is_open) {
             Some(open) => Ok(slot.insert(open)),
-            None => {
-                Ok(slot.insert(PreparedConnection::ready(self.database.connect().await?).await?))
-            }
+            None => Ok(slot.insert(
+                PreparedConnection::ready(self.database.connect().await?, &self.tables).await?,
+            )),
         }
     }
 
@@ -230,7 +247,7 @@ impl Sink for PostgisSink {
     async fn features(&self, cursor: u64) -> Result<Features, Fault> {
         let mut slot = self.connection.lock().await;
         let connection = self.connected(&mut slot).await?;
-        notes::features(&connection.client, &self.consumer, cursor)
+        notes::features(&connection.client, &self.tables, &self.consumer, cursor)
             .await
             .map_err(fault_of)
     }
@@ -238,15 +255,21 @@ impl Sink for PostgisSink {
     async fn store_discarded(&self, note: Vec<u8>, max_bytes: u64) -> Result<(), Fault> {
         let mut slot = self.connection.lock().await;
         let connection = self.connected(&mut slot).await?;
-        let remembered =
-            notes::store_discarded(&mut connection.client, &self.consumer, &note, max_bytes).await;
+        let remembered = notes::store_discarded(
+            &mut connection.client,
+            &self.tables,
+            &self.consumer,
+            &note,
+            max_bytes,
+        )
+        .await;
         remembered.map_err(fault_of)
     }
 
     async fn load_discarded(&self) -> Result<Vec<Vec<u8>>, Fault> {
         let mut slot = self.connection.lock().await;
         let connection = self.connected(&mut slot).await?;
-        notes::load_discarded(&connection.client, &self.consumer)
+        notes::load_discarded(&connection.client, &self.tables, &self.consumer)
             .await
             .map_err(fault_of)
     }
@@ -254,7 +277,7 @@ impl Sink for PostgisSink {
     async fn areas(&self) -> Result<Option<Vec<u64>>, Fault> {
         let mut slot = self.connection.lock().await;
         let connection = self.connected(&mut slot).await?;
-        notes::areas(&connection.client, &self.consumer)
+        notes::areas(&connection.client, &self.tables, &self.consumer)
             .await
             .map_err(fault_of)
     }
@@ -262,7 +285,7 @@ impl Sink for PostgisSink {
     async fn store_areas(&self, digests: Vec<u64>) -> Result<(), Fault> {
         let mut slot = self.connection.lock().await;
         let connection = self.connected(&mut slot).await?;
-        notes::store_areas(&connection.client, &self.consumer, &digests)
+        notes::store_areas(&connection.client, &self.tables, &self.consumer, &digests)
             .await
             .map_err(fault_of)
     }
@@ -270,7 +293,7 @@ impl Sink for PostgisSink {
     async fn bookmarks(&self, topic: &str) -> Result<Option<Vec<Bookmark>>, Fault> {
         let mut slot = self.connection.lock().await;
         let connection = self.connected(&mut slot).await?;
-        let read = bookmarks::read(&connection.client, &self.consumer, topic).await;
+        let read = bookmarks::read(&connection.client, &self.tables, &self.consumer, topic).await;
         read.map(Some).map_err(fault_of)
     }
 
@@ -290,7 +313,14 @@ impl Sink for PostgisSink {
     async fn forget(&self, older_than: Duration, most: u32) -> Result<u64, Fault> {
         let mut slot = self.connection.lock().await;
         let connection = self.connected(&mut slot).await?;
-        let forgotten = notes::forget(&connection.client, &self.consumer, older_than, most).await;
+        let forgotten = notes::forget(
+            &connection.client,
+            &self.tables,
+            &self.consumer,
+            older_than,
+            most,
+        )
+        .await;
         forgotten.map_err(fault_of)
     }
 

@@ -7,7 +7,7 @@ use tokio_postgres::{Client, Error};
 
 use crate::{
     areas::{bytes_of, digests_of},
-    sink::Features,
+    sink::{Features, tables::LayerTables},
 };
 
 /// Returns the features added since the cursor `cursor`, and the next cursor. Transactions can
@@ -15,6 +15,7 @@ use crate::{
 /// later features are returned again.
 pub(super) async fn features(
     client: &Client,
+    tables: &LayerTables,
     consumer: &str,
     cursor: u64,
 ) -> Result<Features, Error> {
@@ -22,7 +23,7 @@ pub(super) async fn features(
       FROM (SELECT 1) AS always LEFT JOIN geoclaim_features ON consumer = $1 AND entered >= $2::text::xid8";
     let mut found = Features::since(cursor);
     for row in client
-        .query(SINCE, &[&consumer, &cursor.to_string()])
+        .query(&*tables.sql(SINCE), &[&consumer, &cursor.to_string()])
         .await?
     {
         found.cursor = row.try_get::<_, &str>(0)?.parse().unwrap_or(cursor);
@@ -36,6 +37,7 @@ pub(super) async fn features(
 /// Stores a note, and deletes the consumer's oldest notes beyond `max_bytes`.
 pub(super) async fn store_discarded(
     client: &mut Client,
+    tables: &LayerTables,
     consumer: &str,
     note: &[u8],
     max_bytes: u64,
@@ -47,19 +49,25 @@ pub(super) async fn store_discarded(
     let transaction = client.transaction().await?;
     transaction
         .execute(
-            "INSERT INTO geoclaim_notes (consumer, note) VALUES ($1, $2)",
+            &*tables.sql("INSERT INTO geoclaim_notes (consumer, note) VALUES ($1, $2)"),
             &[&consumer, &note],
         )
         .await?;
-    transaction.execute(FORGET, &[&consumer, &kept]).await?;
+    transaction
+        .execute(&*tables.sql(FORGET), &[&consumer, &kept])
+        .await?;
     transaction.commit().await
 }
 
 /// Returns the consumer's notes, oldest first.
-pub(super) async fn load_discarded(client: &Client, consumer: &str) -> Result<Vec<Vec<u8>>, Error> {
+pub(super) async fn load_discarded(
+    client: &Client,
+    tables: &LayerTables,
+    consumer: &str,
+) -> Result<Vec<Vec<u8>>, Error> {
     let rows = client
         .query(
-            "SELECT note FROM geoclaim_notes WHERE consumer = $1 ORDER BY number",
+            &*tables.sql("SELECT note FROM geoclaim_notes WHERE consumer = $1 ORDER BY number"),
             &[&consumer],
         )
         .await?;
@@ -67,22 +75,27 @@ pub(super) async fn load_discarded(client: &Client, consumer: &str) -> Result<Ve
 }
 
 /// Returns the digests of the consumer's areas.
-pub(super) async fn areas(client: &Client, consumer: &str) -> Result<Option<Vec<u64>>, Error> {
+pub(super) async fn areas(
+    client: &Client,
+    tables: &LayerTables,
+    consumer: &str,
+) -> Result<Option<Vec<u64>>, Error> {
     const AREAS: &str = "SELECT digests FROM geoclaim_areas WHERE consumer = $1";
-    let row = client.query_opt(AREAS, &[&consumer]).await?;
+    let row = client.query_opt(&*tables.sql(AREAS), &[&consumer]).await?;
     row.map(|row| row.try_get(0).map(digests_of)).transpose()
 }
 
 /// Stores the digests of the consumer's areas.
 pub(super) async fn store_areas(
     client: &Client,
+    tables: &LayerTables,
     consumer: &str,
     digests: &[u64],
 ) -> Result<(), Error> {
     const STORE: &str = "INSERT INTO geoclaim_areas VALUES ($1, $2)
       ON CONFLICT (consumer) DO UPDATE SET digests = excluded.digests";
     client
-        .execute(STORE, &[&consumer, &bytes_of(digests)])
+        .execute(&*tables.sql(STORE), &[&consumer, &bytes_of(digests)])
         .await
         .map(drop)
 }
@@ -91,6 +104,7 @@ pub(super) async fn store_areas(
 /// that keep all events do without it.
 pub(super) async fn forget(
     client: &Client,
+    tables: &LayerTables,
     consumer: &str,
     older_than: Duration,
     most: u32,
@@ -98,10 +112,23 @@ pub(super) async fn forget(
     const FORGET: &str = "DELETE FROM geoclaim_ledger WHERE consumer = $1 AND (event_id, feature_id) IN (
       SELECT event_id, feature_id FROM geoclaim_ledger
       WHERE consumer = $1 AND recorded_at < clock_timestamp() - make_interval(secs => $2) ORDER BY recorded_at LIMIT $3)";
-    client.batch_execute("CREATE INDEX IF NOT EXISTS geoclaim_ledger_ages ON geoclaim_ledger (consumer, recorded_at)").await?;
+    // CREATE INDEX blocks the writers and needs the owner of the table, even if the index exists.
+    const HAS_INDEX: &str = "SELECT FROM pg_index JOIN pg_class ON pg_class.oid = indexrelid
+      WHERE indrelid = to_regclass($1) AND relname = $2::text";
+    let (ledger, index) = (
+        tables.sql("geoclaim_ledger"),
+        tables.name_of("geoclaim_ledger_ages"),
+    );
+    if client
+        .query_opt(HAS_INDEX, &[&ledger, &index])
+        .await?
+        .is_none()
+    {
+        client.batch_execute(&tables.sql("CREATE INDEX IF NOT EXISTS geoclaim_ledger_ages ON geoclaim_ledger (consumer, recorded_at)")).await?;
+    }
     client
         .execute(
-            FORGET,
+            &*tables.sql(FORGET),
             &[&consumer, &older_than.as_secs_f64(), &i64::from(most)],
         )
         .await

@@ -11,7 +11,7 @@ use crate::{
     postgres::fault_of,
     sink::{
         Change, CopyEntry, CopyStatus, Difference, Effect, Replica, binding::Binding,
-        overrule::WriteMode,
+        overrule::WriteMode, tables::LayerTables,
     },
 };
 
@@ -20,7 +20,7 @@ impl Replica for PostgisSink {
     async fn status(&self, dataset: i64) -> Result<Option<CopyStatus>, Fault> {
         let mut slot = self.connection.lock().await;
         let connection = self.connected(&mut slot).await?;
-        let status = fence::status(&connection.client, &self.consumer, dataset).await;
+        let status = fence::status(&connection.client, &self.tables, &self.consumer, dataset).await;
         status.map_err(fault_of)
     }
 
@@ -33,8 +33,15 @@ impl Replica for PostgisSink {
     ) -> Result<bool, Fault> {
         let mut slot = self.connection.lock().await;
         let client = &mut self.connected(&mut slot).await?.client;
-        let replaced =
-            fence::replace_status(client, &self.consumer, dataset, (old, new), forgets).await;
+        let replaced = fence::replace_status(
+            client,
+            &self.tables,
+            &self.consumer,
+            dataset,
+            (old, new),
+            forgets,
+        )
+        .await;
         // As after a failed batch, the next attempt connects again.
         replaced.map_err(fault_of).inspect_err(|_| *slot = None)
     }
@@ -48,14 +55,16 @@ impl Replica for PostgisSink {
             "SELECT FROM geoclaim_copies WHERE consumer = $1 AND dataset <> $2 LIMIT 1";
         let mut slot = self.connection.lock().await;
         let client = &self.connected(&mut slot).await?.client;
-        let other = client.query_opt(OTHER, &[&self.consumer, &dataset]).await;
+        let other = client
+            .query_opt(&*self.tables.sql(OTHER), &[&self.consumer, &dataset])
+            .await;
         other.map(|row| row.is_some()).map_err(fault_of)
     }
 
     async fn entries(&self, after: Option<String>, most: u32) -> Result<Vec<CopyEntry>, Fault> {
         let mut slot = self.connection.lock().await;
         let client = &mut self.connected(&mut slot).await?.client;
-        let entries = entries(client, &self.consumer, after.as_deref(), most).await;
+        let entries = entries(client, &self.tables, &self.consumer, after.as_deref(), most).await;
         entries.map_err(fault_of)
     }
 
@@ -100,6 +109,7 @@ impl PostgisSink {
 
 async fn entries(
     client: &mut Client,
+    tables: &LayerTables,
     consumer: &str,
     after: Option<&str>,
     most: u32,
@@ -117,7 +127,7 @@ async fn entries(
     let transaction = client.transaction().await?;
     transaction.batch_execute(BY_INDEX).await?;
     let rows = transaction
-        .query(PAGE, &[&consumer, &after, &i64::from(most)])
+        .query(&*tables.sql(PAGE), &[&consumer, &after, &i64::from(most)])
         .await?;
     transaction.commit().await?;
     let entry = |row: &Row| {

@@ -1,9 +1,12 @@
 //! Tables in PostgreSQL, and their migrations.
 
-use geoclaim_common::Fault;
-use tokio_postgres::{Client, Error};
+use geoclaim_common::{Fault, Setting};
+use tokio_postgres::{Client, Error, Transaction, error::SqlState};
 
-use crate::postgres::{cannot, fault_of};
+use crate::{
+    postgres::{FIND_POSTGIS, cannot, fault_of},
+    sink::{attributes::quoted, tables::LayerTables},
+};
 
 /// Migration steps. The version of the schema is the number of steps that it has had. A released
 /// step never changes.
@@ -107,31 +110,47 @@ COMMENT ON COLUMN geoclaim_features.dataset IS 'dataset of the last change; null
 /// only one migrates.
 const LOCK: i64 = 0x0067_656f_636c_6169;
 
-/// Creates the tables, or migrates them to this version.
+/// Creates the tables, or migrates them to this version. If the table of the features was dropped or
+/// emptied, forgets what it had, so that it is filled again.
 ///
 /// # Errors
 /// Returns an error if a newer geoclaim has migrated the tables, or if PostgreSQL or PostGIS cannot
 /// be used.
-pub(super) async fn prepare(client: &mut Client) -> Result<(), Fault> {
+pub(super) async fn prepare(
+    client: &mut Client,
+    tables: &LayerTables,
+    consumer: &str,
+) -> Result<(), Fault> {
     let transaction = client.transaction().await.map_err(fault_of)?;
     transaction
         .execute("SELECT pg_advisory_xact_lock($1)", &[&LOCK])
         .await
         .map_err(fault_of)?;
-    let version = version(&transaction)
+    create_schema(&transaction, tables).await?;
+    let mut version = version(&transaction, tables)
         .await
         .map_err(|error| cannot("read the schema version", &error))?;
     let known = MIGRATIONS.len();
-    let steps = usize::try_from(version).ok().and_then(|version| MIGRATIONS.get(version..)).ok_or_else(|| {
+    let mut steps = usize::try_from(version).ok().and_then(|version| MIGRATIONS.get(version..)).ok_or_else(|| {
         let what = format!("the schema has version {version}, and this geoclaim supports up to {known}; upgrade geoclaim");
         Fault::configuration(format!("cannot use the PostgreSQL tables: {what}"))
     })?;
+    match is_ours(&transaction, tables).await.map_err(fault_of)? {
+        Some(is_ours) if !is_ours || version == 0 => return Err(tables.taken()),
+        None if version > 0 => {
+            let forgotten = forget_layer(&transaction, tables).await;
+            version =
+                forgotten.map_err(|error| cannot("create the dropped table again", &error))?;
+            steps = MIGRATIONS;
+        }
+        _ => {}
+    }
     if version == 0 {
         has_postgis(&transaction).await?;
     }
     for step in steps {
         transaction
-            .batch_execute(step)
+            .batch_execute(&tables.sql(step))
             .await
             .map_err(|error| cannot("create the tables", &error))?;
     }
@@ -139,31 +158,128 @@ pub(super) async fn prepare(client: &mut Client) -> Result<(), Fault> {
         let set = "UPDATE geoclaim_schema SET version = $1, migrated_at = now()";
         let known = i32::try_from(known).unwrap_or(i32::MAX);
         transaction
-            .execute(set, &[&known])
+            .execute(&*tables.sql(set), &[&known])
             .await
             .map_err(|error| cannot("store the schema version", &error))?;
     }
+    let forgotten = forget_if_emptied(&transaction, tables, consumer).await;
+    forgotten.map_err(|error| unusable(tables, &error))?;
     transaction.commit().await.map_err(fault_of)
 }
 
-/// Returns the schema version. Creates the version row, with version 0, if it is missing.
-async fn version(transaction: &tokio_postgres::Transaction<'_>) -> Result<i32, Error> {
+/// Returns the error for tables on which a statement of the sink fails.
+pub(super) fn unusable(tables: &LayerTables, error: &Error) -> Fault {
+    let mut fault = cannot("use the tables", error);
+    if matches!(
+        error.code(),
+        Some(&SqlState::UNDEFINED_COLUMN | &SqlState::UNDEFINED_TABLE)
+    ) {
+        let name = tables.name();
+        fault.detail += &format!("; restore it, or drop the table {name} to have it filled again");
+    }
+    fault
+}
+
+async fn create_schema(transaction: &Transaction<'_>, tables: &LayerTables) -> Result<(), Fault> {
+    let Some(schema) = tables.schema() else {
+        return Ok(());
+    };
+    // IF NOT EXISTS would need the privilege to create a schema.
+    let find = "SELECT FROM pg_namespace WHERE nspname = $1::text";
+    if transaction
+        .query_opt(find, &[&schema])
+        .await
+        .map_err(fault_of)?
+        .is_some()
+    {
+        return Ok(());
+    }
+    let create = format!("CREATE SCHEMA {}", quoted(schema));
+    transaction.batch_execute(&create).await.map_err(|error| {
+        let mut fault = cannot(&format!("create the schema {schema}"), &error);
+        fault.detail += "; ask an administrator to create it, or name another one";
+        fault.about(Setting::Layer)
+    })
+}
+
+/// Returns whether the table of the features has the columns of a sink; `None` if it does not exist.
+async fn is_ours(
+    transaction: &Transaction<'_>,
+    tables: &LayerTables,
+) -> Result<Option<bool>, Error> {
+    const FIND: &str = "SELECT (SELECT count(*) = 3 FROM pg_attribute
+        WHERE attrelid = pg_class.oid AND attname IN ('consumer', 'feature_id', 'event_id'))
+      FROM pg_class JOIN pg_namespace ON pg_namespace.oid = relnamespace
+      WHERE nspname = coalesce($1::text, current_schema()) AND relname = $2::text";
+    let row = transaction
+        .query_opt(FIND, &[&tables.schema(), &tables.name()])
+        .await?;
+    row.map(|row| row.try_get(0)).transpose()
+}
+
+/// Drops the bookkeeping tables, and returns the schema version after that.
+async fn forget_layer(transaction: &Transaction<'_>, tables: &LayerTables) -> Result<i32, Error> {
+    // A table that this layer lacks must not be found in a later schema of the search path.
+    const OWN_SCHEMA: &str = "SELECT current_setting('search_path'), set_config('search_path', quote_ident(current_schema()), true)";
+    let path: String = transaction.query_one(OWN_SCHEMA, &[]).await?.try_get(0)?;
     transaction
-        .batch_execute(
+        .batch_execute(&tables.sql(&LayerTables::dropping_bookkeeping()))
+        .await?;
+    transaction
+        .execute("SELECT set_config('search_path', $1, true)", &[&path])
+        .await?;
+    version(transaction, tables).await
+}
+
+/// Deletes the bookkeeping of a consumer that should have rows, and has none.
+async fn forget_if_emptied(
+    transaction: &Transaction<'_>,
+    tables: &LayerTables,
+    consumer: &str,
+) -> Result<(), Error> {
+    const IS_EMPTIED: &str = "SELECT NOT EXISTS (SELECT FROM features WHERE consumer = $1)
+      AND EXISTS (SELECT FROM geoclaim_features WHERE consumer = $1 AND held)";
+    let row = transaction
+        .query_one(&*tables.sql(IS_EMPTIED), &[&consumer])
+        .await?;
+    if !row.try_get::<_, bool>(0)? {
+        return Ok(());
+    }
+    for kind in [
+        "ledger",
+        "features",
+        "notes",
+        "areas",
+        "bookmarks",
+        "copies",
+    ] {
+        let forget = format!("DELETE FROM geoclaim_{kind} WHERE consumer = $1");
+        transaction
+            .execute(&*tables.sql(&forget), &[&consumer])
+            .await?;
+    }
+    Ok(())
+}
+
+/// Returns the schema version. Creates the version row, with version 0, if it is missing.
+async fn version(transaction: &Transaction<'_>, tables: &LayerTables) -> Result<i32, Error> {
+    transaction
+        .batch_execute(&tables.sql(
             "CREATE TABLE IF NOT EXISTS geoclaim_schema (
                one boolean PRIMARY KEY DEFAULT true CHECK (one), version integer NOT NULL,
                migrated_at timestamptz NOT NULL DEFAULT now());
              INSERT INTO geoclaim_schema (version) VALUES (0) ON CONFLICT DO NOTHING",
-        )
+        ))
         .await?;
     transaction
-        .query_one("SELECT version FROM geoclaim_schema", &[])
+        .query_one(&*tables.sql("SELECT version FROM geoclaim_schema"), &[])
         .await?
         .try_get(0)
 }
 
-/// Creates the PostGIS extension if it is missing.
-async fn has_postgis(transaction: &tokio_postgres::Transaction<'_>) -> Result<(), Fault> {
+/// Creates the PostGIS extension if it is missing. It goes into the schema `public`, where all layers
+/// find it.
+async fn has_postgis(transaction: &Transaction<'_>) -> Result<(), Fault> {
     let hint = |error: Error| {
         let fault = cannot("create the extension postgis", &error);
         Fault::configuration(format!(
@@ -171,8 +287,11 @@ async fn has_postgis(transaction: &tokio_postgres::Transaction<'_>) -> Result<()
             fault.detail
         ))
     };
-    transaction
-        .batch_execute("CREATE EXTENSION IF NOT EXISTS postgis")
+    let public = transaction.query_opt("SELECT FROM pg_namespace WHERE nspname = 'public'", &[]);
+    let schema = public
         .await
-        .map_err(hint)
+        .map_err(fault_of)?
+        .map_or("", |_| "SCHEMA public");
+    let create = format!("CREATE EXTENSION IF NOT EXISTS postgis {schema}; {FIND_POSTGIS}");
+    transaction.batch_execute(&create).await.map_err(hint)
 }

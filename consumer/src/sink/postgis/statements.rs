@@ -1,14 +1,17 @@
 //! Statements that read and write a batch, and the connection on which they are prepared.
 
+use std::sync::Arc;
+
 use geoclaim_common::Fault;
 use tokio_postgres::{Client, Statement};
 
-use super::{columns, fence::Fence, upload};
+use super::{columns, fence::Fence, schema, upload};
 use crate::{
-    postgres::{cannot, fault_of},
+    postgres::{FIND_POSTGIS, fault_of},
     sink::{
         Change,
         attributes::{AttributeColumns, quoted},
+        tables::LayerTables,
     },
 };
 
@@ -21,10 +24,11 @@ pub(super) struct PreparedConnection {
 
 impl PreparedConnection {
     /// Prepares the statements. The tables must exist.
-    pub(super) async fn ready(client: Client) -> Result<Self, Fault> {
-        let unusable = |error| cannot("use the tables", &error);
-        let columns = columns::load(&client).await.map_err(unusable)?;
-        let prepared = PreparedStatements::on(&client, columns).await;
+    pub(super) async fn ready(client: Client, tables: &Arc<LayerTables>) -> Result<Self, Fault> {
+        let unusable = |error| schema::unusable(tables, &error);
+        client.batch_execute(FIND_POSTGIS).await.map_err(unusable)?;
+        let columns = columns::load(&client, tables).await.map_err(unusable)?;
+        let prepared = PreparedStatements::on(&client, tables, columns).await;
         Ok(Self {
             prepared: prepared.map_err(unusable)?,
             client,
@@ -33,9 +37,13 @@ impl PreparedConnection {
 
     /// Adds the columns that the properties of a batch need.
     pub(super) async fn fit(&mut self, batch: &[Change]) -> Result<(), Fault> {
-        let columns = columns::fit(&mut self.client, &self.prepared.columns, batch).await?;
+        let tables = &self.prepared.tables;
+        let columns = columns::fit(&mut self.client, tables, &self.prepared.columns, batch).await?;
         if !columns.is_same(&self.prepared.columns) {
-            let write = self.client.prepare(&write_into(&columns, false)).await;
+            let write = self
+                .client
+                .prepare(&tables.sql(&write_into(&columns, false)))
+                .await;
             self.prepared.write = write.map_err(fault_of)?;
         }
         self.prepared.columns = columns;
@@ -63,6 +71,7 @@ pub(super) struct PreparedStatements {
     pub(super) hold: Statement,
     pub(super) marks: Statement,
     pub(super) fence: Fence,
+    pub(super) tables: Arc<LayerTables>,
     /// Attribute columns that `write` fills.
     pub(super) columns: AttributeColumns,
 }
@@ -197,9 +206,10 @@ const OUTCOME: &str = "INSERT INTO geoclaim_ledger (consumer, event_id, feature_
 impl PreparedStatements {
     pub(super) async fn on(
         client: &Client,
+        tables: &Arc<LayerTables>,
         columns: AttributeColumns,
     ) -> Result<Self, tokio_postgres::Error> {
-        let prepare = |sql| client.prepare(sql);
+        let prepare = |sql| async move { client.prepare(&tables.sql(sql)).await };
         let write = write_into(&columns, false);
         Ok(Self {
             claim: prepare(CLAIM).await?,
@@ -214,7 +224,8 @@ impl PreparedStatements {
             recorded: prepare(RECORDED).await?,
             hold: prepare(HOLD).await?,
             marks: prepare(MARKS).await?,
-            fence: Fence::on(client).await?,
+            fence: Fence::on(client, tables).await?,
+            tables: Arc::clone(tables),
             columns,
         })
     }

@@ -115,7 +115,7 @@ pub(super) async fn apply(
     }
     let is_rejected = |effect: &Effect| matches!(effect, Effect::Rejected(_));
     if let Some(dataset) = dataset.filter(|_| effects.iter().any(is_rejected)) {
-        let doubted = fence::doubt(&transaction, consumer, dataset).await;
+        let doubted = fence::doubt(&transaction, &prepared.tables, consumer, dataset).await;
         doubted.map_err(fault_of)?;
     }
     transaction.commit().await.map_err(fault_of)?;
@@ -229,7 +229,7 @@ async fn write(
         true => None,
         false => Some(
             transaction
-                .prepare(&write_into(&prepared.columns, true))
+                .prepare(&prepared.tables.sql(&write_into(&prepared.columns, true)))
                 .await?,
         ),
     };

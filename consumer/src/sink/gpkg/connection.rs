@@ -1,0 +1,63 @@
+//! Connection to a GeoPackage that runs statements on the tables of one layer.
+
+use rusqlite::{
+    CachedStatement, Connection, Params, Result, Row, Transaction, TransactionBehavior,
+};
+
+use crate::sink::tables::LayerTables;
+
+/// Connection whose statements are [translated](LayerTables::sql) for a layer.
+#[derive(Clone, Copy)]
+pub(super) struct LayerConnection<'c> {
+    /// The connection without translation.
+    pub(super) file: &'c Connection,
+    pub(super) tables: &'c LayerTables,
+}
+
+impl<'c> LayerConnection<'c> {
+    /// Begins a transaction that writes. All statements of the connection are part of it.
+    pub(super) fn begin(self) -> Result<Transaction<'c>> {
+        Transaction::new_unchecked(self.file, TransactionBehavior::Immediate)
+    }
+
+    pub(super) fn prepare_cached(self, sql: &str) -> Result<CachedStatement<'c>> {
+        self.file.prepare_cached(&self.tables.sql(sql))
+    }
+
+    pub(super) fn execute(self, sql: &str, values: impl Params) -> Result<usize> {
+        self.file.execute(&self.tables.sql(sql), values)
+    }
+
+    pub(super) fn execute_batch(self, sql: &str) -> Result<()> {
+        self.file.execute_batch(&self.tables.sql(sql))
+    }
+
+    pub(super) fn query_row<T>(
+        self,
+        sql: &str,
+        values: impl Params,
+        read: impl FnOnce(&Row<'_>) -> Result<T>,
+    ) -> Result<T> {
+        self.file.query_row(&self.tables.sql(sql), values, read)
+    }
+
+    /// Returns whether the name that a table has in this layer is in use.
+    pub(super) fn has_table(self, table: &str) -> Result<bool> {
+        let has = "SELECT count(*) > 0 FROM sqlite_schema WHERE name = ?1 COLLATE NOCASE";
+        self.query_row(has, [self.tables.name_of(table)], |row| row.get(0))
+    }
+
+    pub(super) fn has_column(self, table: &str, column: &str) -> Result<bool> {
+        let has = "SELECT count(*) > 0 FROM pragma_table_xinfo(?1) WHERE name = ?2 COLLATE NOCASE";
+        self.query_row(has, [&self.tables.name_of(table), column], |row| row.get(0))
+    }
+}
+
+/// Returns the names of the layers of a file.
+pub(crate) fn layer_names(file: &Connection) -> Result<Vec<String>> {
+    if !file.table_exists(None, "gpkg_contents")? {
+        return Ok(Vec::new());
+    }
+    let mut names = file.prepare("SELECT table_name FROM gpkg_contents")?;
+    names.query_map([], |row| row.get(0))?.collect()
+}
