@@ -180,6 +180,13 @@ impl ConsumeJob {
         self
     }
 
+    /// Sets the layer of a GeoPackage, or the `[SCHEMA.]TABLE` of PostGIS. Each layer has its own ids,
+    /// columns and ledger. Other sinks refuse it. Default: `features`.
+    pub fn layer(mut self, layer: impl Into<String>) -> Self {
+        self.options.layer = Some(layer.into());
+        self
+    }
+
     /// Sets the options of a sink with clipped copies. Other sinks do not use them.
     #[cfg(feature = "objects")]
     pub fn copies(mut self, options: crate::sink::CopyOptions) -> Self {

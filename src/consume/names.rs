@@ -7,7 +7,7 @@ use std::path::Path;
 use geoclaim_common::Digest;
 
 use super::ConsumeJob;
-use crate::sink::SinkUrl;
+use crate::sink::{DEFAULT_LAYER, SinkUrl};
 
 /// Consumer group and name in the ledger, unless the caller names others.
 const GROUP: &str = "geoclaim";
@@ -16,9 +16,23 @@ impl ConsumeJob {
     /// Returns the consumer group.
     pub(super) fn group_name(&self) -> String {
         let is_local = self.connection.place().is_local();
-        let own = || is_local.then(|| self.group_of_sink()).flatten();
+        let own = || is_local.then(|| self.group_of_layer()).flatten();
         let group = self.group.clone().or_else(own);
         group.unwrap_or_else(|| GROUP.to_owned())
+    }
+
+    /// Returns the group of the sink, with digits for a layer other than the default.
+    fn group_of_layer(&self) -> Option<String> {
+        let group = self.group_of_sink()?;
+        let layer = self.options.layer.as_deref().unwrap_or(DEFAULT_LAYER);
+        let layer = match self.url {
+            Some(SinkUrl::GeoPackage(_)) => layer.to_lowercase(),
+            _ => layer.to_owned(),
+        };
+        Some(match &*layer {
+            DEFAULT_LAYER => group,
+            _ => format!("{group}-{}", eight_digits(&layer)),
+        })
     }
 
     /// Returns a group for the sink and its consumer alone, so that they get all events.
@@ -71,4 +85,21 @@ fn short_digest(path: &Path) -> String {
 
 fn eight_digits(text: &str) -> String {
     Digest::of(text.as_bytes()).to_string()[..8].to_owned()
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::Connection;
+
+    #[test]
+    fn each_local_layer_has_its_own_group_and_the_default_keeps_its_name() {
+        for (sink, ignores_case) in [("a.gpkg", true), ("postgres://host/a", false)] {
+            let job = || Connection::local("data").consume(sink);
+            let group = |layer| job().layer(layer).group_name();
+            assert_eq!(Some(group("features")), job().group_of_sink());
+            assert_ne!(group("roads"), group("features"));
+            assert_ne!(group("roads"), group("parcels"));
+            assert_eq!(group("roads") == group("Roads"), ignores_case);
+        }
+    }
 }

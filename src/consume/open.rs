@@ -117,6 +117,12 @@ impl ConsumeJob {
             let detail = "cannot write dead letters to the topic of the envelopes; name another topic for them";
             return cannot(detail, Setting::DeadLetterTopic);
         }
+        let has_layers = self.url.as_ref().is_some_and(SinkUrl::keeps_state);
+        if self.options.layer.is_some() && !has_layers {
+            self.url.as_ref().map_or(Ok(()), SinkUrl::check)?;
+            let detail = "cannot choose a layer: this sink has none; use gpkg:FILE or postgres://…";
+            return cannot(detail, Setting::Layer);
+        }
         let Some(url) = &self.url else {
             return Ok(());
         };

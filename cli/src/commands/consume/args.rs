@@ -42,6 +42,10 @@ pub(crate) struct ConsumeArgs {
         default_value = "gpkg:geoclaim.gpkg"
     )]
     pub(super) sink: SinkUrl,
+    /// Layer of a GeoPackage, or TABLE or SCHEMA.TABLE of PostGIS. Each has its own ids and columns
+    /// [default: features]
+    #[arg(long, value_name = "NAME", env = "GEOCLAIM_LAYER")]
+    pub(super) layer: Option<String>,
     #[command(flatten)]
     pub(super) dead_letters: DeadLetterArgs,
     /// Stop at the end of the topic. By default, the consumer waits for more events

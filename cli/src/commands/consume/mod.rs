@@ -41,7 +41,11 @@ pub(crate) async fn run(args: ConsumeArgs) -> Result<ExitCode, Failure> {
         never = status::print_regularly(args.status, &job_status) => match never {},
     };
     let compared = match failure {
-        None => args.replay.compared(&args.sink, &job_status).await?,
+        None => {
+            args.replay
+                .compared(&args.sink, args.layer.as_deref(), &job_status)
+                .await?
+        }
         Some(_) => None,
     };
     if consumed.interrupted {
@@ -94,6 +98,7 @@ fn job(args: &ConsumeArgs, connection: &Connection) -> Result<ConsumeJob, Failur
         )
         .when(args.clip, ConsumeJob::clip)
         .on_left(args.on_left)
+        .given(args.layer.as_ref(), ConsumeJob::layer)
         .copies(args.objects.options())
         .settings(args.settings()?)
         .given(args.cache.open()?, ConsumeJob::cache))

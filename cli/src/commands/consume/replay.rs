@@ -7,7 +7,7 @@ use geoclaim::{
     ConsumeStatus,
     common::{Timestamp, stream::ReplayFrom},
     consumer::compare::{Comparison, compare},
-    sink::SinkUrl,
+    sink::{DEFAULT_LAYER, SinkUrl},
 };
 
 use crate::{args::time, failure::Failure, output};
@@ -83,21 +83,23 @@ impl ReplayArgs {
         Ok(())
     }
 
-    /// Compares the features of the sink with those of the other one.
+    /// Compares the features of the sink with those in the same layer of the other one.
     pub(super) async fn compared(
         &self,
         sink: &SinkUrl,
+        layer: Option<&str>,
         job: &ConsumeStatus,
     ) -> Result<Option<Comparison>, Failure> {
         let Some(other) = &self.compare else {
             return Ok(None);
         };
-        let new = sink.features(job.name()).await?;
+        let layer = layer.unwrap_or(DEFAULT_LAYER);
+        let new = sink.features_in(layer, job.name()).await?;
         let consumer = self
             .compare_consumer
             .as_deref()
             .unwrap_or(job.default_name());
-        let old = other.features(consumer).await?;
+        let old = other.features_in(layer, consumer).await?;
         Ok(Some(compare(new.as_ref(), old.as_ref()).await?))
     }
 }

@@ -3,7 +3,7 @@
 use geoclaim::{
     ConsumeReport, Consumed, Notice,
     consumer::compare::Comparison,
-    sink::{OnLeft, SinkUrl, gpkg::LAYER},
+    sink::{DEFAULT_LAYER, OnLeft, SinkUrl},
 };
 use serde::Serialize;
 
@@ -69,9 +69,10 @@ pub(super) fn print(args: &ConsumeArgs, consumed: &Consumed, letters: &str) {
             _ => with_options(&notice.to_string()),
         });
     }
+    let layer = args.layer.as_deref().unwrap_or(DEFAULT_LAYER);
     let place = match &args.sink {
-        SinkUrl::GeoPackage(file) => format!("{file}, layer {LAYER}"),
-        SinkUrl::Postgis(_) => "the PostGIS table features".to_owned(),
+        SinkUrl::GeoPackage(file) => format!("{file}, layer {layer}"),
+        SinkUrl::Postgis(_) => format!("the PostGIS table {layer}"),
         SinkUrl::Objects(url) => url.clone(),
         SinkUrl::Topic(topic) => format!("the topic {topic}"),
         _ => return,

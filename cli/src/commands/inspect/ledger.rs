@@ -33,12 +33,13 @@ impl From<LedgerEntry> for RecordedEvent {
     }
 }
 
-/// Reads the entries of all consumers that use the sink.
+/// Reads the entries of all consumers that use a layer of the sink.
 pub(super) async fn read(
     sink: &SinkUrl,
+    layer: &str,
     sought: &LedgerKey,
 ) -> Result<Vec<RecordedEvent>, Failure> {
-    let found: Result<_, Fault> = sink.ledger().await?.find(sought).await;
+    let found: Result<_, Fault> = sink.ledger_of(layer).await?.find(sought).await;
     Ok(found?.into_iter().map(RecordedEvent::from).collect())
 }
 

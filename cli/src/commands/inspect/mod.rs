@@ -8,7 +8,7 @@ use clap::Args;
 use geoclaim::{
     common::{ClaimCheck, Envelope, Fault, envelope::Content, store::Bucket, stream::StoredRecord},
     consumer::{dead_letter::HEADER_PREFIX, ledger::LedgerKey, resolve::Resolver},
-    sink::SinkUrl,
+    sink::{DEFAULT_LAYER, SinkUrl},
 };
 use serde::Serialize;
 use tokio::sync::mpsc;
@@ -41,6 +41,9 @@ pub(crate) struct InspectArgs {
     /// postgres://…
     #[arg(long)]
     sink: Option<SinkUrl>,
+    /// Layer or table of --sink whose ledger is printed
+    #[arg(long, value_name = "NAME", env = "GEOCLAIM_LAYER", default_value = DEFAULT_LAYER)]
+    layer: String,
     /// Maximum number of envelopes
     #[arg(short = 'n', long, value_name = "N")]
     limit: Option<u64>,
@@ -98,7 +101,7 @@ pub(crate) async fn run(args: InspectArgs) -> Result<ExitCode, Failure> {
     }
     if let Some(sought) = args.sought() {
         if let Some(sink) = &args.sink {
-            report.ledger = Some(ledger::read(sink, &sought).await?);
+            report.ledger = Some(ledger::read(sink, &args.layer, &sought).await?);
         }
         if !args.report.is_json() {
             let is_complete = args.limit.is_none();
