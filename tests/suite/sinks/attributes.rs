@@ -64,7 +64,7 @@ impl LocalRun {
     }
 }
 
-fn has_gdal() -> bool {
+pub(super) fn has_gdal() -> bool {
     let found = Command::new("ogrinfo").arg("--version").output();
     let found = found
         .map(drop)

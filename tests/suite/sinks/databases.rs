@@ -70,6 +70,15 @@ impl SinkDatabase {
         })
     }
 
+    /// Opens a layer for the consumer `c`.
+    pub async fn layer(&self, layer: &str) -> Result<Arc<dyn Sink>, Fault> {
+        let url = self.url();
+        Ok(match self {
+            Self::GeoPackage(_) => Arc::new(GeoPackageSink::open_layer(url, layer, "c")?),
+            Self::Postgis(..) => Arc::new(PostgisSink::open_layer(&url, layer, "c").await?),
+        })
+    }
+
     /// Runs one statement, and returns its rows as `psql` prints them.
     pub fn query(&self, sql: &str) -> String {
         if let Self::Postgis(cluster, name) = self {

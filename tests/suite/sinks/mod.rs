@@ -5,6 +5,7 @@ mod clipped_copies;
 mod clipped_rows;
 mod contracts;
 mod databases;
+mod layers;
 mod leases;
 mod replica_rows;
 mod replica_status;

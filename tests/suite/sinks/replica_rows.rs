@@ -317,3 +317,27 @@ async fn rows_of_the_releases_are_equal(database: SinkDatabase) {
         assert_eq!(differences(&sink, &batch).await, [None; 3], "{release}");
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn postgis_compares_and_forgets_as_a_user_who_cannot_change_the_tables() {
+    let Some(database) = SinkDatabase::postgis() else {
+        return;
+    };
+    let owner = database.sink("c").await;
+    let day = std::time::Duration::from_secs(86_400);
+    apply(&owner, &[change("f", "e", None, 1)]).await;
+    owner.forget(day, 1).await.unwrap();
+    let role = format!("writer_{}", database.query("SELECT current_database()"));
+    database.query(&format!(
+        "CREATE ROLE {role}; GRANT CREATE ON SCHEMA public TO {role}; GRANT ALL ON ALL TABLES IN SCHEMA public TO {role}"
+    ));
+    let url = database.url();
+    let separator = if url.contains('?') { '&' } else { '?' };
+    let url = format!("{url}{separator}options=-crole%3D{role}");
+    let open = async || geoclaim::sink::open(&url, "c").await.unwrap();
+    let batch = [with_body("g", "e", None, r#"{"new":1}"#, POINT)];
+    assert_eq!(apply(&open().await, &batch).await, [Effect::Applied]);
+    assert_eq!(differences(&open().await, &batch).await, [None]);
+    assert_eq!(differences(&owner, &batch).await, [Some(Different)]);
+    assert_eq!(open().await.forget(day, 1).await.unwrap(), 0);
+}
