@@ -6,9 +6,10 @@
 // Each sink uses another part.
 #![cfg_attr(not(all(feature = "gpkg", feature = "postgis")), allow(dead_code))]
 
-use std::borrow::Cow;
+use std::{borrow::Cow, collections::BTreeMap, sync::Arc};
 
 use geoclaim_common::{Digest, Fault, Setting};
+use parking_lot::Mutex;
 
 use super::{DEFAULT_LAYER, attributes::quoted};
 
@@ -34,6 +35,8 @@ const MAX_NAME_BYTES: usize = 63;
 /// Maximum length of the layer's part in the name of a bookkeeping table or index, in bytes.
 const MAX_PART_BYTES: usize = MAX_NAME_BYTES - "geoclaim__features_entered".len();
 
+type Translations = BTreeMap<(usize, usize), Arc<str>>;
+
 /// Names of the tables of one layer.
 #[derive(Clone, Debug)]
 pub(crate) struct LayerTables {
@@ -43,6 +46,8 @@ pub(crate) struct LayerTables {
     prefix: String,
     /// Text that stands for the table in the catalog of the database.
     catalog_name: String,
+    /// Translations of constant statements, by the address and length of their text.
+    translations: Arc<Mutex<Translations>>,
 }
 
 impl LayerTables {
@@ -62,6 +67,7 @@ impl LayerTables {
             name: name.to_owned(),
             prefix: prefix_of(&lower),
             catalog_name: name.to_owned(),
+            translations: Arc::default(),
         })
     }
 
@@ -88,6 +94,7 @@ impl LayerTables {
             name: name.to_owned(),
             prefix: prefix_of(name),
             catalog_name: qualified(schema, name),
+            translations: Arc::default(),
         })
     }
 
@@ -125,6 +132,13 @@ impl LayerTables {
             &layer,
             "a table with this name exists, and geoclaim has not created it; choose another name, or rename the table",
         )
+    }
+
+    /// Translates a statement like [`Self::sql`], but only at the first call.
+    pub(super) fn constant_sql(&self, statement: &'static str) -> Arc<str> {
+        let mut translations = self.translations.lock();
+        let known = translations.entry((statement.as_ptr().addr(), statement.len()));
+        Arc::clone(known.or_insert_with(|| self.sql(statement).into()))
     }
 
     /// Translates a statement for the default layer. Replaces the names of its tables if they have no

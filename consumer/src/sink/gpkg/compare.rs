@@ -41,14 +41,16 @@ fn is_same(
     }
     let values = row.fixed().into_iter();
     let values = values.chain(table::values(columns, &attributes));
-    let mut statement = connection.prepare_cached(&statement(columns))?;
+    let mut statement = connection
+        .file
+        .prepare_cached(&statement(connection, columns))?;
     with_geometry(row.geometry(), || {
         statement.query_row(params_from_iter(values), |row| row.get(0))
     })
 }
 
 /// Returns the query whether a row has the given values. They are numbered as for a write.
-fn statement(columns: &AttributeColumns) -> String {
+fn statement(connection: LayerConnection<'_>, columns: &AttributeColumns) -> String {
     let fixed = FIXED.iter().zip(1..).map(|(name, at)| match *name {
         // A row keeps the highest version when a state has none.
         "version" => format!("version IS coalesce(?{at}, version)"),
@@ -63,8 +65,9 @@ fn statement(columns: &AttributeColumns) -> String {
     let attributes = numbered.map(|((_, column), at)| format!("{} IS ?{at}", quoted(&column.name)));
     // A chain of AND would exceed SQLite's depth of an expression.
     let tests: Vec<String> = fixed.chain(attributes).collect();
+    let table = connection.tables.constant_sql("features");
     format!(
-        "SELECT 0 NOT IN (geom IS {GEOMETRY}(), {}) FROM features WHERE feature_id = ?1",
+        "SELECT 0 NOT IN (geom IS {GEOMETRY}(), {}) FROM {table} WHERE feature_id = ?1",
         tests.join(", ")
     )
 }

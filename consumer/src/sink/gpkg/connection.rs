@@ -20,8 +20,8 @@ impl<'c> LayerConnection<'c> {
         Transaction::new_unchecked(self.file, TransactionBehavior::Immediate)
     }
 
-    pub(super) fn prepare_cached(self, sql: &str) -> Result<CachedStatement<'c>> {
-        self.file.prepare_cached(&self.tables.sql(sql))
+    pub(super) fn prepare_cached(self, sql: &'static str) -> Result<CachedStatement<'c>> {
+        self.file.prepare_cached(&self.tables.constant_sql(sql))
     }
 
     pub(super) fn execute(self, sql: &str, values: impl Params) -> Result<usize> {

@@ -53,7 +53,7 @@ impl<'t> FeatureTable<'t> {
         let columns = load(transaction)?.refusing_as(before);
         Ok(Self {
             layer: LayerType::load(transaction)?,
-            statements: statements(&columns),
+            statements: statements(transaction, &columns),
             columns,
             transaction,
         })
@@ -83,7 +83,7 @@ impl<'t> FeatureTable<'t> {
         self.layer.fit(self.transaction, geometry.as_deref())?;
         let attributes = attributes(properties);
         if fit(self.transaction, &mut self.columns, &attributes)? {
-            self.statements = statements(&self.columns);
+            self.statements = statements(self.transaction, &self.columns);
         }
         let is_there = self
             .transaction
@@ -93,7 +93,7 @@ impl<'t> FeatureTable<'t> {
         let values = fixed.into_iter().chain(values);
         let [insert, update] = &self.statements;
         let statement = if is_there { update } else { insert };
-        let mut statement = self.transaction.prepare_cached(statement)?;
+        let mut statement = self.transaction.file.prepare_cached(statement)?;
         with_geometry(geometry, || statement.execute(params_from_iter(values)))?;
         Ok(is_there)
     }
@@ -102,7 +102,7 @@ impl<'t> FeatureTable<'t> {
 /// Returns the statements that insert and update a row. `INSERT … ON CONFLICT DO UPDATE` would fail
 /// in the triggers of a spatial index that GDAL before version 3.7 has created. The geometry comes
 /// from a function, which does not copy it.
-fn statements(columns: &AttributeColumns) -> [String; 2] {
+fn statements(connection: LayerConnection<'_>, columns: &AttributeColumns) -> [String; 2] {
     let attributes = columns.iter().map(|(_, column)| quoted(&column.name));
     let names: Vec<String> = FIXED
         .map(str::to_owned)
@@ -124,6 +124,7 @@ fn statements(columns: &AttributeColumns) -> [String; 2] {
             numbered(|name, at| format!("{name} = ?{at}"))
         ),
     ]
+    .map(|statement| connection.tables.sql(&statement).into_owned())
 }
 
 /// Reads the columns, without those that another program has renamed or deleted.
@@ -308,10 +309,12 @@ fn fill(transaction: LayerConnection<'_>) -> Result<()> {
         return Ok(());
     }
     let update = format!("UPDATE features SET {} WHERE fid = ?", names.join(", "));
+    let update = transaction.tables.sql(&update);
     each_feature(transaction, |fid, properties| {
         let attributes = attributes(properties);
         let values = values(&columns, &attributes).chain([Value::Integer(fid)]);
         transaction
+            .file
             .prepare_cached(&update)?
             .execute(params_from_iter(values))
             .map(drop)
