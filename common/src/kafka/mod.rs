@@ -34,6 +34,7 @@ mod tail;
 mod topic;
 mod topics;
 mod transactions;
+mod trim;
 mod unreadable;
 mod writer;
 
@@ -55,5 +56,6 @@ pub use topics::{
     Cleanup, NewTopic, TimestampType, TopicFacts, ensure_topic, facts_of_existing, topic_facts,
 };
 pub use transactions::{DeliveredPosition, InputTopic, TransactionRecord, TransactionalWriter};
+pub use trim::{delete_records, offsets_before};
 pub use unreadable::UnreadableRecords;
 pub use writer::KafkaWriter;

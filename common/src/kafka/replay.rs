@@ -91,6 +91,8 @@ pub(super) fn at_time(
         list.add_partition_offset(topic, *partition, Offset::Offset(time.as_millis()))?;
     }
     let found = client.offsets_for_times(list, REQUEST_TIMEOUT)?;
+    // A partition with an error has no offset either.
+    found.elements().iter().try_for_each(|of| of.error())?;
     let begin = |(partition, (_, end)): (&i32, &(i64, i64))| {
         let offset = match found
             .find_partition(topic, *partition)

@@ -258,7 +258,7 @@ fn create_topic(settings: &KafkaSettings, name: &str, topic: &NewTopic) -> Resul
     }
 }
 
-fn admin(settings: &KafkaSettings) -> Result<AdminClient<DefaultClientContext>, Fault> {
+pub(super) fn admin(settings: &KafkaSettings) -> Result<AdminClient<DefaultClientContext>, Fault> {
     settings
         .finish(settings.client())
         .create()

@@ -3,7 +3,7 @@
 use std::{fs, ops::ControlFlow, sync::OnceLock};
 
 use geoclaim_common::{
-    kafka::{KafkaSettings, KafkaWriter, read_topic},
+    kafka::{KafkaSettings, KafkaWriter, delete_records, read_topic, topic_extent},
     stream::{EnvelopeWriter as _, OutgoingRecord},
 };
 use geoclaim_tests::{
@@ -281,6 +281,8 @@ fn the_documented_permissions_are_enough() {
     let allow = |kind: &str, name: &str, operations: &[&str]| {
         kafka.allow_only(kind, name, operations).unwrap();
     };
+    // Readers without a group name this one. They must not need a right for it.
+    allow("GROUP", "geoclaim-reader", &["DESCRIBE_CONFIGS"]);
     // As in the table of docs/connections.md.
     allow(
         "TOPIC",
@@ -297,4 +299,13 @@ fn the_documented_permissions_are_enough() {
     allow("GROUP", "geoclaim", &["READ"]);
     allow("TOPIC", "permitted.dead-letters", &["DESCRIBE", "WRITE"]);
     run(&["consume", "-e", "--aoi=0,0,2,2", "--sink", "x.gpkg"]);
+    run(&["inspect"]);
+
+    let pairs = properties.iter().filter_map(|line| line.split_once('='));
+    let mut settings = KafkaSettings::new(&*kafka.sasl);
+    settings.properties = pairs.collect();
+    let extent = topic_extent(&settings, "permitted.source").unwrap();
+    assert!(extent.topic_id.is_some());
+    let denied = delete_records(&settings, "permitted", &[(0, 1)].into()).unwrap_err();
+    assert!(denied.detail.contains("grant Delete"), "{denied}");
 }

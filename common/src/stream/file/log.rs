@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use rusqlite::OptionalExtension as _;
+use rusqlite::{Connection, OptionalExtension as _};
 
 use super::{
     FileTopic,
@@ -12,7 +12,7 @@ use crate::{Fault, Timestamp, sqlite::fault_of, stream::StoredRecord};
 
 /// Maximum size of the remaining records for which the file is rewritten after trimming, in bytes.
 /// Writers must wait meanwhile. A larger file keeps its size, and reuses the free space.
-const REWRITE_BYTES: i64 = 64 << 20;
+const REWRITE_BYTES: u64 = 64 << 20;
 
 impl FileTopic {
     /// Returns the id of the topic, its first offset, and the offset after its last record.
@@ -73,6 +73,14 @@ impl FileTopic {
         Ok(time.map(Timestamp::from_millis))
     }
 
+    /// Returns the size of the file without its free space, in bytes.
+    ///
+    /// # Errors
+    /// Returns an error if the file cannot be read.
+    pub fn used_bytes(&self) -> Result<u64, Fault> {
+        self.with(|connection| Ok(used_and_free(connection)?.0))
+    }
+
     /// Deletes the records before an offset, and returns their number. Always keeps the last record,
     /// because the next offset follows from it.
     ///
@@ -83,15 +91,20 @@ impl FileTopic {
             let delete = "DELETE FROM geoclaim_records
                 WHERE record_offset < min(?1, (SELECT max(record_offset) FROM geoclaim_records))";
             let deleted = connection.execute(delete, [before])?;
-            let number =
-                |name| connection.pragma_query_value(None, name, |row| row.get::<_, i64>(0));
-            let free = number("freelist_count")?;
-            let used = number("page_count")? - free;
-            if deleted > 0 && free > used && used * number("page_size")? <= REWRITE_BYTES {
+            let (used, free) = used_and_free(connection)?;
+            if deleted > 0 && free > used && used <= REWRITE_BYTES {
                 // A busy file or a full disk leaves the free space in the file, which is harmless.
                 let _ = connection.execute_batch("VACUUM");
             }
             Ok(deleted as u64)
         })
     }
+}
+
+/// Returns the used and the free bytes of a file.
+fn used_and_free(connection: &Connection) -> rusqlite::Result<(u64, u64)> {
+    let number = |name| connection.pragma_query_value(None, name, |row| row.get::<_, i64>(0));
+    let (page, free) = (number("page_size")?, number("freelist_count")?);
+    let used = number("page_count")? - free;
+    Ok(((used * page).unsigned_abs(), (free * page).unsigned_abs()))
 }

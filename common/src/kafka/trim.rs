@@ -1,0 +1,72 @@
+//! Deletes the oldest records of a topic.
+
+use std::collections::BTreeMap;
+
+use rdkafka::{
+    Offset, TopicPartitionList, admin::AdminOptions, consumer::BaseConsumer, error::KafkaError,
+    types::RDKafkaErrorCode as Code,
+};
+
+use super::{KafkaSettings, contact::REQUEST_TIMEOUT, replay::at_time, topics::admin};
+use crate::{Fault, Timestamp};
+
+/// Lowers the offset of each partition to that of its first record with this timestamp or a later
+/// one. Blocks.
+///
+/// # Errors
+/// Returns an error if no broker answers.
+pub fn offsets_before(
+    settings: &KafkaSettings,
+    topic: &str,
+    offsets: &BTreeMap<i32, i64>,
+    time: Timestamp,
+) -> Result<BTreeMap<i32, i64>, Fault> {
+    if offsets.is_empty() {
+        return Ok(BTreeMap::new());
+    }
+    let client: BaseConsumer = settings.finish(settings.client()).create()?;
+    let bounds = offsets.iter().map(|(id, offset)| (*id, (0, *offset)));
+    // Negative timestamps have other meanings.
+    let time = time.max(Timestamp::from_millis(0));
+    let mut found = at_time(&client, topic, time, &bounds.collect())?;
+    for (partition, offset) in &mut found {
+        *offset = offsets[partition].min(*offset);
+    }
+    Ok(found)
+}
+
+/// Deletes the records before these offsets. Needs the right `Delete`. Blocks.
+///
+/// # Errors
+/// Returns an error if the broker refuses or does not answer.
+pub fn delete_records(
+    settings: &KafkaSettings,
+    topic: &str,
+    before: &BTreeMap<i32, i64>,
+) -> Result<(), Fault> {
+    if before.is_empty() {
+        return Ok(());
+    }
+    let delete = |admin: rdkafka::admin::AdminClient<_>| {
+        let mut list = TopicPartitionList::new();
+        for (partition, offset) in before {
+            list.add_partition_offset(topic, *partition, Offset::Offset(*offset))?;
+        }
+        let options = AdminOptions::new()
+            .operation_timeout(Some(REQUEST_TIMEOUT))
+            .request_timeout(Some(REQUEST_TIMEOUT));
+        let answer = futures_executor::block_on(admin.delete_records(&list, &options))?;
+        let partitions = answer.elements();
+        partitions.iter().try_for_each(|found| found.error())
+    };
+    delete(admin(settings)?).map_err(|error: KafkaError| {
+        let is_denied = error.rdkafka_error_code() == Some(Code::TopicAuthorizationFailed);
+        let fault = Fault::from(error);
+        let why = match is_denied {
+            true => "the user has no right to; grant Delete for this topic",
+            false => &fault.detail,
+        };
+        let detail = format!("cannot delete old records of topic {topic}: {why}");
+        Fault::new(fault.kind, detail)
+    })
+}
