@@ -1,5 +1,5 @@
-# Redpanda with its web console, an S3 store, PostGIS, a publisher, two regional consumers, Prometheus
-# and Grafana, to try geoclaim locally. Not for production: there is one node of each, without TLS.
+# Redpanda with its web console, an S3 store, PostGIS, a publisher, two regional consumers, a daily sweep,
+# Prometheus and Grafana, to try geoclaim locally. Not for production: there is one node of each, without TLS.
 #
 #   docker compose up --build    # http://localhost:8080 shows the topic, http://localhost:3000 the dashboard
 #
@@ -15,9 +15,7 @@ x-credentials: &credentials
   AWS_SECRET_ACCESS_KEY: "${GEOCLAIM_S3_SECRET_KEY:-local-only}"
 
 x-ready: &ready
-  init:
-    condition: service_completed_successfully
-  init-bucket:
+  snapshot:
     condition: service_completed_successfully
 
 x-geoclaim: &geoclaim
@@ -140,6 +138,7 @@ services:
         ensure "$$DEAD_LETTER_TOPIC" "$$DEAD_LETTER_RETENTION_MS"
 
   # Creates the bucket. Uses the image of the store, because that of the broker has no S3 client.
+  # The bucket must not get a lifecycle rule: a snapshot needs a body for as long as its feature exists.
   init-bucket:
     image: "chrislusf/seaweedfs:${SEAWEEDFS_TAG:?missing in .env}"
     depends_on:
@@ -165,9 +164,26 @@ services:
         echo "cannot create bucket $$BUCKET" >&2
         exit 1
 
+  # With its first snapshot, the topic keeps a state. Publishers and the sweep write the later ones.
+  snapshot:
+    <<: *geoclaim
+    command: ["snapshot"]
+    depends_on:
+      init:
+        condition: service_completed_successfully
+      init-bucket:
+        condition: service_completed_successfully
+
+  # Deletes old records, replaced snapshots and unused bodies, at its start and then daily.
+  sweep:
+    <<: *geoclaim
+    entrypoint: ["tini", "-g", "--", "/bin/sh", "-c"]
+    command: ["while :; do geoclaim sweep --delete; sleep 1d; done"]
+    restart: unless-stopped
+
   producer:
     <<: *geoclaim
-    # With the same name each time, an unchanged file publishes no new events.
+    # With a name for the run, the publisher sends only what differs from the state.
     command: ["publish", "/data/features.geojson", "--run", "sample"]
     volumes:
       - ./cli/sample:/data:ro

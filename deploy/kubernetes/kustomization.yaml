@@ -1,6 +1,11 @@
-# Two regional consumers and the nightly sweep: kubectl apply -k deploy/kubernetes
+# Two regional consumers, the first snapshot and the nightly sweep: kubectl apply -k deploy/kubernetes
 #
-# Before that, create the secret "geoclaim" with the credentials:
+# Before that, create the topic without a retention, and the bucket without a lifecycle rule. The sweep deletes what is old:
+#
+#   kafka-topics.sh --bootstrap-server kafka.kafka.svc:9092 --create --topic features --partitions 12 \
+#     --config retention.ms=-1 --config retention.bytes=-1
+#
+# Also create the secret "geoclaim" with the credentials:
 #
 #   kubectl create namespace geoclaim
 #   kubectl -n geoclaim create secret generic geoclaim \
@@ -13,6 +18,7 @@ resources:
   - namespace.yaml
   - consumer-europe.yaml
   - consumer-americas.yaml
+  - snapshot.yaml
   - sweep.yaml
 configMapGenerator:
   - name: geoclaim

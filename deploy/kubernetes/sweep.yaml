@@ -1,4 +1,5 @@
-# Deletes bodies that no envelope needs any more, each night. See docs/retention.md.
+# Each night, writes a snapshot if one is due, and deletes the records, snapshots and bodies that nothing needs any more. See
+# docs/retention.md.
 
 apiVersion: batch/v1
 kind: CronJob
@@ -33,10 +34,10 @@ spec:
                 capabilities: { drop: [ALL] }
               volumeMounts:
                 - { name: settings, mountPath: /etc/geoclaim }
-                # The sweep sorts its lists in temporary files.
+                # The sweep sorts its lists and the features of a snapshot in temporary files.
                 - { name: temporary, mountPath: /var/tmp }
           volumes:
             - name: settings
               configMap: { name: geoclaim }
             - name: temporary
-              emptyDir: { sizeLimit: 2Gi }
+              emptyDir: { sizeLimit: 10Gi }

@@ -39,6 +39,15 @@ groups:
           summary: "Kafka deleted records before consumer {{ $labels.instance }} read them"
           runbook_url: docs/operations.md#geoclaimrecordsexpired
 
+      - alert: GeoclaimCopyIncomplete
+        # A consumer repairs most gaps by itself, with a load of the state.
+        expr: geoclaim_copy_incomplete == 1
+        for: 15m
+        labels: { severity: critical }
+        annotations:
+          summary: "The copy of consumer {{ $labels.instance }} may differ from the published state"
+          runbook_url: docs/operations.md#geoclaimcopyincomplete
+
       - alert: GeoclaimDeadLetters
         expr: increase(geoclaim_consumer_events_total{outcome="dead_lettered"}[15m]) > 0
         labels: { severity: warning }

@@ -17,6 +17,7 @@ tests:
       - { series: 'geoclaim_retries_total{job="geoclaim",instance="a",operation="fetch",reason="unavailable"}', values: "4x30" }
       - { series: 'geoclaim_consumer_rebalances_total{job="geoclaim",instance="a",change="assigned"}', values: "1x30" }
       - { series: 'geoclaim_consumer_expired_total{job="geoclaim",instance="a"}', values: "0x30" }
+      - { series: 'geoclaim_copy_incomplete{job="geoclaim",instance="a"}', values: "0x20 1x10" }
     promql_expr_test:
       - { expr: 'count(ALERTS{alertstate="firing"}) or vector(0)', eval_time: 25m, exp_samples: [{ value: 0 }] }
 
@@ -32,6 +33,7 @@ tests:
       - { series: 'geoclaim_retries_total{job="geoclaim",instance="b",operation="fetch",reason="unavailable"}', values: "0+10x30" }
       - { series: 'geoclaim_consumer_rebalances_total{job="geoclaim",instance="b",change="assigned"}', values: "0+1x30" }
       - { series: 'geoclaim_consumer_expired_total{job="geoclaim",instance="b"}', values: "0x20 1x10" }
+      - { series: 'geoclaim_copy_incomplete{job="geoclaim",instance="b"}', values: "1x30" }
     promql_expr_test:
       - expr: 'count by (alertname, instance) (ALERTS{alertstate="firing"})'
         eval_time: 25m
@@ -40,6 +42,7 @@ tests:
           - { labels: '{alertname="GeoclaimStuck",instance="a"}', value: 1 }
           - { labels: '{alertname="GeoclaimLate",instance="b"}', value: 1 }
           - { labels: '{alertname="GeoclaimRecordsExpired",instance="b"}', value: 1 }
+          - { labels: '{alertname="GeoclaimCopyIncomplete",instance="b"}', value: 1 }
           - { labels: '{alertname="GeoclaimDeadLetters",instance="b"}', value: 1 }
           - { labels: '{alertname="GeoclaimRejected",instance="b"}', value: 1 }
           - { labels: '{alertname="GeoclaimRetrying",instance="b"}', value: 1 }
