@@ -75,7 +75,7 @@ mod connection;
 mod consume;
 #[cfg(any(feature = "kafka", feature = "gpkg"))]
 mod copy;
-#[cfg(feature = "kafka")]
+#[cfg(any(feature = "kafka", feature = "gpkg"))]
 mod maintenance;
 #[cfg(any(feature = "kafka", feature = "gpkg"))]
 mod publish;
@@ -94,7 +94,11 @@ pub use {
     state::{SnapshotJob, SnapshotReport, StateProgress},
 };
 #[cfg(feature = "kafka")]
-pub use {geoclaim_common::kafka, maintenance::Referrers, publish::SourceTopic};
+pub use {
+    geoclaim_common::kafka,
+    maintenance::{OpenAudit, OpenSweep, Referrers, SweepStatus, Swept},
+    publish::SourceTopic,
+};
 
 pub use geoclaim_common::{
     Clock, Envelope, Fault, FaultKind, Setting, Spool, Timestamp,

@@ -1,17 +1,18 @@
 //! Everything that refers to the bodies of a store: topics and archives.
 
-use std::{collections::BTreeSet, path::PathBuf, sync::Arc};
+use std::{collections::BTreeSet, path::PathBuf, time::Duration};
 
 use geoclaim_common::{
     Fault, Setting,
     kafka::{KafkaSettings, TopicFacts, topic_facts},
-    retention::{listed_name, remove_topic},
+    retention::{listed_name, remove_topic, states},
     store::{Bucket, Lifecycle, Store},
 };
-use geoclaim_producer::sweep::{ArchiveLog, ReferenceLog, TopicLog};
 
+use super::kept::delete_folder;
 use crate::{
     Connection, Notice,
+    state::Snapshots,
     topics::{blocking, default_dead_letters},
 };
 
@@ -24,12 +25,15 @@ pub struct Referrers {
     pub also_topics: Vec<String>,
     /// Files with envelopes that may be sent again, one JSON object per line. Default: none.
     pub archives: Vec<PathBuf>,
-    /// Deleted topics that a sweep no longer requires. `TOPIC@CLUSTER` is a topic of another Kafka
-    /// cluster. Default: none.
+    /// Deleted topics that a sweep no longer requires, and whose snapshots it deletes. `TOPIC@CLUSTER`
+    /// is a topic of another Kafka cluster. Default: none.
     pub forgotten_topics: Vec<String>,
     /// When the bucket deletes bodies automatically. Needed if the store does not report it, as S3
     /// does. Default: `None`.
     pub lifecycle: Option<Lifecycle>,
+    /// Time for which a sweep leaves records in a topic, although snapshots have them. It deletes
+    /// records only from a topic with a state and an unlimited retention. Default (`None`): 7 days.
+    pub keep_events: Option<Duration>,
 }
 
 impl Referrers {
@@ -58,21 +62,6 @@ impl Referrers {
         Ok((topics, letters))
     }
 
-    /// Returns the logs of these topics and of the archives.
-    pub(super) fn logs(
-        &self,
-        kafka: &KafkaSettings,
-        topics: Vec<String>,
-    ) -> Vec<Arc<dyn ReferenceLog>> {
-        let topics = topics.into_iter().map(|topic| {
-            let kafka = kafka.clone();
-            Arc::new(TopicLog { kafka, topic }) as Arc<dyn ReferenceLog>
-        });
-        let archives = self.archives.iter();
-        let archives = archives.map(|path| Arc::new(ArchiveLog::new(path.clone())) as _);
-        topics.chain(archives).collect()
-    }
-
     /// Returns when the bucket deletes bodies: what the bucket reports or what the caller says,
     /// whichever is earlier.
     pub(super) async fn lifecycle(&self, store: &str) -> Result<Lifecycle, Fault> {
@@ -90,10 +79,11 @@ impl Referrers {
     /// Forgets deleted topics, and topics that this cluster does not have.
     pub(super) async fn forget(
         &self,
+        connection: &Connection,
         kafka: &KafkaSettings,
-        topic: &str,
         store: &Store,
     ) -> Result<(), Fault> {
+        let topic = connection.topic_name();
         if self.forgotten_topics.is_empty() {
             return Ok(());
         }
@@ -104,7 +94,7 @@ impl Referrers {
             ))
             .about(Setting::Topic)
         })?;
-        let cluster = facts.cluster;
+        let (cluster, states) = (facts.cluster, states(store).await?);
         for listed in &self.forgotten_topics {
             let (name, of_cluster) = match listed.split_once('@') {
                 Some((name, of_cluster)) => (name, Some(of_cluster)),
@@ -113,12 +103,18 @@ impl Referrers {
             let is_here = of_cluster.is_none() || of_cluster == cluster.as_deref();
             // A local topic has a name that Kafka does not allow.
             let is_kafka = !name.contains(':');
-            if is_here && is_kafka && facts_of(kafka, name).await?.is_some() {
+            let exists = is_kafka && facts_of(kafka, name).await?.is_some();
+            if is_here && exists {
                 return Err(Fault::configuration(format!(
                     "cannot forget topic {name}: it exists at {}, and its envelopes can refer to bodies; let the sweep read it",
                     kafka.brokers
                 ))
                 .about(Setting::AlsoTopics));
+            }
+            // A topic of this cluster continues the state of one with its name in another cluster.
+            let snapshots = Snapshots::of(store, name, None);
+            if !exists && states.contains(name) {
+                delete_folder(connection, &snapshots, &snapshots.folder).await?;
             }
             remove_topic(store, listed).await?;
             if of_cluster.is_none() {

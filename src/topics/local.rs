@@ -1,6 +1,10 @@
 //! Local directory: one file for each topic, and a store.
 
-use std::path::{Path, PathBuf};
+use std::{
+    fs::{self, File},
+    io,
+    path::{Path, PathBuf},
+};
 
 use geoclaim_common::{Fault, stream::FileTopic};
 
@@ -17,6 +21,38 @@ impl LocalDirectory {
     /// Returns the path of the store.
     pub fn store(&self) -> String {
         self.0.join("bodies").to_string_lossy().into_owned()
+    }
+
+    /// Returns the names of all topics.
+    pub(crate) fn topics(&self) -> Result<Vec<String>, Fault> {
+        let list = || -> io::Result<Vec<String>> {
+            let mut topics = Vec::new();
+            for entry in fs::read_dir(&self.0)? {
+                let name = entry?.file_name().to_string_lossy().into_owned();
+                let topic = name.strip_suffix(".topic");
+                // Some systems add hidden files with the same ending.
+                topics.extend(topic.filter(|of| self.file(of).is_ok()).map(str::to_owned));
+            }
+            Ok(topics)
+        };
+        list().map_err(|error| self.fault("read", &error))
+    }
+
+    /// Returns whether a URL names the store of this directory.
+    pub(crate) fn owns(&self, store: &str) -> bool {
+        let own = fs::canonicalize(self.store());
+        own.is_ok_and(|own| fs::canonicalize(store).is_ok_and(|store| store == own))
+    }
+
+    /// Opens the file whose lock keeps the cleaning away from publishers. Creates the directory.
+    pub(crate) fn lock_file(&self) -> Result<File, Fault> {
+        fs::create_dir_all(&self.0).map_err(|error| self.fault("create", &error))?;
+        File::create(self.0.join("publishers.lock")).map_err(|error| self.fault("lock", &error))
+    }
+
+    /// Returns the error for a failed action on the directory.
+    pub(crate) fn fault(&self, action: &str, error: &io::Error) -> Fault {
+        Fault::configuration(format!("cannot {action} {}: {error}", self.0.display()))
     }
 
     /// Opens a topic, and creates it if it does not exist.

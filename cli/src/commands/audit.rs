@@ -61,8 +61,8 @@ pub(crate) async fn run(args: AuditArgs) -> Result<ExitCode, Failure> {
     let connection = args.referrers.dead_letters.apply(connection);
     let timing = args.timing.timing();
     timing.validate()?;
-    let mut audit = connection.audit(&args.referrers.referrers()).await?;
-    audit.settings = AuditSettings {
+    let mut open = connection.audit(&args.referrers.referrers()).await?;
+    open.audit.settings = AuditSettings {
         inline_limit_bytes: args.inline_limit.bytes(),
         ledger_retention: args.ledger.retention(),
         choice: match (args.all, args.sample) {
@@ -76,17 +76,17 @@ pub(crate) async fn run(args: AuditArgs) -> Result<ExitCode, Failure> {
         repair: args.repair,
         clock_tolerance: args.clock_tolerance,
         timing,
-        ..audit.settings
+        ..open.audit.settings
     };
     let look = |bar: &indicatif::ProgressBar| {
         bar.set_message(format!(
             "{} bodies fetched and verified",
-            audit.counters.verified.load(Ordering::Relaxed)
+            open.audit.counters.verified.load(Ordering::Relaxed)
         ));
     };
     let progress = ProgressLine::of_work();
     let findings = tokio::select! {
-        findings = progress.during(audit.run(), look) => findings,
+        findings = progress.during(open.run(), look) => findings,
         () = signals::shutdown() => return Err(Failure::wrong("cannot complete the audit: it was interrupted; run it again")),
     };
     let is_wrong = findings.iter().any(|finding| finding.status != Status::Ok);

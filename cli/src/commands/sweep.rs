@@ -1,10 +1,13 @@
 //! `geoclaim sweep`.
 
-use std::{process::ExitCode, sync::Arc, time::Duration};
+use std::{process::ExitCode, time::Duration};
 
 use clap::Args;
 #[cfg(feature = "kafka")]
-use geoclaim::producer::sweep::{SweepReport, SweepSettings};
+use geoclaim::{
+    Swept,
+    producer::sweep::{SweepReport, SweepSettings},
+};
 
 use crate::{
     args::{
@@ -20,10 +23,14 @@ use crate::{
 #[derive(Debug, Args)]
 #[command(mut_arg("spool", |spool| spool.alias("spill")))]
 pub(crate) struct SweepArgs {
-    /// Delete the bodies that an earlier run planned, if the grace period is over. By default, the
-    /// sweep only plans
+    /// Delete the bodies that an earlier run planned, if the grace period is over. Also delete
+    /// replaced snapshots, and old records that snapshots have. By default, the sweep only plans
     #[arg(long)]
     delete: bool,
+    /// Time for which records stay in a topic with a state, although snapshots have them. Applies
+    /// only if the broker keeps the records forever
+    #[arg(long, value_name = "TIME", value_parser = time::duration, default_value = "7d")]
+    keep_events: Duration,
     /// Maximum share of the bodies that a run may delete. If more are due, none is deleted
     #[arg(long, value_name = "PERCENT", default_value_t = 50, value_parser = clap::value_parser!(u8).range(0..=100))]
     max_share: u8,
@@ -34,8 +41,8 @@ pub(crate) struct SweepArgs {
     /// as references
     #[arg(long, alias = "looked-at", value_name = "TOPIC/PARTITION/OFFSET")]
     ignore_record: Vec<String>,
-    /// Forget a deleted topic, so that the sweep no longer requires it. TOPIC@CLUSTER is a topic of
-    /// another Kafka cluster
+    /// Forget a deleted topic, so that the sweep no longer requires it, and delete its snapshots.
+    /// TOPIC@CLUSTER is a topic of another Kafka cluster
     #[arg(long, value_name = "TOPIC")]
     forget_topic: Vec<String>,
     /// Time after which another sweep can start if this one is killed
@@ -69,10 +76,14 @@ pub(crate) async fn run(args: SweepArgs) -> Result<ExitCode, Failure> {
     let spool = args.spool.spool()?;
     let mut referrers = args.referrers.referrers();
     referrers.forgotten_topics.clone_from(&args.forget_topic);
-    let mut sweep = connection.sweep(settings, &referrers).await?;
-    sweep.spool_directory = Some(spool.directory);
-    let counters = Arc::clone(&sweep.counters);
+    referrers.keep_events = Some(args.keep_events);
+    let sweep = connection.sweep(settings, &referrers).await?;
+    let sweep = sweep.spool_directory(spool.directory);
+    let progress = sweep.status();
     let look = |bar: &indicatif::ProgressBar| {
+        if progress.state().is_busy() {
+            return bar.set_message(progress.state().to_string());
+        }
         let SweepReport {
             listed,
             references,
@@ -80,28 +91,45 @@ pub(crate) async fn run(args: SweepArgs) -> Result<ExitCode, Failure> {
             deletable,
             deleted,
             ..
-        } = counters.report(0.0);
+        } = progress.now().report;
         bar.set_message(format!(
             "{listed} bodies listed, {references} references read, {candidates} candidates; {deleted} of {deletable} deleted"
         ));
     };
-    let report = ProgressLine::of_work()
+    let swept = ProgressLine::of_work()
         .during(sweep.run(signals::shutdown()), look)
         .await?;
+    let report = &swept.report;
     if args.report.is_json() {
-        output::json(&report)?;
-    } else if report.refused.is_none() || report.listed > 0 {
-        print(&args, &report);
+        output::json(&swept)?;
+    } else {
+        print_states(&swept);
+        if report.refused.is_none() || report.listed > 0 {
+            print(&args, report);
+        }
     }
     if let Some(refused) = &report.refused {
-        let deleted = if report.deleted == 0 {
-            "nothing was deleted".to_owned()
-        } else {
-            format!("{} were deleted", report.deleted)
+        let trimmed = swept.snapshots_deleted + swept.records_deleted;
+        let deleted = match (report.deleted, trimmed) {
+            (0, 0) => "nothing was deleted".to_owned(),
+            (0, _) => "no body was deleted".to_owned(),
+            (bodies, _) => format!("{bodies} were deleted"),
         };
         output::error(&format!("{deleted}: {}", with_options(refused)));
     }
     Ok(status(report.refused.is_some()))
+}
+
+#[cfg(feature = "kafka")]
+fn print_states(swept: &Swept) {
+    let counts = [
+        ("snapshots written", swept.snapshots_written),
+        ("replaced snapshots deleted", swept.snapshots_deleted),
+        ("old records deleted", swept.records_deleted),
+    ];
+    for (what, count) in counts.iter().filter(|(_, count)| *count > 0) {
+        output::line(&format!("{what}: {count}"));
+    }
 }
 
 #[cfg(feature = "kafka")]

@@ -27,7 +27,31 @@ impl LogRetention {
     /// or unlimited, or if a first record has no timestamp.
     pub fn of_topic(settings: &KafkaSettings, topic: &str) -> Result<Self, Fault> {
         let facts = facts_of_existing(settings, topic)?;
-        let kept = kept(topic, &facts)?;
+        Self::with_records(settings, topic, kept(topic, &facts)?)
+    }
+
+    /// Default time for which a sweep leaves the records in a topic with a state: 7 days.
+    pub const KEPT_EVENTS: Duration = Duration::from_secs(7 * 86_400);
+
+    /// Does the same as [`LogRetention::of_topic`] for a topic with a state. If the broker keeps its
+    /// records forever, a sweep deletes them after the time `trimmed_after`.
+    ///
+    /// # Errors
+    /// Returns the errors of [`LogRetention::of_topic`], but accepts an unlimited retention.
+    pub fn of_topic_with_state(
+        settings: &KafkaSettings,
+        topic: &str,
+        trimmed_after: Duration,
+    ) -> Result<Self, Fault> {
+        let facts = facts_of_existing(settings, topic)?;
+        let kept = match (facts.cleanup, facts.retention_ms) {
+            (Some(Cleanup::Delete), Some(..0)) => trimmed_after,
+            _ => kept(topic, &facts)?,
+        };
+        Self::with_records(settings, topic, kept)
+    }
+
+    fn with_records(settings: &KafkaSettings, topic: &str, kept: Duration) -> Result<Self, Fault> {
         let mut earliest: Option<Timestamp> = None;
         for (partition, bounds) in bounds(settings, topic)? {
             if bounds.has_records && bounds.earliest.is_none() {

@@ -19,7 +19,9 @@ mod topics;
 pub use log_retention::{LogRetention, boundary, readable_for};
 pub use published::PublishedRetention;
 pub use timing::ProtocolTiming;
-pub use topics::{add_topic, bar_old_sweeps, listed_name, output_status, remove_topic, topics};
+pub use topics::{
+    add_topic, bar_old_sweeps, listed_name, output_status, remove_topic, states, topics,
+};
 
 /// Returns the maximum time for which envelopes can refer to a body: 1.5 times the retention
 /// boundary.

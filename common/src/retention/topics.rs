@@ -13,7 +13,10 @@ use object_store::{Error, ObjectStore as _, ObjectStoreExt as _, path::Path};
 
 use crate::{
     Fault,
-    store::{Store, fault_of, layout::TOPICS},
+    store::{
+        Store, fault_of,
+        layout::{STATE, TOPICS},
+    },
 };
 
 /// Subfolder of the list, whose entries are no topics.
@@ -93,6 +96,22 @@ pub async fn topics(store: &Store) -> Result<BTreeSet<String>, Fault> {
         std::future::ready(Ok(name.map(str::to_owned)))
     });
     names.try_collect().await.map_err(Fault::from)
+}
+
+/// Returns the names of the folders in `state/` that have an object: one for each topic with a state.
+///
+/// # Errors
+/// Returns the errors of the store.
+pub async fn states(store: &Store) -> Result<BTreeSet<String>, Fault> {
+    let folders = store.list_with_delimiter(Some(&Path::from(STATE))).await?;
+    let mut names = BTreeSet::new();
+    for folder in folders.common_prefixes {
+        // A directory remains after its last file is deleted.
+        if store.list(Some(&folder)).try_next().await?.is_some() {
+            names.extend(folder.filename().map(str::to_owned));
+        }
+    }
+    Ok(names)
 }
 
 #[cfg(test)]

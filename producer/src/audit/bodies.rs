@@ -61,10 +61,10 @@ pub struct BodyCounters {
 
 /// An envelope whose body is selected for the check.
 #[derive(Clone, Debug)]
-struct SelectedBody {
-    place: String,
-    timestamp: Option<Timestamp>,
-    claim: ClaimCheck,
+pub(super) struct SelectedBody {
+    pub(super) place: String,
+    pub(super) timestamp: Option<Timestamp>,
+    pub(super) claim: ClaimCheck,
 }
 
 /// Statistics of a topic's records.
@@ -79,7 +79,7 @@ struct TopicContents {
 
 /// Results of the body check.
 #[derive(Debug, Default)]
-struct VerifiedBodies {
+pub(super) struct VerifiedBodies {
     count: u64,
     bad: u64,
     /// Whether a body is missing or damaged. If not, all failures mean that the store did not
@@ -120,7 +120,10 @@ pub(super) async fn findings(audit: &Audit, clock: &StoreClock) -> Vec<Finding> 
 }
 
 /// Verifies selected bodies as they arrive from the channel.
-async fn verified(audit: &Audit, chosen: mpsc::Receiver<SelectedBody>) -> VerifiedBodies {
+pub(super) async fn verified(
+    audit: &Audit,
+    chosen: mpsc::Receiver<SelectedBody>,
+) -> VerifiedBodies {
     let chosen = stream::unfold(chosen, |mut chosen| async move {
         chosen.recv().await.map(|next| (next, chosen))
     });
@@ -207,7 +210,7 @@ async fn verify(store: &Store, claim: ClaimCheck) -> Result<(), Fault> {
 }
 
 impl VerifiedBodies {
-    fn finding(&self, topic: &str) -> Finding {
+    pub(super) fn finding(&self, topic: &str) -> Finding {
         let (Self { count, bad, .. }, check) = (self, "bodies");
         if *bad == 0 {
             return Finding::ok(check, format!("{topic}: {count} fetched and verified"));
@@ -411,13 +414,13 @@ impl TopicContents {
 
 /// Random sample in which each body has the same chance (reservoir sampling, Vitter's algorithm R).
 #[derive(Debug, Default)]
-struct ReservoirSample {
-    kept: Vec<SelectedBody>,
+pub(super) struct ReservoirSample {
+    pub(super) kept: Vec<SelectedBody>,
     offered: u64,
 }
 
 impl ReservoirSample {
-    fn offer(&mut self, chosen: SelectedBody, most: usize) {
+    pub(super) fn offer(&mut self, chosen: SelectedBody, most: usize) {
         self.offered += 1;
         if self.kept.len() < most {
             self.kept.push(chosen);

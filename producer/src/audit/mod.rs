@@ -8,6 +8,7 @@
 
 mod bodies;
 mod bucket;
+mod claims;
 mod topics;
 
 use std::{path::PathBuf, sync::Arc, time::Duration};
@@ -16,7 +17,7 @@ use geoclaim_common::{
     Fault,
     kafka::KafkaSettings,
     limits,
-    retention::ProtocolTiming,
+    retention::{ProtocolTiming, states},
     store::{Lifecycle, Store, StoreClock},
 };
 use serde::Serialize;
@@ -73,7 +74,7 @@ impl Finding {
     }
 
     /// Converts a fault to a finding: unknown if a system is unavailable, otherwise wrong.
-    fn of(check: &'static str, fault: &Fault) -> Self {
+    pub fn of(check: &'static str, fault: &Fault) -> Self {
         match fault.kind {
             geoclaim_common::FaultKind::Unavailable => Self::unknown(check, &*fault.detail),
             _ => Self::wrong(check, &*fault.detail),
@@ -150,9 +151,13 @@ impl Audit {
         let mut findings = bucket::permissions(&self.store).await;
         findings.push(bucket::creates(&self.store).await);
         findings.push(bucket::clock(&clock, self.settings.clock_tolerance).await);
+        let states = states(&self.store).await;
+        findings.extend(states.as_ref().err().map(|of| Finding::of("state", of)));
+        let states = states.unwrap_or_default();
+        let has_state = !states.is_empty();
         let settings = self.settings.clone();
         let ask = move || {
-            let topics = topics::ask(&settings.kafka, &settings.topics);
+            let topics = topics::ask(&settings.kafka, &settings.topics, &states);
             let archives = settings.archives.into_iter().map(ArchiveLog::new);
             (
                 topics,
@@ -174,6 +179,7 @@ impl Audit {
             now,
             &self.settings,
             &self.lifecycle,
+            has_state,
         ));
         findings.extend(bodies::findings(self, &clock).await);
         findings

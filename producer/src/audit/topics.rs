@@ -1,6 +1,6 @@
 //! Checks the settings of topics, and whether bucket and ledger keep data long enough.
 
-use std::time::Duration;
+use std::{collections::BTreeSet, time::Duration};
 
 use geoclaim_common::{
     Fault, Setting, Timestamp,
@@ -16,20 +16,36 @@ use super::{AuditSettings, Finding};
 #[derive(Debug)]
 pub(super) struct Topic {
     name: String,
+    has_state: bool,
     facts: Result<TopicFacts, Fault>,
     retention: Result<LogRetention, Fault>,
 }
 
-/// Asks the brokers about each topic. Blocks.
-pub(super) fn ask(kafka: &KafkaSettings, topics: &[String]) -> Vec<Topic> {
+impl Topic {
+    /// Returns whether the sweep deletes the records, and not the broker.
+    fn is_trimmed(&self) -> bool {
+        let is_unlimited = |facts: &TopicFacts| facts.retention_ms.is_some_and(i64::is_negative);
+        self.has_state && self.facts.as_ref().is_ok_and(is_unlimited)
+    }
+}
+
+/// Asks the brokers about each topic. `states` are the topics with a state. Blocks.
+pub(super) fn ask(
+    kafka: &KafkaSettings,
+    topics: &[String],
+    states: &BTreeSet<String>,
+) -> Vec<Topic> {
     let ask = |name: &String| {
         let missing =
             || Fault::configuration(format!("topic {name} does not exist at {}", kafka.brokers));
         let facts = topic_facts(kafka, name).and_then(|facts| facts.ok_or_else(missing));
-        let retention = facts
-            .clone()
-            .and_then(|_| LogRetention::of_topic(kafka, name));
+        let has_state = states.contains(name);
+        let retention = facts.clone().and_then(|_| match has_state {
+            true => LogRetention::of_topic_with_state(kafka, name, LogRetention::KEPT_EVENTS),
+            false => LogRetention::of_topic(kafka, name),
+        });
         Topic {
+            has_state,
             name: name.clone(),
             facts,
             retention,
@@ -70,9 +86,13 @@ pub(super) fn findings(topic: &Topic, settings: &AuditSettings) -> Vec<Finding> 
             let earliest = earliest.map_or("no records".to_owned(), |earliest| {
                 format!("first record from {}", earliest.to_rfc3339())
             });
+            let kept = match topic.is_trimmed() {
+                true => "until a snapshot has them and the sweep deletes them".to_owned(),
+                false => format!("for {}", days(*kept)),
+            };
             Finding::ok(
                 "retention",
-                format!("{name} keeps records for {}; {earliest}", days(*kept)),
+                format!("{name} keeps records {kept}; {earliest}"),
             )
         }
         Err(fault) => Finding::of("retention", fault),
@@ -174,9 +194,9 @@ fn in_sync(name: &str, facts: &TopicFacts) -> Finding {
 }
 
 /// Checks that the topic `letters` keeps dead letters at least as long as the first topic keeps its
-/// envelopes.
+/// envelopes. A topic that the sweep trims has no retention to compare.
 pub(super) fn dead_letters(topics: &[Topic], letters: &str) -> Option<Finding> {
-    let Topic { name, facts, .. } = topics.first()?;
+    let Topic { name, facts, .. } = topics.first().filter(|topic| !topic.is_trimmed())?;
     let of_letters = topics.iter().find(|topic| topic.name == letters)?;
     let (Ok(facts), Ok(of_letters)) = (facts, &of_letters.facts) else {
         return None;
@@ -220,6 +240,7 @@ pub(super) fn boundary(
     now: Option<Timestamp>,
     settings: &AuditSettings,
     lifecycle: &Lifecycle,
+    has_state: bool,
 ) -> Vec<Finding> {
     let timing = &settings.timing;
     let retention = topics
@@ -246,17 +267,24 @@ pub(super) fn boundary(
         "retention boundary",
         format!("envelopes can refer to a body for {}", days(boundary)),
     )];
-    findings.push(expires(lifecycle, boundary));
+    findings.push(expires(lifecycle, boundary, has_state));
     findings.push(ledger(topics, boundary, settings));
     findings
 }
 
 /// Checks that the bucket keeps bodies long enough.
-fn expires(lifecycle: &Lifecycle, boundary: Duration) -> Finding {
+fn expires(lifecycle: &Lifecycle, boundary: Duration, has_state: bool) -> Finding {
     let check = "lifecycle of the bucket";
     let needed = body_lifetime(boundary);
     match lifecycle {
         Lifecycle::Never => Finding::ok(check, "it deletes no bodies"),
+        Lifecycle::After(after) if has_state => Finding::wrong(
+            check,
+            format!(
+                "it deletes bodies after {}, but a snapshot needs them for as long as their features exist; remove the rule",
+                days(*after)
+            ),
+        ),
         Lifecycle::After(after) if *after >= needed => Finding::ok(
             check,
             format!(

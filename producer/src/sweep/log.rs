@@ -1,6 +1,7 @@
 //! Logs whose records refer to bodies.
 
 use std::{
+    collections::BTreeMap,
     fmt,
     fs::File,
     io::{BufRead as _, BufReader},
@@ -56,6 +57,21 @@ pub trait ReferenceLog: Send + Sync + fmt::Debug {
         &self,
         visit: &mut dyn FnMut(BodyReference<'_>) -> Result<(), Fault>,
     ) -> Result<(), Fault>;
+
+    /// Returns the name of the folder in `state/` whose snapshots [`Self::read`] reads, too. A sweep
+    /// refuses a store with a state that no log reads. Default: none.
+    fn state(&self) -> Option<&str> {
+        None
+    }
+
+    /// Deletes the snapshots and records that the last [`Self::read`] has found to be obsolete. The
+    /// sweep calls it before it deletes bodies. Default: nothing.
+    ///
+    /// # Errors
+    /// Returns an error if something remains. The sweep then deletes no body.
+    fn trim(&self) -> Result<(), Fault> {
+        Ok(())
+    }
 }
 
 /// A topic of envelopes, dead letters or retries.
@@ -86,6 +102,21 @@ impl ReferenceLog for TopicLog {
         &self,
         visit: &mut dyn FnMut(BodyReference<'_>) -> Result<(), Fault>,
     ) -> Result<(), Fault> {
+        self.read_for_trim(&BTreeMap::new(), visit)
+    }
+}
+
+impl TopicLog {
+    /// Reads the topic as [`ReferenceLog::read`] does, but accepts unreadable batches before the
+    /// offsets in `trimmed`. The caller must delete those before any body.
+    ///
+    /// # Errors
+    /// Returns the errors of [`ReferenceLog::read`].
+    pub fn read_for_trim(
+        &self,
+        trimmed: &BTreeMap<i32, i64>,
+        visit: &mut dyn FnMut(BodyReference<'_>) -> Result<(), Fault>,
+    ) -> Result<(), Fault> {
         let mut failed = None;
         read_everything(&self.kafka, &self.topic, |record| {
             let visited = match &record {
@@ -99,6 +130,7 @@ impl ReferenceLog for TopicLog {
                     offset: *offset,
                     value: value.as_deref(),
                 }),
+                Err(batch) if trimmed.get(&batch.partition) > Some(&batch.last) => Ok(()),
                 // The sweep cannot know to which bodies the batch refers.
                 Err(unreadable) => Err(Fault::configuration(format!(
                     "{}; these records may refer to any body; raise receive.message.max.bytes if the batch is too large, or wait \

@@ -3,7 +3,8 @@
 //! Publishers ([`crate::put`]) and the sweep follow one protocol. `tests/suite/protocol` contains a
 //! model of it. The steps of the sweep:
 //!
-//! 0. Check that every topic that has published to the store is among the logs. Otherwise stop.
+//! 0. Check that every topic that has published to the store, or has a state in it, is among the
+//!    logs. Otherwise stop.
 //! 1. Determine the retention boundary from the retentions of all logs, and publish it in the
 //!    store. Publishers read it from there.
 //! 2. List all bodies. *Then* read every reference, up to the end of each log.
@@ -13,11 +14,14 @@
 //!    and unchanged. It checks the body with HEAD, then sends one delete request. The request has a
 //!    deadline and is never repeated.
 //!
+//! The log of a topic with a state includes its snapshots. `Connection::sweep` of the crate
+//! `geoclaim` supplies such logs; a [`TopicLog`] reads no snapshots.
+//!
 //! Every run does steps 0 to 3, and step 4 for the candidates of earlier runs. A daily run
 //! therefore plans and deletes. A lease allows only one sweep at a time.
 //!
 //! Anything unknown ends the run before it deletes: an unreadable partition, a record that cannot
-//! be decoded, or unlimited retention. Each entry of the plan is valid on its own, so a killed run
+//! be decoded, or unlimited retention without a state. Each entry of the plan is valid on its own, so a killed run
 //! can simply be repeated.
 //!
 //! **Memory** does not grow with the number of bodies or references. Both are written to 256
@@ -45,7 +49,7 @@ use geoclaim_common::{
     clock::Stopwatch,
     key,
     lease::{LeaseResult, Leases as _, StoreLeases, while_renewed},
-    retention::{LogRetention, PublishedRetention, body_lifetime, boundary, topics},
+    retention::{LogRetention, PublishedRetention, body_lifetime, boundary, states, topics},
     store::{Lifecycle, Store, StoreClock, layout::BODIES},
 };
 use object_store::{ObjectStore as _, path::Path};
@@ -121,6 +125,8 @@ impl Sweep {
         };
         if self.settings.delete {
             self.counters.check_share(self.settings.max_share_percent)?;
+            let logs = self.logs.clone();
+            blocking(move || logs.iter().try_for_each(|log| log.trim())).await?;
             let deleted =
                 delete::delete(self, deletable, &clock, boundary, &pace, shutdown.clone()).await;
             if deleted.is_err() {
@@ -141,6 +147,7 @@ impl Sweep {
         pace: &RateLimit,
     ) -> Result<(Duration, BodyList), Fault> {
         self.check_topics().await?;
+        self.check_states().await?;
         // Announce the boundary before planning: publishers must know it before any body is
         // deleted.
         let boundary = self.boundary(clock.ask().await?).await?;
@@ -156,6 +163,8 @@ impl Sweep {
         let sorter =
             references::read_references(self.logs.clone(), sorter, &self.settings, &self.counters)
                 .await?;
+        // A topic can have got its first snapshot meanwhile.
+        self.check_states().await?;
         let now = clock.ask().await?;
         let is_old = |body: &ListedBody| now.since(body.modified) > boundary;
         let plan = Plan::of(&self.store, pace).await?;
@@ -188,6 +197,20 @@ impl Sweep {
         )).about(Setting::AlsoTopics).about(Setting::ForgottenTopics))
     }
 
+    /// Returns an error if the store has snapshots that no log reads.
+    async fn check_states(&self) -> Result<(), Fault> {
+        let mut unread = states(&self.store).await?;
+        unread.retain(|name| self.logs.iter().all(|log| log.state() != Some(name)));
+        if unread.is_empty() {
+            return Ok(());
+        }
+        let unread = Vec::from_iter(unread).join(", ");
+        Err(Fault::configuration(format!(
+            "cannot sweep: these topics have snapshots in the store, but the sweep does not read them: {unread}; \
+             add them to the sweep of a connection, or forget topics that were deleted"
+        )).about(Setting::AlsoTopics).about(Setting::ForgottenTopics))
+    }
+
     /// Returns the retention boundary. Returns an error if the bucket's lifecycle may delete bodies
     /// earlier.
     async fn boundary(&self, now: Timestamp) -> Result<Duration, Fault> {
@@ -200,8 +223,14 @@ impl Sweep {
         let retentions = blocking(ask).await?;
         let boundary = boundary(&retentions, now, &self.settings.timing)?;
         self.counters.set_boundary(boundary);
+        let has_state = self.logs.iter().any(|log| log.state().is_some());
         match &self.lifecycle {
             Lifecycle::Never => Ok(boundary),
+            Lifecycle::After(after) if has_state => Err(Fault::configuration(format!(
+                "cannot sweep: the bucket's lifecycle deletes bodies after {}, but a snapshot needs them for as \
+                 long as their features exist; remove the rule",
+                days(*after)
+            ))),
             Lifecycle::After(after) if *after >= body_lifetime(boundary) => Ok(boundary),
             Lifecycle::After(after) => Err(Fault::configuration(format!(
                 "cannot sweep: the bucket's lifecycle deletes bodies after {}, but envelopes can refer to \

@@ -46,7 +46,7 @@ async fn a_sweep_refuses_to_run_without_the_topics_that_a_consumer_writes() {
     let refusal = async |referrers: &Referrers| {
         let sweep = connection.sweep(SweepSettings::default(), referrers).await;
         let report = sweep.unwrap().run(std::future::pending()).await;
-        report.unwrap().refused
+        report.unwrap().report.refused
     };
     let refused = refusal(&referrers).await.unwrap();
     assert!(

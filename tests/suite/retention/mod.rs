@@ -2,8 +2,11 @@
 
 mod audit_cli;
 mod body_lifetime;
+mod local_cleaning;
 pub(crate) mod maintenance_cli;
 mod protocol;
 mod publisher_vs_sweep;
 pub(crate) mod sweep;
 mod sweep_refusals;
+mod sweep_with_state;
+mod trimmed_topics;

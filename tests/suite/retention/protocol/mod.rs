@@ -9,10 +9,11 @@
 //! order of the publishers count as one.
 //!
 //! The values in [`model::ModelTimes`] are chosen so that the protocol fails without any one of its
-//! rules.
+//! rules. [`snapshots`] is a second model, of a topic with a state.
 
 mod model;
 mod publisher;
+mod snapshots;
 mod sweep;
 
 use model::{Protocol, ProtocolRule};

@@ -1,0 +1,121 @@
+//! Audit of a store and its topics, with their snapshots.
+
+use std::sync::Arc;
+
+use geoclaim_common::{Fault, retention::states, store::StoreClock};
+use geoclaim_producer::audit::{Audit, AuditSettings, Finding, Status};
+use tokio::sync::mpsc;
+
+use super::{
+    Referrers,
+    kept::{KeepRule, KeptSnapshots, SnapshotClaim},
+};
+use crate::{
+    Connection,
+    state::{Snapshots, StateProgress, span},
+};
+
+/// Name of the check of snapshots.
+const CHECK: &str = "state";
+
+/// Audit whose store and topics are known. Made by [`Connection::audit`].
+#[derive(Debug)]
+#[must_use = "an audit does nothing until `run` is called"]
+pub struct OpenAudit {
+    /// The checks of store and topics. Change its settings if needed.
+    pub audit: Audit,
+    connection: Connection,
+}
+
+impl Connection {
+    /// Prepares an audit of the topic, its dead letters, all `referrers`, their snapshots and the
+    /// store. Start it with [`OpenAudit::run`].
+    ///
+    /// # Errors
+    /// [`FaultKind::Configuration`](crate::FaultKind::Configuration) for a local directory, and the
+    /// errors of the store and the broker.
+    pub async fn audit(&self, referrers: &Referrers) -> Result<OpenAudit, Fault> {
+        let kafka = self.place().kafka_to("audit")?;
+        let store = self.readable_store().await?;
+        let (topics, dead_letters) = referrers.topics(self, kafka).await?;
+        let audit = Audit {
+            settings: AuditSettings {
+                dead_letters,
+                archives: referrers.archives.clone(),
+                ..AuditSettings::new(kafka.clone(), topics)
+            },
+            store,
+            lifecycle: referrers.lifecycle(self.store_url()).await?,
+            counters: Arc::default(),
+        };
+        let connection = self.clone();
+        Ok(OpenAudit { audit, connection })
+    }
+}
+
+impl OpenAudit {
+    /// Runs all checks and returns their findings.
+    pub async fn run(&self) -> Vec<Finding> {
+        let mut findings = self.audit.run().await;
+        // If the store does not list them, the audit has a finding for that.
+        let states = states(&self.audit.store).await.unwrap_or_default();
+        let topics = self.audit.settings.topics.iter();
+        for topic in topics.filter(|topic| states.contains(*topic)) {
+            match self.check_state(topic).await {
+                Ok(found) => findings.extend(found),
+                Err(fault) => findings.push(Finding::of(CHECK, &fault)),
+            }
+        }
+        findings
+    }
+
+    /// Checks the kept snapshots of a topic and their bodies.
+    async fn check_state(&self, topic: &str) -> Result<Vec<Finding>, Fault> {
+        let store = &self.audit.store;
+        let snapshots = Snapshots::of(store, topic, None);
+        let now = StoreClock::new(store.clone()).ask().await?;
+        let Some(kept) = KeptSnapshots::find(&snapshots, KeepRule::Recent(now)).await? else {
+            return Ok(Vec::new());
+        };
+        let (sender, claims) = mpsc::channel(64);
+        let read = async {
+            let send = move |found: SnapshotClaim| {
+                let sender = sender.clone();
+                async move {
+                    // The check reads to the end.
+                    let place = format!("feature {}", found.feature_id);
+                    let _ = sender.send((place, found.claim)).await;
+                    Ok(())
+                }
+            };
+            kept.read(&StateProgress::default(), send).await
+        };
+        let name = format!("snapshots of {topic}");
+        let (read, bodies) = tokio::join!(read, self.audit.verify_claims(&name, claims));
+        read?;
+        let span = span(&self.connection.clone().topic(topic)).await?;
+        kept.check_log(topic, &span)?;
+        let newest = kept.newest();
+        let (key, features) = (snapshots.key(newest.number), newest.features());
+        let (status, detail) = match newest.complete {
+            true => (
+                Status::Ok,
+                format!(
+                    "{topic}: {key} has {features} features, its parts are intact, and the topic continues it"
+                ),
+            ),
+            false => (
+                Status::Wrong,
+                format!(
+                    "{key} is incomplete: {topic} has lost records that no snapshot had; resend the whole dataset and delete missing features"
+                ),
+            ),
+        };
+        let state = Finding {
+            check: CHECK,
+            status,
+            detail,
+        };
+        Ok(vec![state, bodies])
+    }
+}

@@ -1,0 +1,297 @@
+//! The snapshots of a topic that stay, and the removal of all others.
+
+use std::time::Duration;
+
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use geoclaim_common::{
+    ClaimCheck, Digest, Envelope, Fault, FaultKind, Setting, Timestamp,
+    envelope::Content,
+    store::{self, Bucket},
+};
+use object_store::{ObjectMeta, ObjectStore as _, ObjectStoreExt as _, path::Path};
+use tokio::sync::mpsc;
+
+use crate::{
+    Connection,
+    state::{Manifest, Snapshots, StateProgress, Worker},
+    topics::LogSpan,
+};
+
+/// Time for which a job can still use a replaced snapshot, or write the parts of a new one.
+pub(super) const DAY: Duration = Duration::from_secs(86_400);
+
+/// Number of parts that are verified at the same time.
+const CONCURRENCY: usize = 4;
+
+/// Which snapshots stay.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum KeepRule {
+    /// The newest two. If the newest is damaged, the other one replaces it.
+    #[cfg(feature = "gpkg")]
+    NewestTwo,
+    /// The newest two, and those that were replaced less than a day before this time of the store.
+    #[cfg(feature = "kafka")]
+    Recent(Timestamp),
+    #[cfg(feature = "gpkg")]
+    All,
+}
+
+/// Manifests of the snapshots that stay.
+#[derive(Clone, Debug)]
+pub(super) struct KeptSnapshots {
+    snapshots: Snapshots,
+    /// The oldest first. Never empty.
+    pub(super) manifests: Vec<Manifest>,
+    /// Numbers of the snapshots that do not stay.
+    pub(super) obsolete: Vec<u64>,
+    /// Folders of parts that belong to no kept snapshot, with their numbers.
+    stray: Vec<(u64, Path)>,
+}
+
+impl KeptSnapshots {
+    /// Reads the manifests. Returns `None` for a plain topic.
+    pub(super) async fn find(snapshots: &Snapshots, rule: KeepRule) -> Result<Option<Self>, Fault> {
+        let list = snapshots.list().await?;
+        let (mut obsolete, mut stray) = (list.numbers, list.folders);
+        if obsolete.is_empty() {
+            let mut files = snapshots.store.list(Some(&snapshots.folder));
+            return match files.try_next().await? {
+                None => Ok(None),
+                Some(_) => Err(Fault::new(
+                    FaultKind::Corrupt,
+                    format!(
+                        "cannot read the snapshots in {}: there is no manifest; restore it, or write a new snapshot",
+                        snapshots.folder
+                    ),
+                )),
+            };
+        }
+        let mut manifests: Vec<Manifest> = Vec::new();
+        while let Some(&number) = obsolete.last() {
+            if let [_, .., next] = &manifests[..]
+                && !rule.keeps_before(snapshots, next).await?
+            {
+                break;
+            }
+            let manifest = snapshots.manifest(number).await;
+            let is_replaced = !manifests.is_empty();
+            manifests.push(manifest.map_err(|of| advise(of, snapshots, number, is_replaced))?);
+            obsolete.pop();
+        }
+        manifests.reverse();
+        stray.retain(|(_, folder)| {
+            let mut parts = manifests
+                .iter()
+                .flat_map(|of| of.parts.iter().chain(&of.index));
+            !parts.any(|part| part.key.split('/').next() == folder.filename())
+        });
+        // A writer that has found no manifest starts anew, and lacks what these parts have.
+        if manifests.last().is_some_and(|newest| !newest.complete)
+            && let Some((_, folder)) = stray.iter().find(|(of, _)| !obsolete.contains(of))
+        {
+            let detail = format!(
+                "cannot read the parts in {folder}: they have no manifest, and the newest snapshot is incomplete; restore the manifest, or delete them"
+            );
+            return Err(Fault::new(FaultKind::Corrupt, detail));
+        }
+        Ok(Some(Self {
+            snapshots: snapshots.clone(),
+            manifests,
+            obsolete,
+            stray,
+        }))
+    }
+
+    pub(super) fn newest(&self) -> &Manifest {
+        &self.manifests[self.manifests.len() - 1]
+    }
+
+    /// Verifies all parts, and passes each feature with a stored body to `visit`. The newest snapshot
+    /// comes first.
+    pub(super) async fn read<F: Future<Output = Result<(), Fault>>>(
+        &self,
+        progress: &StateProgress,
+        mut visit: impl FnMut(SnapshotClaim) -> F,
+    ) -> Result<(), Fault> {
+        for manifest in self.manifests.iter().rev() {
+            let (number, is_replaced) = (manifest.number, manifest.number != self.newest().number);
+            let (sender, mut claims) = mpsc::channel(256);
+            let (snapshots, of) = (self.snapshots.clone(), manifest.clone());
+            let send = Worker::run(progress, move |worker| {
+                worker.begin("features of a snapshot read");
+                snapshots.envelopes(&of, worker, |value| {
+                    worker.count()?;
+                    if let Some(claim) = SnapshotClaim::of(value)? {
+                        // The receiver is gone only after an error of its own.
+                        let _ = sender.blocking_send(claim);
+                    }
+                    Ok(())
+                })
+            });
+            let receive = async {
+                while let Some(claim) = claims.recv().await {
+                    visit(claim).await?;
+                }
+                Ok(())
+            };
+            tokio::try_join!(send, receive, self.verify_index(manifest))
+                .map_err(|fault| advise(fault, &self.snapshots, number, is_replaced))?;
+        }
+        Ok(())
+    }
+
+    async fn verify_index(&self, manifest: &Manifest) -> Result<(), Fault> {
+        let Snapshots { store, folder } = &self.snapshots;
+        let verify = |at: usize| async move {
+            let part = &manifest.index[at];
+            let key: Path = folder
+                .parts()
+                .chain(Path::from(&*part.key).parts())
+                .collect();
+            let why = match store::read(store, &key, part.bytes).await {
+                Ok(Some(file)) if Digest::of(&file).to_string() == part.sha256 => return Ok(()),
+                Ok(None) => "it is missing",
+                Err(fault) if fault.kind != FaultKind::TooLarge => return Err(fault),
+                _ => "its digest is wrong",
+            };
+            let detail = format!(
+                "cannot read {key} of a snapshot: {why}; restore the file, or write a new snapshot"
+            );
+            Err(Fault::new(FaultKind::Corrupt, detail))
+        };
+        let parts = stream::iter(0..manifest.index.len()).map(Ok);
+        parts.try_for_each_concurrent(CONCURRENCY, verify).await
+    }
+
+    /// Checks that the log has all records after the newest snapshot.
+    ///
+    /// Call it after the log was read. Then a snapshot that is written meanwhile refers only to
+    /// bodies that the caller has seen.
+    pub(super) fn check_log(&self, topic: &str, span: &LogSpan) -> Result<(), Fault> {
+        let newest = self.newest();
+        let mut partitions = span.offsets.iter();
+        let why = if !is_of(newest, span) {
+            "it was recreated or has lost its end"
+        } else if partitions.any(|(id, range)| range.start > newest.offset(*id)) {
+            "it has deleted records that no snapshot has"
+        } else {
+            return Ok(());
+        };
+        Err(Fault::configuration(format!(
+            "cannot continue {} with topic {topic}: {why}; resend the whole dataset and delete missing features",
+            self.snapshots.key(newest.number)
+        )).about(Setting::Resend))
+    }
+
+    /// Returns the snapshot whose records the log no longer needs, if there is one.
+    pub(super) fn trimmed_by(&self, span: &LogSpan) -> Option<&Manifest> {
+        let has_all = |manifest: &Manifest| manifest.complete && is_of(manifest, span);
+        let is_safe = span.is_kept_forever && self.manifests.iter().all(has_all);
+        self.manifests.first().filter(|_| is_safe)
+    }
+
+    /// Removes the obsolete snapshots, and the parts of writers that have failed. `now` is the time
+    /// of the store.
+    pub(super) async fn remove_others(
+        &self,
+        connection: &Connection,
+        now: Timestamp,
+    ) -> Result<(), Fault> {
+        let snapshots = &self.snapshots;
+        // Manifests first, so that none is without its parts.
+        for number in &self.obsolete {
+            store::found(snapshots.store.delete(&snapshots.key(*number)).await)?;
+        }
+        for (number, folder) in &self.stray {
+            let is_recent = |file: ObjectMeta| std::future::ready(now.since(modified(&file)) < DAY);
+            // A writer can still commit the parts of a free number. Parts that are new can belong to a
+            // manifest that the listing has missed.
+            let is_abandoned = *number < self.manifests[0].number
+                || (*number <= self.newest().number
+                    && !snapshots
+                        .store
+                        .list(Some(folder))
+                        .try_any(is_recent)
+                        .await?);
+            if is_abandoned {
+                delete_folder(connection, snapshots, folder).await?;
+            }
+        }
+        Ok(())
+    }
+}
+
+impl KeepRule {
+    /// Returns whether the snapshot before `next` stays, which is not one of the newest two.
+    #[cfg_attr(not(feature = "kafka"), allow(unused_variables))]
+    async fn keeps_before(self, snapshots: &Snapshots, next: &Manifest) -> Result<bool, Fault> {
+        match self {
+            #[cfg(feature = "gpkg")]
+            Self::NewestTwo => Ok(false),
+            #[cfg(feature = "kafka")]
+            Self::Recent(now) => {
+                let next = snapshots.store.head(&snapshots.key(next.number)).await?;
+                Ok(now.since(modified(&next)) < DAY)
+            }
+            #[cfg(feature = "gpkg")]
+            Self::All => Ok(true),
+        }
+    }
+}
+
+/// Feature of a snapshot whose body is in the store.
+#[cfg_attr(not(feature = "kafka"), allow(dead_code))]
+pub(super) struct SnapshotClaim {
+    pub(super) feature_id: String,
+    pub(super) claim: ClaimCheck,
+    pub(super) envelope: Vec<u8>,
+}
+
+impl SnapshotClaim {
+    fn of(value: &[u8]) -> Result<Option<Self>, Fault> {
+        let envelope = Envelope::decode(value)?;
+        Ok(match envelope.content {
+            Content::Claim(claim) => Some(Self {
+                feature_id: envelope.feature_id,
+                claim,
+                envelope: value.to_vec(),
+            }),
+            Content::Inline(_) | Content::Deleted => None,
+        })
+    }
+}
+
+/// Deletes a folder of the store with all that is in it.
+pub(super) async fn delete_folder(
+    connection: &Connection,
+    snapshots: &Snapshots,
+    folder: &Path,
+) -> Result<(), Fault> {
+    snapshots.delete_parts(folder).await?;
+    if let Some(directory) = Bucket::open(connection.store_url())?.directory() {
+        // Only empty directories are left, which take little space.
+        let _ = tokio::fs::remove_dir_all(directory.join(folder.as_ref())).await;
+    }
+    Ok(())
+}
+
+/// Returns whether the offsets of a snapshot are offsets of the log.
+fn is_of(manifest: &Manifest, span: &LogSpan) -> bool {
+    let has = |(id, offset): (&i32, &i64)| span.offsets.get(id).is_some_and(|of| *offset <= of.end);
+    manifest.topic_id == span.id && manifest.offsets.iter().all(has)
+}
+
+fn modified(file: &ObjectMeta) -> Timestamp {
+    Timestamp::from_millis(file.last_modified.timestamp_millis())
+}
+
+/// Says what to do about a damaged snapshot that an intact one has replaced.
+fn advise(fault: Fault, snapshots: &Snapshots, number: u64, is_replaced: bool) -> Fault {
+    if fault.kind != FaultKind::Corrupt || !is_replaced {
+        return fault;
+    }
+    let cause = fault.message().split("; ").next().unwrap_or_default();
+    let key = snapshots.key(number);
+    let detail = format!("{cause}; a newer snapshot has replaced it, so delete {key}");
+    Fault::new(fault.kind, detail)
+}

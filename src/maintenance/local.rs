@@ -1,0 +1,252 @@
+//! Cleans a local directory: deletes the snapshots, records and bodies that its topic no longer needs.
+
+use std::{collections::HashSet, fs::File, future::ready, time::Duration};
+
+use futures_util::TryStreamExt as _;
+use geoclaim_common::{
+    Clock as _, Digest, Envelope, Fault, Timestamp,
+    clock::SystemClock,
+    envelope::Content,
+    key,
+    retention::{states, topics},
+    store::{self, Store, layout::BODIES},
+    stream::{FileTopic, ReplayFrom, StoredRecord},
+};
+use object_store::{ObjectStore as _, ObjectStoreExt as _, path::Path};
+
+use super::kept::{DAY, KeepRule, KeptSnapshots, SnapshotClaim};
+use crate::{
+    Connection,
+    state::{Snapshots, StateProgress, span},
+    topics::{LocalDirectory, blocking},
+};
+
+/// Time for which a record stays, unless the topic is large and all groups have read it.
+const EVENTS_KEPT: Duration = DAY.saturating_mul(7);
+
+/// Size above which a topic is large, in bytes.
+const LARGE_BYTES: u64 = 4 << 20;
+
+/// Time for which a dead letter stays.
+const LETTERS_KEPT: Duration = DAY.saturating_mul(30);
+
+/// Time by which records can exceed their age. Each cleaning reads the whole state, so frequent
+/// publishers must not start one for each record.
+const LEEWAY: Duration = Duration::from_secs(3_600);
+
+/// Lock of the bodies of a directory. Publishers share it, because a new envelope can refer to any
+/// body. The cleaner holds it alone.
+#[derive(Debug)]
+pub(crate) struct PublisherLock(File);
+
+impl PublisherLock {
+    /// Takes the lock for a publisher; waits while bodies are being deleted. Returns `None` for Kafka.
+    pub(crate) async fn share(connection: &Connection) -> Result<Option<Self>, Fault> {
+        let Some(directory) = connection.place().directory().cloned() else {
+            return Ok(None);
+        };
+        blocking(move || {
+            let file = directory.lock_file()?;
+            file.lock_shared()
+                .map_err(|error| directory.fault("lock", &error))?;
+            Ok(Some(Self(file)))
+        })
+        .await
+    }
+
+    /// Takes the lock for the cleaner. Returns `None` while a publisher runs.
+    fn take(directory: &LocalDirectory) -> Result<Option<Self>, Fault> {
+        let file = directory.lock_file()?;
+        Ok(file.try_lock().is_ok().then(|| Self(file)))
+    }
+}
+
+/// Closing the file is not enough: a child process that is just starting can have a copy of it.
+impl Drop for PublisherLock {
+    fn drop(&mut self) {
+        let _ = self.0.unlock();
+    }
+}
+
+/// Deletes what the local topic of a connection no longer needs. Does nothing for a plain topic and
+/// for Kafka, and nothing but return an error if a kept snapshot is damaged.
+///
+/// Bodies stay while a [`PublisherLock`] is held, also by the caller. Reads the state only if a
+/// snapshot or a record is obsolete.
+pub(crate) async fn clean_local(connection: &Connection) -> Result<(), Fault> {
+    let Some(directory) = connection.place().directory() else {
+        return Ok(());
+    };
+    let store = connection.open_store(store::open_existing)?;
+    let topic = connection.topic_name();
+    let snapshots = Snapshots::of(&store, topic, Some(&span(connection).await?.id));
+    let Some(kept) = KeptSnapshots::find(&snapshots, KeepRule::NewestTwo).await? else {
+        return Ok(());
+    };
+    let trims = obsolete_records(connection, directory, &store, &kept).await?;
+    if kept.obsolete.is_empty() && trims.is_empty() {
+        return Ok(());
+    }
+    let lock = PublisherLock::take(directory)?.filter(|_| directory.owns(connection.store_url()));
+    let mut unused = match lock {
+        Some(_) => stored_bodies(&store).await?,
+        None => HashSet::new(),
+    };
+    drop_claims(&kept, &mut unused).await?;
+    kept.check_log(topic, &span(connection).await?)?;
+    kept.remove_others(connection, SystemClock.now()).await?;
+    let trim = |(topic, before): &(FileTopic, i64)| topic.trim(*before).map(drop);
+    blocking(move || trims.iter().try_for_each(trim)).await?;
+    if !unused.is_empty() {
+        let unused = unreferenced(connection, directory, &store, &kept, unused).await?;
+        delete_bodies(&store, &unused).await?;
+    }
+    Ok(())
+}
+
+/// Returns the topic and its dead letters, if they have obsolete records. Each comes with its new
+/// first offset.
+async fn obsolete_records(
+    connection: &Connection,
+    directory: &LocalDirectory,
+    store: &Store,
+    kept: &KeptSnapshots,
+) -> Result<Vec<(FileTopic, i64)>, Fault> {
+    let span = span(connection).await?;
+    let covered = kept.trimmed_by(&span).map_or(0, |oldest| oldest.offset(0));
+    let states = states(store).await?;
+    let (connection, directory, store) = (connection.clone(), directory.clone(), store.clone());
+    blocking(move || {
+        let topic = directory.open(connection.topic_name())?;
+        let mut before = expired(&topic, EVENTS_KEPT)?;
+        if topic.used_bytes()? > LARGE_BYTES {
+            let mut read = covered;
+            for group in topic.groups()? {
+                read = read.min(topic.positions(&group)?.values().map(|at| at.next).sum());
+            }
+            before = before.max(read);
+        }
+        let mut trims = vec![(topic, before.min(covered))];
+        let name = connection.dead_letter_topic_name();
+        if directory.topics()?.contains(&name) {
+            let letters = directory.open(&name)?;
+            let folder = Snapshots::of(&store, &name, Some(&letters.id()?)).folder;
+            if !folder.filename().is_some_and(|name| states.contains(name)) {
+                let before = expired(&letters, LETTERS_KEPT)?;
+                trims.push((letters, before));
+            }
+        }
+        let mut found = Vec::new();
+        for (topic, before) in trims {
+            let (_, offsets) = topic.extent()?;
+            // The last record always stays.
+            if offsets.start < before.min(offsets.end - 1) {
+                found.push((topic, before));
+            }
+        }
+        Ok(found)
+    })
+    .await
+}
+
+/// Returns the offset after the records that are older than `age`; 0 if none exceeds it by the
+/// [`LEEWAY`].
+fn expired(topic: &FileTopic, age: Duration) -> Result<i64, Fault> {
+    let now = SystemClock.now();
+    if topic
+        .earliest()?
+        .is_none_or(|first| now.since(first) < age + LEEWAY)
+    {
+        return Ok(0);
+    }
+    let time = Timestamp::from_millis(now.as_millis() - age.as_millis() as i64);
+    topic.begin(&ReplayFrom::Time(time))
+}
+
+async fn stored_bodies(store: &Store) -> Result<HashSet<Digest>, Fault> {
+    let files = store.list(Some(&Path::from(BODIES)));
+    let bodies = files.try_filter_map(|file| ready(Ok(digest_of(&file.location))));
+    Ok(bodies.try_collect().await?)
+}
+
+fn digest_of(key: &Path) -> Option<Digest> {
+    key::parse(key.as_ref()).map(|(digest, _)| digest)
+}
+
+/// Verifies snapshots, and drops the bodies that they refer to from `unused`.
+async fn drop_claims(kept: &KeptSnapshots, unused: &mut HashSet<Digest>) -> Result<(), Fault> {
+    let visit = |found: SnapshotClaim| {
+        unused.remove(&found.claim.digest);
+        ready(Ok(()))
+    };
+    kept.read(&StateProgress::default(), visit).await
+}
+
+/// Returns those of the `unused` bodies to which no topic of the directory refers. Returns none if a
+/// topic elsewhere can refer to them. The snapshots `own` have been read.
+async fn unreferenced(
+    connection: &Connection,
+    directory: &LocalDirectory,
+    store: &Store,
+    own: &KeptSnapshots,
+    mut unused: HashSet<Digest>,
+) -> Result<HashSet<Digest>, Fault> {
+    let (mut other_topics, mut other_states) = (topics(store).await?, states(store).await?);
+    for name in directory.topics()? {
+        // Publishers register a local topic with a prefix, and consumers without.
+        other_topics.retain(|listed| listed.strip_prefix("file:").unwrap_or(listed) != name);
+        let of_topic = connection.clone().topic(&name);
+        let snapshots = Snapshots::of(store, &name, Some(&span(&of_topic).await?.id));
+        other_states.retain(|folder| Some(&**folder) != snapshots.folder.filename());
+        let is_own = name == connection.topic_name();
+        let kept = match is_own {
+            true => None,
+            false => KeptSnapshots::find(&snapshots, KeepRule::All).await?,
+        };
+        if let Some(kept) = &kept {
+            drop_claims(kept, &mut unused).await?;
+        }
+        let (directory, topic) = (directory.clone(), name.clone());
+        unused = blocking(move || {
+            directory.open(&topic)?.read(|record| {
+                drop_referred(&record, &mut unused);
+                std::ops::ControlFlow::Continue(())
+            })?;
+            Ok(unused)
+        })
+        .await?;
+        if let Some(kept) = kept.as_ref().or(is_own.then_some(own)) {
+            kept.check_log(&name, &span(&of_topic).await?)?;
+        }
+    }
+    let is_alone = other_topics.is_empty() && other_states.is_empty();
+    Ok(if is_alone { unused } else { HashSet::new() })
+}
+
+/// Drops the body that a record refers to from `unused`.
+fn drop_referred(record: &StoredRecord, unused: &mut HashSet<Digest>) {
+    let value = record.value.as_deref().unwrap_or_default();
+    match Envelope::decode(value).map(|envelope| envelope.content) {
+        Ok(Content::Claim(claim)) => drop(unused.remove(&claim.digest)),
+        Ok(Content::Inline(_) | Content::Deleted) => {}
+        // In a damaged record, all that looks like a digest counts.
+        Err(_) => {
+            let texts = value
+                .windows(64)
+                .filter_map(|text| str::from_utf8(text).ok());
+            for digest in texts.filter_map(|text| text.parse::<Digest>().ok()) {
+                unused.remove(&digest);
+            }
+        }
+    }
+}
+
+async fn delete_bodies(store: &Store, unused: &HashSet<Digest>) -> Result<(), Fault> {
+    let mut files = store.list(Some(&Path::from(BODIES)));
+    while let Some(file) = files.try_next().await? {
+        if digest_of(&file.location).is_some_and(|digest| unused.contains(&digest)) {
+            store::found(store.delete(&file.location).await)?;
+        }
+    }
+    Ok(())
+}

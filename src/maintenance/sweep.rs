@@ -1,0 +1,216 @@
+//! Sweep of a store: writes the snapshots that are due, then deletes what nothing needs any more.
+
+use std::{
+    path::PathBuf,
+    pin::pin,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
+};
+
+use geoclaim_common::{
+    Fault, Setting,
+    clock::Stopwatch,
+    retention::{LogRetention, states},
+    store::{self, StoreClock},
+};
+use geoclaim_producer::sweep::{
+    ArchiveLog, ReferenceLog, Sweep, SweepCounters, SweepReport, SweepSettings, TopicLog,
+};
+use serde::Serialize;
+use tokio::runtime::Handle;
+
+use super::{
+    Referrers,
+    kept::{KeepRule, KeptSnapshots},
+    state_log::StateLog,
+};
+use crate::{
+    Connection,
+    state::{Snapshots, StateProgress},
+};
+
+/// Result of a sweep.
+#[derive(Clone, Debug, PartialEq, Serialize)]
+#[non_exhaustive]
+pub struct Swept {
+    /// Numbers of bodies, and why the sweep ended early.
+    #[serde(flatten)]
+    pub report: SweepReport,
+    /// Number of snapshots that were due, and were written.
+    pub snapshots_written: u64,
+    /// Number of replaced snapshots that were deleted.
+    pub snapshots_deleted: u64,
+    /// Number of offsets by which the topics were trimmed.
+    pub records_deleted: u64,
+}
+
+/// Progress of the work on states.
+#[derive(Debug, Default)]
+pub(super) struct StateCounters {
+    pub(super) progress: StateProgress,
+    snapshots_written: AtomicU64,
+    pub(super) snapshots_deleted: AtomicU64,
+    pub(super) records_deleted: AtomicU64,
+}
+
+/// Progress of a sweep, which other tasks can read.
+#[derive(Clone, Debug)]
+pub struct SweepStatus {
+    started: Stopwatch,
+    bodies: Arc<SweepCounters>,
+    states: Arc<StateCounters>,
+}
+
+impl SweepStatus {
+    /// Returns what the sweep has done so far.
+    pub fn now(&self) -> Swept {
+        Swept {
+            report: self.bodies.report(self.started.elapsed().as_secs_f64()),
+            snapshots_written: self.states.snapshots_written.load(Relaxed),
+            snapshots_deleted: self.states.snapshots_deleted.load(Relaxed),
+            records_deleted: self.states.records_deleted.load(Relaxed),
+        }
+    }
+
+    /// Returns the progress of reading and writing snapshots.
+    pub fn state(&self) -> &StateProgress {
+        &self.states.progress
+    }
+}
+
+/// Sweep whose store and topics are known. Made by [`Connection::sweep`].
+#[derive(Debug)]
+#[must_use = "a sweep does nothing until `run` is called"]
+pub struct OpenSweep {
+    sweep: Sweep,
+    /// Connection to each topic with a state.
+    states: Vec<Connection>,
+    status: SweepStatus,
+}
+
+impl Connection {
+    /// Prepares a sweep of the store, which reads the topic, its dead letters and all `referrers`,
+    /// with their snapshots. Start it with [`OpenSweep::run`].
+    ///
+    /// # Errors
+    /// [`FaultKind::Configuration`](crate::FaultKind::Configuration) for a local directory or a
+    /// wrong setting, and the errors of the store and the broker.
+    pub async fn sweep(
+        &self,
+        settings: SweepSettings,
+        referrers: &Referrers,
+    ) -> Result<OpenSweep, Fault> {
+        let kafka = self.place().kafka_to("sweep")?;
+        settings.validate()?;
+        let deadline = settings.timing.publish_deadline;
+        let delivery = kafka.delivery_timeout()?;
+        if deadline <= delivery {
+            return Err(Fault::configuration(format!(
+                "cannot sweep with a publish deadline of {} s: publishers can take {} s to deliver a record; lower \
+                 message.timeout.ms for the publishers and here, or raise the deadline",
+                deadline.as_secs(),
+                delivery.as_secs()
+            ))
+            .about(Setting::PublishDeadline));
+        }
+        let store = self.readable_store().await?;
+        // The lease needs conditional creates.
+        store::check_creates(&store).await?;
+        referrers.forget(self, kafka, &store).await?;
+        let lifecycle = referrers.lifecycle(self.store_url()).await?;
+        let (topics, _) = referrers.topics(self, kafka).await?;
+        let status = SweepStatus {
+            started: Stopwatch::start(),
+            bodies: Arc::default(),
+            states: Arc::default(),
+        };
+        let with_state = states(&store).await?;
+        let (mut logs, mut states) = (Vec::<Arc<dyn ReferenceLog>>::new(), Vec::new());
+        for topic in topics {
+            let kafka = kafka.clone();
+            let log = TopicLog { kafka, topic };
+            if !with_state.contains(&log.topic) {
+                logs.push(Arc::new(log));
+                continue;
+            }
+            let connection = self.clone().topic(&log.topic);
+            states.push(connection.clone());
+            logs.push(Arc::new(StateLog {
+                snapshots: Snapshots::of(&store, &log.topic, None),
+                log,
+                connection,
+                keep_events: referrers.keep_events.unwrap_or(LogRetention::KEPT_EVENTS),
+                runtime: Handle::current(),
+                counters: Arc::clone(&status.states),
+                plan: Default::default(),
+            }));
+        }
+        let archives = referrers.archives.iter().cloned();
+        logs.extend(archives.map(|path| Arc::new(ArchiveLog::new(path)) as _));
+        let sweep = Sweep {
+            settings,
+            deleter: self.open_store(store::open_without_retries)?,
+            store,
+            lifecycle,
+            logs,
+            spool_directory: None,
+            counters: Arc::clone(&status.bodies),
+        };
+        Ok(OpenSweep {
+            sweep,
+            states,
+            status,
+        })
+    }
+}
+
+impl OpenSweep {
+    /// Sets the directory for the temporary lists of bodies. Default: the system's temporary directory.
+    pub fn spool_directory(mut self, directory: impl Into<PathBuf>) -> Self {
+        self.sweep.spool_directory = Some(directory.into());
+        self
+    }
+
+    /// Returns a handle for the progress, which other tasks can read.
+    pub fn status(&self) -> SweepStatus {
+        self.status.clone()
+    }
+
+    /// Writes the snapshots that are due, and plans. If the settings say so, then deletes replaced
+    /// snapshots, old records that snapshots have, and bodies. The report states why a sweep ended
+    /// early, including a shutdown.
+    ///
+    /// # Errors
+    /// Those of [`Sweep::run`].
+    pub async fn run(self, shutdown: impl Future<Output = ()>) -> Result<Swept, Fault> {
+        let mut shutdown = pin!(shutdown);
+        let written = tokio::select! {
+            written = self.write_snapshots() => written,
+            () = &mut shutdown => Err(Fault::unavailable("the sweep was stopped; run it again to continue")),
+        };
+        let refused = match written {
+            Ok(()) => self.sweep.run(shutdown).await?.refused,
+            Err(fault) => Some(fault.detail),
+        };
+        let mut swept = self.status.now();
+        swept.report.refused = refused;
+        Ok(swept)
+    }
+
+    async fn write_snapshots(&self) -> Result<(), Fault> {
+        let counters = &self.status.states;
+        let store = &self.sweep.store;
+        for connection in &self.states {
+            // A new snapshot must not take the place of a manifest that can still be restored.
+            let now = StoreClock::new(Arc::clone(store)).ask().await?;
+            let snapshots = Snapshots::of(store, connection.topic_name(), None);
+            KeptSnapshots::find(&snapshots, KeepRule::Recent(now)).await?;
+            let job = connection.snapshot().if_due().within(&counters.progress);
+            let written = job.await?.written.into();
+            counters.snapshots_written.fetch_add(written, Relaxed);
+        }
+        Ok(())
+    }
+}
