@@ -160,6 +160,12 @@ pub enum Notice {
         /// Why.
         cause: String,
     },
+    /// A local directory has snapshots, records or bodies that it no longer needs, and keeps them.
+    #[non_exhaustive]
+    NotCleaned {
+        /// Why.
+        cause: String,
+    },
     /// Features have changed, but their versions have not grown.
     #[non_exhaustive]
     HiddenChanges {
@@ -326,6 +332,7 @@ impl fmt::Display for Notice {
             Self::PlainTopic => "the topic keeps no state, so all features are sent; after a snapshot (geoclaim snapshot), only changes are".to_owned(),
             Self::IncompleteState => Setting::DeleteMissing.after(format!("the state may lack features, because the topic was recreated or has lost events that no snapshot has; until it is complete, all features are sent, and no new copy is right; {COMPLETING}")),
             Self::NoSnapshot { cause } => format!("a snapshot is due, but was not written: {cause}"),
+            Self::NotCleaned { cause } => format!("the events are published, but old data stay in the directory: {cause}"),
             Self::HiddenChanges { features, example } => format!("copies ignore {features} changed features, such as {example:?}, because their version is not above the published one; raise the versions, or publish once without versions"),
             Self::WaitingForPublisher => "waiting for another publisher of the whole dataset".to_owned(),
             Self::WaitingForLoad => "waiting for another consumer that loads the state into the sink".to_owned(),

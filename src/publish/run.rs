@@ -198,6 +198,13 @@ impl OpenPublish {
         };
         let upkeep = parts.upkeep();
         let publishing = async {
+            #[cfg(feature = "gpkg")]
+            let _bodies = match parts.deletions.is_dry_run {
+                true => None,
+                false => {
+                    crate::maintenance::PublisherLock::share(&parts.deletions.connection).await?
+                }
+            };
             match self.work {
                 PublishWork::Sources(all) => self.publisher.run_until(all, shutdown.clone()).await,
                 #[cfg(feature = "kafka")]

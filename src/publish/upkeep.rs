@@ -18,13 +18,23 @@ pub(super) struct Upkeep {
 }
 
 impl Upkeep {
-    /// Writes a snapshot if one is due. The events are published in any case, so a failure is only
-    /// a notice.
+    /// Writes a snapshot if one is due, and cleans. The events are published in any case, so a failure
+    /// is only a notice.
     pub(super) async fn keep(&self) {
         let job = self.connection.snapshot().within(&self.progress).if_due();
         if let Err(fault) = job.run_in(&self.store, false).await {
             let cause = fault.one_line();
             self.notices.give(Notice::NoSnapshot { cause });
+        }
+        self.clean().await;
+    }
+
+    /// Deletes what a local directory no longer needs. With Kafka, the sweep does that.
+    async fn clean(&self) {
+        #[cfg(feature = "gpkg")]
+        if let Err(fault) = crate::maintenance::clean_local(&self.connection).await {
+            let cause = fault.one_line();
+            self.notices.give(Notice::NotCleaned { cause });
         }
     }
 
@@ -44,7 +54,8 @@ impl Upkeep {
                 job().declare_complete().run_in(&self.store, true).await
             }
             written => written,
-        }
-        .map(drop)
+        }?;
+        self.clean().await;
+        Ok(())
     }
 }

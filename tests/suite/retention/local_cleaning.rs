@@ -121,11 +121,13 @@ async fn old_records_and_their_bodies_go_but_those_of_two_snapshots_stay() {
     assert_eq!(local.offsets("features"), 2..5);
     assert_eq!(local.releases(), [2, 3, 4]);
 
-    // The older snapshot has release 3, and needs the record of release 4.
-    local.age("features", 5, 8);
-    local.publish(stored("b", 4)).await;
-    assert_eq!(local.offsets("features"), 4..5);
-    assert_eq!(local.releases(), [3, 4]);
+    // The older snapshot has release 4, and needs the two records after it, however old they are.
+    let both = [stored("b", 5), sized("c", 1, 0)].join("\n");
+    local.publish(both.clone()).await;
+    local.age("features", 7, 8);
+    local.publish(both).await;
+    assert_eq!(local.offsets("features"), 5..7);
+    assert_eq!(local.releases(), [4, 5]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
