@@ -23,8 +23,8 @@ const PAGE: u32 = 2_000;
 /// How closely a copy is compared.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Depth {
-    /// By event ids, for a copy that has followed the topic up to these offsets with its present
-    /// areas. Features with later records are left to their events.
+    /// As [`Depth::Rows`], for a copy that has followed the topic up to these offsets with its
+    /// present areas. Features with later records are left to their events.
     Events(BTreeMap<i32, i64>),
     /// By the values of the rows. A stored body is not downloaded again.
     Rows,
@@ -81,18 +81,16 @@ impl Diff<'_> {
     }
 
     fn in_region(&self, row: FeatureRow, entry: Option<CopyEntry>) -> Result<(), Fault> {
+        if self.is_pending(&row.entry.feature_id)? {
+            return Ok(());
+        }
         let has_event = entry.is_some_and(|entry| {
             entry.event_id.as_ref() == Some(&row.entry.event_id)
                 && entry.is_held == (entry.has_row && !entry.is_marked)
         });
-        match self.depth {
-            Depth::Events(_) if has_event || self.is_pending(&row.entry.feature_id)? => {
-                return Ok(());
-            }
-            Depth::Rows if has_event && row.has_claim() => {
-                self.sink.held.lock().insert(row.entry.feature_id.clone());
-            }
-            _ => {}
+        // The event alone proves nothing: the sink may have it from other areas or other clipping.
+        if has_event && row.has_claim() && self.depth != Depth::Bodies {
+            self.sink.held.lock().insert(row.entry.feature_id.clone());
         }
         self.feed.feature(row)
     }
