@@ -60,7 +60,6 @@ async fn an_edit_of_any_column_is_found_and_repaired(database: SinkDatabase) {
         "event_id = 'x'",
         "version = 3",
         "version = NULL",
-        "occurred_at = '2026-12-25T18:30:52.911Z'",
         "occurred_at = NULL",
         "body_sha256 = 'x'",
         "clipped_to = 'x'",

@@ -54,11 +54,8 @@ fn statement(connection: LayerConnection<'_>, columns: &AttributeColumns) -> Str
     let fixed = FIXED.iter().zip(1..).map(|(name, at)| match *name {
         // A row keeps the highest version when a state has none.
         "version" => format!("version IS coalesce(?{at}, version)"),
-        // A row keeps the first time of an event that is sent again. An earlier release wrote times
-        // without trailing zeros.
-        "occurred_at" => {
-            format!("({name} IS ?{at} OR julianday({name}) <= julianday(?{at})) IS TRUE")
-        }
+        // An event that is sent again has several times, and a row can have any of them.
+        "occurred_at" => format!("({name} IS NULL) = (?{at} IS NULL)"),
         _ => format!("{name} IS ?{at}"),
     });
     let numbered = columns.iter().zip(FIXED.len() + 1..);

@@ -153,13 +153,13 @@ pub(super) fn compare_with(columns: &AttributeColumns, has_pieces: bool) -> Stri
             columns::literal(property)
         );
     }
-    // As jsonb, 1.0 equals 1.00. A row keeps the highest version when a state has none, and the
-    // first time of an event that is sent again.
+    // As jsonb, 1.0 equals 1.00. A row keeps the highest version when a state has none. It can
+    // have any of the times of an event that is sent again.
     format!(
         "SELECT (SELECT ((stored.geom, stored.geom_z, stored.areas, stored.event_id,
         stored.body_sha256, stored.clipped_to) IS NOT DISTINCT FROM ({VALUES})
       AND stored.properties::text IS NOT DISTINCT FROM given.properties::jsonb::text AND stored.left_at IS NULL
-      AND (stored.occurred_at <= {TIME} OR stored.occurred_at IS NOT DISTINCT FROM {TIME})
+      AND (stored.occurred_at IS NULL) = (given.occurred_at IS NULL)
       AND (given.version IS NULL OR stored.version = given.version){attributes}) IS TRUE
     FROM features AS stored WHERE stored.consumer = $1 AND stored.feature_id = given.feature_id)
   FROM {} ORDER BY given.number",
