@@ -15,4 +15,5 @@ mod publish;
 mod retention;
 mod security;
 mod sinks;
+mod state;
 mod support;

@@ -8,4 +8,5 @@ mod output;
 mod paths;
 mod records;
 mod rows;
+mod state;
 mod tables;

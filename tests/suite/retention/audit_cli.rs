@@ -47,7 +47,7 @@ fn only(run: &FinishedRun, wanted: &[(&str, &str, &str)]) {
     assert_eq!(run.code(), i32::from(!wanted.is_empty()));
 }
 
-fn lifecycle(real: &Components, bucket: &str, days: u32) {
+pub(crate) fn lifecycle(real: &Components, bucket: &str, days: u32) {
     let rule = format!(
         "<Rule><ID>r</ID><Status>Enabled</Status><Filter><Prefix>bodies/geom/</Prefix></Filter><Expiration><Days>{days}</Days></Expiration></Rule>"
     );

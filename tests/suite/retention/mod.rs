@@ -1,6 +1,6 @@
 //! Sweep, janitor and audit, and their protocol with publishers.
 
-mod audit_cli;
+pub(crate) mod audit_cli;
 mod body_lifetime;
 mod local_cleaning;
 pub(crate) mod maintenance_cli;

@@ -2,6 +2,8 @@
 
 pub(crate) mod effects;
 pub(crate) mod flow;
+pub(crate) mod release;
+pub(crate) mod site;
 
 use std::{
     fs::{self, File},

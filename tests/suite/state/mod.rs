@@ -1,0 +1,12 @@
+//! The state of a topic: snapshots, publishing only changes, loading and verifying copies.
+
+mod copies;
+mod damage;
+mod other_sinks;
+mod plain_topics;
+mod publishing;
+mod snapshots;
+mod verify;
+
+/// Command that publishes standard input as the whole dataset.
+const PUBLISH: &str = "publish - --delete-missing";

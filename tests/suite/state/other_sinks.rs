@@ -1,0 +1,162 @@
+//! Sinks that are no replicas get each event, and of trimmed records the last change of each feature.
+
+use std::{
+    sync::{Arc, Mutex},
+    time::Duration,
+};
+
+use geoclaim::{
+    Fault, async_trait,
+    lease::SqliteLeases,
+    sink::{
+        Change, ChangeKind, Effect, OutputOptions, Sink,
+        side_effect::{SideEffect, SideEffectSink, SideEffectStatus},
+    },
+};
+
+use crate::support::{
+    release::{Release, WEST, area},
+    site::Site,
+};
+
+/// Lists the changes that it gets, as a sink or as a side effect: `+ID` or `-ID`.
+#[derive(Clone, Debug, Default)]
+struct Journal(Arc<Mutex<Vec<String>>>);
+
+impl Journal {
+    fn note(&self, change: &Change) {
+        let is_upsert = matches!(change.kind, ChangeKind::Upsert(_));
+        let sign = if is_upsert { '+' } else { '-' };
+        let number: usize = change.feature_id[1..].parse().unwrap();
+        self.0.lock().unwrap().push(format!("{sign}{number}"));
+    }
+
+    fn take(&self) -> String {
+        let mut changes = std::mem::take(&mut *self.0.lock().unwrap());
+        changes.sort();
+        changes.join(" ")
+    }
+}
+
+#[async_trait]
+impl Sink for Journal {
+    async fn apply(&self, batch: Arc<Vec<Change>>) -> Result<Vec<Effect>, Fault> {
+        batch.iter().for_each(|change| self.note(change));
+        Ok(vec![Effect::Applied; batch.len()])
+    }
+}
+
+#[async_trait]
+impl SideEffect for Journal {
+    fn key(&self, change: &Change) -> Option<String> {
+        Some(change.event_id.clone())
+    }
+
+    async fn perform(&self, _key: &str, change: &Change) -> Result<String, Fault> {
+        self.note(change);
+        Ok(String::new())
+    }
+
+    async fn status(&self, _key: &str) -> Result<SideEffectStatus, Fault> {
+        Ok(SideEffectStatus::NotDone)
+    }
+}
+
+/// Checks the changes that `consume` returns, before and after records are trimmed.
+async fn assert_gets_missed_changes_once(site: &Site, consume: impl AsyncFn() -> String) {
+    let first = Release::of(8);
+    let second = first.edited([0]);
+    site.publish(&first).await;
+    site.publish(&second).await;
+    site.data.snapshot().await.unwrap();
+    assert_eq!(consume().await, "+0 +0 +2 +4 +6");
+    let third = second.edited([2]);
+    site.publish(&third).await;
+    site.publish(&third.edited([2, 3]).moved([1]).without([4]))
+        .await;
+    site.snapshot_and_trim().await;
+    assert_eq!(consume().await, "+1 +2 -4");
+    assert_eq!(consume().await, "");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_sink_of_the_caller_gets_missed_changes_once() {
+    let sites = [Some(Site::local()), Site::kafka("state-own-sink")];
+    for site in sites.into_iter().flatten() {
+        let consume = async || {
+            let journal = Journal::default();
+            let job = site.data.consume_into(journal.clone()).group("own-sink");
+            let job = job.areas(area(WEST).parse().unwrap()).until_end();
+            assert!(job.await.unwrap().is_complete());
+            journal.take()
+        };
+        assert_gets_missed_changes_once(&site, consume).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_snapshot_repeats_no_side_effect() {
+    let site = Site::local();
+    let consume = async |group: &str| {
+        let (journal, lease) = (Journal::default(), Duration::from_secs(60));
+        let intents = SqliteLeases::open(site.path("intents.db"), "c", lease).unwrap();
+        let sink = SideEffectSink::new(Arc::new(journal.clone()), Arc::new(intents));
+        let job = site.data.consume_into(sink).group(group);
+        let job = job.areas(area(WEST).parse().unwrap()).until_end();
+        (job.await.unwrap().report.duplicate, journal.take())
+    };
+    assert_gets_missed_changes_once(&site, async || consume("first").await.1).await;
+    // Four features of the snapshot, and the deletion that the local topic still has.
+    assert_eq!(consume("second").await, (5, String::new()));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn standard_output_gets_missed_changes_once() {
+    let (site, first) = (Site::local(), Release::of(6));
+    let ids = |group: &str| {
+        let line = format!("consume -e --aoi=0,0,10,2 --sink stdout: {group}");
+        let lines = site.run(0, &line, "").lines();
+        let id = |line: &serde_json::Value| line["id"].as_str().unwrap().to_owned();
+        lines.iter().map(id).collect::<Vec<_>>().join(" ")
+    };
+    site.publish(&first).await;
+    assert_eq!(ids("--group lines"), "f00000 f00002 f00004");
+    site.publish(&first.edited([2, 5]).moved([1])).await;
+    site.snapshot_and_trim().await;
+    assert_eq!(ids("--group lines"), "f00001 f00002");
+    assert_eq!(ids("--group lines"), "");
+    for _ in 0..2 {
+        assert_eq!(ids(""), "f00000 f00001 f00002 f00004");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_kafka_sink_passes_on_that_a_feature_left_after_both_topics_were_trimmed() {
+    let (Some(world), Some(mut region)) = (Site::kafka("state-world"), Site::kafka("state-region"))
+    else {
+        return;
+    };
+    region.data = world.data.clone().topic("state-region");
+    let forward = async |release: &Release| {
+        let mut output = OutputOptions::default();
+        output.create_topic = true;
+        let job = world.data.consume("kafka:state-region").output(output);
+        let job = job.group("state-world").areas(area(WEST).parse().unwrap());
+        assert!(job.until_end().await.unwrap().is_complete());
+        // With all areas, so that only a deletion can remove a feature.
+        let copy = region.job("c.gpkg").areas(geoclaim::AreaSet::world());
+        assert!(copy.until_end().await.unwrap().is_complete());
+        assert_eq!(region.rows(), release.west());
+    };
+    let first = Release::of(8);
+    world.publish(&first).await;
+    forward(&first).await;
+    // The first exit is missed, and the second one is an event.
+    let second = first.moved([0, 1]).without([2]);
+    world.publish(&second).await;
+    world.snapshot_and_trim().await;
+    region.snapshot_and_trim().await;
+    let third = second.moved([4]);
+    world.publish(&third).await;
+    forward(&third).await;
+}
