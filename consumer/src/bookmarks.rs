@@ -11,7 +11,14 @@
 //!
 //! A bookmark follows the changes by up to half a second. The ledger absorbs the repeated records.
 
-use std::{collections::BTreeMap, ops::Range, sync::Arc};
+use std::{
+    collections::BTreeMap,
+    ops::Range,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+};
 
 use geoclaim_common::{Fault, stream::LogPosition};
 use parking_lot::Mutex;
@@ -34,6 +41,8 @@ pub struct Bookmarks {
     is_lost: watch::Sender<bool>,
     /// Whether the run neither follows nor moves the bookmarks.
     pub(crate) is_replay: bool,
+    /// `None` if redriven records are applied. Otherwise, whether one has arrived.
+    redriven: Option<AtomicBool>,
 }
 
 #[derive(Debug, Default)]
@@ -83,6 +92,7 @@ impl Bookmarks {
             turn: tokio::sync::Mutex::default(),
             is_lost: watch::Sender::new(false),
             is_replay: false,
+            redriven: None,
         }))
     }
 
@@ -93,6 +103,28 @@ impl Bookmarks {
             is_replay: true,
             ..self
         }
+    }
+
+    /// Makes the consumer skip redriven records, because a comparison with the state of the topic
+    /// applies their features. Their positions cannot be compared with those of other partitions.
+    #[must_use]
+    pub fn without_redrives(self) -> Self {
+        Self {
+            redriven: Some(AtomicBool::new(false)),
+            ..self
+        }
+    }
+
+    /// Returns whether a redriven record was skipped since the last call.
+    pub fn take_redriven(&self) -> bool {
+        let take = |redriven: &AtomicBool| redriven.swap(false, Ordering::Relaxed);
+        self.redriven.as_ref().is_some_and(take)
+    }
+
+    /// Returns whether a redriven record from this position must be skipped.
+    pub(crate) fn skips_redrive(&self, original: &LogPosition) -> bool {
+        let note = |redriven: &AtomicBool| redriven.store(true, Ordering::Relaxed);
+        self.redriven.as_ref().map(note).is_some() || self.begin_after(original)
     }
 
     /// Returns whether the sink has a bookmark for other areas.
@@ -153,8 +185,8 @@ impl Bookmarks {
         *self.is_lost.borrow()
     }
 
-    /// Returns whether the sink began to read the partition of a record after the topic had deleted
-    /// that record.
+    /// Returns whether the sink began to read the partition of a record after that record: the topic
+    /// had deleted it, or the sink got its effect from a load.
     pub(crate) fn begin_after(&self, record: &LogPosition) -> bool {
         let state = self.state.lock();
         let mark = state
@@ -253,7 +285,9 @@ impl Bookmarks {
             return Ok(());
         }
         let moves = moved.iter().map(|(partition, at)| {
-            let to = Bookmark::new(*partition, self.log_start(*partition), at.done, self.areas);
+            // The sink keeps the lower `first`, and that of a load must stay.
+            let first = self.log_start(*partition).max(at.stored.min(at.done));
+            let to = Bookmark::new(*partition, first, at.done, self.areas);
             BookmarkMove::new(to, at.stored.min(at.done))
         });
         if !self

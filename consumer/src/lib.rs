@@ -69,6 +69,6 @@ pub mod sink;
 pub use bookmarks::Bookmarks;
 pub use builder::ConsumerBuilder;
 pub use dead_letter::DeadLetters;
-pub use engine::Consumer;
+pub use engine::{Consumer, tombstone_event_id};
 pub use report::{ConsumeCounters, ConsumeReport, Outcome};
 pub use settings::ConsumeSettings;

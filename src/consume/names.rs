@@ -8,9 +8,13 @@ use geoclaim_common::Digest;
 
 use super::ConsumeJob;
 use crate::sink::{DEFAULT_LAYER, SinkUrl};
+use crate::{copy::dataset_of, sink::SinkContext};
 
 /// Consumer group and name in the ledger, unless the caller names others.
 const GROUP: &str = "geoclaim";
+
+/// Start of the default name of a consumer of a local topic.
+const LOCAL: &str = "local-";
 
 impl ConsumeJob {
     /// Returns the consumer group.
@@ -65,13 +69,38 @@ impl ConsumeJob {
     }
 
     /// Returns the name that the consumer has in the ledger if the caller gives none. `topic_id` is
-    /// the id of a local topic.
-    pub(super) fn default_name(&self, topic_id: Option<&str>) -> String {
+    /// the id of a local topic. If that was recreated, the consumer keeps its name, and so its rows.
+    pub(super) async fn default_name(&self, topic_id: Option<&str>) -> String {
+        let name = self.first_name(topic_id);
+        let is_of_topic = name.starts_with(LOCAL) && self.group.is_none() && self.name.is_none();
+        let earlier = async {
+            let url = self
+                .url
+                .as_ref()
+                .filter(|url| is_of_topic && url.keeps_state())?;
+            // Opening the sink for the job reports its errors.
+            let sink = url
+                .open(&self.options, SinkContext::quiet(&name))
+                .await
+                .ok()?;
+            let copies = sink.replica()?.copies().await;
+            let _ = sink.close().await;
+            let dataset = dataset_of(&self.connection);
+            let copies = copies.ok()?.into_iter();
+            let same = copies.filter(|(name, of)| *of == dataset && name.starts_with(LOCAL));
+            same.map(|(name, _)| name).min()
+        };
+        let earlier = earlier.await;
+        earlier.unwrap_or(name)
+    }
+
+    /// Returns the default name of a consumer whose sink does not know the topic yet.
+    fn first_name(&self, topic_id: Option<&str>) -> String {
         match (&self.group, topic_id) {
             (Some(name), _) => name.clone(),
             // Two topics can fill one GeoPackage. The id of a topic stays the same if its directory
             // is moved.
-            (None, Some(id)) => format!("local-{}", eight_digits(id)),
+            (None, Some(id)) => format!("{LOCAL}{}", eight_digits(id)),
             (None, None) => GROUP.to_owned(),
         }
     }

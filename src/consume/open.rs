@@ -17,21 +17,15 @@ use super::{
 };
 use crate::{
     Notice,
-    copy::{Copy, CopyContext, dataset_of},
+    copy::{CopyContext, RegionalCopy, dataset_of},
     notice::NoticeList,
     sink::{SinkContext, SinkUrl},
-    state::TopicState,
+    state::CurrentState,
 };
 
 /// Time that a replay waits at the end of the topic before it stops. During this time, the regular
 /// consumer group learns which features the replay has added.
 const REPLAY_LINGER: Duration = Duration::from_secs(2);
-
-/// Kafka topic that a consumer reads, and its consumer group.
-#[cfg(feature = "kafka")]
-type GroupInput<'a> = (&'a geoclaim_common::kafka::KafkaTopic, &'a str);
-#[cfg(not(feature = "kafka"))]
-type GroupInput<'a> = &'a std::convert::Infallible;
 
 impl ConsumeJob {
     /// Checks the settings, and opens the topics, the store and the sink. Applies nothing yet.
@@ -47,18 +41,14 @@ impl ConsumeJob {
         let group = source.group.clone();
         let input = ConsumerInput::open(&self, source, &notices).await?;
         let store = self.connection.readable_store().await?;
-        let default_name = self.default_name(input.topic_id.as_deref());
+        let default_name = self.default_name(input.topic_id.as_deref()).await;
         let name = self.name.clone().unwrap_or_else(|| default_name.clone());
-        let state = TopicState::find(&self.connection, &store).await?;
+        let state = CurrentState::find(&self.connection, &store).await?;
         if !state.is_kept() {
             input.ledger_check.clone()?;
         }
-        #[cfg(feature = "kafka")]
-        let of_group = input.kafka.as_ref().map(|topic| (topic, &*group));
-        #[cfg(not(feature = "kafka"))]
-        let of_group = None;
         let mut context = self
-            .open_sink(store, &name, of_group, notices.clone())
+            .open_sink(store, &name, Some((&input, &group)), notices.clone())
             .await?;
         self.register_topics(&context.store, input.cluster.as_deref(), &notices)
             .await;
@@ -85,7 +75,7 @@ impl ConsumeJob {
             membership: input.kafka.as_ref().map(|topic| topic.input().membership),
         };
         let parts = JobParts {
-            copy: Copy::of(&context.sink, dataset_of(&self.connection)),
+            copy: RegionalCopy::of(&context.sink, dataset_of(&self.connection)),
             #[cfg(feature = "kafka")]
             output: match &self.url {
                 Some(SinkUrl::Topic(topic)) => Some(crate::copy::Output::new(
@@ -180,13 +170,14 @@ impl ConsumeJob {
         SourceSettings { end, ..source }
     }
 
-    /// Opens the sink for the consumer with this name, and makes the engine for it.
+    /// Opens the sink for the consumer with this name, and makes the engine for it. `input` has its
+    /// topics and its group.
     #[cfg_attr(not(feature = "kafka"), allow(unused_variables))]
     pub(super) async fn open_sink(
         &mut self,
         store: Store,
         name: &str,
-        input: Option<GroupInput<'_>>,
+        input: Option<(&ConsumerInput, &str)>,
         notices: NoticeList,
     ) -> Result<CopyContext, Fault> {
         self.settings.topic = self.connection.topic_name().to_owned();
@@ -197,7 +188,7 @@ impl ConsumeJob {
             clip_bytes,
             spool: self.settings.spool.clone(),
             #[cfg(feature = "kafka")]
-            input,
+            input: input.and_then(|(input, group)| Some((input.kafka.as_ref()?, group))),
             #[cfg(feature = "kafka")]
             connection: Some(&self.connection),
             notices: notices.clone(),

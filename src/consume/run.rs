@@ -28,8 +28,8 @@ use super::{
 };
 use crate::{
     Notice, Shortfall,
-    copy::{Copy, CopyContext, DoubtingWriter},
-    state::TopicState,
+    copy::{CopyContext, DoubtingWriter, LoadKind, RegionalCopy},
+    state::CurrentState,
 };
 
 /// Number of times in a row that the bookmarks may be lost, each within [`CALM`] of the last start.
@@ -55,7 +55,7 @@ pub(super) struct JobParts {
     pub(super) input: ConsumerInput,
     pub(super) context: CopyContext,
     /// `None` if the sink is no replica.
-    pub(super) copy: Option<Copy>,
+    pub(super) copy: Option<RegionalCopy>,
     /// `None` if the sink is no topic.
     #[cfg(feature = "kafka")]
     pub(super) output: Option<crate::copy::Output>,
@@ -148,10 +148,14 @@ impl OpenConsume {
         let mut losses = 0;
         let mut is_restarted = false;
         loop {
-            let started = Stopwatch::start();
             let interruption = match self.start.first.take() {
-                None => self.run_engine(control, is_restarted).await?,
-                Some(Preparation::Load) => Some(Interruption::Load),
+                None => {
+                    let started = Stopwatch::start();
+                    let interruption = self.run_engine(control, is_restarted).await?;
+                    losses *= u32::from(started.elapsed() < CALM);
+                    interruption
+                }
+                Some(Preparation::Load) => Some(Interruption::Load(LoadKind::Fill)),
                 Some(first) => {
                     let is_last = !matches!(first, Preparation::Wait);
                     let prepared = tokio::select! {
@@ -172,8 +176,8 @@ impl OpenConsume {
             let is_lost = bookmarks.is_some_and(|marks| marks.is_lost());
             match (interruption, &self.parts.copy) {
                 (None, _) if !is_lost && !self.end(control).await? => return Ok(()),
-                (Some(Interruption::Load), Some(copy)) => {
-                    let loaded = self.parts.load(copy, control.stopped()).await;
+                (Some(Interruption::Load(kind)), Some(copy)) => {
+                    let loaded = self.parts.load(copy, kind, control.stopped()).await;
                     self.outlive(loaded).await?;
                 }
                 _ => {}
@@ -189,9 +193,6 @@ impl OpenConsume {
             let token = |start: &RunStart| start.status.as_ref().map(|status| status.token);
             let is_contested = (is_lost && token(&start) == token(&self.start))
                 || (start.cause == Some(Shortfall::NewAreas) && !has_new_areas);
-            if started.elapsed() > CALM {
-                losses = 0;
-            }
             losses += u32::from(is_contested);
             if losses > MAX_LOSSES {
                 let detail = format!(
@@ -331,7 +332,7 @@ impl OpenConsume {
     /// Prepares the next run.
     async fn prepare(&self) -> Result<RunStart, Fault> {
         let parts = &self.parts;
-        let state = TopicState::find(&parts.job.connection, &parts.context.store).await?;
+        let state = CurrentState::find(&parts.job.connection, &parts.context.store).await?;
         // The group may have committed its old offsets in the new topic.
         if state.span.id != self.start.state.span.id {
             let starts = state.span.offsets.iter().map(|(id, at)| (*id, at.start));

@@ -12,8 +12,8 @@ use geoclaim_consumer::sink::{CopyPhase, CopyStatus};
 use super::{run::JobParts, start::RunStart};
 use crate::{
     CopyGap,
-    copy::{Copy, LoadEnd, position_in_tail},
-    state::TopicState,
+    copy::{LoadEnd, LoadKind, RegionalCopy, position_in_tail, records_behind},
+    state::CurrentState,
     topics::blocking,
 };
 
@@ -22,6 +22,9 @@ const LOOK_INTERVAL: Duration = Duration::from_secs(5);
 
 /// First and longest pause before a running consumer tries failed features again.
 const RETRY: (Duration, Duration) = (Duration::from_secs(60), Duration::from_secs(3_600));
+
+/// Time that a consumer at the end of its partitions waits for the bookmarks of the others to move.
+const PATIENCE: Duration = Duration::from_secs(5);
 
 /// Time between two prunings of the ledger.
 const PRUNING_INTERVAL: Duration = Duration::from_secs(3_600);
@@ -58,7 +61,7 @@ impl LoadHistory {
     }
 
     /// Returns whether a state is complete, as far as the job knows.
-    pub(super) fn can_load(&self, state: &TopicState) -> bool {
+    pub(super) fn can_load(&self, state: &CurrentState) -> bool {
         state.is_complete() && self.last != Some((state.basis(), Some(CopyGap::IncompleteState)))
     }
 }
@@ -78,18 +81,19 @@ pub(super) enum Interruption {
     /// The areas or the topic have changed, or the engine has ended in an outage.
     Restart,
     /// The copy must be compared with the state.
-    Load,
+    Load(LoadKind),
 }
 
 impl JobParts {
     /// Loads the state into the copy.
     pub(super) async fn load(
         &self,
-        copy: &Copy,
+        copy: &RegionalCopy,
+        kind: LoadKind,
         stop: impl Future<Output = ()>,
     ) -> Result<(), Fault> {
         self.status.show(None, true);
-        if let LoadEnd::Compared(basis, gap) = self.context.load(copy, false, stop).await? {
+        if let LoadEnd::Compared(basis, gap) = self.context.load(copy, kind, stop).await? {
             let mut loads = self.loads.lock();
             let pause = loads
                 .retry
@@ -103,7 +107,7 @@ impl JobParts {
     }
 
     /// Reads the status of the copy, and shows what follows from it.
-    async fn standing(&self, copy: &Copy, state: &TopicState) -> Result<Standing, Fault> {
+    async fn standing(&self, copy: &RegionalCopy, state: &CurrentState) -> Result<Standing, Fault> {
         let status = copy.status("").await?;
         let is_kept = state.is_kept() && !self.has_lifecycle(state).await;
         let standing = self.judge(&status, state, is_kept);
@@ -115,7 +119,7 @@ impl JobParts {
         Ok(standing)
     }
 
-    fn judge(&self, status: &CopyStatus, state: &TopicState, is_kept: bool) -> Standing {
+    fn judge(&self, status: &CopyStatus, state: &CurrentState, is_kept: bool) -> Standing {
         let mut loads = self.loads.lock();
         let has_missed = status.phase == CopyPhase::Incomplete;
         let is_same = status.basis == state.basis();
@@ -152,8 +156,8 @@ impl JobParts {
     }
 
     /// Returns whether a lifecycle rule makes a topic plain that has snapshots. Asks the bucket once.
-    pub(super) async fn has_lifecycle(&self, state: &TopicState) -> bool {
-        let ask = || TopicState::has_lifecycle(&self.job.connection);
+    pub(super) async fn has_lifecycle(&self, state: &CurrentState) -> bool {
+        let ask = || CurrentState::has_lifecycle(&self.job.connection);
         state.is_kept() && *self.lifecycle.get_or_init(ask).await
     }
 
@@ -177,14 +181,51 @@ impl JobParts {
             if state.span.id != start.state.span.id {
                 return Ok(true);
             }
+            self.note_redrives(start);
+            // Other members of the group may have other sinks, or may have stopped.
+            let has_others =
+                start.is_kept && self.job.replay.is_none() && self.loads.lock().can_load(&state);
+            let is_behind = has_others
+                && tokio::select! {
+                    biased;
+                    () = stop() => return Ok(false),
+                    is_behind = self.is_behind(&start.state) => is_behind?,
+                };
+            if is_behind {
+                self.load(copy, LoadKind::Fill, stop()).await?;
+                continue;
+            }
             match (self.standing(copy, &state).await?, state.damage.clone()) {
-                (Standing::Unchecked, _) => self.load(copy, stop()).await?,
+                (Standing::Unchecked, _) => self.load(copy, LoadKind::Check, stop()).await?,
                 (Standing::Wrong(_), Some(damage)) => return Err(damage),
                 _ => {
                     self.prune_ledger(&state).await;
                     return Ok(false);
                 }
             }
+        }
+    }
+
+    /// Returns whether the copy lacks records of a state, and nobody applies them.
+    async fn is_behind(&self, state: &CurrentState) -> Result<bool, Fault> {
+        let Some(bookmarks) = self.context.bookmarks(state).await? else {
+            return Ok(false);
+        };
+        let behind = records_behind(&bookmarks, state, PATIENCE).await?;
+        Ok(behind.map_or(
+            state.span.offsets.values().any(|at| at.end > 0),
+            |records| records > 0,
+        ))
+    }
+
+    /// Ends the pause before failed features are tried again, if someone has redriven one.
+    fn note_redrives(&self, start: &RunStart) {
+        if start
+            .bookmarks
+            .as_ref()
+            .is_some_and(|it| it.take_redriven())
+        {
+            self.loads.lock().retry = Some((Stopwatch::start(), Duration::ZERO));
         }
     }
 
@@ -216,7 +257,7 @@ impl JobParts {
     async fn look(
         &self,
         start: &RunStart,
-        state: &TopicState,
+        state: &CurrentState,
     ) -> Result<Option<Interruption>, Fault> {
         // The client would keep its offsets in the new topic.
         let is_recreated = state.span.id != start.state.span.id;
@@ -226,16 +267,17 @@ impl JobParts {
         let Some((copy, bookmarks)) = self.copy.as_ref().zip(start.bookmarks.as_ref()) else {
             return Ok(None);
         };
+        self.note_redrives(start);
         let is_unchecked = matches!(self.standing(copy, state).await?, Standing::Unchecked);
         // A consumer that is behind the snapshot gets its events first.
         let is_due = is_unchecked && position_in_tail(bookmarks, state).is_some();
-        let load = is_due.then_some(Interruption::Load);
+        let load = is_due.then_some(Interruption::Load(LoadKind::Check));
         let has_begun = state.is_kept() && !start.state.is_kept();
         Ok(load.or(has_begun.then_some(Interruption::Restart)))
     }
 
     /// Deletes the events from the ledger whose records the topic no longer has.
-    async fn prune_ledger(&self, state: &TopicState) {
+    async fn prune_ledger(&self, state: &CurrentState) {
         let is_trimmed = state.span.offsets.values().any(|range| range.start > 0);
         let retention = self.job.settings.ledger_retention;
         if !(state.is_kept() && is_trimmed && (self.copy.is_some() || retention.is_some())) {

@@ -17,7 +17,7 @@ use geoclaim_consumer::{
 };
 
 use super::run::JobParts;
-use crate::{CopyGap, Notice, Shortfall, sink::SinkUrl, state::TopicState, topics::blocking};
+use crate::{CopyGap, Notice, Shortfall, sink::SinkUrl, state::CurrentState, topics::blocking};
 
 type Positions = BTreeMap<i32, GroupPosition>;
 
@@ -40,7 +40,7 @@ pub(super) enum Preparation {
 
 /// State of the topic, the group and the sink at the start of a run.
 pub(super) struct RunStart {
-    pub(super) state: TopicState,
+    pub(super) state: CurrentState,
     /// `None` if the sink is no replica.
     pub(super) status: Option<CopyStatus>,
     /// `None` if the sink keeps no bookmarks.
@@ -50,14 +50,15 @@ pub(super) struct RunStart {
     pub(super) first: Option<Preparation>,
     /// Whether the sink is a topic that is renewed after other areas or another state.
     pub(super) watches_output: bool,
-    is_kept: bool,
+    /// Whether the job goes by the state of the topic.
+    pub(super) is_kept: bool,
     /// Where the run starts in each partition.
     positions: Positions,
 }
 
 impl RunStart {
     /// Reads group and sink, and gives notices.
-    pub(super) async fn prepare(parts: &JobParts, state: TopicState) -> Result<Self, Fault> {
+    pub(super) async fn prepare(parts: &JobParts, state: CurrentState) -> Result<Self, Fault> {
         let JobParts { job, input, .. } = parts;
         let mut start = Self {
             is_kept: state.is_kept() && !parts.has_lifecycle(&state).await,
@@ -101,7 +102,12 @@ impl RunStart {
         start.positions = blocking(read).await?;
         let of_group = GroupProgress::of(start.positions.values());
         let opened = open_bookmarks(parts, &start.state, &start.positions).await?;
-        (start.bookmarks, start.cause) = opened.map(|(it, cause)| (Arc::new(it), cause)).unzip();
+        let is_checked = parts.copy.is_some() && start.can_load(parts);
+        let shared = |bookmarks: Bookmarks| match is_checked {
+            true => Arc::new(bookmarks.without_redrives()),
+            false => Arc::new(bookmarks),
+        };
+        (start.bookmarks, start.cause) = opened.map(|(it, cause)| (shared(it), cause)).unzip();
         if let Some(bookmarks) = start.bookmarks.as_ref().filter(|_| job.replay.is_none()) {
             for (partition, at) in &mut start.positions {
                 let next = bookmarks.next(*partition, at.next - at.missed);
@@ -115,6 +121,10 @@ impl RunStart {
             start.give_notices(parts, of_group).await?;
         }
         Ok(start)
+    }
+
+    fn can_load(&self, parts: &JobParts) -> bool {
+        self.is_kept && parts.loads.lock().can_load(&self.state)
     }
 
     /// Returns the offsets that the run needs, and that the topic has deleted.
@@ -131,32 +141,40 @@ impl RunStart {
     /// Decides what comes before the engine. Records in the sink that it will not be right without.
     async fn preparation(&self, parts: &JobParts) -> Result<Option<Preparation>, Fault> {
         let missed = self.missed(parts);
-        let can_load = self.is_kept && parts.loads.lock().can_load(&self.state);
+        let can_load = self.can_load(parts);
         let Some((copy, bookmarks)) = parts.copy.as_ref().zip(self.bookmarks.as_ref()) else {
             return Ok((!missed.is_empty()).then_some(Preparation::Missed(missed)));
         };
         if parts.job.replay.is_some() {
-            // The ledger lacks the events before a load, so a replay applies them for a while.
-            let marks = bookmarks.all();
-            if self.is_kept && (!missed.is_empty() || marks.iter().any(|mark| mark.first > 0)) {
-                copy.lower(CopyPhase::Doubtful).await?;
+            // A replay skips the records that a load has stood for.
+            let was_loaded = bookmarks.all().iter().any(|mark| mark.first > 0);
+            let needs_state = was_loaded || !missed.is_empty() || !self.state.is_log_enough();
+            if can_load && needs_state && parts.replays_all() && !parts.loads.lock().has_loaded() {
+                return Ok(Some(Preparation::Load));
+            }
+            let lacks = missed
+                .iter()
+                .any(|(id, at)| bookmarks.reached(*id) < at.end);
+            if self.is_kept && lacks {
+                copy.lower(CopyPhase::Incomplete).await?;
             }
             return Ok(None);
         }
         let reached = |id: &i32| bookmarks.reached(*id);
         let is_new = self.positions.keys().all(|id| reached(id) == 0);
         let is_long = self.state.manifest.offsets.values().sum::<i64>() > WORTH_A_LOAD;
+        let has_begun = self.cause == Some(Shortfall::OlderSink);
+        let starts_with_load = is_new && !has_begun && (is_long || !self.state.is_log_enough());
         // A topic can lose its end, or be recreated at a broker that has no ids for topics.
         let mut is_beyond = self.positions.iter().any(|(id, at)| reached(id) > at.end);
         if is_beyond {
             let now = crate::state::span(&parts.job.connection).await?.offsets;
             is_beyond = now.iter().any(|(id, range)| reached(id) > range.end);
         }
-        if can_load && (!missed.is_empty() || is_beyond || (is_new && is_long)) {
+        if can_load && (!missed.is_empty() || is_beyond || starts_with_load) {
             return Ok(Some(Preparation::Load));
         }
         // A copy may begin in the middle of a plain topic.
-        let has_begun = self.cause == Some(Shortfall::OlderSink) || !is_new;
         if (!missed.is_empty() && (self.is_kept || has_begun)) || (is_beyond && self.is_kept) {
             copy.lower(CopyPhase::Incomplete).await?;
         }
@@ -182,7 +200,7 @@ impl RunStart {
         if self.first.is_some() && !is_complete {
             output.mark_incomplete(context).await;
         }
-        let has_read = self.positions.values().any(|at| at.next > 0);
+        let has_read = self.positions.values().any(|at| at.next > 0) || !self.state.is_log_enough();
         let is_outdated = output.is_outdated(context, &self.state, has_read).await?;
         if is_outdated && is_complete {
             self.first = Some(Preparation::Renew);
@@ -197,10 +215,20 @@ impl RunStart {
     pub(super) async fn renew_output(&self, parts: &JobParts) -> Result<(), Fault> {
         let next = self.positions.iter().map(|(id, at)| (*id, at.next));
         if let Some(output) = &parts.output {
-            output.renew(&parts.context, next.collect()).await?;
+            let next = output.renew(&parts.context, next.collect()).await?;
+            let is_moved = |id: &i32, next: &i64| {
+                self.positions
+                    .get(id)
+                    .is_none_or(|at| *next != at.next - at.missed)
+            };
+            commit(
+                parts,
+                next.into_iter()
+                    .filter(|(id, next)| is_moved(id, next))
+                    .collect(),
+            )
+            .await;
         }
-        let missed = self.missed(parts).into_iter();
-        commit(parts, missed.map(|(id, range)| (id, range.end)).collect()).await;
         Ok(())
     }
 
@@ -211,6 +239,12 @@ impl RunStart {
         missed: BTreeMap<i32, Range<i64>>,
     ) -> Result<(), Fault> {
         let ends: BTreeMap<i32, i64> = missed.iter().map(|(id, at)| (*id, at.end)).collect();
+        for (partition, range) in missed.iter().filter(|(_, range)| range.start > 0) {
+            // Without bookmarks, the Kafka client reports it.
+            if self.bookmarks.is_some() {
+                telemetry::records_expired(&format!("offsets {range:?} of partition {partition}"));
+            }
+        }
         if self.is_kept {
             parts
                 .context
@@ -314,7 +348,7 @@ impl RunStart {
 /// Reads the bookmarks of the sink. Also returns why the sink is behind its group, if it is.
 async fn open_bookmarks(
     parts: &JobParts,
-    state: &TopicState,
+    state: &CurrentState,
     group: &Positions,
 ) -> Result<Option<(Bookmarks, Shortfall)>, Fault> {
     let (job, sink) = (&parts.job, &parts.context.sink);

@@ -3,16 +3,18 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use geoclaim_common::{Fault, FaultKind, Setting, clock::Stopwatch};
-use geoclaim_consumer::{Bookmarks, sink::Difference};
+use geoclaim_consumer::sink::RowDifference;
 use serde::Serialize;
 
 use super::ConsumeJob;
 use crate::{
     CopyGap, JobFuture, StateProgress,
-    copy::{Copy, CopyContext, Depth, Findings, LoadEnd, dataset_of},
+    copy::{
+        CopyContext, Depth, Findings, LoadEnd, LoadKind, RegionalCopy, dataset_of, records_behind,
+    },
     notice::{COMPLETING, NoticeList},
     sink::SinkUrl,
-    state::{TopicState, Worker},
+    state::{CurrentState, Worker},
 };
 
 /// Number of features of each kind that the result names.
@@ -20,9 +22,6 @@ const EXAMPLES: usize = 100;
 
 /// Time within which the bookmarks of a running consumer move.
 const PATIENCE: Duration = Duration::from_millis(1_500);
-
-/// Longest wait for a running consumer.
-const LONGEST_WAIT: Duration = Duration::from_secs(30);
 
 /// Job that answers whether a copy is complete and current. It compares the values of all rows, so
 /// it downloads the stored bodies of the region. It can run beside a consumer.
@@ -56,7 +55,7 @@ pub struct Verified {
     /// Features that cannot be compared, because their body is missing or invalid.
     pub unreadable: u64,
     /// Ids of up to 100 features for each kind of difference.
-    pub examples: BTreeMap<String, Difference>,
+    pub examples: BTreeMap<String, RowDifference>,
     /// Number of rows that a repair has written or removed. The other fields describe the copy after it.
     pub repaired: u64,
     /// Bytes of the snapshot that were downloaded.
@@ -120,12 +119,12 @@ impl VerifyJob {
         let span = crate::state::span(&connection).await?;
         let store = connection.readable_store().await?;
         let local_id = connection.place().is_local().then_some(&*span.id);
-        let name = self.job.name.clone();
-        let name = name.unwrap_or_else(|| self.job.default_name(local_id));
+        let default_name = self.job.default_name(local_id).await;
+        let name = self.job.name.clone().unwrap_or(default_name);
         let notices = NoticeList::new(connection.notice_handler());
         let mut context = self.job.open_sink(store, &name, None, notices).await?;
         context.progress = self.progress;
-        let copy = Copy::of(&context.sink, dataset_of(&connection));
+        let copy = RegionalCopy::of(&context.sink, dataset_of(&connection));
         let verified = match copy {
             Some(copy) => verify(&context, &copy, self.repairs).await,
             None => Err(no_replica()),
@@ -140,15 +139,21 @@ impl VerifyJob {
     }
 }
 
-async fn verify(context: &CopyContext, copy: &Copy, repairs: bool) -> Result<Verified, Fault> {
-    let mut state = TopicState::find(&context.connection, &context.store).await?;
+async fn verify(
+    context: &CopyContext,
+    copy: &RegionalCopy,
+    repairs: bool,
+) -> Result<Verified, Fault> {
+    let mut state = CurrentState::find(&context.connection, &context.store).await?;
     if !state.is_complete() {
         return Err(unknown(state));
     }
     let mut is_repaired = !repairs;
     while !is_repaired {
         copy.wait_for_load(&context.notices).await?;
-        let ended = context.load(copy, true, std::future::pending()).await?;
+        let ended = context
+            .load(copy, LoadKind::Repair, std::future::pending())
+            .await?;
         is_repaired = ended != LoadEnd::Left;
         state = state.again().await?;
     }
@@ -159,7 +164,7 @@ async fn verify(context: &CopyContext, copy: &Copy, repairs: bool) -> Result<Ver
         return Err(unknown(state));
     }
     let behind = match context.bookmarks(&state).await? {
-        Some(bookmarks) => behind(&bookmarks, &state).await?,
+        Some(bookmarks) => records_behind(&bookmarks, &state, PATIENCE).await?,
         None => None,
     };
     let (findings, strangers) = context
@@ -193,7 +198,7 @@ async fn verify(context: &CopyContext, copy: &Copy, repairs: bool) -> Result<Ver
 }
 
 /// Returns the fault for a state that a copy cannot be compared with.
-fn unknown(state: TopicState) -> Fault {
+fn unknown(state: CurrentState) -> Fault {
     let why = match state.is_kept() {
         true => CopyGap::IncompleteState.to_string(),
         false => format!(
@@ -204,31 +209,11 @@ fn unknown(state: TopicState) -> Fault {
     state.damage.unwrap_or_else(fault)
 }
 
-/// Returns how many records of the state the copy has not read. Waits for a consumer that is reading
-/// them.
-async fn behind(bookmarks: &Bookmarks, state: &TopicState) -> Result<Option<u64>, Fault> {
-    let count = || {
-        let ranges = state.span.offsets.iter();
-        let unread = ranges.map(|(id, range)| (range.end - bookmarks.reached(*id)).max(0));
-        let has_position = !bookmarks.all().is_empty() && !bookmarks.have_other_areas();
-        has_position.then(|| unread.sum::<i64>().unsigned_abs())
-    };
-    let (waiting, mut last) = (Stopwatch::start(), (count(), Stopwatch::start()));
-    while last.0 > Some(0) && last.1.elapsed() < PATIENCE && waiting.elapsed() < LONGEST_WAIT {
-        tokio::time::sleep(PATIENCE / 10).await;
-        bookmarks.refresh().await?;
-        if count() != last.0 {
-            last = (count(), Stopwatch::start());
-        }
-    }
-    Ok(last.0)
-}
-
 /// Drops the differences of features that were published again since the state was read. A running
 /// consumer may have applied these records.
 async fn without_later_changes(
     mut findings: Findings,
-    state: TopicState,
+    state: CurrentState,
     progress: &StateProgress,
 ) -> Result<Findings, Fault> {
     if findings.named.is_empty() {

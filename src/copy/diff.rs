@@ -11,7 +11,7 @@ use geoclaim_consumer::{DeadLetters, sink::CopyEntry};
 use parking_lot::Mutex;
 
 use super::{
-    Copy, CopyContext, Findings,
+    CopyContext, Findings, RegionalCopy,
     feed::Feed,
     reconcile::{NoLetters, Reconciler},
 };
@@ -167,7 +167,7 @@ impl CopyContext {
     /// returns the differences.
     pub(crate) async fn reconcile(
         &self,
-        copy: &Copy,
+        copy: &RegionalCopy,
         region: Region,
         depth: Depth,
         writes: bool,

@@ -19,7 +19,7 @@ use geoclaim_consumer::{ConsumeCounters, ConsumerBuilder};
 use tokio::sync::mpsc;
 
 use super::CopyContext;
-use crate::state::{Entry, FeatureRow, Worker};
+use crate::state::{FeatureRow, StateEntry, Worker};
 
 /// Maximum number and size of the records in flight.
 const IN_FLIGHT: (usize, usize) = (5_000, 16 << 20);
@@ -46,7 +46,7 @@ impl Feed {
 
     /// Sends a feature that is outside the areas or deleted. Without an entry, the state does not
     /// know it.
-    pub(super) fn absence(&self, id: String, entry: Option<Entry>) -> Result<(), Fault> {
+    pub(super) fn absence(&self, id: String, entry: Option<StateEntry>) -> Result<(), Fault> {
         let mut envelope = Envelope::deleted(&id, geoclaim_producer::identity::new_run());
         let mut position = LogPosition {
             partition: -1,

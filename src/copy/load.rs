@@ -3,13 +3,13 @@
 //! The load fences all other writers *before* it reads the state. So the sink has no change that the
 //! state lacks, and gets none until the load ends. A load that is killed leaves the copy doubtful.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, time::Duration};
 
-use geoclaim_common::{Fault, FaultKind};
+use geoclaim_common::{Fault, FaultKind, clock::Stopwatch};
 use geoclaim_consumer::{Bookmarks, sink::CopyPhase};
 
-use super::{Copy, CopyContext, Depth, status::LoadTurn};
-use crate::{CopyGap, Notice, state::TopicState};
+use super::{CopyContext, Depth, RegionalCopy, status::LoadTurn};
+use crate::{CopyGap, Notice, state::CurrentState};
 
 /// How a load has ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -20,19 +20,30 @@ pub(crate) enum LoadEnd {
     Left,
 }
 
+/// Purpose of a load.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum LoadKind {
+    /// Check a copy that follows the topic. It keeps its position if that is after the snapshot.
+    Check,
+    /// Fill a copy, and move its position to the end of the topic.
+    Fill,
+    /// The same, and also undo all edits by hand.
+    Repair,
+}
+
 impl CopyContext {
-    /// Loads the state into a copy, until `stop` completes. `is_deep` also undoes edits by hand.
+    /// Loads the state into a copy, until `stop` completes.
     pub(crate) async fn load(
         &self,
-        copy: &Copy,
-        is_deep: bool,
+        copy: &RegionalCopy,
+        kind: LoadKind,
         stop: impl Future<Output = ()>,
     ) -> Result<LoadEnd, Fault> {
         let Some(turn) = copy.begin_load().await? else {
             return Ok(LoadEnd::Left);
         };
         let loaded = tokio::select! {
-            loaded = self.compare(copy, &turn, is_deep) => loaded,
+            loaded = self.compare(copy, &turn, kind) => loaded,
             fenced = turn.beat() => Err(fenced),
             () = stop => Ok(LoadEnd::Left),
         };
@@ -48,23 +59,25 @@ impl CopyContext {
 
     async fn compare(
         &self,
-        copy: &Copy,
+        copy: &RegionalCopy,
         turn: &LoadTurn<'_>,
-        is_deep: bool,
+        kind: LoadKind,
     ) -> Result<LoadEnd, Fault> {
         let (before, bytes_before) = (self.counters.report(0.0), self.progress.bytes_read());
-        let state = TopicState::find(&self.connection, &self.store).await?;
+        let state = CurrentState::find(&self.connection, &self.store).await?;
+        // The state is the same if a damaged part makes the load use an earlier snapshot.
+        let basis = state.basis();
         let region = self.region(state).await?;
         let state = region.reader.state.clone();
         if !region.reader.is_complete() {
             let gap = Some(CopyGap::IncompleteState);
-            return Ok(LoadEnd::Compared(state.basis(), gap));
+            return Ok(LoadEnd::Compared(basis, gap));
         }
         let followed = self.bookmarks(&state).await?;
         let depth = match followed.and_then(|bookmarks| position_in_tail(&bookmarks, &state)) {
-            _ if is_deep => Depth::Bodies,
-            Some(next) => Depth::Events(next),
-            None => Depth::Rows,
+            _ if kind == LoadKind::Repair => Depth::Bodies,
+            Some(next) if kind == LoadKind::Check => Depth::Events(next),
+            _ => Depth::Rows,
         };
         let jumps = !matches!(depth, Depth::Events(_));
         if jumps {
@@ -87,7 +100,7 @@ impl CopyContext {
             true => CopyPhase::Current,
             false => CopyPhase::Doubtful,
         };
-        turn.finish(phase, &state.basis()).await?;
+        turn.finish(phase, &basis).await?;
         let (applied, left) = (after.applied - before.applied, after.left - before.left);
         if jumps || applied + left > 0 {
             self.notices.give(Notice::Loaded {
@@ -96,14 +109,14 @@ impl CopyContext {
                 snapshot_bytes: self.progress.bytes_read() - bytes_before,
             });
         }
-        Ok(LoadEnd::Compared(state.basis(), gap))
+        Ok(LoadEnd::Compared(basis, gap))
     }
 }
 
 /// Returns the offsets of the bookmarks, if the copy has followed the topic beyond the snapshot.
 pub(crate) fn position_in_tail(
     bookmarks: &Bookmarks,
-    state: &TopicState,
+    state: &CurrentState,
 ) -> Option<BTreeMap<i32, i64>> {
     let reached = |(id, tail): (i32, std::ops::Range<i64>)| {
         let next = bookmarks.reached(id);
@@ -114,4 +127,28 @@ pub(crate) fn position_in_tail(
     let is_mine = !bookmarks.have_other_areas() && !bookmarks.all().is_empty();
     let all: Option<_> = state.tail().into_iter().map(reached).collect();
     all.filter(|_| is_mine)
+}
+
+/// Returns how many records of a state the copy has not read; `None` if it has no position for its
+/// areas. Waits while the bookmarks move at least once within `patience`.
+pub(crate) async fn records_behind(
+    bookmarks: &Bookmarks,
+    state: &CurrentState,
+    patience: Duration,
+) -> Result<Option<u64>, Fault> {
+    let count = || {
+        let ranges = state.span.offsets.iter();
+        let unread = ranges.map(|(id, range)| (range.end - bookmarks.reached(*id)).max(0));
+        let has_position = !bookmarks.all().is_empty() && !bookmarks.have_other_areas();
+        has_position.then(|| unread.sum::<i64>().unsigned_abs())
+    };
+    let mut last = (count(), Stopwatch::start());
+    while last.0 > Some(0) && last.1.elapsed() < patience {
+        tokio::time::sleep(Duration::from_millis(100)).await;
+        bookmarks.refresh().await?;
+        if count() != last.0 {
+            last = (count(), Stopwatch::start());
+        }
+    }
+    Ok(last.0)
 }

@@ -8,13 +8,13 @@ use std::{collections::BTreeMap, ops::Range, sync::Arc};
 use geoclaim_common::Fault;
 
 use super::{CopyContext, feed::Feed};
-use crate::state::{Entry, TopicState, Worker};
+use crate::state::{CurrentState, StateEntry, Worker};
 
 impl CopyContext {
     /// Applies the last change of each feature whose record is in one of these ranges.
     pub(crate) async fn apply_missed(
         &self,
-        state: TopicState,
+        state: CurrentState,
         missed: BTreeMap<i32, Range<i64>>,
     ) -> Result<(), Fault> {
         let region = self.region(state).await?;
@@ -22,7 +22,7 @@ impl CopyContext {
         // Removals need the whole index.
         let is_new = held.is_empty() && missed.values().all(|range| range.start == 0);
         let may_hold = held.into_test();
-        let is_missed = move |entry: &Entry| {
+        let is_missed = move |entry: &StateEntry| {
             let at = entry.position;
             // A change from before the topic was recreated is in no partition.
             let range = missed.get(&at.partition);

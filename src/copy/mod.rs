@@ -29,14 +29,14 @@ use geoclaim_consumer::{Bookmarks, ConsumeCounters, ConsumerBuilder, areas::Area
 use crate::{
     Connection, StateProgress,
     notice::NoticeList,
-    state::{Region, TopicState},
+    state::{CurrentState, Region},
 };
 pub(crate) use diff::Depth;
-pub(crate) use load::{LoadEnd, position_in_tail};
+pub(crate) use load::{LoadEnd, LoadKind, position_in_tail, records_behind};
 #[cfg(feature = "kafka")]
 pub(crate) use output::Output;
 pub(crate) use reconcile::Findings;
-pub(crate) use status::{Copy, DoubtingWriter};
+pub(crate) use status::{DoubtingWriter, RegionalCopy};
 
 /// A sink with its topic and its areas.
 #[derive(Clone, Debug)]
@@ -80,12 +80,12 @@ impl CopyContext {
     }
 
     /// Returns the name under which the sink keeps its bookmarks. A recreated topic has another.
-    pub(crate) fn identity(&self, state: &TopicState) -> String {
+    pub(crate) fn identity(&self, state: &CurrentState) -> String {
         format!("{}@{}", self.connection.topic_name(), state.span.id)
     }
 
     /// Reads the bookmarks of the sink. Returns `None` if it keeps none.
-    pub(crate) async fn bookmarks(&self, state: &TopicState) -> Result<Option<Bookmarks>, Fault> {
+    pub(crate) async fn bookmarks(&self, state: &CurrentState) -> Result<Option<Bookmarks>, Fault> {
         let areas = self.digests().into_iter().flat_map(u64::to_le_bytes);
         let areas = number_of(&areas.collect::<Vec<_>>());
         let starts = state.span.offsets.iter().map(|(id, at)| (*id, at.start));
@@ -94,7 +94,7 @@ impl CopyContext {
     }
 
     /// Reads the state of the region.
-    pub(crate) async fn region(&self, state: TopicState) -> Result<Region, Fault> {
+    pub(crate) async fn region(&self, state: CurrentState) -> Result<Region, Fault> {
         let areas = Arc::clone(&self.areas);
         let read = move |state, worker: &_| Region::read(state, &areas, worker);
         state.read(&self.progress, read).await

@@ -12,7 +12,7 @@ use object_store::{ObjectStoreExt as _, path::Path};
 use super::{CopyContext, feed::Feed};
 use crate::{
     Connection, Notice,
-    state::{Entry, FeatureRow, StateReader, TopicState, Worker},
+    state::{CurrentState, FeatureRow, StateEntry, StateReader, Worker},
 };
 
 /// Status of an output that has missed records which the state lacks, too.
@@ -36,18 +36,22 @@ impl Output {
     }
 
     /// Returns the status of an output that agrees with a state.
-    async fn status(&self, context: &CopyContext, state: &TopicState) -> Result<String, Fault> {
+    async fn status(&self, context: &CopyContext, state: &CurrentState) -> Result<String, Fault> {
         let id = crate::state::span(&self.connection).await?.id;
         let status = format!("{id} {} {:?}", state.basis(), context.digests());
-        Ok(Digest::of(status.as_bytes()).to_string())
+        Ok(format!(
+            "{}{}",
+            partitions(state),
+            Digest::of(status.as_bytes())
+        ))
     }
 
-    /// Returns whether the output must be [renewed](Self::renew). `has_read` says whether the group
-    /// has read or missed records.
+    /// Returns whether the output must be [renewed](Self::renew). `has_read` says that the records
+    /// from the position of the group on do not fill an empty output.
     pub(crate) async fn is_outdated(
         &self,
         context: &CopyContext,
-        state: &TopicState,
+        state: &CurrentState,
         has_read: bool,
     ) -> Result<bool, Fault> {
         let status = self.status(context, state).await?;
@@ -75,24 +79,37 @@ impl Output {
     }
 
     /// Passes on what differs between the output and the state. Features with a record at or after
-    /// `next` are left to their events.
+    /// `next` are left to their events. Returns the offsets at which the group continues.
     pub(crate) async fn renew(
         &self,
         context: &CopyContext,
-        next: BTreeMap<i32, i64>,
-    ) -> Result<(), Fault> {
+        mut next: BTreeMap<i32, i64>,
+    ) -> Result<BTreeMap<i32, i64>, Fault> {
         // First, so that the state knows all that other members have written.
-        let written = TopicState::find(&self.connection, &context.store).await?;
+        let written = CurrentState::find(&self.connection, &context.store).await?;
         // The ledger has forgotten events that copies behind the output remember.
         let needs_new_ids = written.span.offsets.values().any(|range| range.start > 0);
         let written = written.read(&context.progress, StateReader::of_entries);
         let written = written.await?;
-        let state = TopicState::find(&context.connection, &context.store).await?;
+        let state = CurrentState::find(&context.connection, &context.store).await?;
         let mut region = context.region(state).await?;
-        let status = self.status(context, &region.reader.state.clone()).await?;
+        let state = region.reader.state.clone();
+        let status = self.status(context, &state).await?;
+        let stored = store::read(&context.store, &self.key, 1 << 10).await?;
+        // Since partitions were added, only the state has the events of a feature in their order.
+        let is_ordered = stored.is_some_and(|it| it.starts_with(partitions(&state).as_bytes()));
+        if !(is_ordered || state.is_log_enough()) {
+            next = state
+                .span
+                .offsets
+                .iter()
+                .map(|(id, at)| (*id, at.end))
+                .collect();
+        }
+        let continues_at = next.clone();
         let may_hold = context.sink.features(0).await?.into_test();
         let produce = move |feed: &Feed, worker: &Worker| {
-            let is_read = |entry: &Entry| {
+            let is_read = |entry: &StateEntry| {
                 let next = next.get(&entry.position.partition);
                 next.map_or(entry.position.partition < 0, |next| {
                     entry.position.offset < *next
@@ -125,8 +142,13 @@ impl Output {
         let engine = context.engine_of(Arc::clone(&context.sink));
         context.feed(engine.without_progress(), produce).await?;
         self.store(context, status).await;
-        Ok(())
+        Ok(continues_at)
     }
+}
+
+/// Returns the start of a status.
+fn partitions(state: &CurrentState) -> String {
+    format!("{} partitions ", state.span.offsets.len())
 }
 
 fn with_new_id(mut row: FeatureRow) -> FeatureRow {

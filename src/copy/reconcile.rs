@@ -11,10 +11,10 @@ use geoclaim_common::{
     Fault,
     stream::{EnvelopeWriter, OutgoingRecord, PendingWrite},
 };
-use geoclaim_consumer::sink::{Change, Difference, Effect, MatchedEnvelope, Sink};
+use geoclaim_consumer::sink::{Change, Effect, MatchedEnvelope, RowDifference, Sink};
 use parking_lot::Mutex;
 
-use super::Copy;
+use super::RegionalCopy;
 
 /// Maximum number of differing features whose ids are kept.
 const MAX_NAMED: usize = 100_000;
@@ -25,22 +25,22 @@ pub(crate) struct Findings {
     /// Features in the areas whose rows are right.
     pub(crate) equal: u64,
     /// The first differences, by feature.
-    pub(crate) named: HashMap<String, Difference>,
+    pub(crate) named: HashMap<String, RowDifference>,
     /// Numbers of the others: missing, extra, different.
     pub(crate) unnamed: [u64; 3],
 }
 
 impl Findings {
     /// Returns the place of a difference in [`Findings::unnamed`].
-    pub(crate) fn place(difference: Difference) -> usize {
+    pub(crate) fn place(difference: RowDifference) -> usize {
         match difference {
-            Difference::Missing => 0,
-            Difference::Extra => 1,
+            RowDifference::Missing => 0,
+            RowDifference::Extra => 1,
             _ => 2,
         }
     }
 
-    fn add(&mut self, change: &Change, difference: Option<Difference>) {
+    fn add(&mut self, change: &Change, difference: Option<RowDifference>) {
         match difference {
             None => self.equal += u64::from(change.state().is_some()),
             Some(found) if self.named.len() < MAX_NAMED => {
@@ -55,7 +55,7 @@ impl Findings {
 #[derive(Debug)]
 pub(super) struct Reconciler {
     pub(super) sink: Arc<dyn Sink>,
-    pub(super) copy: Copy,
+    pub(super) copy: RegionalCopy,
     /// Features with a stored body whose event the sink has. Only their download may be left out.
     pub(super) held: Mutex<HashSet<String>>,
     /// `None` if the sink is written.

@@ -22,12 +22,12 @@ const SILENCE: Duration = Duration::from_secs(5);
 
 /// Copy of a dataset in a sink that is a replica.
 #[derive(Clone, Debug)]
-pub(crate) struct Copy {
+pub(crate) struct RegionalCopy {
     sink: Arc<dyn Sink>,
     pub(super) dataset: i64,
 }
 
-impl Copy {
+impl RegionalCopy {
     /// Returns `None` if the sink is no replica.
     pub(crate) fn of(sink: &Arc<dyn Sink>, dataset: i64) -> Option<Self> {
         sink.replica().map(|_| Self {
@@ -94,7 +94,7 @@ impl Copy {
         self.update(None, lower).await.map(drop)
     }
 
-    /// Waits for the end of another process's load. Returns the status after it.
+    /// Waits for the end of another process's load.
     pub(crate) async fn wait_for_load(&self, notices: &NoticeList) -> Result<(), Fault> {
         let (mut last, mut silent) = (self.status("").await?, Stopwatch::start());
         if last.phase == CopyPhase::Loading {
@@ -137,7 +137,7 @@ impl Copy {
 
 /// The right of one process to load a copy.
 pub(super) struct LoadTurn<'a> {
-    copy: &'a Copy,
+    copy: &'a RegionalCopy,
     token: i64,
     before: CopyPhase,
 }
@@ -205,7 +205,7 @@ fn token() -> i64 {
 /// Writer of dead letters that first marks the copy as doubtful. So no bookmark passes a dead letter
 /// without a trace in the sink.
 #[derive(Debug)]
-pub(crate) struct DoubtingWriter(pub(crate) Copy, pub(crate) Arc<dyn EnvelopeWriter>);
+pub(crate) struct DoubtingWriter(pub(crate) RegionalCopy, pub(crate) Arc<dyn EnvelopeWriter>);
 
 #[async_trait]
 impl EnvelopeWriter for DoubtingWriter {

@@ -17,7 +17,7 @@ use tokio::sync::Mutex;
 use crate::{
     Notice,
     notice::NoticeList,
-    state::{Encounter, KnownFeatures, StateProgress, TopicState, Worker, content_of},
+    state::{CurrentState, Encounter, KnownFeatures, StateProgress, Worker, content_of},
 };
 
 /// Time after which a job that is not the whole dataset looks for records of other publishers. It
@@ -87,7 +87,7 @@ impl ChangeGate {
     }
 
     /// Reads the state, if the job compares with one. Returns whether that state is complete.
-    pub(super) async fn open(&self, state: Option<TopicState>) -> Result<bool, Fault> {
+    pub(super) async fn open(&self, state: Option<CurrentState>) -> Result<bool, Fault> {
         let GateMode { is_whole, .. } = self.mode;
         let read = move |state, worker: &Worker| KnownFeatures::read(state, is_whole, worker);
         let known = match state.filter(|_| self.mode.compares) {

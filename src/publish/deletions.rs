@@ -44,20 +44,22 @@ pub(super) struct Deletions {
 
 impl Deletions {
     /// Publishes the deletions after the run with this report. Calls `count` with the number of those
-    /// that are acknowledged. `gate` is that of the run, with whether its state was complete.
+    /// that are acknowledged. `gate` is that of the run.
     pub(super) async fn publish(
         &self,
         report: &PublishReport,
-        gate: Option<(&ChangeGate, bool)>,
+        gate: Option<&ChangeGate>,
         count: impl Fn(u64),
     ) -> Result<(), Fault> {
         let sent = self.writer.take_ids();
+        self.forget(&Vec::from_iter(self.named.iter().cloned()))
+            .await?;
         // First, so that the features are not also missing.
         self.delete(Vec::from_iter(self.named.iter().cloned()), &count)
             .await?;
-        if let Some((gate, is_complete)) = gate.filter(|(gate, _)| gate.mode.is_whole) {
+        if let Some(gate) = gate.filter(|gate| gate.mode.is_whole) {
             check_whole(report)?;
-            return self.delete_missing(gate, is_complete, count).await;
+            return self.delete_missing(gate, count).await;
         }
         let Some(sent) = sent else {
             return Ok(());
@@ -67,24 +69,17 @@ impl Deletions {
             feature_list::missing(&self.connection, &self.store, &sent).await?;
         missing.retain(|id| !self.named.contains(id));
         self.check_limit(missing.len() as u64, existing)?;
+        self.forget(&missing).await?;
         self.delete(missing, count).await?;
         // For the next publisher that looks for missing features.
         write_feature_list(&self.store, self.connection.topic_name(), &sent).await
     }
 
     /// Deletes the features of the state that the input has not had.
-    async fn delete_missing(
-        &self,
-        gate: &ChangeGate,
-        is_complete: bool,
-        count: impl Fn(u64),
-    ) -> Result<(), Fault> {
-        // From before the topic kept a state.
-        let listed = match is_complete {
-            true => Default::default(),
-            false => read_feature_list(&self.store, self.connection.topic_name()).await?,
-        };
-        let named = self.named.clone();
+    async fn delete_missing(&self, gate: &ChangeGate, count: impl Fn(u64)) -> Result<(), Fault> {
+        // From before the topic kept a state. The list is emptied below.
+        let listed = read_feature_list(&self.store, self.connection.topic_name()).await?;
+        let (named, has_list) = (self.named.clone(), !listed.is_empty());
         let counted = gate.with_known(move |known, _| {
             listed.iter().try_for_each(|id| known.assume(id))?;
             named.iter().try_for_each(|id| known.meet(id, ""))?;
@@ -99,6 +94,10 @@ impl Deletions {
             last = ids.last().cloned().unwrap_or_default();
             left = left.saturating_sub(BATCH.into());
             self.delete(ids, &count).await?;
+        }
+        if has_list && !self.is_dry_run {
+            let topic = self.connection.topic_name();
+            write_feature_list(&self.store, topic, &Default::default()).await?;
         }
         Ok(())
     }
@@ -122,15 +121,21 @@ impl Deletions {
         }
     }
 
+    /// Removes features from the histories of runs. Call it before their deletion: if the process is
+    /// killed between the two, only an unchanged feature is applied again.
+    async fn forget(&self, ids: &[String]) -> Result<(), Fault> {
+        match ids.is_empty() || self.is_dry_run {
+            true => Ok(()),
+            false => forget_deleted(&self.store, ids).await,
+        }
+    }
+
     /// Publishes the deletion of features.
     async fn delete(&self, ids: Vec<String>, count: impl Fn(u64)) -> Result<(), Fault> {
         if ids.is_empty() || self.is_dry_run {
             count(ids.len() as u64);
             return Ok(());
         }
-        // Before the deletions: if this process is killed between the two, only an unchanged
-        // feature is applied again.
-        forget_deleted(&self.store, &ids).await?;
         let writer = &self.writer;
         let mut pending_writes = Vec::with_capacity(ids.len());
         for id in &ids {

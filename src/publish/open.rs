@@ -27,15 +27,15 @@ use super::{
 use crate::{
     Notice, StateProgress,
     notice::NoticeList,
-    state::{TopicState, span},
+    state::{CurrentState, span},
 };
 
 /// Where a job writes.
-struct Target {
+struct PublishTarget {
     writer: Arc<dyn EnvelopeWriter>,
     store: Store,
     /// `None` for a dry run whose topic does not exist yet.
-    state: Option<TopicState>,
+    state: Option<CurrentState>,
     /// Whether the job goes by the state. Otherwise it treats the topic as plain.
     uses_state: bool,
 }
@@ -61,7 +61,7 @@ impl PublishJob {
         let has_sources = matches!(self.input, JobInput::Sources(_));
         let mut run = self.named_run();
         let is_again = has_sources && (run.is_some() || is_local || self.deletes_missing);
-        let Target {
+        let PublishTarget {
             writer,
             store,
             state,
@@ -133,10 +133,10 @@ impl PublishJob {
         settings: &PublishSettings,
         is_again: bool,
         notices: &NoticeList,
-    ) -> Result<Target, Fault> {
+    ) -> Result<PublishTarget, Fault> {
         let connection = &self.connection;
         let (place, topic) = (connection.place(), connection.topic_name());
-        let may_keep = !TopicState::has_lifecycle(connection).await;
+        let may_keep = !CurrentState::has_lifecycle(connection).await;
         let writer = place.writer_of_new(topic, self.new_partitions, may_keep);
         let writer = writer.await?;
         let properties = writer.topic();
@@ -146,14 +146,14 @@ impl PublishJob {
         if let Some(name) = &properties.name {
             add_topic(&store, &listed_name(name, properties.cluster.as_deref())).await?;
         }
-        let mut state = TopicState::find(connection, &store).await?;
+        let mut state = CurrentState::find(connection, &store).await?;
         if may_keep && (place.is_local() || self.new_partitions.is_some()) {
             state = state.begin().await?;
         }
         if may_keep && is_again && !state.is_kept() && !state.span.is_compacted {
             notices.give(Notice::PlainTopic);
         }
-        Ok(Target {
+        Ok(PublishTarget {
             uses_state: may_keep && state.is_kept(),
             state: Some(state),
             writer,
@@ -162,7 +162,7 @@ impl PublishJob {
     }
 
     /// Finds the state for a dry run. The records of a plain topic stand in for it.
-    async fn dry_target(&self) -> Result<Target, Fault> {
+    async fn dry_target(&self) -> Result<PublishTarget, Fault> {
         let connection = &self.connection;
         let creates = connection.place().is_local() || self.new_partitions.is_some();
         let (store, state) = match span(connection).await {
@@ -170,11 +170,11 @@ impl PublishJob {
             found => {
                 found?;
                 let store = connection.readable_store().await?;
-                let state = TopicState::find(connection, &store).await?;
+                let state = CurrentState::find(connection, &store).await?;
                 (store, Some(state))
             }
         };
-        Ok(Target {
+        Ok(PublishTarget {
             writer: Arc::new(MemoryTopic::new()),
             store,
             state,

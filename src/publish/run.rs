@@ -18,7 +18,7 @@ use serde::Serialize;
 use super::{
     ChangeCounts, SourceList, changes::ChangeGate, deletions::Deletions, turn::Turn, upkeep::Upkeep,
 };
-use crate::{Notice, StateProgress, notice::NoticeList, state::TopicState};
+use crate::{Notice, StateProgress, notice::NoticeList, state::CurrentState};
 
 /// Function that receives each feature that is not published.
 pub(super) type ProblemHandler = Arc<dyn Fn(&Problem) + Send + Sync>;
@@ -35,7 +35,7 @@ pub(super) struct PublishParts {
     pub(super) deletions: Deletions,
     pub(super) gate: Option<Arc<ChangeGate>>,
     /// `None` if the job treats the topic as plain.
-    pub(super) state: Option<TopicState>,
+    pub(super) state: Option<CurrentState>,
     /// Whether other publishers of the whole dataset must wait for this one.
     pub(super) takes_turn: bool,
     pub(super) progress: StateProgress,
@@ -234,8 +234,7 @@ impl OpenPublish {
         let count = |deleted| {
             status.deleted.fetch_add(deleted, Ordering::Relaxed);
         };
-        let with_state = gate.map(|gate| (gate, is_complete));
-        let deleted = parts.deletions.publish(report, with_state, count).await;
+        let deleted = parts.deletions.publish(report, gate, count).await;
         let has_sent_all = gate.is_some_and(|gate| gate.mode.resends) || !is_complete;
         match upkeep.filter(|_| deleted.is_ok() && !report.interrupted) {
             Some(upkeep) if parts.takes_turn && has_sent_all => tokio::select! {

@@ -50,6 +50,23 @@ pub(crate) struct SinkContext<'a> {
     pub(crate) notices: NoticeList,
 }
 
+impl<'a> SinkContext<'a> {
+    /// Returns a context with defaults, which drops notices.
+    pub(crate) fn quiet(consumer: &'a str) -> Self {
+        Self {
+            consumer,
+            store: "",
+            clip_bytes: limits::CONSUME_IN_FLIGHT_BYTES / 2,
+            spool: Spool::default(),
+            #[cfg(feature = "kafka")]
+            input: None,
+            #[cfg(feature = "kafka")]
+            connection: None,
+            notices: NoticeList::new(Arc::new(|_| {})),
+        }
+    }
+}
+
 /// Opens a sink from its [URL](SinkUrl), and creates it if it does not exist. `consumer` is the name
 /// under which a ledger records the events.
 ///
@@ -70,15 +87,8 @@ pub(crate) struct SinkContext<'a> {
 /// missing Cargo feature, and the errors of the sink.
 pub async fn open(url: impl Into<SinkUrl>, consumer: &str) -> Result<Arc<dyn Sink>, Fault> {
     let context = SinkContext {
-        consumer,
-        store: "",
-        clip_bytes: limits::CONSUME_IN_FLIGHT_BYTES / 2,
-        spool: Spool::default(),
-        #[cfg(feature = "kafka")]
-        input: None,
-        #[cfg(feature = "kafka")]
-        connection: None,
         notices: NoticeList::new(Arc::new(log)),
+        ..SinkContext::quiet(consumer)
     };
     url.into().open(&SinkOptions::default(), context).await
 }

@@ -12,7 +12,7 @@ use geoclaim_consumer::sink::{
 use super::{SinkContext, url::wrong};
 use crate::{
     Notice,
-    state::{TopicState, Worker},
+    state::{CurrentState, Worker},
     topics::blocking,
 };
 
@@ -83,8 +83,8 @@ impl OutputOptions {
             return Ok(sink);
         };
         let store = output.readable_store().await?;
-        let mut state = TopicState::find(&output, &store).await?;
-        if creates && emit == Emit::Envelope && !TopicState::has_lifecycle(&output).await {
+        let mut state = CurrentState::find(&output, &store).await?;
+        if creates && emit == Emit::Envelope && !CurrentState::has_lifecycle(&output).await {
             // The consumer may lack the permission to write to the store.
             match state.clone().begin().await {
                 Ok(begun) => state = begun,
@@ -105,7 +105,7 @@ impl OutputOptions {
 }
 
 /// Returns the features of a snapshot. The sink itself reads the records after it.
-fn features_of(state: TopicState, worker: &Worker) -> Result<Features, Fault> {
+fn features_of(state: CurrentState, worker: &Worker) -> Result<Features, Fault> {
     let mut features = Features::default();
     state.each_id(worker, |id| features.add(id))?;
     Ok(features)

@@ -6,7 +6,7 @@ use geoclaim_common::{
     limits,
     stream::{LogPosition, StoredRecord},
 };
-use geoclaim_consumer::dead_letter::redriven_from;
+use geoclaim_consumer::{dead_letter::redriven_from, tombstone_event_id};
 use rusqlite::types::Value;
 
 /// Number of earlier events of a feature that are recognised when they are sent again.
@@ -14,7 +14,7 @@ const EARLIER_EVENTS: usize = 8;
 
 /// Last change of a feature.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Entry {
+pub(crate) struct StateEntry {
     pub(crate) feature_id: String,
     pub(crate) event_id: String,
     /// Result of [`content_of`]; `None` for a deleted feature.
@@ -28,12 +28,15 @@ pub(crate) struct Entry {
     earlier: Vec<u8>,
 }
 
-impl Entry {
+impl StateEntry {
     /// Returns the change that a record makes, with its envelope unless it deletes the feature.
     ///
     /// Returns `None` for a record that is no envelope, and for a redriven one: its original has
     /// counted.
-    pub(super) fn of_record(record: &StoredRecord) -> Option<(Self, Option<Envelope>)> {
+    pub(super) fn of_record(
+        topic: &str,
+        record: &StoredRecord,
+    ) -> Option<(Self, Option<Envelope>)> {
         if redriven_from(&record.headers).is_some() {
             return None;
         }
@@ -47,9 +50,7 @@ impl Entry {
             None => {
                 let key = std::str::from_utf8(record.key.as_deref()?).ok()?;
                 check_id("the key", key, limits::FEATURE_ID_BYTES).ok()?;
-                let time = record.timestamp.map_or(0, Timestamp::as_millis);
-                let event = format!("tombstone:{}/{}@{time}", record.partition, record.offset);
-                Envelope::deleted(key, event)
+                Envelope::deleted(key, tombstone_event_id(topic, &position))
             }
         };
         let entry = Self {
@@ -106,7 +107,7 @@ impl Entry {
         ]
     }
 
-    /// Takes the result of [`Entry::into_values`] from the start of a row.
+    /// Takes the result of [`StateEntry::into_values`] from the start of a row.
     pub(super) fn of_values(values: &mut impl Iterator<Item = Value>) -> Option<Self> {
         let (Value::Text(feature_id), Value::Text(event_id)) = (values.next()?, values.next()?)
         else {
@@ -158,7 +159,10 @@ fn hash(bytes: &[u8]) -> [u8; 8] {
 /// Returns the new last change with the tag of its record; `None` if no record takes effect.
 ///
 /// After partitions were added, a feature has records in several. Their times order them.
-pub(super) fn fold<T>(before: Option<&Entry>, records: Vec<(Entry, T)>) -> Option<(Entry, T)> {
+pub(super) fn fold<T>(
+    before: Option<&StateEntry>,
+    records: Vec<(StateEntry, T)>,
+) -> Option<(StateEntry, T)> {
     let mut latest = std::collections::BTreeMap::new();
     let timed = records.into_iter().map(|(record, tag)| {
         // Clocks of producers can run backwards, but the order in a partition must stay.
@@ -193,11 +197,11 @@ mod tests {
                 value: Some(envelope.encode().into()),
                 headers: Vec::new(),
             };
-            (Entry::of_record(&record).unwrap().0, event)
+            (StateEntry::of_record("t", &record).unwrap().0, event)
         };
         let (entry, event) = fold(None, records.iter().map(record).collect()).unwrap();
         let values = &mut entry.clone().into_values().into_iter();
-        assert_eq!(Entry::of_values(values), Some(entry));
+        assert_eq!(StateEntry::of_values(values), Some(entry));
         event
     }
 

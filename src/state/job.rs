@@ -3,7 +3,7 @@
 use geoclaim_common::{Fault, Setting, clock::Stopwatch, store::Store};
 use serde::Serialize;
 
-use super::{Manifest, StateProgress, TopicState, write::write};
+use super::{CurrentState, Manifest, StateProgress, write::write};
 use crate::{Connection, JobFuture};
 
 /// Number of attempts while other writers take the number of the snapshot.
@@ -92,7 +92,7 @@ impl SnapshotJob {
             ));
         }
         let store = self.connection.readable_store().await?;
-        if !self.is_only_due && TopicState::has_lifecycle(&self.connection).await {
+        if !self.is_only_due && CurrentState::has_lifecycle(&self.connection).await {
             let why = "a lifecycle rule of the bucket would delete its bodies; remove the rule, and let the sweep delete bodies";
             return Err(cannot(why).about(Setting::Store));
         }
@@ -109,7 +109,7 @@ impl SnapshotJob {
         let started = Stopwatch::start();
         let declares = self.declares_complete;
         for _ in 0..ATTEMPTS {
-            let mut state = TopicState::find(&self.connection, store).await?;
+            let mut state = CurrentState::find(&self.connection, store).await?;
             if starts_anew {
                 state = state.without_snapshot();
             }

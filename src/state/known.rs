@@ -4,7 +4,7 @@ use geoclaim_common::Fault;
 use rusqlite::params;
 
 use super::{
-    Entry, StateReader, TopicState, Worker,
+    CurrentState, StateEntry, StateReader, Worker,
     scratch::{ENTRY, Scratch, number_at},
     topic::span,
 };
@@ -18,7 +18,7 @@ fn table() -> String {
 #[derive(Debug, Default)]
 pub(crate) struct Encounter {
     /// Its last change: in the state, or earlier in the input.
-    pub(crate) before: Option<Entry>,
+    pub(crate) before: Option<StateEntry>,
     /// Whether the input has had the feature before.
     pub(crate) is_repeated: bool,
     /// Whether another publisher has changed the feature since the state was read.
@@ -50,7 +50,11 @@ impl KnownFeatures {
     }
 
     /// Reads the tail of a state, and with `is_whole` all of its index.
-    pub(crate) fn read(state: TopicState, is_whole: bool, worker: &Worker) -> Result<Self, Fault> {
+    pub(crate) fn read(
+        state: CurrentState,
+        is_whole: bool,
+        worker: &Worker,
+    ) -> Result<Self, Fault> {
         let ends = state.span.offsets.iter().map(|(id, at)| (*id, at.end));
         let ends = ends.collect();
         let reader = StateReader::of_entries(state, worker)?;
@@ -170,7 +174,7 @@ impl KnownFeatures {
         let sql = format!(
             "SELECT {ENTRY} FROM known WHERE id > ?1 AND content NOT NULL AND NOT met ORDER BY id LIMIT ?2"
         );
-        let entries: Vec<Entry> = self.scratch.all(&sql, params![after, most])?;
+        let entries: Vec<StateEntry> = self.scratch.all(&sql, params![after, most])?;
         Ok(entries.into_iter().map(|entry| entry.feature_id).collect())
     }
 }

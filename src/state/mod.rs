@@ -5,14 +5,14 @@
 //! index in the order of the ids. `docs/state.md` describes the files.
 //!
 //! - [`Snapshots`] lists, reads and deletes the files of a topic.
-//! - [`TopicState`] relates the last snapshot to the log: is it complete, is a new one due?
+//! - [`CurrentState`] relates the last snapshot to the log: is it complete, is a new one due?
 //! - [`StateReader`] folds snapshot and tail in a temporary database. On it build [`Region`] for
 //!   consumers, [`KnownFeatures`] for publishers, and [`write`](mod@write) for the next snapshot.
 //! - [`SnapshotJob`] is the public way to write one.
 //!
 //! Invariants:
 //!
-//! 1. A snapshot is the [fold](entry::Entry::after) of all committed records before its offsets.
+//! 1. A snapshot is the [fold](entry::StateEntry::after) of all committed records before its offsets.
 //! 2. Parts are written first, then the manifest with a conditional create. Of two writers, one loses.
 //! 3. A state is *complete* only if the log begins at or before these offsets, in the same topic.
 //!    An incomplete state never overrules a copy.
@@ -31,7 +31,7 @@ mod topic;
 mod worker;
 mod write;
 
-pub(crate) use entry::{Entry, content_of};
+pub(crate) use entry::{StateEntry, content_of};
 pub use job::{SnapshotJob, SnapshotReport};
 pub(crate) use known::{Encounter, KnownFeatures};
 pub(crate) use manifest::Manifest;
@@ -39,6 +39,6 @@ pub(crate) use part::FeatureRow;
 pub(crate) use reader::StateReader;
 pub(crate) use region::Region;
 pub(crate) use snapshots::Snapshots;
-pub(crate) use topic::{TopicState, span};
+pub(crate) use topic::{CurrentState, span};
 pub use worker::StateProgress;
 pub(crate) use worker::Worker;

@@ -18,9 +18,9 @@ use parquet::{
 };
 use rusqlite::types::Value;
 
-use super::Entry;
+use super::StateEntry;
 
-/// Columns of an [`Entry`]. Every part begins with them.
+/// Columns of a [`StateEntry`]. Every part begins with them.
 const ENTRY: &str = "
   optional binary feature_id (STRING); optional binary event_id (STRING); optional int64 content;
   optional int64 version; optional int64 versioned; optional int64 record_partition;
@@ -35,7 +35,7 @@ const FEATURE: &str = "
 /// Row of a part with envelopes.
 #[derive(Clone, Debug)]
 pub(crate) struct FeatureRow {
-    pub(crate) entry: Entry,
+    pub(crate) entry: StateEntry,
     /// Value of the record.
     pub(crate) envelope: String,
     pub(super) sort_key: i64,
@@ -59,7 +59,7 @@ pub(super) trait PartRow: Sized {
     fn of_values(values: &mut impl Iterator<Item = Value>) -> Option<Self>;
 }
 
-impl PartRow for Entry {
+impl PartRow for StateEntry {
     const COLUMNS: [&str; 2] = [ENTRY, ""];
 
     fn into_values(self) -> Vec<Value> {
@@ -82,7 +82,7 @@ impl PartRow for FeatureRow {
     }
 
     fn of_values(values: &mut impl Iterator<Item = Value>) -> Option<Self> {
-        let entry = Entry::of_values(values)?;
+        let entry = StateEntry::of_values(values)?;
         let (Value::Text(envelope), Value::Integer(sort_key)) = (values.next()?, values.next()?)
         else {
             return None;

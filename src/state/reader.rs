@@ -6,7 +6,7 @@ use geoclaim_common::{Envelope, Fault, stream::StoredRecord};
 use rusqlite::{params, types::Value};
 
 use super::{
-    Entry, TopicState, Worker,
+    CurrentState, StateEntry, Worker,
     entry::fold,
     part::FeatureRow,
     place::sort_key,
@@ -29,24 +29,24 @@ pub(super) struct KeptEnvelope {
 }
 
 /// Record of the tail.
-pub(super) type TailRecord = (Entry, Option<KeptEnvelope>);
+pub(super) type TailRecord = (StateEntry, Option<KeptEnvelope>);
 
 /// State whose tail has been read.
 #[derive(Debug)]
 pub(crate) struct StateReader {
-    pub(crate) state: TopicState,
+    pub(crate) state: CurrentState,
     pub(super) scratch: Scratch,
     /// Size of the kept envelopes.
     pub(super) kept_bytes: u64,
     has_read_all: bool,
     /// Part of the index that was used last, with its number.
-    cached: Option<(usize, Vec<Entry>)>,
+    cached: Option<(usize, Vec<StateEntry>)>,
 }
 
 impl StateReader {
     /// Reads the tail. Keeps the envelopes that `keeps` accepts, and of the others only the entry.
     pub(super) fn open(
-        state: TopicState,
+        state: CurrentState,
         keeps: impl Fn(&Envelope) -> bool,
         worker: &Worker,
     ) -> Result<Self, Fault> {
@@ -83,7 +83,7 @@ impl StateReader {
     }
 
     /// Reads the tail without its envelopes.
-    pub(crate) fn of_entries(state: TopicState, worker: &Worker) -> Result<Self, Fault> {
+    pub(crate) fn of_entries(state: CurrentState, worker: &Worker) -> Result<Self, Fault> {
         Self::open(state, |_| false, worker)
     }
 
@@ -110,11 +110,11 @@ impl StateReader {
         &self,
         ranges: Range<usize>,
         worker: &Worker,
-        mut visit: impl FnMut(Entry, Option<Option<KeptEnvelope>>) -> Result<(), Fault>,
+        mut visit: impl FnMut(StateEntry, Option<Option<KeptEnvelope>>) -> Result<(), Fault>,
     ) -> Result<(), Fault> {
         let index = &self.state.manifest.index;
         let files = index.get(ranges.clone()).unwrap_or_default().to_vec();
-        let mut parts = self.state.snapshots.rows::<Entry>(files, worker);
+        let mut parts = self.state.snapshots.rows::<StateEntry>(files, worker);
         let first_id = |range: usize| index.get(range)?.first_id.as_deref();
         for range in ranges {
             let old = parts.next().transpose()?.unwrap_or_default();
@@ -148,7 +148,7 @@ impl StateReader {
         );
         let (mut id, mut records) = (String::new(), Vec::new());
         self.scratch
-            .each(&sql, params![from, to], |entry: Entry, more| {
+            .each(&sql, params![from, to], |entry: StateEntry, more| {
                 if entry.feature_id != id {
                     if !records.is_empty() {
                         visit(&id, std::mem::take(&mut records))?;
@@ -169,11 +169,11 @@ impl StateReader {
     /// Returns the entry of a feature in the snapshot. Ask in the order of the ids, so that each part
     /// is downloaded once.
     pub(super) fn in_snapshot(
-        state: &TopicState,
-        cached: &mut Option<(usize, Vec<Entry>)>,
+        state: &CurrentState,
+        cached: &mut Option<(usize, Vec<StateEntry>)>,
         (range, id): (usize, &str),
         worker: &Worker,
-    ) -> Result<Option<Entry>, Fault> {
+    ) -> Result<Option<StateEntry>, Fault> {
         let entries = match cached.take().filter(|(cached, _)| *cached == range) {
             Some((_, entries)) => entries,
             None => {
@@ -188,7 +188,7 @@ impl StateReader {
     }
 
     /// Returns the last change of a feature, wherever it is. Ask in the order of the ids.
-    pub(crate) fn entry(&mut self, id: &str, worker: &Worker) -> Result<Option<Entry>, Fault> {
+    pub(crate) fn entry(&mut self, id: &str, worker: &Worker) -> Result<Option<StateEntry>, Fault> {
         let place = (self.range_of(id), id);
         let before = Self::in_snapshot(&self.state, &mut self.cached, place, worker)?;
         let records = self.records_of(id)?.into_iter().map(|record| (record, ()));
@@ -197,7 +197,7 @@ impl StateReader {
     }
 
     /// Returns the records of a feature in the tail.
-    pub(crate) fn records_of(&self, id: &str) -> Result<Vec<Entry>, Fault> {
+    pub(crate) fn records_of(&self, id: &str) -> Result<Vec<StateEntry>, Fault> {
         let sql = format!("SELECT {ENTRY} FROM records WHERE id = ?1 ORDER BY number");
         self.scratch.all(&sql, [id])
     }
@@ -206,13 +206,13 @@ impl StateReader {
     pub(crate) fn each_entry(
         &self,
         worker: &Worker,
-        mut visit: impl FnMut(Entry) -> Result<(), Fault>,
+        mut visit: impl FnMut(StateEntry) -> Result<(), Fault>,
     ) -> Result<(), Fault> {
         self.entries(0..self.ranges(), worker, |entry, _| visit(entry))
     }
 
     /// Returns the row of an entry whose envelope was kept.
-    pub(super) fn row(&self, entry: Entry, kept: i64) -> Result<Option<FeatureRow>, Fault> {
+    pub(super) fn row(&self, entry: StateEntry, kept: i64) -> Result<Option<FeatureRow>, Fault> {
         let sql =
             format!("SELECT ?, ?, ?, ?, ?, ?, ?, ?, ?, {FEATURE} FROM envelopes WHERE kept = ?");
         let values = entry.into_values().into_iter().chain([kept.into()]);
@@ -221,18 +221,18 @@ impl StateReader {
     }
 }
 
-impl TopicState {
+impl CurrentState {
     /// Passes the changes in some ranges of the log to `visit`. Returns whether all were readable.
     pub(crate) fn records(
         &self,
         ranges: &BTreeMap<i32, Range<i64>>,
         worker: &Worker,
-        mut visit: impl FnMut(Entry, Option<&Envelope>, &StoredRecord) -> Result<(), Fault>,
+        mut visit: impl FnMut(StateEntry, Option<&Envelope>, &StoredRecord) -> Result<(), Fault>,
     ) -> Result<bool, Fault> {
         let (place, topic) = (self.connection.place(), self.connection.topic_name());
         place.read_ranges(topic, ranges, &mut |record| {
             worker.count()?;
-            Entry::of_record(&record).map_or(Ok(()), |(entry, envelope)| {
+            StateEntry::of_record(topic, &record).map_or(Ok(()), |(entry, envelope)| {
                 visit(entry, envelope.as_ref(), &record)
             })
         })
@@ -247,7 +247,7 @@ impl TopicState {
     ) -> Result<(), Fault> {
         for entries in self
             .snapshots
-            .rows::<Entry>(self.manifest.index.clone(), worker)
+            .rows::<StateEntry>(self.manifest.index.clone(), worker)
         {
             let existing = entries?.into_iter().filter(|entry| entry.content.is_some());
             existing.for_each(|entry| visit(&entry.feature_id));
@@ -256,7 +256,7 @@ impl TopicState {
     }
 
     /// Adjusts an entry of the snapshot. A position in an earlier topic is in no partition of this one.
-    pub(super) fn adopt(&self, mut entry: Entry) -> Entry {
+    pub(super) fn adopt(&self, mut entry: StateEntry) -> StateEntry {
         if !self.is_of_log() {
             entry.position.partition = -1;
         }

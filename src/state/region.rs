@@ -5,7 +5,7 @@ use geoclaim_consumer::areas::{AreaMatch, AreaSet};
 use geoclaim_geometry::Bbox;
 
 use super::{
-    StateReader, TopicState, Worker,
+    CurrentState, StateReader, Worker,
     entry::fold,
     part::{FeatureRow, PartRow as _},
     scratch::{ENTRY, FEATURE},
@@ -19,7 +19,11 @@ pub(crate) struct Region {
 
 impl Region {
     /// Reads the parts near the areas, and folds the tail onto them.
-    pub(crate) fn read(state: TopicState, areas: &AreaSet, worker: &Worker) -> Result<Self, Fault> {
+    pub(crate) fn read(
+        state: CurrentState,
+        areas: &AreaSet,
+        worker: &Worker,
+    ) -> Result<Self, Fault> {
         let reader = StateReader::open(state, |envelope| reaches(envelope, areas), worker)?;
         let (state, scratch) = (&reader.state, &reader.scratch);
         scratch.script(&format!("CREATE TABLE region ({ENTRY}, {FEATURE})"))?;

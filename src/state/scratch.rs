@@ -5,7 +5,7 @@ use rusqlite::{Connection, Params, params_from_iter, types::Value};
 
 use super::part::PartRow;
 
-/// Columns of an [`Entry`](super::Entry).
+/// Columns of a [`StateEntry`](super::StateEntry).
 pub(super) const ENTRY: &str =
     "id, event, content, version, versioned, part, position, time, earlier";
 

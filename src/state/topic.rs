@@ -22,7 +22,7 @@ const MAX_AGE_WITH_RETENTION: Duration = Duration::from_secs(3_600);
 
 /// State of a topic at one moment.
 #[derive(Clone, Debug)]
-pub(crate) struct TopicState {
+pub(crate) struct CurrentState {
     pub(super) connection: Connection,
     pub(crate) snapshots: Snapshots,
     pub(crate) list: SnapshotList,
@@ -33,7 +33,7 @@ pub(crate) struct TopicState {
     pub(crate) damage: Option<Fault>,
 }
 
-impl TopicState {
+impl CurrentState {
     /// Reads the last intact manifest and the offsets of the log.
     pub(crate) async fn find(connection: &Connection, store: &Store) -> Result<Self, Fault> {
         let local = match connection.place().is_local() {
@@ -41,16 +41,24 @@ impl TopicState {
             false => None,
         };
         let snapshots = Snapshots::of(store, connection.topic_name(), local.as_deref());
-        let list = match snapshots.list().await {
-            // The store may allow this client to use only bodies.
+        let (list, refusal) = match snapshots.list().await {
             Err(fault) if fault.kind == FaultKind::Configuration => {
+                (Default::default(), Some(fault))
+            }
+            list => (list?, None),
+        };
+        let state = Self::of(connection.clone(), snapshots, list, None).await?;
+        match refusal {
+            // Only a snapshot can have the records that are gone.
+            Some(fault) if state.span.is_kept_forever && !state.is_complete() => return Err(fault),
+            // The store may allow this client to use only bodies.
+            Some(fault) => {
                 let cause = fault.one_line();
                 connection.notice_handler()(&Notice::UnreadableState { cause });
-                SnapshotList::default()
             }
-            list => list?,
-        };
-        Self::of(connection.clone(), snapshots, list, None).await
+            None => {}
+        }
+        Ok(state)
     }
 
     /// Returns the state now. Reads a manifest only if there is a new one.

@@ -7,7 +7,7 @@ use geoclaim_producer::identity::new_run;
 use tokio::task::JoinSet;
 
 use super::{
-    Entry, Manifest, Snapshots, StateReader, TopicState, Worker,
+    CurrentState, Manifest, Snapshots, StateEntry, StateReader, Worker,
     manifest::PartFile,
     part::{self, FeatureRow, PartRow},
     place::{class_of, enlarged},
@@ -35,7 +35,7 @@ const INDEX_ROWS: (u64, u64) = (1_024, 32_768);
 ///
 /// `declares_complete` says that the state has all features, whatever the topic has lost.
 pub(super) fn write(
-    state: TopicState,
+    state: CurrentState,
     declares_complete: bool,
     worker: &Worker,
 ) -> Result<Option<Manifest>, Fault> {
@@ -84,7 +84,7 @@ fn write_index(reader: &StateReader, files: &mut PartUploads<'_>) -> Result<Vec<
     let most = most.clamp(INDEX_ROWS.0, INDEX_ROWS.1);
     let now = SystemClock.now();
     let (mut parts, mut rows) = (Vec::new(), Vec::new());
-    let mut end_part = |rows: Vec<Entry>| {
+    let mut end_part = |rows: Vec<StateEntry>| {
         if let Some(first) = rows.first() {
             let first_id = Some(first.feature_id.clone());
             let file = files.put("index", parts.len(), rows)?;

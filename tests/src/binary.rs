@@ -268,14 +268,19 @@ impl RunningProcess {
     /// # Panics
     /// If the process runs for more than ten minutes.
     pub fn wait(&mut self) -> FinishedRun {
+        self.wait_for(PATIENCE)
+    }
+
+    /// Waits like [`Self::wait`], but panics only after `patience`.
+    pub fn wait_for(&mut self, patience: Duration) -> FinishedRun {
         let started = Instant::now();
         let status = loop {
             self.look();
             match self.child.try_wait().expect("a child") {
                 Some(status) => break status,
-                None if started.elapsed() > PATIENCE => {
+                None if started.elapsed() > patience => {
                     let _ = self.child.kill();
-                    panic!("still running after {PATIENCE:?}\n{}", self.stderr());
+                    panic!("still running after {patience:?}\n{}", self.stderr());
                 }
                 None => std::thread::sleep(Duration::from_millis(10)),
             }

@@ -19,7 +19,7 @@ pub(super) const CONSUME: &str = "Examples:
 
 pub(super) const VERIFY: &str = "Examples:
   geoclaim verify --local data --aoi=5,45,11,48 --sink alps.gpkg
-  geoclaim verify --aoi areas.geojson --sink postgres://me@localhost/gis --repair";
+  geoclaim verify --aoi areas.geojson --sink postgres://me@db/gis --repair";
 
 pub(super) const SNAPSHOT: &str = "Examples:
   geoclaim snapshot

@@ -27,6 +27,12 @@ pub fn fault_of(error: &Error) -> Fault {
         | Error::NotSupported { .. }
         | Error::NotImplemented { .. }
         | Error::UnknownConfigurationKey { .. } => FaultKind::Configuration,
+        // A refused listing has no variant of its own.
+        Error::Generic { .. }
+            if says(&["403 Forbidden"]) && !says(&["ExpiredToken", "RequestTimeTooSkewed"]) =>
+        {
+            FaultKind::Configuration
+        }
         Error::Generic { .. }
             if says(&["NoSuchBucket", "AllowHttp", "URL scheme is not allowed"]) =>
         {

@@ -82,12 +82,17 @@ impl EngineContext {
             ..here
         });
         let mut occurred_at = None;
+        let is_loaded = |marks: &Arc<Bookmarks>| marks.is_replay && marks.begin_after(&here);
         let step = match (&record.value, defect) {
             // Fencing: the new owner of the partition processes this record.
             _ if ticket.is_fenced() => Err(Fault::new(
                 FaultKind::Fenced,
                 "the partition has been revoked",
             )),
+            // The ledger lacks the events that a load has stood for.
+            _ if self.bookmarks.as_ref().is_some_and(is_loaded) => {
+                Ok(RecordStep::End(Outcome::Duplicate))
+            }
             (_, Some(defect)) => Err(defect.fault.clone()),
             (Some(value), None) => match Envelope::decode_shared(value) {
                 Ok(envelope) => {
@@ -119,7 +124,7 @@ impl EngineContext {
     /// Returns whether a redriven event is older than one that the sink does not know. The consumer
     /// has discarded that event, or the topic had deleted it before the sink's first record.
     fn is_overtaken(&self, envelope: &Envelope, original: &LogPosition) -> bool {
-        let began_later = |bookmarks: &Arc<Bookmarks>| bookmarks.begin_after(original);
+        let began_later = |bookmarks: &Arc<Bookmarks>| bookmarks.skips_redrive(original);
         self.bookmarks.as_ref().is_some_and(began_later)
             || self.features.has_left_after(&envelope.feature_id, original)
     }

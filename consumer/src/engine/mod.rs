@@ -54,6 +54,7 @@ use crate::{
     sink::Sink,
 };
 use prefilter::AreaPrefilter;
+pub use prefilter::tombstone_event_id;
 use tasks::{ConsumerTasks, LAST_WORK};
 
 /// Interval at which the gauges are updated.

@@ -276,7 +276,7 @@ fn features<'a>(key: Option<&'a [u8]>, feature_id: &'a [u8]) -> impl Iterator<It
 /// Returns the event id of a tombstone, built from its position.
 ///
 /// The id includes the timestamp, because a recreated topic uses the same offsets again.
-pub(super) fn tombstone_event_id(topic: &str, position: &LogPosition) -> String {
+pub fn tombstone_event_id(topic: &str, position: &LogPosition) -> String {
     let LogPosition {
         partition,
         offset,

@@ -46,7 +46,7 @@ pub use bookmark::{Bookmark, BookmarkMove};
 pub use change::{Change, ChangeKind, Effect, FeatureState, MatchedEnvelope, OnLeft};
 pub use emit::Emit;
 pub use lines::LineSink;
-pub use replica::{CopyEntry, CopyPhase, CopyStatus, Difference, Replica};
+pub use replica::{CopyEntry, CopyPhase, CopyStatus, Replica, RowDifference};
 
 pub use crate::feature_index::Features;
 

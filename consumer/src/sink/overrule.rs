@@ -1,6 +1,6 @@
 //! Rules by which replicas compare a row with a change, and overrule it.
 
-use super::{Change, ChangeKind, Difference, Effect, OnLeft};
+use super::{Change, ChangeKind, Effect, OnLeft, RowDifference};
 
 /// How a replica decides which changes take effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -35,13 +35,13 @@ impl StoredRow {
     }
 
     /// Returns how the row differs from what the change would leave.
-    pub(super) fn difference(self, change: &Change, on_left: OnLeft) -> Option<Difference> {
+    pub(super) fn difference(self, change: &Change, on_left: OnLeft) -> Option<RowDifference> {
         match (&change.kind, self) {
-            (ChangeKind::Upsert(_), Self::Absent) => Some(Difference::Missing),
+            (ChangeKind::Upsert(_), Self::Absent) => Some(RowDifference::Missing),
             (ChangeKind::Upsert(_), Self::Same) | (_, Self::Absent) => None,
-            (ChangeKind::Upsert(_), _) => Some(Difference::Different),
+            (ChangeKind::Upsert(_), _) => Some(RowDifference::Different),
             (ChangeKind::Leave, Self::Marked) if on_left == OnLeft::Mark => None,
-            _ => Some(Difference::Extra),
+            _ => Some(RowDifference::Extra),
         }
     }
 

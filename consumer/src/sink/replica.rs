@@ -39,8 +39,11 @@ pub trait Replica: Send + Sync {
     ///   [`CopyPhase::Doubtful`], in its transaction.
     fn bind(&self, dataset: i64, token: i64);
 
-    /// Returns whether another consumer or dataset has written the features that
-    /// [`entries`](Self::entries) lists.
+    /// Returns the consumers and datasets that have a status in the layer.
+    async fn copies(&self) -> Result<Vec<(String, i64)>, Fault>;
+
+    /// Returns whether the features that [`entries`](Self::entries) lists have a status of another
+    /// dataset.
     async fn is_shared(&self, dataset: i64) -> Result<bool, Fault>;
 
     /// Returns at most `most` features with a row or a last change, in the byte order of their ids,
@@ -52,7 +55,10 @@ pub trait Replica: Send + Sync {
     ///
     /// An earlier `occurred_at` is no difference: a row keeps the first time of an event that is sent
     /// again.
-    async fn differences(&self, batch: Arc<Vec<Change>>) -> Result<Vec<Option<Difference>>, Fault>;
+    async fn differences(
+        &self,
+        batch: Arc<Vec<Change>>,
+    ) -> Result<Vec<Option<RowDifference>>, Fault>;
 
     /// Applies changes of distinct features in one transaction, whatever the ledger and the last
     /// changes say. A row without a [difference](Self::differences) is not written; its effect is
@@ -141,7 +147,7 @@ pub struct CopyEntry {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize)]
 #[serde(rename_all = "lowercase")]
 #[non_exhaustive]
-pub enum Difference {
+pub enum RowDifference {
     /// The feature is in the areas, but has no row.
     Missing,
     /// The feature has a row, but was deleted or is outside the areas.

@@ -1,7 +1,7 @@
 //! Throughput benchmarks. `tests/bench` runs all of them, or those that are named:
 //!
 //! ```text
-//! tests/bench [--save] [extents] [discard] [fetch] [growth] [memory] [parts] [peers] [publish] [sinks] [topics] [watch]
+//! tests/bench [--save] [extents] [discard] [fetch] [growth] [memory] [parts] [peers] [publish] [sinks] [state] [topics] [watch]
 //! ```
 //!
 //! Each rate is printed next to a reference rate from the same run. Both are medians of alternating
@@ -17,10 +17,11 @@ mod parts;
 mod peers;
 mod publish;
 mod sinks;
+mod state;
 mod topics;
 mod watch;
 
-const BENCHMARKS: [(&str, fn()); 11] = [
+const BENCHMARKS: [(&str, fn()); 12] = [
     ("extents", extents::print),
     ("discard", discard::print),
     ("fetch", fetch::print),
@@ -30,6 +31,7 @@ const BENCHMARKS: [(&str, fn()); 11] = [
     ("peers", peers::print),
     ("publish", publish::print),
     ("sinks", sinks::print),
+    ("state", state::print),
     ("topics", topics::print),
     ("watch", watch::print),
 ];

@@ -291,10 +291,19 @@ fn a_consumer_says_that_records_expired_before_it_read_them() {
     );
     // A consumer reports `deleted_events` only if it has not read the deleted events.
     let notices = |run: &binary::FinishedRun| run.report()["notices"].clone();
-    assert_eq!(notices(&run), serde_json::json!(["deleted_events"]));
-    assert_eq!(notices(&consume()), serde_json::json!(["already_read"]));
+    let (first, later) = (notices(&run), consume());
+    assert_eq!(
+        first,
+        serde_json::json!(["deleted_events", "incomplete_copy"])
+    );
+    assert_eq!(
+        notices(&later),
+        serde_json::json!(["already_read", "incomplete_copy"])
+    );
+    assert_eq!((run.code(), later.code()), (1, 1));
     let new = with(&["--group", "new"]);
     assert_eq!(notices(&new), serde_json::json!(["deleted_events"]));
+    assert_eq!(new.code(), 0);
     assert!(
         new.stderr.contains("has deleted 25 older events"),
         "{}",

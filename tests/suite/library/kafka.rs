@@ -58,10 +58,16 @@ async fn a_sweep_refuses_to_run_without_the_topics_that_a_consumer_writes() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_ledger_must_outlive_the_records_of_the_topics() {
-    let Some((connection, folder)) = published("ledger").await else {
+async fn a_ledger_must_outlive_the_records_of_plain_topics() {
+    let Some(kafka) = require("kafka", Kafka::shared()) else {
         return;
     };
+    // With a state, the consumer prunes its ledger by what the topic still has.
+    kafka.create_topic("library-ledger", 1, &[]).unwrap();
+    let folder = tempfile::tempdir().unwrap();
+    let connection = Connection::kafka(kafka.bootstrap(), "library-ledger", "memory://");
+    let features = points(&[("a", 1), ("b", 20)]);
+    connection.publish(features).await.unwrap();
     let job = |days: u64| {
         let settings = ConsumeSettings {
             ledger_retention: Some(Duration::from_secs(days * 86_400)),

@@ -121,8 +121,8 @@ async fn a_late_redrive_brings_back_no_feature_that_left_or_was_deleted() {
         3
     );
     assert_eq!(consume("early").await.1, ["kept"]);
-    // This sink cannot know what became of the three features.
-    assert_eq!(consume("late").await.1, [""; 0]);
+    // This sink has loaded the state.
+    assert_eq!(consume("late").await.1, ["kept"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

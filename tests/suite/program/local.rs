@@ -199,14 +199,15 @@ fn a_missing_feature_is_deleted_although_the_topic_has_lost_its_envelope() {
         run.report()["deleted"].as_u64().unwrap()
     };
     assert_eq!(publish(&["a", "b", "c"]), 0);
+    assert_eq!(machine.consume(&["--aoi=0,0,2,2"])["applied"], 3);
     for file in std::fs::read_dir(machine.0.path().join("data")).unwrap() {
         let path = file.unwrap().path();
         if path.is_file() {
             std::fs::remove_file(path).unwrap();
         }
     }
-    assert_eq!(publish(&["a"]), 2);
-    assert_eq!(publish(&["a"]), 0);
+    publish(&["a"]);
+    assert_eq!(machine.consume(&["--aoi=0,0,2,2"])["left"], 2);
 }
 
 #[test]

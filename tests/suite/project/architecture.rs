@@ -225,6 +225,7 @@ fn unsafe_code_is_in_few_files() {
         "cli/src/allocator.rs",
         "cli/src/commands/load/consumers.rs",
         "cli/src/settings_file/env.rs",
+        "common/src/kafka/native/admin.rs",
         "common/src/kafka/native/gzip.rs",
         "common/src/kafka/native/mod.rs",
         "common/src/spool/buffer.rs",

@@ -4,9 +4,9 @@ use std::{fs, sync::Arc};
 
 use geoclaim_common::{Timestamp, limits};
 use geoclaim_consumer::sink::{
-    Change, ChangeKind,
-    Difference::{self, Different, Extra, Missing},
-    Effect, OnLeft, Sink,
+    Change, ChangeKind, Effect, OnLeft,
+    RowDifference::{self, Different, Extra, Missing},
+    Sink,
 };
 use geoclaim_tests::{
     components::workspace,
@@ -27,7 +27,7 @@ for_both!(
 
 const POINT: &str = r#"{"type":"Point","coordinates":[1,2,3]}"#;
 
-async fn differences(sink: &dyn Sink, batch: &[Change]) -> Vec<Option<Difference>> {
+async fn differences(sink: &dyn Sink, batch: &[Change]) -> Vec<Option<RowDifference>> {
     let replica = sink.replica().unwrap();
     replica.differences(Arc::new(batch.into())).await.unwrap()
 }

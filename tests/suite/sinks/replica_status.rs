@@ -220,6 +220,8 @@ async fn other_writers_of_the_same_rows_are_noticed(database: SinkDatabase) {
         [Effect::Applied],
         "the event is new to this consumer"
     );
+    set(other.replica().unwrap(), 1, status(CopyPhase::Current, 1)).await;
+    assert_eq!(replica.copies().await.unwrap().len(), 2);
     let is_shared = replica.is_shared(DATASET).await.unwrap();
     assert_eq!(is_shared, !database.is_postgis());
 }

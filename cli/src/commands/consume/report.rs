@@ -43,7 +43,7 @@ pub(super) fn print(args: &ConsumeArgs, consumed: &Consumed, letters: &str) {
     if consumed.report.dead_lettered > 0 {
         output::line(&match args.connection.local() {
             Some(directory) => format!(
-                "the topic {letters} has the reasons; after the repair, consume with --from-start:\n  geoclaim inspect --local {} --topic {letters}",
+                "the topic {letters} has the reasons; after the repair, consume again (with --from-start if the topic keeps no state):\n  geoclaim inspect --local {} --topic {letters}",
                 output::shell_word(directory)
             ),
             None => format!(

@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 
 use clap::{Arg, Args};
-use geoclaim::{Verified, VerifyJob, sink::Difference};
+use geoclaim::{Verified, VerifyJob, sink::RowDifference};
 use serde::Serialize;
 
 use super::ConsumeArgs;
@@ -87,9 +87,9 @@ fn print(verified: &Verified, repair: bool) {
         ),
     });
     for (count, kind, name) in [
-        (verified.missing, Difference::Missing, "missing"),
-        (verified.extra, Difference::Extra, "extra"),
-        (verified.different, Difference::Different, "different"),
+        (verified.missing, RowDifference::Missing, "missing"),
+        (verified.extra, RowDifference::Extra, "extra"),
+        (verified.different, RowDifference::Different, "different"),
     ] {
         let ids = verified
             .examples

@@ -328,9 +328,22 @@ impl PartitionTable {
             .sum()
     }
 
-    pub(super) fn mark_end(&mut self, partition: i32) {
-        if let Some(partition) = self.partitions.get_mut(&partition) {
-            partition.at_end = partition.rewind_to.is_none();
+    /// Marks the end of a partition. `position` is that of the client, which has also passed the
+    /// markers of transactions. They would otherwise count as unread.
+    pub(super) fn mark_end(&mut self, partition: i32, position: Option<i64>) {
+        let Some(partition) = self.partitions.get_mut(&partition) else {
+            return;
+        };
+        partition.at_end = partition.rewind_to.is_none();
+        let read = partition
+            .last
+            .map(|last| last + 1)
+            .max(partition.watermark.next());
+        if let Some(next) =
+            position.filter(|next| partition.at_end && Some(*next) > read.max(Some(0)))
+        {
+            partition.watermark.skip(next - 1);
+            partition.last = Some(next - 1);
         }
     }
 

@@ -363,7 +363,13 @@ fn poll_burst(consumer: &BaseConsumer<GroupContext>, group: &GroupContext) -> Re
             Some(Err(KafkaError::PartitionEOF(partition))) => {
                 let mut state = group.state();
                 state.take(&burst);
-                state.mark_end(partition);
+                let position = consumer.position().ok().and_then(|positions| {
+                    match positions.find_partition(&state.topic, partition)?.offset() {
+                        Offset::Offset(next) => Some(next),
+                        _ => None,
+                    }
+                });
+                state.mark_end(partition, position);
                 burst.clear();
             }
             Some(Err(error)) if unreadable::is_unreadable(&error) => {

@@ -6,9 +6,9 @@ use async_trait::async_trait;
 use geoclaim_common::Fault;
 use rusqlite::{OptionalExtension as _, Result, params};
 
-use super::{GeoPackageSink, connection::LayerConnection, ledger, write};
+use super::{GeoPackageSink, connection::LayerConnection, write};
 use crate::sink::{
-    Change, CopyEntry, CopyPhase, CopyStatus, Difference, Effect, Replica, binding::Binding,
+    Change, CopyEntry, CopyPhase, CopyStatus, Effect, Replica, RowDifference, binding::Binding,
     overrule::WriteMode,
 };
 
@@ -54,10 +54,13 @@ impl Replica for GeoPackageSink {
         *self.binding.lock() = Some(Binding { dataset, token });
     }
 
+    async fn copies(&self) -> Result<Vec<(String, i64)>, Fault> {
+        self.with(copies).await
+    }
+
     async fn is_shared(&self, dataset: i64) -> Result<bool, Fault> {
-        let consumer = Arc::clone(&self.settings.consumer);
-        self.with(move |connection| is_shared(connection, &consumer, dataset))
-            .await
+        let copies = self.copies().await?;
+        Ok(copies.iter().any(|(_, other)| *other != dataset))
     }
 
     async fn entries(&self, after: Option<String>, most: u32) -> Result<Vec<CopyEntry>, Fault> {
@@ -65,7 +68,10 @@ impl Replica for GeoPackageSink {
             .await
     }
 
-    async fn differences(&self, batch: Arc<Vec<Change>>) -> Result<Vec<Option<Difference>>, Fault> {
+    async fn differences(
+        &self,
+        batch: Arc<Vec<Change>>,
+    ) -> Result<Vec<Option<RowDifference>>, Fault> {
         let settings = self.settings.clone();
         self.with(move |connection| write::differences(connection, &settings, &batch))
             .await
@@ -143,10 +149,10 @@ pub(super) fn doubt(connection: LayerConnection<'_>, consumer: &str, dataset: i6
     connection.execute(DOUBT, values).map(drop)
 }
 
-fn is_shared(connection: LayerConnection<'_>, consumer: &str, dataset: i64) -> Result<bool> {
-    const OTHER: &str = "SELECT 1 FROM geoclaim_copies WHERE dataset <> ?1";
-    Ok(ledger::other_consumer(connection, consumer)?.is_some()
-        || connection.prepare_cached(OTHER)?.exists([dataset])?)
+fn copies(connection: LayerConnection<'_>) -> Result<Vec<(String, i64)>> {
+    let mut copies = connection.prepare_cached("SELECT consumer, dataset FROM geoclaim_copies")?;
+    let copies = copies.query_map([], |row| Ok((row.get(0)?, row.get(1)?)))?;
+    copies.collect()
 }
 
 fn entries(

@@ -18,7 +18,7 @@ use super::{
     table::{self, FeatureTable},
 };
 use crate::sink::{
-    Change, ChangeKind, Difference, Effect, OnLeft,
+    Change, ChangeKind, Effect, OnLeft, RowDifference,
     attributes::AttributeColumns,
     binding::Binding,
     order::{ApplyDecision, LastChange, decide_by_ledger},
@@ -82,7 +82,7 @@ pub(super) fn differences(
     connection: LayerConnection<'_>,
     settings: &WriteSettings,
     batch: &[Change],
-) -> Result<Vec<Option<Difference>>> {
+) -> Result<Vec<Option<RowDifference>>> {
     let _transaction = connection.file.unchecked_transaction()?;
     let columns = table::load(connection)?.refusing_as(&settings.columns.lock());
     let difference = |change: &Change| {

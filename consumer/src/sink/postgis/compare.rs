@@ -14,7 +14,7 @@ use super::{
 };
 use crate::{
     postgres::fault_of,
-    sink::{Change, Difference, attributes::AttributeColumns, overrule::StoredRow},
+    sink::{Change, RowDifference, attributes::AttributeColumns, overrule::StoredRow},
 };
 
 /// Returns how the rows differ from a batch.
@@ -22,7 +22,7 @@ pub(super) async fn differences(
     PreparedConnection { client, prepared }: &mut PreparedConnection,
     settings: &BatchSettings<'_>,
     batch: &[Change],
-) -> Result<Vec<Option<Difference>>, Fault> {
+) -> Result<Vec<Option<RowDifference>>, Fault> {
     let encoded = EncodedBatch::prepare(batch, settings.spool, settings.refused)?;
     let consumer = settings.consumer;
     let compare = async {

@@ -10,7 +10,7 @@ use super::{PostgisSink, compare, fence};
 use crate::{
     postgres::fault_of,
     sink::{
-        Change, CopyEntry, CopyStatus, Difference, Effect, Replica, binding::Binding,
+        Change, CopyEntry, CopyStatus, Effect, Replica, RowDifference, binding::Binding,
         overrule::WriteMode, tables::LayerTables,
     },
 };
@@ -50,15 +50,24 @@ impl Replica for PostgisSink {
         *self.binding.lock() = Some(Binding { dataset, token });
     }
 
-    async fn is_shared(&self, dataset: i64) -> Result<bool, Fault> {
-        const OTHER: &str =
-            "SELECT FROM geoclaim_copies WHERE consumer = $1 AND dataset <> $2 LIMIT 1";
+    async fn copies(&self) -> Result<Vec<(String, i64)>, Fault> {
+        let sql = self
+            .tables
+            .sql("SELECT consumer, dataset FROM geoclaim_copies");
         let mut slot = self.connection.lock().await;
         let client = &self.connected(&mut slot).await?.client;
-        let other = client
-            .query_opt(&*self.tables.sql(OTHER), &[&self.consumer, &dataset])
-            .await;
-        other.map(|row| row.is_some()).map_err(fault_of)
+        let rows = client.query(&*sql, &[]).await.map_err(fault_of)?;
+        let copy = |row: &tokio_postgres::Row| Ok((row.try_get(0)?, row.try_get(1)?));
+        rows.iter()
+            .map(copy)
+            .collect::<Result<_, _>>()
+            .map_err(fault_of)
+    }
+
+    async fn is_shared(&self, dataset: i64) -> Result<bool, Fault> {
+        let copies = self.copies().await?;
+        let is_other = |(name, other): &(String, i64)| *name == self.consumer && *other != dataset;
+        Ok(copies.iter().any(is_other))
     }
 
     async fn entries(&self, after: Option<String>, most: u32) -> Result<Vec<CopyEntry>, Fault> {
@@ -68,7 +77,10 @@ impl Replica for PostgisSink {
         entries.map_err(fault_of)
     }
 
-    async fn differences(&self, batch: Arc<Vec<Change>>) -> Result<Vec<Option<Difference>>, Fault> {
+    async fn differences(
+        &self,
+        batch: Arc<Vec<Change>>,
+    ) -> Result<Vec<Option<RowDifference>>, Fault> {
         match self.compare(&batch, None).await {
             Err(fault) if fault.kind == FaultKind::Rejected => {}
             compared => return compared,
@@ -96,7 +108,7 @@ impl PostgisSink {
         &self,
         batch: &[Change],
         refused: Option<&str>,
-    ) -> Result<Vec<Option<Difference>>, Fault> {
+    ) -> Result<Vec<Option<RowDifference>>, Fault> {
         let mut slot = self.connection.lock().await;
         let connection = self.connected(&mut slot).await?;
         let compared = compare::differences(connection, &self.settings(refused), batch).await;
