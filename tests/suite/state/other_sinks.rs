@@ -145,7 +145,8 @@ async fn a_kafka_sink_passes_on_that_a_feature_left_after_both_topics_were_trimm
         assert!(job.until_end().await.unwrap().is_complete());
         // With all areas, so that only a deletion can remove a feature.
         let copy = region.job("c.gpkg").areas(geoclaim::AreaSet::world());
-        assert!(copy.until_end().await.unwrap().is_complete());
+        let copied = copy.until_end().await.unwrap();
+        assert!(copied.is_complete());
         assert_eq!(region.rows(), release.west());
     };
     let first = Release::of(8);
@@ -156,7 +157,16 @@ async fn a_kafka_sink_passes_on_that_a_feature_left_after_both_topics_were_trimm
     world.publish(&second).await;
     world.snapshot_and_trim().await;
     region.snapshot_and_trim().await;
-    let third = second.moved([4]);
+    let third = second.moved([4]).edited([7]);
     world.publish(&third).await;
     forward(&third).await;
+    // Nothing is passed on for the edit outside the area.
+    let mut records = 0;
+    let count = |_| {
+        records += 1;
+        std::ops::ControlFlow::Continue(())
+    };
+    let kafka = world.data.place().kafka().unwrap();
+    geoclaim::kafka::read_topic(kafka, "state-region", count).unwrap();
+    assert_eq!(records, 4);
 }

@@ -76,10 +76,7 @@ impl History {
             let polls = self.random.below(80);
             self.tell(format!("killed after {polls} polls, replay: {replays}"));
             kill(polls, job.into_future()).await;
-            let topic = self.site.file_topic();
-            let is_free = |group| topic.clone().group(group).check_group().is_ok();
-            let groups = || topic.groups().unwrap().into_iter();
-            return wait_until("the source has ended", || groups().all(is_free));
+            return self.wait_for_threads();
         }
         self.tell(format!("stopped, replay: {replays}"));
         let open = job.open().await.unwrap();

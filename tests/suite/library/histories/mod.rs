@@ -16,7 +16,10 @@ use std::{
 use futures_util::{FutureExt as _, StreamExt as _, stream};
 use geoclaim_tests::random::Random;
 
-use crate::support::{flow::setting, site::Site};
+use crate::support::{
+    flow::setting,
+    site::{Site, wait_until},
+};
 use oracle::Oracle;
 
 /// Kinds of steps, and how often each is chosen.
@@ -124,6 +127,16 @@ impl History {
 
     fn tell(&mut self, what: String) {
         self.story.push(format!("    {what}"));
+    }
+
+    /// Waits for the threads that outlive their job for a moment, as no process outlives its end.
+    fn wait_for_threads(&self) {
+        let folder = self.site.path("").canonicalize().unwrap();
+        wait_until("all files are closed", || {
+            let open = std::fs::read_dir("/proc/self/fd").unwrap().flatten();
+            let mut files = open.filter_map(|link| link.path().read_link().ok());
+            !files.any(|file| file.starts_with(&folder))
+        });
     }
 
     async fn take(&mut self, step: Step) {

@@ -72,13 +72,8 @@ impl History {
         let (next, job) = self.next_release();
         let (before, snapshot) = (self.site.records(), self.site.manifest());
         kill(self.random.below(60), job.into_future()).await;
-        // A writer that is dropped can still finish its batch.
-        let topic = self.site.file_topic();
-        let mut end = before - 1;
-        while std::mem::replace(&mut end, topic.end().unwrap()) != end {
-            tokio::time::sleep(std::time::Duration::from_millis(300)).await;
-        }
-        let read = topic.read(|record| {
+        self.wait_for_threads();
+        let read = self.site.file_topic().read(|record| {
             if record.offset >= before {
                 let id = std::str::from_utf8(record.key.as_deref().unwrap()).unwrap();
                 self.oracle.set(id, next.0.get(id).copied());
@@ -90,7 +85,10 @@ impl History {
         if now != snapshot && now["complete"] == true {
             self.oracle.replace(next);
         }
-        self.tell(format!("{} records have arrived", end - before));
+        self.tell(format!(
+            "{} records have arrived",
+            self.site.records() - before
+        ));
     }
 
     pub(super) async fn snapshot(&mut self) {
@@ -119,6 +117,7 @@ impl History {
     }
 
     pub(super) async fn recreate(&mut self) {
+        self.wait_for_threads();
         self.site.delete_topic();
         (self.oracle.read, self.oracle.read_by_backup) = (None, None);
         match self.is_local() {
