@@ -1,5 +1,6 @@
 //! Jobs that keep a regional copy up to date.
 
+mod catch_up;
 mod input;
 #[cfg(feature = "kafka")]
 mod kafka_topics;

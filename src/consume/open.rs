@@ -92,6 +92,11 @@ impl ConsumeJob {
             loads: Default::default(),
             lifecycle: Default::default(),
         };
+        if let Some(copy) = parts.copy.as_ref().filter(|_| state.is_kept()) {
+            let is_file = matches!(parts.job.url, Some(SinkUrl::GeoPackage(_)));
+            copy.doubt_if_shared(is_file.then_some(parts.status.name()))
+                .await?;
+        }
         let start = RunStart::prepare(&parts, state).await?;
         *parts.loads.lock() = LoadHistory::beginning_with(start.status.as_ref());
         Ok(OpenConsume { parts, start })

@@ -22,9 +22,10 @@ use tokio::sync::{Notify, OnceCell, watch};
 
 use super::{
     ConsumeJob, ConsumeStatus, Consumed,
+    catch_up::commit,
     input::ConsumerInput,
     standing::{Interruption, LoadHistory},
-    start::{Preparation, RunStart, commit},
+    start::{Preparation, RunStart},
 };
 use crate::{
     Notice, Shortfall,
@@ -236,13 +237,16 @@ impl OpenConsume {
 
     /// Ends a run that has reached the end of the topic. Returns whether another one must follow.
     async fn end(&self, control: &RunControl) -> Result<bool, Fault> {
-        let report = self.parts.status.now().report;
-        self.start.end(&self.parts, &report).await?;
+        self.start.end(&self.parts).await?;
         // A replay of a part makes no copy.
-        if self.parts.job.replay.is_some() && !self.parts.replays_all() {
-            return Ok(false);
+        let makes_copy = self.parts.job.replay.is_none() || self.parts.replays_all();
+        let is_unfinished =
+            makes_copy && self.parts.settle(&self.start, || control.stopped()).await?;
+        let notice = self.start.notice_at_end(&self.parts);
+        if let Some(notice) = notice.filter(|_| self.parts.job.until_end && !is_unfinished) {
+            self.parts.status.notices.give(notice);
         }
-        self.parts.settle(&self.start, || control.stopped()).await
+        Ok(is_unfinished)
     }
 
     /// Returns the engine for the records of the topic.

@@ -9,15 +9,14 @@ use std::{
 use geoclaim_common::{
     Fault,
     stream::{GroupPosition, GroupProgress, ReplayFrom},
-    telemetry,
 };
 use geoclaim_consumer::{
-    Bookmarks, ConsumeReport,
+    Bookmarks,
     sink::{CopyPhase, CopyStatus},
 };
 
 use super::run::JobParts;
-use crate::{CopyGap, Notice, Shortfall, sink::SinkUrl, state::CurrentState, topics::blocking};
+use crate::{Notice, Shortfall, sink::SinkUrl, state::CurrentState, topics::blocking};
 
 type Positions = BTreeMap<i32, GroupPosition>;
 
@@ -53,7 +52,7 @@ pub(super) struct RunStart {
     /// Whether the job goes by the state of the topic.
     pub(super) is_kept: bool,
     /// Where the run starts in each partition.
-    positions: Positions,
+    pub(super) positions: Positions,
 }
 
 impl RunStart {
@@ -108,11 +107,18 @@ impl RunStart {
             false => Arc::new(bookmarks),
         };
         (start.bookmarks, start.cause) = opened.map(|(it, cause)| (shared(it), cause)).unzip();
+        let mut is_set_back = false;
         if let Some(bookmarks) = start.bookmarks.as_ref().filter(|_| job.replay.is_none()) {
             for (partition, at) in &mut start.positions {
+                // A local topic has its groups in its file. If that was restored from a backup, the
+                // offsets that the copy has read belong to other records now.
+                is_set_back |= input.topic_id.is_some() && at.next < bookmarks.reached(*partition);
                 let next = bookmarks.next(*partition, at.next - at.missed);
                 (at.next, at.missed) = (next.clamp(at.start, at.end), (at.start - next).max(0));
             }
+        }
+        if let Some(copy) = parts.copy.as_ref().filter(|_| start.is_kept && is_set_back) {
+            copy.lower(CopyPhase::Doubtful).await?;
         }
         start.first = start.preparation(parts).await?;
         #[cfg(feature = "kafka")]
@@ -128,7 +134,7 @@ impl RunStart {
     }
 
     /// Returns the offsets that the run needs, and that the topic has deleted.
-    fn missed(&self, parts: &JobParts) -> BTreeMap<i32, Range<i64>> {
+    pub(super) fn missed(&self, parts: &JobParts) -> BTreeMap<i32, Range<i64>> {
         let missed = |(id, at): (&i32, &GroupPosition)| match parts.job.replay {
             None => (*id, at.start - at.missed..at.start),
             Some(ReplayFrom::Start) => (*id, 0..at.start),
@@ -188,87 +194,6 @@ impl RunStart {
         Ok((!missed.is_empty()).then_some(Preparation::Missed(missed)))
     }
 
-    /// Decides whether an output topic must be renewed, and says so if it cannot be.
-    #[cfg(feature = "kafka")]
-    async fn prepare_output(&mut self, parts: &JobParts) -> Result<(), Fault> {
-        let is_watched = self.is_kept && parts.job.replay.is_none();
-        let Some(output) = parts.output.as_ref().filter(|_| is_watched) else {
-            return Ok(());
-        };
-        self.watches_output = true;
-        let (context, is_complete) = (&parts.context, self.state.is_complete());
-        if self.first.is_some() && !is_complete {
-            output.mark_incomplete(context).await;
-        }
-        let has_read = self.positions.values().any(|at| at.next > 0) || !self.state.is_log_enough();
-        let is_outdated = output.is_outdated(context, &self.state, has_read).await?;
-        if is_outdated && is_complete {
-            self.first = Some(Preparation::Renew);
-        }
-        let gap = (is_outdated && !is_complete).then_some(CopyGap::IncompleteState);
-        parts.status.show(gap, false);
-        Ok(())
-    }
-
-    /// Renews the output topic, which includes the records that the group has missed.
-    #[cfg(feature = "kafka")]
-    pub(super) async fn renew_output(&self, parts: &JobParts) -> Result<(), Fault> {
-        let next = self.positions.iter().map(|(id, at)| (*id, at.next));
-        if let Some(output) = &parts.output {
-            let next = output.renew(&parts.context, next.collect()).await?;
-            let is_moved = |id: &i32, next: &i64| {
-                self.positions
-                    .get(id)
-                    .is_none_or(|at| *next != at.next - at.missed)
-            };
-            commit(
-                parts,
-                next.into_iter()
-                    .filter(|(id, next)| is_moved(id, next))
-                    .collect(),
-            )
-            .await;
-        }
-        Ok(())
-    }
-
-    /// Gives the sink what the state has of missed records, and moves its position past them.
-    pub(super) async fn pass_missed(
-        &self,
-        parts: &JobParts,
-        missed: BTreeMap<i32, Range<i64>>,
-    ) -> Result<(), Fault> {
-        let ends: BTreeMap<i32, i64> = missed.iter().map(|(id, at)| (*id, at.end)).collect();
-        for (partition, range) in missed.iter().filter(|(_, range)| range.start > 0) {
-            // Without bookmarks, the Kafka client reports it.
-            if self.bookmarks.is_some() {
-                telemetry::records_expired(&format!("offsets {range:?} of partition {partition}"));
-            }
-        }
-        if self.is_kept {
-            parts
-                .context
-                .apply_missed(self.state.clone(), missed)
-                .await?;
-        }
-        if self.is_kept && !self.state.is_complete() {
-            parts.status.show(Some(CopyGap::IncompleteState), false);
-        }
-        match &self.bookmarks {
-            _ if parts.job.replay.is_some() => Ok(()),
-            Some(bookmarks) => {
-                let ranges = ends.iter().map(|(id, next)| (*id, *next..*next));
-                // An older sink has read from a lower offset, and keeps that as its first.
-                bookmarks.set(ranges.collect()).await
-            }
-            None if self.is_kept && self.state.is_complete() => {
-                commit(parts, ends).await;
-                Ok(())
-            }
-            None => Ok(()),
-        }
-    }
-
     async fn give_notices(&self, parts: &JobParts, of_group: GroupProgress) -> Result<(), Fault> {
         let (job, notices) = (&parts.job, &parts.status.notices);
         let is_replay = job.replay.is_some();
@@ -296,10 +221,8 @@ impl RunStart {
         Ok(())
     }
 
-    /// Ends a run that has reached the end of the topic. Records what a replay has filled, and says
-    /// why the result can be smaller than expected.
-    pub(super) async fn end(&self, parts: &JobParts, report: &ConsumeReport) -> Result<(), Fault> {
-        let job = &parts.job;
+    /// Ends a run that has reached the end of the topic. Records what a replay has filled.
+    pub(super) async fn end(&self, parts: &JobParts) -> Result<(), Fault> {
         // After a trim, only a load gives a position.
         let has_all = !self.is_kept || self.positions.values().all(|at| at.start == 0);
         if let Some(bookmarks) = self
@@ -321,13 +244,12 @@ impl RunStart {
                     .await?;
             }
         }
-        if let Some(notice) = self.notice_at_end(parts, report).filter(|_| job.until_end) {
-            parts.status.notices.give(notice);
-        }
         Ok(())
     }
 
-    fn notice_at_end(&self, parts: &JobParts, report: &ConsumeReport) -> Option<Notice> {
+    /// Returns why the result of a run to the end of the topic can be smaller than expected.
+    pub(super) fn notice_at_end(&self, parts: &JobParts) -> Option<Notice> {
+        let report = parts.status.now().report;
         let progress = GroupProgress::of(self.positions.values());
         let group = parts.job.group_name();
         let areas = parts.context.areas.digests().len();
@@ -398,20 +320,4 @@ async fn open_bookmarks(
         bookmarks
     };
     Ok(Some((bookmarks, cause)))
-}
-
-/// Sets the offsets of the group. This fails while it has members, which commit their own.
-pub(super) async fn commit(parts: &JobParts, offsets: BTreeMap<i32, i64>) {
-    if offsets.is_empty() {
-        return;
-    }
-    let (connection, group) = (parts.job.connection.clone(), parts.status.group.clone());
-    let commit = move || {
-        connection
-            .place()
-            .commit(connection.topic_name(), &group, &offsets)
-    };
-    if let Err(fault) = blocking(commit).await {
-        telemetry::minor_failure("set the offsets of the group", &fault);
-    }
 }

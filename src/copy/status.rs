@@ -94,6 +94,18 @@ impl RegionalCopy {
         self.update(None, lower).await.map(drop)
     }
 
+    /// Marks the copy as doubtful if others write its rows, too: consumers of another dataset or, if
+    /// all consumers share their rows, any with another name than `consumer`.
+    pub(crate) async fn doubt_if_shared(&self, consumer: Option<&str>) -> Result<(), Fault> {
+        let replica = self.replica()?;
+        let is_other = |(name, _): &(String, i64)| consumer.is_some_and(|own| own != name);
+        let is_shared = replica.copies().await?.iter().any(is_other);
+        match is_shared || replica.is_shared(self.dataset).await? {
+            true => self.lower(CopyPhase::Doubtful).await,
+            false => Ok(()),
+        }
+    }
+
     /// Waits for the end of another process's load.
     pub(crate) async fn wait_for_load(&self, notices: &NoticeList) -> Result<(), Fault> {
         let (mut last, mut silent) = (self.status("").await?, Stopwatch::start());

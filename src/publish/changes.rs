@@ -6,7 +6,7 @@ use std::{
 };
 
 use futures_util::future::BoxFuture;
-use geoclaim_common::{Digest, Envelope, Fault, FaultKind, clock::Stopwatch};
+use geoclaim_common::{Envelope, Fault, FaultKind, clock::Stopwatch};
 use geoclaim_producer::{
     identity::new_run,
     publish::{EventGate, GateDecision},
@@ -63,8 +63,8 @@ pub(super) struct ChangeGate {
 struct GateState {
     /// `None` before the state is read, and while another thread uses it.
     known: Option<KnownFeatures>,
-    /// Identity of the snapshot, if the state is complete. Only then is a feature left out.
-    salt: Option<String>,
+    /// Whether the job knows all of the state. Only then is a feature left out.
+    is_sure: bool,
     /// Time since the last look at the topic, and the time until the next.
     look: (Stopwatch, Duration),
     first_hidden: Option<String>,
@@ -79,7 +79,7 @@ impl ChangeGate {
             counts: Default::default(),
             inner: Mutex::new(GateState {
                 known: None,
-                salt: None,
+                is_sure: false,
                 look: (Stopwatch::start(), LOOK_INTERVAL),
                 first_hidden: None,
             }),
@@ -105,10 +105,7 @@ impl ChangeGate {
         let mut inner = self.inner.lock().await;
         let reader = known.reader();
         let is_complete = reader.is_none_or(|reader| reader.is_complete());
-        inner.salt = reader.filter(|_| is_complete).map(|reader| {
-            let manifest = &reader.state.manifest;
-            format!("{} {}", manifest.topic_id, manifest.number)
-        });
+        inner.is_sure = is_complete && reader.is_some();
         inner.known = Some(known);
         inner.look.0 = Stopwatch::start();
         Ok(is_complete)
@@ -149,16 +146,16 @@ impl ChangeGate {
             let id = id.to_owned();
             match inner.with_known(move |known, on| known.load(&id, on)).await {
                 // From now on, everything is sent.
-                Err(fault) if fault.kind == FaultKind::Corrupt => inner.salt = None,
+                Err(fault) if fault.kind == FaultKind::Corrupt => inner.is_sure = false,
                 loaded => loaded?,
             }
         }
         let is_old = !self.mode.is_whole && inner.look.0.elapsed() > inner.look.1;
-        if is_old && inner.salt.is_some() {
+        if is_old && inner.is_sure {
             let looking = Stopwatch::start();
             // Without an answer, the writer decides whether the broker is gone.
             if inner.with_known(KnownFeatures::catch_up).await != Ok(true) {
-                inner.salt = None;
+                inner.is_sure = false;
             }
             inner.look = (Stopwatch::start(), LOOK_INTERVAL.max(4 * looking.elapsed()));
         }
@@ -181,19 +178,15 @@ impl ChangeGate {
                 inner.first_hidden = Some(envelope.feature_id.clone());
             }
         }
-        let salt = inner.salt.as_deref().filter(|_| !met.is_stale);
-        let is_known = salt.is_some() && !is_repeated;
-        // Two publishers that make the same change to the same state send the same event.
-        envelope.event_id = match (salt, before) {
-            (_, Some(before)) if is_known && is_same => before.event_id.clone(),
-            (Some(_), Some(before)) => event_id(&(&before.event_id, &envelope.feature_id, content)),
-            (Some(salt), None) => event_id(&(salt, &envelope.feature_id, content)),
-            (None, _) => event_id(&new_run()),
+        let is_known = inner.is_sure && !met.is_stale && !is_repeated;
+        // An id that follows from the content would repeat after the topic is restored from a backup,
+        // and ledgers would ignore it.
+        envelope.event_id = match before.filter(|_| is_known && is_same) {
+            Some(before) => before.event_id.clone(),
+            None => new_run().replace('-', ""),
         };
-        if self.mode.compares || !is_repeated {
-            inner
-                .known()?
-                .meet(&envelope.feature_id, &envelope.event_id)?;
+        if !is_repeated {
+            inner.known()?.meet(&envelope.feature_id)?;
         }
         let is_needless = is_known && (is_same || is_hidden) && !self.mode.resends;
         Ok(GateDecision {
@@ -222,11 +215,6 @@ impl GateState {
 
 fn stopped() -> Fault {
     Fault::unavailable("cannot compare with the state: the job was stopped")
-}
-
-fn event_id(cause: &impl Serialize) -> String {
-    let text = serde_json::to_vec(cause).unwrap_or_default();
-    Digest::of(&text).to_string()[..32].to_owned()
 }
 
 impl EventGate for ChangeGate {

@@ -17,7 +17,7 @@ fn table() -> String {
 /// What is known about a feature of the input.
 #[derive(Debug, Default)]
 pub(crate) struct Encounter {
-    /// Its last change: in the state, or earlier in the input.
+    /// Its last change in the state.
     pub(crate) before: Option<StateEntry>,
     /// Whether the input has had the feature before.
     pub(crate) is_repeated: bool,
@@ -146,12 +146,12 @@ impl KnownFeatures {
         Ok(found)
     }
 
-    /// Notes that the input has a feature, and the event that stands for it.
-    pub(crate) fn meet(&self, id: &str, event_id: &str) -> Result<(), Fault> {
+    /// Notes that the input has a feature.
+    pub(crate) fn meet(&self, id: &str) -> Result<(), Fault> {
         const MEET: &str =
-            "INSERT INTO known VALUES (?1, ?2, NULL, NULL, 0, 0, 0, NULL, NULL, 1, 0)
-          ON CONFLICT DO UPDATE SET event = ?2, met = 1";
-        self.scratch.execute(MEET, [id, event_id])
+            "INSERT INTO known VALUES (?1, '', NULL, NULL, 0, 0, 0, NULL, NULL, 1, 0)
+          ON CONFLICT DO UPDATE SET met = 1";
+        self.scratch.execute(MEET, [id])
     }
 
     /// Adds a feature that exists, unless something is known about it.

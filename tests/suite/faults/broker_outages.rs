@@ -298,7 +298,7 @@ fn a_consumer_says_that_records_expired_before_it_read_them() {
     );
     assert_eq!(
         notices(&later),
-        serde_json::json!(["already_read", "incomplete_copy"])
+        serde_json::json!(["incomplete_copy", "already_read"])
     );
     assert_eq!((run.code(), later.code()), (1, 1));
     let new = with(&["--group", "new"]);
@@ -311,13 +311,13 @@ fn a_consumer_says_that_records_expired_before_it_read_them() {
     );
 }
 
-/// Deletes the records before an offset, as retention does.
+/// Deletes the records before an offset, as retention does. -1 is the end.
 pub(crate) fn delete_before(brokers: &str, topic: &str, offset: i64) {
     let mut config = ClientConfig::new();
     let admin: AdminClient<DefaultClientContext> =
         config.set("bootstrap.servers", brokers).create().unwrap();
     let mut list = TopicPartitionList::new();
-    list.add_partition_offset(topic, 0, Offset::Offset(offset))
+    list.add_partition_offset(topic, 0, Offset::from_raw(offset))
         .unwrap();
     let deleted = admin.delete_records(&list, &AdminOptions::new());
     let runtime = tokio::runtime::Runtime::new().unwrap();

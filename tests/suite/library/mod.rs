@@ -6,6 +6,7 @@ mod histories;
 mod kafka;
 mod positions;
 mod publish;
+mod recovery;
 
 use std::path::Path;
 

@@ -107,11 +107,11 @@ fn print(verified: &Verified, repair: bool) {
     for (count, what) in [
         (
             verified.foreign,
-            "from another topic; give each topic its own --layer",
+            "from another topic; give each topic its own --layer, or consume into a new sink",
         ),
         (
             verified.unreadable,
-            "with a missing or invalid body; publish them again",
+            "with a missing or invalid body; publish the dataset again",
         ),
     ] {
         if count > 0 {
@@ -128,9 +128,11 @@ fn print(verified: &Verified, repair: bool) {
     });
     if verified.missing + verified.extra + verified.different > 0 && !repair {
         output::line(match verified.behind {
-            Some(0) => "to make it equal, repeat with --repair",
+            Some(0) => {
+                "check that --on-left is that of the consumer; to make it equal, repeat with --repair"
+            }
             None => {
-                "check that --aoi, --clip and --group are those of the consumer; --repair makes the copy equal to the given ones"
+                "check that --aoi, --clip, --layer and --group are those of the consumer; --repair makes the copy equal to the given ones"
             }
             Some(_) => "run the consumer, or repeat with --repair",
         });
