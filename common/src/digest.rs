@@ -31,6 +31,15 @@ impl Digest {
         Self(bytes)
     }
 
+    /// Returns every possible digest in a damaged record: 64 lower-case hexadecimal digits, starting
+    /// at any byte.
+    pub fn lookalikes(value: &[u8]) -> impl Iterator<Item = Self> + '_ {
+        const DIGITS: usize = 64;
+        value
+            .windows(DIGITS)
+            .filter_map(|window| std::str::from_utf8(window).ok()?.parse().ok())
+    }
+
     /// Returns the 32 bytes of the digest.
     pub const fn as_bytes(&self) -> &[u8; 32] {
         &self.0

@@ -32,7 +32,7 @@ pub mod kafka;
 pub mod key;
 pub mod lease;
 pub mod limits;
-mod lock;
+pub mod lock;
 pub mod retention;
 mod setting;
 pub mod spool;

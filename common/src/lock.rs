@@ -1,23 +1,38 @@
-//! Exclusive lock of a file or directory, among all processes of a machine.
+//! Lock of a file or directory, among all processes of a machine.
 
-#[cfg(feature = "sqlite")]
-use std::fs::TryLockError;
-use std::{fs::File, io};
+use std::{
+    fs::{File, TryLockError},
+    io,
+};
 
 /// Lock that is released when it is dropped, or when its process ends.
 #[derive(Debug)]
-pub(crate) struct FileLock(File);
+pub struct FileLock(File);
 
 impl FileLock {
     /// Waits until no other process has the lock, and takes it.
-    pub(crate) fn wait(file: File) -> io::Result<Self> {
+    ///
+    /// # Errors
+    /// Returns an error if the file cannot be locked.
+    pub fn wait(file: File) -> io::Result<Self> {
         file.lock()?;
         Ok(Self(file))
     }
 
-    /// Takes the lock. Returns an error if another process has it.
-    #[cfg(feature = "sqlite")]
-    pub(crate) fn try_new(file: File) -> Result<Self, TryLockError> {
+    /// Waits until no other process has the lock alone, and takes a share of it.
+    ///
+    /// # Errors
+    /// Returns an error if the file cannot be locked.
+    pub fn wait_shared(file: File) -> io::Result<Self> {
+        file.lock_shared()?;
+        Ok(Self(file))
+    }
+
+    /// Takes the lock.
+    ///
+    /// # Errors
+    /// Returns an error if another process has it, or if the file cannot be locked.
+    pub fn try_new(file: File) -> Result<Self, TryLockError> {
         file.try_lock()?;
         Ok(Self(file))
     }
@@ -31,7 +46,7 @@ impl Drop for FileLock {
     }
 }
 
-#[cfg(all(test, feature = "sqlite"))]
+#[cfg(test)]
 mod tests {
     use super::*;
 

@@ -339,8 +339,7 @@ impl OpenConsume {
         let state = CurrentState::find(&parts.job.connection, &parts.context.store).await?;
         // The group may have committed its old offsets in the new topic.
         if state.span.id != self.start.state.span.id {
-            let starts = state.span.offsets.iter().map(|(id, at)| (*id, at.start));
-            commit(parts, starts.collect()).await;
+            commit(parts, state.span.starts()).await;
         }
         RunStart::prepare(parts, state).await
     }

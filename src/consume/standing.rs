@@ -109,7 +109,7 @@ impl JobParts {
     /// Reads the status of the copy, and shows what follows from it.
     async fn standing(&self, copy: &RegionalCopy, state: &CurrentState) -> Result<Standing, Fault> {
         let status = copy.status("").await?;
-        let is_kept = state.is_kept() && !self.has_lifecycle(state).await;
+        let is_kept = self.uses_state(state).await;
         let standing = self.judge(&status, state, is_kept);
         match standing {
             Standing::Right => self.status.show(None, false),
@@ -155,10 +155,11 @@ impl JobParts {
         report.dead_lettered + report.rejected > 0
     }
 
-    /// Returns whether a lifecycle rule makes a topic plain that has snapshots. Asks the bucket once.
-    pub(super) async fn has_lifecycle(&self, state: &CurrentState) -> bool {
+    /// Returns whether the topic keeps a state, and no lifecycle rule makes it plain. Asks the bucket
+    /// once.
+    pub(super) async fn uses_state(&self, state: &CurrentState) -> bool {
         let ask = || CurrentState::has_lifecycle(&self.job.connection);
-        state.is_kept() && *self.lifecycle.get_or_init(ask).await
+        state.is_kept() && !*self.lifecycle.get_or_init(ask).await
     }
 
     /// Makes the copy right at the end of the topic, or says why it is not. Returns whether the topic
@@ -278,7 +279,7 @@ impl JobParts {
 
     /// Deletes the events from the ledger whose records the topic no longer has.
     async fn prune_ledger(&self, state: &CurrentState) {
-        let is_trimmed = state.span.offsets.values().any(|range| range.start > 0);
+        let is_trimmed = state.span.is_trimmed();
         let retention = self.job.settings.ledger_retention;
         if !(state.is_kept() && is_trimmed && (self.copy.is_some() || retention.is_some())) {
             return;

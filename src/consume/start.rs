@@ -60,7 +60,7 @@ impl RunStart {
     pub(super) async fn prepare(parts: &JobParts, state: CurrentState) -> Result<Self, Fault> {
         let JobParts { job, input, .. } = parts;
         let mut start = Self {
-            is_kept: state.is_kept() && !parts.has_lifecycle(&state).await,
+            is_kept: parts.uses_state(&state).await,
             state,
             status: None,
             bookmarks: None,

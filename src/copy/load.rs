@@ -84,7 +84,7 @@ impl CopyContext {
             turn.forget(&self.identity(&state)).await?;
         }
         let (_, strangers) = self.reconcile(copy, region, depth, true).await?;
-        if let Some(bookmarks) = self.bookmarks(&state).await?.filter(|_| jumps) {
+        if jumps && let Some(bookmarks) = self.bookmarks(&state).await? {
             let ends = state.span.offsets.iter();
             let ends = ends.map(|(id, range)| (*id, range.end..range.end));
             bookmarks.set(ends.collect()).await?;
@@ -113,6 +113,11 @@ impl CopyContext {
     }
 }
 
+/// Returns whether the copy has bookmarks, and all of them are for its areas.
+fn has_position(bookmarks: &Bookmarks) -> bool {
+    !bookmarks.all().is_empty() && !bookmarks.have_other_areas()
+}
+
 /// Returns the offsets of the bookmarks, if the copy has followed the topic beyond the snapshot.
 pub(crate) fn position_in_tail(
     bookmarks: &Bookmarks,
@@ -124,7 +129,7 @@ pub(crate) fn position_in_tail(
             .contains(&next)
             .then_some((id, next))
     };
-    let is_mine = !bookmarks.have_other_areas() && !bookmarks.all().is_empty();
+    let is_mine = has_position(bookmarks);
     let all: Option<_> = state.tail().into_iter().map(reached).collect();
     all.filter(|_| is_mine)
 }
@@ -139,8 +144,7 @@ pub(crate) async fn records_behind(
     let count = || {
         let ranges = state.span.offsets.iter();
         let unread = ranges.map(|(id, range)| (range.end - bookmarks.reached(*id)).max(0));
-        let has_position = !bookmarks.all().is_empty() && !bookmarks.have_other_areas();
-        has_position.then(|| unread.sum::<i64>().unsigned_abs())
+        has_position(bookmarks).then(|| unread.sum::<i64>().unsigned_abs())
     };
     let mut last = (count(), Stopwatch::start());
     while last.0 > Some(0) && last.1.elapsed() < patience {

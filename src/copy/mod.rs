@@ -23,13 +23,13 @@ mod status;
 
 use std::sync::Arc;
 
-use geoclaim_common::{Digest, Fault, store::Store};
+use geoclaim_common::{Fault, store::Store};
 use geoclaim_consumer::{Bookmarks, ConsumeCounters, ConsumerBuilder, areas::AreaSet, sink::Sink};
 
 use crate::{
     Connection, StateProgress,
     notice::NoticeList,
-    state::{CurrentState, Region},
+    state::{CurrentState, Region, number_of},
 };
 pub(crate) use diff::Depth;
 pub(crate) use load::{LoadEnd, LoadKind, position_in_tail, records_behind};
@@ -88,9 +88,8 @@ impl CopyContext {
     pub(crate) async fn bookmarks(&self, state: &CurrentState) -> Result<Option<Bookmarks>, Fault> {
         let areas = self.digests().into_iter().flat_map(u64::to_le_bytes);
         let areas = number_of(&areas.collect::<Vec<_>>());
-        let starts = state.span.offsets.iter().map(|(id, at)| (*id, at.start));
         let sink = Arc::clone(&self.sink);
-        Bookmarks::open(sink, self.identity(state), areas, starts.collect()).await
+        Bookmarks::open(sink, self.identity(state), areas, state.span.starts()).await
     }
 
     /// Reads the state of the region.
@@ -110,9 +109,4 @@ pub(crate) fn dataset_of(connection: &Connection) -> i64 {
         return number_of(file.as_os_str().as_encoded_bytes());
     }
     number_of(topic.as_bytes())
-}
-
-fn number_of(bytes: &[u8]) -> i64 {
-    let [a, b, c, d, e, f, g, h, ..] = *Digest::of(bytes).as_bytes();
-    i64::from_le_bytes([a, b, c, d, e, f, g, h])
 }

@@ -88,7 +88,7 @@ impl Output {
         // First, so that the state knows all that other members have written.
         let written = CurrentState::find(&self.connection, &context.store).await?;
         // The ledger has forgotten events that copies behind the output remember.
-        let needs_new_ids = written.span.offsets.values().any(|range| range.start > 0);
+        let needs_new_ids = written.span.is_trimmed();
         let written = written.read(&context.progress, StateReader::of_entries);
         let written = written.await?;
         let state = CurrentState::find(&context.connection, &context.store).await?;
@@ -99,12 +99,7 @@ impl Output {
         // Since partitions were added, only the state has the events of a feature in their order.
         let is_ordered = stored.is_some_and(|it| it.starts_with(partitions(&state).as_bytes()));
         if !(is_ordered || state.is_log_enough()) {
-            next = state
-                .span
-                .offsets
-                .iter()
-                .map(|(id, at)| (*id, at.end))
-                .collect();
+            next = state.span.ends();
         }
         let continues_at = next.clone();
         let may_hold = context.sink.features(0).await?.into_test();

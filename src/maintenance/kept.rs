@@ -13,15 +13,12 @@ use tokio::sync::mpsc;
 
 use crate::{
     Connection,
-    state::{Manifest, Snapshots, StateProgress, Worker},
+    state::{Manifest, Snapshots, StateProgress, TRANSFERS, Worker},
     topics::LogSpan,
 };
 
 /// Time for which a job can still use a replaced snapshot, or write the parts of a new one.
 pub(super) const DAY: Duration = Duration::from_secs(86_400);
-
-/// Number of parts that are verified at the same time.
-const CONCURRENCY: usize = 4;
 
 /// Which snapshots stay.
 #[derive(Clone, Copy, Debug)]
@@ -141,13 +138,10 @@ impl KeptSnapshots {
     }
 
     async fn verify_index(&self, manifest: &Manifest) -> Result<(), Fault> {
-        let Snapshots { store, folder } = &self.snapshots;
+        let store = &self.snapshots.store;
         let verify = |at: usize| async move {
             let part = &manifest.index[at];
-            let key: Path = folder
-                .parts()
-                .chain(Path::from(&*part.key).parts())
-                .collect();
+            let key = self.snapshots.below(&part.key);
             let why = match store::read(store, &key, part.bytes).await {
                 Ok(Some(file)) if Digest::of(&file).to_string() == part.sha256 => return Ok(()),
                 Ok(None) => "it is missing",
@@ -160,7 +154,7 @@ impl KeptSnapshots {
             Err(Fault::new(FaultKind::Corrupt, detail))
         };
         let parts = stream::iter(0..manifest.index.len()).map(Ok);
-        parts.try_for_each_concurrent(CONCURRENCY, verify).await
+        parts.try_for_each_concurrent(TRANSFERS, verify).await
     }
 
     /// Checks that the log has all records after the newest snapshot.
@@ -170,7 +164,7 @@ impl KeptSnapshots {
     pub(super) fn check_log(&self, topic: &str, span: &LogSpan) -> Result<(), Fault> {
         let newest = self.newest();
         let mut partitions = span.offsets.iter();
-        let why = if !is_of(newest, span) {
+        let why = if !newest.is_of(span) {
             "it was recreated or has lost its end"
         } else if partitions.any(|(id, range)| range.start > newest.offset(*id)) {
             "it has deleted records that no snapshot has"
@@ -185,7 +179,7 @@ impl KeptSnapshots {
 
     /// Returns the snapshot whose records the log no longer needs, if there is one.
     pub(super) fn trimmed_by(&self, span: &LogSpan) -> Option<&Manifest> {
-        let has_all = |manifest: &Manifest| manifest.complete && is_of(manifest, span);
+        let has_all = |manifest: &Manifest| manifest.complete && manifest.is_of(span);
         let is_safe = span.is_kept_forever && self.manifests.iter().all(has_all);
         self.manifests.first().filter(|_| is_safe)
     }
@@ -273,12 +267,6 @@ pub(super) async fn delete_folder(
         let _ = tokio::fs::remove_dir_all(directory.join(folder.as_ref())).await;
     }
     Ok(())
-}
-
-/// Returns whether the offsets of a snapshot are offsets of the log.
-fn is_of(manifest: &Manifest, span: &LogSpan) -> bool {
-    let has = |(id, offset): (&i32, &i64)| span.offsets.get(id).is_some_and(|of| *offset <= of.end);
-    manifest.topic_id == span.id && manifest.offsets.iter().all(has)
 }
 
 fn modified(file: &ObjectMeta) -> Timestamp {

@@ -1,6 +1,6 @@
 //! Cleans a local directory: deletes the snapshots, records and bodies that its topic no longer needs.
 
-use std::{collections::HashSet, fs::File, future::ready, time::Duration};
+use std::{collections::HashSet, future::ready, time::Duration};
 
 use futures_util::TryStreamExt as _;
 use geoclaim_common::{
@@ -8,6 +8,7 @@ use geoclaim_common::{
     clock::SystemClock,
     envelope::Content,
     key,
+    lock::FileLock,
     retention::{states, topics},
     store::{self, Store, layout::BODIES},
     stream::{FileTopic, ReplayFrom, StoredRecord},
@@ -37,7 +38,9 @@ const LEEWAY: Duration = Duration::from_secs(3_600);
 /// Lock of the bodies of a directory. Publishers share it, because a new envelope can refer to any
 /// body. The cleaner holds it alone.
 #[derive(Debug)]
-pub(crate) struct PublisherLock(File);
+pub(crate) struct PublisherLock {
+    _held: FileLock,
+}
 
 impl PublisherLock {
     /// Takes the lock for a publisher; waits while bodies are being deleted. Returns `None` for Kafka.
@@ -46,25 +49,17 @@ impl PublisherLock {
             return Ok(None);
         };
         blocking(move || {
-            let file = directory.lock_file()?;
-            file.lock_shared()
+            let lock = FileLock::wait_shared(directory.lock_file()?)
                 .map_err(|error| directory.fault("lock", &error))?;
-            Ok(Some(Self(file)))
+            Ok(Some(Self { _held: lock }))
         })
         .await
     }
 
     /// Takes the lock for the cleaner. Returns `None` while a publisher runs.
     fn take(directory: &LocalDirectory) -> Result<Option<Self>, Fault> {
-        let file = directory.lock_file()?;
-        Ok(file.try_lock().is_ok().then(|| Self(file)))
-    }
-}
-
-/// Closing the file is not enough: a child process that is just starting can have a copy of it.
-impl Drop for PublisherLock {
-    fn drop(&mut self) {
-        let _ = self.0.unlock();
+        let lock = FileLock::try_new(directory.lock_file()?).ok();
+        Ok(lock.map(|lock| Self { _held: lock }))
     }
 }
 
@@ -231,10 +226,7 @@ fn drop_referred(record: &StoredRecord, unused: &mut HashSet<Digest>) {
         Ok(Content::Inline(_) | Content::Deleted) => {}
         // In a damaged record, all that looks like a digest counts.
         Err(_) => {
-            let texts = value
-                .windows(64)
-                .filter_map(|text| str::from_utf8(text).ok());
-            for digest in texts.filter_map(|text| text.parse::<Digest>().ok()) {
+            for digest in Digest::lookalikes(value) {
                 unused.remove(&digest);
             }
         }

@@ -1,9 +1,6 @@
 //! Compares the input with the state of the topic, so that only changes are sent.
 
-use std::{
-    sync::atomic::{AtomicU64, Ordering},
-    time::Duration,
-};
+use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use geoclaim_common::{Envelope, Fault, FaultKind, clock::Stopwatch};
@@ -55,8 +52,7 @@ pub(super) struct ChangeGate {
     pub(super) mode: GateMode,
     progress: StateProgress,
     notices: NoticeList,
-    /// Added, changed, unchanged and hidden features.
-    counts: [AtomicU64; 4],
+    counts: parking_lot::Mutex<ChangeCounts>,
     inner: Mutex<GateState>,
 }
 
@@ -113,20 +109,13 @@ impl ChangeGate {
 
     /// Returns the counts so far; `None` for a job that does not compare.
     pub(super) fn counts(&self) -> Option<ChangeCounts> {
-        let [added, changed, unchanged, hidden] =
-            [0, 1, 2, 3].map(|at| self.counts[at].load(Ordering::Relaxed));
-        self.mode.compares.then_some(ChangeCounts {
-            added,
-            changed,
-            unchanged,
-            hidden,
-        })
+        self.mode.compares.then(|| *self.counts.lock())
     }
 
     /// Says which changes their versions have hidden.
     pub(super) async fn report_hidden(&self) {
         if let Some(example) = self.inner.lock().await.first_hidden.take() {
-            let features = self.counts[3].load(Ordering::Relaxed);
+            let features = self.counts.lock().hidden;
             self.notices
                 .give(Notice::HiddenChanges { features, example });
         }
@@ -171,9 +160,16 @@ impl ChangeGate {
         let is_hidden = !is_same && before.is_some_and(|before| before.hides(envelope.version));
         if !is_repeated {
             let existed = before.is_some_and(|before| before.content.is_some());
-            let kinds = [!existed, existed, is_same && !met.is_stale, is_hidden];
-            let kind = kinds.iter().rposition(|is_kind| *is_kind).unwrap_or(0);
-            self.counts[kind].fetch_add(1, Ordering::Relaxed);
+            let mut counts = self.counts.lock();
+            if is_hidden {
+                counts.hidden += 1;
+            } else if is_same && !met.is_stale {
+                counts.unchanged += 1;
+            } else if existed {
+                counts.changed += 1;
+            } else {
+                counts.added += 1;
+            }
             if is_hidden && inner.first_hidden.is_none() {
                 inner.first_hidden = Some(envelope.feature_id.clone());
             }

@@ -52,11 +52,10 @@ impl Deletions {
         count: impl Fn(u64),
     ) -> Result<(), Fault> {
         let sent = self.writer.take_ids();
-        self.forget(&Vec::from_iter(self.named.iter().cloned()))
-            .await?;
+        let named = Vec::from_iter(self.named.iter().cloned());
+        self.forget(&named).await?;
         // First, so that the features are not also missing.
-        self.delete(Vec::from_iter(self.named.iter().cloned()), &count)
-            .await?;
+        self.delete(named, &count).await?;
         if let Some(gate) = gate.filter(|gate| gate.mode.is_whole) {
             check_whole(report)?;
             return self.delete_missing(gate, count).await;

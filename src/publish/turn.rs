@@ -2,6 +2,8 @@
 
 use std::{sync::Arc, time::Duration};
 
+#[cfg(feature = "gpkg")]
+use geoclaim_common::lock::FileLock;
 use geoclaim_common::{
     Digest, Fault, FaultKind,
     lease::{Lease, LeaseResult, Leases as _, StoreLeases, while_renewed},
@@ -21,7 +23,7 @@ pub(super) enum Turn {
     /// The job needs none, or may not write leases.
     Free,
     #[cfg(feature = "gpkg")]
-    Lock(std::fs::File),
+    Lock(FileLock),
     Lease(Arc<StoreLeases>, Lease),
 }
 
@@ -51,8 +53,8 @@ impl Turn {
                 Fault::configuration(format!("cannot lock {}: {error}", path.display()))
             };
             let file = std::fs::File::create(&path).map_err(cannot)?;
-            return match file.try_lock() {
-                Ok(()) => Ok(Some(Self::Lock(file))),
+            return match FileLock::try_new(file) {
+                Ok(lock) => Ok(Some(Self::Lock(lock))),
                 Err(std::fs::TryLockError::WouldBlock) => Ok(None),
                 Err(std::fs::TryLockError::Error(error)) => Err(cannot(error)),
             };
@@ -81,12 +83,7 @@ impl Turn {
         match self {
             Self::Free => work.await,
             #[cfg(feature = "gpkg")]
-            Self::Lock(file) => {
-                let done = work.await;
-                // A child process that is just starting can have a copy of the open file.
-                let _ = file.unlock();
-                done
-            }
+            Self::Lock(_held) => work.await,
             Self::Lease(leases, lease) => {
                 let done = while_renewed(&leases, &lease, async { Ok(work.await) }).await;
                 // A lease that is not released expires.

@@ -93,7 +93,7 @@ impl OutputOptions {
                 }),
             }
         }
-        if state.span.offsets.values().all(|range| range.start == 0) {
+        if !state.span.is_trimmed() {
             return Ok(sink);
         }
         if !state.is_complete() {

@@ -147,7 +147,12 @@ pub(crate) fn content_of(envelope: &Envelope) -> Option<i64> {
         others: Default::default(),
         ..envelope.clone()
     };
-    Some(i64::from_le_bytes(hash(&timeless.encode())))
+    Some(number_of(&timeless.encode()))
+}
+
+/// Returns a number that stands for these bytes. Snapshots and sinks store such numbers.
+pub(crate) fn number_of(bytes: &[u8]) -> i64 {
+    i64::from_le_bytes(hash(bytes))
 }
 
 fn hash(bytes: &[u8]) -> [u8; 8] {

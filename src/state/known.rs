@@ -55,8 +55,7 @@ impl KnownFeatures {
         is_whole: bool,
         worker: &Worker,
     ) -> Result<Self, Fault> {
-        let ends = state.span.offsets.iter().map(|(id, at)| (*id, at.end));
-        let ends = ends.collect();
+        let ends = state.span.ends();
         let reader = StateReader::of_entries(state, worker)?;
         // Leaves the memory to the other database.
         reader.scratch.script("PRAGMA cache_size = -4096")?;

@@ -5,6 +5,8 @@ use std::collections::BTreeMap;
 use geoclaim_common::{Digest, Fault};
 use serde::{Deserialize, Serialize};
 
+use crate::topics::LogSpan;
+
 /// Version of the manifest and its parts.
 const FORMAT: u32 = 1;
 
@@ -71,6 +73,15 @@ impl Manifest {
     /// Returns the offset of a partition. One that was added later begins at 0.
     pub(crate) fn offset(&self, partition: i32) -> i64 {
         self.offsets.get(&partition).copied().unwrap_or(0)
+    }
+
+    /// Returns whether the offsets of the snapshot are offsets of this log.
+    pub(crate) fn is_of(&self, span: &LogSpan) -> bool {
+        let has = |(partition, offset): (&i32, &i64)| {
+            let range = span.offsets.get(partition);
+            range.is_some_and(|range| *offset <= range.end)
+        };
+        self.topic_id == span.id && self.offsets.iter().all(has)
     }
 
     pub(super) fn encode(&self) -> serde_json::Result<Vec<u8>> {

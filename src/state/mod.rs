@@ -31,14 +31,14 @@ mod topic;
 mod worker;
 mod write;
 
-pub(crate) use entry::{StateEntry, content_of};
+pub(crate) use entry::{StateEntry, content_of, number_of};
 pub use job::{SnapshotJob, SnapshotReport};
 pub(crate) use known::{Encounter, KnownFeatures};
 pub(crate) use manifest::Manifest;
 pub(crate) use part::FeatureRow;
 pub(crate) use reader::StateReader;
 pub(crate) use region::Region;
-pub(crate) use snapshots::Snapshots;
+pub(crate) use snapshots::{Snapshots, TRANSFERS};
 pub(crate) use topic::{CurrentState, span};
 pub use worker::StateProgress;
 pub(crate) use worker::Worker;

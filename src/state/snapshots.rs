@@ -21,7 +21,7 @@ use super::{
 const MANIFEST_BYTES: u64 = 64 << 20;
 
 /// Number of parts that are transferred at the same time.
-pub(super) const TRANSFERS: usize = 4;
+pub(crate) const TRANSFERS: usize = 4;
 
 /// Folder with the snapshots of a topic: `N.json` is a manifest, and `N-RANDOM/` has its parts.
 ///
@@ -72,7 +72,8 @@ impl Snapshots {
         self.below(&format!("{number}.json"))
     }
 
-    fn below(&self, key: &str) -> Path {
+    /// Returns the key of a file in the folder.
+    pub(crate) fn below(&self, key: &str) -> Path {
         self.folder.parts().chain(Path::from(key).parts()).collect()
     }
 

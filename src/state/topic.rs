@@ -175,19 +175,14 @@ impl CurrentState {
     /// Returns whether the topic keeps a state. Otherwise it is *plain*.
     pub(crate) fn is_kept(&self) -> bool {
         // Only a local topic with a state is ever trimmed, so its snapshots are lost if it has none.
-        let is_trimmed = self.span.offsets.values().any(|range| range.start > 0);
         !(self.list.numbers.is_empty() && self.list.folders.is_empty())
-            || (is_trimmed && self.connection.place().is_local())
+            || (self.span.is_trimmed() && self.connection.place().is_local())
     }
 
     /// Returns whether the offsets of the snapshot are those of the log. They are not after the
     /// topic was recreated or has lost its end.
     pub(crate) fn is_of_log(&self) -> bool {
-        let has = |(partition, offset): (&i32, &i64)| {
-            let range = self.span.offsets.get(partition);
-            range.is_some_and(|range| *offset <= range.end)
-        };
-        self.manifest.topic_id == self.span.id && self.manifest.offsets.iter().all(has)
+        self.manifest.is_of(&self.span)
     }
 
     /// Returns whether snapshot and tail have all records that were ever published.

@@ -55,11 +55,10 @@ pub(super) fn write(
     let is_continued = reader.is_complete()
         && state.has_same_partitions()
         && state.list.numbers.contains(&state.manifest.number);
-    let ends = state.span.offsets.iter();
     let manifest = Manifest {
         number,
         topic_id: state.span.id.clone(),
-        offsets: ends.map(|(id, range)| (*id, range.end)).collect(),
+        offsets: state.span.ends(),
         complete,
         epoch: match complete && !is_continued {
             true => number,

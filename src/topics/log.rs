@@ -26,6 +26,25 @@ pub(crate) struct LogSpan {
     pub(crate) is_compacted: bool,
 }
 
+impl LogSpan {
+    /// Returns whether the topic has deleted records.
+    pub(crate) fn is_trimmed(&self) -> bool {
+        self.offsets.values().any(|range| range.start > 0)
+    }
+
+    /// Returns the first offset of each partition.
+    pub(crate) fn starts(&self) -> BTreeMap<i32, i64> {
+        let ranges = self.offsets.iter();
+        ranges.map(|(id, range)| (*id, range.start)).collect()
+    }
+
+    /// Returns the last stable offset of each partition.
+    pub(crate) fn ends(&self) -> BTreeMap<i32, i64> {
+        let ranges = self.offsets.iter();
+        ranges.map(|(id, range)| (*id, range.end)).collect()
+    }
+}
+
 impl TopicPlace {
     /// Returns what a topic has now. Blocks.
     pub(crate) fn span(&self, topic: &str) -> Result<LogSpan, Fault> {

@@ -244,15 +244,6 @@ pub(crate) fn referred(value: &[u8]) -> Result<Option<Digest>, Fault> {
     }
 }
 
-/// Returns every possible digest in a record: 64 lower-case hexadecimal digits, starting at any
-/// byte.
-pub(crate) fn lookalikes(value: &[u8]) -> impl Iterator<Item = Digest> + '_ {
-    const DIGITS: usize = 64;
-    value
-        .windows(DIGITS)
-        .filter_map(|window| std::str::from_utf8(window).ok()?.parse().ok())
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -266,7 +257,7 @@ mod tests {
             b.shard()
         );
         assert!(referred(damaged.as_bytes()).is_err());
-        let found: Vec<_> = lookalikes(damaged.as_bytes()).collect();
+        let found: Vec<_> = Digest::lookalikes(damaged.as_bytes()).collect();
         assert!(found.contains(&a) && found.contains(&b), "{found:?}");
     }
 }

@@ -2,12 +2,10 @@
 
 use std::sync::Arc;
 
-use geoclaim_common::{Fault, Setting};
+use geoclaim_common::{Digest, Fault, Setting};
 
 use super::{
-    ReferenceLog, SweepCounters, SweepSettings, blocking,
-    external_sort::BodySorter,
-    log::{lookalikes, referred},
+    ReferenceLog, SweepCounters, SweepSettings, blocking, external_sort::BodySorter, log::referred,
 };
 
 /// Reads all logs to their ends and writes the digests they refer to into the sorter. Runs outside
@@ -40,7 +38,7 @@ pub(super) async fn read_references(
                         if !ignored_records.contains(&place()) {
                             return Err(undecodable(&place(), &fault));
                         }
-                        for digest in lookalikes(value) {
+                        for digest in Digest::lookalikes(value) {
                             sorter.reference(&digest)?;
                         }
                     }
