@@ -94,9 +94,7 @@ impl CopyContext {
 
     /// Reads the state of the region.
     pub(crate) async fn region(&self, state: CurrentState) -> Result<Region, Fault> {
-        let areas = Arc::clone(&self.areas);
-        let read = move |state, worker: &_| Region::read(state, &areas, worker);
-        state.read(&self.progress, read).await
+        Region::read(state, Arc::clone(&self.areas), &self.progress).await
     }
 }
 

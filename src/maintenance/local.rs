@@ -63,8 +63,8 @@ impl PublisherLock {
     }
 }
 
-/// Deletes what the local topic of a connection no longer needs. Does nothing for a plain topic and
-/// for Kafka, and nothing but return an error if a kept snapshot is damaged.
+/// Deletes what the local topic of a connection no longer needs. Does nothing for a plain topic, for
+/// Kafka and while a region is read, and nothing but return an error if a kept snapshot is damaged.
 ///
 /// Bodies stay while a [`PublisherLock`] is held, also by the caller. Reads the state only if a
 /// snapshot or a record is obsolete.
@@ -82,6 +82,10 @@ pub(crate) async fn clean_local(connection: &Connection) -> Result<(), Fault> {
     if kept.obsolete.is_empty() && trims.is_empty() {
         return Ok(());
     }
+    // A load or a verification reads parts of its snapshot until it ends.
+    let Ok(_readers) = FileLock::try_new(directory.reading_file(topic)?) else {
+        return Ok(());
+    };
     let lock = PublisherLock::take(directory)?.filter(|_| directory.owns(connection.store_url()));
     let mut unused = match lock {
         Some(_) => stored_bodies(&store).await?,

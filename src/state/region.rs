@@ -1,11 +1,13 @@
 //! The state of a region: the features that may meet some areas.
 
-use geoclaim_common::{Envelope, Fault};
+use std::sync::Arc;
+
+use geoclaim_common::{Envelope, Fault, lock::FileLock};
 use geoclaim_consumer::areas::{AreaMatch, AreaSet};
 use geoclaim_geometry::Bbox;
 
 use super::{
-    CurrentState, StateReader, Worker,
+    CurrentState, StateProgress, StateReader, Worker,
     entry::fold,
     part::{FeatureRow, PartRow as _},
     scratch::{ENTRY, FEATURE},
@@ -15,15 +17,25 @@ use super::{
 #[derive(Debug)]
 pub(crate) struct Region {
     pub(crate) reader: StateReader,
+    /// The reader fetches parts of the index only when it needs them.
+    _pin: Option<FileLock>,
 }
 
 impl Region {
     /// Reads the parts near the areas, and folds the tail onto them.
-    pub(crate) fn read(
+    pub(crate) async fn read(
         state: CurrentState,
-        areas: &AreaSet,
-        worker: &Worker,
+        areas: Arc<AreaSet>,
+        progress: &StateProgress,
     ) -> Result<Self, Fault> {
+        let (state, _pin) = state.pin().await?;
+        let select = move |state, worker: &_| Self::select(state, &areas, worker);
+        let reader = state.read(progress, select).await?;
+        Ok(Self { reader, _pin })
+    }
+
+    /// Returns a reader with the table `region`.
+    fn select(state: CurrentState, areas: &AreaSet, worker: &Worker) -> Result<StateReader, Fault> {
         let reader = StateReader::open(state, |envelope| reaches(envelope, areas), worker)?;
         let (state, scratch) = (&reader.state, &reader.scratch);
         scratch.script(&format!("CREATE TABLE region ({ENTRY}, {FEATURE})"))?;
@@ -70,7 +82,7 @@ impl Region {
                 None => Ok(()),
             }
         })?;
-        Ok(Self { reader })
+        Ok(reader)
     }
 
     /// Returns the next features after an id, in the order of the ids. Returns none at the end.

@@ -5,6 +5,7 @@ use std::{collections::BTreeMap, ops::Range, time::Duration};
 use geoclaim_common::{
     Clock as _, Fault, FaultKind, Timestamp,
     clock::SystemClock,
+    lock::FileLock,
     store::{Bucket, Lifecycle, Store},
 };
 
@@ -78,6 +79,27 @@ impl CurrentState {
             });
         }
         Self::of(self.connection.clone(), self.snapshots.clone(), list, None).await
+    }
+
+    /// Keeps the snapshots and records of a local topic until the lock is dropped. Returns a newer
+    /// state if they are gone already. With Kafka, the sweep keeps a replaced snapshot long enough.
+    pub(crate) async fn pin(self) -> Result<(Self, Option<FileLock>), Fault> {
+        #[cfg(feature = "gpkg")]
+        if let Some(directory) = self.connection.place().directory().cloned()
+            && self.is_kept()
+        {
+            let topic = self.connection.topic_name().to_owned();
+            let lock = blocking(move || {
+                FileLock::wait_shared(directory.reading_file(&topic)?)
+                    .map_err(|error| directory.fault("lock", &error))
+            });
+            let lock = Some(lock.await?);
+            let (now, number) = (self.again().await?, self.manifest.number);
+            let is_gone =
+                self.list.numbers.contains(&number) && !now.list.numbers.contains(&number);
+            return Ok((if is_gone { now } else { self }, lock));
+        }
+        Ok((self, None))
     }
 
     /// Takes the last intact manifest of the list. With `failed`, takes an earlier one than that.

@@ -50,6 +50,14 @@ impl LocalDirectory {
         File::create(self.0.join("publishers.lock")).map_err(|error| self.fault("lock", &error))
     }
 
+    /// Opens the file whose lock keeps the cleaning away from readers of the snapshots of a topic.
+    pub(crate) fn reading_file(&self, topic: &str) -> Result<File, Fault> {
+        let path = self.file(topic)?.with_extension("reading");
+        // Another user may have created it.
+        let file = File::open(&path).or_else(|_| File::create(&path));
+        file.map_err(|error| self.fault("lock", &error))
+    }
+
     /// Returns the error for a failed action on the directory.
     pub(crate) fn fault(&self, action: &str, error: &io::Error) -> Fault {
         Fault::configuration(format!("cannot {action} {}: {error}", self.0.display()))

@@ -118,3 +118,23 @@ async fn verify_is_right_beside_a_running_consumer_while_changes_are_published()
     drop(stop);
     assert!(consumer.await.unwrap().unwrap().is_complete());
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_snapshot_stays_until_the_verification_that_reads_it_has_ended() {
+    let (site, release) = (Site::local(), Release::of(10));
+    site.publish(&release).await;
+    site.copy().await;
+    // The job waits for the copy, and only then looks up the rows that have left in the index.
+    let mut release = release.moved(0..10);
+    site.publish(&release).await;
+    let job = site.job("c.gpkg").verify();
+    let progress = job.progress();
+    let verification = tokio::spawn(job.into_future());
+    wait_until("the state is read", || progress.bytes_read() > 0);
+    for _ in 0..2 {
+        release = release.edited(0..10);
+        site.publish(&release).await;
+    }
+    let verified = verification.await.unwrap().unwrap();
+    assert_eq!(verified.behind, Some(10));
+}

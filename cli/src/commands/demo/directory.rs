@@ -35,7 +35,7 @@ fn is_result(path: &Path) -> bool {
         .into_owned();
     let name = name.trim_end_matches("-wal").trim_end_matches("-shm");
     [MARKER, MAP, GEOPACKAGE, "bodies"].contains(&name)
-        || ["publishers.lock", "features.publishing"].contains(&name)
+        || ["publishers.lock", "features.publishing", "features.reading"].contains(&name)
         || name.starts_with("features.") && (name.ends_with(".topic") || name.ends_with(".lock"))
 }
 
