@@ -90,6 +90,9 @@ impl Timestamp {
     /// standard of GeoPackage requires them.
     pub fn to_rfc3339_with_millis(self) -> String {
         let text = self.to_rfc3339();
+        if text.len() == "1970-01-01T00:00:00.001Z".len() && text.as_bytes()[19] == b'.' {
+            return text;
+        }
         let Some((seconds, decimals)) = text.trim_end_matches('Z').split_once('.') else {
             return format!("{}.000Z", text.trim_end_matches('Z'));
         };

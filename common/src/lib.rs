@@ -35,6 +35,7 @@ pub mod limits;
 pub mod lock;
 pub mod retention;
 mod setting;
+pub mod sort;
 pub mod spool;
 #[cfg(feature = "sqlite")]
 pub mod sqlite;

@@ -38,6 +38,8 @@ pub fn open(
         if !is_ours(&connection)? {
             return Err(rusqlite::Error::InvalidPath(path.to_owned()));
         }
+        // Only a new file takes it. Rows of features leave less of such a page unused than of 4 KiB.
+        connection.pragma_update(None, "page_size", 8_192)?;
         connection.pragma_update_and_check(None, "journal_mode", "wal", |_| Ok(()))?;
         connection.pragma_update(None, "synchronous", "full")?;
         prepare(&mut connection)?;

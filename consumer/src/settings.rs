@@ -4,10 +4,16 @@ use std::time::Duration;
 
 use geoclaim_common::{Fault, Setting, Spool, fault::RetrySettings, limits};
 
-use crate::resolve::BodyBudgets;
+use crate::{resolve::BodyBudgets, sink::Sink};
 
 /// Minimum memory budget, in bytes.
 const MIN_BUDGET: u64 = 64 << 10;
+
+/// Default of [`ConsumeSettings::batch_events`].
+const DATABASE_BATCH: usize = 10_000;
+
+/// What the default means for a sink that is no replica. Its batch can be a request, or need a lease.
+const OTHER_BATCH: usize = 500;
 
 /// Settings of a consumer. They contain only values; [`crate::ConsumerBuilder`] takes the
 /// components.
@@ -28,7 +34,8 @@ pub struct ConsumeSettings {
     pub spool: Spool,
     /// Maximum number of records of a partition that are processed concurrently. Default: 8.
     pub concurrency: usize,
-    /// Maximum number of events in one transaction of the sink. Default: 500.
+    /// Maximum number of events in one transaction of the sink. Batches become that large only while
+    /// there is a backlog. Default: 10,000 for a GeoPackage and PostGIS, and 500 for other sinks.
     pub batch_events: usize,
     /// Size of all bodies at which a batch is complete, in bytes. Default: 8 MiB.
     pub batch_bytes: u64,
@@ -58,7 +65,7 @@ impl Default for ConsumeSettings {
             partial_fetch_bytes: 256 << 10,
             spool: Spool::default(),
             concurrency: 8,
-            batch_events: 500,
+            batch_events: DATABASE_BATCH,
             batch_bytes: 8 << 20,
             batch_linger: Duration::from_millis(20),
             remembered_discards: 500_000,
@@ -75,6 +82,14 @@ impl ConsumeSettings {
         usize::try_from(self.budget_bytes / 8)
             .unwrap_or(usize::MAX)
             .min(32 << 20)
+    }
+
+    /// Returns the maximum number of events in one transaction of a sink.
+    pub(crate) fn batch_events_of(&self, sink: &dyn Sink) -> usize {
+        sink.max_events().unwrap_or(match self.batch_events {
+            DATABASE_BATCH if sink.replica().is_none() => OTHER_BATCH,
+            events => events,
+        })
     }
 
     /// Returns the budgets of fetched bodies.

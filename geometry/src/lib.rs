@@ -24,6 +24,7 @@ pub mod chunks;
 pub mod cover;
 pub mod extent;
 pub mod geojson;
+pub mod hilbert;
 pub mod limits;
 pub mod reproject;
 mod vectors;

@@ -84,6 +84,30 @@ pub fn new_run() -> String {
     uuid::Uuid::now_v7().to_string()
 }
 
+/// Source of unique event ids: consecutive numbers from a random one on. Such ids compress well, and
+/// a ledger stores them next to each other.
+#[derive(Debug)]
+pub struct EventIds(u128);
+
+impl Default for EventIds {
+    fn default() -> Self {
+        // The milliseconds of one, and 74 random bits of the other.
+        let ids = [uuid::Uuid::now_v7(), uuid::Uuid::new_v4()];
+        let [time, random] = ids.map(|id| id.as_u128());
+        Self(time >> 80 << 80 | random << 48 >> 48)
+    }
+}
+
+impl EventIds {
+    /// Returns the next id, of 32 hexadecimal digits.
+    pub fn take(&mut self) -> String {
+        self.0 += 1;
+        let digits = &mut uuid::Uuid::encode_buffer();
+        let id = uuid::Uuid::from_u128(self.0).simple();
+        id.encode_lower(digits).to_owned()
+    }
+}
+
 /// Returns whether a run has a name of its own, and not one like those of [`new_run`].
 pub fn is_named(run: &str) -> bool {
     !uuid::Uuid::try_parse(run).is_ok_and(|id| id.get_version_num() == 7)

@@ -9,7 +9,7 @@ use geoclaim_common::{
 };
 use geoclaim_consumer::sink::{CopyPhase, CopyStatus};
 
-use super::{run::JobParts, start::RunStart};
+use super::{catch_up::commit, run::JobParts, start::RunStart};
 use crate::{
     CopyGap,
     copy::{LoadEnd, LoadKind, RegionalCopy, position_in_tail, records_behind},
@@ -94,6 +94,10 @@ impl JobParts {
     ) -> Result<(), Fault> {
         self.status.show(None, true);
         if let LoadEnd::Compared(basis, gap) = self.context.load(copy, kind, stop).await? {
+            let has_group = self.input.topic_id.is_some() && self.job.replay.is_none();
+            if has_group && gap != Some(CopyGap::IncompleteState) {
+                self.follow_bookmarks().await?;
+            }
             let mut loads = self.loads.lock();
             let pause = loads
                 .retry
@@ -102,6 +106,21 @@ impl JobParts {
             loads.retry = gap.map(|_| (Stopwatch::start(), pause.clamp(RETRY.0, RETRY.1)));
             loads.last = Some((basis, gap));
             self.status.show(gap, false);
+        }
+        Ok(())
+    }
+
+    /// Moves the group of a local topic to the bookmarks. Behind them, it would look like one whose
+    /// directory was restored, and cause another load.
+    async fn follow_bookmarks(&self) -> Result<(), Fault> {
+        let state = CurrentState::find(&self.job.connection, &self.context.store).await?;
+        if let Some(bookmarks) = self.context.bookmarks(&state).await? {
+            let reached = state
+                .span
+                .offsets
+                .keys()
+                .map(|id| (*id, bookmarks.reached(*id)));
+            commit(self, reached.collect()).await;
         }
         Ok(())
     }

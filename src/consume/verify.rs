@@ -225,7 +225,7 @@ async fn without_later_changes(
         range.start = end.clamp(range.start, range.end);
     }
     Worker::run(progress, move |worker| {
-        let read = state.records(&later, worker, |entry, _, _| {
+        let read = state.entries_in(&later, worker, |entry| {
             findings.named.remove(&entry.feature_id);
             Ok(())
         });

@@ -58,21 +58,20 @@ impl Diff<'_> {
             .worker
             .wait(replica.is_shared(self.sink.copy.dataset))?;
         self.worker.begin("features compared");
-        let mut entries = Pages::new(|entry: &CopyEntry| &entry.feature_id);
-        let mut rows = Pages::new(|row: &FeatureRow| &row.entry.feature_id);
+        let (mut entries, mut rows) = (EntryPages::default(), self.region.rows()?);
         loop {
             self.worker.count()?;
             // The engine writes only ids that the walk has passed, so no page has them.
             let held = entries.first(|last| self.worker.wait(replica.entries(last, PAGE)))?;
-            let wanted = rows.first(|last| self.region.after(last.as_deref()))?;
-            let order = match (held, wanted) {
+            let order = match (held, rows.id()) {
                 (None, None) => return Ok(()),
                 (Some(held), Some(wanted)) => held.cmp(wanted),
                 (Some(_), None) => Ordering::Less,
                 (None, Some(_)) => Ordering::Greater,
             };
-            let entry = order.is_le().then(|| entries.take()).flatten();
-            match (order.is_ge().then(|| rows.take()).flatten(), entry) {
+            let entry = entries.page.pop_front_if(|_| order.is_le());
+            let row = order.is_ge().then(|| rows.take()).transpose()?;
+            match (row.flatten(), entry) {
                 (Some(row), entry) => self.in_region(row, entry)?,
                 (None, Some(entry)) => self.outside(entry)?,
                 (None, None) => {}
@@ -80,7 +79,7 @@ impl Diff<'_> {
         }
     }
 
-    fn in_region(&self, row: FeatureRow, entry: Option<CopyEntry>) -> Result<(), Fault> {
+    fn in_region(&mut self, row: FeatureRow, entry: Option<CopyEntry>) -> Result<(), Fault> {
         if self.is_pending(&row.entry.feature_id)? {
             return Ok(());
         }
@@ -113,7 +112,7 @@ impl Diff<'_> {
     }
 
     /// Returns whether a feature has a record that the copy is going to read.
-    fn is_pending(&self, id: &str) -> Result<bool, Fault> {
+    fn is_pending(&mut self, id: &str) -> Result<bool, Fault> {
         let Depth::Events(next) = &self.depth else {
             return Ok(false);
         };
@@ -126,39 +125,26 @@ impl Diff<'_> {
     }
 }
 
-/// Items in the order of their ids, which are read in pages.
-struct Pages<T> {
-    page: VecDeque<T>,
-    id: fn(&T) -> &String,
+/// Entries of a sink in the order of their ids, which are read in pages.
+#[derive(Default)]
+struct EntryPages {
+    page: VecDeque<CopyEntry>,
     last: Option<String>,
     is_ended: bool,
 }
 
-impl<T> Pages<T> {
-    fn new(id: fn(&T) -> &String) -> Self {
-        Self {
-            page: VecDeque::new(),
-            id,
-            last: None,
-            is_ended: false,
-        }
-    }
-
-    /// Returns the id of the next item. `read` returns the page after an id.
+impl EntryPages {
+    /// Returns the id of the next entry. `read` returns the page after an id.
     fn first(
         &mut self,
-        read: impl FnOnce(Option<String>) -> Result<Vec<T>, Fault>,
+        read: impl FnOnce(Option<String>) -> Result<Vec<CopyEntry>, Fault>,
     ) -> Result<Option<&String>, Fault> {
         if self.page.is_empty() && !self.is_ended {
             self.page = read(self.last.take())?.into();
-            self.last = self.page.back().map(self.id).cloned();
+            self.last = self.page.back().map(|entry| entry.feature_id.clone());
             self.is_ended = self.page.is_empty();
         }
-        Ok(self.page.front().map(self.id))
-    }
-
-    fn take(&mut self) -> Option<T> {
-        self.page.pop_front()
+        Ok(self.page.front().map(|entry| &entry.feature_id))
     }
 }
 

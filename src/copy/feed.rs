@@ -1,8 +1,11 @@
 //! Source that gives features of the state to the consumer's engine, as if they were records.
 
-use std::sync::{
-    Arc,
-    atomic::{AtomicBool, Ordering},
+use std::{
+    cell::RefCell,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
 };
 
 use async_trait::async_trait;
@@ -22,7 +25,10 @@ use super::CopyContext;
 use crate::state::{FeatureRow, StateEntry, Worker};
 
 /// Maximum number and size of the records in flight.
-const IN_FLIGHT: (usize, usize) = (5_000, 16 << 20);
+const IN_FLIGHT: (usize, usize) = (20_000, 16 << 20);
+
+/// Number and size of the records that are passed to the engine at once.
+const BATCH: (usize, usize) = (512, 512 << 10);
 
 /// Record that stands for the state of a feature.
 struct StateRecord {
@@ -32,16 +38,16 @@ struct StateRecord {
 }
 
 /// Sender of features to the engine. Its methods block while the engine is busy.
-pub(super) struct Feed(mpsc::Sender<StateRecord>);
+pub(super) struct Feed {
+    batches: mpsc::Sender<Vec<StateRecord>>,
+    /// Records that are not sent yet, and their size.
+    waiting: RefCell<(Vec<StateRecord>, usize)>,
+}
 
 impl Feed {
     /// Sends a feature that may meet the areas.
     pub(super) fn feature(&self, row: FeatureRow) -> Result<(), Fault> {
-        self.send(
-            row.entry.feature_id,
-            row.envelope.into(),
-            row.entry.position,
-        )
+        self.send(row.entry.feature_id, row.envelope, row.entry.position)
     }
 
     /// Sends a feature that is outside the areas or deleted. Without an entry, the state does not
@@ -70,17 +76,27 @@ impl Feed {
     }
 
     fn send(&self, key: String, value: Bytes, position: LogPosition) -> Result<(), Fault> {
-        let sent = self.0.blocking_send(StateRecord {
+        let (mut records, mut bytes) = self.waiting.take();
+        bytes += value.len();
+        records.push(StateRecord {
             key,
             value,
             position,
         });
+        let has_room = records.len() < BATCH.0 && bytes < BATCH.1;
+        self.waiting.replace((records, bytes));
+        if has_room { Ok(()) } else { self.flush() }
+    }
+
+    fn flush(&self) -> Result<(), Fault> {
+        let sent = self.batches.blocking_send(self.waiting.take().0);
         sent.map_err(|_| Fault::unavailable("cannot load the state: the consumer has stopped"))
     }
 }
 
 struct FeedSource {
-    records: mpsc::Receiver<StateRecord>,
+    batches: mpsc::Receiver<Vec<StateRecord>>,
+    records: std::vec::IntoIter<StateRecord>,
     counters: Arc<ConsumeCounters>,
     assignment: Arc<Assignment>,
     settle: mpsc::UnboundedSender<(Arc<Assignment>, TicketResult)>,
@@ -95,19 +111,22 @@ impl EnvelopeSource for FeedSource {
     async fn next(&mut self) -> Option<SourceItem> {
         let mut has_more = !self.assignment.is_ending();
         while has_more || self.out.0 > 0 {
-            let has_room = self.out.0 < IN_FLIGHT.0 && self.out.1 < IN_FLIGHT.1;
-            let record = tokio::select! {
+            let takes_more = has_more && self.out.0 < IN_FLIGHT.0 && self.out.1 < IN_FLIGHT.1;
+            if takes_more && let Some(record) = self.records.next() {
+                return Some(SourceItem::Record(self.pass(record)));
+            }
+            let mut settled = Vec::new();
+            tokio::select! {
                 biased;
-                Some((_, settled)) = self.settled.recv() => {
-                    self.out = (self.out.0 - 1, self.out.1 - settled.bytes);
-                    self.has_dropped.fetch_or(!settled.done, Ordering::Relaxed);
-                    continue;
+                _ = self.settled.recv_many(&mut settled, IN_FLIGHT.0) => {}
+                batch = self.batches.recv(), if takes_more => {
+                    has_more = batch.is_some();
+                    self.records = batch.unwrap_or_default().into_iter();
                 }
-                record = self.records.recv(), if has_more && has_room => record,
-            };
-            match record {
-                Some(record) => return Some(SourceItem::Record(self.pass(record))),
-                None => has_more = false,
+            }
+            for (_, ticket) in settled {
+                self.out = (self.out.0 - 1, self.out.1 - ticket.bytes);
+                self.has_dropped.fetch_or(!ticket.done, Ordering::Relaxed);
             }
         }
         None
@@ -151,11 +170,12 @@ impl CopyContext {
         engine: ConsumerBuilder,
         produce: impl FnOnce(&Feed, &Worker) -> Result<T, Fault> + Send + 'static,
     ) -> Result<T, Fault> {
-        let (sender, records) = mpsc::channel(64);
+        let (sender, batches) = mpsc::channel(8);
         let (settle, settled) = mpsc::unbounded_channel();
         let has_dropped = Arc::new(AtomicBool::new(false));
         let source = FeedSource {
-            records,
+            batches,
+            records: Default::default(),
             counters: Arc::clone(&self.counters),
             assignment: Arc::default(),
             settle,
@@ -163,7 +183,14 @@ impl CopyContext {
             out: (0, 0),
             has_dropped: Arc::clone(&has_dropped),
         };
-        let produce = move |worker: &Worker| produce(&Feed(sender), worker);
+        let produce = move |worker: &Worker| {
+            let feed = Feed {
+                batches: sender,
+                waiting: RefCell::default(),
+            };
+            let produced = produce(&feed, worker)?;
+            feed.flush().map(|()| produced)
+        };
         let consume = async { engine.build()?.run(source).await };
         let (consumed, produced) = tokio::join!(consume, Worker::run(&self.progress, produce));
         consumed?;

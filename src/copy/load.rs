@@ -5,7 +5,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use geoclaim_common::{Fault, FaultKind, clock::Stopwatch};
+use geoclaim_common::{Fault, FaultKind, clock::Stopwatch, telemetry};
 use geoclaim_consumer::{Bookmarks, sink::CopyPhase};
 
 use super::{CopyContext, Depth, RegionalCopy, status::LoadTurn};
@@ -50,6 +50,12 @@ impl CopyContext {
         let is_finished = |gap: &Option<CopyGap>| *gap != Some(CopyGap::IncompleteState);
         if !matches!(&loaded, Ok(LoadEnd::Compared(_, gap)) if is_finished(gap)) {
             turn.abandon().await;
+        }
+        // After the turn, because the load could not show meanwhile that it is alive.
+        if matches!(loaded, Ok(LoadEnd::Compared(..)))
+            && let Err(fault) = copy.replica()?.build_indexes().await
+        {
+            telemetry::index_not_built(&fault);
         }
         match loaded {
             Err(fault) if fault.kind == FaultKind::Fenced => Ok(LoadEnd::Left),

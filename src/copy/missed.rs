@@ -39,12 +39,13 @@ impl CopyContext {
             if is_new {
                 return Ok(());
             }
+            let mut rows = region.rows()?;
             region.reader.each_entry(worker, |entry| {
                 worker.count()?;
                 let id = &entry.feature_id;
                 // As events, all deletions would have reached the sink.
                 let matters = entry.content.is_none() || may_hold(id);
-                match is_missed(&entry) && matters && !region.has(id)? {
+                match is_missed(&entry) && matters && !rows.has(id)? {
                     true => feed.absence(id.clone(), Some(entry)),
                     false => Ok(()),
                 }

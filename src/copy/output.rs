@@ -115,9 +115,10 @@ impl Output {
                 true => feed.feature(if needs_new_ids { with_new_id(row) } else { row }),
                 false => Ok(()),
             })?;
+            let mut rows = region.rows()?;
             region.reader.each_entry(worker, |mut entry| {
                 let id = entry.feature_id.clone();
-                if !(is_read(&entry) && may_hold(&id)) || region.has(&id)? {
+                if !(is_read(&entry) && may_hold(&id)) || rows.has(&id)? {
                     return worker.count();
                 }
                 if needs_new_ids {
@@ -147,9 +148,9 @@ fn partitions(state: &CurrentState) -> String {
 }
 
 fn with_new_id(mut row: FeatureRow) -> FeatureRow {
-    if let Ok(mut envelope) = Envelope::decode(row.envelope.as_bytes()) {
+    if let Ok(mut envelope) = Envelope::decode(&row.envelope) {
         (envelope.event_id, envelope.version) = (new_run(), None);
-        row.envelope = String::from_utf8_lossy(&envelope.encode()).into_owned();
+        row.envelope = envelope.encode().into();
     }
     row
 }

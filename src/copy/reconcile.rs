@@ -11,7 +11,7 @@ use geoclaim_common::{
     Fault,
     stream::{EnvelopeWriter, OutgoingRecord, PendingWrite},
 };
-use geoclaim_consumer::sink::{Change, Effect, MatchedEnvelope, RowDifference, Sink};
+use geoclaim_consumer::sink::{Change, Effect, MatchedEnvelope, Replica, RowDifference, Sink};
 use parking_lot::Mutex;
 
 use super::RegionalCopy;
@@ -87,6 +87,10 @@ impl Sink for Reconciler {
 
     fn keeps_newest(&self) -> bool {
         true
+    }
+
+    fn replica(&self) -> Option<&dyn Replica> {
+        self.sink.replica()
     }
 
     fn memory_for(&self, length: u64, vertex_count: Option<u64>) -> u64 {

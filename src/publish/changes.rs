@@ -5,7 +5,7 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use geoclaim_common::{Envelope, Fault, FaultKind, clock::Stopwatch};
 use geoclaim_producer::{
-    identity::new_run,
+    identity::EventIds,
     publish::{EventGate, GateDecision},
 };
 use serde::Serialize;
@@ -64,6 +64,7 @@ struct GateState {
     /// Time since the last look at the topic, and the time until the next.
     look: (Stopwatch, Duration),
     first_hidden: Option<String>,
+    event_ids: EventIds,
 }
 
 impl ChangeGate {
@@ -78,6 +79,7 @@ impl ChangeGate {
                 is_sure: false,
                 look: (Stopwatch::start(), LOOK_INTERVAL),
                 first_hidden: None,
+                event_ids: EventIds::default(),
             }),
         }
     }
@@ -129,7 +131,7 @@ impl ChangeGate {
         self.inner.lock().await.with_known(work).await
     }
 
-    /// Returns what the state has of a feature now.
+    /// Notes that the input has a feature, and returns what the state has of it now.
     async fn meet(&self, inner: &mut GateState, id: &str) -> Result<Encounter, Fault> {
         if inner.known()?.lacks(id) {
             let id = id.to_owned();
@@ -148,24 +150,30 @@ impl ChangeGate {
             }
             inner.look = (Stopwatch::start(), LOOK_INTERVAL.max(4 * looking.elapsed()));
         }
-        inner.known()?.get(id)
+        inner.known()?.meet(id)
     }
 
     async fn decide(&self, envelope: &mut Envelope) -> Result<GateDecision, Fault> {
         let inner = &mut *self.inner.lock().await;
         let met = self.meet(inner, &envelope.feature_id).await?;
-        let (before, is_repeated) = (met.before.as_ref(), met.is_repeated);
-        let content = self.mode.compares.then(|| content_of(envelope)).flatten();
-        let is_same = before.is_some_and(|before| before.content == content);
-        let is_hidden = !is_same && before.is_some_and(|before| before.hides(envelope.version));
+        let is_repeated = met.is_repeated;
+        let is_same = met.content.is_some() && met.content == content_of(envelope);
+        let needs_entry = match is_same {
+            true => self.mode.resends,
+            false => envelope.version.is_some(),
+        };
+        let before = match needs_entry {
+            true => inner.known()?.entry(&met)?,
+            false => None,
+        };
+        let is_hidden = !is_same && before.as_ref().is_some_and(|it| it.hides(envelope.version));
         if !is_repeated {
-            let existed = before.is_some_and(|before| before.content.is_some());
             let mut counts = self.counts.lock();
             if is_hidden {
                 counts.hidden += 1;
             } else if is_same && !met.is_stale {
                 counts.unchanged += 1;
-            } else if existed {
+            } else if met.content.is_some() {
                 counts.changed += 1;
             } else {
                 counts.added += 1;
@@ -175,16 +183,15 @@ impl ChangeGate {
             }
         }
         let is_known = inner.is_sure && !met.is_stale && !is_repeated;
-        // An id that follows from the content would repeat after the topic is restored from a backup,
-        // and ledgers would ignore it.
-        envelope.event_id = match before.filter(|_| is_known && is_same) {
-            Some(before) => before.event_id.clone(),
-            None => new_run().replace('-', ""),
-        };
-        if !is_repeated {
-            inner.known()?.meet(&envelope.feature_id)?;
-        }
         let is_needless = is_known && (is_same || is_hidden) && !self.mode.resends;
+        if !is_needless {
+            // An id that follows from the content would repeat after the topic is restored from a
+            // backup, and ledgers would ignore it.
+            envelope.event_id = match before.filter(|_| is_known && is_same) {
+                Some(before) => before.event_id,
+                None => inner.event_ids.take(),
+            };
+        }
         Ok(GateDecision {
             is_sent: !is_needless && !self.mode.is_dry_run,
             is_repeated,

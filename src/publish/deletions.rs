@@ -22,8 +22,8 @@ use super::{
 };
 use crate::{Connection, Notice, notice::NoticeList};
 
-/// Number of deletions that are in memory at the same time.
-const BATCH: u32 = 20_000;
+/// Approximate number of deletions that are in memory at the same time.
+const BATCH: usize = 20_000;
 
 /// Maximum time for the last deliveries.
 const DELIVERY: Duration = Duration::from_secs(120);
@@ -81,17 +81,16 @@ impl Deletions {
         let (named, has_list) = (self.named.clone(), !listed.is_empty());
         let counted = gate.with_known(move |known, _| {
             listed.iter().try_for_each(|id| known.assume(id))?;
-            named.iter().try_for_each(|id| known.meet(id))?;
-            known.count_missing()
+            named.iter().try_for_each(|id| known.meet(id).map(drop))?;
+            Ok(known.count_missing())
         });
         let (missing, existing) = counted.await?;
         self.check_limit(missing, existing)?;
-        let (mut left, mut last) = (missing, String::new());
-        while left > 0 {
-            let next = gate.with_known(move |known, _| known.missing(&last, BATCH));
-            let ids = next.await?;
-            last = ids.last().cloned().unwrap_or_default();
-            left = left.saturating_sub(BATCH.into());
+        let mut next = (missing > 0).then_some(0);
+        while let Some(cursor) = next {
+            let ids;
+            let find = gate.with_known(move |known, _| known.missing(cursor, BATCH));
+            (ids, next) = find.await?;
             self.delete(ids, &count).await?;
         }
         if has_list && !self.is_dry_run {

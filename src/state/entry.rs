@@ -1,13 +1,19 @@
 //! The last change of a feature, and the rule by which a record replaces it.
 
+use std::sync::LazyLock;
+
+use bytes::Bytes;
 use geoclaim_common::{
-    Digest, Envelope, Timestamp,
+    Digest, Envelope,
+    digest::Digester,
     envelope::{Content, check_id},
     limits,
     stream::{LogPosition, StoredRecord},
 };
 use geoclaim_consumer::{dead_letter::redriven_from, tombstone_event_id};
-use rusqlite::types::Value;
+use memchr::memmem::Finder;
+
+use super::place::sort_key;
 
 /// Number of earlier events of a feature that are recognised when they are sent again.
 const EARLIER_EVENTS: usize = 8;
@@ -24,19 +30,31 @@ pub(crate) struct StateEntry {
     /// Whether the change itself had a version.
     pub(crate) is_versioned: bool,
     pub(crate) position: LogPosition,
+    /// Result of [`sort_key`], by which a part has the envelope; 0 for a deleted feature.
+    pub(super) sort_key: i64,
     /// Hashes of earlier events, of eight bytes each.
-    earlier: Vec<u8>,
+    pub(super) earlier: Vec<u8>,
 }
 
-impl StateEntry {
-    /// Returns the change that a record makes, with its envelope unless it deletes the feature.
+/// Change of a feature with its envelope.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct FeatureRow {
+    pub(crate) entry: StateEntry,
+    /// Value of the record; empty for a deletion, and if the job does not need it.
+    pub(crate) envelope: Bytes,
+    pub(super) bbox: Option<[f64; 4]>,
+}
+
+impl FeatureRow {
+    /// Returns the change that a record makes, with its envelope if `keeps` accepts that.
     ///
     /// Returns `None` for a record that is no envelope, and for a redriven one: its original has
     /// counted.
     pub(super) fn of_record(
         topic: &str,
-        record: &StoredRecord,
-    ) -> Option<(Self, Option<Envelope>)> {
+        record: StoredRecord,
+        keeps: impl Fn(&Envelope) -> bool,
+    ) -> Option<Self> {
         if redriven_from(&record.headers).is_some() {
             return None;
         }
@@ -53,17 +71,67 @@ impl StateEntry {
                 Envelope::deleted(key, tombstone_event_id(topic, &position))
             }
         };
-        let entry = Self {
-            feature_id: envelope.feature_id.clone(),
-            event_id: envelope.event_id.clone(),
-            content: content_of(&envelope),
-            version: envelope.version,
-            is_versioned: envelope.version.is_some(),
-            position,
+        let content = content_of(&envelope);
+        let is_kept = content.is_some() && keeps(&envelope);
+        Some(Self {
+            envelope: record.value.filter(|_| is_kept).unwrap_or_default(),
+            bbox: envelope.bbox.filter(|_| is_kept).map(|it| it.to_array()),
+            entry: StateEntry {
+                content,
+                version: envelope.version,
+                is_versioned: envelope.version.is_some(),
+                position,
+                sort_key: content.map_or(0, |_| sort_key(&envelope)),
+                earlier: Vec::new(),
+                feature_id: envelope.feature_id,
+                event_id: envelope.event_id,
+            },
+        })
+    }
+
+    pub(super) fn has_envelope(&self) -> bool {
+        !self.envelope.is_empty()
+    }
+
+    /// Returns whether the envelope may have a claim check, without decoding it.
+    pub(crate) fn has_claim(&self) -> bool {
+        static KEY: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new("\"body_key\""));
+        KEY.find(&self.envelope).is_some()
+    }
+}
+
+impl From<StateEntry> for FeatureRow {
+    fn from(entry: StateEntry) -> Self {
+        Self {
+            entry,
+            envelope: Bytes::new(),
+            bbox: None,
+        }
+    }
+}
+
+impl StateEntry {
+    /// Returns the entry of a feature of which only the existence is known.
+    pub(super) fn assumed(feature_id: &str) -> Self {
+        Self {
+            feature_id: feature_id.to_owned(),
+            event_id: String::new(),
+            content: Some(0),
+            version: None,
+            is_versioned: false,
+            position: LogPosition {
+                partition: -1,
+                offset: -1,
+                timestamp: None,
+            },
+            sort_key: 0,
             earlier: Vec::new(),
-        };
-        let envelope = entry.content.map(|_| envelope);
-        Some((entry, envelope))
+        }
+    }
+
+    /// Returns whether both come from the same record.
+    pub(super) fn is_same_record(&self, other: &Self) -> bool {
+        self.position == other.position && self.event_id == other.event_id
     }
 
     /// Returns whether a later record with this version is ignored. Sinks apply the same rule.
@@ -91,63 +159,39 @@ impl StateEntry {
             ..self
         })
     }
-
-    /// Returns the values of the columns in parts and temporary tables.
-    pub(super) fn into_values(self) -> Vec<Value> {
-        vec![
-            self.feature_id.into(),
-            self.event_id.into(),
-            self.content.into(),
-            self.version.into(),
-            self.is_versioned.into(),
-            self.position.partition.into(),
-            self.position.offset.into(),
-            self.position.timestamp.map(Timestamp::as_millis).into(),
-            self.earlier.into(),
-        ]
-    }
-
-    /// Takes the result of [`StateEntry::into_values`] from the start of a row.
-    pub(super) fn of_values(values: &mut impl Iterator<Item = Value>) -> Option<Self> {
-        let (Value::Text(feature_id), Value::Text(event_id)) = (values.next()?, values.next()?)
-        else {
-            return None;
-        };
-        let mut number = || match values.next() {
-            Some(Value::Integer(number)) => Some(number),
-            _ => None,
-        };
-        Some(Self {
-            feature_id,
-            event_id,
-            content: number(),
-            version: number(),
-            is_versioned: number()? != 0,
-            position: LogPosition {
-                partition: number()?.try_into().ok()?,
-                offset: number()?,
-                timestamp: number().map(Timestamp::from_millis),
-            },
-            earlier: match values.next()? {
-                Value::Blob(earlier) => earlier,
-                _ => Vec::new(),
-            },
-        })
-    }
 }
 
 /// Returns a digest of all that an envelope says about its feature; `None` for a deletion.
 pub(crate) fn content_of(envelope: &Envelope) -> Option<i64> {
-    if envelope.content == Content::Deleted {
-        return None;
-    }
-    let timeless = Envelope {
-        event_id: String::new(),
-        occurred_at: None,
-        others: Default::default(),
-        ..envelope.clone()
+    let mut digester = Digester::default();
+    let mut add = |member: &[u8]| {
+        digester.update(&(member.len() as u32).to_le_bytes());
+        digester.update(member);
     };
-    Some(number_of(&timeless.encode()))
+    match &envelope.content {
+        Content::Deleted => return None,
+        Content::Inline(inline) => {
+            add(inline.member.name().as_bytes());
+            add(&inline.bytes);
+        }
+        Content::Claim(_) => {
+            let content = envelope.content.clone();
+            let bare = Envelope::deleted("", "");
+            add(&Envelope { content, ..bare }.encode());
+        }
+    }
+    add(envelope.crs.as_bytes());
+    add(envelope.cells.as_ref().map_or(&[], |it| it.as_bytes()));
+    let edges = envelope.bbox.map(|it| it.to_array().map(f64::to_le_bytes));
+    add(edges.as_ref().map_or(&[], |edges| edges.as_flattened()));
+    for number in [
+        envelope.version.map(i64::cast_unsigned),
+        envelope.vertex_count,
+    ] {
+        add(number.map(u64::to_le_bytes).as_slice().as_flattened());
+    }
+    add(&[envelope.suspect.into()]);
+    Some(i64::from_le_bytes(shortened(digester.finish())))
 }
 
 /// Returns a number that stands for these bytes. Snapshots and sinks store such numbers.
@@ -156,39 +200,47 @@ pub(crate) fn number_of(bytes: &[u8]) -> i64 {
 }
 
 fn hash(bytes: &[u8]) -> [u8; 8] {
-    let [a, b, c, d, e, f, g, h, ..] = *Digest::of(bytes).as_bytes();
+    shortened(Digest::of(bytes))
+}
+
+fn shortened(digest: Digest) -> [u8; 8] {
+    let [a, b, c, d, e, f, g, h, ..] = *digest.as_bytes();
     [a, b, c, d, e, f, g, h]
 }
 
 /// Folds the records of one feature, in the order in which they were read, onto its last change.
-/// Returns the new last change with the tag of its record; `None` if no record takes effect.
+/// Returns the new last change; `None` if no record takes effect.
 ///
 /// After partitions were added, a feature has records in several. Their times order them.
-pub(super) fn fold<T>(
+pub(super) fn fold(
     before: Option<&StateEntry>,
-    records: Vec<(StateEntry, T)>,
-) -> Option<(StateEntry, T)> {
-    let mut latest = std::collections::BTreeMap::new();
-    let timed = records.into_iter().map(|(record, tag)| {
-        // Clocks of producers can run backwards, but the order in a partition must stay.
-        let time = latest.entry(record.position.partition).or_insert(None);
-        *time = record.position.timestamp.max(*time);
-        (*time, record, tag)
-    });
-    let mut timed: Vec<_> = timed.collect();
-    timed.sort_by_key(|(time, ..)| *time);
-    timed.into_iter().fold(None, |last, (_, record, tag)| {
-        let before = last.as_ref().map(|(last, _)| last).or(before);
-        record.after(before).map(|entry| (entry, tag)).or(last)
-    })
+    mut records: Vec<StateEntry>,
+) -> Option<StateEntry> {
+    if records.len() > 1 {
+        let mut latest = std::collections::BTreeMap::new();
+        let timed = records.into_iter().map(|record| {
+            // Clocks of producers can run backwards, but the order in a partition must stay.
+            let time = latest.entry(record.position.partition).or_insert(None);
+            *time = record.position.timestamp.max(*time);
+            (*time, record)
+        });
+        let mut timed: Vec<_> = timed.collect();
+        timed.sort_by_key(|(time, _)| *time);
+        records = timed.into_iter().map(|(_, record)| record).collect();
+    }
+    let next =
+        |last: Option<_>, record: StateEntry| record.after(last.as_ref().or(before)).or(last);
+    records.into_iter().fold(None, next)
 }
 
 #[cfg(test)]
 mod tests {
+    use geoclaim_common::Timestamp;
+
     use super::*;
 
     /// Returns the event that wins, among events with a version, a partition and a time.
-    fn winner(records: &[(&'static str, Option<i64>, i32, i64)]) -> &'static str {
+    fn winner(records: &[(&'static str, Option<i64>, i32, i64)]) -> String {
         let record = |&(event, version, partition, time): &(&'static str, _, _, _)| {
             let envelope = Envelope {
                 version,
@@ -202,12 +254,13 @@ mod tests {
                 value: Some(envelope.encode().into()),
                 headers: Vec::new(),
             };
-            (StateEntry::of_record("t", &record).unwrap().0, event)
+            FeatureRow::of_record("t", record, |_| true).unwrap().entry
         };
-        let (entry, event) = fold(None, records.iter().map(record).collect()).unwrap();
-        let values = &mut entry.clone().into_values().into_iter();
-        assert_eq!(StateEntry::of_values(values), Some(entry));
-        event
+        let entry = fold(None, records.iter().map(record).collect());
+        let (entry, mut bytes) = (entry.unwrap(), Vec::new());
+        entry.write(&mut bytes);
+        assert_eq!(StateEntry::read(&mut &*bytes).as_ref(), Some(&entry));
+        entry.event_id
     }
 
     #[test]
@@ -221,6 +274,31 @@ mod tests {
             let [first, second] = versions(2, second);
             assert_eq!(winner(&[first, b, second]), event);
         }
+    }
+
+    #[test]
+    fn each_member_changes_the_content_except_the_event_and_its_time() {
+        let content = |members: &str, body: &str| {
+            let text = format!(r#"{{"feature_id":"f",{members},{body}}}"#);
+            content_of(&Envelope::decode(text.as_bytes()).unwrap())
+        };
+        let body = r#""geojson":{}"#;
+        let later = r#""event_id":"b","occurred_at":"2020-01-01T00:00:00Z""#;
+        assert_eq!(content(later, body), content(r#""event_id":"a""#, body));
+        let members = [
+            r#""x":0"#,
+            r#""version":1"#,
+            r#""vertex_count":1"#,
+            r#""crs":"EPSG:2056""#,
+            r#""bbox":[0,0,1,1]"#,
+            r#""bbox":[0,0,1,2]"#,
+            r#""suspect":true"#,
+        ];
+        let bodies = members.map(|member| format!("{member},{body}"));
+        let others = [r#""geometry":{}"#, r#""geojson":{ }"#];
+        let all = bodies.iter().map(String::as_str).chain(others);
+        let all: std::collections::BTreeSet<_> = all.map(|body| content(later, body)).collect();
+        assert_eq!(all.len(), members.len() + others.len());
     }
 
     #[test]

@@ -1,51 +1,129 @@
 //! Features that a publisher knows: those of the state, and those that it has met in its input.
 
-use geoclaim_common::Fault;
-use rusqlite::params;
+use std::{collections::BTreeMap, ops::Range};
+
+use geoclaim_common::{Fault, sort::ScratchFile};
 
 use super::{
     CurrentState, StateEntry, StateReader, Worker,
-    scratch::{ENTRY, Scratch, number_at},
+    sorted::{damaged, failed},
+    table::{IdTable, VALUE_BYTES, Value},
     topic::span,
 };
 
-/// `met`: the input has had the feature. `stale`: the topic has a later record than the entry.
-fn table() -> String {
-    format!("CREATE TABLE known ({ENTRY}, met, stale, PRIMARY KEY (id)) WITHOUT ROWID")
-}
-
 /// What is known about a feature of the input.
-#[derive(Debug, Default)]
+#[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Encounter {
-    /// Its last change in the state.
-    pub(crate) before: Option<StateEntry>,
+    /// Content of its last change in the state; `None` if it does not exist.
+    pub(crate) content: Option<i64>,
     /// Whether the input has had the feature before.
     pub(crate) is_repeated: bool,
     /// Whether another publisher has changed the feature since the state was read.
     pub(crate) is_stale: bool,
+    /// Offset of the last change in [`FeatureList::entries`], if the state has one.
+    entry: Option<u64>,
 }
 
-/// Known features, in a temporary database. Parts of the index are read when they are needed.
+impl Encounter {
+    fn to_value(self) -> Value {
+        let flags = [
+            true,
+            self.content.is_some(),
+            self.is_repeated,
+            self.is_stale,
+            self.entry.is_some(),
+        ];
+        let mut value = [0; VALUE_BYTES];
+        value[0] = (0..).zip(flags).map(|(at, is)| u8::from(is) << at).sum();
+        value[1..9].copy_from_slice(&self.content.unwrap_or(0).to_le_bytes());
+        value[9..].copy_from_slice(&self.entry.unwrap_or(0).to_le_bytes());
+        value
+    }
+
+    fn of_value([flags, numbers @ ..]: Value) -> Self {
+        let (has, (numbers, _)) = (|at: u8| flags >> at & 1 == 1, numbers.as_chunks());
+        Self {
+            content: has(1).then(|| i64::from_le_bytes(numbers[0])),
+            is_repeated: has(2),
+            is_stale: has(3),
+            entry: has(4).then(|| u64::from_le_bytes(numbers[1])),
+        }
+    }
+
+    fn is_missing(&self) -> bool {
+        self.content.is_some() && !self.is_repeated
+    }
+}
+
+/// Known features. Parts of the index are read when they are needed.
 #[derive(Debug)]
 pub(crate) struct KnownFeatures {
-    scratch: Scratch,
+    list: FeatureList,
     /// `None` for a publisher that does not compare.
     reader: Option<StateReader>,
     is_loaded: Vec<bool>,
+    /// Number of ranges that are not loaded.
+    unloaded: usize,
     /// End of the log at the last look.
-    ends: std::collections::BTreeMap<i32, i64>,
+    ends: BTreeMap<i32, i64>,
+}
+
+#[derive(Debug)]
+struct FeatureList {
+    table: IdTable,
+    /// Last changes, each after its length. Only changed and missing features need theirs.
+    entries: ScratchFile,
+    /// Number of features that exist, and of those that the input has not had.
+    existing: u64,
+    missing: u64,
+}
+
+impl FeatureList {
+    fn new(expected: u64) -> Result<Self, Fault> {
+        Ok(Self {
+            table: IdTable::new(expected).map_err(failed)?,
+            entries: ScratchFile::default(),
+            existing: 0,
+            missing: 0,
+        })
+    }
+
+    /// Adds a feature, unless it is there already. In both cases, marks it if it `is_stale`.
+    fn add(&mut self, entry: &StateEntry, is_stale: bool) -> Result<(), Fault> {
+        let before = self.table.update(&entry.feature_id, |before| {
+            let mut known = match before {
+                Some(before) => Encounter::of_value(before),
+                None => {
+                    let (start, mut bytes) = (self.entries.end(), Vec::with_capacity(160));
+                    entry.write(&mut bytes);
+                    self.entries.append(&(bytes.len() as u32).to_le_bytes())?;
+                    self.entries.append(&bytes)?;
+                    Encounter {
+                        content: entry.content,
+                        entry: Some(start),
+                        ..Encounter::default()
+                    }
+                }
+            };
+            known.is_stale |= is_stale;
+            Ok(Some(known.to_value()))
+        });
+        let is_added = before.map_err(failed)?.is_none() && entry.content.is_some();
+        self.existing += u64::from(is_added);
+        self.missing += u64::from(is_added);
+        Ok(())
+    }
 }
 
 impl KnownFeatures {
     /// Creates a list that knows no state.
     pub(crate) fn empty() -> Result<Self, Fault> {
-        let scratch = Scratch::open()?;
-        scratch.script(&table())?;
         Ok(Self {
-            scratch,
+            list: FeatureList::new(0)?,
             reader: None,
             is_loaded: Vec::new(),
-            ends: Default::default(),
+            unloaded: 0,
+            ends: BTreeMap::new(),
         })
     }
 
@@ -56,15 +134,15 @@ impl KnownFeatures {
         worker: &Worker,
     ) -> Result<Self, Fault> {
         let ends = state.span.ends();
+        let list = FeatureList::new(u64::from(is_whole) * state.manifest.features())?;
         let reader = StateReader::of_entries(state, worker)?;
-        // Leaves the memory to the other database.
-        reader.scratch.script("PRAGMA cache_size = -4096")?;
         let ranges = reader.ranges();
         let mut known = Self {
-            is_loaded: vec![false; ranges],
+            list,
             reader: Some(reader),
+            is_loaded: vec![false; ranges],
+            unloaded: ranges,
             ends,
-            ..Self::empty()?
         };
         if is_whole {
             worker.begin("features read from the state");
@@ -80,8 +158,8 @@ impl KnownFeatures {
 
     /// Returns whether [`KnownFeatures::load`] must be called for a feature.
     pub(crate) fn lacks(&self, id: &str) -> bool {
-        let range = self.reader.as_ref().map(|reader| reader.range_of(id));
-        range.is_some_and(|range| !self.is_loaded[range])
+        let reader = self.reader.as_ref().filter(|_| self.unloaded > 0);
+        reader.is_some_and(|reader| !self.is_loaded[reader.range_of(id)])
     }
 
     /// Reads the part of the index that would have a feature.
@@ -90,21 +168,16 @@ impl KnownFeatures {
         range.map_or(Ok(()), |range| self.load_ranges(range..range + 1, worker))
     }
 
-    fn load_ranges(
-        &mut self,
-        ranges: std::ops::Range<usize>,
-        worker: &Worker,
-    ) -> Result<(), Fault> {
+    fn load_ranges(&mut self, ranges: Range<usize>, worker: &Worker) -> Result<(), Fault> {
         let Some(reader) = &self.reader else {
             return Ok(());
         };
         self.is_loaded[ranges.clone()].fill(true);
+        self.unloaded -= ranges.len();
         // A feature that is there already has a later record.
-        let sql = "INSERT OR IGNORE INTO known VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, 0, 0)";
-        reader.entries(ranges, worker, |entry, _| {
+        reader.each_in(ranges, worker, |entry| {
             worker.count()?;
-            let values = rusqlite::params_from_iter(entry.into_values());
-            self.scratch.execute(sql, values)
+            self.list.add(&entry, false)
         })
     }
 
@@ -123,57 +196,61 @@ impl KnownFeatures {
             }
             range.start = start;
         }
-        let sql = "INSERT INTO known VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, 0, 1) ON CONFLICT DO UPDATE SET stale = 1";
-        state.records(&ranges, worker, |entry, _, _| {
-            let values = rusqlite::params_from_iter(entry.into_values());
-            self.scratch.execute(sql, values)
-        })
+        state.entries_in(&ranges, worker, |entry| self.list.add(&entry, true))
     }
 
-    /// Returns what is known about a feature.
-    pub(crate) fn get(&self, id: &str) -> Result<Encounter, Fault> {
-        let mut found = Encounter::default();
-        let sql = format!("SELECT {ENTRY}, met, stale FROM known WHERE id = ?1");
-        self.scratch.each(&sql, [id], |entry, more| {
-            found = Encounter {
-                before: Some(entry),
-                is_repeated: number_at(more, 0) == Some(1),
-                is_stale: number_at(more, 1) == Some(1),
-            };
-            Ok(())
-        })?;
-        Ok(found)
+    /// Notes that the input has a feature. Returns what was known about it.
+    pub(crate) fn meet(&mut self, id: &str) -> Result<Encounter, Fault> {
+        let known = |value: Option<Value>| value.map(Encounter::of_value).unwrap_or_default();
+        let before = self.list.table.update(id, |before| {
+            let mut met = known(before);
+            met.is_repeated = true;
+            Ok(Some(met.to_value()))
+        });
+        let before = known(before.map_err(failed)?);
+        self.list.missing -= u64::from(before.is_missing());
+        Ok(before)
     }
 
-    /// Notes that the input has a feature.
-    pub(crate) fn meet(&self, id: &str) -> Result<(), Fault> {
-        const MEET: &str =
-            "INSERT INTO known VALUES (?1, '', NULL, NULL, 0, 0, 0, NULL, NULL, 1, 0)
-          ON CONFLICT DO UPDATE SET met = 1";
-        self.scratch.execute(MEET, [id])
+    /// Returns the last change of a feature in the state.
+    pub(crate) fn entry(&self, of: &Encounter) -> Result<Option<StateEntry>, Fault> {
+        let Some(start) = of.entry else {
+            return Ok(None);
+        };
+        let (entries, mut length) = (&self.list.entries, [0; 4]);
+        entries.read(start, &mut length).map_err(failed)?;
+        let mut bytes = vec![0; u32::from_le_bytes(length) as usize];
+        entries.read(start + 4, &mut bytes).map_err(failed)?;
+        StateEntry::read(&mut &*bytes).map(Some).ok_or_else(damaged)
     }
 
     /// Adds a feature that exists, unless something is known about it.
-    pub(crate) fn assume(&self, id: &str) -> Result<(), Fault> {
-        let sql = "INSERT OR IGNORE INTO known VALUES (?1, '', 0, NULL, 0, 0, 0, NULL, NULL, 0, 0)";
-        self.scratch.execute(sql, [id])
+    pub(crate) fn assume(&mut self, id: &str) -> Result<(), Fault> {
+        self.list.add(&StateEntry::assumed(id), false)
     }
 
     /// Returns how many features the state has that the input has not had, and how many it has.
-    pub(crate) fn count_missing(&self) -> Result<(u64, u64), Fault> {
-        let count = |filter: &str| {
-            let sql = format!("SELECT count(*) FROM known WHERE content NOT NULL {filter}");
-            self.scratch.number(&sql, []).map(i64::unsigned_abs)
-        };
-        Ok((count("AND NOT met")?, count("")?))
+    pub(crate) fn count_missing(&self) -> (u64, u64) {
+        (self.list.missing, self.list.existing)
     }
 
-    /// Returns at most `most` ids of such features, after an id.
-    pub(crate) fn missing(&self, after: &str, most: u32) -> Result<Vec<String>, Fault> {
-        let sql = format!(
-            "SELECT {ENTRY} FROM known WHERE id > ?1 AND content NOT NULL AND NOT met ORDER BY id LIMIT ?2"
-        );
-        let entries: Vec<StateEntry> = self.scratch.all(&sql, params![after, most])?;
-        Ok(entries.into_iter().map(|entry| entry.feature_id).collect())
+    /// Returns the ids of at least `least` such features, if there are enough, with the `cursor` for
+    /// the next ones. That is 0 at first, and `None` at the end.
+    pub(crate) fn missing(
+        &self,
+        mut cursor: usize,
+        least: usize,
+    ) -> Result<(Vec<String>, Option<usize>), Fault> {
+        let mut ids = Vec::new();
+        while ids.len() < least && cursor < IdTable::SHARDS {
+            let values = self.list.table.values(cursor).map_err(failed)?;
+            let known = values.into_iter().map(Encounter::of_value);
+            for missing in known.filter(Encounter::is_missing) {
+                ids.extend(self.entry(&missing)?.map(|entry| entry.feature_id));
+            }
+            cursor += 1;
+        }
+        ids.sort_unstable();
+        Ok((ids, (cursor < IdTable::SHARDS).then_some(cursor)))
     }
 }

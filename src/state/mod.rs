@@ -6,7 +6,7 @@
 //!
 //! - [`Snapshots`] lists, reads and deletes the files of a topic.
 //! - [`CurrentState`] relates the last snapshot to the log: is it complete, is a new one due?
-//! - [`StateReader`] folds snapshot and tail in a temporary database. On it build [`Region`] for
+//! - [`StateReader`] folds snapshot and tail in temporary files. On it build [`Region`] for
 //!   consumers, [`KnownFeatures`] for publishers, and [`write`](mod@write) for the next snapshot.
 //! - [`SnapshotJob`] is the public way to write one.
 //!
@@ -25,17 +25,17 @@ mod part;
 mod place;
 mod reader;
 mod region;
-mod scratch;
 mod snapshots;
+mod sorted;
+mod table;
 mod topic;
 mod worker;
 mod write;
 
-pub(crate) use entry::{StateEntry, content_of, number_of};
+pub(crate) use entry::{FeatureRow, StateEntry, content_of, number_of};
 pub use job::{SnapshotJob, SnapshotReport};
 pub(crate) use known::{Encounter, KnownFeatures};
 pub(crate) use manifest::Manifest;
-pub(crate) use part::FeatureRow;
 pub(crate) use reader::StateReader;
 pub(crate) use region::Region;
 pub(crate) use snapshots::{Snapshots, TRANSFERS};

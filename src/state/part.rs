@@ -1,173 +1,236 @@
 //! Parts of a snapshot: Parquet files with one row group.
 
-use std::sync::Arc;
+use std::{iter::repeat_with, sync::Arc};
 
 use bytes::Bytes;
+use geoclaim_common::{Timestamp, stream::LogPosition};
 use parquet::{
-    basic::{Compression, ZstdLevel},
-    column::writer::{ColumnWriter, ColumnWriterImpl},
-    data_type::DataType,
+    basic::{Compression, Encoding, ZstdLevel},
+    data_type::{ByteArray, ByteArrayType, DataType, DoubleType, Int64Type},
     errors::{ParquetError, Result},
     file::{
         properties::{EnabledStatistics, WriterProperties},
-        reader::SerializedFileReader,
-        writer::SerializedFileWriter,
+        reader::{FileReader as _, RowGroupReader, SerializedFileReader},
+        writer::{SerializedFileWriter, SerializedRowGroupWriter},
     },
-    record::{Field, reader::RowIter},
     schema::parser::parse_message_type,
 };
-use rusqlite::types::Value;
 
-use super::StateEntry;
+use super::{FeatureRow, StateEntry};
 
 /// Columns of a [`StateEntry`]. Every part begins with them.
 const ENTRY: &str = "
   optional binary feature_id (STRING); optional binary event_id (STRING); optional int64 content;
   optional int64 version; optional int64 versioned; optional int64 record_partition;
   optional int64 record_offset; optional int64 record_time (TIMESTAMP(MILLIS, true));
-  optional binary earlier_events;";
+  optional int64 sort_key; optional binary earlier_events;";
 
 /// Further columns of a [`FeatureRow`].
 const FEATURE: &str = "
-  optional binary envelope (STRING); optional int64 sort_key;
+  optional binary envelope (STRING);
   optional double xmin; optional double ymin; optional double xmax; optional double ymax;";
 
-/// Row of a part with envelopes.
-#[derive(Clone, Debug)]
-pub(crate) struct FeatureRow {
-    pub(crate) entry: StateEntry,
-    /// Value of the record.
-    pub(crate) envelope: String,
-    pub(super) sort_key: i64,
-    pub(super) bbox: Option<[f64; 4]>,
-}
-
-impl FeatureRow {
-    /// Returns whether the envelope may have a claim check, without decoding it.
-    pub(crate) fn has_claim(&self) -> bool {
-        self.envelope.contains("\"body_key\"")
-    }
-}
-
-/// Row of one of the two kinds of parts.
-pub(super) trait PartRow: Sized {
+/// Row of one of the two kinds of parts. Both functions take the columns in their order.
+pub(super) trait PartRow: Sized + Send + 'static {
     const COLUMNS: [&str; 2];
 
-    fn into_values(self) -> Vec<Value>;
+    fn write(rows: &[Self], to: &mut ColumnWriter<'_>) -> Result<()>;
 
-    /// Takes the row from the start of these values. Returns `None` if they do not fit.
-    fn of_values(values: &mut impl Iterator<Item = Value>) -> Option<Self>;
+    fn read(from: &mut ColumnReader<'_>) -> Result<Vec<Self>>;
 }
 
 impl PartRow for StateEntry {
     const COLUMNS: [&str; 2] = [ENTRY, ""];
 
-    fn into_values(self) -> Vec<Value> {
-        self.into_values()
+    fn write(rows: &[Self], to: &mut ColumnWriter<'_>) -> Result<()> {
+        to.entries(rows.iter())
     }
 
-    fn of_values(values: &mut impl Iterator<Item = Value>) -> Option<Self> {
-        Self::of_values(values)
+    fn read(from: &mut ColumnReader<'_>) -> Result<Vec<Self>> {
+        let mut text = || from.next::<ByteArrayType>();
+        let (mut features, mut events) = (text()?, text()?);
+        let numbers = repeat_with(|| from.next::<Int64Type>()).take(7);
+        let mut numbers = numbers.collect::<Result<Vec<_>>>()?;
+        let mut earlier = from.next::<ByteArrayType>()?;
+        let entry = || {
+            let text = |value: ByteArray| value.as_utf8().ok().map(str::to_owned);
+            let mut numbers = numbers.iter_mut();
+            let mut number = || numbers.next()?.next();
+            Some(Self {
+                feature_id: text(features.next()?)?,
+                event_id: text(events.next()?)?,
+                content: number(),
+                version: number(),
+                is_versioned: number()? != 0,
+                position: LogPosition {
+                    partition: number()?.try_into().ok()?,
+                    offset: number()?,
+                    timestamp: number().map(Timestamp::from_millis),
+                },
+                sort_key: number()?,
+                earlier: earlier.next()?.data().to_vec(),
+            })
+        };
+        let entries: Option<_> = repeat_with(entry).take(from.rows).collect();
+        entries.ok_or_else(unexpected)
     }
 }
 
 impl PartRow for FeatureRow {
     const COLUMNS: [&str; 2] = [ENTRY, FEATURE];
 
-    fn into_values(self) -> Vec<Value> {
-        let mut values = self.entry.into_values();
-        values.extend([self.envelope.into(), self.sort_key.into()]);
-        values.extend((0..4).map(|at| self.bbox.map(|bbox| bbox[at]).into()));
-        values
+    fn write(rows: &[Self], to: &mut ColumnWriter<'_>) -> Result<()> {
+        to.entries(rows.iter().map(|row| &row.entry))?;
+        to.next::<ByteArrayType>(rows.iter().map(|row| Some(row.envelope.clone().into())))?;
+        let edge = |at: usize| rows.iter().map(move |row| row.bbox.map(|bbox| bbox[at]));
+        (0..4).try_for_each(|at| to.next::<DoubleType>(edge(at)))
     }
 
-    fn of_values(values: &mut impl Iterator<Item = Value>) -> Option<Self> {
-        let entry = StateEntry::of_values(values)?;
-        let (Value::Text(envelope), Value::Integer(sort_key)) = (values.next()?, values.next()?)
-        else {
-            return None;
+    fn read(from: &mut ColumnReader<'_>) -> Result<Vec<Self>> {
+        let entries = <StateEntry as PartRow>::read(from)?;
+        let mut envelopes = from.next::<ByteArrayType>()?;
+        let mut edge = || from.next::<DoubleType>();
+        let mut edges = [edge()?, edge()?, edge()?, edge()?];
+        let row = |entry| {
+            let [west, south, east, north] = edges.each_mut().map(Column::next);
+            Some(Self {
+                entry,
+                // A row that outlives the others must not keep their page.
+                envelope: Bytes::copy_from_slice(envelopes.next()?.data()),
+                bbox: (|| Some([west?, south?, east?, north?]))(),
+            })
         };
-        let edges = values.take(4).filter_map(|value| match value {
-            Value::Real(edge) => Some(edge),
-            _ => None,
-        });
-        Some(Self {
-            entry,
-            envelope,
-            sort_key,
-            bbox: edges.collect::<Vec<_>>().try_into().ok(),
-        })
+        let rows: Option<_> = entries.into_iter().map(row).collect();
+        rows.ok_or_else(unexpected)
     }
 }
 
 /// Returns the file with these rows.
-pub(super) fn encode<R: PartRow>(rows: Vec<R>) -> Result<Bytes> {
+pub(super) fn encode<R: PartRow>(rows: &[R]) -> Result<Bytes> {
     let schema = parse_message_type(&format!("message state {{{}}}", R::COLUMNS.concat()))?;
     let mut properties = WriterProperties::builder()
-        .set_compression(Compression::ZSTD(ZstdLevel::try_new(3)?))
+        .set_compression(Compression::ZSTD(ZstdLevel::try_new(1)?))
         .set_dictionary_enabled(false)
+        .set_offset_index_disabled(true)
         .set_statistics_enabled(EnabledStatistics::None);
+    // Compressing these would save nothing.
+    for column in [
+        "content",
+        "version",
+        "versioned",
+        "record_partition",
+        "record_offset",
+        "record_time",
+        "sort_key",
+    ] {
+        properties = properties.set_column_compression(column.into(), Compression::UNCOMPRESSED);
+        if column != "content" {
+            properties =
+                properties.set_column_encoding(column.into(), Encoding::DELTA_BINARY_PACKED);
+        }
+    }
     // With these statistics, other programs skip the parts outside a box.
     for column in ["xmin", "ymin", "xmax", "ymax"] {
-        properties =
-            properties.set_column_statistics_enabled(column.into(), EnabledStatistics::Chunk);
+        properties = properties
+            .set_column_statistics_enabled(column.into(), EnabledStatistics::Chunk)
+            .set_column_encoding(column.into(), Encoding::BYTE_STREAM_SPLIT);
     }
     let properties = Arc::new(properties.build());
     let mut file = SerializedFileWriter::new(Vec::new(), Arc::new(schema), properties)?;
-    let rows = rows.into_iter().map(|row| row.into_values().into_iter());
-    let mut rows: Vec<_> = rows.collect();
-    let mut group = file.next_row_group()?;
-    while let Some(mut column) = group.next_column()? {
-        let values = rows.iter_mut().map(Iterator::next);
-        match column.untyped() {
-            ColumnWriter::Int64ColumnWriter(to) => write(to, values, |value| match value {
-                Value::Integer(number) => Some(number),
-                _ => None,
-            }),
-            ColumnWriter::DoubleColumnWriter(to) => write(to, values, |value| match value {
-                Value::Real(number) => Some(number),
-                _ => None,
-            }),
-            ColumnWriter::ByteArrayColumnWriter(to) => write(to, values, |value| match value {
-                Value::Text(text) => Some(text.into_bytes().into()),
-                Value::Blob(bytes) => Some(bytes.into()),
-                _ => None,
-            }),
-            _ => Err(unexpected()),
-        }?;
-        column.close()?;
-    }
-    group.close()?;
+    let mut columns = ColumnWriter(file.next_row_group()?);
+    R::write(rows, &mut columns)?;
+    columns.close()?;
     file.into_inner().map(Bytes::from)
-}
-
-fn write<T: DataType>(
-    column: &mut ColumnWriterImpl<'_, T>,
-    values: impl Iterator<Item = Option<Value>>,
-    typed: impl Fn(Value) -> Option<T::T>,
-) -> Result<()> {
-    let values: Vec<_> = values.map(|value| value.and_then(&typed)).collect();
-    let levels: Vec<i16> = values.iter().map(|value| value.is_some().into()).collect();
-    let values: Vec<_> = values.into_iter().flatten().collect();
-    column.write_batch(&values, Some(&levels), None).map(drop)
 }
 
 /// Returns the rows of a file.
 pub(super) fn decode<R: PartRow>(file: Bytes) -> Result<Vec<R>> {
-    let value = |(_, field)| match field {
-        Field::Long(number) | Field::TimestampMillis(number) => Value::Integer(number),
-        Field::Double(number) => Value::Real(number),
-        Field::Str(text) => Value::Text(text),
-        Field::Bytes(bytes) => Value::Blob(bytes.data().to_vec()),
-        _ => Value::Null,
-    };
-    let rows = RowIter::from_file_into(Box::new(SerializedFileReader::new(file)?));
-    rows.map(|row| {
-        R::of_values(&mut row?.into_columns().into_iter().map(value)).ok_or_else(unexpected)
+    let file = SerializedFileReader::new(file)?;
+    if file.num_row_groups() != 1 {
+        return Err(unexpected());
+    }
+    let group = file.get_row_group(0)?;
+    R::read(&mut ColumnReader {
+        rows: group.metadata().num_rows().try_into()?,
+        group,
+        next: 0,
     })
-    .collect()
+}
+
+pub(super) struct ColumnWriter<'a>(SerializedRowGroupWriter<'a, Vec<u8>>);
+
+impl ColumnWriter<'_> {
+    fn close(self) -> Result<()> {
+        self.0.close().map(drop)
+    }
+
+    fn next<T: DataType>(&mut self, values: impl Iterator<Item = Option<T::T>>) -> Result<()> {
+        let mut levels = Vec::new();
+        let values = values.inspect(|value| levels.push(i16::from(value.is_some())));
+        let values: Vec<_> = values.flatten().collect();
+        let mut column = self.0.next_column()?.ok_or_else(unexpected)?;
+        column
+            .typed::<T>()
+            .write_batch(&values, Some(&levels), None)?;
+        column.close()
+    }
+
+    fn entries<'e>(&mut self, entries: impl Iterator<Item = &'e StateEntry> + Clone) -> Result<()> {
+        self.bytes(entries.clone().map(|entry| entry.feature_id.as_bytes()))?;
+        self.bytes(entries.clone().map(|entry| entry.event_id.as_bytes()))?;
+        let numbers: [fn(&StateEntry) -> Option<i64>; 7] = [
+            |entry| entry.content,
+            |entry| entry.version,
+            |entry| Some(entry.is_versioned.into()),
+            |entry| Some(entry.position.partition.into()),
+            |entry| Some(entry.position.offset),
+            |entry| entry.position.timestamp.map(Timestamp::as_millis),
+            |entry| Some(entry.sort_key),
+        ];
+        for number in numbers {
+            self.next::<Int64Type>(entries.clone().map(number))?;
+        }
+        self.bytes(entries.map(|entry| &*entry.earlier))
+    }
+
+    /// Writes short values, which share one allocation.
+    fn bytes<'e>(&mut self, values: impl Iterator<Item = &'e [u8]> + Clone) -> Result<()> {
+        let mut all = Bytes::from(Vec::from_iter(values.clone()).concat());
+        self.next::<ByteArrayType>(values.map(|value| Some(all.split_to(value.len()).into())))
+    }
+}
+
+pub(super) struct ColumnReader<'a> {
+    group: Box<dyn RowGroupReader + 'a>,
+    rows: usize,
+    next: usize,
+}
+
+impl ColumnReader<'_> {
+    fn next<T: DataType>(&mut self) -> Result<Column<T::T>> {
+        if self.next >= self.group.num_columns() {
+            return Err(unexpected());
+        }
+        let column = self.group.get_column_reader(self.next)?;
+        self.next += 1;
+        let (mut levels, mut values) = (Vec::new(), Vec::new());
+        let mut column = T::get_column_reader(column).ok_or_else(unexpected)?;
+        column.read_records(self.rows, Some(&mut levels), None, &mut values)?;
+        Ok(Column(levels.into_iter(), values.into_iter()))
+    }
+}
+
+/// For each row whether it has a value, and these values.
+struct Column<T>(std::vec::IntoIter<i16>, std::vec::IntoIter<T>);
+
+impl<T> Column<T> {
+    /// Returns the value of the next row.
+    fn next(&mut self) -> Option<T> {
+        self.0.next().filter(|level| *level > 0)?;
+        self.1.next()
+    }
 }
 
 fn unexpected() -> ParquetError {
-    ParquetError::General("a column has an unexpected type".into())
+    ParquetError::General("it has other columns or values than a part".into())
 }

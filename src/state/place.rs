@@ -1,9 +1,7 @@
 //! Spatial order of the features in a snapshot.
 
 use geoclaim_common::Envelope;
-
-/// Number of bits of each ordinate on the Hilbert curve.
-const BITS: u32 = 30;
+use geoclaim_geometry::hilbert::{self, PLACE_BITS};
 
 /// Largest width or height of the features in each class, in degrees. A wide feature would enlarge
 /// the box of a part with small ones, so each class has its own parts.
@@ -21,20 +19,17 @@ const WORLD: [f64; 4] = [-180.0, -90.0, 180.0, 90.0];
 pub(super) fn sort_key(envelope: &Envelope) -> i64 {
     let Some(bbox) = envelope.bbox else {
         let is_nowhere = envelope.vertex_count == Some(0);
-        return (if is_nowhere { NOWHERE } else { UNMEASURED }) << (2 * BITS);
+        return (if is_nowhere { NOWHERE } else { UNMEASURED }) << PLACE_BITS;
     };
     let [west, south, east, north] = planar(bbox.to_array());
     let size = (east - west).max(north - south);
     let class = CLASSES.iter().take(2).filter(|most| size > **most).count() as i64;
-    let cell = |share: f64| ((share * f64::from(1 << BITS)) as u32).min((1 << BITS) - 1);
-    // Both axes have the same scale, so that parts are squares in degrees.
-    let [x, y] = [west + east, south + north].map(|sum| cell((sum / 2.0 + 180.0) / 360.0));
-    class << (2 * BITS) | hilbert(x, y)
+    class << PLACE_BITS | hilbert::place([west, south, east, north]) as i64
 }
 
 /// Returns the class in a result of [`sort_key`].
 pub(super) fn class_of(key: i64) -> i64 {
-    key >> (2 * BITS)
+    key >> PLACE_BITS
 }
 
 /// Returns the box of a part after a feature was added to it.
@@ -56,28 +51,5 @@ fn planar(bbox @ [west, south, east, north]: [f64; 4]) -> [f64; 4] {
     match west > east {
         true => [WORLD[0], south, WORLD[2], north],
         false => bbox,
-    }
-}
-
-fn hilbert(mut x: u32, mut y: u32) -> i64 {
-    (0..BITS).rev().fold(0, |key, bit| {
-        let (right, up) = (x >> bit & 1, y >> bit & 1);
-        if up == 0 {
-            (x, y) = if right == 1 { (!y, !x) } else { (y, x) };
-        }
-        key << 2 | i64::from((3 * right) ^ up)
-    })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_curve_visits_each_cell_from_a_neighbour() {
-        let mut cells: Vec<(u32, u32)> = (0..256).map(|at| (at / 16, at % 16)).collect();
-        cells.sort_by_key(|(x, y)| hilbert(x << (BITS - 4), y << (BITS - 4)));
-        let distance = |[a, b]: &[(u32, u32); 2]| a.0.abs_diff(b.0) + a.1.abs_diff(b.1);
-        assert!(cells.array_windows().all(|pair| distance(pair) == 1));
     }
 }

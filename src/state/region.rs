@@ -7,16 +7,19 @@ use geoclaim_consumer::areas::{AreaMatch, AreaSet};
 use geoclaim_geometry::Bbox;
 
 use super::{
-    CurrentState, StateProgress, StateReader, Worker,
+    CurrentState, FeatureRow, StateProgress, StateReader, Worker,
     entry::fold,
-    part::{FeatureRow, PartRow as _},
-    scratch::{ENTRY, FEATURE},
+    sorted::{RowCursor, RowSorter, SortedRows},
 };
 
 /// Features whose envelopes meet some areas. Their exact geometry may miss them.
 #[derive(Debug)]
 pub(crate) struct Region {
     pub(crate) reader: StateReader,
+    /// Those of the snapshot.
+    old: SortedRows,
+    /// What the tail changes. An id without a row has left.
+    changed: SortedRows,
     /// The reader fetches parts of the index only when it needs them.
     _pin: Option<FileLock>,
 }
@@ -30,67 +33,51 @@ impl Region {
     ) -> Result<Self, Fault> {
         let (state, _pin) = state.pin().await?;
         let select = move |state, worker: &_| Self::select(state, &areas, worker);
-        let reader = state.read(progress, select).await?;
-        Ok(Self { reader, _pin })
+        let region = state.read(progress, select).await?;
+        Ok(Self { _pin, ..region })
     }
 
-    /// Returns a reader with the table `region`.
-    fn select(state: CurrentState, areas: &AreaSet, worker: &Worker) -> Result<StateReader, Fault> {
-        let reader = StateReader::open(state, |envelope| reaches(envelope, areas), worker)?;
-        let (state, scratch) = (&reader.state, &reader.scratch);
-        scratch.script(&format!("CREATE TABLE region ({ENTRY}, {FEATURE})"))?;
-        let is_near = |[west, south, east, north]: [f64; 4]| {
-            let bbox = Bbox::new(west, south, east, north).ok();
-            bbox.is_none_or(|bbox| areas.reach(&bbox) != AreaMatch::None)
-        };
-        let parts = state.manifest.parts.iter();
-        let near = parts.filter(|part| part.bbox.is_some_and(is_near));
-        worker.begin("features read from the snapshot");
-        for rows in state.snapshots.rows(near.cloned().collect(), worker) {
-            let rows: Vec<FeatureRow> = rows?;
-            for row in rows.into_iter().filter(|row| row.bbox.is_none_or(is_near)) {
-                worker.count()?;
-                // Only a claim check has a cover that is finer than its box.
-                let decoded = || Envelope::decode(row.envelope.as_bytes());
-                if !row.has_claim() || decoded().is_ok_and(|envelope| reaches(&envelope, areas)) {
-                    let entry = state.adopt(row.entry);
-                    scratch.insert("region", FeatureRow { entry, ..row }.into_values())?;
-                }
+    fn select(state: CurrentState, areas: &Arc<AreaSet>, worker: &Worker) -> Result<Self, Fault> {
+        let of_tail = Arc::clone(areas);
+        let keeps = move |envelope: &Envelope| reaches(envelope, &of_tail);
+        let mut reader = StateReader::open(state, keeps, worker)?;
+        let old = near_rows(&reader.state, areas, worker)?;
+        worker.begin("changed features compared");
+        let (mut tail, mut olds) = (reader.tail.from("")?, old.from("")?);
+        let (mut envelopes, mut changed) = (reader.tail.from("")?, RowSorter::default());
+        while let Some((id, records)) = tail.take_feature()? {
+            worker.count()?;
+            let before = match olds.take_entries(&id)?.pop() {
+                Some(before) => Some(before),
+                None if envelopes.find(&id, FeatureRow::has_envelope)?.is_none() => continue,
+                // The feature enters the region, unless the snapshot has a newer state elsewhere.
+                None => reader.in_snapshot(&id, worker)?,
+            };
+            if let Some(entry) = fold(before.as_ref(), records) {
+                let is_last =
+                    |row: &FeatureRow| row.has_envelope() && row.entry.is_same_record(&entry);
+                let row = envelopes
+                    .find(&id, is_last)?
+                    .map(|row| FeatureRow { entry, ..row });
+                changed.push_as(id.as_bytes(), row.as_ref())?;
             }
         }
-        scratch.script("CREATE UNIQUE INDEX region_by_id ON region (id)")?;
-        worker.begin("changed features compared");
-        let find = format!("SELECT {ENTRY} FROM region WHERE id = ?1");
-        let mut cached = None;
-        reader.tail("", None, |id, records| {
-            worker.count()?;
-            let before = match scratch.all(&find, [id])?.pop() {
-                Some(before) => Some(before),
-                None if records.iter().all(|(_, kept)| kept.is_none()) => return Ok(()),
-                // The feature enters the region, unless the snapshot has a newer state elsewhere.
-                None => {
-                    let place = (reader.range_of(id), id);
-                    StateReader::in_snapshot(state, &mut cached, place, worker)?
-                }
-            };
-            match fold(before.as_ref(), records) {
-                Some((entry, Some(kept))) => {
-                    let row = reader.row(entry, kept.number)?;
-                    row.map_or(Ok(()), |row| scratch.insert("region", row.into_values()))
-                }
-                Some((_, None)) => scratch.execute("DELETE FROM region WHERE id = ?1", [id]),
-                None => Ok(()),
-            }
-        })?;
-        Ok(reader)
+        Ok(Self {
+            reader,
+            old,
+            changed: changed.finish()?,
+            _pin: None,
+        })
     }
 
-    /// Returns the next features after an id, in the order of the ids. Returns none at the end.
-    pub(crate) fn after(&self, id: Option<&str>) -> Result<Vec<FeatureRow>, Fault> {
-        // An envelope can have a megabyte.
-        let sql =
-            format!("SELECT {ENTRY}, {FEATURE} FROM region WHERE id > ?1 ORDER BY id LIMIT 32");
-        self.reader.scratch.all(&sql, [id.unwrap_or_default()])
+    /// Returns the features in the order of their ids.
+    pub(crate) fn rows(&self) -> Result<RegionRows, Fault> {
+        let mut rows = RegionRows {
+            old: self.old.from("")?,
+            changed: self.changed.from("")?,
+            next: None,
+        };
+        rows.take().map(|_| rows)
     }
 
     /// Passes each feature to `visit`, in the order of the ids.
@@ -99,16 +86,75 @@ impl Region {
         worker: &Worker,
         mut visit: impl FnMut(FeatureRow) -> Result<(), Fault>,
     ) -> Result<(), Fault> {
-        let sql = format!("SELECT {ENTRY}, {FEATURE} FROM region ORDER BY id");
-        let visit = |row, _: &_| worker.count().and_then(|()| visit(row));
-        self.reader.scratch.each(&sql, [], visit)
+        let mut rows = self.rows()?;
+        while let Some(row) = rows.take()? {
+            worker.count()?;
+            visit(row)?;
+        }
+        Ok(())
+    }
+}
+
+/// Position in the features of a region.
+#[derive(Debug)]
+pub(crate) struct RegionRows {
+    old: RowCursor,
+    changed: RowCursor,
+    next: Option<FeatureRow>,
+}
+
+impl RegionRows {
+    /// Returns the id of the next feature; `None` at the end.
+    pub(crate) fn id(&self) -> Option<&String> {
+        self.next.as_ref().map(|row| &row.entry.feature_id)
     }
 
-    /// Returns whether a feature is in the region.
-    pub(crate) fn has(&self, id: &str) -> Result<bool, Fault> {
-        let count = "SELECT count(*) FROM region WHERE id = ?1";
-        Ok(self.reader.scratch.number(count, [id])? > 0)
+    /// Moves past the next feature, and returns it.
+    pub(crate) fn take(&mut self) -> Result<Option<FeatureRow>, Fault> {
+        let taken = self.next.take();
+        while self.next.is_none() {
+            self.next = match (self.old.key(), self.changed.key()) {
+                (None, None) => break,
+                (Some(old), changed) if changed.is_none_or(|id| old < id) => self.old.take()?,
+                (old, changed) if old == changed => self.old.take().and(self.changed.take())?,
+                _ => self.changed.take()?,
+            };
+        }
+        Ok(taken)
     }
+
+    /// Moves up to a feature, and returns whether the region has it. Ask in the order of the ids.
+    pub(crate) fn has(&mut self, id: &String) -> Result<bool, Fault> {
+        while self.id().is_some_and(|next| next < id) {
+            self.take()?;
+        }
+        Ok(self.id() == Some(id))
+    }
+}
+
+/// Returns the features of the snapshot whose envelopes meet the areas.
+fn near_rows(state: &CurrentState, areas: &AreaSet, worker: &Worker) -> Result<SortedRows, Fault> {
+    let is_near = |[west, south, east, north]: [f64; 4]| {
+        let bbox = Bbox::new(west, south, east, north).ok();
+        bbox.is_none_or(|bbox| areas.reach(&bbox) != AreaMatch::None)
+    };
+    let parts = state.manifest.parts.iter();
+    let near = parts.filter(|part| part.bbox.is_some_and(is_near));
+    worker.begin("features read from the snapshot");
+    let mut sorter = RowSorter::default();
+    for rows in state.snapshots.rows(near.cloned().collect(), worker) {
+        let rows: Vec<FeatureRow> = rows?;
+        for row in rows.into_iter().filter(|row| row.bbox.is_none_or(is_near)) {
+            worker.count()?;
+            // Only a claim check has a cover that is finer than its box.
+            let decoded = || Envelope::decode(&row.envelope);
+            if !row.has_claim() || decoded().is_ok_and(|envelope| reaches(&envelope, areas)) {
+                let entry = state.adopt(row.entry);
+                sorter.push(&FeatureRow { entry, ..row })?;
+            }
+        }
+    }
+    sorter.finish()
 }
 
 /// Returns whether a consumer must look at the body of an envelope.

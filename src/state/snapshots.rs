@@ -12,10 +12,11 @@ use geoclaim_common::{
 use object_store::{Error, ObjectStore as _, ObjectStoreExt as _, PutMode, path::Path};
 
 use super::{
-    Manifest, Worker,
+    FeatureRow, Manifest, Worker,
     manifest::PartFile,
-    part::{self, FeatureRow, PartRow},
+    part::{self, PartRow},
 };
+use crate::topics::blocking;
 
 /// Maximum size of a manifest, in bytes.
 const MANIFEST_BYTES: u64 = 64 << 20;
@@ -132,30 +133,26 @@ impl Snapshots {
     ) -> impl Iterator<Item = Result<Vec<R>, Fault>> + use<'a, R> {
         let snapshots = self.clone();
         let download = move |part: PartFile| {
-            let snapshots = snapshots.clone();
+            let (snapshots, progress) = (snapshots.clone(), worker.progress.clone());
             // In a task, so that the download continues while this thread works.
             worker.runtime.spawn(async move {
                 let key = snapshots.below(&part.key);
                 let file = snapshots.read(&key, part.bytes).await?;
-                match Digest::of(&file).to_string() == part.sha256 {
-                    true => Ok((key, file)),
+                progress.add_bytes(file.len() as u64);
+                blocking(move || match Digest::of(&file).to_string() == part.sha256 {
+                    true => part::decode(file).map_err(|why| damaged(&key, &why)),
                     false => Err(damaged(&key, &"its digest is wrong")),
-                }
+                })
+                .await
             })
         };
         let mut files = stream::iter(parts).map(download).buffered(TRANSFERS);
         let mut next = move || {
-            let file = worker.wait(async {
+            worker.wait(async {
                 let joined = files.next().await.transpose();
-                joined.map_err(|error| Fault::unavailable(error.to_string()))
-            })?;
-            let Some((key, file)) = file.transpose()? else {
-                return Ok(None);
-            };
-            worker.progress.add_bytes(file.len() as u64);
-            part::decode(file)
-                .map(Some)
-                .map_err(|why| damaged(&key, &why))
+                let rows = joined.map_err(|error| Fault::unavailable(error.to_string()))?;
+                rows.transpose()
+            })
         };
         std::iter::from_fn(move || next().transpose())
     }
@@ -168,9 +165,7 @@ impl Snapshots {
         mut visit: impl FnMut(&[u8]) -> Result<(), Fault>,
     ) -> Result<(), Fault> {
         for rows in self.rows::<FeatureRow>(manifest.parts.clone(), worker) {
-            rows?
-                .iter()
-                .try_for_each(|row| visit(row.envelope.as_bytes()))?;
+            rows?.iter().try_for_each(|row| visit(&row.envelope))?;
         }
         Ok(())
     }

@@ -1,6 +1,7 @@
 //! Long work on a state: its thread, its progress and its end.
 
 use std::{
+    collections::VecDeque,
     fmt,
     sync::{
         Arc,
@@ -10,9 +11,12 @@ use std::{
 
 use geoclaim_common::Fault;
 use parking_lot::Mutex;
-use tokio::runtime::Handle;
+use tokio::{runtime::Handle, task::JoinHandle};
 
 use crate::topics::blocking;
+
+/// Maximum number of pieces of work that run beside a worker.
+const PIECES: usize = 4;
 
 /// Progress of a job that reads or writes the state of a topic. Other tasks can read it.
 ///
@@ -129,5 +133,33 @@ impl Worker {
             )),
             false => Ok(()),
         }
+    }
+}
+
+/// Pieces of work that run on other threads. Their results come in the order of the pieces.
+pub(super) struct OrderedWork<'w, T> {
+    worker: &'w Worker,
+    running: VecDeque<JoinHandle<T>>,
+}
+
+impl<'w, T: Send + 'static> OrderedWork<'w, T> {
+    pub(super) fn new(worker: &'w Worker) -> Self {
+        let running = VecDeque::new();
+        Self { worker, running }
+    }
+
+    pub(super) fn push(&mut self, work: impl FnOnce() -> T + Send + 'static) {
+        let piece = self.worker.runtime.spawn_blocking(work);
+        self.running.push_back(piece);
+    }
+
+    /// Waits for the oldest piece, if enough others run or if `is_ending`.
+    pub(super) fn take(&mut self, is_ending: bool) -> Result<Option<T>, Fault> {
+        let is_due = is_ending || self.running.len() >= PIECES;
+        let oldest = self.running.pop_front_if(|_| is_due);
+        let stopped = |error| Fault::unavailable(format!("cannot read the state: {error}"));
+        let result =
+            |piece: JoinHandle<T>| self.worker.wait(async { piece.await.map_err(stopped) });
+        oldest.map(result).transpose()
     }
 }

@@ -1,19 +1,27 @@
 //! Writes the next snapshot: merges the sorted tail into the parts of the last one.
+//!
+//! The envelopes of the tail are sorted only once, by their place. Writing the index then shows which
+//! rows are outdated. It leaves a *verdict* for each place of a feature that has more than one row.
 
-use std::time::Duration;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use geoclaim_common::{Clock as _, Digest, Fault, clock::SystemClock};
 use geoclaim_producer::identity::new_run;
 use tokio::task::JoinSet;
 
 use super::{
-    CurrentState, Manifest, Snapshots, StateEntry, StateReader, Worker,
+    CurrentState, FeatureRow, Manifest, Snapshots, StateEntry, StateReader, Worker,
+    entry::fold,
     manifest::PartFile,
-    part::{self, FeatureRow, PartRow},
+    part::{self, PartRow},
     place::{class_of, enlarged},
-    scratch::{ENTRY, number_at},
     snapshots::TRANSFERS,
+    sorted::{RowCursor, RowSorter, SortedRows},
 };
+use crate::topics::blocking;
 
 /// Time for which the index remembers a deleted feature. Dead letters last 30 days by default.
 const DELETIONS_KEPT: Duration = Duration::from_secs(35 * 86_400);
@@ -39,18 +47,37 @@ pub(super) fn write(
     declares_complete: bool,
     worker: &Worker,
 ) -> Result<Option<Manifest>, Fault> {
-    let reader = StateReader::open(state, |_| true, worker)?;
+    let (mut envelopes, mut tail_bytes) = (RowSorter::default(), 0);
+    let take_envelope = |row: &mut FeatureRow| {
+        if row.has_envelope() {
+            tail_bytes += row.envelope.len() as u64;
+            envelopes.push_as(&place_of(&row.entry), Some(row))?;
+        }
+        (row.envelope, row.bbox) = Default::default();
+        Ok(())
+    };
+    let reader = StateReader::open_with(state, |_| true, take_envelope, worker)?;
+    let envelopes = envelopes.finish()?;
     let state = &reader.state;
     let number = state.list.numbers.last().map_or(1, |last| last + 1);
-    let mut files = PartUploads {
+    let folder = format!("{number}-{}", &new_run()[24..]);
+    let files = |kind| PartUploads {
         snapshots: state.snapshots.clone(),
-        folder: format!("{number}-{}", &new_run()[24..]),
+        prefix: format!("{folder}/{kind}"),
         uploads: JoinSet::new(),
+        written: BTreeMap::new(),
         worker,
     };
-    let index = write_index(&reader, &mut files)?;
-    let (parts, envelope_bytes) = write_envelopes(&reader, &mut files)?;
-    files.wait_for(0)?;
+    let (index, verdicts) = write_index(&reader, files("index"))?;
+    let most_bytes = state.manifest.envelope_bytes.max(tail_bytes) / PARTS;
+    let new = EnvelopeParts {
+        files: files("features"),
+        verdicts: verdicts.from("")?,
+        most_bytes: most_bytes.clamp(PART_BYTES.0, PART_BYTES.1),
+        rows: Vec::new(),
+        bytes: (0, 0),
+    };
+    let (parts, envelope_bytes) = new.write(state, envelopes.from("")?)?;
     let complete = declares_complete || reader.is_complete();
     let is_continued = reader.is_complete()
         && state.has_same_partitions()
@@ -73,105 +100,117 @@ pub(super) fn write(
     Ok(is_first.then_some(manifest))
 }
 
-/// Writes the index. Leaves the features that the tail has changed in the table `changed`.
-fn write_index(reader: &StateReader, files: &mut PartUploads<'_>) -> Result<Vec<PartFile>, Fault> {
+/// Returns the key by which the parts with envelopes are sorted.
+fn place_of(entry: &StateEntry) -> Vec<u8> {
+    [&entry.sort_key.to_be_bytes(), entry.feature_id.as_bytes()].concat()
+}
+
+/// Writes the index. Also returns the verdicts by [`place_of`]: the last change if its row is there, and
+/// otherwise only the key.
+fn write_index(
+    reader: &StateReader,
+    mut files: PartUploads<'_>,
+) -> Result<(Vec<PartFile>, SortedRows), Fault> {
     let (state, worker) = (&reader.state, files.worker);
-    reader.scratch.script(&format!(
-        "CREATE TABLE changed ({ENTRY}, kept, sort_key, PRIMARY KEY (id)) WITHOUT ROWID"
-    ))?;
     let most = (state.manifest.features() + state.tail_records()) / INDEX_PARTS;
     let most = most.clamp(INDEX_ROWS.0, INDEX_ROWS.1);
     let now = SystemClock.now();
-    let (mut parts, mut rows) = (Vec::new(), Vec::new());
-    let mut end_part = |rows: Vec<StateEntry>| {
-        if let Some(first) = rows.first() {
-            let first_id = Some(first.feature_id.clone());
-            let file = files.put("index", parts.len(), rows)?;
-            parts.push(PartFile { first_id, ..file });
-        }
-        Ok::<_, Fault>(())
+    let is_forgotten = |entry: &StateEntry| {
+        let is_old = |time| now.since(time) > DELETIONS_KEPT;
+        entry.content.is_none() && entry.position.timestamp.is_none_or(is_old)
+    };
+    let (mut verdicts, mut rows) = (RowSorter::default(), Vec::new());
+    let mut end_part = |rows: Vec<StateEntry>| match rows.first() {
+        Some(first) => files.put(Some(first.feature_id.clone()), None, rows),
+        None => Ok(()),
     };
     worker.begin("features indexed");
-    reader.entries(0..reader.ranges(), worker, |entry, change| {
+    reader.changes(0..reader.ranges(), worker, |before, records| {
         worker.count()?;
-        if let Some(kept) = change {
-            let mut values = entry.clone().into_values();
-            values.push(kept.map(|kept| kept.number).into());
-            values.push(kept.map(|kept| kept.sort_key).into());
-            reader.scratch.insert("changed", values)?;
+        let mut places = BTreeSet::new();
+        if records.len() + usize::from(before.is_some()) > 1 {
+            let all = before.iter().chain(&records);
+            places.extend(all.filter(|entry| entry.content.is_some()).map(place_of));
         }
-        let is_old = |time| now.since(time) > DELETIONS_KEPT;
-        let is_forgotten = change.is_none()
-            && entry.content.is_none()
-            && entry.position.timestamp.is_none_or(is_old);
-        if !is_forgotten {
-            rows.push(entry);
+        let after = fold(before.as_ref(), records);
+        let last = after.or(before.filter(|entry| !is_forgotten(entry)));
+        for place in places {
+            let is_there = |last: &StateEntry| last.content.is_some() && place_of(last) == place;
+            let row = last.clone().filter(is_there).map(FeatureRow::from);
+            verdicts.push_as(&place, row.as_ref())?;
         }
+        rows.extend(last);
         match rows.len() as u64 >= most {
             true => end_part(std::mem::take(&mut rows)),
             false => Ok(()),
         }
     })?;
-    end_part(rows).map(|()| parts)
-}
-
-/// Writes the envelopes. Returns their parts and their size.
-fn write_envelopes(
-    reader: &StateReader,
-    files: &mut PartUploads<'_>,
-) -> Result<(Vec<PartFile>, u64), Fault> {
-    let (state, worker) = (&reader.state, files.worker);
-    let most = state.manifest.envelope_bytes.max(reader.kept_bytes) / PARTS;
-    let mut new = EnvelopeParts {
-        files,
-        most_bytes: most.clamp(PART_BYTES.0, PART_BYTES.1),
-        parts: Vec::new(),
-        rows: Vec::new(),
-        bytes: (0, 0),
-    };
-    let mut old_parts = state.snapshots.rows(state.manifest.parts.clone(), worker);
-    let mut old = Vec::<FeatureRow>::new().into_iter().peekable();
-    let mut copy_up_to = |key: i64, new: &mut EnvelopeParts<'_, '_>| loop {
-        while let Some(row) = old.next_if(|row| row.sort_key <= key) {
-            let is_changed = "SELECT count(*) FROM changed WHERE id = ?1";
-            if reader.scratch.number(is_changed, [&row.entry.feature_id])? == 0 {
-                let entry = state.adopt(row.entry);
-                new.push(FeatureRow { entry, ..row })?;
-            }
-        }
-        match old.peek().is_none().then(|| old_parts.next()).flatten() {
-            Some(rows) => old = rows?.into_iter().peekable(),
-            None => return Ok::<_, Fault>(()),
-        }
-    };
-    worker.begin("features written to the snapshot");
-    let sql = format!("SELECT {ENTRY}, kept FROM changed WHERE kept NOT NULL ORDER BY sort_key");
-    reader.scratch.each(&sql, [], |entry, more| {
-        let row = reader.row(entry, number_at(more, 0).unwrap_or_default())?;
-        row.map_or(Ok(()), |row| {
-            copy_up_to(row.sort_key, &mut new)?;
-            new.push(row)
-        })
-    })?;
-    copy_up_to(i64::MAX, &mut new)?;
-    new.end_part()?;
-    Ok((new.parts, new.bytes.1))
+    end_part(rows)?;
+    Ok((files.finish()?, verdicts.finish()?))
 }
 
 /// Cuts sorted rows into parts.
-struct EnvelopeParts<'a, 'w> {
-    files: &'a mut PartUploads<'w>,
+struct EnvelopeParts<'w> {
+    files: PartUploads<'w>,
+    verdicts: RowCursor,
     most_bytes: u64,
-    parts: Vec<PartFile>,
     rows: Vec<FeatureRow>,
     /// Size of the envelopes in `rows`, and of all.
     bytes: (u64, u64),
 }
 
-impl EnvelopeParts<'_, '_> {
+impl EnvelopeParts<'_> {
+    /// Writes the envelopes of the last snapshot and of the tail. Returns their parts and their size.
+    fn write(
+        mut self,
+        state: &CurrentState,
+        mut tail: RowCursor,
+    ) -> Result<(Vec<PartFile>, u64), Fault> {
+        let worker = self.files.worker;
+        worker.begin("features written to the snapshot");
+        for rows in state.snapshots.rows(state.manifest.parts.clone(), worker) {
+            let rows: Vec<FeatureRow> = rows?;
+            for row in rows {
+                let place = place_of(&row.entry);
+                while tail.key().is_some_and(|key| *key < *place) {
+                    tail.take()?.map_or(Ok(()), |row| self.offer(row))?;
+                }
+                let entry = state.adopt(row.entry);
+                self.offer(FeatureRow { entry, ..row })?;
+            }
+        }
+        while let Some(row) = tail.take()? {
+            self.offer(row)?;
+        }
+        self.end_part()?;
+        Ok((self.files.finish()?, self.bytes.1))
+    }
+
+    /// Adds a row, unless a verdict is against it.
+    fn offer(&mut self, row: FeatureRow) -> Result<(), Fault> {
+        if self.verdicts.key().is_none() {
+            return self.push(row);
+        }
+        let place = place_of(&row.entry);
+        self.verdicts.skip_to(&place)?;
+        if self.verdicts.key() != Some(&place) {
+            return self.push(row);
+        }
+        let is_of_row = |last: &StateEntry| last.is_same_record(&row.entry);
+        match self
+            .verdicts
+            .row()?
+            .map(|last| last.entry)
+            .filter(is_of_row)
+        {
+            Some(entry) => self.push(FeatureRow { entry, ..row }),
+            None => Ok(()),
+        }
+    }
+
     fn push(&mut self, row: FeatureRow) -> Result<(), Fault> {
-        let class = self.rows.last().map(|last| class_of(last.sort_key));
-        if self.bytes.0 >= self.most_bytes || class != Some(class_of(row.sort_key)) {
+        let class = self.rows.last().map(|last| class_of(last.entry.sort_key));
+        if self.bytes.0 >= self.most_bytes || class != Some(class_of(row.entry.sort_key)) {
             self.end_part()?;
         }
         let bytes = row.envelope.len() as u64;
@@ -183,51 +222,71 @@ impl EnvelopeParts<'_, '_> {
     fn end_part(&mut self) -> Result<(), Fault> {
         let rows = std::mem::take(&mut self.rows);
         self.bytes.0 = 0;
-        if !rows.is_empty() {
-            let enlarge = |part, row: &FeatureRow| enlarged(part, row.sort_key, row.bbox);
-            let bbox = rows.iter().fold(None, enlarge);
-            let file = self.files.put("features", self.parts.len(), rows)?;
-            self.parts.push(PartFile { bbox, ..file });
+        let enlarge = |part, row: &FeatureRow| enlarged(part, row.entry.sort_key, row.bbox);
+        match rows.is_empty() {
+            true => Ok(()),
+            false => self.files.put(None, rows.iter().fold(None, enlarge), rows),
         }
-        Ok(())
     }
 }
 
-/// Uploads parts, several at the same time.
+/// Encodes and uploads the parts of one kind, several at the same time.
 struct PartUploads<'w> {
     snapshots: Snapshots,
-    folder: String,
-    uploads: JoinSet<Result<(), Fault>>,
+    /// Start of their keys.
+    prefix: String,
+    uploads: JoinSet<Result<(usize, PartFile), Fault>>,
+    written: BTreeMap<usize, PartFile>,
     worker: &'w Worker,
 }
 
 impl PartUploads<'_> {
-    fn put(&mut self, kind: &str, at: usize, rows: Vec<impl PartRow>) -> Result<PartFile, Fault> {
-        let key = format!("{}/{kind}-{at:05}.parquet", self.folder);
-        let count = rows.len() as u64;
-        let file = part::encode(rows)
-            .map_err(|error| Fault::unavailable(format!("cannot write {key}: {error}")))?;
-        let part = PartFile {
-            key: key.clone(),
-            rows: count,
-            bytes: file.len() as u64,
-            sha256: Digest::of(&file).to_string(),
-            bbox: None,
-            first_id: None,
-        };
+    fn put(
+        &mut self,
+        first_id: Option<String>,
+        bbox: Option<[f64; 4]>,
+        rows: Vec<impl PartRow>,
+    ) -> Result<(), Fault> {
         self.wait_for(TRANSFERS - 1)?;
-        let upload = self.snapshots.clone().put(key, file);
+        let at = self.written.len() + self.uploads.len();
+        let key = format!("{}-{at:05}.parquet", self.prefix);
+        let encode = move || {
+            let file = part::encode(&rows)
+                .map_err(|error| Fault::unavailable(format!("cannot write {key}: {error}")))?;
+            let part = PartFile {
+                key,
+                rows: rows.len() as u64,
+                bytes: file.len() as u64,
+                sha256: Digest::of(&file).to_string(),
+                bbox,
+                first_id,
+            };
+            Ok((part, file))
+        };
+        let snapshots = self.snapshots.clone();
+        let upload = async move {
+            let (part, file) = blocking(encode).await?;
+            snapshots.put(part.key.clone(), file).await?;
+            Ok((at, part))
+        };
         self.uploads.spawn_on(upload, &self.worker.runtime);
-        Ok(part)
+        Ok(())
+    }
+
+    /// Returns the parts in their order, once all are in the store.
+    fn finish(mut self) -> Result<Vec<PartFile>, Fault> {
+        self.wait_for(0)?;
+        Ok(self.written.into_values().collect())
     }
 
     /// Waits until at most `most` uploads are unfinished.
     fn wait_for(&mut self, most: usize) -> Result<(), Fault> {
         while self.uploads.len() > most {
-            self.worker.wait(async {
-                let ended = self.uploads.join_next().await.unwrap_or(Ok(Ok(())));
-                ended.map_err(|error| Fault::unavailable(error.to_string()))?
-            })?;
+            self.written.extend(self.worker.wait(async {
+                let ended = self.uploads.join_next().await.transpose();
+                let part = ended.map_err(|error| Fault::unavailable(error.to_string()))?;
+                part.transpose()
+            })?);
         }
         Ok(())
     }

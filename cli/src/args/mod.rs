@@ -159,14 +159,13 @@ impl InlineLimitArgs {
 #[derive(Clone, Debug, Args)]
 #[group(skip)]
 pub(crate) struct SpoolArgs {
-    /// Directory for temporary files of bodies that are too large for memory [default: TMPDIR, or
-    /// /var/tmp]
+    /// Directory for temporary files of large bodies and of sorting [default: TMPDIR, or /var/tmp]
     #[arg(long, value_name = "DIR", env = "GEOCLAIM_SPOOL")]
     spool: Option<PathBuf>,
 }
 
 impl SpoolArgs {
-    /// Returns the spool. Checks that a named directory can be written.
+    /// Returns the spool. Checks that a named directory can be written, and lets all sorting use it.
     pub(crate) fn spool(&self) -> Result<Spool, Fault> {
         let Some(directory) = self.spool.clone() else {
             return Ok(Spool::default());
@@ -175,7 +174,9 @@ impl SpoolArgs {
             directory,
             ..Spool::default()
         };
-        spool.check().map(|()| spool)
+        spool.check()?;
+        geoclaim::common::sort::use_directory(spool.directory.clone());
+        Ok(spool)
     }
 }
 

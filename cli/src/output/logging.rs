@@ -6,7 +6,7 @@ use geoclaim::common::{Clock as _, clock::SystemClock, telemetry::trace};
 use serde_json::json;
 use tracing_subscriber::{
     EnvFilter, Layer,
-    filter::{FilterExt as _, filter_fn},
+    filter::{FilterExt as _, LevelFilter, filter_fn},
     fmt,
     layer::SubscriberExt as _,
     registry,
@@ -43,7 +43,8 @@ pub(crate) fn subscribe(args: &LogArgs) -> Result<impl Sized + use<>, Failure> {
     let filter =
         EnvFilter::try_from_env("GEOCLAIM_LOG").unwrap_or_else(|_| EnvFilter::new(args.level()));
     // The spans of traces would only make the lines longer.
-    let filter = filter.and(filter_fn(|about| about.target() != trace::TARGET));
+    let is_no_trace = filter_fn(|about| about.target() != trace::TARGET);
+    let filter = filter.and(is_no_trace.with_max_level_hint(LevelFilter::TRACE));
     let has_colour = std::io::stderr().is_terminal() && std::env::var_os("NO_COLOR").is_none();
     let _ = FORMAT.set(args.log_format);
     let lines = fmt::layer().with_writer(std::io::stderr);
@@ -52,10 +53,12 @@ pub(crate) fn subscribe(args: &LogArgs) -> Result<impl Sized + use<>, Failure> {
         LogFormat::Json => lines.json().boxed(),
     };
     let (traces, export) = traces::layer()?;
-    let subscribed = registry()
-        .with(lines.with_filter(filter))
-        .with(traces)
-        .try_init();
+    let log = registry().with(lines.with_filter(filter));
+    // Even an absent layer would make the registry keep a span for each event.
+    let subscribed = match traces {
+        Some(traces) => log.with(traces).try_init(),
+        None => log.try_init(),
+    };
     if let Err(error) = subscribed {
         super::note(&format!("cannot write a log: {error}"));
     }

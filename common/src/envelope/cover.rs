@@ -78,7 +78,8 @@ pub fn peek_body_bytes(value: &[u8]) -> Option<u64> {
 
 /// Returns the encoded cover of a bbox and the cells within it.
 pub(super) fn encode(bbox: &Bbox, cells: Option<&Cells>) -> String {
-    let mut bytes = vec![VERSION];
+    let mut bytes = Vec::with_capacity(BOX_BYTES);
+    bytes.push(VERSION);
     bytes.extend(bbox.to_array().into_iter().flat_map(f64::to_le_bytes));
     bytes.extend_from_slice(cells.map_or(&[], Cells::as_bytes));
     URL_SAFE_NO_PAD.encode(bytes)

@@ -22,9 +22,27 @@ impl Envelope {
                 value.extend_from_slice(cover::PREFIX);
                 value.extend_from_slice(cover::encode(bbox, self.cells.as_ref()).as_bytes());
                 value.extend_from_slice(b"\",\"bbox\":");
-                value.extend_from_slice(json(&bbox.to_array()).as_bytes());
+                write(&mut value, &bbox.to_array());
             }
             None => value.extend_from_slice(b"{\"cover\":null,\"bbox\":null"),
+        }
+        value.extend_from_slice(b",\"feature_id\":");
+        write(&mut value, &self.feature_id);
+        value.extend_from_slice(b",\"event_id\":");
+        write(&mut value, &self.event_id);
+        if let Some(version) = self.version {
+            value.extend_from_slice(b",\"version\":");
+            write(&mut value, &version);
+        }
+        if let Some(occurred_at) = self.occurred_at {
+            value.extend_from_slice(b",\"occurred_at\":");
+            write(&mut value, &occurred_at.to_rfc3339());
+        }
+        value.extend_from_slice(b",\"crs\":");
+        write(&mut value, &self.crs);
+        if let Some(vertex_count) = self.vertex_count {
+            value.extend_from_slice(b",\"vertex_count\":");
+            write(&mut value, &vertex_count);
         }
         let mut member = |name: &str, raw: &[u8]| {
             value.extend_from_slice(b",\"");
@@ -32,18 +50,6 @@ impl Envelope {
             value.extend_from_slice(b"\":");
             value.extend_from_slice(raw);
         };
-        member("feature_id", json(&self.feature_id).as_bytes());
-        member("event_id", json(&self.event_id).as_bytes());
-        if let Some(version) = self.version {
-            member("version", version.to_string().as_bytes());
-        }
-        if let Some(occurred_at) = self.occurred_at {
-            member("occurred_at", json(&occurred_at.to_rfc3339()).as_bytes());
-        }
-        member("crs", json(&self.crs).as_bytes());
-        if let Some(vertex_count) = self.vertex_count {
-            member("vertex_count", vertex_count.to_string().as_bytes());
-        }
         if self.suspect {
             member("suspect", b"true");
         }
@@ -78,6 +84,11 @@ impl Envelope {
         value.push(b'}');
         value
     }
+}
+
+/// Appends the result of [`json`].
+fn write<T: serde::Serialize>(to: &mut Vec<u8>, value: &T) {
+    let _ = serde_json::to_writer(to, value);
 }
 
 /// Returns the JSON of a string or of finite numbers. Serialising these cannot fail.

@@ -32,7 +32,7 @@ use crate::{
 };
 
 /// Maximum records in flight. [`EnvelopeWriter::send`] waits for room.
-const IN_FLIGHT_RECORDS: usize = 1_000;
+const IN_FLIGHT_RECORDS: usize = 10_000;
 
 /// Maximum number of consecutive new clients without a delivery in between.
 const REBUILDS: u32 = 5;
@@ -102,7 +102,7 @@ impl KafkaWriter {
             topic: topic.to_owned(),
         };
         let producer = client.build()?;
-        let (commands, received) = mpsc::channel(64);
+        let (commands, received) = mpsc::channel(512);
         let rebuilt = Arc::new(AtomicU64::new(0));
         let driver = ProducerTask {
             client,

@@ -96,6 +96,14 @@ pub fn finished(outcome: &'static str, feature_id: &str, event_id: &str) {
     tracing::info!(outcome, feature_id, event_id, "event finished");
 }
 
+/// Logs that a sink lacks its spatial index.
+pub fn index_not_built(fault: &Fault) {
+    let cause = fault.one_line();
+    tracing::warn!(
+        "cannot build the spatial index: {cause}; queries by place are slow until a later start has built it"
+    );
+}
+
 /// Logs that a record is too large for the dead-letter topic. The dead letter is written without
 /// the record's value.
 pub fn dead_letter_shortened(topic: &str, partition: i32, offset: i64) {

@@ -27,6 +27,10 @@ use crate::{
 /// Interval at which notes are written to the sink and new feature ids are read from it.
 const EXCHANGE: Duration = Duration::from_millis(500);
 
+/// Number of events from which the records of a batch are ended beside the next batch. Not for a sink
+/// that commits offsets, whose next batch depends on them.
+const LARGE_BATCH: usize = 5_000;
+
 /// Maximum number of events that are deleted from the ledger in one transaction.
 const FORGOTTEN_AT_ONCE: u32 = 1_000;
 
@@ -172,7 +176,7 @@ async fn gather(
 
 /// Applies a batch, and sets aside the records whose content the sink rejects.
 async fn apply(
-    context: &EngineContext,
+    context: &Arc<EngineContext>,
     batch: Vec<PendingChange>,
     settings: &ConsumeSettings,
 ) -> Result<(), Fault> {
@@ -215,7 +219,7 @@ enum PartResult {
 /// # Errors
 /// Returns the fault that stops the consumer.
 async fn apply_part(
-    context: &EngineContext,
+    context: &Arc<EngineContext>,
     mut part: Vec<PendingChange>,
     settings: &ConsumeSettings,
 ) -> Result<PartResult, Fault> {
@@ -251,10 +255,18 @@ async fn apply_part(
         let fault = match applied {
             // The effects are durable: only now may the offsets advance.
             Ok(effects) => {
-                let ended = changes.iter().zip(sources).zip(effects);
-                ended.for_each(|((change, in_flight), effect)| {
-                    end(context, change, in_flight, &effect)
-                });
+                let is_large = changes.len() >= LARGE_BATCH && context.sink.replica().is_some();
+                let context = Arc::clone(context);
+                let end_all = move || {
+                    for ((change, in_flight), effect) in changes.iter().zip(sources).zip(effects) {
+                        end(&context, change, in_flight, &effect);
+                    }
+                };
+                match is_large {
+                    // The source waits for the tickets, so the run does not end before this thread.
+                    true => drop(tokio::task::spawn_blocking(end_all)),
+                    false => end_all(),
+                }
                 return Ok(PartResult::Ended);
             }
             Err(fault) => fault,

@@ -12,7 +12,7 @@ use super::{
     apply, partition,
     record::{EngineContext, InFlightRecord, PendingChange},
 };
-use crate::{ConsumeSettings, resolve::Resolver, sink::Sink as _};
+use crate::{ConsumeSettings, resolve::Resolver};
 
 /// Maximum time that the tasks and the source get to end after the last record.
 pub(super) const LAST_WORK: Duration = Duration::from_secs(5);
@@ -71,7 +71,7 @@ impl ConsumerTasks {
             bookmarks,
             partial_fetch_bytes: consumer.settings.partial_fetch_bytes,
         });
-        let batch_events = context.sink.max_events().unwrap_or(settings.batch_events);
+        let batch_events = settings.batch_events_of(&*context.sink);
         let settings = ConsumeSettings {
             batch_events,
             ..settings

@@ -13,6 +13,11 @@ use crate::sink::{DEFAULT_LAYER, tables::LayerTables};
 /// Maximum wait for a consumer that writes to the file.
 const BUSY: Duration = Duration::from_secs(10);
 
+/// Last changes that stand for an entry, because a load has stored them.
+const LOADED: &str = "SELECT consumer, event_id, feature_id, 'applied', strftime('%Y-%m-%dT%H:%M:%fZ', loaded_at, 'unixepoch')
+  FROM geoclaim_features AS last JOIN geoclaim_copies AS copy USING (dataset) WHERE loaded_at NOT NULL AND NOT EXISTS (
+    SELECT 1 FROM geoclaim_ledger WHERE (consumer, event_id, feature_id) = (copy.consumer, last.event_id, last.feature_id))";
+
 /// Read-only access to the ledger of a GeoPackage.
 #[derive(Clone, Debug)]
 pub struct GeoPackageLedger {
@@ -59,8 +64,14 @@ impl GeoPackageLedger {
         let Self { connection, tables } = self.clone();
         let read = move || {
             let connection = connection.lock();
+            let changes = tables.name_of("geoclaim_features");
+            let has_loaded = connection.column_exists(None, &*changes, "loaded_at");
+            let loaded = match has_loaded {
+                Ok(true) => format!("UNION ALL SELECT * FROM ({LOADED}) WHERE {condition}"),
+                _ => String::new(),
+            };
             let mut rows = connection.prepare_cached(&tables.sql(&format!(
-                "SELECT consumer, event_id, feature_id, outcome, recorded_at FROM geoclaim_ledger WHERE {condition}"
+                "SELECT consumer, event_id, feature_id, outcome, recorded_at FROM geoclaim_ledger WHERE {condition} {loaded}"
             )))?;
             rows.query_map(parameter, entry)?.collect()
         };
@@ -173,9 +184,11 @@ impl LedgerReader for GeoPackageLedger {
 
     async fn find(&self, sought: &LedgerKey) -> Result<Vec<LedgerEntry>, Fault> {
         let (condition, id) = match sought {
-            LedgerKey::Event(id) => ("event_id = ?1 ORDER BY recorded_at", id),
-            LedgerKey::Feature(id) => ("feature_id = ?1 ORDER BY recorded_at", id),
+            LedgerKey::Event(id) => ("event_id = ?1", id),
+            LedgerKey::Feature(id) => ("feature_id = ?1", id),
         };
-        self.read(condition, (id.clone(),)).await
+        let mut entries = self.read(condition, (id.clone(),)).await?;
+        entries.sort_by_key(|entry| entry.recorded_at);
+        Ok(entries)
     }
 }

@@ -7,7 +7,10 @@
 //! A database can refuse such a change, for example because a view uses the column. Values without
 //! a column that fits are then only in the JSON.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    borrow::Cow,
+    collections::{BTreeMap, BTreeSet},
+};
 
 use serde_json::value::RawValue;
 
@@ -57,14 +60,17 @@ impl AttributeType {
 
 /// Value of a property.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Attribute {
+pub(super) struct Attribute<'a> {
     kind: AttributeType,
     /// The characters of a string, or the JSON text of any other value.
-    pub(super) text: String,
+    pub(super) text: Cow<'a, str>,
 }
 
-impl Attribute {
-    fn of(value: &RawValue) -> Option<Self> {
+/// Properties of a feature by name.
+pub(super) type Attributes<'a> = BTreeMap<Cow<'a, str>, Attribute<'a>>;
+
+impl<'a> Attribute<'a> {
+    fn of(value: &'a RawValue) -> Option<Self> {
         let json = value.get();
         let kind = match json.as_bytes().first()? {
             b'n' => return None,
@@ -72,9 +78,10 @@ impl Attribute {
             b'-' | b'0'..=b'9' => number_type(json),
             _ => AttributeType::Text,
         };
-        let text = match serde_json::from_str::<String>(json) {
-            Ok(text) => text,
-            Err(_) => json.to_owned(),
+        let text = match json.strip_prefix('"').and_then(|it| it.strip_suffix('"')) {
+            Some(text) if !text.contains('\\') => text.into(),
+            Some(_) => serde_json::from_str(json).map_or(json.into(), Cow::Owned),
+            None => json.into(),
         };
         // PostgreSQL cannot store this character.
         (!text.contains('\0')).then_some(Self { kind, text })
@@ -103,14 +110,21 @@ fn number_type(json: &str) -> AttributeType {
 }
 
 /// Returns the properties of a feature by name, without those that are null.
-pub(super) fn attributes(properties: Option<&str>) -> BTreeMap<String, Attribute> {
-    let members: Option<BTreeMap<String, &RawValue>> =
+pub(super) fn attributes(properties: Option<&str>) -> Attributes<'_> {
+    /// Most names have no escapes, and need no copy.
+    #[derive(serde::Deserialize, PartialEq, Eq, PartialOrd, Ord)]
+    struct Name<'a>(#[serde(borrow)] Cow<'a, str>);
+
+    let members: Option<BTreeMap<Name<'_>, &RawValue>> =
         properties.and_then(|text| serde_json::from_str(text).ok());
-    let members = members.unwrap_or_default().into_iter();
-    members
-        .filter(|(name, _)| name.len() <= MAX_PROPERTY_BYTES && !name.contains('\0'))
-        .filter_map(|(name, value)| Some((name, Attribute::of(value)?)))
-        .collect()
+    let mut attributes = Attributes::new();
+    for (Name(name), value) in members.unwrap_or_default() {
+        let is_usable = name.len() <= MAX_PROPERTY_BYTES && !name.contains('\0');
+        if let Some(attribute) = Attribute::of(value).filter(|_| is_usable) {
+            attributes.insert(name, attribute);
+        }
+    }
+    attributes
 }
 
 /// Column of a property.
@@ -175,19 +189,15 @@ impl AttributeColumns {
 
     /// Returns the changes after which the columns can hold these properties. Above `most` columns,
     /// further properties get none.
-    pub(super) fn changes(
-        &self,
-        attributes: &BTreeMap<String, Attribute>,
-        most: usize,
-    ) -> Vec<ColumnChange> {
+    pub(super) fn changes(&self, attributes: &Attributes<'_>, most: usize) -> Vec<ColumnChange> {
         let mut changes = Vec::new();
         let mut count = self.by_property.len();
         let mut new_names = BTreeSet::new();
         for (property, attribute) in attributes {
-            if self.refused.contains(property) {
+            if self.refused.contains(&**property) {
                 continue;
             }
-            let column = match self.by_property.get(property) {
+            let column = match self.by_property.get(&**property) {
                 Some(column) if attribute.fits(column.kind) => continue,
                 Some(column) => AttributeColumn {
                     name: column.name.clone(),
@@ -205,16 +215,16 @@ impl AttributeColumns {
                 }
             };
             changes.push(ColumnChange {
-                property: property.clone(),
+                property: property.to_string(),
                 column,
-                before: self.by_property.get(property).map(|column| column.kind),
+                before: self.by_property.get(&**property).map(|column| column.kind),
             });
         }
         changes
     }
 
     /// Returns whether one of these properties has no column, and would get one.
-    pub(super) fn would_add(&self, attributes: &BTreeMap<String, Attribute>, most: usize) -> bool {
+    pub(super) fn would_add(&self, attributes: &Attributes<'_>, most: usize) -> bool {
         let changes = self.changes(attributes, most);
         changes.iter().any(|change| change.before.is_none())
     }

@@ -63,7 +63,15 @@ pub trait Replica: Send + Sync {
     /// Applies changes of distinct features in one transaction, whatever the ledger and the last
     /// changes say. A row without a [difference](Self::differences) is not written; its effect is
     /// [`Effect::Duplicate`], or [`Effect::NotStored`] if the sink neither has nor needs a row.
+    ///
+    /// An empty replica may drop its spatial index for that, until [`build_indexes`](Self::build_indexes).
     async fn overrule(&self, batch: Arc<Vec<Change>>) -> Result<Vec<Effect>, Fault>;
+
+    /// Builds the indexes that a load has done without. Opening a sink does that, too, unless a load is
+    /// running. Default: does nothing.
+    async fn build_indexes(&self) -> Result<(), Fault> {
+        Ok(())
+    }
 }
 
 /// What a sink knows about its copy of a dataset.

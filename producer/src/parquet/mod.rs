@@ -4,13 +4,16 @@
 //! GEOMETRY. All other columns become properties. A column `id` is also the id of the feature.
 //!
 //! If only a box is wanted, row groups outside of it are not read, and features outside of it are
-//! left out.
+//! left out. Several row groups are converted at the same time, and their features keep their order.
 
 mod geometry_column;
+mod group;
+mod group_bytes;
 mod remote;
 mod values;
 
 use std::{
+    collections::VecDeque,
     io::{self, Read},
     sync::Arc,
 };
@@ -18,39 +21,30 @@ use std::{
 use geoclaim_geometry::Bbox;
 use parquet::{
     errors::{ParquetError, Result},
-    file::{
-        metadata::{ParquetMetaData, ParquetMetaDataReader},
-        reader::{ChunkReader, FileReader as _},
-        serialized_reader::{ReadOptionsBuilder, SerializedFileReader},
-    },
-    record::{Field, Row, reader::RowIter},
-    schema::types::Type,
+    file::{metadata::ParquetMetaDataReader, reader::ChunkReader},
+    schema::types::{SchemaDescriptor, Type},
 };
-use serde_json::{Map, Value, json};
 
-use crate::wkb;
 use geometry_column::GeometryColumn;
+use group::{FileContext, GroupLines};
+use group_bytes::SharedFile;
 pub use remote::{RemoteFile, RemoteReader, remote_files};
-use values::{is_readable, to_json, type_of};
+use values::is_readable;
 
 /// First bytes of a Parquet file.
 pub const START: &[u8] = b"PAR1";
 
-/// Size of the rows that are decoded at once, in bytes.
-const DECODED_BYTES: usize = 4 << 20;
-
-/// Maximum number of rows that are decoded at once.
-const MAX_ROWS: usize = 1_024;
+/// Number of row groups that are converted at the same time. Each needs up to about 30 MiB.
+const GROUPS: usize = 3;
 
 /// Features of a file, as lines of GeoJSON.
 pub struct ParquetFeatures {
-    rows: RowIter<'static>,
-    schema: Type,
-    column: Arc<GeometryColumn>,
-    within: Option<Bbox>,
-    /// The present line, and how much of it has been read.
-    line: Vec<u8>,
-    done: usize,
+    context: Arc<FileContext>,
+    /// Numbers of the row groups that have not begun.
+    waiting: std::vec::IntoIter<usize>,
+    running: VecDeque<GroupLines>,
+    /// The present lines.
+    text: io::Cursor<Vec<u8>>,
     has_features: bool,
 }
 
@@ -61,130 +55,73 @@ impl ParquetFeatures {
     /// Returns an error if the file is damaged or has no geometry.
     pub fn open<F: ChunkReader + 'static>(file: F, within: Option<Bbox>) -> Result<Self> {
         let metadata = ParquetMetaDataReader::new().parse_and_finish(&file)?;
-        let column = Arc::new(GeometryColumn::find(&metadata)?);
+        let column = GeometryColumn::find(&metadata)?;
         if within.is_some() && !column.crs_member().is_empty() {
             return Err(ParquetError::General(
                 "the coordinates are not in WGS 84, so a box cannot select features; leave it out"
                     .into(),
             ));
         }
-        let of_group = Arc::clone(&column);
-        let options = ReadOptionsBuilder::new().with_predicate(Box::new(move |group, _| {
-            match (&within, of_group.bounds(group)) {
-                (Some(within), Some(bounds)) => within.intersects(&bounds),
-                _ => true,
-            }
-        }));
-        let file = SerializedFileReader::new_with_options(file, options.build())?;
-        let root = file.metadata().file_metadata().schema();
+        let is_near = |group: &usize| match (&within, column.bounds(metadata.row_group(*group))) {
+            (Some(within), Some(bounds)) => within.intersects(&bounds),
+            _ => true,
+        };
+        let waiting = Vec::from_iter((0..metadata.num_row_groups()).filter(is_near));
+        let root = metadata.file_metadata().schema();
         let fields = root.get_fields().iter();
         let fields = fields.filter(|field| Some(field.name()) != column.covering_root());
         let fields = fields.filter(|field| is_readable(field));
         let schema = Type::group_type_builder(root.name())
             .with_fields(fields.cloned().collect())
             .build()?;
-        let rows = rows_at_once(file.metadata());
-        let rows = RowIter::from_file_into(Box::new(file))
-            .with_batch_size(rows)
-            .project(Some(schema.clone()))?;
-        Ok(Self {
-            rows,
-            schema,
+        let context = FileContext {
+            file: Arc::new(SharedFile::new(file)),
+            schema: Arc::new(SchemaDescriptor::new(Arc::new(schema))),
+            metadata,
             column,
             within,
-            line: Vec::new(),
-            done: 0,
+        };
+        Ok(Self {
+            context: Arc::new(context),
+            waiting: waiting.into_iter(),
+            running: VecDeque::new(),
+            text: io::Cursor::default(),
             has_features: false,
         })
     }
 
-    /// Converts the next feature. Returns `false` at the end of the file.
-    fn advance(&mut self) -> io::Result<bool> {
-        self.done = 0;
-        for row in self.rows.by_ref() {
-            let row = row.map_err(io::Error::other)?;
-            let feature = convert(row, &self.schema, &self.column, &self.within);
-            if let Some(feature) = feature {
-                self.line = feature.into_bytes();
-                self.has_features = true;
-                return Ok(true);
+    /// Returns the next bytes of the lines; none at the end of the file.
+    fn next_text(&mut self) -> io::Result<Vec<u8>> {
+        loop {
+            for group in self.waiting.by_ref().take(GROUPS - self.running.len()) {
+                let lines = GroupLines::start(Arc::clone(&self.context), group)?;
+                self.running.push_back(lines);
+            }
+            let Some(group) = self.running.front_mut() else {
+                break;
+            };
+            match group.next()? {
+                Some(text) => {
+                    self.has_features = true;
+                    return Ok(text);
+                }
+                None => drop(self.running.pop_front()),
             }
         }
         // The publisher rejects an empty input. If no feature matches, return an empty collection.
-        let is_empty = !std::mem::replace(&mut self.has_features, true);
-        self.line = match is_empty {
-            true => br#"{"type":"FeatureCollection","features":[]}"#.to_vec(),
-            false => Vec::new(),
-        };
-        Ok(is_empty)
+        Ok(match std::mem::replace(&mut self.has_features, true) {
+            true => Vec::new(),
+            false => br#"{"type":"FeatureCollection","features":[]}"#.to_vec(),
+        })
     }
-}
-
-/// Returns how many rows to decode at once. They are all in memory.
-fn rows_at_once(metadata: &ParquetMetaData) -> usize {
-    let groups = metadata.row_groups().iter();
-    let bytes = groups.map(|group| group.total_byte_size() / group.num_rows().max(1));
-    let bytes = usize::try_from(bytes.max().unwrap_or(0)).unwrap_or(0);
-    (DECODED_BYTES / bytes.max(1)).clamp(1, MAX_ROWS)
-}
-
-/// Converts a row to a line with a feature. Returns `None` if it is outside of the box.
-///
-/// If the geometry cannot be converted, the function writes the error text as the geometry's type.
-/// The publisher then rejects only this feature.
-fn convert(
-    row: Row,
-    schema: &Type,
-    column: &GeometryColumn,
-    within: &Option<Bbox>,
-) -> Option<String> {
-    let mut geometry = "null".to_owned();
-    let mut bounds = None;
-    let mut properties = Map::new();
-    for (name, field) in row.into_columns() {
-        if name != column.name() {
-            let value = to_json(&field, type_of(Some(schema), &name));
-            properties.insert(name, value);
-            continue;
-        }
-        let converted = match &field {
-            Field::Null => continue,
-            Field::Bytes(bytes) => wkb::to_geojson(bytes.data()),
-            _ => Err("its encoding is not WKB".to_owned()),
-        };
-        (geometry, bounds) = match converted {
-            Ok(converted) => (converted.geojson, converted.bounds),
-            Err(problem) => {
-                let kind = format!("unreadable: {problem}");
-                (json!({ "type": kind }).to_string(), Some(Bbox::WORLD))
-            }
-        };
-    }
-    if let Some(within) = within
-        && !bounds.is_some_and(|bounds| within.intersects(&bounds))
-    {
-        return None;
-    }
-    let id = properties.get("id");
-    let id = id.filter(|id| matches!(id, Value::String(_) | Value::Number(_)));
-    let id = id.map_or_else(String::new, |id| format!(r#","id":{id}"#));
-    let crs = column.crs_member();
-    let properties = Value::Object(properties);
-    Some(format!(
-        "{{\"type\":\"Feature\"{id}{crs},\"geometry\":{geometry},\"properties\":{properties}}}\n"
-    ))
 }
 
 impl Read for ParquetFeatures {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        if self.done == self.line.len() && !self.advance()? {
-            return Ok(0);
+        if self.text.position() == self.text.get_ref().len() as u64 {
+            self.text = io::Cursor::new(self.next_text()?);
         }
-        let rest = &self.line[self.done..];
-        let count = rest.len().min(buffer.len());
-        buffer[..count].copy_from_slice(&rest[..count]);
-        self.done += count;
-        Ok(count)
+        self.text.read(buffer)
     }
 }
 

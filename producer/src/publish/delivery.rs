@@ -3,24 +3,23 @@
 use std::{collections::HashSet, future::Future, pin::pin, sync::Arc, time::Duration};
 
 use ::metrics::{counter, histogram};
-use futures_util::{Stream, StreamExt, stream};
+use futures_util::{
+    FutureExt as _, Stream, StreamExt, future::BoxFuture, stream::FuturesUnordered,
+};
 use geoclaim_common::{
     Body, Fault, FaultKind, Setting,
     clock::Stopwatch,
     limits,
     telemetry::{metrics, trace},
 };
-use tokio::{
-    sync::mpsc,
-    task::{JoinError, JoinSet},
-};
+use tokio::{sync::mpsc, task::JoinSet};
 
 use super::{
     DRAIN, GateDecision, Publisher,
     input::InputItem,
     prepare::record_of,
     report::{ProblemKind, add},
-    store::{PreparedEvent, UnpublishedEvent},
+    store::{Prepared, PreparedEvent, UnpublishedEvent},
 };
 use crate::{
     history::RunHistory,
@@ -41,7 +40,7 @@ pub(super) struct PublishRun<'a> {
     skipped: u64,
     /// Features with an event that was not published. Their later events are not sent.
     held_back: HashSet<String>,
-    deliveries: JoinSet<DeliveryOutcome>,
+    deliveries: FuturesUnordered<BoxFuture<'static, Option<DeliveryOutcome>>>,
     /// Time since the last acknowledgement of a record.
     unacknowledged: Stopwatch,
     stopped: Option<Fault>,
@@ -60,15 +59,15 @@ pub(super) struct DeliveryOutcome {
 
 /// Prepares the input concurrently, and returns the events in its order. This is not a method,
 /// because the compiler then cannot prove that a run is `Send`.
-fn prepared(
-    publisher: &Publisher,
-    putter: &Arc<Putter>,
-    mut fed: mpsc::Receiver<InputItem>,
+fn prepared<'a>(
+    publisher: &'a Publisher,
+    putter: &'a Arc<Putter>,
+    fed: mpsc::Receiver<InputItem>,
     shutdown: impl Future<Output = ()>,
-) -> impl Stream<Item = Result<PreparedEvent, UnpublishedEvent>> {
-    stream::poll_fn(move |context| fed.poll_recv(context))
-        .take_until(shutdown)
-        .map(move |fed| publisher.prepare(fed, putter))
+) -> impl Stream<Item = Prepared> {
+    Arc::new(publisher.clone())
+        .measured(fed, shutdown)
+        .map(move |item| publisher.complete(item, putter))
         .buffered(publisher.settings.concurrency)
 }
 
@@ -79,7 +78,7 @@ impl<'a> PublishRun<'a> {
             publisher.settings.put(),
         ));
         let held_back = HashSet::new();
-        let deliveries = JoinSet::new();
+        let deliveries = FuturesUnordered::new();
         let unacknowledged = Stopwatch::start();
         Self {
             publisher,
@@ -106,17 +105,17 @@ impl<'a> PublishRun<'a> {
         while self.stopped.is_none() {
             tokio::select! {
                 biased;
-                Some(delivered) = self.deliveries.join_next(), if !self.deliveries.is_empty() => self.delivered(delivered),
+                Some(delivered) = self.deliveries.next(), if !self.deliveries.is_empty() => self.delivered(delivered),
                 next = ready.next() => match next {
                     Some(Ok(event)) => self.send(event).await,
-                    Some(Err(unready)) => self.fail(unready),
+                    Some(Err(unready)) => self.fail(*unready),
                     None => break,
                 },
             }
         }
         let is_stopped = self.stopped.is_some();
         let settle = async {
-            while let Some(delivered) = self.deliveries.join_next().await {
+            while let Some(delivered) = self.deliveries.next().await {
                 self.delivered(delivered);
             }
         };
@@ -133,7 +132,7 @@ impl<'a> PublishRun<'a> {
 
     /// Sends the record of an event. First checks its body again if the last check expires before
     /// the delivery can end.
-    async fn send(&mut self, event: PreparedEvent) {
+    async fn send(&mut self, event: Box<PreparedEvent>) {
         let PreparedEvent {
             source,
             place,
@@ -141,7 +140,7 @@ impl<'a> PublishRun<'a> {
             mut stored,
             share,
             span,
-        } = event;
+        } = *event;
         let publisher = self.publisher;
         if self.held_back.contains(&envelope.feature_id) {
             let problem =
@@ -175,8 +174,8 @@ impl<'a> PublishRun<'a> {
         if !decision.is_sent {
             return self.skipped += 1;
         }
-        if let Some((body, seen)) = &mut stored
-            && let Err(fault) = self.see_again(body, seen).await
+        if let Some((body, seen)) = stored.as_deref_mut()
+            && let Err(fault) = Box::pin(self.see_again(body, seen)).await
         {
             let unready = publisher
                 .not_stored(&source, place, envelope.feature_id, fault, &self.putter)
@@ -196,12 +195,12 @@ impl<'a> PublishRun<'a> {
         let putter = Arc::clone(&self.putter);
         let feature_id = envelope.feature_id;
         let sent = Stopwatch::start();
-        self.deliveries.spawn(async move {
-            let is_stored = stored.is_some();
+        let is_stored = stored.is_some();
+        let delivery = async move {
             let outcome = match pending.acknowledged().await {
                 Ok(()) => {
                     histogram!(metrics::DELIVERY_DURATION).record(sent.elapsed());
-                    Ok(look_again(&putter, stored).await)
+                    Ok(look_again(&putter, stored.as_deref()).await)
                 }
                 Err(fault) => {
                     trace::fail(&sending, &fault.detail);
@@ -216,11 +215,19 @@ impl<'a> PublishRun<'a> {
                 is_stored,
                 outcome,
             }
+        };
+        self.deliveries.push(if is_stored {
+            // A task goes on while the run waits for the writer or the store.
+            let mut task = JoinSet::new();
+            task.spawn(delivery);
+            Box::pin(async move { task.join_next().await?.ok() })
+        } else {
+            Box::pin(delivery.map(Some))
         });
     }
 
     /// Checks a body again until the check is valid for the whole delivery.
-    async fn see_again(&self, body: &Body, seen: &mut PutReceipt) -> Result<(), Fault> {
+    async fn see_again(&mut self, body: &Body, seen: &mut PutReceipt) -> Result<(), Fault> {
         let delivery = self.publisher.settings.delivery();
         for _ in 0..MAX_CHECKS {
             if seen.lasts(delivery) {
@@ -236,8 +243,8 @@ impl<'a> PublishRun<'a> {
         }
     }
 
-    fn delivered(&mut self, delivered: Result<DeliveryOutcome, JoinError>) {
-        let Ok(DeliveryOutcome {
+    fn delivered(&mut self, delivered: Option<DeliveryOutcome>) {
+        let Some(DeliveryOutcome {
             source,
             place,
             feature_id,
@@ -316,9 +323,11 @@ impl<'a> PublishRun<'a> {
 
 /// Stores the body again if the acknowledgement came after the publish deadline. A sweep may have
 /// deleted the body before it could see the record.
-async fn look_again(putter: &Putter, stored: Option<(Body, PutReceipt)>) -> Result<(), Fault> {
+async fn look_again(putter: &Putter, stored: Option<&(Body, PutReceipt)>) -> Result<(), Fault> {
     match stored {
-        Some((body, seen)) if !seen.lasts(Duration::ZERO) => putter.put(&body).await.map(drop),
+        Some((body, seen)) if !seen.lasts(Duration::ZERO) => {
+            Box::pin(putter.put(body)).await.map(drop)
+        }
         _ => Ok(()),
     }
 }

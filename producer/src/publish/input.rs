@@ -140,7 +140,7 @@ pub(super) fn read_all(
     options: ReadOptions,
     budget: Budget,
 ) -> mpsc::Receiver<InputItem> {
-    let (sender, receiver) = mpsc::channel(256);
+    let (sender, receiver) = mpsc::channel(4 * super::measure::BATCH);
     let spool = options.spool.clone();
     let spool_budget = Budget::new(spool.max_bytes);
     let runtime = Handle::current();
@@ -165,7 +165,13 @@ pub(super) fn read_all(
                         } else {
                             &budget
                         };
-                        let share = runtime.block_on(budget.take(length));
+                        let share = runtime.block_on(async {
+                            // Otherwise each acknowledgement would wake this thread.
+                            if budget.free_bytes() < length {
+                                drop(budget.take(budget.all_bytes() / 16).await);
+                            }
+                            budget.take(length).await
+                        });
                         Ok((raw, share))
                     }
                     Err(problem) => Err(problem),

@@ -15,6 +15,7 @@ mod delivery;
 pub mod from_topic;
 mod gate;
 mod input;
+mod measure;
 mod missing_ids;
 mod prepare;
 mod report;

@@ -42,6 +42,10 @@ impl PreparedRecord {
 /// Placeholder for the event id. It has the same length, so the size of the record is right.
 const PENDING_ID: &str = "00000000000000000000000000000000";
 
+/// More than the bytes of any inline record besides its body, even if each letter of the id is escaped.
+/// Most bodies are so small that their record need not be encoded to know that it fits.
+const INLINE_OVERHEAD_BYTES: usize = 32 * limits::FEATURE_ID_BYTES + 2 * limits::COVER_BYTES;
+
 /// Prepares the record of a body. The body is inline if the whole record, as the broker counts it,
 /// is within the inline limit.
 ///
@@ -126,7 +130,10 @@ pub fn prepare_measured(
             member: InlineMember::of(extent.kind),
             bytes,
         });
-        if record_of(&envelope, settings.form).bytes() <= settings.inline_limit_bytes {
+        let fits = |bytes| bytes <= settings.inline_limit_bytes;
+        if fits(raw.bytes.len() + INLINE_OVERHEAD_BYTES)
+            || fits(record_of(&envelope, settings.form).bytes())
+        {
             return Ok(PreparedRecord {
                 envelope,
                 body: None,

@@ -1,8 +1,12 @@
 //! Prepares one event: measures its body and, if the body is not inline, stores it.
 
-use std::sync::Arc;
+use std::{
+    future::{Ready, ready},
+    sync::Arc,
+};
 
 use ::metrics::{counter, histogram};
+use futures_util::future::{BoxFuture, Either};
 use geoclaim_common::{
     Body, Envelope, Fault, FaultKind,
     budget::Reservation,
@@ -12,7 +16,8 @@ use geoclaim_common::{
 use tracing::{Instrument as _, Span};
 
 use super::{
-    PreparedRecord, Problem, ProblemKind, Publisher, input::InputItem, prepare::prepare,
+    Problem, ProblemKind, Publisher,
+    measure::{MeasuredItem, off_thread},
     report::add,
 };
 use crate::{
@@ -20,16 +25,13 @@ use crate::{
     read::{ReadProblem, SourceLocation},
 };
 
-/// Maximum size of a body that is measured on an async thread. A larger one would block the thread.
-const SMALL_BODY_BYTES: usize = 64 << 10;
-
 /// Event that is ready to send. Its body is inline or in the store.
 pub(super) struct PreparedEvent {
     pub(super) source: Arc<str>,
     pub(super) place: SourceLocation,
     pub(super) envelope: Envelope,
     /// Stored body, kept until the record is acknowledged. `None` for an inline body.
-    pub(super) stored: Option<(Body, PutReceipt)>,
+    pub(super) stored: Option<Box<(Body, PutReceipt)>>,
     pub(super) share: Reservation,
     pub(super) span: Span,
 }
@@ -42,72 +44,60 @@ pub(super) struct UnpublishedEvent {
     pub(super) stop: Option<Fault>,
 }
 
+pub(super) type Prepared = Result<Box<PreparedEvent>, Box<UnpublishedEvent>>;
+
 impl Publisher {
     /// Measures a body and, if it is not inline, stores it.
+    #[cfg(feature = "kafka")]
     pub(super) async fn prepare(
         &self,
-        item: InputItem,
+        item: super::input::InputItem,
         putter: &Putter,
     ) -> Result<PreparedEvent, UnpublishedEvent> {
-        let span = trace::publish(&item.source);
-        let prepared = self.measure_and_store(item, putter, &span).await;
-        if let Err(unready) = &prepared {
-            trace::fail(&span, &unready.problem.problem);
-        }
-        prepared
+        let prepared = self.complete(self.begin(item), putter).await;
+        prepared.map(|event| *event).map_err(|event| *event)
     }
 
-    async fn measure_and_store(
-        &self,
-        InputItem { source, item }: InputItem,
-        putter: &Putter,
-        span: &Span,
-    ) -> Result<PreparedEvent, UnpublishedEvent> {
+    /// Measures a large body and, if a body is not inline, stores it. A small inline body is ready at
+    /// once, because the future of the other steps has several KiB.
+    pub(super) fn complete<'a>(
+        &'a self,
+        item: MeasuredItem,
+        putter: &'a Putter,
+    ) -> Either<Ready<Prepared>, BoxFuture<'a, Prepared>> {
+        let (MeasuredItem::Done(_, bytes) | MeasuredItem::Due(_, bytes)) = item;
         add(&self.counters.read, 1);
-        let (raw, share) = item.map_err(|problem| self.unpublishable(&source, problem, false))?;
-        add(&self.counters.bytes_read, raw.bytes.len() as u64);
-        let place = raw.place;
-        let bytes = raw.bytes.len();
-        let settings = self.settings.clone();
-        let occurred_at = self.clock.now();
-        let missing_ids = Arc::clone(&self.missing_ids);
-        let prepare = move || {
-            prepare(&raw, occurred_at, &settings)
-                .map_err(|problem| (problem, missing_ids.add_if_without_id(&raw, &settings)))
-        };
-        let measuring = trace::step(span, "measure");
-        let prepared = self.off_thread(prepare, bytes).instrument(measuring).await;
-        let PreparedRecord {
-            envelope,
-            body,
-            has_open_ring,
-        } = prepared
-            .map_err(|(problem, has_no_id)| self.unpublishable(&source, problem, has_no_id))?;
-        add(&self.counters.open_rings, u64::from(has_open_ring));
-        let is_closed = self.gate.as_ref().is_some_and(|gate| gate.is_closed());
-        let stored = match body.filter(|_| !is_closed) {
-            Some(body) => match self
-                .put(putter, &body)
-                .instrument(trace::step(span, "store body"))
-                .await
-            {
-                Ok(seen) => Some((body, seen)),
-                Err(fault) => {
-                    return Err(self
-                        .not_stored(&source, place, envelope.feature_id, fault, putter)
-                        .await);
+        add(&self.counters.bytes_read, bytes as u64);
+        match item {
+            MeasuredItem::Done(Ok((event, None)), _) => Either::Left(ready(Ok(event))),
+            MeasuredItem::Done(Err(event), _) => Either::Left(ready(Err(event))),
+            MeasuredItem::Done(Ok((event, Some(body))), _) => {
+                Either::Right(Box::pin(self.store(event, *body, putter)))
+            }
+            MeasuredItem::Due(due, _) => Either::Right(Box::pin(async move {
+                let (publisher, (source, raw, share)) = (self.clone(), *due);
+                match off_thread(move || publisher.measure(source, &raw, share)).await? {
+                    (event, Some(body)) => self.store(event, *body, putter).await,
+                    (event, None) => Ok(event),
                 }
-            },
-            None => None,
-        };
-        Ok(PreparedEvent {
-            source,
-            place,
-            envelope,
-            stored,
-            share,
-            span: span.clone(),
-        })
+            })),
+        }
+    }
+
+    async fn store(&self, mut event: Box<PreparedEvent>, body: Body, putter: &Putter) -> Prepared {
+        let storing = trace::step(&event.span, "store body");
+        match self.put(putter, &body).instrument(storing).await {
+            Ok(seen) => {
+                event.stored = Some(Box::new((body, seen)));
+                Ok(event)
+            }
+            Err(fault) => {
+                trace::fail(&event.span, &fault.detail);
+                let (source, id) = (&event.source, event.envelope.feature_id);
+                let unready = self.not_stored(source, event.place, id, fault, putter);
+                Err(Box::new(unready.await))
+            }
+        }
     }
 
     pub(super) async fn put(&self, putter: &Putter, body: &Body) -> Result<PutReceipt, Fault> {
@@ -148,34 +138,22 @@ impl Publisher {
         unready
     }
 
-    pub(super) async fn off_thread<T: Send + 'static>(
-        &self,
-        work: impl FnOnce() -> T + Send + 'static,
-        bytes: usize,
-    ) -> T {
-        if bytes <= SMALL_BODY_BYTES {
-            return work();
-        }
-        match tokio::task::spawn_blocking(work).await {
-            Ok(done) => done,
-            Err(error) => std::panic::resume_unwind(error.into_panic()),
-        }
-    }
-
     /// Returns the event of a body that cannot be read or prepared.
-    fn unpublishable(
+    pub(super) fn unpublishable(
         &self,
         source: &str,
+        span: &Span,
         problem: ReadProblem,
         has_no_id: bool,
-    ) -> UnpublishedEvent {
+    ) -> Box<UnpublishedEvent> {
+        trace::fail(span, &problem.problem);
         let mut unready = self.unready(source, problem.place, problem.problem, None);
         unready.problem.kind = match problem.is_failure {
             true => ProblemKind::Failed,
             false if has_no_id => ProblemKind::NoId,
             false => ProblemKind::Invalid,
         };
-        unready
+        Box::new(unready)
     }
 
     pub(super) fn unready(

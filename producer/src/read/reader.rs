@@ -1,8 +1,9 @@
 //! Reader that detects the format of the input and returns its bodies in order.
 
-use std::{collections::VecDeque, io};
+use std::{collections::VecDeque, io, sync::LazyLock};
 
 use bytes::Bytes;
+use memchr::memmem::Finder;
 
 use super::{
     EventUnit, RawBody, ReadOptions, ReadProblem, SourceLocation, collection,
@@ -10,6 +11,8 @@ use super::{
     other_formats::other_format,
     window::Window,
 };
+
+static COLLECTION: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new("FeatureCollection"));
 
 /// Iterator over the bodies and problems of one source.
 ///
@@ -225,7 +228,7 @@ impl<R: io::Read> Reader<R> {
             ..place
         };
         // Most lines are single features. Detect the format only if the line can be a collection.
-        if memchr::memmem::find(&trimmed, b"FeatureCollection").is_none() {
+        if COLLECTION.find(&trimmed).is_none() {
             return self.emit(trimmed, start);
         }
         let mut inner = Reader::new(io::Cursor::new(trimmed.clone()), self.options.clone());

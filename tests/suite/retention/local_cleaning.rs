@@ -133,7 +133,14 @@ async fn old_records_and_their_bodies_go_but_those_of_two_snapshots_stay() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_large_topic_keeps_new_records_only_for_a_group_that_has_not_read_them() {
     let local = CleanedDirectory(tempfile::tempdir().unwrap());
-    let all = |release| (0..10).map(move |id| sized(&id.to_string(), release, 240_000) + "\n");
+    // Letters that the topic cannot compress by much.
+    let noisy = |id: u32, release: u32| {
+        let mut random = geoclaim_tests::random::Random::new((10 * release + id).into());
+        let letters = (0..260_000).map(|_| char::from(b'#' + random.below(92) as u8));
+        let letters = String::from_iter(letters).replace('\\', "!");
+        sized(&id.to_string(), release, 9).replace("xxxxxxxxx", &letters) + "\n"
+    };
+    let all = |release| (0..10).map(move |id| noisy(id, release));
     local.publish(all(1).collect()).await;
     local.topic("features").group("slow").commit(0).unwrap();
     local.publish(all(2).collect()).await;

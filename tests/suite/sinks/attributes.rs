@@ -104,7 +104,9 @@ fn gdal_filters_and_selects_by_columns_that_grow_with_the_data() {
     ];
     assert_eq!(local.gdal("ogr2ogr", &args), "name,pop\nBasel,170000\n");
 
-    // A spatial index has triggers that only GDAL can run.
+    // The sink also keeps an index current that GDAL has made.
+    let disable = "SELECT DisableSpatialIndex('features', 'geom')";
+    local.gdal("ogrinfo", &["x.gpkg", "-sql", disable]);
     local.gdal(
         "ogrinfo",
         &[

@@ -85,6 +85,10 @@ impl SinkDatabase {
             return cluster.query(name, sql).unwrap();
         }
         let connection = rusqlite::Connection::open(self.url()).unwrap();
+        // The triggers of the spatial index call functions that this connection lacks.
+        let triggers = rusqlite::config::DbConfig::SQLITE_DBCONFIG_ENABLE_TRIGGER;
+        let has_triggers = !sql.starts_with("UPDATE features SET geom");
+        connection.set_db_config(triggers, has_triggers).unwrap();
         let mut statement = connection.prepare(sql).unwrap();
         let count = statement.column_count();
         let rows = statement.query_map([], |row| {

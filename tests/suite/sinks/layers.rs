@@ -277,7 +277,7 @@ async fn names_that_differ_in_case_are_one_layer_of_a_geopackage() {
 }
 
 #[tokio::test]
-async fn gdal_lists_the_layers_and_can_index_and_drop_one() {
+async fn gdal_lists_the_layers_and_can_drop_one() {
     if !has_gdal() {
         return;
     }
@@ -303,7 +303,6 @@ async fn gdal_lists_the_layers_and_can_index_and_drop_one() {
     fill("Main roads").await;
     fill("道").await;
     assert_eq!(ogrinfo(&["-q"]), "1: Main roads (Point)\n2: 道 (Point)\n");
-    ogrinfo(&["-sql", "SELECT CreateSpatialIndex('Main roads', 'geom')"]);
     database.query(r#"DROP TABLE "Main roads""#);
     fill("Main roads").await;
     ogrinfo(&["-sql", "DELLAYER:道"]);
@@ -311,8 +310,10 @@ async fn gdal_lists_the_layers_and_can_index_and_drop_one() {
     let found = ogrinfo(&["-al", "-spat", "0", "0", "2", "2"]);
     assert_eq!(found.matches("POINT (1 1)").count(), 2, "{found}");
     assert_eq!(
-        database.query("SELECT name FROM sqlite_schema WHERE name LIKE 'rtree%'"),
-        ""
+        database.query(
+            r#"SELECT id FROM "rtree_Main roads_geom" UNION ALL SELECT id FROM rtree_道_geom"#
+        ),
+        "1\n1"
     );
 }
 

@@ -1,6 +1,7 @@
 //! Sinks, their contracts, and leases.
 
 mod attributes;
+mod bulk;
 mod clipped_copies;
 mod clipped_rows;
 mod contracts;

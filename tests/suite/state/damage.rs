@@ -159,6 +159,34 @@ async fn a_killed_load_is_finished_by_the_next_run() {
     assert_eq!(notices[0], Notice::WaitingForLoad);
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_killed_first_load_ends_with_all_rows_and_their_index() {
+    let (site, release) = (
+        Site::local(),
+        Release::of(400).with([300], |line| line.is_padded = true),
+    );
+    site.run(
+        0,
+        &format!("{PUBLISH} --inline-limit 2KiB"),
+        &release.text(),
+    );
+    site.snapshot_and_trim().await;
+    let body = files_below(&site.path("bodies/geom")).remove(0);
+    fs::rename(&body, site.path("body")).unwrap();
+    let count = |table: &str| -> rusqlite::Result<u32> {
+        let count = format!("SELECT count(*) FROM {table}");
+        site.database().query_row(&count, [], |row| row.get(0))
+    };
+    let job = site.start(&format!("{CONSUME} --fresh-window 10m"));
+    job.wait_until("it writes", || count("features") == Ok(199));
+    drop(job);
+    assert!(count("rtree_features_geom").is_err());
+    fs::rename(site.path("body"), body).unwrap();
+
+    assert_eq!(site.assert_copies(&release).await.report.applied, 1);
+    assert_eq!(count("rtree_features_geom"), Ok(200));
+}
+
 /// Publishes a stored feature in the east, and returns the release and the file of its body.
 fn publish_stored(site: &Site) -> (Release, PathBuf) {
     let release = Release::of(4).with([1], |line| line.is_padded = true);

@@ -1,5 +1,6 @@
 //! The state of a topic: snapshots, publishing only changes, loading and verifying copies.
 
+mod bulk;
 mod copies;
 mod damage;
 mod other_sinks;

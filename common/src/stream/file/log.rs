@@ -1,14 +1,14 @@
 //! Offsets of a topic in a file: reading a range of them, and deleting the oldest.
 
-use std::ops::Range;
+use std::ops::{ControlFlow, Range};
 
 use rusqlite::{Connection, OptionalExtension as _};
 
 use super::{
     FileTopic,
-    tables::{SELECT, commit, connect, offsets, stored},
+    tables::{commit, delete_before, each_record, offsets},
 };
-use crate::{Fault, Timestamp, sqlite::fault_of, stream::StoredRecord};
+use crate::{Fault, Timestamp, stream::StoredRecord};
 
 /// Maximum size of the remaining records for which the file is rewritten after trimming, in bytes.
 /// Writers must wait meanwhile. A larger file keeps its size, and reuses the free space.
@@ -36,18 +36,27 @@ impl FileTopic {
         mut range: Range<i64>,
         visit: &mut dyn FnMut(StoredRecord) -> Result<(), Fault>,
     ) -> Result<(), Fault> {
-        let fault = |error| fault_of(&self.path, &error);
-        let connection = connect(&self.path)?;
-        let select = format!("{SELECT} ORDER BY record_offset");
-        let mut select = connection.prepare(&select).map_err(fault)?;
-        let mut records = select.query_map([range.start], stored).map_err(fault)?;
-        range.try_for_each(|offset| match records.next().transpose().map_err(fault)? {
-            Some(record) if record.offset == offset => visit(record),
-            _ => Err(Fault::unavailable(format!(
+        if range.is_empty() {
+            return Ok(());
+        }
+        let deleted = || {
+            Err(Fault::unavailable(format!(
                 "cannot read topic {}: records were deleted before they were read; try again",
                 self.name
-            ))),
-        })
+            )))
+        };
+        let ended = self.with(|connection| {
+            each_record(connection, range.start, |record| {
+                if range.next() != Some(record.offset) {
+                    return ControlFlow::Break(deleted());
+                }
+                match visit(record) {
+                    Ok(()) if !range.is_empty() => ControlFlow::Continue(()),
+                    ended => ControlFlow::Break(ended),
+                }
+            })
+        });
+        ended?.unwrap_or_else(deleted)
     }
 
     /// Sets the offset of the group.
@@ -88,15 +97,13 @@ impl FileTopic {
     /// Returns an error if the file cannot be written.
     pub fn trim(&self, before: i64) -> Result<u64, Fault> {
         self.with(|connection| {
-            let delete = "DELETE FROM geoclaim_records
-                WHERE record_offset < min(?1, (SELECT max(record_offset) FROM geoclaim_records))";
-            let deleted = connection.execute(delete, [before])?;
+            let deleted = delete_before(connection, before)?;
             let (used, free) = used_and_free(connection)?;
             if deleted > 0 && free > used && used <= REWRITE_BYTES {
                 // A busy file or a full disk leaves the free space in the file, which is harmless.
                 let _ = connection.execute_batch("VACUUM");
             }
-            Ok(deleted as u64)
+            Ok(deleted)
         })
     }
 }

@@ -8,6 +8,7 @@
 //! - The topic has one partition, and a group has one member at a time.
 //! - Only [`FileTopic::trim`] deletes records.
 
+mod block;
 mod log;
 mod source;
 mod tables;
@@ -33,7 +34,7 @@ use crate::{
     sqlite::{fault_of, file_number},
 };
 
-use tables::{SELECT, connect, end, offsets, position, records_from, stored};
+use tables::{connect, each_record, end, first_since, offsets, position, records_from};
 pub use writer::FileWriter;
 
 /// The only partition.
@@ -202,11 +203,9 @@ impl FileTopic {
         let Range { start, end } = self.with(|connection| offsets(connection))?;
         match from {
             ReplayFrom::Start => Ok(start),
-            ReplayFrom::Time(time) => self.with(|connection| {
-                let first = "SELECT min(record_offset) FROM geoclaim_records WHERE time >= ?1";
-                let first = connection.query_row(first, [time.as_millis()], |row| row.get(0));
-                first.map(|first: Option<i64>| first.unwrap_or(end))
-            }),
+            ReplayFrom::Time(time) => {
+                self.with(|file| Ok(first_since(file, time.as_millis())?.unwrap_or(end)))
+            }
             ReplayFrom::Offsets(offsets) => self.given(offsets, start, end),
         }
     }
@@ -234,20 +233,8 @@ impl FileTopic {
     ///
     /// # Errors
     /// Returns an error if the file cannot be read.
-    pub fn read(
-        &self,
-        mut visit: impl FnMut(StoredRecord) -> ControlFlow<()>,
-    ) -> Result<(), Fault> {
-        self.with(|connection| {
-            let mut rows = connection.prepare(&format!("{SELECT} ORDER BY record_offset"))?;
-            let mut rows = rows.query([0])?;
-            while let Some(row) = rows.next()? {
-                if visit(stored(row)?).is_break() {
-                    break;
-                }
-            }
-            Ok(())
-        })
+    pub fn read(&self, visit: impl FnMut(StoredRecord) -> ControlFlow<()>) -> Result<(), Fault> {
+        self.with(|connection| each_record(connection, 0, visit).map(drop))
     }
 
     /// Passes the latest records to `visit`, then each new one, until `visit` breaks. While there

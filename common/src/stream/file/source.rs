@@ -4,6 +4,7 @@
 //! unfinished record.
 
 use std::{
+    ops::ControlFlow,
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering},
@@ -16,10 +17,10 @@ use tokio::sync::mpsc;
 
 use super::{
     FileTopic,
-    tables::{SELECT, commit, connect, offsets, position, stored},
+    tables::{commit, connect, each_record, offsets, position},
 };
 use crate::{
-    Fault, FaultKind, Timestamp,
+    Fault, FaultKind,
     clock::Stopwatch,
     lock::FileLock,
     sqlite::fault_of,
@@ -40,7 +41,7 @@ const BUSY: Duration = Duration::from_millis(2);
 const COMMIT_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Maximum number of records that are read at once.
-pub(super) const BATCH: usize = 500;
+pub(super) const BATCH: usize = 4_000;
 
 type Settled = (Arc<Assignment>, TicketResult);
 
@@ -189,43 +190,42 @@ impl Poller {
 
     /// Reads the next records. Returns `false` at the end of the topic.
     fn read(&mut self) -> rusqlite::Result<bool> {
-        let mut passed = Vec::new();
-        let begin = self.next;
-        let mut bytes = self.out.1;
-        {
-            let mut rows = self
-                .connection
-                .prepare_cached(&format!("{SELECT} ORDER BY record_offset LIMIT {BATCH}"))?;
-            let mut rows = rows.query([self.next])?;
-            while let Some(row) = rows.next()? {
-                let offset = row.get(0)?;
-                let view = RecordView {
-                    key: row.get_ref(2)?.as_blob_or_null()?,
-                    value: row.get_ref(3)?.as_blob_or_null()?,
-                    position: LogPosition {
-                        partition: super::PARTITION,
-                        offset,
-                        timestamp: Some(Timestamp::from_millis(row.get(1)?)),
-                    },
-                };
-                if offset > self.next {
-                    self.miss(offset);
-                }
-                self.next = offset + 1;
-                if self.prefilter.decide(&view) == Decision::Skip {
-                    self.watermark.skip(offset);
-                    continue;
-                }
-                self.watermark.begin(offset);
-                let record = stored(row)?;
-                bytes += size(&record);
-                passed.push(record);
-                if bytes >= self.topic.source.in_flight_bytes {
-                    break;
-                }
+        let (begin, mut bytes) = (self.next, self.out.1);
+        let settings = &self.topic.source;
+        let (mut passed, mut missed, mut count) = (Vec::new(), None, 0);
+        each_record(&self.connection, begin, |record| {
+            let view = RecordView {
+                key: record.key.as_deref(),
+                value: record.value.as_deref(),
+                position: LogPosition {
+                    partition: record.partition,
+                    offset: record.offset,
+                    timestamp: record.timestamp,
+                },
+            };
+            if record.offset > self.next {
+                missed = Some(record.offset);
+                return ControlFlow::Break(());
             }
-        }
+            (self.next, count) = (record.offset + 1, count + 1);
+            if self.prefilter.decide(&view) == Decision::Skip {
+                self.watermark.skip(record.offset);
+            } else {
+                self.watermark.begin(record.offset);
+                bytes += size(&record);
+                passed.push(detached(record));
+            }
+            let has_room = self.out.0 + passed.len() < settings.records_per_partition;
+            match count < BATCH && has_room && bytes < settings.in_flight_bytes {
+                true => ControlFlow::Continue(()),
+                false => ControlFlow::Break(()),
+            }
+        })?;
         passed.into_iter().for_each(|record| self.pass(record));
+        if let Some(found) = missed {
+            self.miss(found);
+            self.next = found;
+        }
         Ok(self.next > begin)
     }
 
@@ -288,6 +288,16 @@ impl Poller {
             self.committed.0 = next;
         }
         Ok(())
+    }
+}
+
+/// Returns a copy that does not keep the memory of its whole block.
+fn detached(record: StoredRecord) -> StoredRecord {
+    let copy = |bytes: bytes::Bytes| bytes::Bytes::copy_from_slice(&bytes);
+    StoredRecord {
+        key: record.key.map(copy),
+        value: record.value.map(copy),
+        ..record
     }
 }
 

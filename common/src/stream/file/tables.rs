@@ -1,16 +1,14 @@
 //! Tables of a topic in an SQLite file.
 
-use std::{ops::Range, path::Path};
-
-use base64::{Engine as _, engine::general_purpose::STANDARD_NO_PAD as BASE64};
-use bytes::Bytes;
-use rusqlite::{Connection, OptionalExtension as _, Row, TransactionBehavior, params};
-
-use super::PARTITION;
-use crate::{
-    Fault, Timestamp, sqlite,
-    stream::{Header, StoredRecord},
+use std::{
+    ops::{ControlFlow, Range},
+    path::Path,
 };
+
+use rusqlite::{Connection, OptionalExtension as _, TransactionBehavior, params};
+
+use super::block::unpack;
+use crate::{Fault, sqlite, stream::StoredRecord};
 
 /// "GCTP", the SQLite application id of a topic.
 const APPLICATION_ID: i32 = 0x4743_5450;
@@ -26,7 +24,15 @@ CREATE TABLE IF NOT EXISTS geoclaim_groups (name TEXT PRIMARY KEY, next_offset I
 CREATE TABLE IF NOT EXISTS geoclaim_topic AS SELECT lower(hex(randomblob(8))) AS id;
 ";
 
-pub(super) const SELECT: &str = "SELECT record_offset, time, key, value, headers FROM geoclaim_records WHERE record_offset >= ?1";
+/// Selects the [rows](super::block) that have the records from an offset on.
+pub(super) const SELECT: &str =
+    "SELECT record_offset, time, key, value, headers FROM geoclaim_records
+  WHERE record_offset >= ?1 ORDER BY record_offset";
+
+const READ_BYTES: usize = 8 << 20;
+
+/// Offset of the first record of a row.
+const FIRST: &str = "record_offset - iif(typeof(key) = 'integer', key - 1, 0)";
 
 pub(super) fn connect(path: &Path) -> Result<Connection, Fault> {
     let is_ours = |connection: &Connection| sqlite::is_empty_or_has(connection, "geoclaim_records");
@@ -57,10 +63,36 @@ pub(super) fn end(connection: &Connection) -> rusqlite::Result<i64> {
 
 /// Returns the first offset, and the offset after the last record.
 pub(super) fn offsets(connection: &Connection) -> rusqlite::Result<Range<i64>> {
-    // SQLite reads only one row for a single `min` or `max`.
-    let both = "SELECT coalesce((SELECT min(record_offset) FROM geoclaim_records), 0),
-        coalesce((SELECT max(record_offset) FROM geoclaim_records) + 1, 0)";
-    connection.query_row(both, [], |row| Ok(row.get(0)?..row.get(1)?))
+    let both = format!(
+        "SELECT coalesce((SELECT {FIRST} FROM geoclaim_records ORDER BY record_offset LIMIT 1), 0),
+          coalesce((SELECT max(record_offset) FROM geoclaim_records) + 1, 0)"
+    );
+    connection.query_row(&both, [], |row| Ok(row.get(0)?..row.get(1)?))
+}
+
+/// Returns the offset of the first record at or after a time.
+pub(super) fn first_since(connection: &Connection, millis: i64) -> rusqlite::Result<Option<i64>> {
+    let first = format!(
+        "SELECT {FIRST} FROM geoclaim_records
+         WHERE record_offset = (SELECT min(record_offset) FROM geoclaim_records WHERE time >= ?1)"
+    );
+    let first = connection.query_row(&first, [millis], |row| row.get(0));
+    first.optional()
+}
+
+/// Deletes the records before an offset, except the last one of the topic. Returns their number.
+pub(super) fn delete_before(connection: &mut Connection, before: i64) -> rusqlite::Result<u64> {
+    let transaction = connection.transaction_with_behavior(TransactionBehavior::Immediate)?;
+    let Range { start, end } = offsets(&transaction)?;
+    let before = before.min(end - 1).max(start);
+    let delete = "DELETE FROM geoclaim_records WHERE record_offset < ?1";
+    transaction.execute(delete, [before])?;
+    let shorten = format!(
+        "UPDATE geoclaim_records SET key = record_offset - ?1 + 1
+         WHERE record_offset = (SELECT min(record_offset) FROM geoclaim_records) AND {FIRST} < ?1"
+    );
+    transaction.execute(&shorten, [before])?;
+    transaction.commit().map(|()| before.abs_diff(start))
 }
 
 pub(super) fn position(connection: &Connection, group: &str) -> rusqlite::Result<Option<i64>> {
@@ -81,58 +113,37 @@ pub(super) fn commit(connection: &Connection, group: &str, next: i64) -> rusqlit
         .map(drop)
 }
 
-/// Returns the records from an offset on, at most `most`.
+/// Passes the records from an offset on to `visit`, until it breaks. Returns the value of the break.
+pub(super) fn each_record<B>(
+    connection: &Connection,
+    offset: i64,
+    mut visit: impl FnMut(StoredRecord) -> ControlFlow<B>,
+) -> rusqlite::Result<Option<B>> {
+    let mut rows = connection.prepare_cached(SELECT)?;
+    let mut rows = rows.query([offset])?;
+    while let Some(row) = rows.next()? {
+        let visited = unpack(row, offset)?.into_iter().try_for_each(&mut visit);
+        if visited.is_break() {
+            return Ok(visited.break_value());
+        }
+    }
+    Ok(None)
+}
+
+/// Returns the records from an offset on, at most `most` and about [`READ_BYTES`].
 pub(super) fn records_from(
     connection: &Connection,
     offset: i64,
     most: usize,
 ) -> rusqlite::Result<Vec<StoredRecord>> {
-    let sql = format!("{SELECT} ORDER BY record_offset LIMIT {most}");
-    let mut statement = connection.prepare_cached(&sql)?;
-    let records = statement.query_map([offset], stored)?;
-    records.collect()
-}
-
-pub(super) fn stored(row: &Row<'_>) -> rusqlite::Result<StoredRecord> {
-    let bytes =
-        |column| Ok::<_, rusqlite::Error>(row.get::<_, Option<Vec<u8>>>(column)?.map(Bytes::from));
-    Ok(StoredRecord {
-        partition: PARTITION,
-        offset: row.get(0)?,
-        timestamp: Some(Timestamp::from_millis(row.get(1)?)),
-        key: bytes(2)?,
-        value: bytes(3)?,
-        headers: headers_of(row.get_ref(4)?.as_str()?),
-    })
-}
-
-/// Header as JSON: name, and the value in base64.
-type HeaderText = (String, Option<String>);
-
-pub(super) fn headers_text(headers: &[Header]) -> String {
-    let texts: Vec<HeaderText> = headers
-        .iter()
-        .map(|(name, value)| {
-            (
-                name.clone(),
-                value.as_ref().map(|value| BASE64.encode(value)),
-            )
-        })
-        .collect();
-    serde_json::to_string(&texts).unwrap_or_default()
-}
-
-fn headers_of(text: &str) -> Vec<Header> {
-    let texts: Vec<HeaderText> = serde_json::from_str(text).unwrap_or_default();
-    texts
-        .into_iter()
-        .map(|(name, value)| {
-            (
-                name,
-                value
-                    .and_then(|value| BASE64.decode(value).ok())
-                    .map(Bytes::from),
-            )
-        })
-        .collect()
+    let (mut records, mut bytes) = (Vec::new(), 0);
+    each_record(connection, offset, |record| {
+        bytes += record.value.as_ref().map_or(0, |value| value.len());
+        records.push(record);
+        match records.len() < most && bytes < READ_BYTES {
+            true => ControlFlow::Continue(()),
+            false => ControlFlow::Break(()),
+        }
+    })?;
+    Ok(records)
 }

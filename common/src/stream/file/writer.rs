@@ -3,28 +3,34 @@
 use std::time::Duration;
 
 use async_trait::async_trait;
-use rusqlite::{Connection, TransactionBehavior, params};
+use rusqlite::{Connection, TransactionBehavior};
 use tokio::sync::{mpsc, oneshot};
 
 use super::{
-    FileTopic, ended,
-    tables::{connect, end, headers_text},
+    FileTopic,
+    block::{insert, pack},
+    ended,
+    tables::{connect, end},
 };
 use crate::{
-    Clock as _, Fault,
+    Budget, Clock as _, Fault,
+    budget::Reservation,
     clock::SystemClock,
     sqlite::fault_of,
     stream::{EnvelopeWriter, OutgoingRecord, PendingWrite, TopicProperties},
 };
 
 /// Maximum number of records in one transaction.
-const BATCH: usize = 256;
+const BATCH: usize = 16_384;
+
+/// Maximum size of the records that are not written yet, in bytes.
+const WAITING_BYTES: u64 = 32 << 20;
 
 /// Result of writing one record.
 type Confirmation = oneshot::Sender<Result<(), Fault>>;
 
 /// A record to append. Without a record, only the confirmation is sent, after all earlier ones.
-type Job = (Option<OutgoingRecord>, Confirmation);
+type Job = (Option<OutgoingRecord>, Confirmation, Reservation);
 
 /// Writer that appends to a topic in a file. Its thread writes all waiting records in one
 /// transaction.
@@ -32,6 +38,7 @@ type Job = (Option<OutgoingRecord>, Confirmation);
 pub struct FileWriter {
     topic: String,
     jobs: mpsc::Sender<Job>,
+    budget: Budget,
 }
 
 impl FileWriter {
@@ -40,11 +47,11 @@ impl FileWriter {
         let mut connection = connect(&topic.path)?;
         let path = topic.path.clone();
         let write = move || {
-            let mut batch: Vec<Job> = Vec::with_capacity(BATCH);
+            let mut batch: Vec<Job> = Vec::new();
             while waiting.blocking_recv_many(&mut batch, BATCH) > 0 {
                 let written =
                     append(&mut connection, &batch).map_err(|error| fault_of(&path, &error));
-                for (_, confirmation) in batch.drain(..) {
+                for (_, confirmation, _) in batch.drain(..) {
                     // The publisher may have stopped waiting.
                     let _ = confirmation.send(written.clone());
                 }
@@ -59,13 +66,16 @@ impl FileWriter {
         Ok(Self {
             topic: topic.name.clone(),
             jobs,
+            budget: Budget::new(WAITING_BYTES),
         })
     }
 
     async fn pass(&self, record: Option<OutgoingRecord>) -> PendingWrite {
         let (confirmation, pending) = PendingWrite::new();
-        if let Err(mpsc::error::SendError((_, confirmation))) =
-            self.jobs.send((record, confirmation)).await
+        let bytes = record.as_ref().map_or(0, OutgoingRecord::bytes);
+        let share = self.budget.take(bytes as u64).await;
+        if let Err(mpsc::error::SendError((_, confirmation, _))) =
+            self.jobs.send((record, confirmation, share)).await
         {
             let _ = confirmation.send(Err(ended(&self.topic)));
         }
@@ -74,24 +84,11 @@ impl FileWriter {
 }
 
 fn append(connection: &mut Connection, batch: &[Job]) -> rusqlite::Result<()> {
+    let records = Vec::from_iter(batch.iter().filter_map(|(record, ..)| record.as_ref()));
+    let rows = pack(&records).map_err(|why| rusqlite::Error::ToSqlConversionFailure(why.into()))?;
     let transaction = connection.transaction_with_behavior(TransactionBehavior::Immediate)?;
-    let mut offset = end(&transaction)?;
-    {
-        let time = SystemClock.now().as_millis();
-        let mut insert = transaction
-            .prepare_cached("INSERT INTO geoclaim_records VALUES (?1, ?2, ?3, ?4, ?5)")?;
-        for record in batch.iter().filter_map(|(record, _)| record.as_ref()) {
-            let headers = headers_text(&record.headers);
-            insert.execute(params![
-                offset,
-                time,
-                record.key.as_deref(),
-                record.value.as_deref(),
-                headers
-            ])?;
-            offset += 1;
-        }
-    }
+    let time = SystemClock.now().as_millis();
+    insert(&transaction, &rows, end(&transaction)?, time)?;
     transaction.commit()
 }
 

@@ -1,8 +1,7 @@
 //! SQL functions: one that returns the geometry of a row that is being written, and those that the
 //! triggers of a spatial index call.
 //!
-//! QGIS and GDAL can add a spatial index to the file. Its triggers run in the process that changes
-//! a row, so the sink must have these functions.
+//! The triggers run in the process that changes a row, so the sink must have these functions.
 #![allow(
     unsafe_code,
     reason = "rusqlite copies each value that it passes to SQLite, and a geometry can be hundreds of megabytes large"

@@ -1,8 +1,10 @@
-//! Geometry type and bounds of the layer, as the GeoPackage standard records them.
+//! Geometry type of the layer, as the GeoPackage standard records it.
 
-use rusqlite::{MAIN_DB, OptionalExtension as _, Result, blob::Blob, params};
+use std::borrow::Cow;
 
-use super::{connection::LayerConnection, functions::edge, geometry::HEADER_BYTES};
+use rusqlite::{OptionalExtension as _, Result, params};
+
+use super::connection::LayerConnection;
 
 /// Names of the geometry types, by their codes. The first one is for layers with several types.
 const GEOMETRY_TYPES: [&str; 8] = [
@@ -19,7 +21,7 @@ const GEOMETRY_TYPES: [&str; 8] = [
 /// Geometry type of a layer, as the table `gpkg_geometry_columns` has it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct LayerType {
-    name: String,
+    name: Cow<'static, str>,
     /// Heights: 0 none, 1 all geometries, 2 some.
     z: i64,
 }
@@ -30,7 +32,7 @@ impl LayerType {
             "SELECT geometry_type_name, z FROM gpkg_geometry_columns WHERE table_name = 'features'";
         connection.query_row(layer, [], |row| {
             Ok(Self {
-                name: row.get(0)?,
+                name: Cow::Owned(row.get(0)?),
                 z: row.get(1)?,
             })
         })
@@ -49,8 +51,9 @@ impl LayerType {
         if *self == found {
             return Ok(());
         }
-        let has_any = "SELECT EXISTS (SELECT 1 FROM features WHERE geom IS NOT NULL)";
-        let layer = match transaction.query_row(has_any, [], |row| row.get(0))? {
+        let has_any = "SELECT 1 FROM features WHERE geom IS NOT NULL";
+        let has_any = transaction.prepare_cached(has_any)?.exists([])?;
+        let layer = match has_any {
             true => self.with(&found),
             false => found,
         };
@@ -63,6 +66,12 @@ impl LayerType {
         )?;
         *self = layer;
         self.declare(transaction)
+    }
+
+    /// Returns whether a geometry leaves the type as it is, in a layer that has one already.
+    pub(super) fn holds(&self, blob: Option<&[u8]>) -> bool {
+        let found = blob.and_then(Self::of);
+        found.is_none_or(|found| self.with(&found) == *self)
     }
 
     /// Declares the column `geom` with this type, as the standard requires.
@@ -87,7 +96,7 @@ impl LayerType {
         let edited = [" geom", "\"geom\""].into_iter().try_for_each(|column| {
             let edit = "UPDATE sqlite_schema SET sql = substr(sql, 1, ?3) || replace(substr(sql, ?3 + 1), ?1, ?2)
               WHERE type = 'table' AND name = 'features'";
-            let [from, to] = [&declared, &self.name].map(|name| format!("{column} {name},"));
+            let [from, to] = [&*declared, &self.name].map(|name| format!("{column} {name},"));
             transaction.execute(edit, params![from, to, name_end]).map(drop)
         });
         // Ends the editing and reads the schema again.
@@ -112,7 +121,7 @@ impl LayerType {
         let start = if blob.get(3)? & 0b1110 == 0 { 8 } else { 40 };
         let code = u32::from_le_bytes(blob.get(start + 1..start + 5)?.try_into().ok()?);
         Some(Self {
-            name: (*GEOMETRY_TYPES.get(code as usize % 1_000)?).to_owned(),
+            name: (*GEOMETRY_TYPES.get(code as usize % 1_000)?).into(),
             z: i64::from(code >= 1_000),
         })
     }
@@ -122,57 +131,11 @@ impl LayerType {
         Self {
             name: match self.name == other.name {
                 true => self.name.clone(),
-                false => GEOMETRY_TYPES[0].to_owned(),
+                false => GEOMETRY_TYPES[0].into(),
             },
             z: if self.z == other.z { self.z } else { 2 },
         }
     }
-}
-
-/// Computes the bounds of the layer again. Changes of single features only extend them.
-pub(super) fn refresh_bounds(connection: LayerConnection<'_>) -> Result<()> {
-    let transaction = connection.begin()?;
-    compute_bounds(connection)?;
-    transaction.commit()
-}
-
-fn compute_bounds(connection: LayerConnection<'_>) -> Result<()> {
-    let mut numbers =
-        connection.prepare_cached("SELECT fid FROM features WHERE geom IS NOT NULL")?;
-    let mut numbers = numbers.query([])?;
-    let name = connection.tables.name();
-    // Reads only the headers: a geometry can be hundreds of megabytes large.
-    let mut blob: Option<Blob<'_>> = None;
-    let mut bounds: [Option<f64>; 4] = [None; 4];
-    while let Some(row) = numbers.next()? {
-        let number = row.get(0)?;
-        let blob = match &mut blob {
-            Some(blob) => {
-                blob.reopen(number)?;
-                blob
-            }
-            None => blob.insert(
-                connection
-                    .file
-                    .blob_open(MAIN_DB, name, "geom", number, true)?,
-            ),
-        };
-        let mut header = [0; HEADER_BYTES];
-        let header = &mut header[..HEADER_BYTES.min(blob.len())];
-        blob.read_at_exact(header, 0)?;
-        for (at, bound) in bounds.iter_mut().enumerate() {
-            let nearer = if at % 2 == 0 { f64::min } else { f64::max };
-            let found = edge(header, at);
-            *bound = found
-                .map(|found| bound.map_or(found, |bound| nearer(bound, found)))
-                .or(*bound);
-        }
-    }
-    let [west, east, south, north] = bounds;
-    let store = "UPDATE gpkg_contents SET min_x = ?1, max_x = ?2, min_y = ?3, max_y = ?4 WHERE table_name = 'features'";
-    connection
-        .execute(store, params![west, east, south, north])
-        .map(drop)
 }
 
 #[cfg(test)]

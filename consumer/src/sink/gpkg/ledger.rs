@@ -1,12 +1,15 @@
 //! Ledger tables of the GeoPackage: last change of each feature, notes of the consumer, and old
 //! events.
+//!
+//! A load enters no event of a new, small feature in the ledger. The feature's last change stands for that
+//! entry, and has the time in `loaded_at`. The event moves to the ledger when a later one replaces it.
 
 use std::time::Duration;
 
-use geoclaim_common::{Envelope, Timestamp, stream::LogPosition};
-use rusqlite::{OptionalExtension as _, Result, Row, params};
+use geoclaim_common::{Clock as _, Envelope, Timestamp, clock::SystemClock, stream::LogPosition};
+use rusqlite::{OptionalExtension as _, Result, Row, params, params_from_iter, types::ToSqlOutput};
 
-use super::connection::LayerConnection;
+use super::{bulk::marks, connection::LayerConnection};
 use crate::{
     areas::{AreaSetDigest, bytes_of, digests_of},
     feature_index::hash,
@@ -44,6 +47,7 @@ pub(super) fn is_recorded(
 }
 
 /// Records the event of a change. An entry that exists gets the outcome only if `replaces` is set.
+/// Otherwise, a last change that stands for the entry is enough, too.
 pub(super) fn record(
     connection: LayerConnection<'_>,
     consumer: &str,
@@ -53,7 +57,8 @@ pub(super) fn record(
 ) -> Result<()> {
     connection
         .prepare_cached(
-            "INSERT INTO geoclaim_ledger (consumer, event_id, feature_id, outcome) VALUES (?1, ?2, ?3, ?4)
+            "INSERT INTO geoclaim_ledger (consumer, event_id, feature_id, outcome) SELECT ?1, ?2, ?3, ?4
+             WHERE ?5 OR NOT EXISTS (SELECT 1 FROM geoclaim_features WHERE feature_id = ?3 AND event_id = ?2 AND loaded_at NOT NULL)
              ON CONFLICT (consumer, event_id, feature_id) DO UPDATE SET outcome = excluded.outcome WHERE ?5",
         )?
         .execute(params![consumer, change.event_id, change.feature_id, outcome, replaces])
@@ -109,35 +114,85 @@ fn digest_of(row: &Row<'_>, column: usize) -> Result<Option<AreaSetDigest>> {
     Ok(digest.and_then(|digest| digest.parse().ok()))
 }
 
+/// Start of a statement that stores last changes.
+const INSERT_LAST: &str = "INSERT INTO geoclaim_features
+  (feature_id, event_id, version, held, partition, record_offset, record_time, near_areas, versioned, dataset, loaded_at)
+  VALUES";
+
+/// Stores the first changes of features that a load has added. Their events need no entry in the ledger.
+pub(super) fn store_loaded(
+    connection: LayerConnection<'_>,
+    consumer: &str,
+    changes: &[&Change],
+    dataset: Option<i64>,
+) -> Result<()> {
+    // The sink may have rejected an event before.
+    const CORRECT: &str = "UPDATE geoclaim_ledger SET outcome = 'applied'
+      WHERE consumer = ?1 AND event_id = ?2 AND feature_id = ?3";
+    let mut entries = connection.prepare_cached("SELECT 1 FROM geoclaim_ledger")?;
+    if entries.exists([])? {
+        let mut correct = connection.prepare_cached(CORRECT)?;
+        for change in changes {
+            correct.execute([consumer, &change.event_id, &change.feature_id])?;
+        }
+    }
+    let now = Some(SystemClock.now().as_millis() / 1_000);
+    let values = changes
+        .iter()
+        .flat_map(|change| last_values(change, &LastChange::after(change, None), dataset, now));
+    let start = connection.tables.constant_sql(INSERT_LAST);
+    let insert = format!("{start} {}", marks(LAST_VALUES, changes.len()));
+    let mut insert = connection.file.prepare_cached(&insert)?;
+    insert.execute(params_from_iter(values)).map(drop)
+}
+
 /// Stores the last change of a feature.
 pub(super) fn store_last_change(
     connection: LayerConnection<'_>,
+    consumer: &str,
     change: &Change,
     last_change: &LastChange,
     dataset: Option<i64>,
 ) -> Result<()> {
-    let LogPosition {
-        partition,
-        offset,
-        timestamp,
-    } = last_change.position;
-    let time = timestamp.map(Timestamp::as_millis);
-    let near_areas = last_change.near_areas.map(|digest| digest.to_string());
-    connection
-        .prepare_cached(
-            "INSERT INTO geoclaim_features
-               (feature_id, event_id, version, held, partition, record_offset, record_time, near_areas, versioned, dataset)
-             VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9, ?10)
-             ON CONFLICT (feature_id) DO UPDATE SET event_id = excluded.event_id, version = excluded.version,
-               held = excluded.held, partition = excluded.partition, record_offset = excluded.record_offset,
-               record_time = excluded.record_time, near_areas = excluded.near_areas, versioned = excluded.versioned,
-               dataset = excluded.dataset",
-        )?
-        .execute(params![
-            change.feature_id, change.event_id, last_change.version, last_change.is_held, partition, offset, time, near_areas,
-            last_change.is_versioned, dataset
-        ])?;
-    Ok(())
+    const RECORD_LOADED: &str = "INSERT OR IGNORE INTO geoclaim_ledger
+      SELECT ?1, event_id, feature_id, 'applied', strftime('%Y-%m-%dT%H:%M:%fZ', loaded_at, 'unixepoch')
+      FROM geoclaim_features WHERE feature_id = ?3 AND event_id <> ?2 AND loaded_at NOT NULL";
+    const STORE: &str = "INSERT INTO geoclaim_features
+        (feature_id, event_id, version, held, partition, record_offset, record_time, near_areas, versioned, dataset, loaded_at)
+      VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)
+      ON CONFLICT (feature_id) DO UPDATE SET event_id = excluded.event_id, version = excluded.version,
+        held = excluded.held, partition = excluded.partition, record_offset = excluded.record_offset,
+        record_time = excluded.record_time, near_areas = excluded.near_areas, versioned = excluded.versioned,
+        dataset = excluded.dataset, loaded_at = iif(event_id = excluded.event_id, loaded_at, NULL)";
+    let key = [consumer, &change.event_id, &change.feature_id];
+    connection.prepare_cached(RECORD_LOADED)?.execute(key)?;
+    let values = last_values(change, last_change, dataset, None);
+    connection.prepare_cached(STORE)?.execute(values).map(drop)
+}
+
+const LAST_VALUES: usize = 11;
+
+/// Returns the values for [`INSERT_LAST`].
+fn last_values<'a>(
+    change: &'a Change,
+    last: &LastChange,
+    dataset: Option<i64>,
+    loaded_at: Option<i64>,
+) -> [ToSqlOutput<'a>; LAST_VALUES] {
+    let number = |number: Option<i64>| ToSqlOutput::Owned(number.into());
+    [
+        change.feature_id.as_str().into(),
+        change.event_id.as_str().into(),
+        number(last.version),
+        last.is_held.into(),
+        last.position.partition.into(),
+        last.position.offset.into(),
+        number(last.position.timestamp.map(Timestamp::as_millis)),
+        ToSqlOutput::Owned(last.near_areas.map(|digest| digest.to_string()).into()),
+        last.is_versioned.into(),
+        number(dataset),
+        number(loaded_at),
+    ]
 }
 
 /// Returns the features added since the cursor `cursor`, and the next cursor. Numbers increase in
@@ -156,14 +211,15 @@ pub(super) fn features(connection: LayerConnection<'_>, cursor: u64) -> Result<F
     Ok(found)
 }
 
-/// Returns the name of another consumer in the ledger.
+/// Returns the name of another consumer that has written to the layer.
 pub(super) fn other_consumer(
     connection: LayerConnection<'_>,
     consumer: &str,
 ) -> Result<Option<String>> {
     // The index finds the first and the last name without reading the ledger.
     const NAMES: &str = "SELECT name FROM (SELECT min(consumer) AS name FROM geoclaim_ledger
-         UNION SELECT max(consumer) FROM geoclaim_ledger) WHERE name <> ?1 LIMIT 1";
+         UNION SELECT max(consumer) FROM geoclaim_ledger
+         UNION SELECT consumer FROM geoclaim_copies WHERE EXISTS (SELECT 1 FROM geoclaim_features)) WHERE name <> ?1 LIMIT 1";
     connection
         .query_row(NAMES, [consumer], |row| row.get(0))
         .optional()

@@ -6,10 +6,13 @@
 //! can be copied.
 
 mod bookmarks;
+mod bounds;
+mod bulk;
 mod compare;
 mod connection;
 mod functions;
 mod geometry;
+mod index;
 mod layer;
 mod ledger;
 mod replica;
@@ -259,7 +262,7 @@ impl Sink for GeoPackageSink {
     async fn close(&self) -> Result<(), Fault> {
         if self.settings.has_shrunk.swap(false, Ordering::Relaxed) {
             // Another program can use the file. The features are complete without this.
-            let refreshed = self.with(layer::refresh_bounds).await;
+            let refreshed = self.with(bounds::refresh).await;
             if let Err(fault) = refreshed {
                 telemetry::minor_failure("update the bounds of the layer", &fault);
             }

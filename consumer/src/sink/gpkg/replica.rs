@@ -6,7 +6,7 @@ use async_trait::async_trait;
 use geoclaim_common::Fault;
 use rusqlite::{OptionalExtension as _, Result, params};
 
-use super::{GeoPackageSink, connection::LayerConnection, write};
+use super::{GeoPackageSink, connection::LayerConnection, index, write};
 use crate::sink::{
     Change, CopyEntry, CopyPhase, CopyStatus, Effect, Replica, RowDifference, binding::Binding,
     overrule::WriteMode,
@@ -79,6 +79,12 @@ impl Replica for GeoPackageSink {
 
     async fn overrule(&self, batch: Arc<Vec<Change>>) -> Result<Vec<Effect>, Fault> {
         self.write(batch, WriteMode::Overrule).await
+    }
+
+    async fn build_indexes(&self) -> Result<(), Fault> {
+        let built = self.with(index::complete).await;
+        self.file.merge_log_when_idle();
+        built
     }
 }
 

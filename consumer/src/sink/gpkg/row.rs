@@ -4,9 +4,12 @@ use std::io;
 
 use bytes::Bytes;
 use geoclaim_common::Spool;
-use rusqlite::{Result, ffi, types::Value};
+use rusqlite::{
+    Result, ffi,
+    types::{Null, ToSqlOutput, Value},
+};
 
-use super::{geometry::encode, table::FIXED};
+use super::{bounds::Edges, geometry::encode, table::FIXED};
 use crate::sink::{Change, FeatureState, wkb::Wkb};
 
 /// Maximum length of a geometry blob, in bytes. A row of SQLite can have 1,000,000,000 bytes; the
@@ -67,32 +70,38 @@ impl<'a> WantedRow<'a> {
     }
 }
 
-impl LayerRow<'_> {
+impl<'a> LayerRow<'a> {
+    pub(super) fn blob(&self) -> Option<&[u8]> {
+        self.encoded.as_ref().map(|wkb| &*wkb.bytes)
+    }
+
     pub(super) fn geometry(&self) -> Option<Bytes> {
         self.encoded.as_ref().map(|wkb| wkb.bytes.clone())
     }
 
-    /// Returns the planar bounding box: west, south, east, north.
-    pub(super) fn bounds(&self) -> Option<[f64; 4]> {
-        self.encoded.as_ref().and_then(|wkb| wkb.bounds)
+    /// Returns the planar bounding box.
+    pub(super) fn bounds(&self) -> Option<Edges> {
+        let [west, south, east, north] = self.encoded.as_ref()?.bounds?;
+        Some([west, east, south, north])
     }
 
     /// Returns the values of [`FIXED`].
-    pub(super) fn fixed(&self) -> [Value; FIXED.len()] {
-        let Self { change, state, .. } = self;
+    pub(super) fn fixed(&self) -> [ToSqlOutput<'a>; FIXED.len()] {
+        let Self { change, state, .. } = *self;
+        let owned = |value: Value| ToSqlOutput::Owned(value);
         let occurred_at = change
             .occurred_at
             .map(|moment| moment.to_rfc3339_with_millis());
         let digest = state.body.claim().map(|claim| claim.digest.to_string());
         [
-            change.feature_id.clone().into(),
-            self.properties.map(str::to_owned).into(),
+            change.feature_id.as_str().into(),
+            self.properties.map_or(Null.into(), Into::into),
             areas_of(state).into(),
-            change.event_id.clone().into(),
-            self.version.into(),
-            occurred_at.into(),
-            digest.into(),
-            state.clipped_to.map(|digest| digest.to_string()).into(),
+            change.event_id.as_str().into(),
+            owned(self.version.into()),
+            owned(occurred_at.into()),
+            owned(digest.into()),
+            owned(state.clipped_to.map(|digest| digest.to_string()).into()),
         ]
     }
 }
@@ -105,6 +114,6 @@ pub(super) fn areas_of(state: &FeatureState) -> String {
 
 /// Returns the error for a temporary file that cannot be written. The consumer retries it, as if
 /// the disk of the GeoPackage were full.
-fn full(error: io::Error) -> rusqlite::Error {
+pub(super) fn full(error: io::Error) -> rusqlite::Error {
     rusqlite::Error::SqliteFailure(ffi::Error::new(ffi::SQLITE_FULL), Some(error.to_string()))
 }

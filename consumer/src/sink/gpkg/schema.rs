@@ -3,17 +3,18 @@
 use geoclaim_common::{
     Fault,
     sqlite::{is_empty_or_has, merge_log},
+    telemetry,
 };
 use rusqlite::{Connection, Result, TransactionBehavior};
 
 use super::{
     bookmarks,
     connection::{LayerConnection, layer_names},
-    functions,
+    functions, index,
     layer::LayerType,
     replica, table,
 };
-use crate::sink::{attributes::quoted, tables::LayerTables};
+use crate::sink::tables::LayerTables;
 
 /// "GPKG", the SQLite application id of a GeoPackage.
 const APPLICATION_ID: i32 = 0x4750_4b47;
@@ -120,6 +121,10 @@ ALTER TABLE geoclaim_features ADD COLUMN versioned INTEGER NOT NULL DEFAULT 1;
 UPDATE geoclaim_features SET versioned = held;
 ";
 
+/// Adds the time at which a load has stored a last change instead of an entry in the ledger, in seconds
+/// since 1970.
+const LOADED_AT: &str = "ALTER TABLE geoclaim_features ADD COLUMN loaded_at INTEGER";
+
 /// Adds the dataset of each last change.
 const DATASET: &str = "ALTER TABLE geoclaim_features ADD COLUMN dataset INTEGER";
 
@@ -143,7 +148,7 @@ pub(super) fn is_ours(connection: &Connection) -> Result<bool> {
 /// Creates the missing tables of a layer, and migrates old ones. The inner error says why the layer
 /// cannot have this name; nothing is changed then.
 pub(super) fn prepare(file: &mut Connection, layer: &str) -> Result<Result<LayerTables, Fault>> {
-    file.pragma_update(None, "cache_size", -8_000)?;
+    file.pragma_update(None, "cache_size", -16_000)?;
     // A batch uses more statements than the default of 16.
     file.set_prepared_statement_cache_capacity(40);
     functions::register(file)?;
@@ -164,6 +169,13 @@ pub(super) fn prepare(file: &mut Connection, layer: &str) -> Result<Result<Layer
     }
     migrate(connection)?;
     transaction.commit()?;
+    // The features can be used without it.
+    if let Err(error) = index::complete_if_idle(LayerConnection {
+        file,
+        tables: &tables,
+    }) {
+        telemetry::index_not_built(&Fault::unavailable(error.to_string()));
+    }
     merge_log(file).map(|_| Ok(tables))
 }
 
@@ -183,8 +195,7 @@ fn create(connection: LayerConnection<'_>) -> Result<()> {
         file.pragma_update(None, "user_version", USER_VERSION)?;
     }
     connection.execute_batch(&LayerTables::dropping_bookkeeping())?;
-    let index = quoted(&format!("rtree_{}_geom", tables.name()));
-    file.execute_batch(&format!("DROP TABLE IF EXISTS {index}"))?;
+    index::remove(connection)?;
     for catalog in CATALOGS {
         if file.table_exists(None, catalog)? {
             let forget = format!("DELETE FROM {catalog} WHERE table_name = ?1 COLLATE NOCASE");
@@ -220,6 +231,9 @@ fn migrate(transaction: LayerConnection<'_>) -> Result<()> {
     }
     if !transaction.has_column("geoclaim_features", "dataset")? {
         transaction.execute_batch(DATASET)?;
+    }
+    if !transaction.has_column("geoclaim_features", "loaded_at")? {
+        transaction.execute_batch(LOADED_AT)?;
     }
     if !transaction.has_table("geoclaim_columns")? {
         table::migrate(transaction)?;

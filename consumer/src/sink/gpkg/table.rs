@@ -1,22 +1,27 @@
 //! Rows of the features in the GeoPackage, with one column for each property.
 
-use std::collections::BTreeMap;
-
-use bytes::Bytes;
 use geoclaim_common::{sqlite::is_busy, telemetry};
-use rusqlite::{Result, params, params_from_iter, types::Value};
+use rusqlite::{
+    Result, params, params_from_iter,
+    types::{Null, ToSqlOutput},
+};
 
 use super::{
+    bounds::{self, Edges, joined},
     connection::LayerConnection,
     functions::{GEOMETRY, with_geometry},
     layer::LayerType,
+    row::LayerRow,
 };
 use crate::sink::attributes::{
-    Attribute, AttributeColumn, AttributeColumns, AttributeType, ColumnChange, attributes, quoted,
+    AttributeColumn, AttributeColumns, AttributeType, Attributes, ColumnChange, attributes, quoted,
 };
 
 /// Maximum number of attribute columns. SQLite allows 2,000 columns.
 pub(super) const MAX_COLUMNS: usize = 1_500;
+
+/// Maximum length of a geometry that is compared with the stored one before an update, in bytes.
+const COMPARED_BYTES: usize = 1 << 20;
 
 /// Columns of the properties. The file lists them, so that a property keeps its column.
 const TABLE: &str = "CREATE TABLE geoclaim_columns (
@@ -38,9 +43,20 @@ pub(super) const FIXED: [&str; 8] = [
 pub(super) struct FeatureTable<'t> {
     transaction: LayerConnection<'t>,
     columns: AttributeColumns,
-    /// Statements that insert and update a row with all columns.
-    statements: [String; 2],
+    statements: RowStatements,
     layer: LayerType,
+    /// Whether a row was written or removed, and the box around the new geometries.
+    changed: Option<Option<Edges>>,
+}
+
+/// Statements that write a row with all columns.
+struct RowStatements {
+    /// `INSERT` up to its values.
+    insert_start: String,
+    insert: String,
+    update: String,
+    /// Updates a row only if it has the geometry already. This leaves the spatial index alone.
+    update_attributes: String,
 }
 
 impl<'t> FeatureTable<'t> {
@@ -56,6 +72,7 @@ impl<'t> FeatureTable<'t> {
             statements: statements(transaction, &columns),
             columns,
             transaction,
+            changed: None,
         })
     }
 
@@ -67,42 +84,78 @@ impl<'t> FeatureTable<'t> {
         &self.columns
     }
 
-    /// Returns the attribute columns after the transaction.
-    pub(super) fn into_columns(self) -> AttributeColumns {
-        self.columns
+    /// Records the changes in the list of layers. Returns the attribute columns after the transaction.
+    pub(super) fn close(self) -> Result<AttributeColumns> {
+        let extend = |edges| bounds::extend(self.transaction, edges);
+        self.changed.map_or(Ok(()), extend).map(|()| self.columns)
     }
 
-    /// Inserts or replaces a row. `fixed` has the values of [`FIXED`]. Returns whether there was a
-    /// row.
-    pub(super) fn upsert(
-        &mut self,
-        geometry: Option<Bytes>,
-        fixed: [Value; FIXED.len()],
-        properties: Option<&str>,
-    ) -> Result<bool> {
-        self.layer.fit(self.transaction, geometry.as_deref())?;
-        let attributes = attributes(properties);
-        if fit(self.transaction, &mut self.columns, &attributes)? {
+    /// Runs a statement that removes or marks the row of a feature. Returns whether there was one.
+    pub(super) fn remove(&mut self, statement: &'static str, feature_id: &str) -> Result<bool> {
+        let mut statement = self.transaction.prepare_cached(statement)?;
+        let is_removed = statement.execute([feature_id])? > 0;
+        self.changed = self.changed.or(is_removed.then_some(None));
+        Ok(is_removed)
+    }
+
+    /// Inserts a row, or replaces the one that `is_there`. Returns whether a geometry was replaced.
+    pub(super) fn write(&mut self, row: &LayerRow<'_>, is_there: bool) -> Result<bool> {
+        let attributes = attributes(row.properties);
+        self.admit(row, &attributes)?;
+        self.extend(row);
+        let run = |statement: &str| {
+            let values = row.fixed().into_iter();
+            let values = values.chain(self::values(&self.columns, &attributes));
+            let mut statement = self.transaction.file.prepare_cached(statement)?;
+            with_geometry(row.geometry(), || {
+                statement.execute(params_from_iter(values))
+            })
+        };
+        let is_small = row.blob().is_some_and(|blob| blob.len() <= COMPARED_BYTES);
+        match is_there {
+            false => run(&self.statements.insert).map(|_| false),
+            true if is_small && run(&self.statements.update_attributes)? > 0 => Ok(false),
+            true => run(&self.statements.update).map(|_| true),
+        }
+    }
+
+    /// Adjusts the type of the layer and the columns to a row.
+    pub(super) fn admit(&mut self, row: &LayerRow<'_>, attributes: &Attributes<'_>) -> Result<()> {
+        self.layer.fit(self.transaction, row.blob())?;
+        if fit(self.transaction, &mut self.columns, attributes)? {
             self.statements = statements(self.transaction, &self.columns);
         }
-        let is_there = self
-            .transaction
-            .prepare_cached("SELECT 1 FROM features WHERE feature_id = ?1")?
-            .exists([&fixed[0]])?;
-        let values = values(&self.columns, &attributes);
-        let values = fixed.into_iter().chain(values);
-        let [insert, update] = &self.statements;
-        let statement = if is_there { update } else { insert };
-        let mut statement = self.transaction.file.prepare_cached(statement)?;
-        with_geometry(geometry, || statement.execute(params_from_iter(values)))?;
-        Ok(is_there)
+        Ok(())
+    }
+
+    /// Returns whether a row needs no adjustment once the row `before` is written.
+    pub(super) fn fits(
+        &self,
+        before: &LayerRow<'_>,
+        row: &LayerRow<'_>,
+        attributes: &Attributes<'_>,
+    ) -> bool {
+        // The first geometry of a layer replaces its type.
+        (before.blob().is_some() || row.blob().is_none())
+            && self.layer.holds(row.blob())
+            && self.columns.changes(attributes, MAX_COLUMNS).is_empty()
+    }
+
+    /// Notes that a row is written.
+    pub(super) fn extend(&mut self, row: &LayerRow<'_>) {
+        let before = self.changed.flatten();
+        self.changed = Some(row.bounds().map(|edges| joined(before, edges)).or(before));
+    }
+
+    /// Returns the start of a statement that inserts the geometry, [`FIXED`] and the attributes.
+    pub(super) fn insert_start(&self) -> &str {
+        &self.statements.insert_start
     }
 }
 
 /// Returns the statements that insert and update a row. `INSERT … ON CONFLICT DO UPDATE` would fail
-/// in the triggers of a spatial index that GDAL before version 3.7 has created. The geometry comes
-/// from a function, which does not copy it.
-fn statements(connection: LayerConnection<'_>, columns: &AttributeColumns) -> [String; 2] {
+/// in the triggers of the spatial index. The geometry comes from a function, which does not copy it.
+fn statements(connection: LayerConnection<'_>, columns: &AttributeColumns) -> RowStatements {
     let attributes = columns.iter().map(|(_, column)| quoted(&column.name));
     let names: Vec<String> = FIXED
         .map(str::to_owned)
@@ -113,18 +166,19 @@ fn statements(connection: LayerConnection<'_>, columns: &AttributeColumns) -> [S
         let numbered = names.iter().zip(1..).map(|(name, at)| text(name, at));
         numbered.collect::<Vec<_>>().join(", ")
     };
-    [
-        format!(
-            "INSERT INTO features (geom, {}) VALUES ({GEOMETRY}(), {})",
-            names.join(", "),
-            numbered(|_, at| format!("?{at}"))
-        ),
-        format!(
-            "UPDATE features SET geom = {GEOMETRY}(), {}, left_at = NULL WHERE feature_id = ?1",
-            numbered(|name, at| format!("{name} = ?{at}"))
-        ),
-    ]
-    .map(|statement| connection.tables.sql(&statement).into_owned())
+    let start = format!("INSERT INTO features (geom, {}) VALUES", names.join(", "));
+    let values = numbered(|_, at| format!("?{at}"));
+    let set =
+        numbered(|name, at| format!("{name} = ?{at}")) + ", left_at = NULL WHERE feature_id = ?1";
+    let sql = |statement: &str| connection.tables.sql(statement).into_owned();
+    RowStatements {
+        insert_start: sql(&start),
+        insert: sql(&format!("{start} ({GEOMETRY}(), {values})")),
+        update: sql(&format!("UPDATE features SET geom = {GEOMETRY}(), {set}")),
+        update_attributes: sql(&format!(
+            "UPDATE features SET {set} AND length(geom) = length({GEOMETRY}()) AND geom = {GEOMETRY}()"
+        )),
+    }
 }
 
 /// Reads the columns, without those that another program has renamed or deleted.
@@ -156,7 +210,7 @@ pub(super) fn load(connection: LayerConnection<'_>) -> Result<AttributeColumns> 
 fn fit(
     transaction: LayerConnection<'_>,
     columns: &mut AttributeColumns,
-    attributes: &BTreeMap<String, Attribute>,
+    attributes: &Attributes<'_>,
 ) -> Result<bool> {
     let mut has_changed = false;
     for change in columns.changes(attributes, MAX_COLUMNS) {
@@ -257,21 +311,21 @@ fn indexes(connection: LayerConnection<'_>, column: &str) -> Result<Vec<(String,
 }
 
 /// Returns the value of each column. A column without a value that fits is null.
-pub(super) fn values(
+pub(super) fn values<'a>(
     columns: &AttributeColumns,
-    attributes: &BTreeMap<String, Attribute>,
-) -> impl Iterator<Item = Value> {
+    attributes: &'a Attributes<'_>,
+) -> impl Iterator<Item = ToSqlOutput<'a>> {
     columns.iter().map(|(property, column)| {
         let attribute = attributes.get(property);
         let Some(attribute) = attribute.filter(|attribute| attribute.fits(column.kind)) else {
-            return Value::Null;
+            return Null.into();
         };
-        let text = &attribute.text;
+        let text = &*attribute.text;
         match column.kind {
-            AttributeType::Boolean => Value::Integer(i64::from(text == "true")),
-            AttributeType::Integer => text.parse().map_or(Value::Null, Value::Integer),
-            AttributeType::Real => text.parse().map_or(Value::Null, Value::Real),
-            AttributeType::Text => Value::Text(text.clone()),
+            AttributeType::Boolean => (text == "true").into(),
+            AttributeType::Integer => text.parse::<i64>().map_or(Null.into(), Into::into),
+            AttributeType::Real => text.parse::<f64>().map_or(Null.into(), Into::into),
+            AttributeType::Text => text.into(),
         }
     })
 }
@@ -312,7 +366,7 @@ fn fill(transaction: LayerConnection<'_>) -> Result<()> {
     let update = transaction.tables.sql(&update);
     each_feature(transaction, |fid, properties| {
         let attributes = attributes(properties);
-        let values = values(&columns, &attributes).chain([Value::Integer(fid)]);
+        let values = values(&columns, &attributes).chain([fid.into()]);
         transaction
             .file
             .prepare_cached(&update)?

@@ -10,11 +10,11 @@ use parking_lot::Mutex;
 use rusqlite::{Result, params};
 
 use super::{
-    GeoPackageHook,
+    GeoPackageHook, bulk,
     compare::stored_row,
     connection::LayerConnection,
-    ledger, replica,
-    row::{LayerRow, WantedRow, areas_of},
+    index, ledger, replica,
+    row::{WantedRow, areas_of},
     table::{self, FeatureTable},
 };
 use crate::sink::{
@@ -22,7 +22,7 @@ use crate::sink::{
     attributes::AttributeColumns,
     binding::Binding,
     order::{ApplyDecision, LastChange, decide_by_ledger},
-    overrule::WriteMode,
+    overrule::{StoredRow, WriteMode},
 };
 
 /// Settings of the sink, and the state that its batches share.
@@ -54,17 +54,27 @@ pub(super) fn apply(
         return Ok(None);
     }
     let dataset = binding.map(|binding| binding.dataset);
+    if mode == WriteMode::Overrule {
+        index::defer(connection)?;
+    }
     let mut columns = settings.columns.lock();
     let mut table = FeatureTable::open(connection, &columns)?;
-    let write_one = match mode {
-        WriteMode::Apply => apply_one,
-        WriteMode::Overrule => overrule_one,
+    let effects: Result<Vec<_>> = match mode {
+        WriteMode::Apply => {
+            let apply = |change| apply_one(&mut table, settings, dataset, change);
+            batch.iter().map(apply).collect()
+        }
+        WriteMode::Overrule => {
+            let added = bulk::add_new(&mut table, settings, dataset, batch)?;
+            let overrule = |(change, is_added)| match is_added {
+                true => Ok(Effect::Applied),
+                false => overrule_one(&mut table, settings, dataset, change),
+            };
+            batch.iter().zip(added).map(overrule).collect()
+        }
     };
-    let effects = batch
-        .iter()
-        .map(|change| write_one(&mut table, settings, dataset, change))
-        .collect::<Result<Vec<_>>>()?;
-    *columns = table.into_columns();
+    let effects = effects?;
+    *columns = table.close()?;
     if let Some(statements) = &settings.statements {
         statements.run(&transaction, batch, &effects)?;
     }
@@ -111,21 +121,22 @@ fn apply_one(
         ApplyDecision::Renew => {
             renew_areas(transaction, change)?;
             if let Some(renewed) = before.and_then(|before| before.renewed(change)) {
-                ledger::store_last_change(transaction, change, &renewed, dataset)?;
+                ledger::store_last_change(transaction, consumer, change, &renewed, dataset)?;
             }
             return Ok(Effect::Duplicate);
         }
         ApplyDecision::Stale => Effect::Stale,
         ApplyDecision::Apply => {
             let wanted = WantedRow::of(change, after.version, &settings.spool)?;
-            take_effect(table, settings, change, wanted)?
+            let stored = stored_row(transaction, table.columns(), feature_id, None)?;
+            take_effect(table, settings, change, wanted, stored)?
         }
     };
     let outcome = effect.recorded_as().unwrap_or_default();
     ledger::record(transaction, consumer, change, outcome, true)?;
     // A stale or rejected change does not replace the last accepted change.
     if !matches!(effect, Effect::Stale | Effect::Rejected(_)) {
-        ledger::store_last_change(transaction, change, &after, dataset)?;
+        ledger::store_last_change(transaction, consumer, change, &after, dataset)?;
     }
     Ok(effect)
 }
@@ -136,22 +147,22 @@ fn overrule_one(
     dataset: Option<i64>,
     change: &Change,
 ) -> Result<Effect> {
-    let transaction = table.transaction();
+    let (transaction, consumer) = (table.transaction(), &*settings.consumer);
     let wanted = WantedRow::of(change, change.version, &settings.spool)?;
     let columns = table.columns();
     let stored = stored_row(transaction, columns, &change.feature_id, wanted.row())?;
     let differs = stored.difference(change, settings.on_left).is_some();
     let (effect, outcome) = if differs {
-        let effect = take_effect(table, settings, change, wanted)?;
+        let effect = take_effect(table, settings, change, wanted, stored)?;
         let outcome = effect.recorded_as().unwrap_or_default();
         (effect, outcome)
     } else {
         (stored.unchanged(), stored.outcome())
     };
-    ledger::record(transaction, &settings.consumer, change, outcome, differs)?;
+    ledger::record(transaction, consumer, change, outcome, differs)?;
     if !matches!(effect, Effect::Rejected(_)) {
         let after = LastChange::after(change, None);
-        ledger::store_last_change(transaction, change, &after, dataset)?;
+        ledger::store_last_change(transaction, consumer, change, &after, dataset)?;
     }
     Ok(effect)
 }
@@ -161,13 +172,13 @@ fn take_effect(
     settings: &WriteSettings,
     change: &Change,
     wanted: WantedRow<'_>,
+    stored: StoredRow,
 ) -> Result<Effect> {
     let gone = match (wanted, &change.kind, settings.on_left) {
         (WantedRow::Flawed(why), ..) => return Ok(Effect::Rejected(why)),
         (WantedRow::Row(row), ..) => {
-            if upsert(table, &row)? {
-                settings.has_shrunk.store(true, Ordering::Relaxed);
-            }
+            let is_replaced = table.write(&row, stored != StoredRow::Absent)?;
+            settings.has_shrunk.fetch_or(is_replaced, Ordering::Relaxed);
             return Ok(Effect::Applied);
         }
         (WantedRow::Gone, ChangeKind::Leave, OnLeft::Mark) => {
@@ -175,17 +186,11 @@ fn take_effect(
         }
         (WantedRow::Gone, ..) => "DELETE FROM features WHERE feature_id = ?1",
     };
-    match table
-        .transaction()
-        .prepare_cached(gone)?
-        .execute([&change.feature_id])?
-    {
-        0 => Ok(Effect::NotStored),
-        _ => {
-            settings.has_shrunk.store(true, Ordering::Relaxed);
-            touch(table.transaction()).map(|()| Effect::Left)
-        }
+    if !table.remove(gone, &change.feature_id)? {
+        return Ok(Effect::NotStored);
     }
+    settings.has_shrunk.store(true, Ordering::Relaxed);
+    Ok(Effect::Left)
 }
 
 /// Updates the areas of a stored state after the configured areas have changed.
@@ -197,31 +202,4 @@ fn renew_areas(transaction: LayerConnection<'_>, change: &Change) -> Result<()> 
         .prepare_cached("UPDATE features SET areas = ?2 WHERE feature_id = ?1 AND areas <> ?2")?
         .execute(params![change.feature_id, areas_of(state)])?;
     Ok(())
-}
-
-/// Updates the time of the layer's last change.
-fn touch(transaction: LayerConnection<'_>) -> Result<()> {
-    transaction
-        .prepare_cached(
-            "UPDATE gpkg_contents SET last_change = strftime('%Y-%m-%dT%H:%M:%fZ','now') WHERE table_name = 'features'",
-        )?
-        .execute([])?;
-    Ok(())
-}
-
-/// Inserts or replaces a feature. Returns whether it replaced one.
-fn upsert(table: &mut FeatureTable<'_>, row: &LayerRow<'_>) -> Result<bool> {
-    let is_replaced = table.upsert(row.geometry(), row.fixed(), row.properties)?;
-    let Some([west, south, east, north]) = row.bounds() else {
-        return Ok(is_replaced);
-    };
-    table
-        .transaction()
-        .prepare_cached(
-            "UPDATE gpkg_contents SET last_change = strftime('%Y-%m-%dT%H:%M:%fZ','now'),
-               min_x = min(coalesce(min_x, ?1), ?1), min_y = min(coalesce(min_y, ?2), ?2),
-               max_x = max(coalesce(max_x, ?3), ?3), max_y = max(coalesce(max_y, ?4), ?4) WHERE table_name = 'features'",
-        )?
-        .execute(params![west, south, east, north])?;
-    Ok(is_replaced)
 }

@@ -3,8 +3,6 @@
 //! Each column is added in a transaction of its own, before the batch that needs it. If the server
 //! refuses, the property is only in the column `properties`.
 
-use std::collections::BTreeMap;
-
 use geoclaim_common::{Fault, telemetry};
 use serde_json::{Map, Value};
 use tokio_postgres::{Client, Error, GenericClient, error::SqlState};
@@ -14,7 +12,7 @@ use crate::{
     sink::{
         Change, FeatureState,
         attributes::{
-            Attribute, AttributeColumn, AttributeColumns, AttributeType, ColumnChange, attributes,
+            AttributeColumn, AttributeColumns, AttributeType, Attributes, ColumnChange, attributes,
             quoted,
         },
         tables::LayerTables,
@@ -123,7 +121,7 @@ async fn add_for(
     client: &mut Client,
     tables: &LayerTables,
     columns: &mut AttributeColumns,
-    attributes: &BTreeMap<String, Attribute>,
+    attributes: &Attributes<'_>,
 ) -> Result<(), Fault> {
     for _ in 0..TURNS {
         let mut is_current = true;
@@ -229,7 +227,10 @@ pub(super) fn values(columns: &AttributeColumns, properties: Option<&str>) -> St
         let attribute = attributes.get(property);
         if let Some(attribute) = attribute.filter(|attribute| attribute.fits(column.kind)) {
             // The text of a number is kept, so that no digit is lost.
-            values.insert(column.name.clone(), Value::String(attribute.text.clone()));
+            values.insert(
+                column.name.clone(),
+                Value::String(attribute.text.to_string()),
+            );
         }
     }
     Value::Object(values).to_string()

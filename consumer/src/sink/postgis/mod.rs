@@ -25,10 +25,12 @@
 //! then commits no offsets and retries; the ledger shows which events were applied.
 
 mod bookmarks;
+mod bulk;
 mod columns;
 mod compare;
 mod decide;
 mod fence;
+mod index;
 mod notes;
 mod replica;
 mod rows;
@@ -62,7 +64,7 @@ pub trait PostgisHook: Send + Sync + std::fmt::Debug {
     ///
     /// # Errors
     /// The transaction is rolled back. After [`FaultKind::Unavailable`], the consumer retries the
-    /// batch. After [`FaultKind::Rejected`], the sink applies the changes one by one and rejects
+    /// batch. After [`FaultKind::Rejected`], the sink applies the changes in smaller batches and rejects
     /// those that fail. [`FaultKind::Configuration`] stops the consumer.
     async fn run(
         &self,
@@ -114,7 +116,8 @@ impl PostgisSink {
         let mut first = database.connect().await?;
         schema::prepare(&mut first, &tables, &consumer).await?;
         columns::migrate(&mut first, &tables).await?;
-        let connection = PreparedConnection::ready(first, &tables).await?;
+        let mut connection = PreparedConnection::ready(first, &tables).await?;
+        index::complete_if_idle(&mut connection.client, &tables).await?;
         Ok(Self {
             database,
             tables,
@@ -163,11 +166,23 @@ impl PostgisSink {
         }
     }
 
+    /// Writes a batch. If PostgreSQL refuses it, writes its halves, until the refused change is alone.
+    /// That change is recorded as rejected, with PostgreSQL's message.
     async fn write(&self, batch: &[Change], mode: WriteMode) -> Result<Vec<Effect>, Fault> {
-        match self.apply_once(batch, mode, None).await {
-            Err(fault) if fault.kind == FaultKind::Rejected => self.apply_singly(batch, mode).await,
-            applied => applied,
+        let (mut effects, mut parts) = (Vec::with_capacity(batch.len()), vec![batch]);
+        while let Some(part) = parts.pop() {
+            match (self.apply_once(part, mode, None).await, part) {
+                (Err(fault), [change]) if is_rejected(&fault) && change.state().is_some() => {
+                    effects.extend(self.apply_once(part, mode, Some(&fault.one_line())).await?);
+                }
+                (Err(fault), [_, _, ..]) if is_rejected(&fault) => {
+                    let (first, second) = part.split_at(part.len() / 2);
+                    parts.extend([second, first]);
+                }
+                (applied, _) => effects.extend(applied?),
+            }
         }
+        Ok(effects)
     }
 
     async fn apply_once(
@@ -201,23 +216,10 @@ impl PostgisSink {
             )),
         }
     }
+}
 
-    /// Applies changes one by one, after PostgreSQL has refused one of them. That change is
-    /// recorded as rejected, with PostgreSQL's message.
-    async fn apply_singly(&self, batch: &[Change], mode: WriteMode) -> Result<Vec<Effect>, Fault> {
-        let mut effects = Vec::with_capacity(batch.len());
-        for change in batch {
-            let one = std::slice::from_ref(change);
-            let applied = match self.apply_once(one, mode, None).await {
-                Err(fault) if fault.kind == FaultKind::Rejected && change.state().is_some() => {
-                    self.apply_once(one, mode, Some(&fault.one_line())).await
-                }
-                applied => applied,
-            };
-            effects.extend(applied?);
-        }
-        Ok(effects)
-    }
+fn is_rejected(fault: &Fault) -> bool {
+    fault.kind == FaultKind::Rejected
 }
 
 #[async_trait]

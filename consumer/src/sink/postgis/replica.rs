@@ -6,7 +6,7 @@ use async_trait::async_trait;
 use geoclaim_common::{Fault, FaultKind};
 use tokio_postgres::{Client, Error, Row};
 
-use super::{PostgisSink, compare, fence};
+use super::{PostgisSink, compare, fence, index, is_rejected};
 use crate::{
     postgres::fault_of,
     sink::{
@@ -81,25 +81,31 @@ impl Replica for PostgisSink {
         &self,
         batch: Arc<Vec<Change>>,
     ) -> Result<Vec<Option<RowDifference>>, Fault> {
-        match self.compare(&batch, None).await {
-            Err(fault) if fault.kind == FaultKind::Rejected => {}
-            compared => return compared,
-        }
-        // PostgreSQL refuses a value of the batch. No row can have that value.
-        let mut differences = Vec::with_capacity(batch.len());
-        for one in batch.chunks(1) {
-            differences.extend(match self.compare(one, None).await {
-                Err(fault) if fault.kind == FaultKind::Rejected => {
-                    self.compare(one, Some(&fault.one_line())).await?
+        let (mut differences, mut parts) = (Vec::with_capacity(batch.len()), vec![&**batch]);
+        while let Some(part) = parts.pop() {
+            match self.compare(part, None).await {
+                Err(fault) if is_rejected(&fault) && part.len() > 1 => {
+                    let (first, second) = part.split_at(part.len() / 2);
+                    parts.extend([second, first]);
                 }
-                compared => compared?,
-            });
+                // PostgreSQL refuses a value, so no row can have it.
+                Err(fault) if is_rejected(&fault) => {
+                    differences.extend(self.compare(part, Some(&fault.one_line())).await?);
+                }
+                compared => differences.extend(compared?),
+            }
         }
         Ok(differences)
     }
 
     async fn overrule(&self, batch: Arc<Vec<Change>>) -> Result<Vec<Effect>, Fault> {
         self.write(&batch, WriteMode::Overrule).await
+    }
+
+    async fn build_indexes(&self) -> Result<(), Fault> {
+        let mut slot = self.connection.lock().await;
+        let client = &mut self.connected(&mut slot).await?.client;
+        index::complete(client, &self.tables).await
     }
 }
 

@@ -19,7 +19,7 @@ const MAX_GEOMETRY_BYTES: usize = 500_000_000;
 
 /// Returns the name of an area in a form that PostgreSQL can store, with U+2400 in place of NUL.
 /// Ids of features and events need no replacement: envelopes with NUL in an id are invalid.
-fn storable(text: &str) -> Cow<'_, str> {
+pub(super) fn storable(text: &str) -> Cow<'_, str> {
     if text.contains('\0') {
         Cow::Owned(text.replace('\0', "\u{2400}"))
     } else {
@@ -63,7 +63,7 @@ impl<'a> LastChanges<'a> {
 
 /// Batch with its geometries, each encoded once.
 pub(super) struct EncodedBatch<'a> {
-    batch: &'a [Change],
+    pub(super) batch: &'a [Change],
     wkbs: Vec<Option<Wkb>>,
     /// Reason why the states cannot be stored, if an earlier attempt has found one.
     refused: Option<&'a str>,
@@ -170,6 +170,10 @@ impl<'b> EncodedBatch<'b> {
         self.batch[place].state().is_some() && self.flaw(place).is_none()
     }
 
+    pub(super) fn wkb(&self, place: usize) -> Option<&[u8]> {
+        self.wkbs[place].as_ref().map(|wkb| &*wkb.bytes)
+    }
+
     pub(super) fn properties(&self, place: usize) -> Option<&str> {
         self.batch[place].state()?.properties()
     }
@@ -233,7 +237,7 @@ impl<'b> EncodedBatch<'b> {
     ) {
         let change = &self.batch[place];
         columns.features.push(&change.feature_id);
-        let wkb = self.wkbs[place].as_ref().map(|wkb| &*wkb.bytes);
+        let wkb = self.wkb(place);
         let is_large = |wkb: &&[u8]| wkb.len() as u64 >= wkb::LARGE_BYTES;
         let large = wkb.filter(is_large);
         columns

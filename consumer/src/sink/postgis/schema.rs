@@ -104,6 +104,8 @@ CREATE TABLE geoclaim_copies (
 COMMENT ON TABLE geoclaim_copies IS 'whether the copy that each consumer has of each dataset is right, and the token of its writers';
 ALTER TABLE geoclaim_features ADD COLUMN dataset bigint;
 COMMENT ON COLUMN geoclaim_features.dataset IS 'dataset of the last change; null if it is unknown';
+ALTER TABLE geoclaim_schema ADD COLUMN lacks_index boolean NOT NULL DEFAULT false;
+COMMENT ON COLUMN geoclaim_schema.lacks_index IS 'whether a load has dropped the spatial index, and not yet built it again';
 "];
 
 /// Advisory lock held while the schema is created or migrated. If several consumers start together,

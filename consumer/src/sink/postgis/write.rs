@@ -12,9 +12,9 @@ use geoclaim_common::{Fault, Spool, Timestamp, stream::LogPosition};
 use tokio_postgres::{Client, Row, Statement, Transaction, types::ToSql};
 
 use super::{
-    PostgisHook, compare,
+    PostgisHook, bulk, compare,
     decide::{BatchRows, CLAIMED, EventOfFeature, decide, overrule},
-    fence,
+    fence, index,
     rows::{EncodedBatch, LastChanges},
     statements::{PreparedConnection, PreparedStatements, write_into},
     upload,
@@ -27,9 +27,12 @@ use crate::{
         Change, Effect, MatchedEnvelope, OnLeft,
         binding::{Binding, fenced},
         order::{LastChange, is_settled},
-        overrule::WriteMode,
+        overrule::{StoredRow, WriteMode},
     },
 };
+
+/// Maximum length of a body that is written with `COPY`, in bytes. Its geometry is in memory several times.
+const COPIED_BYTES: u64 = 512 << 10;
 
 /// Settings of one batch.
 pub(super) struct BatchSettings<'a> {
@@ -60,6 +63,12 @@ pub(super) async fn apply(
         binding,
         ..
     } = *applying;
+    if mode == WriteMode::Overrule {
+        index::defer(client, &prepared.tables).await?;
+        if let Some(effects) = add_new(client, prepared, applying, batch).await? {
+            return Ok(effects);
+        }
+    }
     let transaction = client.transaction().await.map_err(fault_of)?;
     let ids: BTreeSet<&str> = batch.iter().map(|change| &*change.feature_id).collect();
     let ids: Vec<&str> = ids.into_iter().collect();
@@ -109,7 +118,51 @@ pub(super) async fn apply(
     )
     .await
     .map_err(fault_of)?;
-    let effects = decision.effects;
+    commit(transaction, prepared, applying, batch, decision.effects).await
+}
+
+/// Overrules a batch whose features are all new. Returns `None` if the batch needs the usual way, also
+/// if the server refuses `COPY`, as for a table with row security.
+async fn add_new(
+    client: &mut Client,
+    prepared: &PreparedStatements,
+    applying: &BatchSettings<'_>,
+    batch: &[Change],
+) -> Result<Option<Vec<Effect>>, Fault> {
+    if batch.iter().any(|it| it.body_bytes() > COPIED_BYTES) {
+        return Ok(None);
+    }
+    let (consumer, binding) = (applying.consumer, applying.binding);
+    let transaction = client.transaction().await.map_err(fault_of)?;
+    let pass = prepared.fence.pass(&transaction, consumer, binding);
+    if !pass.await.map_err(fault_of)? {
+        return Err(fenced());
+    }
+    let is_new = bulk::is_new(&transaction, &prepared.tables, consumer, batch);
+    if !is_new.await.map_err(fault_of)? {
+        return Ok(None);
+    }
+    let encoded = EncodedBatch::prepare(batch, applying.spool, applying.refused)?;
+    let (stored, flaw) = (vec![StoredRow::Absent; batch.len()], |at| encoded.flaw(at));
+    let decision = overrule(batch, applying.on_left, &HashSet::new(), &stored, flaw);
+    let owner = (consumer, binding.map(|binding| binding.dataset));
+    match bulk::write(&transaction, prepared, owner, &decision, &encoded).await {
+        Err(error) if error.code().is_some() => return Ok(None),
+        written => written.map_err(fault_of)?,
+    }
+    let effects = commit(transaction, prepared, applying, batch, decision.effects);
+    effects.await.map(Some)
+}
+
+/// Ends the transaction of a batch whose rows are written.
+async fn commit(
+    transaction: Transaction<'_>,
+    prepared: &PreparedStatements,
+    applying: &BatchSettings<'_>,
+    batch: &[Change],
+    effects: Vec<Effect>,
+) -> Result<Vec<Effect>, Fault> {
+    let (consumer, dataset) = (applying.consumer, applying.binding.map(|it| it.dataset));
     if let Some(statements) = applying.statements {
         statements.run(&transaction, batch, &effects).await?;
     }

@@ -335,7 +335,7 @@ impl TopicRun {
                     envelope.event_id = event_id(identity, &envelope.feature_id, index);
                     complete(&mut envelope, event, self.publisher.settings.form);
                     events.envelopes.push(envelope);
-                    events.stored.extend(stored);
+                    events.stored.extend(stored.map(|stored| *stored));
                 }
                 // The store has failed, and not this feature.
                 Err(unready) if unready.problem.kind == ProblemKind::Failed => {

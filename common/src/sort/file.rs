@@ -1,0 +1,132 @@
+//! Temporary file that stays in memory while it is small.
+
+use std::{fs::File, io, os::unix::fs::FileExt as _, path::PathBuf, sync::OnceLock};
+
+use crate::Spool;
+
+/// Size up to which no file is created, in bytes.
+const SMALL_BYTES: usize = 4 << 20;
+
+/// Size of the writes after that, in bytes.
+const WRITE_BYTES: usize = 256 << 10;
+
+static DIRECTORY: OnceLock<PathBuf> = OnceLock::new();
+
+/// Sets the directory of all [`ScratchFile`]s of this process. Only the first call counts. Default: that
+/// of [`Spool::default`].
+pub fn use_directory(directory: PathBuf) {
+    let _ = DIRECTORY.set(directory);
+}
+
+fn directory() -> PathBuf {
+    let chosen = DIRECTORY.get().cloned();
+    chosen.unwrap_or_else(|| Spool::default().directory)
+}
+
+/// Bytes in a temporary [directory](use_directory). The file has no name, and ends with its process.
+#[derive(Debug, Default)]
+pub struct ScratchFile {
+    file: Option<File>,
+    /// Length of the file.
+    written: u64,
+    /// The bytes after these.
+    tail: Vec<u8>,
+}
+
+impl ScratchFile {
+    /// Returns the offset after the last byte.
+    pub fn end(&self) -> u64 {
+        self.written + self.tail.len() as u64
+    }
+
+    /// Adds bytes at the end.
+    ///
+    /// # Errors
+    /// Returns an error if the file cannot be written.
+    pub fn append(&mut self, bytes: &[u8]) -> io::Result<()> {
+        self.tail.extend_from_slice(bytes);
+        let file = match &self.file {
+            Some(file) if self.tail.len() >= WRITE_BYTES => file,
+            None if self.tail.len() > SMALL_BYTES => {
+                let file = tempfile::tempfile_in(directory());
+                self.file.insert(file.map_err(advised)?)
+            }
+            _ => return Ok(()),
+        };
+        file.write_all_at(&self.tail, self.written)
+            .map_err(advised)?;
+        self.written = self.end();
+        self.tail.clear();
+        self.tail.shrink_to(2 * WRITE_BYTES);
+        Ok(())
+    }
+
+    /// Fills a buffer with the bytes at an offset.
+    ///
+    /// # Errors
+    /// Returns an error if the file cannot be read.
+    ///
+    /// # Panics
+    /// Panics if the bytes are beyond the end.
+    pub fn read(&self, offset: u64, buffer: &mut [u8]) -> io::Result<()> {
+        let (in_file, start) = self.divide(offset, buffer.len());
+        let (first, second) = buffer.split_at_mut(in_file);
+        second.copy_from_slice(&self.tail[start..start + second.len()]);
+        let file = self.file.as_ref();
+        file.map_or(Ok(()), |file| file.read_exact_at(first, offset))
+            .map_err(advised)
+    }
+
+    /// Replaces the bytes at an offset.
+    ///
+    /// # Errors
+    /// Returns an error if the file cannot be written.
+    ///
+    /// # Panics
+    /// Panics if the bytes are beyond the end.
+    pub fn replace(&mut self, offset: u64, bytes: &[u8]) -> io::Result<()> {
+        let (in_file, start) = self.divide(offset, bytes.len());
+        let (first, second) = bytes.split_at(in_file);
+        self.tail[start..start + second.len()].copy_from_slice(second);
+        let file = self.file.as_ref();
+        file.map_or(Ok(()), |file| file.write_all_at(first, offset))
+            .map_err(advised)
+    }
+
+    /// Returns how many bytes of a range are in the file, and where the others begin in the tail.
+    fn divide(&self, offset: u64, length: usize) -> (usize, usize) {
+        let in_file = self.written.saturating_sub(offset).min(length as u64);
+        let start = offset.saturating_sub(self.written);
+        (in_file as usize, start as usize)
+    }
+}
+
+fn advised(error: io::Error) -> io::Error {
+    let advice = match DIRECTORY.get() {
+        Some(_) => "free some space, or name another directory",
+        None => "set TMPDIR to a directory with enough space",
+    };
+    let directory = directory();
+    let detail = format!(
+        "cannot use a temporary file in {}: {error}; {advice}",
+        directory.display()
+    );
+    io::Error::new(error.kind(), detail)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_range_can_lie_in_the_file_and_in_memory() {
+        let mut scratch = ScratchFile::default();
+        scratch.append(&vec![1; SMALL_BYTES + 1]).unwrap();
+        scratch.append(&[2; 3]).unwrap();
+        assert!(scratch.file.is_some() && scratch.tail.len() == 3);
+        scratch.replace(scratch.end() - 4, &[7, 8]).unwrap();
+        let mut last = [0; 5];
+        scratch.read(scratch.end() - 5, &mut last).unwrap();
+        assert_eq!(last, [1, 7, 8, 2, 2]);
+    }
+}

@@ -1,0 +1,171 @@
+//! Sorts more records than fit in memory.
+//!
+//! A record is a key and a value. The sorter writes sorted *runs* to one temporary file, and a cursor
+//! merges them. Both access the file in large pieces, so neither needs the page cache.
+
+mod file;
+mod merge;
+
+use std::{io, sync::Arc};
+
+pub use file::{ScratchFile, use_directory};
+pub use merge::{RecordCursor, SortedRecords};
+use merge::{Run, Runs};
+
+/// Size of a run, with the list that is sorted, in bytes.
+const RUN_BYTES: usize = 24 << 20;
+
+/// Distance between the keys of a run that stay in memory, in bytes.
+const MARK_BYTES: u64 = 256 << 10;
+
+/// A record begins with the lengths of its key and its value.
+const HEADER_BYTES: usize = 8;
+
+/// Collects records, and returns them in the order of their keys. Records with equal keys keep their
+/// order.
+///
+/// ```
+/// let mut sorter = geoclaim_common::sort::Sorter::default();
+/// sorter.push(b"b", |value| value.push(2))?;
+/// sorter.push(b"a", |value| value.push(1))?;
+/// let cursor = sorter.finish()?.from(b"")?;
+/// assert_eq!(cursor.record(), Some((&b"a"[..], &[1][..])));
+/// # Ok::<(), std::io::Error>(())
+/// ```
+#[derive(Debug)]
+pub struct Sorter {
+    run_bytes: usize,
+    records: Vec<u8>,
+    /// Start of the key of each record, as a number, and the place of the record.
+    order: Vec<([u64; 2], usize)>,
+    runs: Runs,
+}
+
+impl Default for Sorter {
+    fn default() -> Self {
+        Self {
+            run_bytes: RUN_BYTES,
+            records: Vec::new(),
+            order: Vec::new(),
+            runs: Runs::default(),
+        }
+    }
+}
+
+impl Sorter {
+    /// Adds a record. `value` appends the value to its argument.
+    ///
+    /// # Errors
+    /// Returns an error if the temporary file cannot be written, or the record has 4 GiB.
+    pub fn push(&mut self, key: &[u8], value: impl FnOnce(&mut Vec<u8>)) -> io::Result<()> {
+        let at = self.records.len();
+        self.records.extend_from_slice(&[0; HEADER_BYTES]);
+        self.records.extend_from_slice(key);
+        value(&mut self.records);
+        let value_bytes = self.records.len() - at - HEADER_BYTES - key.len();
+        for (at, length) in [(at, key.len()), (at + 4, value_bytes)] {
+            let length = u32::try_from(length).map_err(io::Error::other)?;
+            self.records[at..at + 4].copy_from_slice(&length.to_le_bytes());
+        }
+        self.order.push((prefix(key), at));
+        match self.records.len() + size_of_val(&*self.order) < self.run_bytes {
+            true => Ok(()),
+            false => self.write_run(),
+        }
+    }
+
+    /// Returns all records.
+    ///
+    /// # Errors
+    /// Returns an error if the temporary file cannot be written.
+    pub fn finish(mut self) -> io::Result<SortedRecords> {
+        self.write_run()?;
+        Ok(SortedRecords(Arc::new(self.runs)))
+    }
+
+    fn write_run(&mut self) -> io::Result<()> {
+        let (records, file) = (&self.records, &mut self.runs.file);
+        let key = |at: usize| split(&records[at..]).0;
+        self.order.sort_unstable_by(|a, b| {
+            let rest = || (key(a.1), a.1).cmp(&(key(b.1), b.1));
+            a.0.cmp(&b.0).then_with(rest)
+        });
+        let mut marks: Vec<(Box<[u8]>, u64)> = Vec::new();
+        for (_, at) in self.order.drain(..) {
+            let end = file.end();
+            if marks.last().is_none_or(|mark| end - mark.1 >= MARK_BYTES) {
+                marks.push((key(at).into(), end));
+            }
+            file.append(&records[at..at + length(&records[at..])])?;
+        }
+        if !marks.is_empty() {
+            let end = file.end();
+            self.runs.list.push(Run { marks, end });
+        }
+        self.records.clear();
+        Ok(())
+    }
+}
+
+/// Returns the first bytes of a key as numbers. They decide most comparisons.
+fn prefix(key: &[u8]) -> [u64; 2] {
+    let mut start = [0; 16];
+    let length = key.len().min(start.len());
+    start[..length].copy_from_slice(&key[..length]);
+    let number = u128::from_be_bytes(start);
+    [(number >> 64) as u64, number as u64]
+}
+
+fn lengths(record: &[u8]) -> [usize; 2] {
+    let (numbers, _) = record.as_chunks();
+    [0, 1].map(|at| u32::from_le_bytes(numbers[at]) as usize)
+}
+
+/// Returns the length of the record with this header.
+fn length(record: &[u8]) -> usize {
+    let [key, value] = lengths(record);
+    HEADER_BYTES + key + value
+}
+
+/// Returns the key and the value of the first record.
+fn split(records: &[u8]) -> (&[u8], &[u8]) {
+    let [key, value] = lengths(records);
+    records[HEADER_BYTES..][..key + value].split_at(key)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn records_come_in_the_order_of_a_stable_sort_from_any_key_on() {
+        let mut random = fastrand::Rng::with_seed(1);
+        for (run_bytes, count, longest) in [(1, 40, 9), (900, 500, 9), (2 << 20, 600, 20_000)] {
+            // Keys that are equal, that begin alike, and that end in zeros.
+            let mut record = |number: u32| {
+                let mut key = vec![0; random.usize(..3) * 9];
+                key.extend((0..random.usize(..4)).map(|_| random.u8(..3)));
+                (key, number.to_le_bytes().repeat(random.usize(..longest)))
+            };
+            let mut records: Vec<_> = (0..count).map(&mut record).collect();
+            let mut sorter = Sorter {
+                run_bytes,
+                ..Sorter::default()
+            };
+            for (key, value) in &records {
+                sorter.push(key, |to| to.extend(value)).unwrap();
+            }
+            let sorted = sorter.finish().unwrap();
+            assert!(sorted.0.list.len() > 5);
+            records.sort_by(|a, b| a.0.cmp(&b.0));
+            for (first, _) in (0..20).map(record) {
+                let mut cursor = sorted.from(&first).unwrap();
+                for (key, value) in records.iter().filter(|(key, _)| *key >= first) {
+                    assert!(cursor.record() == Some((key, value)), "{key:?}");
+                    cursor.advance().unwrap();
+                }
+                assert_eq!(cursor.record(), None);
+            }
+        }
+    }
+}

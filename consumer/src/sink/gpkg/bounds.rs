@@ -1,0 +1,96 @@
+//! Bounding boxes of the stored geometries, and of the layer.
+
+use rusqlite::{MAIN_DB, Params, Result, params};
+
+use super::{connection::LayerConnection, functions::edge, geometry::HEADER_BYTES, index};
+
+/// Edges in the order of a geometry's header and of the spatial index: west, east, south, north.
+pub(super) type Edges = [f64; 4];
+
+/// Returns the box around a box and another, if there is one.
+pub(super) fn joined(one: Option<Edges>, [west, east, south, north]: Edges) -> Edges {
+    let [w, e, s, n] = one.unwrap_or([west, east, south, north]);
+    [w.min(west), e.max(east), s.min(south), n.max(north)]
+}
+
+/// Passes the number and the box of each row that meets a condition and has a place to `visit`.
+pub(super) fn each_box(
+    connection: LayerConnection<'_>,
+    (condition, values): (&str, impl Params),
+    mut visit: impl FnMut(i64, Edges) -> Result<()>,
+) -> Result<()> {
+    // Of a large geometry, only the header is read: it can have hundreds of megabytes.
+    let select = format!(
+        "SELECT fid, CASE WHEN length(geom) < 8192 THEN geom END FROM features
+         WHERE typeof(geom) = 'blob' AND {condition}"
+    );
+    let LayerConnection { file, tables } = connection;
+    let mut rows = file.prepare(&tables.sql(&select))?;
+    let mut rows = rows.query(values)?;
+    while let Some(row) = rows.next()? {
+        let (number, mut header) = (row.get(0)?, [0; HEADER_BYTES]);
+        let blob = match row.get_ref(1)?.as_blob_or_null()? {
+            Some(blob) => blob,
+            None => {
+                let blob = file.blob_open(MAIN_DB, tables.name(), "geom", number, true)?;
+                blob.read_at_exact(&mut header, 0)?;
+                &header
+            }
+        };
+        let edges = [0, 1, 2, 3].map(|at| edge(blob, at).unwrap_or(f64::NAN));
+        if edges[0] <= edges[1] && edges[2] <= edges[3] {
+            visit(number, edges)?;
+        }
+    }
+    Ok(())
+}
+
+/// Updates the time of the layer's last change, and extends its bounds by a box.
+pub(super) fn extend(transaction: LayerConnection<'_>, edges: Option<Edges>) -> Result<()> {
+    const EXTEND: &str =
+        "UPDATE gpkg_contents SET last_change = strftime('%Y-%m-%dT%H:%M:%fZ','now'),
+        min_x = coalesce(min(min_x, ?1), min_x, ?1), max_x = coalesce(max(max_x, ?2), max_x, ?2),
+        min_y = coalesce(min(min_y, ?3), min_y, ?3), max_y = coalesce(max(max_y, ?4), max_y, ?4)
+      WHERE table_name = 'features'";
+    let edges = [0, 1, 2, 3].map(|at| edges.map(|edges| edges[at]));
+    transaction.prepare_cached(EXTEND)?.execute(edges).map(drop)
+}
+
+/// Lets the bounds of the layer shrink. Reads all rows only if no geometry reaches one of the edges.
+pub(super) fn refresh(connection: LayerConnection<'_>) -> Result<()> {
+    let transaction = connection.begin()?;
+    if !are_reached(connection)? {
+        let mut bounds = None;
+        each_box(connection, ("TRUE", []), |_, edges| {
+            bounds = Some(joined(bounds, edges));
+            Ok(())
+        })?;
+        let store = "UPDATE gpkg_contents SET min_x = ?1, max_x = ?2, min_y = ?3, max_y = ?4 WHERE table_name = 'features'";
+        let edges = [0, 1, 2, 3].map(|at| bounds.map(|edges| edges[at]));
+        connection.execute(store, edges)?;
+    }
+    transaction.commit()
+}
+
+/// Returns whether the spatial index shows that the stored bounds are exact.
+fn are_reached(connection: LayerConnection<'_>) -> Result<bool> {
+    const BOUNDS: &str =
+        "SELECT min_x, max_x, min_y, max_y FROM gpkg_contents WHERE table_name = 'features'";
+    let read = |row: &rusqlite::Row<'_>| <(f64, f64, f64, f64)>::try_from(row);
+    let bounds = connection.query_row(BOUNDS, [], read).map(Edges::from);
+    let (Ok(bounds), true) = (bounds, index::exists(connection)?) else {
+        return Ok(false);
+    };
+    let (table, mut found) = (index::table(connection), None);
+    for (test, edge) in ["minx <=", "maxx >=", "miny <=", "maxy >="]
+        .iter()
+        .zip(bounds)
+    {
+        let condition = format!("fid IN (SELECT id FROM {table} WHERE {test} ?1)");
+        each_box(connection, (&condition, params![edge]), |_, edges| {
+            found = Some(joined(found, edges));
+            Ok(())
+        })?;
+    }
+    Ok(found == Some(bounds))
+}

@@ -1,0 +1,156 @@
+//! Adds the new features of a load, many with each statement.
+//!
+//! Another thread encodes the rows meanwhile, because SQLite has only one writer.
+
+use std::{iter::repeat_n, sync::mpsc};
+
+use rusqlite::{Result, ToSql, types::ToSqlOutput};
+
+use super::{
+    connection::LayerConnection,
+    ledger,
+    row::{LayerRow, WantedRow, full},
+    table::{self, FIXED, FeatureTable},
+    write::WriteSettings,
+};
+use crate::sink::{
+    Change,
+    attributes::{Attributes, attributes},
+};
+
+/// Maximum length of a body, in bytes. SQLite copies the geometries of such a statement.
+const BODY_BYTES: u64 = 64 << 10;
+
+/// Maximum number of rows in a statement.
+const STATEMENT_ROWS: usize = 50;
+
+/// Maximum number of values in a statement of SQLite.
+const STATEMENT_VALUES: usize = 32_766;
+
+/// Number of rows that the threads exchange at once.
+const EXCHANGED_ROWS: usize = 5 * STATEMENT_ROWS;
+
+struct NewRow<'a> {
+    /// Index of its change.
+    place: usize,
+    row: LayerRow<'a>,
+    fixed: [ToSqlOutput<'a>; FIXED.len()],
+    attributes: Attributes<'a>,
+}
+
+/// Adds the small features of a batch that have neither a row nor a last change. Returns for each
+/// change whether it has been applied.
+pub(super) fn add_new(
+    table: &mut FeatureTable<'_>,
+    settings: &WriteSettings,
+    dataset: Option<i64>,
+    batch: &[Change],
+) -> Result<Vec<bool>> {
+    let places = new_places(table.transaction(), batch)?;
+    let mut is_added = vec![false; batch.len()];
+    let (sender, encoded) = mpsc::sync_channel(8);
+    // The thread that has allocated the rows frees them faster.
+    let (give_back, used) = mpsc::channel();
+    std::thread::scope(|scope| {
+        let encode = move || {
+            for places in places.chunks(EXCHANGED_ROWS) {
+                let rows = places.iter().map(|place| encode(batch, *place, settings));
+                let rows: Result<Vec<_>> = rows.filter_map(Result::transpose).collect();
+                if sender.send(rows).is_err() {
+                    break;
+                }
+                used.try_iter().for_each(drop);
+            }
+        };
+        let thread = std::thread::Builder::new().name("geoclaim-encoder".into());
+        thread.spawn_scoped(scope, encode).map_err(full)?;
+        for rows in encoded {
+            let rows = rows?;
+            insert(table, &rows)?;
+            for rows in rows.chunks(STATEMENT_ROWS) {
+                let changes = Vec::from_iter(rows.iter().map(|row| &batch[row.place]));
+                ledger::store_loaded(table.transaction(), &settings.consumer, &changes, dataset)?;
+            }
+            rows.iter().for_each(|row| is_added[row.place] = true);
+            let _ = give_back.send(rows);
+        }
+        Ok(is_added)
+    })
+}
+
+/// Returns the indexes of the small states of new features.
+fn new_places(transaction: LayerConnection<'_>, batch: &[Change]) -> Result<Vec<usize>> {
+    const LAST: &str = "SELECT max(coalesce((SELECT max(feature_id) FROM features), ''),
+      coalesce((SELECT max(feature_id) FROM geoclaim_features), ''))";
+    const FIND: &str = "SELECT 1 FROM geoclaim_features WHERE feature_id = ?1
+      UNION ALL SELECT 1 FROM features WHERE feature_id = ?1";
+    // A load comes in the order of the ids, so most of them need no lookup. A row that was added by
+    // hand can have an id that is no text.
+    let last: Option<String> = transaction.query_row(LAST, [], |row| Ok(row.get(0).ok()))?;
+    let mut find = transaction.prepare_cached(FIND)?;
+    let mut places = Vec::new();
+    for (place, change) in batch.iter().enumerate() {
+        let is_later = last.as_ref().is_some_and(|last| change.feature_id > *last);
+        let is_small = change.state().is_some() && change.body_bytes() <= BODY_BYTES;
+        if is_small && (is_later || !find.exists([&change.feature_id])?) {
+            places.push(place);
+        }
+    }
+    Ok(places)
+}
+
+/// Returns the row of a change; `None` if the GeoPackage cannot store it.
+fn encode<'a>(
+    batch: &'a [Change],
+    place: usize,
+    settings: &WriteSettings,
+) -> Result<Option<NewRow<'a>>> {
+    let change = &batch[place];
+    Ok(
+        match WantedRow::of(change, change.version, &settings.spool)? {
+            WantedRow::Row(row) => Some(NewRow {
+                place,
+                fixed: row.fixed(),
+                attributes: attributes(row.properties),
+                row,
+            }),
+            WantedRow::Gone | WantedRow::Flawed(_) => None,
+        },
+    )
+}
+
+fn insert(table: &mut FeatureTable<'_>, mut rows: &[NewRow<'_>]) -> Result<()> {
+    while let Some(first) = rows.first() {
+        // The table changes between the same rows as if they were written one by one.
+        table.admit(&first.row, &first.attributes)?;
+        let width = 1 + FIXED.len() + table.columns().iter().count();
+        let most = STATEMENT_ROWS.min(STATEMENT_VALUES / width);
+        let fits = |new: &&NewRow<'_>| table.fits(&first.row, &new.row, &new.attributes);
+        let count = 1 + rows[1..].iter().take(most - 1).take_while(fits).count();
+        let together;
+        (together, rows) = rows.split_at(count);
+        // Statements of other lengths would each have to be prepared.
+        for rows in together.chunks(if count == most { most } else { 1 }) {
+            let statement = format!("{} {}", table.insert_start(), marks(width, rows.len()));
+            let mut statement = table.transaction().file.prepare_cached(&statement)?;
+            let mut at = 1..;
+            let mut bind =
+                |value: &dyn ToSql| statement.raw_bind_parameter(at.next().unwrap_or(0), value);
+            for new in rows {
+                bind(&new.row.blob())?;
+                new.fixed.iter().try_for_each(|value| bind(value))?;
+                table::values(table.columns(), &new.attributes)
+                    .try_for_each(|value| bind(&value))?;
+            }
+            statement.raw_execute()?;
+        }
+        together.iter().for_each(|new| table.extend(&new.row));
+    }
+    Ok(())
+}
+
+/// Returns the marks for the values of some rows.
+pub(super) fn marks(width: usize, rows: usize) -> String {
+    let row = format!("(?{})", ",?".repeat(width - 1));
+    Vec::from_iter(repeat_n(&*row, rows)).join(",")
+}

@@ -1,0 +1,275 @@
+//! Spatial index of a layer: the extension `gpkg_rtree_index` of the GeoPackage standard.
+//!
+//! Triggers keep the index current. A load into an empty layer does without it, because building it
+//! afterwards from sorted boxes is several times as fast.
+
+use geoclaim_common::sort::Sorter;
+use geoclaim_geometry::hilbert;
+use rusqlite::{Connection, Result, params};
+
+use super::{
+    bounds::{Edges, each_box, joined},
+    connection::LayerConnection,
+    row::full,
+};
+use crate::sink::{CopyPhase, attributes::quoted};
+
+/// Triggers of the standard: the end of the name, the event, and the action.
+///
+/// The standard runs the last two on any update. They act only on a new `fid`, and are limited to that
+/// here, so that programs without the functions `ST_…` can still change attributes.
+const TRIGGERS: [(&str, &str, &str); 6] = [
+    ("insert", "INSERT ON LAYER WHEN (PLACED)", "ENTER"),
+    (
+        "delete",
+        "DELETE ON LAYER WHEN OLD.geom NOT NULL",
+        "DELETE FROM RTREE WHERE id = OLD.fid",
+    ),
+    (
+        "update1",
+        "UPDATE OF geom ON LAYER WHEN OLD.fid = NEW.fid AND (PLACED)",
+        "ENTER",
+    ),
+    (
+        "update2",
+        "UPDATE OF geom ON LAYER WHEN OLD.fid = NEW.fid AND NOT (PLACED)",
+        "DELETE FROM RTREE WHERE id = OLD.fid",
+    ),
+    (
+        "update3",
+        "UPDATE OF fid ON LAYER WHEN OLD.fid != NEW.fid AND (PLACED)",
+        "DELETE FROM RTREE WHERE id = OLD.fid; ENTER",
+    ),
+    (
+        "update4",
+        "UPDATE OF fid ON LAYER WHEN OLD.fid != NEW.fid AND NOT (PLACED)",
+        "DELETE FROM RTREE WHERE id IN (OLD.fid, NEW.fid)",
+    ),
+];
+
+/// Triggers that later versions of the standard have instead of some of these.
+const LATER_TRIGGERS: [&str; 3] = ["update5", "update6", "update7"];
+
+const PLACED: &str = "NEW.geom NOT NULL AND NOT ST_IsEmpty(NEW.geom)";
+
+const ENTER: &str = "INSERT OR REPLACE INTO RTREE VALUES
+  (NEW.fid, ST_MinX(NEW.geom), ST_MaxX(NEW.geom), ST_MinY(NEW.geom), ST_MaxY(NEW.geom))";
+
+const REGISTER: &str = "INSERT INTO gpkg_extensions VALUES
+  (?1, 'geom', 'gpkg_rtree_index', 'http://www.geopackage.org/spec120/#extension_rtree', 'write-only')";
+
+const UNREGISTER: &str = "DELETE FROM gpkg_extensions
+  WHERE table_name = ?1 COLLATE NOCASE AND extension_name = 'gpkg_rtree_index'";
+
+/// Length of a cell of a node: a number and four floats.
+const CELL_BYTES: usize = 24;
+
+/// Number of the root node.
+const ROOT: i64 = 1;
+
+fn name(connection: LayerConnection<'_>) -> String {
+    format!("rtree_{}_geom", connection.tables.name())
+}
+
+/// Returns the name of the index in quotes.
+pub(super) fn table(connection: LayerConnection<'_>) -> String {
+    quoted(&name(connection))
+}
+
+pub(super) fn exists(connection: LayerConnection<'_>) -> Result<bool> {
+    let find = "SELECT 1 FROM sqlite_schema WHERE name = ?1 COLLATE NOCASE";
+    connection.prepare_cached(find)?.exists([name(connection)])
+}
+
+/// Removes the index, or what is left of it.
+pub(super) fn remove(transaction: LayerConnection<'_>) -> Result<()> {
+    let (file, name) = (transaction.file, name(transaction));
+    for end in TRIGGERS.map(|(end, ..)| end).iter().chain(&LATER_TRIGGERS) {
+        let trigger = quoted(&format!("{name}_{end}"));
+        file.execute_batch(&format!("DROP TRIGGER IF EXISTS {trigger}"))?;
+    }
+    file.execute_batch(&format!("DROP TABLE IF EXISTS {}", quoted(&name)))?;
+    file.execute(UNREGISTER, [transaction.tables.name()])
+        .map(drop)
+}
+
+/// Removes the index of an empty layer, before a load fills it.
+pub(super) fn defer(transaction: LayerConnection<'_>) -> Result<()> {
+    let mut rows = transaction.prepare_cached("SELECT 1 FROM features")?;
+    match !rows.exists([])? && exists(transaction)? {
+        true => remove(transaction),
+        false => Ok(()),
+    }
+}
+
+/// Creates the index if it is missing, unless a load is running or has been killed.
+pub(super) fn complete_if_idle(connection: LayerConnection<'_>) -> Result<()> {
+    let mut loads = connection.prepare_cached("SELECT 1 FROM geoclaim_copies WHERE phase = ?1")?;
+    match loads.exists([CopyPhase::Loading.name()])? {
+        true => Ok(()),
+        false => complete(connection),
+    }
+}
+
+/// Creates the index if it is missing, in a transaction of its own.
+pub(super) fn complete(connection: LayerConnection<'_>) -> Result<()> {
+    if exists(connection)? {
+        return Ok(());
+    }
+    let transaction = connection.begin()?;
+    // Another process may have been faster.
+    if !exists(connection)? {
+        create(connection)?;
+    }
+    transaction.commit()
+}
+
+fn create(transaction: LayerConnection<'_>) -> Result<()> {
+    remove(transaction)?;
+    let (file, name) = (transaction.file, name(transaction));
+    let (rtree, layer) = (quoted(&name), quoted(transaction.tables.name()));
+    file.execute_batch(&format!(
+        "CREATE VIRTUAL TABLE {rtree} USING rtree(id, minx, maxx, miny, maxy)"
+    ))?;
+    fill(transaction)?;
+    for (end, event, action) in TRIGGERS {
+        let trigger = quoted(&format!("{name}_{end}"));
+        let event = event.replace("PLACED", PLACED).replace("LAYER", &layer);
+        let action = action.replace("ENTER", ENTER).replace("RTREE", &rtree);
+        file.execute_batch(&format!(
+            "CREATE TRIGGER {trigger} AFTER {event} BEGIN {action}; END"
+        ))?;
+    }
+    file.execute(REGISTER, [transaction.tables.name()])
+        .map(drop)
+}
+
+/// Fills an empty index with full nodes, along a Hilbert curve.
+fn fill(transaction: LayerConnection<'_>) -> Result<()> {
+    let mut cells = Sorter::default();
+    each_box(transaction, ("TRUE", []), |number, edges| {
+        let [west, east, south, north] = edges;
+        let place = hilbert::place([west, south, east, north]).to_be_bytes();
+        let cell = |to: &mut Vec<u8>| to.extend(cell_of(number, edges));
+        cells.push(&place, cell).map_err(full)
+    })?;
+    let mut cells = cells.finish().and_then(|all| all.from(b"")).map_err(full)?;
+    let mut tree = PackedTree::new(transaction)?;
+    while let Some((_, cell)) = cells.record() {
+        tree.add(0, cell)?;
+        cells.advance().map_err(full)?;
+    }
+    tree.finish()
+}
+
+/// Returns a cell whose floats contain the box.
+fn cell_of(number: i64, edges: Edges) -> [u8; CELL_BYTES] {
+    let mut cell = [0; CELL_BYTES];
+    cell[..8].copy_from_slice(&number.to_be_bytes());
+    for (at, edge) in edges.into_iter().enumerate() {
+        let float = match edge as f32 {
+            near if at % 2 == 0 && f64::from(near) > edge => near.next_down(),
+            near if at % 2 == 1 && f64::from(near) < edge => near.next_up(),
+            near => near,
+        };
+        cell[8 + 4 * at..][..4].copy_from_slice(&float.to_be_bytes());
+    }
+    cell
+}
+
+/// Writes the three tables behind an R*Tree of SQLite, from its leaves up. SQLite has no bulk load,
+/// and its source file `rtree.c` describes their format.
+struct PackedTree<'c> {
+    file: &'c Connection,
+    /// Statements that insert into `…_node`, `…_parent` and `…_rowid`, without their values.
+    inserts: [String; 3],
+    node_bytes: usize,
+    /// Cells of the unfinished node of each level. The first level has the rows.
+    levels: Vec<Vec<u8>>,
+    last_node: i64,
+    /// Node of each row.
+    leaves: Sorter,
+}
+
+impl<'c> PackedTree<'c> {
+    fn new(transaction: LayerConnection<'c>) -> Result<Self> {
+        let tables = ["node", "parent", "rowid"];
+        let tables = tables.map(|end| quoted(&format!("{}_{end}", name(transaction))));
+        let size = format!("SELECT length(data) FROM {}", tables[0]);
+        let node_bytes: u32 = transaction.file.query_row(&size, [], |row| row.get(0))?;
+        Ok(Self {
+            file: transaction.file,
+            inserts: tables.map(|table| format!("INSERT OR REPLACE INTO {table} VALUES (?, ?)")),
+            node_bytes: node_bytes as usize,
+            levels: vec![Vec::new()],
+            last_node: ROOT,
+            leaves: Sorter::default(),
+        })
+    }
+
+    fn add(&mut self, level: usize, cell: &[u8]) -> Result<()> {
+        if level == self.levels.len() {
+            self.levels.push(Vec::new());
+        }
+        if 4 + self.levels[level].len() + CELL_BYTES > self.node_bytes {
+            self.pass_up(level)?;
+        }
+        self.levels[level].extend(cell);
+        Ok(())
+    }
+
+    /// Writes the unfinished node of a level, and adds it to the level above.
+    fn pass_up(&mut self, level: usize) -> Result<()> {
+        self.last_node += 1;
+        let number = self.last_node;
+        let edges = self.write_node(level, number)?;
+        self.add(level + 1, &cell_of(number, edges))
+    }
+
+    /// Writes the unfinished node of a level. Returns its box.
+    fn write_node(&mut self, level: usize, number: i64) -> Result<Edges> {
+        let cells = std::mem::take(&mut self.levels[level]);
+        let depth = if number == ROOT { level } else { 0 };
+        let header = [depth, cells.len() / CELL_BYTES].map(|it| (it as u16).to_be_bytes());
+        let mut node = [header.as_flattened(), &cells].concat();
+        node.resize(self.node_bytes, 0);
+        let mut insert = self.file.prepare_cached(&self.inserts[0])?;
+        insert.execute(params![number, node])?;
+        let mut bounds = None;
+        for cell in cells.chunks(CELL_BYTES) {
+            let (floats, _) = cell[8..].as_chunks();
+            let edges = [0, 1, 2, 3].map(|at| f32::from_be_bytes(floats[at]).into());
+            bounds = Some(joined(bounds, edges));
+            if level == 0 {
+                let node = |to: &mut Vec<u8>| to.extend(number.to_be_bytes());
+                self.leaves.push(&cell[..8], node).map_err(full)?;
+            } else {
+                let mut insert = self.file.prepare_cached(&self.inserts[1])?;
+                insert.execute([number_of(cell), number])?;
+            }
+        }
+        Ok(bounds.unwrap_or_default())
+    }
+
+    fn finish(mut self) -> Result<()> {
+        let mut level = 0;
+        while level + 1 < self.levels.len() {
+            self.pass_up(level)?;
+            level += 1;
+        }
+        self.write_node(level, ROOT)?;
+        let leaves = self.leaves.finish().and_then(|all| all.from(b""));
+        let mut leaves = leaves.map_err(full)?;
+        let mut insert = self.file.prepare(&self.inserts[2])?;
+        while let Some((row, node)) = leaves.record() {
+            insert.execute([number_of(row), number_of(node)])?;
+            leaves.advance().map_err(full)?;
+        }
+        Ok(())
+    }
+}
+
+/// Returns the number at the start of a cell.
+fn number_of(cell: &[u8]) -> i64 {
+    cell.first_chunk().copied().map_or(0, i64::from_be_bytes)
+}

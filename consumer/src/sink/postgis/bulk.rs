@@ -1,0 +1,221 @@
+//! Writes new features with `COPY`, for a load.
+//!
+//! The rows are those that [`write`](super::write) would leave. Nothing is locked beforehand: if another
+//! writer adds one of the features meanwhile, a unique index makes `COPY` fail.
+
+use std::{fmt::Display, io::Write as _, pin::pin};
+
+use bytes::Bytes;
+use futures_util::SinkExt as _;
+use geoclaim_common::{Spool, Timestamp};
+use tokio_postgres::{Error, Transaction};
+
+use super::{
+    decide::{BatchRows, CLAIMED},
+    rows::{EncodedBatch, storable},
+    statements::PreparedStatements,
+};
+use crate::sink::{
+    Change, FeatureState,
+    attributes::{AttributeColumns, attributes, quoted},
+    tables::LayerTables,
+    wkb,
+};
+
+/// Size of the pieces in which rows are sent, in bytes. The server works on one while the next is made.
+const PIECE_BYTES: usize = 128 << 10;
+
+/// Returns whether no feature of a batch has a row or a last change.
+pub(super) async fn is_new(
+    transaction: &Transaction<'_>,
+    tables: &LayerTables,
+    consumer: &str,
+    batch: &[Change],
+) -> Result<bool, Error> {
+    // A load comes in the order of the ids, so most of them need no lookup.
+    let has = |table: &str| {
+        format!(
+            "given.id <= (SELECT feature_id FROM {table} WHERE consumer = $1 ORDER BY feature_id DESC LIMIT 1)
+             AND (SELECT true FROM {table} WHERE consumer = $1 AND feature_id = given.id)"
+        )
+    };
+    let [row, last] = ["features", "geoclaim_features"].map(has);
+    let find =
+        format!("SELECT FROM unnest($2::text[]) AS given (id) WHERE {row} OR {last} LIMIT 1");
+    // Without statistics, PostgreSQL would sort all rows to find the last id.
+    let by_index = "SET LOCAL enable_sort = off; SET LOCAL jit = off";
+    transaction.batch_execute(by_index).await?;
+    let ids: Vec<&str> = batch.iter().map(|change| &*change.feature_id).collect();
+    let found = transaction
+        .query(&*tables.sql(&find), &[&consumer, &ids])
+        .await?;
+    let as_before = "SET LOCAL enable_sort TO DEFAULT; SET LOCAL jit TO DEFAULT";
+    transaction.batch_execute(as_before).await?;
+    Ok(found.is_empty())
+}
+
+/// Writes the decided rows of a batch for which [`is_new`] holds, and that has no large geometry.
+pub(super) async fn write(
+    transaction: &Transaction<'_>,
+    PreparedStatements {
+        tables, columns, ..
+    }: &PreparedStatements,
+    (consumer, dataset): (&str, Option<i64>),
+    decision: &BatchRows<'_>,
+    encoded: &EncodedBatch<'_>,
+) -> Result<(), Error> {
+    let names = columns.iter().map(|(_, column)| quoted(&column.name));
+    let target = format!(
+        "features (consumer, feature_id, event_id, version, occurred_at, geom, geom_z, properties, areas,
+          body_sha256, clipped_to{})",
+        String::from_iter(names.map(|name| format!(", {name}")))
+    );
+    let states = decision.rows.values().filter_map(|row| row.state);
+    copy(
+        transaction,
+        tables,
+        &target,
+        states,
+        |to, (place, state)| {
+            let change = &encoded.batch[place];
+            to.texts([consumer, &change.feature_id, &change.event_id]);
+            to.plain(change.version);
+            to.plain(change.occurred_at.map(Timestamp::to_rfc3339_with_millis));
+            to.state(state, encoded.wkb(place), columns);
+        },
+    )
+    .await?;
+    let target = "geoclaim_features (consumer, feature_id, event_id, version, held, partition, record_offset,
+      record_time, near_areas, versioned, dataset)";
+    let changes = decision.last_changes.iter();
+    copy(
+        transaction,
+        tables,
+        target,
+        changes,
+        |to, (id, (last, event))| {
+            to.texts([consumer, id, event]);
+            to.plain(last.version);
+            to.plain(Some(last.is_held));
+            to.plain(Some(last.position.partition));
+            to.plain(Some(last.position.offset));
+            to.plain(last.position.timestamp.map(Timestamp::as_millis));
+            to.plain(last.near_areas);
+            to.plain(Some(last.is_versioned));
+            to.plain(dataset);
+        },
+    )
+    .await?;
+    let target = "geoclaim_ledger (consumer, event_id, feature_id, outcome)";
+    copy(
+        transaction,
+        tables,
+        target,
+        encoded.batch.iter(),
+        |to, change| {
+            let key = (&*change.event_id, &*change.feature_id);
+            let outcome = decision.outcomes.get(&key).unwrap_or(&CLAIMED);
+            to.texts([consumer, key.0, key.1, outcome]);
+        },
+    )
+    .await
+}
+
+/// Copies one row for each item into the columns of a table.
+async fn copy<T>(
+    transaction: &Transaction<'_>,
+    tables: &LayerTables,
+    target: &str,
+    items: impl Iterator<Item = T>,
+    row: impl Fn(&mut CopyText, T),
+) -> Result<(), Error> {
+    let statement = format!("COPY {} FROM STDIN", tables.sql(target));
+    let mut sink = pin!(transaction.copy_in(&statement).await?);
+    let mut text = CopyText::default();
+    for item in items {
+        row(&mut text, item);
+        text.0.pop();
+        text.0.push(b'\n');
+        if text.0.len() >= PIECE_BYTES {
+            sink.send(Bytes::copy_from_slice(&text.0)).await?;
+            text.0.clear();
+        }
+    }
+    sink.send(Bytes::from(text.0)).await?;
+    sink.finish().await.map(drop)
+}
+
+/// Rows in the text format of `COPY`. Each value ends with a tab.
+#[derive(Default)]
+struct CopyText(Vec<u8>);
+
+impl CopyText {
+    /// Adds a value that needs no escapes.
+    fn plain(&mut self, value: Option<impl Display>) {
+        match value {
+            Some(value) => drop(write!(self.0, "{value}\t")),
+            None => self.0.extend(b"\\N\t"),
+        }
+    }
+
+    fn text(&mut self, text: Option<&str>) {
+        let Some(mut rest) = text.map(str::as_bytes) else {
+            return self.plain(text);
+        };
+        while let Some(at) = rest
+            .iter()
+            .position(|byte| matches!(byte, b'\\' | ..=b'\r'))
+        {
+            self.0.extend(&rest[..at]);
+            let _ = write!(self.0, "\\{:03o}", rest[at]);
+            rest = &rest[at + 1..];
+        }
+        self.0.extend(rest);
+        self.0.push(b'\t');
+    }
+
+    fn texts<const COUNT: usize>(&mut self, texts: [&str; COUNT]) {
+        texts.into_iter().for_each(|text| self.text(Some(text)));
+    }
+
+    fn geometry(&mut self, wkb: Option<&[u8]>) {
+        let Some(wkb) = wkb else {
+            return self.text(None);
+        };
+        let digit = |nibble: u8| b"0123456789ABCDEF"[usize::from(nibble)];
+        let digits = |byte: &u8| [digit(byte >> 4), digit(byte & 15)];
+        self.0.extend(b"SRID=4326;");
+        self.0.extend(wkb.iter().flat_map(digits));
+        self.0.push(b'\t');
+    }
+
+    /// Adds the columns from `geom` on.
+    fn state(&mut self, state: &FeatureState, wkb: Option<&[u8]>, columns: &AttributeColumns) {
+        if state.extent.has_z {
+            let mut flat = state.clone();
+            flat.extent.has_z = false;
+            // Without a file, no error is possible.
+            let spool = Spool {
+                from_bytes: u64::MAX,
+                ..Spool::default()
+            };
+            let flat = wkb::encode(&flat, &spool, |_| []).ok().flatten();
+            self.geometry(flat.as_ref().map(|flat| &*flat.bytes));
+            self.geometry(wkb);
+        } else {
+            self.geometry(wkb);
+            self.geometry(None);
+        }
+        self.text(state.properties());
+        let element = |id: &str| format!("\"{}\"", id.replace('\\', "\\\\").replace('"', "\\\""));
+        let areas = Vec::from_iter(state.areas.iter().map(|id| element(&storable(id))));
+        self.text(Some(&format!("{{{}}}", areas.join(","))));
+        self.plain(state.body.claim().map(|claim| claim.digest));
+        self.plain(state.clipped_to);
+        let attributes = attributes(state.properties());
+        for (property, column) in columns.iter() {
+            let attribute = attributes.get(property).filter(|it| it.fits(column.kind));
+            self.text(attribute.map(|attribute| &*attribute.text));
+        }
+    }
+}

@@ -1,0 +1,74 @@
+//! Spatial index of the features. A load into an empty table does without it, because PostGIS builds
+//! it afterwards several times as fast. `geoclaim_schema.lacks_index` remembers that after a kill.
+
+use geoclaim_common::{Fault, telemetry};
+use tokio_postgres::{Client, Error};
+
+use crate::{
+    postgres::fault_of,
+    sink::{CopyPhase, attributes::quoted, tables::LayerTables},
+};
+
+const CREATE: &str = "CREATE INDEX IF NOT EXISTS features_geom ON features USING gist (geom)";
+
+/// Drops the index of an empty table. Does nothing if someone uses the table, or a privilege is missing.
+pub(super) async fn defer(client: &mut Client, tables: &LayerTables) -> Result<(), Fault> {
+    const IS_DUE: &str = "SELECT FROM geoclaim_schema WHERE NOT lacks_index
+      AND NOT EXISTS (SELECT FROM features)
+      AND (SELECT pg_has_role(relowner, 'USAGE') FROM pg_class WHERE oid = 'features'::regclass)";
+    let deferred = async {
+        if client.query(&*tables.sql(IS_DUE), &[]).await?.is_empty() {
+            return Ok(());
+        }
+        let schema = tables.schema().map(|schema| quoted(schema) + ".");
+        let drop = format!("DROP INDEX {}features_geom", schema.unwrap_or_default());
+        // Creating it once shows that this user can do so later.
+        let statements = format!(
+            "LOCK geoclaim_schema, features NOWAIT; {drop}; {CREATE}; {drop};
+             UPDATE geoclaim_schema SET lacks_index = true"
+        );
+        let transaction = client.transaction().await?;
+        transaction.batch_execute(&tables.sql(&statements)).await?;
+        transaction.commit().await
+    };
+    let deferred: Result<(), Error> = deferred.await;
+    match deferred {
+        Err(error) if error.code().is_none() => Err(fault_of(error)),
+        _ => Ok(()),
+    }
+}
+
+/// Creates the index if a load has dropped it.
+pub(super) async fn complete(client: &mut Client, tables: &LayerTables) -> Result<(), Fault> {
+    const IS_DUE: &str = "SELECT FROM geoclaim_schema WHERE lacks_index";
+    let completed = async {
+        if client.query(&*tables.sql(IS_DUE), &[]).await?.is_empty() {
+            return Ok(());
+        }
+        let statements = format!("UPDATE geoclaim_schema SET lacks_index = false; {CREATE}");
+        let transaction = client.transaction().await?;
+        transaction.batch_execute(&tables.sql(&statements)).await?;
+        transaction.commit().await
+    };
+    match completed.await {
+        // The features are right without it, and the next consumer tries again.
+        Err(error) if Error::code(&error).is_some() => {
+            telemetry::index_not_built(&fault_of(error));
+            Ok(())
+        }
+        completed => completed.map_err(fault_of),
+    }
+}
+
+/// Does the same, unless a load is running or has been killed.
+pub(super) async fn complete_if_idle(
+    client: &mut Client,
+    tables: &LayerTables,
+) -> Result<(), Fault> {
+    let loads = tables.sql("SELECT FROM geoclaim_copies WHERE phase = $1");
+    let loads = client.query(&*loads, &[&CopyPhase::Loading.name()]).await;
+    match loads.map_err(fault_of)?.is_empty() {
+        true => complete(client, tables).await,
+        false => Ok(()),
+    }
+}

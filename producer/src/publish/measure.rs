@@ -1,0 +1,115 @@
+//! Measures small bodies in batches, on several threads.
+//!
+//! A batch has what the reader has found meanwhile, so a slow feed does not wait for one to fill.
+
+use std::sync::Arc;
+
+use futures_util::{Stream, StreamExt as _, stream};
+use geoclaim_common::{Body, budget::Reservation, telemetry::trace};
+use tokio::sync::mpsc;
+use tracing::Span;
+
+use super::{
+    Publisher,
+    input::InputItem,
+    prepare::prepare,
+    report::add,
+    store::{PreparedEvent, UnpublishedEvent},
+};
+use crate::read::RawBody;
+
+/// Maximum size of a body that is measured in a batch. A larger one gets a thread of its own.
+const SMALL_BODY_BYTES: usize = 64 << 10;
+
+/// Maximum number of bodies in a batch.
+pub(super) const BATCH: usize = 512;
+
+/// Maximum number of batches that are measured at the same time.
+const BATCHES: usize = 4;
+
+/// Item of the input after its batch, with the length of its body. The large values are boxed, because
+/// several queues move them.
+pub(super) enum MeasuredItem {
+    /// The body is large, and not measured yet.
+    Due(Box<(Arc<str>, RawBody, Reservation)>, usize),
+    Done(Measured, usize),
+}
+
+/// Event with the body that must be stored first, if any.
+pub(super) type Measured = Result<(Box<PreparedEvent>, Option<Box<Body>>), Box<UnpublishedEvent>>;
+
+impl Publisher {
+    /// Returns the items in their order, until `shutdown` completes.
+    pub(super) fn measured<F: Future<Output = ()>>(
+        self: Arc<Self>,
+        mut fed: mpsc::Receiver<InputItem>,
+        shutdown: F,
+    ) -> impl Stream<Item = MeasuredItem> + use<F> {
+        let batches = stream::poll_fn(move |context| {
+            let mut batch = Vec::new();
+            let received = fed.poll_recv_many(context, &mut batch, BATCH);
+            received.map(|count| (count > 0).then_some(batch))
+        });
+        let measure = move |batch: Vec<InputItem>| {
+            let publisher = Arc::clone(&self);
+            off_thread(move || Vec::from_iter(batch.into_iter().map(|it| publisher.begin(it))))
+        };
+        let measuring = batches.map(measure).buffered(BATCHES);
+        measuring.flat_map(stream::iter).take_until(shutdown)
+    }
+
+    /// Measures the body of an item, unless it is large.
+    pub(super) fn begin(&self, InputItem { source, item }: InputItem) -> MeasuredItem {
+        match item {
+            Ok((raw, share)) if raw.bytes.len() > SMALL_BODY_BYTES => {
+                let bytes = raw.bytes.len();
+                MeasuredItem::Due(Box::new((source, raw, share)), bytes)
+            }
+            Ok((raw, share)) => {
+                MeasuredItem::Done(self.measure(source, &raw, share), raw.bytes.len())
+            }
+            Err(problem) => {
+                let span = trace::publish(&source);
+                MeasuredItem::Done(Err(self.unpublishable(&source, &span, problem, false)), 0)
+            }
+        }
+    }
+
+    pub(super) fn measure(&self, source: Arc<str>, raw: &RawBody, share: Reservation) -> Measured {
+        let span = trace::publish(&source);
+        let measure = || prepare(raw, self.clock.now(), &self.settings);
+        let record = trace::step(&span, "measure").in_scope(measure);
+        let record = record.map_err(|problem| {
+            let has_no_id = self.missing_ids.add_if_without_id(raw, &self.settings);
+            self.unpublishable(&source, &span, problem, has_no_id)
+        })?;
+        if record.has_open_ring {
+            add(&self.counters.open_rings, 1);
+        }
+        let event = Box::new(PreparedEvent {
+            source,
+            place: raw.place,
+            envelope: record.envelope,
+            stored: None,
+            share,
+            span,
+        });
+        let is_closed = || self.gate.as_ref().is_some_and(|gate| gate.is_closed());
+        Ok((event, record.body.filter(|_| !is_closed()).map(Box::new)))
+    }
+}
+
+/// Runs work on a thread that may block, in the caller's context of `tracing`.
+pub(super) async fn off_thread<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
+    let (dispatch, span) = (
+        tracing::dispatcher::get_default(Clone::clone),
+        Span::current(),
+    );
+    let work = move || tracing::dispatcher::with_default(&dispatch, || span.in_scope(work));
+    match tokio::task::spawn_blocking(work).await {
+        Ok(done) => done,
+        Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
+        // The runtime shuts down, and drops this future, too.
+        Err(_) => std::future::pending().await,
+    }
+}

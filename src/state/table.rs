@@ -1,0 +1,207 @@
+//! Hash table of feature ids that continues in a temporary file when its memory is used up.
+//!
+//! It has 256 *shards*, each a list of buckets with open addressing. A shard grows on its own, so
+//! growing needs little memory. A feature is known by 128 bits of a hash with a random key.
+
+use std::{hash::BuildHasher as _, io};
+
+use geoclaim_common::sort::ScratchFile;
+
+/// Size of the shards that stay in memory, in bytes. Enough for two million features.
+const MEMORY_BYTES: usize = 96 << 20;
+
+const KEY_BYTES: usize = 15;
+
+/// Length of a value, in bytes. Its first byte must not be 0, which marks a free slot.
+pub(super) const VALUE_BYTES: usize = 17;
+
+const SLOT_BYTES: usize = KEY_BYTES + VALUE_BYTES;
+
+/// Number of slots that are read at once.
+const BUCKET_SLOTS: usize = 8;
+
+const BUCKET_BYTES: usize = BUCKET_SLOTS * SLOT_BYTES;
+
+pub(super) type Value = [u8; VALUE_BYTES];
+
+#[derive(Debug)]
+pub(super) struct IdTable {
+    hasher: std::hash::RandomState,
+    shards: Vec<Shard>,
+    /// Bytes that shards in memory may still take.
+    room: usize,
+    file: ScratchFile,
+}
+
+#[derive(Debug)]
+struct Shard {
+    place: ShardPlace,
+    buckets: usize,
+    used_slots: usize,
+}
+
+#[derive(Debug)]
+enum ShardPlace {
+    Memory(Vec<u8>),
+    /// At this offset.
+    File(u64),
+}
+
+impl IdTable {
+    /// Number of shards.
+    pub(super) const SHARDS: usize = 256;
+
+    /// Creates a table with room for about `expected` features.
+    pub(super) fn new(expected: u64) -> io::Result<Self> {
+        Self::within(MEMORY_BYTES, expected)
+    }
+
+    fn within(memory_bytes: usize, expected: u64) -> io::Result<Self> {
+        let mut table = Self {
+            hasher: Default::default(),
+            shards: Vec::new(),
+            room: memory_bytes,
+            file: ScratchFile::default(),
+        };
+        let buckets = expected as usize / Self::SHARDS * 3 / 2 / BUCKET_SLOTS + 1;
+        for _ in 0..Self::SHARDS {
+            let place = table.place(vec![0; buckets * BUCKET_BYTES])?;
+            table.shards.push(Shard {
+                place,
+                buckets,
+                used_slots: 0,
+            });
+        }
+        Ok(table)
+    }
+
+    /// Passes the value of a feature to `change`, and stores the result unless it is `None`. Returns
+    /// the value before.
+    pub(super) fn update(
+        &mut self,
+        id: &str,
+        change: impl FnOnce(Option<Value>) -> io::Result<Option<Value>>,
+    ) -> io::Result<Option<Value>> {
+        let [high, low] = [0_u8, 1].map(|half| u128::from(self.hasher.hash_one((half, id))));
+        let [number, key @ ..] = (high << 64 | low).to_le_bytes();
+        let shard = &mut self.shards[usize::from(number)];
+        let (at, before) = find(&key, shard.buckets, |at, bucket| match &shard.place {
+            ShardPlace::Memory(slots) => copy(slots, at, bucket),
+            ShardPlace::File(start) => self.file.read(start + at as u64, bucket),
+        })?;
+        let Some(value) = change(before)? else {
+            return Ok(before);
+        };
+        let mut slot = [0; SLOT_BYTES];
+        slot[..KEY_BYTES].copy_from_slice(&key);
+        slot[KEY_BYTES..].copy_from_slice(&value);
+        match &mut shard.place {
+            ShardPlace::Memory(slots) => slots[at..at + SLOT_BYTES].copy_from_slice(&slot),
+            ShardPlace::File(start) => self.file.replace(*start + at as u64, &slot)?,
+        }
+        shard.used_slots += usize::from(before.is_none());
+        if 5 * shard.used_slots > 4 * shard.buckets * BUCKET_SLOTS {
+            self.grow(number.into())?;
+        }
+        Ok(before)
+    }
+
+    /// Returns the values of a shard.
+    pub(super) fn values(&self, shard: usize) -> io::Result<Vec<Value>> {
+        let slots = self.slots(shard)?;
+        Ok(slots.chunks(SLOT_BYTES).filter_map(value_of).collect())
+    }
+
+    fn slots(&self, shard: usize) -> io::Result<Vec<u8>> {
+        let Shard { place, buckets, .. } = &self.shards[shard];
+        match place {
+            ShardPlace::Memory(slots) => Ok(slots.clone()),
+            ShardPlace::File(start) => {
+                let mut slots = vec![0; buckets * BUCKET_BYTES];
+                self.file.read(*start, &mut slots).map(|()| slots)
+            }
+        }
+    }
+
+    fn grow(&mut self, shard: usize) -> io::Result<()> {
+        let (old, buckets) = (self.slots(shard)?, 2 * self.shards[shard].buckets);
+        let mut new = vec![0; buckets * BUCKET_BYTES];
+        for slot in old.chunks(SLOT_BYTES).filter(|it| value_of(it).is_some()) {
+            let read = |at, bucket: &mut [u8]| copy(&new, at, bucket);
+            let (at, _) = find(&slot[..KEY_BYTES], buckets, read)?;
+            new[at..at + SLOT_BYTES].copy_from_slice(slot);
+        }
+        if let ShardPlace::Memory(_) = self.shards[shard].place {
+            self.room += old.len();
+        }
+        self.shards[shard].place = self.place(new)?;
+        self.shards[shard].buckets = buckets;
+        Ok(())
+    }
+
+    fn place(&mut self, slots: Vec<u8>) -> io::Result<ShardPlace> {
+        if let Some(room) = self.room.checked_sub(slots.len()) {
+            self.room = room;
+            return Ok(ShardPlace::Memory(slots));
+        }
+        let start = self.file.end();
+        self.file.append(&slots).map(|()| ShardPlace::File(start))
+    }
+}
+
+/// Returns the offset of the slot for a key in its shard, and its value unless it is free. `read`
+/// fills a bucket with the bytes at an offset. A shard is never full.
+fn find(
+    key: &[u8],
+    buckets: usize,
+    read: impl Fn(usize, &mut [u8]) -> io::Result<()>,
+) -> io::Result<(usize, Option<Value>)> {
+    let mut number = u32::from_le_bytes([key[0], key[1], key[2], key[3]]) as usize;
+    let mut bucket = [0; BUCKET_BYTES];
+    loop {
+        let start = number % buckets * BUCKET_BYTES;
+        read(start, &mut bucket)?;
+        for (at, slot) in bucket.chunks(SLOT_BYTES).enumerate() {
+            let value = value_of(slot);
+            if value.is_none() || slot[..KEY_BYTES] == *key {
+                return Ok((start + at * SLOT_BYTES, value));
+            }
+        }
+        number += 1;
+    }
+}
+
+fn copy(slots: &[u8], at: usize, bucket: &mut [u8]) -> io::Result<()> {
+    bucket.copy_from_slice(&slots[at..at + BUCKET_BYTES]);
+    Ok(())
+}
+
+fn value_of(slot: &[u8]) -> Option<Value> {
+    slot.last_chunk().copied().filter(|value| value[0] != 0)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_table_beyond_its_memory_keeps_every_value() {
+        let mut table = IdTable::within(300_000, 0).unwrap();
+        let value = |number: u64, round: u8| {
+            let mut value = [round; VALUE_BYTES];
+            value[1..9].copy_from_slice(&number.to_le_bytes());
+            value
+        };
+        for round in [1, 2] {
+            for number in 0..20_000 {
+                let before = table.update(&number.to_string(), |_| Ok(Some(value(number, round))));
+                assert_eq!(before.unwrap(), (round == 2).then(|| value(number, 1)));
+            }
+        }
+        let is_in_file = |shard: &&Shard| matches!(shard.place, ShardPlace::File(_));
+        let in_file = table.shards.iter().filter(is_in_file).count();
+        assert!((1..IdTable::SHARDS).contains(&in_file), "{in_file}");
+        let values = (0..IdTable::SHARDS).flat_map(|shard| table.values(shard).unwrap());
+        assert_eq!(values.filter(|value| value[0] == 2).count(), 20_000);
+    }
+}
