@@ -13,6 +13,7 @@
 
 mod check;
 mod deletions;
+mod fleet;
 mod latency;
 mod plot;
 mod recording;
@@ -22,6 +23,7 @@ mod sent;
 pub mod synthetic;
 
 pub use check::Difference;
+pub use fleet::{FleetLedger, regions};
 pub use latency::{Latencies, SecondOfRun};
 pub use plot::plot;
 pub use report::LoadReport;

@@ -2,6 +2,7 @@
 
 mod cli;
 mod demo;
+mod fleet;
 mod install;
 pub(crate) mod local;
 mod local_changes;

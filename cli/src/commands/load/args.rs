@@ -24,6 +24,16 @@ pub(crate) struct LoadArgs {
     /// --group
     #[arg(long, value_name = "N", default_value_t = 1)]
     pub(super) consumers: u16,
+    /// Cut the box of --aoi into this many regions, each with its own consumer, group and copy. At the
+    /// end, verify each copy, and print what its consumer has downloaded
+    #[arg(
+        long,
+        value_name = "N",
+        value_parser = clap::value_parser!(u16).range(1..=1_000),
+        conflicts_with_all = ["consumers", "group"]
+    )]
+    pub(super) regions: Option<u16>,
+
     /// Areas of interest of the consumers: one box WEST,SOUTH,EAST,NORTH in degrees, or a GeoJSON
     /// file
     #[arg(

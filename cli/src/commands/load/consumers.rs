@@ -1,19 +1,24 @@
 //! Consumers of a load test: child processes that run `geoclaim consume`.
 
 use std::{
-    io::{Read as _, Seek as _},
-    os::unix::process::CommandExt as _,
+    io::{Read as _, Seek as _, Write as _},
+    net::TcpStream,
+    os::unix::{fs::FileExt as _, process::CommandExt as _},
     process::{Child, Command, Stdio},
     time::Duration,
 };
 
 #[cfg(feature = "kafka")]
 use geoclaim::kafka::{KafkaSettings, group_state};
-use geoclaim::{Fault, common::clock::Stopwatch, topics::blocking};
+use geoclaim::{
+    Fault,
+    common::{clock::Stopwatch, telemetry::metrics},
+    topics::blocking,
+};
 use serde::Serialize;
 use serde_json::Value;
 
-use super::LoadArgs;
+use super::{LoadArgs, copies::LoadCopy};
 use crate::{failure::Failure, monitoring::process};
 
 /// Maximum time until all consumers have joined their group.
@@ -22,6 +27,9 @@ const LONGEST_START: Duration = Duration::from_secs(60);
 /// Maximum time until a consumer ends after SIGTERM. It waits up to 15 seconds for the events in
 /// flight.
 const LONGEST_END: Duration = Duration::from_secs(40);
+
+/// Time after which the metrics of a consumer have the latest statistics of its Kafka client.
+const STATISTICS: Duration = Duration::from_millis(5_500);
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -38,6 +46,29 @@ pub(super) struct ConsumerUse {
     pub(super) consumer_peak_bytes: u64,
 }
 
+impl ConsumerUse {
+    pub(super) fn of(processes: &[ProcessUse]) -> Self {
+        let add = |all: Self, one: &ProcessUse| Self {
+            bytes_fetched: all.bytes_fetched + one.store_bytes,
+            bytes_not_fetched: all.bytes_not_fetched + one.bytes_not_fetched,
+            consumer_cpu_seconds: all.consumer_cpu_seconds + one.cpu_seconds,
+            consumer_peak_bytes: all.consumer_peak_bytes.max(one.peak_bytes),
+        };
+        processes.iter().fold(Self::default(), add)
+    }
+}
+
+/// The same for one consumer.
+#[derive(Clone, Copy, Debug, Default, Serialize)]
+pub(super) struct ProcessUse {
+    /// Bytes that its Kafka clients have received; `None` if they were not counted.
+    pub(super) broker_bytes: Option<u64>,
+    pub(super) store_bytes: u64,
+    bytes_not_fetched: u64,
+    pub(super) cpu_seconds: f64,
+    peak_bytes: u64,
+}
+
 /// Running consumers. Dropping this value kills them.
 pub(super) struct Consumers(Vec<ConsumerProcess>);
 
@@ -47,18 +78,21 @@ struct ConsumerProcess {
 }
 
 impl Consumers {
-    /// Starts the consumers.
-    pub(super) fn start(args: &LoadArgs, sink: &str, group: &str) -> Result<Self, Failure> {
-        let start = |_| ConsumerProcess::start(args, sink, group);
-        (0..args.consumers)
-            .map(start)
-            .collect::<Result<_, _>>()
-            .map(Self)
+    /// Starts the consumers of each copy.
+    pub(super) fn start(args: &LoadArgs, copies: &[LoadCopy]) -> Result<Self, Failure> {
+        let start = |copy| (0..args.consumers).map(move |_| ConsumerProcess::start(args, copy));
+        let started: Result<_, _> = copies.iter().flat_map(start).collect();
+        started.map(Self)
     }
 
-    /// Waits until the consumers have joined their group.
+    /// Waits until a group has its members.
     #[cfg(feature = "kafka")]
-    pub(super) async fn join(&mut self, kafka: &KafkaSettings, group: &str) -> Result<(), Fault> {
+    pub(super) async fn join(
+        &mut self,
+        kafka: &KafkaSettings,
+        group: &str,
+        members: u16,
+    ) -> Result<(), Fault> {
         let waiting = Stopwatch::start();
         while !self.0.is_empty() && waiting.elapsed() < LONGEST_START {
             self.check()?;
@@ -69,7 +103,7 @@ impl Consumers {
                 .await
                 .ok()
                 .flatten();
-            if state.is_some_and(|state| !state.is_rebalancing && state.members >= self.0.len()) {
+            if state.is_some_and(|state| !state.is_rebalancing && state.members >= members.into()) {
                 break;
             }
             tokio::time::sleep(CHECK_INTERVAL).await;
@@ -97,14 +131,20 @@ impl Consumers {
         }
     }
 
-    /// Stops the consumers and reads their reports.
-    pub(super) async fn stop(mut self) -> ConsumerUse {
-        let mut all = ConsumerUse::default();
+    /// Stops the consumers and reads their reports. With `counts_broker`, reads their metrics first.
+    pub(super) async fn stop(mut self, counts_broker: bool) -> Vec<ProcessUse> {
+        if counts_broker {
+            tokio::time::sleep(STATISTICS).await;
+        }
+        let mut all = Vec::new();
         for consumer in &mut self.0 {
             let id = consumer.child.id();
-            all.consumer_cpu_seconds += process::cpu_seconds(id).unwrap_or(0.0);
-            let peak = process::peak_bytes(id).unwrap_or(0);
-            all.consumer_peak_bytes = all.consumer_peak_bytes.max(peak);
+            all.push(ProcessUse {
+                broker_bytes: counts_broker.then(|| consumer.broker_bytes()).flatten(),
+                cpu_seconds: process::cpu_seconds(id).unwrap_or(0.0),
+                peak_bytes: process::peak_bytes(id).unwrap_or(0),
+                ..ProcessUse::default()
+            });
             terminate(id);
         }
         let waiting = Stopwatch::start();
@@ -116,20 +156,20 @@ impl Consumers {
             }
             tokio::time::sleep(CHECK_INTERVAL).await;
         }
-        for consumer in &mut self.0 {
+        for (consumer, used) in self.0.iter_mut().zip(&mut all) {
             // Does nothing if it has ended. Otherwise, reading its report would wait for it.
             let _ = consumer.child.kill();
             let report = consumer.report().unwrap_or_default();
             let bytes = |name: &str| report[name].as_u64().unwrap_or(0);
-            all.bytes_fetched += bytes("bytes_fetched");
-            all.bytes_not_fetched += bytes("bytes_not_fetched");
+            used.store_bytes = bytes("bytes_fetched");
+            used.bytes_not_fetched = bytes("bytes_not_fetched");
         }
         all
     }
 }
 
 impl ConsumerProcess {
-    fn start(args: &LoadArgs, sink: &str, group: &str) -> Result<Self, Failure> {
+    fn start(args: &LoadArgs, copy: &LoadCopy) -> Result<Self, Failure> {
         let cannot = |error: std::io::Error| {
             Failure::wrong(format!("cannot start a consumer for the test: {error}"))
         };
@@ -137,9 +177,10 @@ impl ConsumerProcess {
         let mut command = Command::new(std::env::current_exe().map_err(cannot)?);
         command
             .args(["consume", "--report", "json", "--status", "0"])
-            .args(["--group", group])
-            .arg(format!("--aoi={}", args.aoi))
-            .env("GEOCLAIM_SINK", sink)
+            .args(["--group", &copy.group])
+            .arg(format!("--aoi={}", copy.aoi))
+            .args(args.regions.map(|_| "--metrics=127.0.0.1:0"))
+            .env("GEOCLAIM_SINK", &copy.sink)
             .env_remove("GEOCLAIM_METRICS")
             // All settings come from the options of the test.
             .envs([
@@ -160,6 +201,23 @@ impl ConsumerProcess {
         end_with_parent(&mut command);
         let child = command.spawn().map_err(cannot)?;
         Ok(Self { child, errors })
+    }
+
+    /// Reads from the metrics how many bytes the Kafka clients have received.
+    fn broker_bytes(&self) -> Option<u64> {
+        let mut log = [0; 4_096];
+        let length = self.errors.read_at(&mut log, 0).ok()?;
+        let log = String::from_utf8_lossy(&log[..length]);
+        let (_, url) = log.split_once("metrics are at http://")?;
+        let mut server = TcpStream::connect(url.split_once('/')?.0).ok()?;
+        server.set_read_timeout(Some(LONGEST_END)).ok()?;
+        let request = b"GET /metrics HTTP/1.0\r\nHost: localhost\r\n\r\n";
+        server.write_all(request).ok()?;
+        let page = std::io::read_to_string(server).ok()?;
+        let lines = page.lines();
+        let counters = lines.filter(|line| line.starts_with(metrics::KAFKA_RECEIVED_BYTES));
+        let counts = counters.filter_map(|line| line.rsplit(' ').next()?.parse::<u64>().ok());
+        counts.reduce(|sum, count| sum + count)
     }
 
     /// Returns the last line of the log if the consumer has ended.

@@ -2,6 +2,7 @@
 
 mod args;
 mod consumers;
+mod copies;
 
 use std::{process::ExitCode, sync::Arc};
 
@@ -10,13 +11,13 @@ use geoclaim::{
     consumer::areas::AreaSet,
     geometry::extent::MeasureOptions,
     producer::{PublishSettings, identity::new_run},
-    sink::{self, SinkUrl},
 };
 use geoclaim_load::{LoadProgress, LoadReport, LoadSettings, LoadTarget, LoadTest, plot};
 use serde::Serialize;
 
 pub(crate) use args::LoadArgs;
 use consumers::{ConsumerUse, Consumers};
+use copies::{LoadCopy, RegionOutput};
 
 use crate::{
     args::areas::read_areas,
@@ -47,23 +48,18 @@ pub(crate) async fn run(mut args: LoadArgs) -> Result<ExitCode, Failure> {
             "cannot start several consumers without Kafka: a consumer group of a local topic has one member; give --brokers, or --consumers 1",
         ));
     }
-    let sink_url = match &args.sink {
-        Some(SinkUrl::GeoPackage(file)) => format!("gpkg:{file}"),
-        Some(SinkUrl::Postgis(url)) => url.clone(),
-        _ => format!("gpkg:{}", folder.path().join("load.gpkg").display()),
-    };
-    let sink = SinkUrl::from(&sink_url);
+    // Short, because each feature id begins with it.
+    let run = format!("load{}", &new_run().replace('-', "")[20..]);
+    let copies = LoadCopy::all(&args, args.group.as_ref().unwrap_or(&run), folder.path())?;
+    let (sink, group) = (copies[0].url(), &copies[0].group);
     sink.check()?;
     let topic = place
         .writer(connection.topic_name(), Some(args.partitions))
         .await?;
     let store = connection.writable_store().await?;
 
-    // Short, because each feature id begins with it.
-    let run = format!("load{}", &new_run().replace('-', "")[20..]);
-    let group = &args.group.clone().unwrap_or_else(|| run.clone());
     #[cfg(feature = "kafka")]
-    if let (None, Some(kafka)) = (&args.group, place.kafka()) {
+    if let (None, None, Some(kafka)) = (&args.group, args.regions, place.kafka()) {
         // The topic can have events of earlier tests.
         let kafka = kafka.clone();
         let name = connection.topic_name().to_owned();
@@ -80,18 +76,18 @@ pub(crate) async fn run(mut args: LoadArgs) -> Result<ExitCode, Failure> {
     }
     // From now on, a signal ends the test in order.
     let stop = Stop::listen();
-    let mut consumers = Consumers::start(&args, &sink_url, group)?;
+    let mut consumers = Consumers::start(&args, &copies)?;
     #[cfg(feature = "kafka")]
     if let Some(kafka) = place.kafka() {
-        consumers.join(kafka, group).await?;
+        for copy in &copies {
+            consumers.join(kafka, &copy.group, args.consumers).await?;
+        }
     }
-    // Opening the sink creates its tables.
-    sink::open(sink.clone(), group).await?.close().await?;
-    let check = match args.check {
+    let ledger = copies::ledger(&copies).await?;
+    let check = match args.check && args.regions.is_none() {
         true => Some((sink.features(group).await?, sink.log_writes(&run).await?)),
         false => None,
     };
-    let ledger = sink.ledger().await?;
     let settings = LoadSettings {
         run,
         rate: args.rate.0,
@@ -121,10 +117,22 @@ pub(crate) async fn run(mut args: LoadArgs) -> Result<ExitCode, Failure> {
         line.during(running, look).await?
     };
     let publisher_cpu_seconds = process::cpu_seconds(std::process::id()).unwrap_or(0.0);
-    let consumers = match args.consumers {
-        0 => None,
-        _ => Some(consumers.stop().await),
-    };
+    let mut verified = Vec::new();
+    for copy in copies.iter().filter(|_| args.regions.is_some()) {
+        // Waits until the consumer has read the topic to its end.
+        verified.push(copy.verify(&connection).await?);
+    }
+    let used = consumers
+        .stop(args.regions.is_some() && !place.is_local())
+        .await;
+    let consumers = (args.consumers > 0).then(|| ConsumerUse::of(&used));
+    let regions = copies.into_iter().zip(used).zip(verified);
+    let regions = Vec::from_iter(regions.map(|((copy, used), verified)| RegionOutput {
+        aoi: copy.aoi,
+        used,
+        features: verified.equal,
+        verified: verified.is_equal(),
+    }));
     if let Some(file) = &args.plot {
         std::fs::write(file, plot(&report.seconds))
             .map_err(|error| Failure::wrong(format!("cannot write {}: {error}", file.display())))?;
@@ -132,11 +140,12 @@ pub(crate) async fn run(mut args: LoadArgs) -> Result<ExitCode, Failure> {
     for difference in report.differences.iter().take(MAX_SHOWN) {
         output::line(&output::printable(&difference.to_string()));
     }
-    let is_right = report.is_right();
+    let is_right = report.is_right() && regions.iter().all(|region| region.verified);
     let output = LoadOutput {
         report,
         consumers,
         publisher_cpu_seconds,
+        regions,
     };
     match args.report.is_json() {
         true => output::json(&output)?,
@@ -154,6 +163,8 @@ struct LoadOutput {
     consumers: Option<ConsumerUse>,
     /// CPU time of the test itself: generator and publisher, in seconds.
     publisher_cpu_seconds: f64,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    regions: Vec<RegionOutput>,
 }
 
 fn described(progress: LoadProgress) -> String {
@@ -171,6 +182,7 @@ fn print(output: &LoadOutput) {
         report,
         consumers,
         publisher_cpu_seconds,
+        regions,
     } = output;
     let mut rows = vec![
         (
@@ -239,4 +251,5 @@ fn print(output: &LoadOutput) {
     for (name, value) in rows {
         output::line(&format!("{name:<13} {value}"));
     }
+    copies::print(regions);
 }

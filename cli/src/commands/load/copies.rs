@@ -1,0 +1,126 @@
+//! Regional copies of a load test: one, or with `--regions` a fleet.
+
+use std::path::Path;
+
+use geoclaim::{
+    Connection, Verified,
+    consumer::{areas::AreaSet, ledger::LedgerReader},
+    geometry::Bbox,
+    sink::{self, SinkUrl},
+};
+use geoclaim_load::{FleetLedger, regions};
+use serde::Serialize;
+
+use super::{LoadArgs, consumers::ProcessUse};
+use crate::{args::areas::read_areas, failure::Failure, output};
+
+/// Options of the consumers of one copy.
+pub(super) struct LoadCopy {
+    pub(super) aoi: String,
+    pub(super) sink: String,
+    /// Also the name in the ledger.
+    pub(super) group: String,
+}
+
+impl LoadCopy {
+    /// Returns the copies of a test. Without `--sink`, they are in `folder`.
+    pub(super) fn all(args: &LoadArgs, group: &str, folder: &Path) -> Result<Vec<Self>, Failure> {
+        let copy = |aoi: String, suffix: &str| Self {
+            aoi,
+            sink: match &args.sink {
+                Some(SinkUrl::GeoPackage(file)) => match file.strip_suffix(".gpkg") {
+                    Some(stem) => format!("gpkg:{stem}{suffix}.gpkg"),
+                    None => format!("gpkg:{file}{suffix}"),
+                },
+                Some(SinkUrl::Postgis(url)) => url.clone(),
+                _ => format!("gpkg:{}/load{suffix}.gpkg", folder.display()),
+            },
+            group: format!("{group}{suffix}"),
+        };
+        let Some(count) = args.regions else {
+            return Ok(vec![copy(args.aoi.clone(), "")]);
+        };
+        let edges: Option<Vec<f64>> = args
+            .aoi
+            .split(',')
+            .map(|it| it.trim().parse().ok())
+            .collect();
+        let area = match edges.as_deref() {
+            Some(&[west, south, east, north]) => Bbox::new(west, south, east, north).ok(),
+            _ => None,
+        };
+        let area = area.ok_or_else(|| {
+            Failure::misuse(
+                "cannot cut --aoi into regions: it is no box; give WEST,SOUTH,EAST,NORTH",
+            )
+        })?;
+        let region = |(number, bbox): (u32, Bbox)| {
+            let aoi = bbox.to_array().map(|edge| edge.to_string()).join(",");
+            copy(aoi, &format!("-{number}"))
+        };
+        Ok((1..).zip(regions(&area, count)?).map(region).collect())
+    }
+
+    pub(super) fn url(&self) -> SinkUrl {
+        SinkUrl::from(&self.sink)
+    }
+
+    /// Compares the copy with the topic.
+    pub(super) async fn verify(&self, connection: &Connection) -> Result<Verified, Failure> {
+        let job = connection.consume(self.url()).group(&self.group);
+        Ok(job
+            .areas(AreaSet::new(read_areas(&self.aoi)?))
+            .verify()
+            .await?)
+    }
+}
+
+/// Creates the tables of all copies, and returns their ledger.
+pub(super) async fn ledger(copies: &[LoadCopy]) -> Result<Box<dyn LedgerReader>, Failure> {
+    let mut ledgers = Vec::new();
+    for copy in copies {
+        sink::open(copy.url(), &copy.group).await?.close().await?;
+        ledgers.push((copy.group.clone(), copy.url().ledger().await?));
+    }
+    Ok(match ledgers.pop_if(|_| copies.len() == 1) {
+        Some((_, ledger)) => ledger,
+        None => Box::new(FleetLedger(ledgers)),
+    })
+}
+
+/// Result of one region of a fleet.
+#[derive(Serialize)]
+pub(super) struct RegionOutput {
+    pub(super) aoi: String,
+    #[serde(flatten)]
+    pub(super) used: ProcessUse,
+    /// Number of its features that are right.
+    pub(super) features: u64,
+    /// Whether the copy is equal to the topic.
+    pub(super) verified: bool,
+}
+
+/// Prints a line for each region.
+pub(super) fn print(regions: &[RegionOutput]) {
+    for (number, region) in (1..).zip(regions) {
+        let ProcessUse {
+            broker_bytes,
+            store_bytes,
+            cpu_seconds,
+            ..
+        } = region.used;
+        let broker =
+            broker_bytes.map(|bytes| format!("{} from the broker, ", output::bytes(bytes)));
+        output::line(&format!(
+            "region {number:<6} {}{} from the store, {cpu_seconds:.1} s of CPU time; {} features right, {}",
+            broker.unwrap_or_default(),
+            output::bytes(store_bytes),
+            region.features,
+            if region.verified {
+                "verified"
+            } else {
+                "NOT EQUAL"
+            },
+        ));
+    }
+}

@@ -1,0 +1,50 @@
+//! `geoclaim load --regions`.
+
+use crate::support::site::Site;
+
+const FLEET: &str =
+    "load --regions 3 --duration 2s --rate 60 --features 60 --large 10 --max-size 400KiB";
+
+#[test]
+fn each_region_of_a_fleet_verifies_and_reports_its_bytes() {
+    let Some(site) = Site::kafka("fleet") else {
+        return;
+    };
+    let report = site
+        .run(0, &format!("{FLEET} --topic fleet --report json"), "")
+        .report();
+    let regions = report["regions"].as_array().unwrap();
+    assert_eq!(regions.len(), 3);
+    assert_eq!(report["applied"], report["expected"]);
+    let sum = |name: &str| {
+        regions
+            .iter()
+            .map(|it| it[name].as_u64().unwrap())
+            .sum::<u64>()
+    };
+    assert!(sum("features") > 10, "{report}");
+    assert_eq!(sum("store_bytes"), report["bytes_fetched"]);
+    for region in regions {
+        assert_eq!(region["verified"], true);
+        // Each one receives all envelopes.
+        let least = 200 * report["acknowledged"].as_u64().unwrap();
+        assert!(region["broker_bytes"].as_u64().unwrap() > least, "{report}");
+    }
+}
+
+#[test]
+fn a_region_with_a_foreign_row_fails_the_test() {
+    let site = Site::local();
+    let point = r#"{"type":"Feature","id":"a","geometry":{"type":"Point","coordinates":[1,1]}}"#;
+    site.run(0, "publish -", point);
+    // The fleet's first region then finds the event applied, and the row wrong.
+    site.run(0, "consume --aoi=0,0,5,9 --sink c-1.gpkg -e", "");
+    let file = rusqlite::Connection::open(site.path("c-1.gpkg")).unwrap();
+    file.execute("UPDATE features SET feature_id = 'b'", [])
+        .unwrap();
+    let fleet = "load --regions 2 --aoi=0,0,10,9 --duration 1s --rate 20 --large 0 --sink c.gpkg";
+    let printed = site.run(1, fleet, "").stderr;
+    let verdicts = printed.lines().filter(|line| line.starts_with("region"));
+    let verdicts: Vec<_> = verdicts.map(|line| line.ends_with("verified")).collect();
+    assert_eq!(verdicts, [false, true], "{printed}");
+}
