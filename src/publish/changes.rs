@@ -123,6 +123,11 @@ impl ChangeGate {
         }
     }
 
+    /// Frees the memory and the temporary files of the known features.
+    pub(super) async fn close(&self) {
+        self.inner.lock().await.known = None;
+    }
+
     /// Runs `work` with the known features on another thread.
     pub(super) async fn with_known<T: Send + 'static>(
         &self,

@@ -235,6 +235,9 @@ impl OpenPublish {
             status.deleted.fetch_add(deleted, Ordering::Relaxed);
         };
         let deleted = parts.deletions.publish(report, gate, count).await;
+        if let Some(gate) = gate {
+            gate.close().await;
+        }
         let has_sent_all = gate.is_some_and(|gate| gate.mode.resends) || !is_complete;
         match upkeep.filter(|_| deleted.is_ok() && !report.interrupted) {
             Some(upkeep) if parts.takes_turn && has_sent_all => tokio::select! {

@@ -7,8 +7,8 @@ use std::{hash::BuildHasher as _, io};
 
 use geoclaim_common::sort::ScratchFile;
 
-/// Size of the shards that stay in memory, in bytes. Enough for two million features.
-const MEMORY_BYTES: usize = 96 << 20;
+/// Size of the shards that stay in memory, in bytes. Enough for one and a half million features.
+const MEMORY_BYTES: usize = 72 << 20;
 
 const KEY_BYTES: usize = 15;
 

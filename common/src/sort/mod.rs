@@ -13,7 +13,7 @@ pub use merge::{RecordCursor, SortedRecords};
 use merge::{Run, Runs};
 
 /// Size of a run, with the list that is sorted, in bytes.
-const RUN_BYTES: usize = 24 << 20;
+const RUN_BYTES: usize = 16 << 20;
 
 /// Distance between the keys of a run that stay in memory, in bytes.
 const MARK_BYTES: u64 = 256 << 10;

@@ -3,27 +3,29 @@
 //! The rows are those that [`write`](super::write) would leave. Nothing is locked beforehand: if another
 //! writer adds one of the features meanwhile, a unique index makes `COPY` fail.
 
-use std::{fmt::Display, io::Write as _, pin::pin};
+use std::{collections::HashSet, fmt::Display, io::Write as _, pin::pin};
 
 use bytes::Bytes;
 use futures_util::SinkExt as _;
-use geoclaim_common::{Spool, Timestamp};
+use geoclaim_common::{Fault, Spool, Timestamp};
 use tokio_postgres::{Error, Transaction};
 
 use super::{
-    decide::{BatchRows, CLAIMED},
+    decide::{CLAIMED, overrule},
     rows::{EncodedBatch, storable},
     statements::PreparedStatements,
+    write::BatchSettings,
 };
 use crate::sink::{
-    Change, FeatureState,
+    Change, Effect, FeatureState,
     attributes::{AttributeColumns, attributes, quoted},
+    overrule::StoredRow,
     tables::LayerTables,
     wkb,
 };
 
-/// Size of the pieces in which rows are sent, in bytes. The server works on one while the next is made.
-const PIECE_BYTES: usize = 128 << 10;
+/// Number of changes whose rows are sent at once. The server works on them while the next are encoded.
+const PART_CHANGES: usize = 128;
 
 /// Returns whether no feature of a batch has a row or a last change.
 pub(super) async fn is_new(
@@ -54,46 +56,86 @@ pub(super) async fn is_new(
     Ok(found.is_empty())
 }
 
-/// Writes the decided rows of a batch for which [`is_new`] holds, and that has no large geometry.
+/// Writes a batch for which [`is_new`] holds, and that has no large geometry. Returns its effects.
 pub(super) async fn write(
     transaction: &Transaction<'_>,
     PreparedStatements {
         tables, columns, ..
     }: &PreparedStatements,
-    (consumer, dataset): (&str, Option<i64>),
-    decision: &BatchRows<'_>,
-    encoded: &EncodedBatch<'_>,
-) -> Result<(), Error> {
+    settings: &BatchSettings<'_>,
+    batch: &[Change],
+) -> Result<Vec<Effect>, BulkError> {
+    const CHANGES: &str = "geoclaim_features (consumer, feature_id, event_id, version, held, partition, record_offset,
+      record_time, near_areas, versioned, dataset)";
+    const LEDGER: &str = "geoclaim_ledger (consumer, event_id, feature_id, outcome)";
     let names = columns.iter().map(|(_, column)| quoted(&column.name));
-    let target = format!(
+    let features = format!(
         "features (consumer, feature_id, event_id, version, occurred_at, geom, geom_z, properties, areas,
           body_sha256, clipped_to{})",
         String::from_iter(names.map(|name| format!(", {name}")))
     );
-    let states = decision.rows.values().filter_map(|row| row.state);
-    copy(
-        transaction,
-        tables,
-        &target,
-        states,
-        |to, (place, state)| {
-            let change = &encoded.batch[place];
+    let copy = async |target: &str| {
+        let statement = format!("COPY {} FROM STDIN", tables.sql(target));
+        transaction.copy_in::<_, Bytes>(&statement).await
+    };
+    let mut rows = CopyRows::default();
+    let mut sink = pin!(copy(&features).await?);
+    for part in batch.chunks(PART_CHANGES) {
+        rows.add(part, settings, columns)
+            .map_err(BulkError::Encoding)?;
+        sink.send(std::mem::take(&mut rows.features.0).into())
+            .await?;
+    }
+    sink.finish().await?;
+    for (target, text) in [(CHANGES, rows.changes), (LEDGER, rows.ledger)] {
+        let mut sink = pin!(copy(target).await?);
+        sink.send(text.0.into()).await?;
+        sink.finish().await?;
+    }
+    Ok(rows.effects)
+}
+
+pub(super) enum BulkError {
+    Database(Error),
+    Encoding(Fault),
+}
+
+impl From<Error> for BulkError {
+    fn from(error: Error) -> Self {
+        Self::Database(error)
+    }
+}
+
+/// Rows of the three tables, and the effects of their changes.
+#[derive(Default)]
+struct CopyRows {
+    features: CopyText,
+    changes: CopyText,
+    ledger: CopyText,
+    effects: Vec<Effect>,
+}
+
+impl CopyRows {
+    fn add(
+        &mut self,
+        part: &[Change],
+        settings: &BatchSettings<'_>,
+        columns: &AttributeColumns,
+    ) -> Result<(), Fault> {
+        let consumer = settings.consumer;
+        let encoded = EncodedBatch::prepare(part, settings.spool, settings.refused)?;
+        let (stored, flaw) = (vec![StoredRow::Absent; part.len()], |at| encoded.flaw(at));
+        let decision = overrule(part, settings.on_left, &HashSet::new(), &stored, flaw);
+        for (place, state) in decision.rows.values().filter_map(|row| row.state) {
+            let (to, change) = (&mut self.features, &part[place]);
             to.texts([consumer, &change.feature_id, &change.event_id]);
             to.plain(change.version);
             to.plain(change.occurred_at.map(Timestamp::to_rfc3339_with_millis));
             to.state(state, encoded.wkb(place), columns);
-        },
-    )
-    .await?;
-    let target = "geoclaim_features (consumer, feature_id, event_id, version, held, partition, record_offset,
-      record_time, near_areas, versioned, dataset)";
-    let changes = decision.last_changes.iter();
-    copy(
-        transaction,
-        tables,
-        target,
-        changes,
-        |to, (id, (last, event))| {
+            to.end_row();
+        }
+        for (id, (last, event)) in &decision.last_changes {
+            let to = &mut self.changes;
             to.texts([consumer, id, event]);
             to.plain(last.version);
             to.plain(Some(last.is_held));
@@ -102,47 +144,18 @@ pub(super) async fn write(
             to.plain(last.position.timestamp.map(Timestamp::as_millis));
             to.plain(last.near_areas);
             to.plain(Some(last.is_versioned));
-            to.plain(dataset);
-        },
-    )
-    .await?;
-    let target = "geoclaim_ledger (consumer, event_id, feature_id, outcome)";
-    copy(
-        transaction,
-        tables,
-        target,
-        encoded.batch.iter(),
-        |to, change| {
+            to.plain(settings.binding.map(|binding| binding.dataset));
+            to.end_row();
+        }
+        for change in part {
             let key = (&*change.event_id, &*change.feature_id);
             let outcome = decision.outcomes.get(&key).unwrap_or(&CLAIMED);
-            to.texts([consumer, key.0, key.1, outcome]);
-        },
-    )
-    .await
-}
-
-/// Copies one row for each item into the columns of a table.
-async fn copy<T>(
-    transaction: &Transaction<'_>,
-    tables: &LayerTables,
-    target: &str,
-    items: impl Iterator<Item = T>,
-    row: impl Fn(&mut CopyText, T),
-) -> Result<(), Error> {
-    let statement = format!("COPY {} FROM STDIN", tables.sql(target));
-    let mut sink = pin!(transaction.copy_in(&statement).await?);
-    let mut text = CopyText::default();
-    for item in items {
-        row(&mut text, item);
-        text.0.pop();
-        text.0.push(b'\n');
-        if text.0.len() >= PIECE_BYTES {
-            sink.send(Bytes::copy_from_slice(&text.0)).await?;
-            text.0.clear();
+            self.ledger.texts([consumer, key.0, key.1, outcome]);
+            self.ledger.end_row();
         }
+        self.effects.extend(decision.effects);
+        Ok(())
     }
-    sink.send(Bytes::from(text.0)).await?;
-    sink.finish().await.map(drop)
 }
 
 /// Rows in the text format of `COPY`. Each value ends with a tab.
@@ -150,6 +163,11 @@ async fn copy<T>(
 struct CopyText(Vec<u8>);
 
 impl CopyText {
+    fn end_row(&mut self) {
+        self.0.pop();
+        self.0.push(b'\n');
+    }
+
     /// Adds a value that needs no escapes.
     fn plain(&mut self, value: Option<impl Display>) {
         match value {

@@ -63,7 +63,7 @@ impl<'a> LastChanges<'a> {
 
 /// Batch with its geometries, each encoded once.
 pub(super) struct EncodedBatch<'a> {
-    pub(super) batch: &'a [Change],
+    batch: &'a [Change],
     wkbs: Vec<Option<Wkb>>,
     /// Reason why the states cannot be stored, if an earlier attempt has found one.
     refused: Option<&'a str>,

@@ -12,7 +12,9 @@ use geoclaim_common::{Fault, Spool, Timestamp, stream::LogPosition};
 use tokio_postgres::{Client, Row, Statement, Transaction, types::ToSql};
 
 use super::{
-    PostgisHook, bulk, compare,
+    PostgisHook,
+    bulk::{self, BulkError},
+    compare,
     decide::{BatchRows, CLAIMED, EventOfFeature, decide, overrule},
     fence, index,
     rows::{EncodedBatch, LastChanges},
@@ -27,7 +29,7 @@ use crate::{
         Change, Effect, MatchedEnvelope, OnLeft,
         binding::{Binding, fenced},
         order::{LastChange, is_settled},
-        overrule::{StoredRow, WriteMode},
+        overrule::WriteMode,
     },
 };
 
@@ -142,15 +144,13 @@ async fn add_new(
     if !is_new.await.map_err(fault_of)? {
         return Ok(None);
     }
-    let encoded = EncodedBatch::prepare(batch, applying.spool, applying.refused)?;
-    let (stored, flaw) = (vec![StoredRow::Absent; batch.len()], |at| encoded.flaw(at));
-    let decision = overrule(batch, applying.on_left, &HashSet::new(), &stored, flaw);
-    let owner = (consumer, binding.map(|binding| binding.dataset));
-    match bulk::write(&transaction, prepared, owner, &decision, &encoded).await {
-        Err(error) if error.code().is_some() => return Ok(None),
-        written => written.map_err(fault_of)?,
-    }
-    let effects = commit(transaction, prepared, applying, batch, decision.effects);
+    let effects = match bulk::write(&transaction, prepared, applying, batch).await {
+        Ok(effects) => effects,
+        Err(BulkError::Database(error)) if error.code().is_some() => return Ok(None),
+        Err(BulkError::Database(error)) => return Err(fault_of(error)),
+        Err(BulkError::Encoding(fault)) => return Err(fault),
+    };
+    let effects = commit(transaction, prepared, applying, batch, effects);
     effects.await.map(Some)
 }
 
