@@ -160,6 +160,9 @@ impl Deletions {
 /// Checks that a run has published a whole dataset, so that all other features are missing.
 fn check_whole(report: &PublishReport) -> Result<(), Fault> {
     let cannot = |why| Fault::malformed(format!("cannot delete missing features: {why}"));
+    if report.interrupted {
+        return Err(cannot("the run was stopped; publish again"));
+    }
     if report.is_incomplete() {
         return Err(cannot(
             "not all features were published; correct the errors, then publish again",

@@ -6,7 +6,7 @@ use clap::Args;
 use geoclaim::{SnapshotJob, SnapshotReport};
 
 use crate::{
-    args::{ConnectionArgs, Given as _, ReportArgs},
+    args::{ConnectionArgs, Given as _, ReportArgs, SpoolArgs},
     failure::Failure,
     output::{self, progress::ProgressLine},
 };
@@ -21,12 +21,15 @@ pub(crate) struct SnapshotArgs {
     #[arg(long)]
     declare_complete: bool,
     #[command(flatten)]
+    spool: SpoolArgs,
+    #[command(flatten)]
     connection: ConnectionArgs,
     #[command(flatten)]
     report: ReportArgs,
 }
 
 pub(crate) async fn run(args: SnapshotArgs) -> Result<ExitCode, Failure> {
+    args.spool.spool()?;
     let connection = args.connection.connect()?;
     let job = connection
         .snapshot()

@@ -104,7 +104,7 @@ impl ScratchFile {
 fn advised(error: io::Error) -> io::Error {
     let advice = match DIRECTORY.get() {
         Some(_) => "free some space, or name another directory",
-        None => "set TMPDIR to a directory with enough space",
+        None => "set TMPDIR to a writable directory with enough space",
     };
     let directory = directory();
     let detail = format!(
