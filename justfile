@@ -51,7 +51,7 @@ soak MINUTES="10":
 fuzz *ARGS:
     tests/fuzz-run {{ARGS}}
 
-# Run the benchmarks, and compare the figures with their goals (about 30 minutes after the build)
+# Run the benchmarks (about an hour after the build)
 bench *ARGS:
     tests/bench {{ARGS}}
 

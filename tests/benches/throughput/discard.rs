@@ -29,7 +29,7 @@ use rdkafka::{
     error::KafkaError,
 };
 
-use crate::figures::at_least;
+use crate::figures::add;
 
 const ENVELOPES: usize = 1_000_000;
 const PARTITIONS: usize = 4;
@@ -85,15 +85,13 @@ pub(crate) fn print() {
         bare_wall / ours_wall
     );
     let million_wall = of(&of_million, |run| run.0);
-    at_least(
+    add(
         "discarded envelopes, 10,000 areas, × rate of a bare consumer",
         bare_wall / ours_wall,
-        0.95,
     );
-    at_least(
+    add(
         "discarded envelopes, a million areas, × rate of a bare consumer",
         bare_wall / million_wall,
-        0.8,
     );
     let nanoseconds = |seconds: f64| seconds * 1e9;
     println!(

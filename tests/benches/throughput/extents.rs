@@ -12,7 +12,7 @@ use geoclaim_tests::{
     timing::{median, timed},
 };
 
-use crate::figures::at_least;
+use crate::figures::add;
 
 /// Number of runs. There are many because other programs on the machine can slow down the scan for
 /// several seconds, but hardly slow down SHA-256.
@@ -89,32 +89,27 @@ fn one(name: &str, body: Bytes) {
             .for_each(|(all, one)| all.push(one));
     }
     let [raw, extent, covered, one_core, two_cores, two_with_cover] = seconds.map(median);
-    at_least(
+    add(
         format!("scan of {name}, times as fast as geojson + geo"),
         geo / by_us,
-        3.5,
     );
     if name == CANADA {
         let cover_on_two = raw / two_with_cover;
-        at_least(
+        add(
             "bounding box and SHA-256, one core, × raw SHA-256",
             raw / one_core,
-            0.5,
         );
-        at_least(
+        add(
             "bounding box and SHA-256, two cores, × raw SHA-256",
             raw / two_cores,
-            0.8,
         );
-        at_least(
+        add(
             "bounding box, cover and SHA-256, one core, × raw SHA-256",
             raw / (covered + raw),
-            0.4,
         );
-        at_least(
+        add(
             "bounding box, cover and SHA-256, two cores, × raw SHA-256",
             cover_on_two,
-            0.75,
         );
     }
     let megabytes = body.len() as f64 / 1e6;

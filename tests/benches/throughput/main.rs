@@ -1,27 +1,30 @@
 //! Throughput benchmarks. `tests/bench` runs all of them, or those that are named:
 //!
 //! ```text
-//! tests/bench [--save] [extents] [discard] [fetch] [growth] [memory] [parts] [peers] [publish] [sinks] [state] [topics] [watch]
+//! tests/bench [--save] [buildings] [extents] [discard] [fetch] [fleet] [growth] [memory] [parts] [peers] [publish] [state] [topics] [watch]
 //! ```
 //!
 //! Each rate is printed next to a reference rate from the same run. Both are medians of alternating
 //! runs. On a shared machine, only their ratio is meaningful.
 
+mod buildings;
 mod discard;
 mod extents;
 mod fetch;
 mod figures;
+mod fleet;
 mod growth;
 mod memory;
 mod parts;
 mod peers;
 mod publish;
-mod sinks;
 mod state;
 mod topics;
 mod watch;
 
-const BENCHMARKS: [(&str, fn()); 12] = [
+const BENCHMARKS: [(&str, fn()); 13] = [
+    ("buildings", buildings::print),
+    ("fleet", fleet::print),
     ("extents", extents::print),
     ("discard", discard::print),
     ("fetch", fetch::print),
@@ -30,7 +33,6 @@ const BENCHMARKS: [(&str, fn()); 12] = [
     ("parts", parts::print),
     ("peers", peers::print),
     ("publish", publish::print),
-    ("sinks", sinks::print),
     ("state", state::print),
     ("topics", topics::print),
     ("watch", watch::print),
@@ -47,10 +49,11 @@ fn main() {
         );
         std::process::exit(2);
     }
-    for (name, print) in BENCHMARKS {
-        if wanted.is_empty() || wanted.iter().any(|wanted| wanted == name) {
-            print();
-        }
+    let is_wanted = |name: &str| wanted.is_empty() || wanted.iter().any(|wanted| wanted == name);
+    let mut done = Vec::new();
+    for (name, print) in BENCHMARKS.into_iter().filter(|(name, _)| is_wanted(name)) {
+        print();
+        done.push(name);
     }
-    figures::finish(wanted.is_empty());
+    figures::finish(&done);
 }

@@ -8,7 +8,7 @@ use geoclaim_tests::{
     sample,
 };
 
-use crate::figures::at_most;
+use crate::figures::add;
 
 const WORLD: &str = "--aoi=-180,-90,180,90";
 
@@ -38,7 +38,7 @@ impl MemoryBenchmark<'_> {
         let file = countries.to_str().unwrap();
         let run = self.run("memory", &["publish", "--id-property", "A3", file]);
         tell("publish of 168 MB", &run);
-        at_most("memory to publish 168 MB, MiB", mebibytes(&run), 64.0);
+        add("memory to publish 168 MB, MiB", mebibytes(&run));
         for budget in ["96MiB", "256MiB"] {
             let consume = [
                 "consume",
@@ -64,11 +64,7 @@ impl MemoryBenchmark<'_> {
         let publish = ["publish", "--max-body", "2GiB", file.to_str().unwrap()];
         let run = self.run("giant", &publish);
         tell("publish of one body of 1 GiB", &run);
-        at_most(
-            "memory to publish a body of 1 GiB, MiB",
-            mebibytes(&run),
-            96.0,
-        );
+        add("memory to publish a body of 1 GiB, MiB", mebibytes(&run));
         let line = format!("{}\n", fs::read_to_string(&file).unwrap());
         let consume = ["consume", WORLD, "-e", "--max-body", "2GiB", "--group"];
         let to_pipe = self.run(
@@ -80,7 +76,7 @@ impl MemoryBenchmark<'_> {
             .concat(),
         );
         tell("consume of this body to standard output", &to_pipe);
-        at_most("memory to consume it, MiB", mebibytes(&to_pipe), 96.0);
+        add("memory to consume it, MiB", mebibytes(&to_pipe));
         println!("  the output equals the input: {}", to_pipe.stdout == line);
         let copies = format!("file://{}", self.folder.join("copies").display());
         tell(

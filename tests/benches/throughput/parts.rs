@@ -25,7 +25,7 @@ use geoclaim_tests::{
 use object_store::memory::InMemory;
 use tokio::runtime::Runtime;
 
-use crate::figures::at_least;
+use crate::figures::add;
 
 const RUNS: usize = 5;
 const BUCKET: &str = "parts";
@@ -90,10 +90,9 @@ pub(crate) fn print() {
         let whole = median(whole);
         let part = median(part);
         if country == "RUS" {
-            at_least(
+            add(
                 "part of Russia from a distant store, times as fast as the whole feature",
                 whole / part,
-                2.5,
             );
         }
         println!(

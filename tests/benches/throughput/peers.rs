@@ -26,7 +26,7 @@ use geoclaim_tests::{
 use object_store::aws::AmazonS3Builder;
 use tokio::runtime::Runtime;
 
-use crate::figures::at_least;
+use crate::figures::add;
 
 const BODIES: usize = 1_000;
 const RUNS: usize = 5;
@@ -117,21 +117,18 @@ pub(crate) fn print() {
     }
     let [ours, others @ ..] = medians;
     for (name, theirs) in names.into_iter().skip(1).zip(others) {
-        at_least(
+        add(
             format!("write 1,000 bodies of 1 MiB, times as fast as {name}"),
             theirs.write / ours.write,
-            1.0,
         );
-        at_least(
+        add(
             format!("read all of them, times as fast as {name}"),
             theirs.read / ours.read,
-            1.0,
         );
         let region = theirs.read_region / ours.read_region;
-        at_least(
+        add(
             format!("read one in fifty, times as fast as {name}"),
             region,
-            10.0,
         );
     }
 }

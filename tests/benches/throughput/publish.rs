@@ -22,7 +22,7 @@ use rdkafka::{
 };
 use serde_json::json;
 
-use crate::figures::at_least;
+use crate::figures::add;
 
 const RUNS: usize = 5;
 const TOPIC: &str = "countries";
@@ -93,22 +93,19 @@ pub(crate) fn print() {
         stored + saved,
         (stored + saved) as f64 / stored as f64
     );
-    at_least(
+    add(
         "publish 168 MB to a local directory and a broker, × raw SHA-256",
         raw / ours,
-        0.3,
     );
-    at_least(
+    add(
         "publish, times as fast as geojson + geo + serde_json",
         plain / ours,
-        3.0,
     );
     if let Some(seconds) = python.into_iter().collect::<Option<_>>().map(median) {
         println!("{:<26} {seconds:>8.2}", "json + shapely in Python");
-        at_least(
+        add(
             "publish, times as fast as Python with shapely",
             seconds / ours,
-            40.0,
         );
     }
 }

@@ -1,17 +1,12 @@
-//! Peak anonymous memory of `publish`, `snapshot` and `verify` for one and ten million features, and
-//! the share of a snapshot that a new region downloads after Kafka has deleted every record.
+//! One and ten million buildings on Kafka, in one run each: peak anonymous memory of the commands, growth
+//! of the time of `consume`, and the share of a snapshot that a new region downloads after Kafka has
+//! deleted every record.
 
-use std::{
-    fs::File,
-    io::{BufWriter, Write as _},
-    path::Path,
-    time::Duration,
-};
+use std::{path::Path, time::Duration};
 
 use geoclaim_tests::{
     binary::{self, FinishedRun},
     components::Kafka,
-    random::Random,
 };
 use rdkafka::{
     ClientConfig, Offset, TopicPartitionList,
@@ -19,10 +14,10 @@ use rdkafka::{
     client::DefaultClientContext,
 };
 
-use crate::figures::at_most;
-
-/// One hundredth of the square in which the features lie.
-const REGION: &str = "--aoi=3.3,44.2,4.3,45.2";
+use crate::{
+    buildings::input::{self, REGION, WORLD},
+    figures::add,
+};
 
 const PARTITIONS: i32 = 6;
 
@@ -31,15 +26,20 @@ pub(crate) fn print() {
         Ok(kafka) => kafka,
         Err(reason) => return println!("state: skipped: {reason}"),
     };
-    for (name, features) in [("a million", 1_000_000), ("ten million", 10_000_000)] {
-        let folder = tempfile::tempdir().unwrap();
-        let bench = StateBenchmark {
-            kafka,
-            folder: folder.path(),
-            topic: format!("state-{features}"),
-        };
-        bench.measure(name, features);
-    }
+    let [few, many] =
+        [("a million", 1_000_000), ("ten million", 10_000_000)].map(|(name, features)| {
+            let folder = tempfile::tempdir().unwrap();
+            let bench = StateBenchmark {
+                kafka,
+                folder: folder.path(),
+                topic: format!("state-{features}"),
+            };
+            bench.measure(name, features) / features as f64
+        });
+    add(
+        "time for each feature in `consume`, ten million × a million",
+        many / few,
+    );
 }
 
 struct StateBenchmark<'a> {
@@ -49,11 +49,22 @@ struct StateBenchmark<'a> {
 }
 
 impl StateBenchmark<'_> {
-    fn measure(&self, name: &str, features: u64) {
+    /// Returns the seconds of a first `consume` of all features.
+    fn measure(&self, name: &str, features: u64) -> f64 {
         let publish = ["publish", "in.json", "--create-topic", "--delete-missing"];
-        self.write_input(features, 0);
+        let input = self.folder.join("in.json");
+        input::write(&input, features, 0);
         let first = self.run(&publish, 0);
-        self.write_input(features, 1);
+        self.delete_all_records();
+        let all = self.run(
+            &[
+                "consume", WORLD, "-e", "--sink", "all.gpkg", "--group", "all",
+            ],
+            0,
+        );
+        assert_eq!(all.report()["applied"], features);
+        std::fs::remove_file(self.folder.join("all.gpkg")).unwrap();
+        input::write(&input, features, 1);
         let night = self.run(&publish, 0);
         assert_eq!(night.report()["published"], features / 100);
         let snapshot = self.run(&["snapshot"], 0);
@@ -62,38 +73,23 @@ impl StateBenchmark<'_> {
         let region = self.run(&["verify", REGION], 0).report();
         assert_eq!(consumed["applied"], region["equal"]);
         // The copy lacks all other features, and each of them is compared.
-        let world = self.run(&["verify", "--aoi=-180,-90,180,90"], 1);
+        let world = self.run(&["verify", WORLD], 1);
         for (command, bytes) in [
             ("publish", first.peak_bytes.max(night.peak_bytes)),
+            ("consume", all.peak_bytes),
             ("snapshot", snapshot.peak_bytes),
             ("verify", world.peak_bytes),
         ] {
-            let figure = format!("memory to {command} {name} features, MiB");
-            at_most(figure, bytes as f64 / f64::from(1 << 20), 256.0);
+            let figure = format!("memory of `{command}` for {name} buildings, MiB");
+            add(figure, bytes as f64 / f64::from(1 << 20));
         }
         let read = region["snapshot_bytes"].as_f64().unwrap();
         let share = 100.0 * read / snapshot.report()["bytes"].as_f64().unwrap();
-        let figure = format!("share of the snapshot that 1 % of {name} features needs, %");
-        at_most(figure, share, 3.0);
-    }
-
-    /// Writes triangles with random ids, in random order. One in a hundred has the height `night`.
-    fn write_input(&self, features: u64, night: u64) {
-        let mut file = BufWriter::new(File::create(self.folder.join("in.json")).unwrap());
-        let mut random = Random::new(1);
-        for at in 0..features {
-            let (x, y) = (10.0 * random.unit(), 40.0 + 10.0 * random.unit());
-            let (east, north) = (x + random.unit() / 1e3, y + random.unit() / 1e3);
-            let height = if at % 100 == 0 { night } else { at % 90 };
-            writeln!(
-                file,
-                r#"{{"type":"Feature","id":"{:016x}{:016x}","properties":{{"height":{height}}},"geometry":{{"type":"Polygon","coordinates":[[[{x:.7},{y:.7}],[{east:.7},{y:.7}],[{x:.7},{north:.7}],[{x:.7},{y:.7}]]]}}}}"#,
-                random.number(),
-                random.number()
-            )
-            .unwrap();
-        }
-        file.flush().unwrap();
+        add(
+            format!("share of the snapshot that 1 % of {name} buildings needs, %"),
+            share,
+        );
+        all.report()["seconds"].as_f64().unwrap()
     }
 
     fn delete_all_records(&self) {

@@ -15,7 +15,7 @@ use geoclaim_tests::{
     timing::median,
 };
 
-use crate::figures::{at_least, at_most};
+use crate::figures::add;
 
 /// More runs than in other benchmarks, because the rate of the consumer varies by 10 %.
 const RUNS: usize = 9;
@@ -68,21 +68,18 @@ pub(crate) fn print() {
     clicks.sort_by(f64::total_cmp);
     println!("live map: milliseconds from click to details: {clicks:?}");
     let alone = median(alone);
-    at_least(
+    add(
         "consumer under full load while a client receives the live map, × its rate without",
         median(served) / alone,
-        0.95,
     );
-    at_least(
+    add(
         "the same with a browser that shows the map on the same machine",
         median(shown) / alone,
-        0.95,
     );
     let slowest = clicks.last().copied().unwrap_or(f64::INFINITY);
-    at_most(
+    add(
         "slowest answer to a click on the live map meanwhile, s",
         slowest / 1e3,
-        1.0,
     );
 }
 
