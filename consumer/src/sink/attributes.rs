@@ -67,7 +67,7 @@ pub(super) struct Attribute<'a> {
 }
 
 /// Properties of a feature by name.
-pub(super) type Attributes<'a> = BTreeMap<Cow<'a, str>, Attribute<'a>>;
+pub(super) type FeatureAttributes<'a> = BTreeMap<Cow<'a, str>, Attribute<'a>>;
 
 impl<'a> Attribute<'a> {
     fn of(value: &'a RawValue) -> Option<Self> {
@@ -110,14 +110,14 @@ fn number_type(json: &str) -> AttributeType {
 }
 
 /// Returns the properties of a feature by name, without those that are null.
-pub(super) fn attributes(properties: Option<&str>) -> Attributes<'_> {
+pub(super) fn attributes(properties: Option<&str>) -> FeatureAttributes<'_> {
     /// Most names have no escapes, and need no copy.
     #[derive(serde::Deserialize, PartialEq, Eq, PartialOrd, Ord)]
     struct Name<'a>(#[serde(borrow)] Cow<'a, str>);
 
     let members: Option<BTreeMap<Name<'_>, &RawValue>> =
         properties.and_then(|text| serde_json::from_str(text).ok());
-    let mut attributes = Attributes::new();
+    let mut attributes = FeatureAttributes::new();
     for (Name(name), value) in members.unwrap_or_default() {
         let is_usable = name.len() <= MAX_PROPERTY_BYTES && !name.contains('\0');
         if let Some(attribute) = Attribute::of(value).filter(|_| is_usable) {
@@ -189,7 +189,11 @@ impl AttributeColumns {
 
     /// Returns the changes after which the columns can hold these properties. Above `most` columns,
     /// further properties get none.
-    pub(super) fn changes(&self, attributes: &Attributes<'_>, most: usize) -> Vec<ColumnChange> {
+    pub(super) fn changes(
+        &self,
+        attributes: &FeatureAttributes<'_>,
+        most: usize,
+    ) -> Vec<ColumnChange> {
         let mut changes = Vec::new();
         let mut count = self.by_property.len();
         let mut new_names = BTreeSet::new();
@@ -224,7 +228,7 @@ impl AttributeColumns {
     }
 
     /// Returns whether one of these properties has no column, and would get one.
-    pub(super) fn would_add(&self, attributes: &Attributes<'_>, most: usize) -> bool {
+    pub(super) fn would_add(&self, attributes: &FeatureAttributes<'_>, most: usize) -> bool {
         let changes = self.changes(attributes, most);
         changes.iter().any(|change| change.before.is_none())
     }

@@ -32,11 +32,12 @@ const BATCHES: usize = 4;
 pub(super) enum MeasuredItem {
     /// The body is large, and not measured yet.
     Due(Box<(Arc<str>, RawBody, Reservation)>, usize),
-    Done(Measured, usize),
+    Done(MeasuredEvent, usize),
 }
 
 /// Event with the body that must be stored first, if any.
-pub(super) type Measured = Result<(Box<PreparedEvent>, Option<Box<Body>>), Box<UnpublishedEvent>>;
+pub(super) type MeasuredEvent =
+    Result<(Box<PreparedEvent>, Option<Box<Body>>), Box<UnpublishedEvent>>;
 
 impl Publisher {
     /// Returns the items in their order, until `shutdown` completes.
@@ -75,7 +76,12 @@ impl Publisher {
         }
     }
 
-    pub(super) fn measure(&self, source: Arc<str>, raw: &RawBody, share: Reservation) -> Measured {
+    pub(super) fn measure(
+        &self,
+        source: Arc<str>,
+        raw: &RawBody,
+        share: Reservation,
+    ) -> MeasuredEvent {
         let span = trace::publish(&source);
         let measure = || prepare(raw, self.clock.now(), &self.settings);
         let record = trace::step(&span, "measure").in_scope(measure);

@@ -15,7 +15,7 @@ use super::{
 };
 use crate::sink::{
     Change,
-    attributes::{Attributes, attributes},
+    attributes::{FeatureAttributes, attributes},
 };
 
 /// Maximum length of a body, in bytes. SQLite copies the geometries of such a statement.
@@ -35,7 +35,7 @@ struct NewRow<'a> {
     place: usize,
     row: LayerRow<'a>,
     fixed: [ToSqlOutput<'a>; FIXED.len()],
-    attributes: Attributes<'a>,
+    attributes: FeatureAttributes<'a>,
 }
 
 /// Adds the small features of a batch that have neither a row nor a last change. Returns for each

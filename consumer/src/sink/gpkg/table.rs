@@ -14,7 +14,8 @@ use super::{
     row::LayerRow,
 };
 use crate::sink::attributes::{
-    AttributeColumn, AttributeColumns, AttributeType, Attributes, ColumnChange, attributes, quoted,
+    AttributeColumn, AttributeColumns, AttributeType, ColumnChange, FeatureAttributes, attributes,
+    quoted,
 };
 
 /// Maximum number of attribute columns. SQLite allows 2,000 columns.
@@ -120,7 +121,11 @@ impl<'t> FeatureTable<'t> {
     }
 
     /// Adjusts the type of the layer and the columns to a row.
-    pub(super) fn admit(&mut self, row: &LayerRow<'_>, attributes: &Attributes<'_>) -> Result<()> {
+    pub(super) fn admit(
+        &mut self,
+        row: &LayerRow<'_>,
+        attributes: &FeatureAttributes<'_>,
+    ) -> Result<()> {
         self.layer.fit(self.transaction, row.blob())?;
         if fit(self.transaction, &mut self.columns, attributes)? {
             self.statements = statements(self.transaction, &self.columns);
@@ -133,7 +138,7 @@ impl<'t> FeatureTable<'t> {
         &self,
         before: &LayerRow<'_>,
         row: &LayerRow<'_>,
-        attributes: &Attributes<'_>,
+        attributes: &FeatureAttributes<'_>,
     ) -> bool {
         // The first geometry of a layer replaces its type.
         (before.blob().is_some() || row.blob().is_none())
@@ -210,7 +215,7 @@ pub(super) fn load(connection: LayerConnection<'_>) -> Result<AttributeColumns> 
 fn fit(
     transaction: LayerConnection<'_>,
     columns: &mut AttributeColumns,
-    attributes: &Attributes<'_>,
+    attributes: &FeatureAttributes<'_>,
 ) -> Result<bool> {
     let mut has_changed = false;
     for change in columns.changes(attributes, MAX_COLUMNS) {
@@ -313,7 +318,7 @@ fn indexes(connection: LayerConnection<'_>, column: &str) -> Result<Vec<(String,
 /// Returns the value of each column. A column without a value that fits is null.
 pub(super) fn values<'a>(
     columns: &AttributeColumns,
-    attributes: &'a Attributes<'_>,
+    attributes: &'a FeatureAttributes<'_>,
 ) -> impl Iterator<Item = ToSqlOutput<'a>> {
     columns.iter().map(|(property, column)| {
         let attribute = attributes.get(property);

@@ -12,8 +12,8 @@ use crate::{
     sink::{
         Change, FeatureState,
         attributes::{
-            AttributeColumn, AttributeColumns, AttributeType, Attributes, ColumnChange, attributes,
-            quoted,
+            AttributeColumn, AttributeColumns, AttributeType, ColumnChange, FeatureAttributes,
+            attributes, quoted,
         },
         tables::LayerTables,
     },
@@ -121,7 +121,7 @@ async fn add_for(
     client: &mut Client,
     tables: &LayerTables,
     columns: &mut AttributeColumns,
-    attributes: &Attributes<'_>,
+    attributes: &FeatureAttributes<'_>,
 ) -> Result<(), Fault> {
     for _ in 0..TURNS {
         let mut is_current = true;
