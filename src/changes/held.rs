@@ -1,24 +1,25 @@
 //! Finds the features that a consumer group may have in its areas, without a list of its own.
 
-use std::{
-    collections::{BTreeMap, HashSet},
-    sync::Arc,
-};
+use std::{collections::HashSet, sync::Arc};
 
 use geoclaim_common::Fault;
 use geoclaim_consumer::{
     areas::AreaSet,
-    sink::{Change, Features},
+    sink::{Change, Effect, Features},
 };
 
+use super::{
+    note::{GroupNote, GroupOffsets},
+    versions::Versions,
+};
 use crate::{
     Connection, StateProgress,
     state::{CurrentState, Region, Worker},
     topics::blocking,
 };
 
-/// Offset of the next record in each partition.
-type GroupOffsets = BTreeMap<i32, i64>;
+/// Ids of some features; `None` for all.
+type FeatureIds = Option<HashSet<Box<str>>>;
 
 /// Features that a group may have had, and has not seen leave.
 #[derive(Debug)]
@@ -27,7 +28,10 @@ pub(super) struct HeldFeatures {
     group: String,
     areas: Arc<AreaSet>,
     /// `None` if the topic has lost events, so that the group may have any feature.
-    ids: Option<HashSet<Box<str>>>,
+    ids: FeatureIds,
+    versions: Versions,
+    /// `None` before the first refresh.
+    note: Option<GroupNote>,
     /// Offsets of the group at the last refresh.
     offsets: Option<GroupOffsets>,
     /// Number of refreshes that have read the state.
@@ -41,22 +45,48 @@ impl HeldFeatures {
             group: group.to_owned(),
             areas,
             ids: Some(HashSet::new()),
+            versions: Versions::default(),
+            note: None,
             offsets: None,
             refreshes: 0,
         }
     }
 
-    pub(super) fn has(&self, id: &str) -> bool {
-        self.ids.as_ref().is_none_or(|ids| ids.contains(id))
+    /// Returns the effect of each change. A feature can leave only if the caller may have it.
+    pub(super) fn effects(&mut self, batch: &[Change]) -> Vec<Effect> {
+        // Before a crash, the caller can have had the earlier changes of this batch.
+        let mut entered = HashSet::new();
+        let mut effects = Vec::with_capacity(batch.len());
+        for change in batch {
+            let (id, is_upsert) = (change.feature_id.as_str(), change.state().is_some());
+            entered.extend(is_upsert.then_some(id));
+            let is_held = self.ids.as_ref().is_none_or(|ids| ids.contains(id));
+            effects.push(match self.versions.accept(change) {
+                false => Effect::Stale,
+                true if is_upsert => Effect::Applied,
+                true if is_held || entered.contains(id) => Effect::Left,
+                true => Effect::NotStored,
+            });
+        }
+        effects
+    }
+
+    /// Must come before the caller gets a batch.
+    pub(super) async fn begin(&mut self) -> Result<(), Fault> {
+        match &mut self.note {
+            Some(note) => note.keep(&self.connection).await,
+            None => Ok(()),
+        }
     }
 
     /// Notes changes that the caller has committed.
-    pub(super) fn follow(&mut self, changes: &[Change]) {
+    pub(super) fn follow(&mut self, changes: &[Change], effects: &[Effect]) {
         let Some(ids) = &mut self.ids else { return };
-        for change in changes {
-            match change.state() {
-                Some(_) => ids.insert(change.feature_id.as_str().into()),
-                None => ids.remove(change.feature_id.as_str()),
+        for (change, effect) in changes.iter().zip(effects) {
+            match effect {
+                Effect::Applied => ids.insert(change.feature_id.as_str().into()),
+                Effect::Left => ids.remove(change.feature_id.as_str()),
+                _ => continue,
             };
         }
     }
@@ -86,7 +116,11 @@ impl HeldFeatures {
         let positions = blocking(read).await?.into_iter();
         let offsets = GroupOffsets::from_iter(positions.map(|(id, at)| (id, at.next - at.missed)));
         if self.offsets.as_ref() != Some(&offsets) {
-            let found = self.at(offsets.clone()).await?;
+            let store = self.connection.readable_store().await?;
+            let now = CurrentState::find(&self.connection, &store).await?;
+            let note = GroupNote::open(&self.connection, &self.group, &self.areas, &now).await?;
+            let (found, versions) = self.at(now, &offsets, &note).await?;
+            (self.versions, self.note) = (versions, Some(note));
             self.ids = found.zip(self.ids.take()).map(|(mut found, ids)| {
                 found.extend(ids);
                 found
@@ -97,34 +131,42 @@ impl HeldFeatures {
     }
 
     /// Returns the features near the areas before these offsets, and perhaps others.
-    async fn at(&self, offsets: GroupOffsets) -> Result<Option<HashSet<Box<str>>>, Fault> {
-        let store = self.connection.readable_store().await?;
-        let now = CurrentState::find(&self.connection, &store).await?;
+    async fn at(
+        &self,
+        now: CurrentState,
+        offsets: &GroupOffsets,
+        note: &GroupNote,
+    ) -> Result<(FeatureIds, Versions), Fault> {
         let progress = StateProgress::default();
-        let read = |state| Region::read(state, Arc::clone(&self.areas), &progress);
         let is_new = offsets.values().all(|next| *next == 0);
         let earlier = match is_new {
             true if !now.span.is_trimmed() || !now.is_complete() => {
-                return Ok(Some(HashSet::new()));
+                return Ok((Some(HashSet::new()), Versions::default()));
             }
             // A new group begins with the snapshot, and can have had a part of it before a crash.
             true => now.before(&now.manifest.offsets).await?,
-            false => now.before(&offsets).await?,
+            false => now.before(offsets).await?,
         };
         let wanted = earlier.as_ref().map(|state| state.span.clone());
-        let region = read(earlier.unwrap_or(now)).await?;
+        let region =
+            Region::read(earlier.unwrap_or(now), Arc::clone(&self.areas), &progress).await?;
         if !region.reader.is_complete() {
-            return Ok(None);
+            return Ok((None, Versions::default()));
         }
-        // The reader takes a later state if the wanted one was deleted meanwhile.
-        let is_later = Some(&region.reader.state.span) != wanted.as_ref() && !is_new;
+        let state = &region.reader.state;
+        let doubtful_from = match is_new {
+            true => note.replaced_from(state),
+            // The reader takes a later state if the wanted one was deleted meanwhile.
+            false => (Some(&state.span) != wanted.as_ref()).then(|| offsets.clone()),
+        };
         Worker::run(&progress, move |worker| {
-            let mut ids = HashSet::new();
+            let (mut ids, mut versions) = (HashSet::new(), Versions::default());
             region.each_row(worker, |row| {
+                versions.learn(&row.entry);
                 ids.insert(row.entry.feature_id.into());
                 Ok(())
             })?;
-            if is_later {
+            if let Some(offsets) = doubtful_from {
                 // Each feature that has changed since can have been in the areas.
                 region.reader.each_entry(worker, |entry| {
                     let next = offsets.get(&entry.position.partition);
@@ -134,7 +176,7 @@ impl HeldFeatures {
                     worker.count()
                 })?;
             }
-            Ok(Some(ids))
+            Ok((Some(ids), versions))
         })
         .await
     }

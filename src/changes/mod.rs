@@ -3,11 +3,10 @@
 //! This is a consume job whose sink hands each batch to the caller, and returns when that has committed it.
 
 mod held;
+mod note;
+mod versions;
 
-use std::{
-    collections::{HashMap, HashSet},
-    sync::Arc,
-};
+use std::{collections::HashMap, sync::Arc};
 
 use async_trait::async_trait;
 use geoclaim_common::{Fault, FaultKind, Spool};
@@ -63,7 +62,10 @@ impl Connection {
     ///
     /// The caller keeps no state: the job finds out from the state of the topic which features the
     /// group has had, and so which ones have left. In doubt, it reports a feature that the group never had.
-    /// Changes come in the order of the topic, whatever their versions.
+    /// A late event does not replace a higher version of a feature in the areas.
+    ///
+    /// Before the first batch, the job notes the group in the store. From then on, it refuses other areas
+    /// for that group.
     pub fn changes(&self, group: &str, areas: AreaSet) -> (ConsumeJob, ChangeBatches) {
         let (batches, receiver) = mpsc::channel(1);
         let areas = Arc::new(areas);
@@ -80,30 +82,14 @@ struct BatchSink {
     held: Mutex<HeldFeatures>,
 }
 
-impl BatchSink {
-    /// Returns the effect of each change. A feature can leave only if the caller may have it.
-    async fn effects(&self, batch: &[Change]) -> Vec<Effect> {
-        let (held, mut entered) = (self.held.lock().await, HashSet::new());
-        let effect = |change: &'_ Change| match change.kind {
-            ChangeKind::Upsert(_) => {
-                entered.insert(change.feature_id.clone());
-                Effect::Applied
-            }
-            // Before a crash, the caller can have had the earlier changes of this batch.
-            _ if held.has(&change.feature_id) || entered.contains(&change.feature_id) => {
-                Effect::Left
-            }
-            _ => Effect::NotStored,
-        };
-        batch.iter().map(effect).collect()
-    }
-}
-
 /// Returns the last change of each feature that has an effect.
 fn last_changes(batch: &[Change], effects: &[Effect]) -> Result<Vec<RegionFeature>, Fault> {
-    let last: HashMap<&str, usize> = batch.iter().map(|it| &*it.feature_id).zip(0..).collect();
+    let ids = batch.iter().map(|it| &*it.feature_id).zip(0..);
+    let last: HashMap<&str, usize> = ids
+        .filter(|(_, at)| effects[*at] != Effect::Stale)
+        .collect();
     let matters = |(at, change): &(usize, &Change)| {
-        last[&*change.feature_id] == *at && effects[*at] != Effect::NotStored
+        last.get(&*change.feature_id) == Some(at) && effects[*at] != Effect::NotStored
     };
     let convert = |(_, change): (usize, &Change)| {
         let id = &change.feature_id;
@@ -124,12 +110,13 @@ fn last_changes(batch: &[Change], effects: &[Effect]) -> Result<Vec<RegionFeatur
 #[async_trait]
 impl Sink for BatchSink {
     async fn apply(&self, batch: Arc<Vec<Change>>) -> Result<Vec<Effect>, Fault> {
-        let effects = self.effects(&batch).await;
+        let effects = self.held.lock().await.effects(&batch);
         let (changes, of_changes) = (Arc::clone(&batch), effects.clone());
         let features = blocking(move || last_changes(&changes, &of_changes)).await?;
         if features.is_empty() {
             return Ok(effects);
         }
+        self.held.lock().await.begin().await?;
         let (commit, committed) = oneshot::channel();
         let _ = self.batches.send(ChangeBatch { features, commit }).await;
         let is_committed = tokio::select! {
@@ -138,7 +125,7 @@ impl Sink for BatchSink {
             () = self.batches.closed() => false,
         };
         match (is_committed, self.batches.is_closed()) {
-            (true, _) => self.held.lock().await.follow(&batch),
+            (true, _) => self.held.lock().await.follow(&batch, &effects),
             (false, true) => {
                 let detail = "cannot pass on the changes: nobody takes them any more";
                 return Err(Fault::new(FaultKind::Fenced, detail));

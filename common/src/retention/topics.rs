@@ -22,8 +22,8 @@ use crate::{
 /// Subfolder of the list, whose entries are no topics.
 const OTHERS: [&str; 2] = [TOPICS, "state"];
 
-/// Returns the key under which a consumer notes what its output topic agrees with. It is in the folder
-/// of the list, which consumers may write.
+/// Returns the key under which a consumer notes what its output agrees with, if that has no place for
+/// it. It is in the folder of the list, which consumers may write.
 pub fn output_status(consumer: crate::Digest) -> Path {
     Path::from_iter(OTHERS.into_iter().chain([&*format!("output:{consumer}")]))
 }

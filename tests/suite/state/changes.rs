@@ -2,23 +2,23 @@
 
 use std::collections::BTreeSet;
 
-use geoclaim::{ChangeBatches, ConsumeJob, FaultKind, FeatureChange};
+use geoclaim::{ChangeBatches, ConsumeJob, FaultKind, FeatureChange, PublishSettings};
 
 use super::export::row;
 use crate::support::{
-    release::{Release, Rows, WEST, area},
+    release::{Release, Rows, Strip, WEST, area},
     site::Site,
 };
 
-fn open(site: &Site) -> (ConsumeJob, ChangeBatches) {
+fn open(site: &Site, strip: Strip) -> (ConsumeJob, ChangeBatches) {
     let group = format!("{}-changes", site.data.topic_name());
-    let (job, batches) = site.data.changes(&group, area(WEST).parse().unwrap());
+    let (job, batches) = site.data.changes(&group, area(strip).parse().unwrap());
     (job.until_end(), batches)
 }
 
 /// Applies all changes to `rows`. Returns the removals as `ID CHANGE`.
 async fn follow(site: &Site, rows: &mut Rows) -> Vec<String> {
-    let (job, mut batches) = open(site);
+    let (job, mut batches) = open(site, WEST);
     let (job, mut removals) = (tokio::spawn(job.into_future()), BTreeSet::new());
     while let Some(batch) = batches.next_batch().await {
         for feature in batch.features() {
@@ -80,7 +80,7 @@ async fn a_group_whose_events_were_deleted_still_gets_every_removal() {
 async fn a_batch_without_a_commit_comes_again_in_this_run_and_in_the_next() {
     let (site, release) = (Site::local(), Release::of(6));
     site.publish(&release).await;
-    let (job, mut batches) = open(&site);
+    let (job, mut batches) = open(&site, WEST);
     let job = tokio::spawn(job.into_future());
     let first = batches.next_batch().await.unwrap().features().to_vec();
     let again = batches.next_batch().await.unwrap();
@@ -91,4 +91,75 @@ async fn a_batch_without_a_commit_comes_again_in_this_run_and_in_the_next() {
     let mut rows = Rows::new();
     follow(&site, &mut rows).await;
     assert_eq!(rows, release.west());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_first_run_that_ends_early_loses_no_removal_when_the_snapshot_is_replaced() {
+    for is_trimmed in [true, false] {
+        let kafka = Site::kafka(&format!("changes-first-{is_trimmed}"));
+        for site in [Site::local()].into_iter().chain(kafka) {
+            let first = Release::of(40);
+            site.publish(&first).await;
+            if is_trimmed {
+                site.snapshot_and_trim().await;
+            }
+            // The caller handles a batch, and dies before the group has a position.
+            let (job, mut batches) = open(&site, WEST);
+            let job = tokio::spawn(job.into_future());
+            let batch = batches.next_batch().await.unwrap();
+            let mut rows: Rows = batch.features().iter().map(row).collect();
+            drop(batches);
+            job.await.unwrap().unwrap_err();
+
+            let had: usize = batch.features()[0].id[1..].parse().unwrap();
+            let second = first.without([had]);
+            site.publish(&second).await;
+            site.snapshot_and_trim().await;
+            let removals = follow(&site, &mut rows).await;
+            assert_eq!(rows, second.west());
+            // A trimmed local topic had kept its last record, so that feature is in doubt.
+            assert!(!is_trimmed || removals.len() <= 2, "{removals:?}");
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_group_refuses_other_areas_once_it_has_had_a_batch() {
+    for site in [Site::local()]
+        .into_iter()
+        .chain(Site::kafka("changes-areas"))
+    {
+        let (first, mut rows) = (Release::of(6), Rows::new());
+        site.publish(&first).await;
+        follow(&site, &mut rows).await;
+        let second = first.edited([0]);
+        site.publish(&second).await;
+
+        let (job, _) = open(&site, (20, 30));
+        let fault = job.await.unwrap_err();
+        assert_eq!(fault.kind, FaultKind::Configuration);
+        assert!(fault.detail.contains("other areas"), "{fault}");
+        follow(&site, &mut rows).await;
+        assert_eq!(rows, second.west());
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_late_event_does_not_replace_a_higher_version() {
+    let (site, first, mut rows) = (Site::local(), Release::of(4), Rows::new());
+    let send = async |release: &Release| {
+        let job = site.whole(release).settings(PublishSettings {
+            version_property: Some("edit".into()),
+            ..PublishSettings::default()
+        });
+        job.resend().await.unwrap();
+    };
+    let newer = first.edited([0, 2]);
+    send(&newer).await;
+    send(&first).await;
+    follow(&site, &mut rows).await;
+    assert_eq!(rows, newer.west(), "in one run");
+    send(&first.moved([2])).await;
+    follow(&site, &mut rows).await;
+    assert_eq!(rows, newer.west(), "in a later run");
 }
