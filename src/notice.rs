@@ -367,7 +367,7 @@ impl fmt::Display for Notice {
             Self::IncompleteCopy { cause } => format!("the copy is not complete: {cause}"),
             Self::ForgetfulOutput => "the output topic has deleted records, so the consumer does not know its features, and passes on a deletion for every event outside the areas; let the output topic keep a complete state (geoclaim snapshot)".to_owned(),
             Self::UnwatchedOutput { cause } => format!("cannot note the areas of the output topic in the store: {cause}; allow this consumer to write to the folder topics/, or replay the topic after each change of the areas"),
-            Self::UnnotedGroup { cause } => format!("cannot note the group in the store: {cause}; allow this client to write to the folder topics/, or use a new group for other areas and after an unfinished first run"),
+            Self::UnnotedGroup { cause } => format!("cannot note the group in the store: {cause}; allow this client to write to the folder topics/, or use a new group after other areas, a recreated topic or an unfinished first run"),
             Self::LocalStore { directory } => format!("large features go to the local directory {directory}; consumers on other machines need access to it"),
         })
     }

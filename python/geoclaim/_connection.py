@@ -201,13 +201,13 @@ class Connection:
         run. After a crash, the last committed batches can come again, too.
 
         Args:
-            aoi: Areas to follow. A group keeps the areas of its first batch.
+            aoi: Areas to follow. A group keeps those of its first run.
             group: Name under which the topic keeps the position.
             until_end: Stop at the end of the topic. By default, the iterator waits for more changes.
             clip: Give only the part of each feature that lies in the areas.
 
         Raises:
-            ConfigurationError: If the group has followed other areas.
+            ConfigurationError: If the group has followed other areas or another `clip`, or the topic was recreated.
             IncompleteError: At the end of the topic, if changes could not be passed on.
         """
         job, changes = self._topic.changes(group, area_of(aoi, clip=clip), until_end)

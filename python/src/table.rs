@@ -109,7 +109,10 @@ impl GeoJsonTexts {
                 return Ok(None);
             };
             let mut text = Vec::new();
-            feature.map_err(exception)?.write_geojson(&mut text)?;
+            feature
+                .map_err(exception)?
+                .with_text_id()
+                .write_geojson(&mut text)?;
             Ok(Some(text))
         })
     }

@@ -34,6 +34,20 @@ def changes(topic: geoclaim.Connection) -> dict[str, str]:
     return found
 
 
+def test_a_feature_and_its_removal_have_the_same_id(topic: geoclaim.Connection) -> None:
+    def ids() -> list[str]:
+        found = []
+        for batch in topic.changes(group="ids", until_end=True):
+            found += [feature["id"] for feature in batch]
+            batch.commit()
+        return found
+
+    topic.publish({"type": "Feature", "id": 7, "geometry": {"type": "Point", "coordinates": [1, 2]}})
+    assert ids() == ["7"]
+    topic.delete([7])
+    assert ids() == ["7"]
+
+
 def test_changes_include_deletions_and_features_that_left(place: dict[str, str], parcels: geopandas.GeoDataFrame) -> None:
     topic = geoclaim.connect(**place)
     topic.publish(parcels, id="parcel_id", delete_missing=True)

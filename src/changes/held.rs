@@ -14,6 +14,7 @@ use super::{
 };
 use crate::{
     Connection, StateProgress,
+    copy::CopyContext,
     state::{CurrentState, Region, Worker},
     topics::blocking,
 };
@@ -23,14 +24,14 @@ type FeatureIds = Option<HashSet<Box<str>>>;
 
 /// Features that a group may have had, and has not seen leave.
 #[derive(Debug)]
-pub(super) struct HeldFeatures {
+pub(crate) struct HeldFeatures {
     connection: Connection,
     group: String,
     areas: Arc<AreaSet>,
     /// `None` if the topic has lost events, so that the group may have any feature.
     ids: FeatureIds,
     versions: Versions,
-    /// `None` before the first refresh.
+    /// `None` before the first run.
     note: Option<GroupNote>,
     /// Offsets of the group at the last refresh.
     offsets: Option<GroupOffsets>,
@@ -54,29 +55,30 @@ impl HeldFeatures {
 
     /// Returns the effect of each change. A feature can leave only if the caller may have it.
     pub(super) fn effects(&mut self, batch: &[Change]) -> Vec<Effect> {
-        // Before a crash, the caller can have had the earlier changes of this batch.
-        let mut entered = HashSet::new();
-        let mut effects = Vec::with_capacity(batch.len());
-        for change in batch {
+        let effect = |change: &Change| {
             let (id, is_upsert) = (change.feature_id.as_str(), change.state().is_some());
-            entered.extend(is_upsert.then_some(id));
-            let is_held = self.ids.as_ref().is_none_or(|ids| ids.contains(id));
-            effects.push(match self.versions.accept(change) {
+            // The caller can have a feature without a commit, also from before a crash.
+            if let Some(ids) = self.ids.as_mut().filter(|_| is_upsert) {
+                ids.insert(id.into());
+            }
+            match self.versions.accept(change) {
                 false => Effect::Stale,
                 true if is_upsert => Effect::Applied,
-                true if is_held || entered.contains(id) => Effect::Left,
+                true if self.ids.as_ref().is_none_or(|ids| ids.contains(id)) => Effect::Left,
                 true => Effect::NotStored,
-            });
-        }
-        effects
+            }
+        };
+        batch.iter().map(effect).collect()
     }
 
-    /// Must come before the caller gets a batch.
-    pub(super) async fn begin(&mut self) -> Result<(), Fault> {
-        match &mut self.note {
-            Some(note) => note.keep(&self.connection).await,
-            None => Ok(()),
-        }
+    /// Begins a run of the job. Refuses a group that cannot continue.
+    pub(crate) async fn begin(
+        &mut self,
+        context: &CopyContext,
+        now: &CurrentState,
+    ) -> Result<(), Fault> {
+        self.note = Some(GroupNote::open(context, &self.group, now).await?);
+        Ok(())
     }
 
     /// Notes changes that the caller has committed.
@@ -116,11 +118,8 @@ impl HeldFeatures {
         let positions = blocking(read).await?.into_iter();
         let offsets = GroupOffsets::from_iter(positions.map(|(id, at)| (id, at.next - at.missed)));
         if self.offsets.as_ref() != Some(&offsets) {
-            let store = self.connection.readable_store().await?;
-            let now = CurrentState::find(&self.connection, &store).await?;
-            let note = GroupNote::open(&self.connection, &self.group, &self.areas, &now).await?;
-            let (found, versions) = self.at(now, &offsets, &note).await?;
-            (self.versions, self.note) = (versions, Some(note));
+            let (found, versions) = self.at(&offsets).await?;
+            self.versions.merge(versions);
             self.ids = found.zip(self.ids.take()).map(|(mut found, ids)| {
                 found.extend(ids);
                 found
@@ -131,16 +130,14 @@ impl HeldFeatures {
     }
 
     /// Returns the features near the areas before these offsets, and perhaps others.
-    async fn at(
-        &self,
-        now: CurrentState,
-        offsets: &GroupOffsets,
-        note: &GroupNote,
-    ) -> Result<(FeatureIds, Versions), Fault> {
-        let progress = StateProgress::default();
+    async fn at(&self, offsets: &GroupOffsets) -> Result<(FeatureIds, Versions), Fault> {
+        let store = self.connection.readable_store().await?;
+        let now = CurrentState::find(&self.connection, &store).await?;
+        let (progress, note) = (StateProgress::default(), self.note.as_ref());
         let is_new = offsets.values().all(|next| *next == 0);
+        let is_first_run = note.is_some_and(|note| note.is_first_run);
         let earlier = match is_new {
-            true if !now.span.is_trimmed() || !now.is_complete() => {
+            true if is_first_run || !now.needs_snapshot() => {
                 return Ok((Some(HashSet::new()), Versions::default()));
             }
             // A new group begins with the snapshot, and can have had a part of it before a crash.
@@ -150,12 +147,10 @@ impl HeldFeatures {
         let wanted = earlier.as_ref().map(|state| state.span.clone());
         let region =
             Region::read(earlier.unwrap_or(now), Arc::clone(&self.areas), &progress).await?;
-        if !region.reader.is_complete() {
-            return Ok((None, Versions::default()));
-        }
-        let state = &region.reader.state;
+        let (state, is_complete) = (&region.reader.state, region.reader.is_complete());
         let doubtful_from = match is_new {
-            true => note.replaced_from(state),
+            _ if !is_complete => None,
+            true => note.and_then(|note| note.replaced_from(state)),
             // The reader takes a later state if the wanted one was deleted meanwhile.
             false => (Some(&state.span) != wanted.as_ref()).then(|| offsets.clone()),
         };
@@ -176,7 +171,7 @@ impl HeldFeatures {
                     worker.count()
                 })?;
             }
-            Ok((Some(ids), versions))
+            Ok((is_complete.then_some(ids), versions))
         })
         .await
     }

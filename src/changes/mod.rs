@@ -17,7 +17,7 @@ use geoclaim_consumer::{
 use tokio::sync::{Mutex, mpsc, oneshot};
 
 use crate::{Connection, ConsumeJob, FeatureChange, RegionFeature, topics::blocking};
-use held::HeldFeatures;
+pub(crate) use held::HeldFeatures;
 
 /// Changes of a region: the last one of each feature. The next batch comes after the
 /// [commit](Self::commit) of this one. A batch that is dropped without it comes again.
@@ -62,24 +62,28 @@ impl Connection {
     ///
     /// The caller keeps no state: the job finds out from the state of the topic which features the
     /// group has had, and so which ones have left. In doubt, it reports a feature that the group never had.
-    /// A late event does not replace a higher version of a feature in the areas.
+    /// A late event does not replace a higher version that the state has in the areas, or that this job has seen.
     ///
-    /// Before the first batch, the job notes the group in the store. From then on, it refuses other areas
-    /// for that group.
+    /// The job notes a new group in the store. It refuses that group for other areas, other clipping, or a
+    /// recreated topic.
     pub fn changes(&self, group: &str, areas: AreaSet) -> (ConsumeJob, ChangeBatches) {
         let (batches, receiver) = mpsc::channel(1);
         let areas = Arc::new(areas);
         let held = HeldFeatures::new(self.clone(), group, Arc::clone(&areas));
-        let held = Mutex::new(held);
-        let job = self.consume_into(BatchSink { batches, held }).group(group);
-        (job.shared_areas(areas), ChangeBatches(receiver))
+        let held = Arc::new(Mutex::new(held));
+        let sink = BatchSink {
+            batches,
+            held: Arc::clone(&held),
+        };
+        let job = self.consume_into(sink).group(group);
+        (job.of_changes(areas, held), ChangeBatches(receiver))
     }
 }
 
 #[derive(Debug)]
 struct BatchSink {
     batches: mpsc::Sender<ChangeBatch>,
-    held: Mutex<HeldFeatures>,
+    held: Arc<Mutex<HeldFeatures>>,
 }
 
 /// Returns the last change of each feature that has an effect.
@@ -116,7 +120,6 @@ impl Sink for BatchSink {
         if features.is_empty() {
             return Ok(effects);
         }
-        self.held.lock().await.begin().await?;
         let (commit, committed) = oneshot::channel();
         let _ = self.batches.send(ChangeBatch { features, commit }).await;
         let is_committed = tokio::select! {

@@ -1,13 +1,12 @@
-//! What the offsets of a group cannot say: its areas, and where its first run began.
+//! What the offsets of a group cannot say: its areas, its topic, and where its first run began.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use geoclaim_common::{Digest, Fault, FaultKind, Setting, retention::output_status, store};
-use geoclaim_consumer::areas::AreaSet;
-use object_store::{ObjectStoreExt as _, path::Path};
+use object_store::ObjectStoreExt as _;
 use serde::{Deserialize, Serialize};
 
-use crate::{Connection, Notice, state::CurrentState};
+use crate::{Notice, copy::CopyContext, state::CurrentState};
 
 /// Offset of the next record in each partition.
 pub(super) type GroupOffsets = BTreeMap<i32, i64>;
@@ -15,94 +14,86 @@ pub(super) type GroupOffsets = BTreeMap<i32, i64>;
 /// Maximum size of a note, in bytes.
 const NOTE_BYTES: u64 = 1 << 20;
 
+/// Note of a group. It enters the store before the group moves, and never changes.
 #[derive(Debug, Serialize, Deserialize)]
-struct NoteFile {
-    /// Digest of the areas.
+pub(super) struct GroupNote {
+    topic_id: String,
+    /// Digest of the edges of the areas.
     areas: String,
-    /// First offsets of the log before the first batch.
+    clip: bool,
+    /// First offsets of the log when the group began.
     log: GroupOffsets,
     /// Offsets of the snapshot at that time.
     snapshot: GroupOffsets,
-}
-
-/// Note of a group. It enters the store before the first batch, and never changes.
-#[derive(Debug)]
-pub(super) struct GroupNote {
-    store: store::Store,
-    key: Path,
-    file: NoteFile,
-    is_stored: bool,
+    /// Whether this run has stored the note, so that no run came before it.
+    #[serde(skip)]
+    pub(super) is_first_run: bool,
 }
 
 impl GroupNote {
-    /// Reads the note of a group, or prepares its first one. Refuses other areas than those of the note.
+    /// Reads the note of a group, or stores its first one. Refuses a job that does not fit the note.
     pub(super) async fn open(
-        connection: &Connection,
+        context: &CopyContext,
         group: &str,
-        areas: &AreaSet,
         now: &CurrentState,
     ) -> Result<Self, Fault> {
-        let names = format!("{}@{}\n{group}", connection.topic_name(), now.span.id);
-        let (store, key) = (
-            now.snapshots.store.clone(),
-            output_status(Digest::of(names.as_bytes())),
-        );
-        let stored: Option<NoteFile> = match store::read(&store, &key, NOTE_BYTES).await {
-            // The store may allow this client to use only bodies.
-            Err(fault) if fault.kind == FaultKind::Configuration => None,
-            text => text?.and_then(|text| serde_json::from_slice(&text).ok()),
+        // The folder outlives the recreation of a Kafka topic, and keeps local directories apart.
+        let names = format!("{}\n{group}", now.snapshots.folder);
+        let key = output_status(Digest::of(names.as_bytes()));
+        let mut new = Self {
+            topic_id: now.span.id.clone(),
+            areas: context.areas.all().digest_of_edges().to_string(),
+            clip: context.clip_bytes.is_some(),
+            log: now.span.starts(),
+            snapshot: now.manifest.offsets.clone(),
+            is_first_run: false,
         };
-        let digests = BTreeSet::from_iter(areas.digests());
-        let areas = Digest::of(format!("{digests:?}").as_bytes()).to_string();
-        if stored.as_ref().is_some_and(|file| file.areas != areas) {
-            let detail = format!(
-                "cannot follow these areas with group {group}: it has followed other areas, and would miss the features that only these have; name a new group"
-            );
-            return Err(Fault::configuration(detail).about(Setting::Group));
+        let stored = async {
+            let text = store::read(&context.store, &key, NOTE_BYTES).await?;
+            let stored = text.and_then(|text| serde_json::from_slice::<Self>(&text).ok());
+            if stored.is_none() {
+                let text = serde_json::json!(new).to_string();
+                context.store.put(&key, text.into()).await?;
+            }
+            Ok::<_, Fault>(stored)
+        };
+        match stored.await {
+            Ok(Some(stored)) => return stored.check(&new, group).map(|()| stored),
+            Ok(None) => new.is_first_run = true,
+            Err(fault) if fault.kind == FaultKind::Unavailable => return Err(fault),
+            // The store may allow this client to read only.
+            Err(fault) => {
+                let cause = fault.one_line();
+                context.notices.give(Notice::UnnotedGroup { cause });
+            }
         }
-        Ok(Self {
-            store,
-            key,
-            is_stored: stored.is_some(),
-            file: stored.unwrap_or_else(|| NoteFile {
-                areas,
-                log: now.span.starts(),
-                snapshot: now.manifest.offsets.clone(),
-            }),
-        })
+        Ok(new)
+    }
+
+    fn check(&self, new: &Self, group: &str) -> Result<(), Fault> {
+        let cause = if self.topic_id != new.topic_id {
+            "the topic was recreated, so its removals are unknown"
+        } else if self.areas != new.areas {
+            "it has followed other areas"
+        } else if self.clip != new.clip {
+            "it has followed these areas with other clipping"
+        } else {
+            return Ok(());
+        };
+        let detail = format!(
+            "cannot follow the changes with group {group}: {cause}; name a new group, which gets all features anew"
+        );
+        Err(Fault::configuration(detail).about(Setting::Group))
     }
 
     /// For a group without offsets, returns from where on the snapshot can have replaced features that
     /// an unfinished first run has passed on. Returns `None` if it has replaced none.
     pub(super) fn replaced_from(&self, now: &CurrentState) -> Option<GroupOffsets> {
-        let is_trimmed_since = self.file.log != now.span.starts();
+        let is_trimmed_since = self.log != now.span.starts();
         let began = match is_trimmed_since {
-            true => &self.file.log,
-            false => &self.file.snapshot,
+            true => &self.log,
+            false => &self.snapshot,
         };
-        (self.is_stored && *began != now.manifest.offsets).then(|| began.clone())
-    }
-
-    /// Stores a new note. Without the right to do so, only gives a notice.
-    pub(super) async fn keep(&mut self, connection: &Connection) -> Result<(), Fault> {
-        if self.is_stored {
-            return Ok(());
-        }
-        let text = serde_json::json!(self.file).to_string();
-        match self
-            .store
-            .put(&self.key, text.into())
-            .await
-            .map_err(Fault::from)
-        {
-            Err(fault) if fault.kind == FaultKind::Unavailable => return Err(fault),
-            Err(fault) => {
-                let cause = fault.one_line();
-                connection.notice_handler()(&Notice::UnnotedGroup { cause });
-            }
-            Ok(_) => {}
-        }
-        self.is_stored = true;
-        Ok(())
+        (*began != now.manifest.offsets).then(|| began.clone())
     }
 }

@@ -30,6 +30,16 @@ impl Versions {
         }
     }
 
+    /// Adds the versions of `other` that are higher.
+    pub(super) fn merge(&mut self, other: Self) {
+        for (id, highest) in other.0 {
+            let known = self.0.entry(id).or_insert(highest);
+            if known.version < highest.version {
+                *known = highest;
+            }
+        }
+    }
+
     /// Notes a change. Returns `false` if it is stale.
     pub(super) fn accept(&mut self, change: &Change) -> bool {
         let id = change.feature_id.as_str();

@@ -66,9 +66,11 @@ impl RunStart {
             }
         }
         if self.is_kept {
+            let next = self.positions.iter().map(|(id, at)| (*id, at.next));
+            let next = parts.job.held.as_ref().map(|_| next.collect());
             parts
                 .context
-                .apply_missed(self.state.clone(), missed)
+                .apply_missed(self.state.clone(), missed, next)
                 .await?;
         }
         if self.is_kept && !self.state.is_complete() {

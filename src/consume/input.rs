@@ -9,7 +9,10 @@ use geoclaim_common::{
     stream::{EnvelopeWriter, IntoSource, PolledSource, Prefilter, SourceSettings},
 };
 
-use super::ConsumeJob;
+use super::{
+    ConsumeJob,
+    gaps::{GapWatch, WatchedPrefilter},
+};
 use crate::{
     notice::NoticeList,
     topics::{TopicPlace, blocking},
@@ -25,6 +28,15 @@ impl AnyTopic {
     fn new(topic: impl IntoSource<Source = PolledSource> + Clone + Send + Sync + 'static) -> Self {
         Self(Arc::new(move |prefilter| {
             topic.clone().into_source(prefilter)
+        }))
+    }
+
+    /// Returns the topic, which tells `watch` of its gaps.
+    pub(super) fn watched_by(&self, watch: Option<Arc<GapWatch>>) -> Self {
+        let open = Arc::clone(&self.0);
+        Self(Arc::new(move |prefilter| match watch.clone() {
+            Some(watch) => open(Arc::new(WatchedPrefilter(prefilter, watch))),
+            None => open(prefilter),
         }))
     }
 }

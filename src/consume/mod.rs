@@ -1,6 +1,7 @@
 //! Jobs that keep a regional copy up to date.
 
 mod catch_up;
+mod gaps;
 mod input;
 #[cfg(feature = "kafka")]
 mod kafka_topics;
@@ -23,9 +24,11 @@ use geoclaim_consumer::{
     resolve::BodyCache,
     sink::{OnLeft, Sink},
 };
+use tokio::sync::Mutex;
 
 use crate::{
     Connection, JobFuture,
+    changes::HeldFeatures,
     sink::{SinkOptions, SinkUrl},
 };
 pub use run::OpenConsume;
@@ -62,6 +65,8 @@ pub struct ConsumeJob {
     replay: Option<ReplayFrom>,
     settings: ConsumeSettings,
     cache: Option<BodyCache>,
+    /// For [`Connection::changes`], whose caller does not say which features it has.
+    held: Option<Arc<Mutex<HeldFeatures>>>,
 }
 
 impl Connection {
@@ -101,6 +106,7 @@ impl ConsumeJob {
             replay: None,
             settings: ConsumeSettings::default(),
             cache: None,
+            held: None,
         }
     }
 
@@ -110,9 +116,14 @@ impl ConsumeJob {
         self
     }
 
-    /// Sets areas that the sink uses, too.
-    pub(crate) fn shared_areas(self, areas: Arc<AreaSet>) -> Self {
-        Self { areas, ..self }
+    /// Sets what the job shares with the sink of [`Connection::changes`].
+    pub(crate) fn of_changes(self, areas: Arc<AreaSet>, held: Arc<Mutex<HeldFeatures>>) -> Self {
+        let held = Some(held);
+        Self {
+            areas,
+            held,
+            ..self
+        }
     }
 
     /// Reads the areas of interest from a [file](crate::read_areas), and again whenever the file changes while

@@ -23,6 +23,7 @@ use tokio::sync::{Notify, OnceCell, watch};
 use super::{
     ConsumeJob, ConsumeStatus, Consumed,
     catch_up::commit,
+    gaps::GapWatch,
     input::ConsumerInput,
     standing::{Interruption, LoadHistory},
     start::{Preparation, RunStart},
@@ -206,11 +207,15 @@ impl OpenConsume {
             }
             let has_new_areas = self.has_other_areas(control);
             self.parts.context.areas = control.areas.now();
-            let start = tokio::select! {
+            let mut start = tokio::select! {
                 biased;
                 () = control.stopped() => return Ok(()),
                 start = self.prepare_patiently() => start?,
             };
+            // The group is beyond the end of the topic. The source must start it anew.
+            if self.start.has_gap() && start.first.is_none() {
+                start.gaps = None;
+            }
             // A load of another member is no loss, unless it has other areas.
             let token = |start: &RunStart| start.status.as_ref().map(|status| status.token);
             let is_contested = (is_lost && token(&start) == token(&self.start))
@@ -315,10 +320,12 @@ impl OpenConsume {
             super::waiting::explain(status).await;
             pending::<Infallible>().await
         };
+        let gap = OptionFuture::from(self.start.gaps.as_deref().map(GapWatch::gap));
         let mut interruption = None;
         let stop = async {
             tokio::select! {
                 () = control.stopped() => {}
+                Some(()) = gap => interruption = Some(Interruption::Restart),
                 () = outdated => interruption = Some(Interruption::Restart),
                 found = self.parts.watch(&self.start), if !self.parts.has_end() => interruption = Some(found),
                 never = waiting => match never {},
@@ -328,11 +335,11 @@ impl OpenConsume {
         let before = consumed();
         let engine = self.engine(control).build()?;
         status.copy.is_paused.store(false, Ordering::Relaxed);
-        let ended = engine
-            .run_until(self.parts.input.source.clone(), stop)
-            .await;
+        let source = self.parts.input.source.watched_by(self.start.gaps.clone());
+        let ended = engine.run_until(source, stop).await;
         status.copy.is_paused.store(true, Ordering::Relaxed);
         match ended {
+            Ok(_) if self.start.has_gap() => Ok(Some(Interruption::Restart)),
             Err(fault) if self.is_fenced(&fault) => Ok(Some(Interruption::Restart)),
             // An outage between two runs must not end a service that outlives all others.
             Err(fault)

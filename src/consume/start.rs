@@ -15,7 +15,7 @@ use geoclaim_consumer::{
     sink::{CopyPhase, CopyStatus},
 };
 
-use super::run::JobParts;
+use super::{gaps::GapWatch, run::JobParts};
 use crate::{Notice, Shortfall, sink::SinkUrl, state::CurrentState, topics::blocking};
 
 type Positions = BTreeMap<i32, GroupPosition>;
@@ -47,6 +47,8 @@ pub(super) struct RunStart {
     /// Why the sink is behind its group, if it is.
     pub(super) cause: Option<Shortfall>,
     pub(super) first: Option<Preparation>,
+    /// Takes the place of bookmarks in noticing deleted records, if the state has them.
+    pub(super) gaps: Option<Arc<GapWatch>>,
     /// Whether the sink is a topic that is renewed after other areas or another state.
     pub(super) watches_output: bool,
     /// Whether the job goes by the state of the topic.
@@ -59,6 +61,9 @@ impl RunStart {
     /// Reads group and sink, and gives notices.
     pub(super) async fn prepare(parts: &JobParts, state: CurrentState) -> Result<Self, Fault> {
         let JobParts { job, input, .. } = parts;
+        if let Some(held) = &job.held {
+            held.lock().await.begin(&parts.context, &state).await?;
+        }
         let mut start = Self {
             is_kept: parts.uses_state(&state).await,
             state,
@@ -66,6 +71,7 @@ impl RunStart {
             bookmarks: None,
             cause: None,
             first: None,
+            gaps: None,
             watches_output: false,
             positions: Positions::new(),
         };
@@ -123,10 +129,22 @@ impl RunStart {
         start.first = start.preparation(parts).await?;
         #[cfg(feature = "kafka")]
         start.prepare_output(parts).await?;
+        // A topic as the sink commits the offsets itself.
+        let has_only_group =
+            start.bookmarks.is_none() && !start.watches_output && job.replay.is_none();
+        if has_only_group && start.is_kept && start.state.is_complete() {
+            let reached = start.positions.iter().map(|(id, at)| (*id, at.next));
+            start.gaps = Some(Arc::new(GapWatch::new(reached.collect())));
+        }
         if matches!(start.first, None | Some(Preparation::Missed(_))) {
             start.give_notices(parts, of_group).await?;
         }
         Ok(start)
+    }
+
+    /// Returns whether the topic has deleted records ahead of this run.
+    pub(super) fn has_gap(&self) -> bool {
+        self.gaps.as_ref().is_some_and(|gaps| gaps.has_gap())
     }
 
     fn can_load(&self, parts: &JobParts) -> bool {
@@ -140,8 +158,13 @@ impl RunStart {
             Some(ReplayFrom::Start) => (*id, 0..at.start),
             Some(_) => (*id, 0..0),
         };
+        // Features from before a recreation are in no range of offsets.
+        let is_new = self.positions.values().all(|at| at.next == 0);
+        let needs_older = parts.job.held.is_some() && is_new && self.state.needs_snapshot();
         let missed = self.positions.iter().map(missed);
-        missed.filter(|(_, range)| !range.is_empty()).collect()
+        missed
+            .filter(|(_, range)| needs_older || !range.is_empty())
+            .collect()
     }
 
     /// Decides what comes before the engine. Records in the sink that it will not be right without.

@@ -78,6 +78,15 @@ impl RegionFeature {
         }
     }
 
+    /// Returns the feature with an id that GeoJSON has as text, as it has that of each removal.
+    #[must_use]
+    pub fn with_text_id(self) -> Self {
+        Self {
+            has_number_id: false,
+            ..self
+        }
+    }
+
     /// Writes the feature as GeoJSON, on one line and without a line break. If it has left or was
     /// deleted, its member `geoclaim` says so.
     ///

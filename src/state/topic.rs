@@ -178,7 +178,9 @@ impl CurrentState {
                 return Ok(Some(state));
             }
         }
-        Ok(earlier.is_complete().then_some(earlier))
+        // After a recreation, the log alone lacks the features from before it.
+        let is_whole = earlier.is_complete() && self.manifest.epoch == 0;
+        Ok(is_whole.then_some(earlier))
     }
 
     /// Lets a topic keep a state if nothing was ever written to it.
@@ -245,6 +247,11 @@ impl CurrentState {
         let is_listed = self.list.numbers.contains(&self.manifest.number);
         let is_intact = !self.is_kept() || (is_listed && self.manifest.complete);
         is_intact && self.manifest.epoch == 0 && self.is_of_log() && self.has_same_partitions()
+    }
+
+    /// Returns whether the state is complete, and can have features whose records the log lacks.
+    pub(crate) fn needs_snapshot(&self) -> bool {
+        self.is_complete() && (self.span.is_trimmed() || self.manifest.epoch > 0)
     }
 
     /// Returns the offsets of the records after the snapshot.

@@ -7,17 +7,18 @@ use std::{
     sync::Arc,
 };
 
-use geo_types::Polygon;
+use geo_types::{LineString, Polygon};
 use geoclaim_geometry::{Bbox, cover::Cover};
 
 use super::{
-    Area,
+    Area, AreaSetDigest,
     area::{bounds_of_rings, box_polygon},
     bitmap::AreaBitmap,
     box_tree::BoxTree,
     boxes::{Bounds, separate_boxes, widened},
     shape::{AreaShape, PolygonOutline},
 };
+use crate::feature_index::hash;
 
 /// Maximum number of boxes of [`AreaIndex::boxes_near`].
 const MAX_BOXES: usize = 4_000;
@@ -193,11 +194,38 @@ impl AreaIndex {
             .map(|(bounds, slot)| (bounds, *slot))
             .collect();
         found.sort_unstable_by_key(|(_, slot)| slot.number);
-        let polygon = |(bounds, slot): ([f64; 4], ShapeRef)| match slot.outline {
+        Some(
+            found
+                .into_iter()
+                .map(|(bounds, slot)| self.polygon(bounds, slot))
+                .collect(),
+        )
+    }
+
+    /// Returns a digest of the edges of all areas, to about a centimetre. Ids, order and direction do
+    /// not count.
+    pub fn digest_of_edges(&self) -> AreaSetDigest {
+        let mut digests = Vec::new();
+        for (bounds, slot) in self.boxes.iter() {
+            let polygon = self.polygon(bounds, *slot);
+            let rings = std::iter::once(polygon.exterior()).chain(polygon.interiors());
+            let edges = rings.flat_map(LineString::lines).filter_map(|edge| {
+                let mut ends =
+                    [edge.start, edge.end].map(|at| [at.x, at.y].map(|n| (n * 1e7).round() as i64));
+                ends.sort_unstable();
+                let bytes = ends.as_flattened().iter().flat_map(|n| n.to_le_bytes());
+                (ends[0] != ends[1]).then(|| hash(Vec::from_iter(bytes)))
+            });
+            digests.push(edges.fold(0, u64::wrapping_add));
+        }
+        digests.into_iter().collect()
+    }
+
+    fn polygon(&self, bounds: [f64; 4], slot: ShapeRef) -> Polygon {
+        match slot.outline {
             Some(place) => self.outlines[place.get() as usize - 1].polygon().clone(),
             None => box_polygon(bounds),
-        };
-        Some(found.into_iter().map(polygon).collect())
+        }
     }
 
     fn met_by_cover<'a>(&'a self, cover: &'a Cover) -> impl Iterator<Item = AreaShape<'a>> + 'a {

@@ -1,6 +1,6 @@
 //! Changes of a region in batches that the caller commits.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, fs::File};
 
 use geoclaim::{ChangeBatches, ConsumeJob, FaultKind, FeatureChange, PublishSettings};
 
@@ -18,8 +18,18 @@ fn open(site: &Site, strip: Strip) -> (ConsumeJob, ChangeBatches) {
 
 /// Applies all changes to `rows`. Returns the removals as `ID CHANGE`.
 async fn follow(site: &Site, rows: &mut Rows) -> Vec<String> {
-    let (job, mut batches) = open(site, WEST);
-    let (job, mut removals) = (tokio::spawn(job.into_future()), BTreeSet::new());
+    apply(open(site, WEST), rows).await
+}
+
+async fn apply((job, batches): (ConsumeJob, ChangeBatches), rows: &mut Rows) -> Vec<String> {
+    let job = tokio::spawn(job.into_future());
+    let removals = apply_batches(batches, rows).await;
+    assert!(job.await.unwrap().unwrap().is_complete());
+    removals
+}
+
+async fn apply_batches(mut batches: ChangeBatches, rows: &mut Rows) -> Vec<String> {
+    let mut removals = BTreeSet::new();
     while let Some(batch) = batches.next_batch().await {
         for feature in batch.features() {
             if feature.change == FeatureChange::Upsert {
@@ -31,7 +41,6 @@ async fn follow(site: &Site, rows: &mut Rows) -> Vec<String> {
         }
         batch.commit();
     }
-    assert!(job.await.unwrap().unwrap().is_complete());
     Vec::from_iter(removals)
 }
 
@@ -124,24 +133,127 @@ async fn a_first_run_that_ends_early_loses_no_removal_when_the_snapshot_is_repla
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_group_refuses_other_areas_once_it_has_had_a_batch() {
+async fn a_run_that_ends_after_the_missed_changes_loses_no_removal() {
+    let (site, first, mut rows) = (Site::local(), Release::of(40), Rows::new());
+    site.publish(&first).await;
+    follow(&site, &mut rows).await;
+    let second = first.moved([0]);
+    site.publish(&second).await;
+    site.data.snapshot().await.unwrap();
+    let third = second.edited([0, 4]);
+    site.publish(&third).await;
+    site.trim(&site.covered());
+
+    // The caller dies at the first batch from the log.
+    let (job, mut batches) = open(&site, WEST);
+    let job = tokio::spawn(job.into_future());
+    let _unfinished = loop {
+        let batch = batches.next_batch().await.unwrap();
+        if batch.features().iter().any(|it| it.id == "f00004") {
+            break batch;
+        }
+        batch
+            .features()
+            .iter()
+            .for_each(|it| drop(rows.remove(&it.id)));
+        batch.commit();
+    };
+    drop(batches);
+    job.await.unwrap().unwrap_err();
+    follow(&site, &mut rows).await;
+    assert_eq!(rows, third.west());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_job_that_a_trim_overtakes_gets_what_it_has_missed() {
+    for site in [Site::local()]
+        .into_iter()
+        .chain(Site::kafka("changes-overtaken"))
+    {
+        let first = Release::of(40);
+        site.publish(&first).await;
+        site.snapshot_and_trim().await;
+        let (job, mut batches) = open(&site, WEST);
+        let job = tokio::spawn(job.into_future());
+        let batch = batches.next_batch().await.unwrap();
+        let mut rows: Rows = batch.features().iter().map(row).collect();
+        // This sink has no bookmarks either.
+        let lines = site.path("lines");
+        let other = site.data.consume_lines(File::create(&lines).unwrap());
+        let other = other.group("changes-overtaken-lines").until_end();
+        let other = other.open().await.unwrap();
+
+        let second = first.without([0]).moved([1]);
+        site.publish(&second).await;
+        let third = second.edited([2]);
+        site.publish(&third).await;
+        site.snapshot_and_trim().await;
+        batch.commit();
+        apply_batches(batches, &mut rows).await;
+        assert!(job.await.unwrap().unwrap().is_complete());
+        assert_eq!(rows, third.west());
+        other.run_until(std::future::pending()).await.unwrap();
+        let lines = std::fs::read_to_string(lines).unwrap();
+        let last = lines.lines().rfind(|line| line.contains("f00001"));
+        assert!(last.is_some_and(|line| line.contains("[1,1]")), "{last:?}");
+    }
+}
+
+async fn assert_refused(job: ConsumeJob, cause: &str) {
+    let fault = job.await.unwrap_err();
+    assert_eq!(fault.kind, FaultKind::Configuration);
+    assert!(fault.detail.contains(cause), "{fault}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_group_refuses_other_areas_and_other_clipping() {
     for site in [Site::local()]
         .into_iter()
         .chain(Site::kafka("changes-areas"))
     {
-        let (first, mut rows) = (Release::of(6), Rows::new());
-        site.publish(&first).await;
-        follow(&site, &mut rows).await;
-        let second = first.edited([0]);
-        site.publish(&second).await;
-
-        let (job, _) = open(&site, (20, 30));
-        let fault = job.await.unwrap_err();
-        assert_eq!(fault.kind, FaultKind::Configuration);
-        assert!(fault.detail.contains("other areas"), "{fault}");
-        follow(&site, &mut rows).await;
-        assert_eq!(rows, second.west());
+        site.publish(&Release::of(6)).await;
+        // These areas are empty, so the group moves without a batch.
+        let open = |areas: &str| {
+            let group = site.data.topic_name();
+            site.data
+                .changes(group, areas.parse().unwrap())
+                .0
+                .until_end()
+        };
+        let boxes = "[[50,0,51,1],[60,0,61,1]]";
+        open(boxes).await.unwrap();
+        assert_refused(open(&area(WEST)), "other areas").await;
+        assert_refused(open(boxes).clip(), "other clipping").await;
+        let same =
+            "MULTIPOLYGON (((61 1, 61 0, 60 0, 60 1, 61 1)), ((50 0, 51 0, 51 1, 50 1, 50 0)))";
+        open(same).await.unwrap();
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn after_a_topic_was_recreated_only_a_new_group_can_follow_it() {
+    let Some(site) = Site::kafka("changes-recreated") else {
+        return;
+    };
+    let first = Release::of(6);
+    site.publish(&first).await;
+    site.data.snapshot().await.unwrap();
+    follow(&site, &mut Rows::new()).await;
+    site.delete_topic();
+    let second = first.edited([0]);
+    let one = second.without(1..6).sources();
+    site.data.publish(one).create_topic(2).await.unwrap();
+    site.data.snapshot().declare_complete().await.unwrap();
+
+    let (job, batches) = open(&site, WEST);
+    drop(batches);
+    assert_refused(job, "recreated").await;
+    let (job, batches) = site
+        .data
+        .changes("changes-anew", area(WEST).parse().unwrap());
+    let mut rows = Rows::new();
+    apply((job.until_end(), batches), &mut rows).await;
+    assert_eq!(rows, second.west());
 }
 
 #[tokio::test(flavor = "multi_thread")]
