@@ -78,7 +78,11 @@ impl HeldFeatures {
         now: &CurrentState,
     ) -> Result<(), Fault> {
         self.note = Some(GroupNote::open(context, &self.group, now).await?);
-        Ok(())
+        // Other members of the group can have passed on features since the last run.
+        match self.offsets {
+            Some(_) => self.refresh().await,
+            None => Ok(()),
+        }
     }
 
     /// Notes changes that the caller has committed.

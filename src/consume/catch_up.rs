@@ -33,9 +33,8 @@ impl RunStart {
     /// Renews the output topic, which includes the records that the group has missed.
     #[cfg(feature = "kafka")]
     pub(super) async fn renew_output(&self, parts: &JobParts) -> Result<(), Fault> {
-        let next = self.positions.iter().map(|(id, at)| (*id, at.next));
         if let Some(output) = &parts.output {
-            let next = output.renew(&parts.context, next.collect()).await?;
+            let next = output.renew(&parts.context, self.next()).await?;
             let is_moved = |id: &i32, next: &i64| {
                 self.positions
                     .get(id)
@@ -66,8 +65,7 @@ impl RunStart {
             }
         }
         if self.is_kept {
-            let next = self.positions.iter().map(|(id, at)| (*id, at.next));
-            let next = parts.job.held.as_ref().map(|_| next.collect());
+            let next = parts.job.held.as_ref().map(|_| self.next());
             parts
                 .context
                 .apply_missed(self.state.clone(), missed, next)

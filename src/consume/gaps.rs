@@ -1,4 +1,4 @@
-//! Notices when the topic deletes records ahead of a running job whose sink has no bookmarks.
+//! Notices when the topic deletes records ahead of a running job that follows changes.
 
 use std::{collections::BTreeMap, sync::Arc};
 

@@ -212,8 +212,8 @@ impl OpenConsume {
                 () = control.stopped() => return Ok(()),
                 start = self.prepare_patiently() => start?,
             };
-            // The group is beyond the end of the topic. The source must start it anew.
-            if self.start.has_gap() && start.first.is_none() {
+            // A gap that no restart closes: the group is beyond the end of the topic, and must begin anew.
+            if self.start.has_gap() && start.next() == self.start.next() {
                 start.gaps = None;
             }
             // A load of another member is no loss, unless it has other areas.

@@ -47,7 +47,7 @@ pub(super) struct RunStart {
     /// Why the sink is behind its group, if it is.
     pub(super) cause: Option<Shortfall>,
     pub(super) first: Option<Preparation>,
-    /// Takes the place of bookmarks in noticing deleted records, if the state has them.
+    /// Takes the place of bookmarks in noticing deleted records.
     pub(super) gaps: Option<Arc<GapWatch>>,
     /// Whether the sink is a topic that is renewed after other areas or another state.
     pub(super) watches_output: bool,
@@ -129,17 +129,22 @@ impl RunStart {
         start.first = start.preparation(parts).await?;
         #[cfg(feature = "kafka")]
         start.prepare_output(parts).await?;
-        // A topic as the sink commits the offsets itself.
-        let has_only_group =
-            start.bookmarks.is_none() && !start.watches_output && job.replay.is_none();
-        if has_only_group && start.is_kept && start.state.is_complete() {
-            let reached = start.positions.iter().map(|(id, at)| (*id, at.next));
-            start.gaps = Some(Arc::new(GapWatch::new(reached.collect())));
+        // Other sinks without bookmarks would forget their features in a restart.
+        if job.held.is_some() && job.replay.is_none() {
+            start.gaps = Some(Arc::new(GapWatch::new(start.next())));
         }
         if matches!(start.first, None | Some(Preparation::Missed(_))) {
             start.give_notices(parts, of_group).await?;
         }
         Ok(start)
+    }
+
+    /// Returns the offset at which the run starts in each partition.
+    pub(super) fn next(&self) -> BTreeMap<i32, i64> {
+        self.positions
+            .iter()
+            .map(|(id, at)| (*id, at.next))
+            .collect()
     }
 
     /// Returns whether the topic has deleted records ahead of this run.

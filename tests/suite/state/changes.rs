@@ -1,8 +1,12 @@
 //! Changes of a region in batches that the caller commits.
 
-use std::{collections::BTreeSet, fs::File};
+use std::{collections::BTreeSet, time::Duration};
 
 use geoclaim::{ChangeBatches, ConsumeJob, FaultKind, FeatureChange, PublishSettings};
+use rdkafka::{
+    ClientConfig, Offset, TopicPartitionList,
+    consumer::{BaseConsumer, CommitMode, Consumer as _},
+};
 
 use super::export::row;
 use crate::support::{
@@ -177,11 +181,6 @@ async fn a_job_that_a_trim_overtakes_gets_what_it_has_missed() {
         let job = tokio::spawn(job.into_future());
         let batch = batches.next_batch().await.unwrap();
         let mut rows: Rows = batch.features().iter().map(row).collect();
-        // This sink has no bookmarks either.
-        let lines = site.path("lines");
-        let other = site.data.consume_lines(File::create(&lines).unwrap());
-        let other = other.group("changes-overtaken-lines").until_end();
-        let other = other.open().await.unwrap();
 
         let second = first.without([0]).moved([1]);
         site.publish(&second).await;
@@ -192,11 +191,53 @@ async fn a_job_that_a_trim_overtakes_gets_what_it_has_missed() {
         apply_batches(batches, &mut rows).await;
         assert!(job.await.unwrap().unwrap().is_complete());
         assert_eq!(rows, third.west());
-        other.run_until(std::future::pending()).await.unwrap();
-        let lines = std::fs::read_to_string(lines).unwrap();
-        let last = lines.lines().rfind(|line| line.contains("f00001"));
-        assert!(last.is_some_and(|line| line.contains("[1,1]")), "{last:?}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_job_that_starts_before_the_state_gets_what_a_trim_deletes() {
+    let Some(site) = Site::kafka("changes-plain") else {
+        return;
+    };
+    let writer = site.data.place().writer("changes-plain", Some(2)).await;
+    drop(writer.unwrap());
+    std::fs::create_dir(site.path("bodies")).unwrap();
+    let (job, batches) = open(&site, WEST);
+    let job = job.open().await.unwrap();
+    let (release, mut rows) = (Release::of(10), Rows::new());
+    site.publish(&release).await;
+    site.snapshot_and_trim().await;
+    let job = tokio::spawn(job.run_until(std::future::pending()));
+    apply_batches(batches, &mut rows).await;
+    assert!(job.await.unwrap().unwrap().is_complete());
+    assert_eq!(rows, release.west());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_group_beyond_the_end_of_the_topic_begins_anew() {
+    let Some(site) = Site::kafka("changes-beyond") else {
+        return;
+    };
+    let (release, mut rows) = (Release::of(10), Rows::new());
+    site.publish(&release).await;
+    let mut config = ClientConfig::new();
+    config.set(
+        "bootstrap.servers",
+        &site.data.place().kafka().unwrap().brokers,
+    );
+    let group: BaseConsumer = config
+        .set("group.id", "changes-beyond-changes")
+        .create()
+        .unwrap();
+    let mut offsets = TopicPartitionList::new();
+    offsets
+        .add_partition_offset("changes-beyond", 0, Offset::Offset(1_000))
+        .unwrap();
+    group.commit(&offsets, CommitMode::Sync).unwrap();
+    drop(group);
+    let followed = tokio::time::timeout(Duration::from_secs(120), follow(&site, &mut rows));
+    followed.await.expect("the job restarts without end");
+    assert_eq!(rows, release.west());
 }
 
 async fn assert_refused(job: ConsumeJob, cause: &str) {
