@@ -3,6 +3,7 @@
 use std::{
     collections::{BTreeMap, VecDeque},
     io,
+    panic::AssertUnwindSafe,
     sync::LazyLock,
 };
 
@@ -43,7 +44,8 @@ pub struct Reader<R> {
     index: u64,
     ready: VecDeque<Result<RawBody, ReadProblem>>,
     nested: Option<Box<Nested>>,
-    context: ReadContext,
+    /// Its shared parts only count notes and open the source again, which a panic leaves valid.
+    context: AssertUnwindSafe<ReadContext>,
     /// Reference system of the present collection.
     crs: BodyCrs,
     /// The `crs` of each collection by its offset, if the reader only looks for them.
@@ -81,7 +83,7 @@ impl<R: io::Read> Reader<R> {
             index: 0,
             ready: VecDeque::new(),
             nested: None,
-            context,
+            context: AssertUnwindSafe(context),
             found: None,
         }
     }

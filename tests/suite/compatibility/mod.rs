@@ -10,3 +10,4 @@ mod records;
 mod rows;
 mod state;
 mod tables;
+mod traits;
