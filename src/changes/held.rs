@@ -85,15 +85,11 @@ impl HeldFeatures {
         }
     }
 
-    /// Notes changes that the caller has committed.
-    pub(super) fn follow(&mut self, changes: &[Change], effects: &[Effect]) {
+    /// Forgets the features whose removal the caller has committed.
+    pub(super) fn forget(&mut self, removed: &[String]) {
         let Some(ids) = &mut self.ids else { return };
-        for (change, effect) in changes.iter().zip(effects) {
-            match effect {
-                Effect::Applied => ids.insert(change.feature_id.as_str().into()),
-                Effect::Left => ids.remove(change.feature_id.as_str()),
-                _ => continue,
-            };
+        for id in removed {
+            ids.remove(id.as_str());
         }
     }
 

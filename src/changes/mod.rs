@@ -120,6 +120,10 @@ impl Sink for BatchSink {
         if features.is_empty() {
             return Ok(effects);
         }
+        let removals = features
+            .iter()
+            .filter(|it| it.change != FeatureChange::Upsert);
+        let removed: Vec<String> = removals.map(|it| it.id.clone()).collect();
         let (commit, committed) = oneshot::channel();
         let _ = self.batches.send(ChangeBatch { features, commit }).await;
         let is_committed = tokio::select! {
@@ -128,7 +132,7 @@ impl Sink for BatchSink {
             () = self.batches.closed() => false,
         };
         match (is_committed, self.batches.is_closed()) {
-            (true, _) => self.held.lock().await.follow(&batch, &effects),
+            (true, _) => self.held.lock().await.forget(&removed),
             (false, true) => {
                 let detail = "cannot pass on the changes: nobody takes them any more";
                 return Err(Fault::new(FaultKind::Fenced, detail));

@@ -10,19 +10,19 @@ use rdkafka::{
 
 use super::export::row;
 use crate::support::{
-    release::{Release, Rows, Strip, WEST, area},
+    release::{Release, Rows, WEST, area},
     site::Site,
 };
 
-fn open(site: &Site, strip: Strip) -> (ConsumeJob, ChangeBatches) {
+fn open(site: &Site) -> (ConsumeJob, ChangeBatches) {
     let group = format!("{}-changes", site.data.topic_name());
-    let (job, batches) = site.data.changes(&group, area(strip).parse().unwrap());
+    let (job, batches) = site.data.changes(&group, area(WEST).parse().unwrap());
     (job.until_end(), batches)
 }
 
 /// Applies all changes to `rows`. Returns the removals as `ID CHANGE`.
 async fn follow(site: &Site, rows: &mut Rows) -> Vec<String> {
-    apply(open(site, WEST), rows).await
+    apply(open(site), rows).await
 }
 
 async fn apply((job, batches): (ConsumeJob, ChangeBatches), rows: &mut Rows) -> Vec<String> {
@@ -93,7 +93,7 @@ async fn a_group_whose_events_were_deleted_still_gets_every_removal() {
 async fn a_batch_without_a_commit_comes_again_in_this_run_and_in_the_next() {
     let (site, release) = (Site::local(), Release::of(6));
     site.publish(&release).await;
-    let (job, mut batches) = open(&site, WEST);
+    let (job, mut batches) = open(&site);
     let job = tokio::spawn(job.into_future());
     let first = batches.next_batch().await.unwrap().features().to_vec();
     let again = batches.next_batch().await.unwrap();
@@ -117,7 +117,7 @@ async fn a_first_run_that_ends_early_loses_no_removal_when_the_snapshot_is_repla
                 site.snapshot_and_trim().await;
             }
             // The caller handles a batch, and dies before the group has a position.
-            let (job, mut batches) = open(&site, WEST);
+            let (job, mut batches) = open(&site);
             let job = tokio::spawn(job.into_future());
             let batch = batches.next_batch().await.unwrap();
             let mut rows: Rows = batch.features().iter().map(row).collect();
@@ -149,7 +149,7 @@ async fn a_run_that_ends_after_the_missed_changes_loses_no_removal() {
     site.trim(&site.covered());
 
     // The caller dies at the first batch from the log.
-    let (job, mut batches) = open(&site, WEST);
+    let (job, mut batches) = open(&site);
     let job = tokio::spawn(job.into_future());
     let _unfinished = loop {
         let batch = batches.next_batch().await.unwrap();
@@ -177,7 +177,7 @@ async fn a_job_that_a_trim_overtakes_gets_what_it_has_missed() {
         let first = Release::of(40);
         site.publish(&first).await;
         site.snapshot_and_trim().await;
-        let (job, mut batches) = open(&site, WEST);
+        let (job, mut batches) = open(&site);
         let job = tokio::spawn(job.into_future());
         let batch = batches.next_batch().await.unwrap();
         let mut rows: Rows = batch.features().iter().map(row).collect();
@@ -202,7 +202,7 @@ async fn a_job_that_starts_before_the_state_gets_what_a_trim_deletes() {
     let writer = site.data.place().writer("changes-plain", Some(2)).await;
     drop(writer.unwrap());
     std::fs::create_dir(site.path("bodies")).unwrap();
-    let (job, batches) = open(&site, WEST);
+    let (job, batches) = open(&site);
     let job = job.open().await.unwrap();
     let (release, mut rows) = (Release::of(10), Rows::new());
     site.publish(&release).await;
@@ -286,7 +286,7 @@ async fn after_a_topic_was_recreated_only_a_new_group_can_follow_it() {
     site.data.publish(one).create_topic(2).await.unwrap();
     site.data.snapshot().declare_complete().await.unwrap();
 
-    let (job, batches) = open(&site, WEST);
+    let (job, batches) = open(&site);
     drop(batches);
     assert_refused(job, "recreated").await;
     let (job, batches) = site
