@@ -33,6 +33,8 @@ pub mod key;
 pub mod lease;
 pub mod limits;
 pub mod lock;
+#[doc(hidden)]
+pub mod order;
 pub mod retention;
 mod setting;
 pub mod sort;

@@ -19,6 +19,8 @@ mod missed;
 #[cfg(feature = "kafka")]
 mod output;
 mod reconcile;
+#[allow(dead_code)]
+mod stamp;
 mod status;
 
 use std::sync::Arc;

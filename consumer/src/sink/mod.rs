@@ -13,6 +13,7 @@
 mod attributes;
 #[cfg(any(feature = "gpkg", feature = "postgis"))]
 mod binding;
+mod bookkeeping;
 mod bookmark;
 mod change;
 #[cfg(feature = "clip")]
@@ -44,6 +45,8 @@ use std::{sync::Arc, time::Duration};
 use async_trait::async_trait;
 use geoclaim_common::{Fault, stream::PartitionProgress};
 
+#[doc(hidden)]
+pub use bookkeeping::Bookkeeping;
 pub use bookmark::{Bookmark, BookmarkMove};
 pub use change::{Change, ChangeKind, Effect, FeatureState, MatchedEnvelope, OnLeft};
 pub use emit::Emit;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use geoclaim_common::Fault;
 
-use super::{Change, Effect};
+use super::{Bookkeeping, Change, Effect};
 
 /// Sink that holds a copy of a dataset. [`Sink::replica`](super::Sink::replica) returns it.
 ///
@@ -71,6 +71,12 @@ pub trait Replica: Send + Sync {
     /// running. Default: does nothing.
     async fn build_indexes(&self) -> Result<(), Fault> {
         Ok(())
+    }
+
+    /// Returns the bookkeeping of a sink of geoclaim.
+    #[doc(hidden)]
+    fn bookkeeping(&self) -> Option<&dyn Bookkeeping> {
+        None
     }
 }
 

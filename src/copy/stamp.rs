@@ -1,0 +1,70 @@
+//! What the status of a copy says about the state that it was last known to equal.
+//!
+//! A sink stores this as the text [`CopyStatus::basis`](geoclaim_consumer::sink::CopyStatus::basis):
+//! the basis, then the other fields as JSON. Text that cannot be read counts as a copy that was never
+//! compared, so the next run compares it.
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+/// Facts about a copy at its last comparison, and about the end of its last run.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct CopyStamp {
+    /// [Basis](crate::state::CurrentState::basis) of the state with which the copy has agreed.
+    #[serde(skip)]
+    pub(crate) basis: String,
+    /// Where the copy comes from.
+    pub(crate) origin: CopyOrigin,
+    /// What was in force at the last comparison of all values.
+    pub(crate) compared: ComparedWith,
+    /// Time of the last comparison, in milliseconds since 1970; 0 if the copy has read all events.
+    pub(crate) compared_ms: i64,
+    /// Job that has begun to write, and has not ended cleanly.
+    pub(crate) open_run: Option<String>,
+    /// Bookmark in a local topic, and the digest of the record before it.
+    pub(crate) last_record: Option<(i64, i64)>,
+}
+
+/// Topic from which a copy was last filled.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct CopyOrigin {
+    /// Name of the topic.
+    pub(crate) topic: String,
+    /// Id of the topic, which stays when a local directory is moved.
+    pub(crate) id: String,
+    /// Digest of the name of a Kafka topic, or of the path of a local one. It stays when the topic is
+    /// recreated.
+    pub(crate) place: i64,
+}
+
+/// All whose change makes a copy due for a comparison.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct ComparedWith {
+    /// Identity of the last snapshot.
+    pub(crate) snapshot: String,
+    /// Identity of the table of the features.
+    pub(crate) table: String,
+    /// Whether rows of features that leave are marked, and not removed.
+    pub(crate) marks: bool,
+}
+
+impl CopyStamp {
+    /// Reads the text of a status.
+    pub(crate) fn of(text: &str) -> Self {
+        let (basis, fields) = text.split_at(text.find('{').unwrap_or(text.len()));
+        Self {
+            basis: basis.trim_end().to_owned(),
+            ..serde_json::from_str(fields).unwrap_or_default()
+        }
+    }
+}
+
+impl fmt::Display for CopyStamp {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} {}", self.basis, serde_json::json!(self))
+    }
+}
