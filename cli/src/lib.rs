@@ -36,9 +36,10 @@ use std::{ffi::OsString, process::ExitCode, time::Duration};
 
 use clap::{CommandFactory as _, Parser};
 
-use args::{LogArgs, secrets::refuse_secrets};
+use args::secrets::refuse_secrets;
 use commands::Command;
 use failure::Failure;
+use output::logging::LogArgs;
 use settings_file::{home::expand_arguments, toml::SettingsFile};
 
 /// Terms that the help texts use.

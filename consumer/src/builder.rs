@@ -28,11 +28,12 @@ pub struct ConsumerBuilder {
     bookmarks: Option<Arc<Bookmarks>>,
 }
 
-impl ConsumerBuilder {
-    pub(crate) fn new(store: Store, sink: Arc<dyn Sink>) -> Self {
-        Self {
+impl Consumer {
+    /// Starts building a consumer that fetches bodies from `store` and writes to `sink`.
+    pub fn builder(store: Store, sink: impl Sink + 'static) -> ConsumerBuilder {
+        ConsumerBuilder {
             store,
-            sink,
+            sink: Arc::new(sink),
             settings: ConsumeSettings::default(),
             areas: None,
             dead_letters: DeadLetters::default(),
@@ -44,7 +45,9 @@ impl ConsumerBuilder {
             bookmarks: None,
         }
     }
+}
 
+impl ConsumerBuilder {
     /// Replaces the sink.
     pub fn sink(mut self, sink: Arc<dyn Sink>) -> Self {
         self.sink = sink;

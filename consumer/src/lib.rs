@@ -61,6 +61,8 @@ pub mod ledger;
 mod omissions;
 #[cfg(feature = "postgis")]
 mod postgres;
+#[doc(hidden)]
+pub mod property;
 pub mod redrive;
 pub mod report;
 pub mod resolve;

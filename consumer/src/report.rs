@@ -14,7 +14,10 @@ use geoclaim_common::{Timestamp, telemetry::metrics};
 use parking_lot::Mutex;
 use serde::Serialize;
 
-use crate::omissions::{OmissionCounter, Omissions};
+use crate::{
+    omissions::{OmissionCounter, Omissions},
+    sink::Effect,
+};
 
 /// Outcome of a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -33,6 +36,19 @@ pub enum Outcome {
     Left,
     /// The record was written to the dead-letter topic.
     DeadLettered,
+}
+
+impl Effect {
+    pub(crate) fn outcome(&self) -> Outcome {
+        match self {
+            Self::Applied => Outcome::Applied,
+            Self::Duplicate => Outcome::Duplicate,
+            Self::Stale => Outcome::Stale,
+            Self::Rejected(_) => Outcome::Rejected,
+            Self::Left => Outcome::Left,
+            Self::NotStored => Outcome::Discarded,
+        }
+    }
 }
 
 impl Outcome {

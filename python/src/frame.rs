@@ -19,11 +19,10 @@ use parquet::{
 };
 use serde_json::{Map, Value, json};
 
-use crate::job::JobControl;
-
-pub(crate) const EXTENSION: &str = "ARROW:extension:name";
-
-pub(crate) const EXTENSION_METADATA: &str = "ARROW:extension:metadata";
+use crate::{
+    job::JobControl,
+    table::{EXTENSION, EXTENSION_METADATA},
+};
 
 /// Number of rows that are written at once.
 const ROWS: usize = 8_192;

@@ -13,10 +13,11 @@ use parquet::{
 };
 use pyo3::{prelude::*, types::PyCapsule};
 
-use crate::{
-    error::{Error, exception, guarded},
-    frame::{EXTENSION, EXTENSION_METADATA},
-};
+use crate::error::{Error, exception, guarded};
+
+pub(crate) const EXTENSION: &str = "ARROW:extension:name";
+
+pub(crate) const EXTENSION_METADATA: &str = "ARROW:extension:metadata";
 
 /// Longitude and latitude in WGS 84, in the metadata of GeoArrow.
 const WGS_84: &str = r#"{"crs":"EPSG:4326","crs_type":"authority_code"}"#;

@@ -1,10 +1,11 @@
-//! Types of JSON values, and their conversion to the values of a column.
+//! Types of the columns of an export, and the conversion of JSON values to them.
 
 use std::borrow::Cow;
 
+use geoclaim_consumer::property::PropertyValue;
 use jiff::{
-    SignedDuration, Timestamp,
-    civil::{Date, DateTime, Time},
+    SignedDuration,
+    civil::{DateTime, Time},
 };
 
 const EPOCH: DateTime = DateTime::constant(1970, 1, 1, 0, 0, 0, 0);
@@ -68,7 +69,8 @@ impl FittingTypes {
         if self.0.is_empty() {
             self.0.extend(TYPES);
         }
-        self.0.retain(|kind| kind.convert(json).is_some());
+        let value = PropertyValue::of(json);
+        self.0.retain(|kind| kind.hold(json, value).is_some());
     }
 
     /// Returns the best type; text if all values are null.
@@ -80,66 +82,40 @@ impl FittingTypes {
 impl ValueType {
     /// Converts a JSON value. Returns `None` if this type would change it.
     pub(super) fn convert(self, json: &str) -> Option<ColumnValue<'_>> {
-        let quoted = || json.strip_prefix('"')?.strip_suffix('"');
-        let shaped = |shape| quoted().filter(|text| has_shape(text, shape));
-        Some(match self {
-            Self::Boolean => ColumnValue::Boolean(json.parse().ok()?),
-            Self::Integer => ColumnValue::Whole(json.parse().ok()?),
-            Self::Unsigned => ColumnValue::Whole(json.parse::<u64>().ok()?.cast_signed()),
-            Self::Real => ColumnValue::Real(real(json)?),
-            Self::Date => {
-                let date = shaped("0000-00-00").filter(|text| text.len() == 10)?;
-                let since = date.parse::<Date>().ok()?.duration_since(EPOCH.date());
+        self.hold(json, PropertyValue::of(json))
+    }
+
+    fn hold<'a>(self, json: &'a str, value: PropertyValue<'_>) -> Option<ColumnValue<'a>> {
+        Some(match (self, value) {
+            (Self::Boolean, PropertyValue::Boolean(value)) => ColumnValue::Boolean(value),
+            (Self::Integer, PropertyValue::Whole(it)) => ColumnValue::Whole(it.try_into().ok()?),
+            (Self::Unsigned, PropertyValue::Whole(it)) => {
+                ColumnValue::Whole(u64::try_from(it).ok()?.cast_signed())
+            }
+            (Self::Real, _) if value.fits_double() => ColumnValue::Real(json.parse().ok()?),
+            (Self::Date, PropertyValue::Date(date)) => {
+                let since = date.duration_since(EPOCH.date());
                 ColumnValue::Days((since.as_hours() / 24).try_into().ok()?)
             }
-            Self::Time => {
-                let time = shaped("00:00:00").filter(|text| suffix(&text[8..]) == Some(""))?;
-                let since = time.parse::<Time>().ok()?.duration_since(Time::midnight());
-                ColumnValue::Whole(count(since, false)?)
+            (Self::Time, PropertyValue::Time(time)) => {
+                ColumnValue::Whole(count(time.duration_since(Time::midnight()), false)?)
             }
-            Self::Moment { is_utc, has_nanos } => {
-                let text = shaped("0000-00-00T00:00:00")?;
-                let since = match (suffix(&text[19..])?, is_utc) {
-                    ("", false) => text.parse::<DateTime>().ok()?.duration_since(EPOCH),
-                    (zone, true) if zone.len() <= 6 => {
-                        text.parse::<Timestamp>().ok()?.as_duration()
-                    }
-                    _ => return None,
-                };
-                ColumnValue::Whole(count(since, has_nanos)?)
+            // With a space instead of the T, a time would not come back as it was written.
+            (Self::Moment { is_utc, has_nanos }, PropertyValue::Moment { time, zone })
+                if is_utc != zone.is_empty() && json.contains('T') =>
+            {
+                ColumnValue::Whole(count(time.duration_since(EPOCH), has_nanos)?)
             }
-            Self::Text => ColumnValue::Text(match quoted()? {
-                plain if !plain.contains('\\') => plain.into(),
-                _ => serde_json::from_str::<String>(json).ok()?.into(),
-            }),
-            Self::Json => ColumnValue::Text(json.into()),
+            (Self::Text, _) => {
+                ColumnValue::Text(match json.strip_prefix('"')?.strip_suffix('"')? {
+                    plain if !plain.contains('\\') => plain.into(),
+                    _ => serde_json::from_str::<String>(json).ok()?.into(),
+                })
+            }
+            (Self::Json, _) => ColumnValue::Text(json.into()),
+            _ => return None,
         })
     }
-}
-
-/// Returns a number as a double, unless it is out of range, or whole and would lose digits.
-fn real(json: &str) -> Option<f64> {
-    let number = json.parse::<f64>().ok().filter(|it| it.is_finite())?;
-    let is_exact =
-        json.len() < 16 || json.contains(['.', 'e', 'E']) || format!("{number:.0}") == json;
-    is_exact.then_some(number)
-}
-
-/// Returns whether a text begins like `shape`, in which 0 stands for any digit. A leap second does not.
-fn has_shape(text: &str, shape: &str) -> bool {
-    let fits = |(byte, wanted): (u8, u8)| byte == wanted || wanted == b'0' && byte.is_ascii_digit();
-    text.len() >= shape.len()
-        && text.bytes().zip(shape.bytes()).all(fits)
-        && !text[..shape.len()].ends_with(":60")
-}
-
-/// Returns what follows the seconds and their decimals.
-fn suffix(after_seconds: &str) -> Option<&str> {
-    let rest = match after_seconds.strip_prefix('.') {
-        Some(decimals) => decimals.trim_start_matches(|letter: char| letter.is_ascii_digit()),
-        None => after_seconds,
-    };
-    (rest.is_empty() || rest.starts_with(['Z', '+', '-'])).then_some(rest)
 }
 
 /// Returns a duration in nanoseconds or microseconds, if that is exact.
@@ -165,6 +141,12 @@ mod tests {
             ("9007199254740993 0.5", ValueType::Json),
             ("-1 18446744073709551615", ValueType::Json),
             ("1e999", ValueType::Json),
+            ("1e-999", ValueType::Json),
+            ("0e-999 5e-324", ValueType::Real),
+            (
+                r#""9999-12-31T23:59:59Z" "2024-01-01T00:00:00-0330" "2024-01-01T00:00:00+02""#,
+                moment(true, false),
+            ),
             (r#"1 "1""#, ValueType::Json),
             (r#"[1] {}"#, ValueType::Json),
             (r#""2024-02-29" "0001-01-01""#, ValueType::Date),

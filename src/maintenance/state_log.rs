@@ -2,7 +2,10 @@
 
 use std::{
     collections::BTreeMap,
-    sync::{Arc, atomic::Ordering::Relaxed},
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
     time::Duration,
 };
 
@@ -14,11 +17,21 @@ use geoclaim_producer::sweep::{BodyReference, ReferenceLog, TopicLog};
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 
-use super::{
-    kept::{KeepRule, KeptSnapshots, SnapshotClaim},
-    sweep::StateCounters,
+use super::kept::{KeepRule, KeptSnapshots, SnapshotClaim};
+use crate::{
+    Connection,
+    state::{Snapshots, StateProgress},
+    topics::LogSpan,
 };
-use crate::{Connection, state::Snapshots, topics::LogSpan};
+
+/// Progress of the work on states.
+#[derive(Debug, Default)]
+pub(super) struct StateCounters {
+    pub(super) progress: StateProgress,
+    pub(super) snapshots_written: AtomicU64,
+    pub(super) snapshots_deleted: AtomicU64,
+    pub(super) records_deleted: AtomicU64,
+}
 
 /// The kept snapshots of a topic, and its records.
 #[derive(Debug)]

@@ -3,10 +3,7 @@
 use std::{
     path::PathBuf,
     pin::pin,
-    sync::{
-        Arc,
-        atomic::{AtomicU64, Ordering::Relaxed},
-    },
+    sync::{Arc, atomic::Ordering::Relaxed},
 };
 
 use geoclaim_common::{
@@ -24,7 +21,7 @@ use tokio::runtime::Handle;
 use super::{
     Referrers,
     kept::{KeepRule, KeptSnapshots},
-    state_log::StateLog,
+    state_log::{StateCounters, StateLog},
 };
 use crate::{
     Connection,
@@ -44,15 +41,6 @@ pub struct Swept {
     pub snapshots_deleted: u64,
     /// Number of offsets by which the topics were trimmed.
     pub records_deleted: u64,
-}
-
-/// Progress of the work on states.
-#[derive(Debug, Default)]
-pub(super) struct StateCounters {
-    pub(super) progress: StateProgress,
-    snapshots_written: AtomicU64,
-    pub(super) snapshots_deleted: AtomicU64,
-    pub(super) records_deleted: AtomicU64,
 }
 
 /// Progress of a sweep, which other tasks can read.

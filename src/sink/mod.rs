@@ -3,6 +3,7 @@
 //! [`open`] opens a sink from its [URL](SinkUrl). To write your own, implement [`Sink`]; with the
 //! Cargo feature `contract`, the module `contract` tests it.
 
+mod context;
 #[cfg(feature = "objects")]
 mod copies;
 mod open;
@@ -15,7 +16,7 @@ pub use geoclaim_consumer::sink::*;
 #[cfg(feature = "objects")]
 pub use copies::CopyOptions;
 pub use open::open;
-pub(crate) use open::{SinkContext, SinkOptions};
 #[cfg(feature = "kafka")]
 pub use topic::OutputOptions;
 pub use url::SinkUrl;
+pub(crate) use {context::SinkContext, open::SinkOptions};

@@ -13,10 +13,10 @@
 
 use std::sync::Arc;
 
-use geoclaim_common::{Fault, Spool, limits};
+use geoclaim_common::Fault;
 use geoclaim_consumer::sink::{DEFAULT_LAYER, LineSink, OnLeft, Sink};
 
-use super::SinkUrl;
+use super::{SinkContext, SinkUrl};
 use crate::notice::{NoticeList, log};
 
 /// Options of the sinks. Each sink uses those that apply to it.
@@ -29,42 +29,6 @@ pub(crate) struct SinkOptions {
     pub(crate) copies: super::CopyOptions,
     #[cfg(feature = "kafka")]
     pub(crate) output: super::OutputOptions,
-}
-
-/// What a sink needs to know about its consumer.
-pub(crate) struct SinkContext<'a> {
-    /// Name of the consumer in the ledger.
-    pub(crate) consumer: &'a str,
-    /// URL of the store of the bodies.
-    pub(crate) store: &'a str,
-    /// Size of the largest body that is clipped in memory.
-    pub(crate) clip_bytes: u64,
-    /// Temporary files of large geometries.
-    pub(crate) spool: Spool,
-    /// Topic that the consumer reads, and its consumer group.
-    #[cfg(feature = "kafka")]
-    pub(crate) input: Option<(&'a geoclaim_common::kafka::KafkaTopic, &'a str)>,
-    /// Connection of that consumer.
-    #[cfg(feature = "kafka")]
-    pub(crate) connection: Option<&'a crate::Connection>,
-    pub(crate) notices: NoticeList,
-}
-
-impl<'a> SinkContext<'a> {
-    /// Returns a context with defaults, which drops notices.
-    pub(crate) fn quiet(consumer: &'a str) -> Self {
-        Self {
-            consumer,
-            store: "",
-            clip_bytes: limits::CONSUME_IN_FLIGHT_BYTES / 2,
-            spool: Spool::default(),
-            #[cfg(feature = "kafka")]
-            input: None,
-            #[cfg(feature = "kafka")]
-            connection: None,
-            notices: NoticeList::new(Arc::new(|_| {})),
-        }
-    }
 }
 
 /// Opens a sink from its [URL](SinkUrl), and creates it if it does not exist. `consumer` is the name

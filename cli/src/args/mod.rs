@@ -37,48 +37,6 @@ pub(crate) trait Given: Sized {
 
 impl<T> Given for T {}
 
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
-pub(crate) enum LogFormat {
-    /// Text lines
-    #[default]
-    Text,
-    /// One JSON object per line
-    Json,
-}
-
-#[derive(Debug, Args)]
-pub(crate) struct LogArgs {
-    /// Format of the log on standard error
-    #[arg(
-        long,
-        global = true,
-        value_enum,
-        default_value_t,
-        env = "GEOCLAIM_LOG_FORMAT",
-        help_heading = "Logging"
-    )]
-    pub(crate) log_format: LogFormat,
-    /// Log more: -v for progress, -vv for details. GEOCLAIM_LOG takes a filter
-    #[arg(short, long, global = true, action = clap::ArgAction::Count, help_heading = "Logging")]
-    verbose: u8,
-}
-
-impl LogArgs {
-    /// Returns whether `-v` was given.
-    pub(crate) fn is_verbose(&self) -> bool {
-        self.verbose > 0
-    }
-
-    /// Returns the log filter for the given number of `-v`.
-    pub(crate) fn level(&self) -> &'static str {
-        match self.verbose {
-            0 => "warn",
-            1 => "geoclaim=info,info",
-            _ => "debug",
-        }
-    }
-}
-
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum ReportFormat {
     /// Text on standard error

@@ -25,7 +25,7 @@ use std::process::ExitCode;
 
 use clap::Subcommand;
 
-use crate::{args::LogArgs, failure::Failure};
+use crate::{failure::Failure, output::logging::LogArgs};
 
 // Everyday commands come first, and maintenance after them.
 #[derive(Debug, Subcommand)]

@@ -2,6 +2,7 @@
 
 use std::{io::IsTerminal, sync::OnceLock};
 
+use clap::{Args, ValueEnum};
 use geoclaim::common::{Clock as _, clock::SystemClock, telemetry::trace};
 use serde_json::json;
 use tracing_subscriber::{
@@ -14,10 +15,49 @@ use tracing_subscriber::{
 };
 
 use super::traces;
-use crate::{
-    args::{LogArgs, LogFormat},
-    failure::Failure,
-};
+use crate::failure::Failure;
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
+pub(crate) enum LogFormat {
+    /// Text lines
+    #[default]
+    Text,
+    /// One JSON object per line
+    Json,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct LogArgs {
+    /// Format of the log on standard error
+    #[arg(
+        long,
+        global = true,
+        value_enum,
+        default_value_t,
+        env = "GEOCLAIM_LOG_FORMAT",
+        help_heading = "Logging"
+    )]
+    pub(crate) log_format: LogFormat,
+    /// Log more: -v for progress, -vv for details. GEOCLAIM_LOG takes a filter
+    #[arg(short, long, global = true, action = clap::ArgAction::Count, help_heading = "Logging")]
+    verbose: u8,
+}
+
+impl LogArgs {
+    /// Returns whether `-v` was given.
+    pub(crate) fn is_verbose(&self) -> bool {
+        self.verbose > 0
+    }
+
+    /// Returns the log filter for the given number of `-v`.
+    pub(crate) fn level(&self) -> &'static str {
+        match self.verbose {
+            0 => "warn",
+            1 => "geoclaim=info,info",
+            _ => "debug",
+        }
+    }
+}
 
 /// Format of the log, once it has begun.
 static FORMAT: OnceLock<LogFormat> = OnceLock::new();

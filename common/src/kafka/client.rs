@@ -10,17 +10,18 @@ use rdkafka::{
     consumer::{BaseConsumer, Consumer as _, ConsumerContext},
     error::{KafkaError, KafkaResult},
     message::BorrowedMessage,
+    metadata::{Metadata, MetadataTopic},
     types::RDKafkaErrorCode as Code,
 };
 
 use super::{
-    contact::REQUEST_TIMEOUT,
-    fault::{TopicAccess, code_of},
+    fault::{TopicAccess, code_of, is_unreadable},
     iam::signs_tokens,
-    topics::described,
-    unreadable,
 };
 use crate::{Fault, FaultKind, clock::Stopwatch, telemetry};
+
+/// Timeout of one request to a broker.
+pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Pause before a request is repeated.
 pub(super) const RETRY_PAUSE: Duration = Duration::from_millis(100);
@@ -77,7 +78,7 @@ pub(super) enum PollResult<'a> {
     Record(BorrowedMessage<'a>),
     /// The broker has no further record in this partition for now.
     End(i32),
-    /// A batch of some partition may be unreadable. See [`unreadable::pass_over`].
+    /// A batch of some partition may be unreadable. See [`pass_over`](super::unreadable::pass_over).
     Unreadable,
     /// The client repeats what has failed, such as the connection to one of the brokers.
     Passing(Fault),
@@ -99,7 +100,7 @@ pub(super) fn poll<'a, C: ConsumerContext>(
         Some(Err(error)) => error,
     };
     match code_of(&error) {
-        _ if unreadable::is_unreadable(&error) => Ok(PollResult::Unreadable),
+        _ if is_unreadable(&error) => Ok(PollResult::Unreadable),
         // The client looks for the coordinator of its group even if it never uses the group.
         Some(Code::GroupAuthorizationFailed) if access.group.is_none() => Ok(PollResult::Nothing),
         Some(Code::AutoOffsetReset) => Err(deleted(access.topic)),
@@ -168,6 +169,30 @@ fn is_absent<C: ConsumerContext>(client: &BaseConsumer<C>, topic: &str) -> bool 
         std::thread::sleep(RETRY_PAUSE);
     }
     true
+}
+
+/// Returns what the metadata say about a topic; `None` if it does not exist.
+pub(super) fn described<'a>(
+    metadata: &'a Metadata,
+    topic: &str,
+) -> Result<Option<&'a MetadataTopic>, Fault> {
+    let Some(found) = metadata.topics().iter().find(|found| found.name() == topic) else {
+        return Ok(None);
+    };
+    match found.error().map(Code::from) {
+        None => {}
+        Some(Code::UnknownTopicOrPartition | Code::UnknownTopic) => return Ok(None),
+        Some(code) => {
+            let fault = TopicAccess::to("Describe", topic).fault(&KafkaError::MetadataFetch(code));
+            let why = match code {
+                Code::TopicAuthorizationFailed => "the user has no access: ",
+                _ => "",
+            };
+            let detail = format!("cannot use topic {topic}: {why}{}", fault.detail);
+            return Err(Fault::new(fault.kind, detail));
+        }
+    }
+    Ok(Some(found))
 }
 
 /// Returns the error for a topic that a client uses, and that does not exist.

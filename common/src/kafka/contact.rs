@@ -20,19 +20,12 @@ use rdkafka::{
 
 use super::{
     KafkaSettings,
-    client::{RETRY_PAUSE, serve},
+    client::{REQUEST_TIMEOUT, RETRY_PAUSE, described, serve},
     fault::fault_of,
     iam::signs_tokens,
     security,
-    topics::described,
 };
 use crate::{Fault, FaultKind, clock::Stopwatch};
-
-/// Timeout of one request to a broker.
-pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
-
-/// Port of a broker that is named without one.
-const PORT: u16 = 9092;
 
 /// Maximum time for one connection.
 const CONNECT: Duration = Duration::from_secs(2);
@@ -193,24 +186,9 @@ fn reach(settings: &KafkaSettings) -> Result<(), Fault> {
     }
 }
 
-/// Returns `HOST:PORT` for `HOST:PORT`, `HOST` or `PROTOCOL://HOST:PORT`.
-pub(super) fn address_of(broker: &str) -> String {
-    let address = broker
-        .split_once("://")
-        .map_or(broker, |(_, address)| address)
-        .trim();
-    let has_port = address
-        .rsplit_once(':')
-        .is_some_and(|(_, port)| port.parse::<u16>().is_ok());
-    match has_port {
-        true => address.to_owned(),
-        false => format!("{address}:{PORT}"),
-    }
-}
-
 /// Connects to a broker.
 fn connect(broker: &str) -> io::Result<()> {
-    let found = address_of(broker).to_socket_addrs()?;
+    let found = security::address_of(broker).to_socket_addrs()?;
     let mut last = io::Error::other("the name has no address");
     for address in found {
         match TcpStream::connect_timeout(&address, CONNECT) {

@@ -9,12 +9,12 @@ use rdkafka::{
 
 use super::{
     KafkaSettings,
-    client::{ask, serve},
-    contact::{KafkaErrorLog, REQUEST_TIMEOUT, contact},
+    client::{REQUEST_TIMEOUT, ask, described, serve},
+    contact::{KafkaErrorLog, contact},
     fault::TopicAccess,
     native,
     offsets::{offset_ranges, partition_ids},
-    topics::{ask_in_turn, described, missing, topic_settings},
+    topics::{ask_in_turn, missing, topic_settings},
 };
 use crate::{Fault, clock::Stopwatch};
 

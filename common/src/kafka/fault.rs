@@ -153,6 +153,21 @@ fn kind_of(code: Code) -> FaultKind {
     }
 }
 
+/// Returns whether an error can mean that a batch is unreadable.
+pub(super) fn is_unreadable(error: &KafkaError) -> bool {
+    matches!(error, KafkaError::MessageConsumption(code) if is_damage(*code))
+}
+
+pub(super) fn is_damage(code: Code) -> bool {
+    matches!(
+        code,
+        Code::BadCompression
+            | Code::BadMessage
+            | Code::NotImplemented
+            | Code::CriticalSystemResource
+    )
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -7,7 +7,7 @@ use std::error::Error;
 
 use rdkafka::{ClientConfig, client::OAuthToken};
 
-use super::KafkaSettings;
+use super::KafkaProperties;
 use crate::{Fault, FaultKind, Setting};
 
 /// Value of `sasl.mechanism`, as in Java clients.
@@ -37,13 +37,13 @@ macro_rules! signs_tokens {
 }
 pub(super) use signs_tokens;
 
-fn is_used(settings: &KafkaSettings) -> bool {
-    let mechanism = settings.properties.get("sasl.mechanism");
+fn is_used(properties: &KafkaProperties) -> bool {
+    let mechanism = properties.get("sasl.mechanism");
     mechanism.is_some_and(|mechanism| mechanism.eq_ignore_ascii_case(MECHANISM))
 }
 
 /// Returns the region in the name of a broker, or else that of the environment.
-fn region(settings: &KafkaSettings) -> Option<String> {
+fn region(brokers: &str) -> Option<String> {
     let of_broker = |broker: &str| {
         let (name, _) = broker.split_once(".amazonaws.com")?;
         let (service, region) = name.rsplit_once('.')?;
@@ -51,19 +51,19 @@ fn region(settings: &KafkaSettings) -> Option<String> {
     };
     let of_variable = |name| std::env::var(name).ok().filter(|region| !region.is_empty());
     let variables = ["AWS_REGION", "AWS_DEFAULT_REGION"];
-    let of_brokers = settings.brokers.split(',').find_map(of_broker);
+    let of_brokers = brokers.split(',').find_map(of_broker);
     of_brokers.or_else(|| variables.into_iter().find_map(of_variable))
 }
 
 /// Checks that a client can sign tokens, if it needs them.
-pub(super) fn validate(settings: &KafkaSettings) -> Result<(), Fault> {
+pub(super) fn validate(brokers: &str, properties: &KafkaProperties) -> Result<(), Fault> {
     let cannot = |why| Fault::configuration(format!("cannot use {MECHANISM}: {why}"));
-    if !is_used(settings) {
+    if !is_used(properties) {
         Ok(())
     } else if !cfg!(feature = "msk") {
         let why = "it is not compiled in; build geoclaim with the feature msk";
         Err(cannot(why).about(Setting::CargoFeatures))
-    } else if region(settings).is_none() {
+    } else if region(brokers).is_none() {
         Err(cannot(
             "the names of the brokers have no region; set AWS_REGION",
         ))
@@ -73,9 +73,9 @@ pub(super) fn validate(settings: &KafkaSettings) -> Result<(), Fault> {
 }
 
 /// Replaces the mechanism by the one that librdkafka has.
-pub(super) fn complete(settings: &KafkaSettings, config: &mut ClientConfig) {
-    if is_used(settings) {
-        let region = region(settings).unwrap_or_default();
+pub(super) fn complete(brokers: &str, properties: &KafkaProperties, config: &mut ClientConfig) {
+    if is_used(properties) {
+        let region = region(brokers).unwrap_or_default();
         config
             .set("sasl.mechanism", "OAUTHBEARER")
             .set("sasl.oauthbearer.config", format!("{REGION}{region}"));
@@ -83,8 +83,8 @@ pub(super) fn complete(settings: &KafkaSettings, config: &mut ClientConfig) {
 }
 
 /// Returns an error if the settings need tokens: the admin client of `rdkafka` never asks for one.
-pub(super) fn refuse_administration(settings: &KafkaSettings) -> Result<(), Fault> {
-    match is_used(settings) {
+pub(super) fn refuse_administration(properties: &KafkaProperties) -> Result<(), Fault> {
+    match is_used(properties) {
         true => Err(Fault::configuration(format!(
             "the Kafka client cannot do this with {MECHANISM}; create topics with the tools of MSK, and give them a retention"
         ))),
@@ -127,7 +127,7 @@ mod tests {
                 "cn-north-1",
             ),
         ] {
-            assert_eq!(region(&brokers.into()).as_deref(), Some(expected));
+            assert_eq!(region(brokers).as_deref(), Some(expected));
         }
     }
 }

@@ -11,8 +11,7 @@ use rdkafka::{
 
 use super::{
     KafkaSettings,
-    client::{BareClient, ask, connect, serve},
-    contact::REQUEST_TIMEOUT,
+    client::{BareClient, REQUEST_TIMEOUT, ask, connect, serve},
     fault::TopicAccess,
 };
 use crate::Fault;

@@ -6,8 +6,7 @@ use rdkafka::{Offset, TopicPartitionList, consumer::Consumer};
 
 use super::{
     KafkaSettings,
-    client::{BareClient, ask, connect, serve},
-    contact::REQUEST_TIMEOUT,
+    client::{BareClient, REQUEST_TIMEOUT, ask, connect, serve},
     fault::TopicAccess,
     offsets::{offset_ranges, partition_count, partition_ids},
     reader::readable_partitions,

@@ -7,12 +7,12 @@ use rdkafka::{Message, message::BorrowedMessage};
 
 use super::{
     KafkaSettings,
-    client::{RETRY_PAUSE, connect},
-    contact::{REQUEST_TIMEOUT, contact},
+    client::{REQUEST_TIMEOUT, RETRY_PAUSE, connect, described},
+    contact::contact,
     native,
     offsets::{offset_ranges, partition_count, partition_ids},
     scan::{OffsetScan, ScanItem, ScanStep},
-    topics::{described, missing},
+    topics::missing,
     unreadable::UnreadableRecords,
 };
 use crate::{Fault, Timestamp, clock::Stopwatch, stream::StoredRecord, telemetry};

@@ -9,8 +9,7 @@ use rdkafka::{
 
 use super::{
     KafkaSettings,
-    client::{BareClient, ask, connect},
-    contact::REQUEST_TIMEOUT,
+    client::{BareClient, REQUEST_TIMEOUT, ask, connect},
     fault::TopicAccess,
     offsets::{offset_ranges, partition_ids},
     progress::committed,

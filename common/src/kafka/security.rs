@@ -14,6 +14,9 @@ use rdkafka::ClientConfig;
 
 use super::iam;
 
+/// Port of a broker that is named without one.
+const PORT: u16 = 9092;
+
 /// Timeout of the handshake that finds out why a certificate is refused.
 const HANDSHAKE: Duration = Duration::from_secs(5);
 
@@ -188,10 +191,25 @@ pub(super) fn is_serving(config: &ClientConfig) -> bool {
     })
 }
 
+/// Returns `HOST:PORT` for `HOST:PORT`, `HOST` or `PROTOCOL://HOST:PORT`.
+pub(super) fn address_of(broker: &str) -> String {
+    let address = broker
+        .split_once("://")
+        .map_or(broker, |(_, address)| address)
+        .trim();
+    let has_port = address
+        .rsplit_once(':')
+        .is_some_and(|(_, port)| port.parse::<u16>().is_ok());
+    match has_port {
+        true => address.to_owned(),
+        false => format!("{address}:{PORT}"),
+    }
+}
+
 /// Returns the addresses of the brokers that the settings name.
 fn addresses(config: &ClientConfig) -> impl Iterator<Item = String> {
     let brokers = config.get("bootstrap.servers").unwrap_or_default();
-    brokers.split(',').map(super::contact::address_of)
+    brokers.split(',').map(address_of)
 }
 
 /// Connects with TLS, and accepts any certificate. Nothing secret may be sent.

@@ -54,7 +54,7 @@ impl KafkaSettings {
             .about(Setting::Brokers));
         }
         self.properties.validate()?;
-        iam::validate(self)
+        iam::validate(&self.brokers, &self.properties)
     }
 
     /// Returns the delivery timeout of a producer (`message.timeout.ms`), rounded up to full
@@ -212,7 +212,7 @@ impl KafkaSettings {
         for (name, value) in self.properties.iter() {
             config.set(name, value);
         }
-        iam::complete(self, &mut config);
+        iam::complete(&self.brokers, &self.properties, &mut config);
         security::complete(&mut config);
         config
     }

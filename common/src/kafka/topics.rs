@@ -13,8 +13,8 @@ use rdkafka::{
 
 use super::{
     KafkaSettings,
-    client::{RETRY_PAUSE, ask, gone},
-    contact::{REQUEST_TIMEOUT, contact},
+    client::{REQUEST_TIMEOUT, RETRY_PAUSE, ask, described, gone},
+    contact::contact,
     fault::TopicAccess,
     iam, native,
 };
@@ -132,30 +132,6 @@ pub fn topic_facts(settings: &KafkaSettings, topic: &str) -> Result<Option<Topic
         brokers: metadata.brokers().len(),
         ..facts
     }))
-}
-
-/// Returns what the metadata say about a topic; `None` if it does not exist.
-pub(super) fn described<'a>(
-    metadata: &'a Metadata,
-    topic: &str,
-) -> Result<Option<&'a MetadataTopic>, Fault> {
-    let Some(found) = metadata.topics().iter().find(|found| found.name() == topic) else {
-        return Ok(None);
-    };
-    match found.error().map(Code::from) {
-        None => {}
-        Some(Code::UnknownTopicOrPartition | Code::UnknownTopic) => return Ok(None),
-        Some(code) => {
-            let fault = TopicAccess::to("Describe", topic).fault(&KafkaError::MetadataFetch(code));
-            let why = match code {
-                Code::TopicAuthorizationFailed => "the user has no access: ",
-                _ => "",
-            };
-            let detail = format!("cannot use topic {topic}: {why}{}", fault.detail);
-            return Err(Fault::new(fault.kind, detail));
-        }
-    }
-    Ok(Some(found))
 }
 
 /// Sends a request about a topic to the leaders of its partitions, then to other brokers, until one
@@ -317,7 +293,7 @@ fn create_topic(
 }
 
 pub(super) fn admin(settings: &KafkaSettings) -> Result<AdminClient<DefaultClientContext>, Fault> {
-    iam::refuse_administration(settings)?;
+    iam::refuse_administration(&settings.properties)?;
     settings
         .finish(settings.client())
         .create()

@@ -6,8 +6,7 @@ use rdkafka::{Offset, TopicPartitionList, admin::AdminOptions};
 
 use super::{
     KafkaSettings,
-    client::{ask, connect},
-    contact::REQUEST_TIMEOUT,
+    client::{REQUEST_TIMEOUT, ask, connect},
     fault::TopicAccess,
     replay::at_time,
     topics::admin,

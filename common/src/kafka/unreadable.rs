@@ -10,14 +10,13 @@ use std::{ops::Range, time::Duration};
 use rdkafka::{
     Offset, TopicPartitionList,
     consumer::{BaseConsumer, Consumer, ConsumerContext},
-    error::KafkaError,
     types::RDKafkaErrorCode as Code,
 };
 
 use super::{
     KafkaSettings,
-    client::{BareClient, connect},
-    contact::REQUEST_TIMEOUT,
+    client::{BareClient, REQUEST_TIMEOUT, connect},
+    fault::is_damage,
     native::{self, Polled},
     offsets::watermarks,
 };
@@ -49,21 +48,6 @@ impl UnreadableRecords {
             "cannot read offsets {first} to {last} of partition {partition} of topic {topic}: {problem}"
         ))
     }
-}
-
-/// Returns whether an error can mean that a batch is unreadable.
-pub(super) fn is_unreadable(error: &KafkaError) -> bool {
-    matches!(error, KafkaError::MessageConsumption(code) if is_damage(*code))
-}
-
-fn is_damage(code: Code) -> bool {
-    matches!(
-        code,
-        Code::BadCompression
-            | Code::BadMessage
-            | Code::NotImplemented
-            | Code::CriticalSystemResource
-    )
 }
 
 /// Finds unreadable batches at the next offsets of `consumer` and seeks past them.

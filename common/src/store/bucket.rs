@@ -14,40 +14,16 @@ use {
     std::sync::Arc,
 };
 
-use super::location::StoreLocation;
 #[cfg(feature = "aws")]
 use super::s3::S3;
-use crate::{Fault, Timestamp};
+use super::{Lifecycle, Upload, location::StoreLocation};
+use crate::Fault;
 
 /// Maximum validity of a signed URL in S3 and Google Cloud Storage: seven days.
 pub const LONGEST_URL: Duration = Duration::from_secs(7 * 24 * 3_600);
 
 /// Error for a signed URL of a local store.
 const NO_URLS: &str = "cannot sign a URL: a local store has no URLs; read the file instead";
-
-/// Rule by which a bucket deletes bodies automatically.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Lifecycle {
-    /// Bodies are never deleted automatically.
-    Never,
-    /// Bodies are deleted, or moved to an archive that cannot be read at once, at this age.
-    After(Duration),
-    /// A rule deletes objects that a sweep needs, for this reason.
-    Wrong(String),
-    /// The rule is unknown, for this reason.
-    Unknown(String),
-}
-
-/// Multipart upload that was started but neither completed nor aborted.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Upload {
-    /// Key of the object in the bucket, including the prefix of the store.
-    pub key: String,
-    /// Id of the upload.
-    pub id: String,
-    /// Start time, if the bucket reports it.
-    pub begun: Option<Timestamp>,
-}
 
 /// Bucket, container or directory of a store.
 #[derive(Debug)]

@@ -22,6 +22,7 @@ mod http;
 mod identity;
 mod input;
 pub mod layout;
+mod lifecycle;
 mod local;
 mod location;
 pub(crate) mod pace;
@@ -42,7 +43,7 @@ use object_store::ObjectStore;
 
 use crate::Fault;
 
-pub use bucket::{Bucket, LONGEST_URL, Lifecycle, Upload};
+pub use bucket::{Bucket, LONGEST_URL};
 pub use check::{check, check_access, check_creates, check_updates, refuses_only};
 pub use clock::StoreClock;
 pub use damage::{DamagedBodies, mark_damaged, unmark_damaged};
@@ -51,6 +52,7 @@ pub use fault::fault_of;
 #[cfg(feature = "msk")]
 pub(crate) use identity::aws_credential;
 pub use input::InputBucket;
+pub use lifecycle::{Lifecycle, Upload};
 use location::StoreLocation;
 pub use read::{exists, found, read};
 pub use update::update;

@@ -45,7 +45,7 @@ use geoclaim_common::{
 use tokio::time::MissedTickBehavior;
 
 use crate::{
-    Bookmarks, ConsumeSettings, ConsumerBuilder,
+    Bookmarks, ConsumeSettings,
     areas::LiveAreas,
     dead_letter::DeadLetters,
     feature_index::FeatureIndex,
@@ -81,11 +81,6 @@ pub struct Consumer {
 }
 
 impl Consumer {
-    /// Starts building a consumer that fetches bodies from `store` and writes to `sink`.
-    pub fn builder(store: Store, sink: impl Sink + 'static) -> ConsumerBuilder {
-        ConsumerBuilder::new(store, Arc::new(sink))
-    }
-
     /// Returns the counters, which can be read while the consumer runs.
     pub fn counters(&self) -> Arc<ConsumeCounters> {
         Arc::clone(&self.counters)

@@ -14,7 +14,7 @@ use std::{
 
 use serde_json::value::RawValue;
 
-use super::dates;
+use crate::property::PropertyValue;
 
 /// Maximum length of a column name, in bytes. PostgreSQL cuts names at 63 bytes.
 const MAX_NAME_BYTES: usize = 58;
@@ -46,6 +46,28 @@ impl AttributeType {
         (Self::Instant, "instant"),
         (Self::LocalTime, "local time"),
     ];
+
+    /// Returns the type of a JSON value: text, unless both databases can store it without loss.
+    fn of(json: &str) -> Self {
+        match PropertyValue::of(json) {
+            PropertyValue::Boolean(_) => Self::Boolean,
+            PropertyValue::Whole(whole) if i64::try_from(whole).is_ok() => Self::Integer,
+            PropertyValue::Real(real) if real.is_subnormal() => Self::Text,
+            number if number.fits_double() => Self::Real,
+            PropertyValue::Date(date) if date.year() > 0 => Self::Date,
+            PropertyValue::Moment { time, zone }
+                if time.year() > 0 && time.nanosecond() == 0 && !json.starts_with("\"0000") =>
+            {
+                match zone {
+                    "" => Self::LocalTime,
+                    // PostgreSQL accepts no larger offset.
+                    _ if zone == "Z" || zone.len() == 6 && zone[1..] < *"16" => Self::Instant,
+                    _ => Self::Text,
+                }
+            }
+            _ => Self::Text,
+        }
+    }
 
     /// Returns the name under which the sinks store the type.
     pub(super) fn name(self) -> &'static str {
@@ -81,14 +103,8 @@ pub(super) type FeatureAttributes<'a> = BTreeMap<Cow<'a, str>, Attribute<'a>>;
 
 impl<'a> Attribute<'a> {
     fn of(value: &'a RawValue) -> Option<Self> {
-        let json = value.get();
-        let kind = match json.as_bytes().first()? {
-            b'n' => return None,
-            b't' | b'f' => AttributeType::Boolean,
-            b'-' | b'0'..=b'9' => number_type(json),
-            b'"' => dates::type_of(&json[1..json.len() - 1]),
-            _ => AttributeType::Text,
-        };
+        let json = Some(value.get()).filter(|json| *json != "null")?;
+        let kind = AttributeType::of(json);
         let text = match json.strip_prefix('"').and_then(|it| it.strip_suffix('"')) {
             Some(text) if !text.contains('\\') => text.into(),
             Some(_) => serde_json::from_str(json).map_or(json.into(), Cow::Owned),
@@ -105,22 +121,6 @@ impl<'a> Attribute<'a> {
     /// Returns whether a column of a type can hold the value.
     pub(super) fn fits(&self, column: AttributeType) -> bool {
         column.wider(self.kind) == column
-    }
-}
-
-/// Returns the type of a number. A number outside the range of a double is text. So is a large
-/// whole number if a double would change its last digits.
-fn number_type(json: &str) -> AttributeType {
-    if json.parse::<i64>().is_ok() {
-        return AttributeType::Integer;
-    }
-    let is_whole = !json.contains(['.', 'e', 'E']);
-    let mantissa = json.split(['e', 'E']).next().unwrap_or_default();
-    let is_zero = !mantissa.bytes().any(|byte| matches!(byte, b'1'..=b'9'));
-    match json.parse::<f64>() {
-        Ok(number) if is_whole && format!("{number:.0}") != json => AttributeType::Text,
-        Ok(number) if number.is_normal() || is_zero => AttributeType::Real,
-        _ => AttributeType::Text,
     }
 }
 
@@ -300,79 +300,4 @@ pub(super) fn quoted(name: &str) -> String {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn fit(columns: &mut AttributeColumns, properties: &str) -> usize {
-        let changes = columns.changes(&attributes(Some(properties)), 5);
-        let count = changes.len();
-        changes
-            .into_iter()
-            .for_each(|change| columns.accept(change));
-        count
-    }
-
-    fn kinds(columns: &AttributeColumns) -> Vec<(&str, &str)> {
-        columns
-            .iter()
-            .map(|(_, column)| (&*column.name, column.kind.name()))
-            .collect()
-    }
-
-    #[test]
-    fn columns_grow_and_their_types_widen_in_any_order() {
-        let first = r#"{"name":"a","pop":5,"dense":1,"flag":true,"none":null}"#;
-        let second = r#"{"name":7,"pop":5.5,"dense":2,"flag":false,"tags":["x"]}"#;
-        let expected = [
-            ("dense", "integer"),
-            ("flag", "boolean"),
-            ("name", "text"),
-            ("pop", "real"),
-            ("tags", "text"),
-        ];
-        for order in [[first, second], [second, first]] {
-            let mut columns = AttributeColumns::default();
-            assert!(fit(&mut columns, order[0]) > 0);
-            fit(&mut columns, order[1]);
-            assert_eq!(kinds(&columns), expected);
-            assert_eq!(
-                fit(&mut columns, order[0]),
-                0,
-                "a repetition changes nothing"
-            );
-        }
-    }
-
-    #[test]
-    fn column_names_are_free_and_limited() {
-        let names = ["version", "geom", "xmin"].map(str::to_owned);
-        let mut columns = AttributeColumns::new(BTreeMap::new(), names);
-        fit(
-            &mut columns,
-            r#"{"Name":1,"name":2,"XMIN":3," ":4,"geom":5,"sixth":6}"#,
-        );
-        let names: Vec<&str> = kinds(&columns).into_iter().map(|(name, _)| name).collect();
-        assert_eq!(names, ["property", "Name", "XMIN_2", "geom_2", "name_2"]);
-        let long = columns.free_name(&"é".repeat(100), &BTreeSet::new());
-        assert_eq!(long, "é".repeat(29));
-    }
-
-    #[test]
-    fn a_refused_change_is_not_tried_again() {
-        let mut columns = AttributeColumns::default();
-        let attributes = attributes(Some(r#"{"a":1}"#));
-        let change = columns.changes(&attributes, 5).remove(0);
-        columns.refuse(change);
-        assert_eq!(columns.changes(&attributes, 5), []);
-    }
-
-    #[test]
-    fn numbers_outside_the_range_of_a_column_become_text() {
-        let kind = |json: &str| attributes(Some(&format!(r#"{{"a":{json}}}"#)))["a"].kind;
-        assert_eq!(kind("9223372036854775807"), AttributeType::Integer);
-        assert_eq!(kind("9223372036854775808"), AttributeType::Real);
-        assert_eq!(kind("0.0e5"), AttributeType::Real);
-        assert_eq!(kind("1e999"), AttributeType::Text);
-        assert_eq!(kind("1e-999"), AttributeType::Text);
-    }
-}
+mod tests;

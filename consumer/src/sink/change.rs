@@ -1,11 +1,8 @@
 //! Input and output of a sink: feature changes and their effects.
 
-use std::{io, sync::Arc};
+use std::sync::Arc;
 
-use bytes::Bytes;
-use geoclaim_common::{
-    Envelope, Spool, Timestamp, envelope::DEFAULT_CRS, limits, stream::LogPosition,
-};
+use geoclaim_common::{Envelope, Timestamp, envelope::DEFAULT_CRS, limits, stream::LogPosition};
 use geoclaim_geometry::{
     extent::Extent,
     geojson::{BodyCrs, MemberRanges},
@@ -13,7 +10,6 @@ use geoclaim_geometry::{
 
 use crate::{
     areas::{AreaSet, AreaSetDigest},
-    report::Outcome,
     resolve::BodyBytes,
 };
 
@@ -103,16 +99,6 @@ impl FeatureState {
         std::str::from_utf8(&self.body.bytes()[range]).ok()
     }
 
-    /// Returns the geometry as ISO WKB in WGS 84, with its planar box `[west, south, east, north]`
-    /// unless it is empty. Returns `None` if the body has no geometry.
-    ///
-    /// # Errors
-    /// Returns an error if the temporary file of a large geometry cannot be written.
-    pub fn wkb(&self, spool: &Spool) -> io::Result<Option<(Bytes, Option<[f64; 4]>)>> {
-        let encoded = super::wkb::encode(self, &super::wkb::spool(spool.clone()), |_| [])?;
-        Ok(encoded.map(|wkb| (wkb.bytes, wkb.bounds)))
-    }
-
     /// Returns why a database cannot store the properties, if they are too large.
     pub(super) fn properties_flaw(&self) -> Option<String> {
         let length = self.members.properties.as_ref()?.len();
@@ -191,17 +177,6 @@ impl Effect {
             Self::Left => Some("left"),
             Self::NotStored => Some("discarded"),
             Self::Duplicate => None,
-        }
-    }
-
-    pub(crate) fn outcome(&self) -> Outcome {
-        match self {
-            Self::Applied => Outcome::Applied,
-            Self::Duplicate => Outcome::Duplicate,
-            Self::Stale => Outcome::Stale,
-            Self::Rejected(_) => Outcome::Rejected,
-            Self::Left => Outcome::Left,
-            Self::NotStored => Outcome::Discarded,
         }
     }
 }

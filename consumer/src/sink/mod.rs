@@ -18,8 +18,6 @@ mod bookmark;
 mod change;
 #[cfg(feature = "clip")]
 pub mod clipping;
-#[cfg(any(feature = "gpkg", feature = "postgis"))]
-mod dates;
 mod emit;
 #[cfg(feature = "gpkg")]
 pub mod gpkg;

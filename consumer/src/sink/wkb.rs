@@ -37,6 +37,18 @@ pub(super) fn spool(spool: Spool) -> Spool {
     }
 }
 
+impl FeatureState {
+    /// Returns the geometry as ISO WKB in WGS 84, with its planar box `[west, south, east, north]`
+    /// unless it is empty. Returns `None` if the body has no geometry.
+    ///
+    /// # Errors
+    /// Returns an error if the temporary file of a large geometry cannot be written.
+    pub fn wkb(&self, spool: &Spool) -> io::Result<Option<(Bytes, Option<[f64; 4]>)>> {
+        let encoded = encode(self, &self::spool(spool.clone()), |_| [])?;
+        Ok(encoded.map(|wkb| (wkb.bytes, wkb.bounds)))
+    }
+}
+
 /// Geometry as ISO WKB, after a header.
 pub(super) struct Wkb {
     pub(super) bytes: Bytes,

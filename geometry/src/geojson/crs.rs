@@ -3,7 +3,7 @@
 
 use std::{fmt, ops::Range, str::FromStr};
 
-use super::{BodyCrs, ScanError, crs_name::epsg_code, member, scalar_text};
+use super::{ScanError, crs_name::epsg_code, member, scalar_text};
 
 /// Code of a coordinate reference system in the EPSG registry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -26,6 +26,21 @@ impl FromStr for Epsg {
             format!("unknown reference system {name:?}: expected EPSG:n, such as EPSG:2056")
         })
     }
+}
+
+/// Reference system of the coordinates, and how a `crs` member is treated.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum BodyCrs {
+    /// The coordinates are longitude and latitude in WGS 84. A member that names another system is
+    /// an error.
+    #[default]
+    Wgs84,
+    /// The coordinates are longitude and latitude in WGS 84. The member is ignored.
+    IgnoredMember,
+    /// The coordinates are in this system. A member that names another system is an error.
+    /// [`crate::geojson::scan`] passes the ordinates as written; [`crate::reproject::scan`]
+    /// transforms them to WGS 84.
+    Epsg(Epsg),
 }
 
 /// Rejects a `crs` value that names another system than the expected one. A null value is accepted.

@@ -31,14 +31,14 @@ mod visit;
 
 use std::{fmt, ops::Range};
 
-pub use crs::{Epsg, check_crs, is_wgs84};
+pub use crs::{BodyCrs, Epsg, check_crs, is_wgs84};
 pub use crs_name::crs_name;
 pub use cursor::{Cursor, Key};
 pub use grammar::scan;
 pub use lines::LineGroup;
 pub(crate) use lines::{bounds_of_positions, less, more};
 pub use mend::{Flaw, Mending};
-pub use options::{BodyCrs, MemberRanges, ScanOptions, Validity};
+pub use options::{MemberRanges, ScanOptions, Validity};
 pub use visit::{GeoJsonType, GeometryType, Position, Visitor};
 
 /// Error for an invalid body, with its position.

@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use super::{Epsg, GeoJsonType};
+use super::{BodyCrs, GeoJsonType};
 
 /// Options of a scan.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -22,21 +22,6 @@ pub enum Validity {
     Lenient,
     /// Requires closed rings with at least four positions, and line strings with at least two.
     Strict,
-}
-
-/// Reference system of the coordinates, and how a `crs` member is treated.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum BodyCrs {
-    /// The coordinates are longitude and latitude in WGS 84. A member that names another system is
-    /// an error.
-    #[default]
-    Wgs84,
-    /// The coordinates are longitude and latitude in WGS 84. The member is ignored.
-    IgnoredMember,
-    /// The coordinates are in this system. A member that names another system is an error.
-    /// [`crate::geojson::scan`] passes the ordinates as written; [`crate::reproject::scan`]
-    /// transforms them to WGS 84.
-    Epsg(Epsg),
 }
 
 /// Type of the outermost object, and byte ranges of its members in the body.

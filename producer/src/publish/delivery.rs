@@ -16,10 +16,10 @@ use tokio::{sync::mpsc, task::JoinSet};
 
 use super::{
     DRAIN, GateDecision, Publisher,
+    event::{Prepared, PreparedEvent, UnpublishedEvent},
     input::InputItem,
     prepare::record_of,
     report::{ProblemKind, add},
-    store::{Prepared, PreparedEvent, UnpublishedEvent},
 };
 use crate::{
     history::RunHistory,

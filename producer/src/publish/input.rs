@@ -11,6 +11,9 @@ use crate::{
     read::{InputBody, InputNotes, ReadOptions, ReadProblem},
 };
 
+/// Maximum number of bodies in a batch.
+pub(super) const BATCH: usize = 512;
+
 /// Body with its share of the memory budget, or a problem.
 #[derive(Debug)]
 pub(super) struct InputItem {
@@ -26,7 +29,7 @@ pub(super) fn read_all(
     notes: InputNotes,
     budget: Budget,
 ) -> mpsc::Receiver<InputItem> {
-    let (sender, receiver) = mpsc::channel(4 * super::measure::BATCH);
+    let (sender, receiver) = mpsc::channel(4 * BATCH);
     let spool = options.spool.clone();
     let spool_budget = Budget::new(spool.max_bytes);
     let runtime = Handle::current();

@@ -11,18 +11,15 @@ use tracing::Span;
 
 use super::{
     Publisher,
-    input::InputItem,
+    event::{PreparedEvent, UnpublishedEvent},
+    input::{BATCH, InputItem},
     prepare::prepare_in,
     report::add,
-    store::{PreparedEvent, UnpublishedEvent},
 };
 use crate::read::{InputBody, NoteKind};
 
 /// Maximum size of a body that is measured in a batch. A larger one gets a thread of its own.
 const SMALL_BODY_BYTES: usize = 64 << 10;
-
-/// Maximum number of bodies in a batch.
-pub(super) const BATCH: usize = 512;
 
 /// Maximum number of batches that are measured at the same time.
 const BATCHES: usize = 4;

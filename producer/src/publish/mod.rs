@@ -10,6 +10,7 @@
 
 mod builder;
 mod delivery;
+mod event;
 #[cfg(feature = "kafka")]
 pub mod from_topic;
 mod gate;

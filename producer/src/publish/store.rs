@@ -1,15 +1,11 @@
 //! Prepares one event: measures its body and, if the body is not inline, stores it.
 
-use std::{
-    future::{Ready, ready},
-    sync::Arc,
-};
+use std::future::{Ready, ready};
 
 use ::metrics::{counter, histogram};
 use futures_util::future::{BoxFuture, Either};
 use geoclaim_common::{
-    Body, Envelope, Fault, FaultKind,
-    budget::Reservation,
+    Body, Fault, FaultKind,
     clock::Stopwatch,
     telemetry::{metrics, trace},
 };
@@ -17,6 +13,7 @@ use tracing::{Instrument as _, Span};
 
 use super::{
     Problem, ProblemKind, Publisher,
+    event::{Prepared, PreparedEvent, UnpublishedEvent},
     measure::{MeasuredItem, off_thread},
     report::add,
 };
@@ -24,27 +21,6 @@ use crate::{
     put::{PutOutcome, PutReceipt, Putter},
     read::{ReadProblem, SourceLocation},
 };
-
-/// Event that is ready to send. Its body is inline or in the store.
-pub(super) struct PreparedEvent {
-    pub(super) source: Arc<str>,
-    pub(super) place: SourceLocation,
-    pub(super) envelope: Envelope,
-    /// Stored body, kept until the record is acknowledged. `None` for an inline body.
-    pub(super) stored: Option<Box<(Body, PutReceipt)>>,
-    pub(super) share: Reservation,
-    pub(super) span: Span,
-}
-
-/// Event that cannot be published.
-pub(super) struct UnpublishedEvent {
-    pub(super) problem: Problem,
-    pub(super) feature_id: Option<String>,
-    /// Fault that stops the run, if this event's problem affects all others too.
-    pub(super) stop: Option<Fault>,
-}
-
-pub(super) type Prepared = Result<Box<PreparedEvent>, Box<UnpublishedEvent>>;
 
 impl Publisher {
     /// Measures a body and, if it is not inline, stores it.

@@ -12,7 +12,7 @@ use geoclaim_common::Setting;
 use geoclaim_geometry::geojson::{BodyCrs, check_crs, crs_name};
 
 use super::{
-    InputNotes, ReadOptions, Reader,
+    InputNotes,
     collection::CollectionFacts,
     crs::{CrsRule, name_of},
 };
@@ -66,13 +66,17 @@ impl ReadContext {
 
     /// Returns the `crs` of the collection at an offset, wherever it stands. GeoServer writes it last.
     ///
-    /// The first call reads the source once more. Errors are left to the actual reading.
-    pub(super) fn late_crs(&mut self, offset: u64, options: &ReadOptions) -> Option<Bytes> {
+    /// The first call reads the source once more, with `find`. Errors are left to the actual reading.
+    pub(super) fn late_crs(
+        &mut self,
+        offset: u64,
+        find: impl FnOnce(Box<dyn Read + Send>) -> BTreeMap<u64, Bytes>,
+    ) -> Option<Bytes> {
         let is_followed = self.rule.is_some_and(|rule| !rule.ignores_names);
         let reopen = self.reopen.as_ref().filter(|_| is_followed)?;
         let search = || {
             let source = has_crs(reopen().ok()?).then(|| reopen().ok())??;
-            Some(Reader::crs_members(source, options.clone()))
+            Some(find(source))
         };
         let members = self
             .members

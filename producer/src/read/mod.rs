@@ -36,12 +36,12 @@ use geoclaim_geometry::geojson::{BodyCrs, ScanError};
 pub use accept::InputBody;
 pub use crs::with_conversion;
 pub use notes::{InputNote, InputNotes, NoteKind};
-pub use other_formats::{file_start, other_format};
+pub use other_formats::{file_start, is_compressed, other_format};
 pub use reader::Reader;
 pub(crate) use {
     context::{ReadContext, Reopen},
     crs::CrsRule,
-    other_formats::{OtherFormat, Remedy},
+    other_formats::{GZIP, OtherFormat, Remedy, ZSTD},
 };
 
 /// Text of a table without rows. Empty input would be an error.

@@ -1,19 +1,15 @@
 //! Reads a part of the input with a reader of its own, and keeps the locations right.
 
-use std::io;
-
-use bytes::Bytes;
-
-use super::{RawBody, ReadProblem, Reader, SourceLocation};
+use super::{RawBody, ReadProblem, SourceLocation};
 
 /// Reader of a line, a text of a sequence or an element of an array that has several features.
 #[derive(Debug)]
-pub(super) struct Nested {
-    pub(super) inner: Reader<io::Cursor<Bytes>>,
+pub(super) struct Nested<R> {
+    pub(super) inner: R,
     pub(super) start: SourceLocation,
 }
 
-impl Nested {
+impl<R: Iterator<Item = Result<RawBody, ReadProblem>>> Nested<R> {
     pub(super) fn next(&mut self) -> Option<Result<RawBody, ReadProblem>> {
         let start = self.start;
         let moved = |inside: SourceLocation| {

@@ -7,6 +7,17 @@ use super::other_documents::MESSAGE_LETTERS;
 /// Number of bytes at the start of a file that show its format.
 pub(crate) const START_BYTES: usize = 4_096;
 
+/// First bytes of a gzip file.
+pub(crate) const GZIP: &[u8] = &[0x1f, 0x8b];
+
+/// First bytes of a zstd file.
+pub(crate) const ZSTD: &[u8] = &[0x28, 0xb5, 0x2f, 0xfd];
+
+/// Returns whether a file with these first bytes is compressed with gzip or zstd.
+pub fn is_compressed(start: &[u8]) -> bool {
+    start.starts_with(GZIP) || start.starts_with(ZSTD)
+}
+
 /// How a format becomes readable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Remedy {
@@ -114,7 +125,7 @@ impl OtherFormat {
             .all(|byte| *byte >= b' ' || byte.is_ascii_whitespace());
         let (name, command) = match line.first()? {
             b'{' | b'[' | 0x1e => return None,
-            _ if crate::source::is_compressed(start) => return None,
+            _ if is_compressed(start) => return None,
             _ if start.get(257..262) == Some(b"ustar") => ("tar archive", "tar -xf {}"),
             _ if is_text && line.iter().any(|byte| b",;\t".contains(byte)) => {
                 ("CSV file or other text", FROM_CSV)

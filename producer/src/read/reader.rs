@@ -43,7 +43,7 @@ pub struct Reader<R> {
     options: ReadOptions,
     index: u64,
     ready: VecDeque<Result<RawBody, ReadProblem>>,
-    nested: Option<Box<Nested>>,
+    nested: Option<Box<Nested<Reader<io::Cursor<Bytes>>>>>,
     /// Its shared parts only count notes and open the source again, which a panic leaves valid.
     context: AssertUnwindSafe<ReadContext>,
     /// Reference system of the present collection.
@@ -96,7 +96,7 @@ impl<R: io::Read> Reader<R> {
     }
 
     /// Returns the `crs` of each collection by its offset.
-    pub(super) fn crs_members(source: R, options: ReadOptions) -> BTreeMap<u64, Bytes> {
+    fn crs_members(source: R, options: ReadOptions) -> BTreeMap<u64, Bytes> {
         let crs = BodyCrs::IgnoredMember;
         let mut reader = Self::new(source, ReadOptions { crs, ..options });
         reader.found = Some(BTreeMap::new());
@@ -219,7 +219,8 @@ impl<R: io::Read> Reader<R> {
             MemberAhead::Absent => (at, None),
             MemberAhead::Unknown => {
                 let offset = self.window.place().offset + at as u64;
-                (at, self.context.late_crs(offset, &self.options))
+                let find = |source| Reader::crs_members(source, self.options.clone());
+                (at, self.context.late_crs(offset, find))
             }
         };
         let crs = self.context.crs(member.as_deref(), self.options.crs);

@@ -1,20 +1,11 @@
-//! Recognises compressed input, and decompresses it while it is read.
+//! Decompresses input while it is read.
 
 use std::io::{self, Read};
 
-use super::bodies::TYPE;
 use flate2::read::MultiGzDecoder;
 
-/// First bytes of a gzip file.
-const GZIP: &[u8] = &[0x1f, 0x8b];
-
-/// First bytes of a zstd file.
-const ZSTD: &[u8] = &[0x28, 0xb5, 0x2f, 0xfd];
-
-/// Returns whether a file with these first bytes is compressed with gzip or zstd.
-pub fn is_compressed(start: &[u8]) -> bool {
-    start.starts_with(GZIP) || start.starts_with(ZSTD)
-}
+use super::bodies::TYPE;
+use crate::read::{GZIP, ZSTD};
 
 /// Returns the plain bytes of `source`, which can be compressed with gzip or zstd.
 /// `max_bytes` is the maximum size of a body.

@@ -6,38 +6,14 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use geoclaim_common::{Fault, Setting, store::InputBucket};
-use geoclaim_geometry::Bbox;
+use geoclaim_common::{Fault, Setting};
 
-use super::{Source, gdal, zip};
+use super::{
+    Source, gdal,
+    names::{FileOptions, chosen, extension, is_data, shell_word, split_layer},
+    zip,
+};
 use crate::read::{OtherFormat, Remedy, file_start};
-
-/// Text between the path of a file and the name of one of its layers, as QGIS writes it.
-pub const LAYER_SEPARATOR: &str = "|layername=";
-
-/// Options for [`Source::files`].
-#[derive(Clone, Debug, Default)]
-#[non_exhaustive]
-pub struct FileOptions {
-    /// Read only the features in this box. Only for GeoParquet. Default: all features.
-    pub within: Option<Bbox>,
-    /// Layer to read of a file that has several. Default: such a file is refused.
-    pub layer: Option<String>,
-    /// Whether the features are areas. The rows of a table then get no member `id`, and long edges keep
-    /// their course when GDAL transforms them.
-    pub as_areas: bool,
-    /// Place of files in a bucket. Default: the server of the store.
-    pub bucket: InputBucket,
-}
-
-/// Separates the path of a file from the name of a layer that follows [`LAYER_SEPARATOR`].
-pub fn split_layer(path: &Path) -> (&Path, Option<&str>) {
-    let parts = path
-        .to_str()
-        .and_then(|text| text.split_once(LAYER_SEPARATOR));
-    let parts = parts.filter(|_| !path.exists());
-    parts.map_or((path, None), |(file, layer)| (Path::new(file), Some(layer)))
-}
 
 /// Returns the sources of a file, a directory or a pattern.
 pub(super) fn all(path: &Path, options: &FileOptions) -> Result<Vec<Source>, Fault> {
@@ -91,11 +67,6 @@ fn matching(pattern: &str) -> Result<Vec<PathBuf>, String> {
     };
     paths.retain(|path| !is_marker(path));
     Ok(paths)
-}
-
-/// Returns whether a file or folder of a dataset has data, unlike `_SUCCESS` or `.part-0.crc`.
-pub(crate) fn is_data(name: &str) -> bool {
-    !name.starts_with(['_', '.']) || name.contains('=')
 }
 
 /// Checks that a folder with this name does not make the files beside it an unsafe input.
@@ -208,33 +179,6 @@ pub(super) fn single(path: &Path, options: &FileOptions) -> Result<Source, Strin
     }
 }
 
-/// Returns the layer that the options name, or the only one.
-pub(super) fn chosen<L>(
-    mut layers: Vec<L>,
-    name: impl Fn(&L) -> &String,
-    file: &Path,
-    options: &FileOptions,
-) -> Result<L, String> {
-    let names = Vec::from_iter(layers.iter().map(|layer| &**name(layer)));
-    let is_wanted = |at: &usize| options.layer.as_ref().is_none_or(|it| it == names[*at]);
-    let wanted = Vec::from_iter((0..names.len()).filter(is_wanted));
-    let Some(first) = names.first() else {
-        return Err("it has no layer with geometries; check the file".to_owned());
-    };
-    if let [only] = wanted[..] {
-        return Ok(layers.swap_remove(only));
-    }
-    let cause = match &options.layer {
-        Some(layer) if wanted.is_empty() => format!("it has no layer {layer:?}, but {names:?}"),
-        _ => format!("it has several layers: {names:?}"),
-    };
-    let example = format!("{}{LAYER_SEPARATOR}{first}", file.display());
-    Err(format!(
-        "{cause}; name one, as in {}",
-        shell_word(example.as_ref())
-    ))
-}
-
 /// Returns the format of a file that is not GeoJSON.
 fn format_of(file: &Path) -> Option<OtherFormat> {
     let by_name = |name, remedy| Some(OtherFormat { name, remedy });
@@ -255,24 +199,6 @@ fn is_geodatabase(path: &Path) -> bool {
     extension(path) == "gdb" && path.is_dir()
 }
 
-/// Returns the end of a file name after its last point, in lower case.
-pub(super) fn extension(path: &Path) -> String {
-    path.extension()
-        .unwrap_or_default()
-        .to_string_lossy()
-        .to_lowercase()
-}
-
 pub(super) fn without_parquet() -> String {
     Setting::CargoFeatures.after("it is a Parquet file; build geoclaim with the feature parquet")
-}
-
-/// Returns a path as one word of a shell, which no program takes for an option.
-pub(super) fn shell_word(path: &Path) -> String {
-    let text = path.to_string_lossy();
-    let text = match text.starts_with('-') {
-        true => format!("./{text}").into(),
-        false => text,
-    };
-    shlex::try_quote(&text).map_or_else(|_| text.to_string(), Into::into)
 }

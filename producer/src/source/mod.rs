@@ -4,6 +4,7 @@ mod bodies;
 mod decompress;
 mod files;
 mod gdal;
+mod names;
 mod zip;
 
 use std::{io, path::Path, sync::Arc};
@@ -12,16 +13,16 @@ use bytes::Bytes;
 use geoclaim_common::{Fault, limits};
 use geoclaim_geometry::{Bbox, geojson::BodyCrs};
 
+pub use crate::read::is_compressed;
 use crate::{
     identity::IdRule,
     read::{CrsRule, InputNotes, Reopen},
 };
 pub use bodies::SourceBodies;
 use decompress::decompressed;
-pub use decompress::is_compressed;
-pub use files::{FileOptions, LAYER_SEPARATOR, split_layer};
+pub use names::{FileOptions, LAYER_SEPARATOR, split_layer};
 #[cfg(feature = "parquet")]
-pub(crate) use files::{check_folder, is_data};
+pub(crate) use {files::check_folder, names::is_data};
 
 /// Input of a publisher. It is opened only when its turn comes. It can be compressed with gzip or
 /// zstd.

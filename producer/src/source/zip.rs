@@ -13,8 +13,8 @@ use zip::ZipArchive;
 use super::{
     FileOptions, Source,
     decompress::Expansion,
-    files::{chosen, extension, is_data, shell_word},
     gdal::{self, GdalLayer},
+    names::{chosen, extension, is_data, shell_word},
 };
 
 /// Ends of the names of files that geoclaim reads itself. GDAL would hide that one is a page.

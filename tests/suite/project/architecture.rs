@@ -115,7 +115,7 @@ fn code(path: &Path) -> String {
 }
 
 /// Returns the files of the libraries and the binary, without their tests.
-fn sources() -> Vec<(String, String)> {
+pub(super) fn sources() -> Vec<(String, String)> {
     let mut files = rust_files(&PRODUCT);
     files.retain(|(name, _)| !name.ends_with("/tests.rs"));
     for (_, text) in &mut files {

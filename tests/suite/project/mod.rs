@@ -2,5 +2,6 @@
 
 mod architecture;
 mod examples;
+mod imports;
 mod manual;
 mod services;

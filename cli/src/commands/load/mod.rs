@@ -3,6 +3,7 @@
 mod args;
 mod consumers;
 mod copies;
+mod regions;
 
 use std::{process::ExitCode, sync::Arc};
 
@@ -17,7 +18,8 @@ use serde::Serialize;
 
 pub(crate) use args::LoadArgs;
 use consumers::{ConsumerUse, Consumers};
-use copies::{LoadCopy, RegionOutput};
+use copies::LoadCopy;
+use regions::RegionOutput;
 
 use crate::{
     args::areas::read_areas,
@@ -251,5 +253,5 @@ fn print(output: &LoadOutput) {
     for (name, value) in rows {
         output::line(&format!("{name:<13} {value}"));
     }
-    copies::print(regions);
+    regions::print(regions);
 }

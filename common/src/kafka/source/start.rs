@@ -9,7 +9,11 @@ use rdkafka::{
 
 use super::partitions::PartitionTable;
 use crate::{
-    kafka::{client::ask, contact::REQUEST_TIMEOUT, fault::TopicAccess, offsets::offsets_at},
+    kafka::{
+        client::{REQUEST_TIMEOUT, ask},
+        fault::TopicAccess,
+        offsets::offsets_at,
+    },
     stream::{SourceEnd, SourceItem},
     telemetry,
 };

@@ -2,7 +2,7 @@
 
 use rusqlite::{Result, params};
 
-use super::{connection::LayerConnection, replica::is_fenced};
+use super::{connection::LayerConnection, status::is_fenced};
 use crate::sink::{Bookmark, BookmarkMove, binding::Binding};
 
 /// How far each consumer has read each partition, and with which areas.

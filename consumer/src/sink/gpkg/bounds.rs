@@ -1,49 +1,12 @@
-//! Bounding boxes of the stored geometries, and of the layer.
+//! Bounding box of the layer.
 
-use rusqlite::{MAIN_DB, Params, Result, params};
+use rusqlite::{Result, params};
 
-use super::{connection::LayerConnection, functions::edge, geometry::HEADER_BYTES, index};
-
-/// Edges in the order of a geometry's header and of the spatial index: west, east, south, north.
-pub(super) type Edges = [f64; 4];
-
-/// Returns the box around a box and another, if there is one.
-pub(super) fn joined(one: Option<Edges>, [west, east, south, north]: Edges) -> Edges {
-    let [w, e, s, n] = one.unwrap_or([west, east, south, north]);
-    [w.min(west), e.max(east), s.min(south), n.max(north)]
-}
-
-/// Passes the number and the box of each row that meets a condition and has a place to `visit`.
-pub(super) fn each_box(
-    connection: LayerConnection<'_>,
-    (condition, values): (&str, impl Params),
-    mut visit: impl FnMut(i64, Edges) -> Result<()>,
-) -> Result<()> {
-    // Of a large geometry, only the header is read: it can have hundreds of megabytes.
-    let select = format!(
-        "SELECT fid, CASE WHEN length(geom) < 8192 THEN geom END FROM features
-         WHERE typeof(geom) = 'blob' AND {condition}"
-    );
-    let LayerConnection { file, tables } = connection;
-    let mut rows = file.prepare(&tables.sql(&select))?;
-    let mut rows = rows.query(values)?;
-    while let Some(row) = rows.next()? {
-        let (number, mut header) = (row.get(0)?, [0; HEADER_BYTES]);
-        let blob = match row.get_ref(1)?.as_blob_or_null()? {
-            Some(blob) => blob,
-            None => {
-                let blob = file.blob_open(MAIN_DB, tables.name(), "geom", number, true)?;
-                blob.read_at_exact(&mut header, 0)?;
-                &header
-            }
-        };
-        let edges = [0, 1, 2, 3].map(|at| edge(blob, at).unwrap_or(f64::NAN));
-        if edges[0] <= edges[1] && edges[2] <= edges[3] {
-            visit(number, edges)?;
-        }
-    }
-    Ok(())
-}
+use super::{
+    boxes::{Edges, each_box, joined},
+    connection::LayerConnection,
+    index,
+};
 
 /// Updates the time of the layer's last change, and extends its bounds by a box.
 pub(super) fn extend(transaction: LayerConnection<'_>, edges: Option<Edges>) -> Result<()> {

@@ -2,16 +2,17 @@
 //!
 //! Another thread encodes the rows meanwhile, because SQLite has only one writer.
 
-use std::{iter::repeat_n, sync::mpsc};
+use std::sync::mpsc;
 
 use rusqlite::{Result, ToSql, types::ToSqlOutput};
 
 use super::{
-    connection::LayerConnection,
+    connection::{LayerConnection, marks},
     ledger,
-    row::{LayerRow, WantedRow, full},
-    table::{self, FIXED, FeatureTable},
-    write::WriteSettings,
+    row::{FIXED, LayerRow, WantedRow, full},
+    settings::WriteSettings,
+    table::FeatureTable,
+    values::values,
 };
 use crate::sink::{
     Change,
@@ -139,18 +140,11 @@ fn insert(table: &mut FeatureTable<'_>, mut rows: &[NewRow<'_>]) -> Result<()> {
             for new in rows {
                 bind(&table.geometry(&new.row)?.as_deref())?;
                 new.fixed.iter().try_for_each(|value| bind(value))?;
-                table::values(table.columns(), &new.attributes)
-                    .try_for_each(|value| bind(&value))?;
+                values(table.columns(), &new.attributes).try_for_each(|value| bind(&value))?;
             }
             statement.raw_execute()?;
         }
         together.iter().for_each(|new| table.extend(&new.row));
     }
     Ok(())
-}
-
-/// Returns the marks for the values of some rows.
-pub(super) fn marks(width: usize, rows: usize) -> String {
-    let row = format!("(?{})", ",?".repeat(width - 1));
-    Vec::from_iter(repeat_n(&*row, rows)).join(",")
 }

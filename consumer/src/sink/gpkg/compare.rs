@@ -8,8 +8,9 @@ use super::{
     connection::LayerConnection,
     functions::{GEOMETRY, with_geometry},
     multi::{ADDED_BYTES, as_multi},
-    row::{LayerRow, full},
-    table::{self, FIXED, MAX_COLUMNS},
+    row::{FIXED, LayerRow, full},
+    table::MAX_COLUMNS,
+    values::values,
 };
 use crate::sink::{
     attributes::{AttributeColumns, attributes, quoted},
@@ -56,8 +57,7 @@ fn is_same(
     if columns.would_add(&attributes, MAX_COLUMNS) {
         return Ok(false);
     }
-    let values = row.fixed().into_iter();
-    let values = values.chain(table::values(columns, &attributes));
+    let values = row.fixed().into_iter().chain(values(columns, &attributes));
     let mut statement = connection
         .file
         .prepare_cached(&statement(connection, columns))?;

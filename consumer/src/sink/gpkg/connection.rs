@@ -1,5 +1,7 @@
 //! Connection to a GeoPackage that runs statements on the tables of one layer.
 
+use std::iter::repeat_n;
+
 use rusqlite::{
     CachedStatement, Connection, Params, Result, Row, Transaction, TransactionBehavior,
 };
@@ -60,4 +62,10 @@ pub(crate) fn layer_names(file: &Connection) -> Result<Vec<String>> {
     }
     let mut names = file.prepare("SELECT table_name FROM gpkg_contents")?;
     names.query_map([], |row| row.get(0))?.collect()
+}
+
+/// Returns the marks for the values of some rows.
+pub(super) fn marks(width: usize, rows: usize) -> String {
+    let row = format!("(?{})", ",?".repeat(width - 1));
+    Vec::from_iter(repeat_n(&*row, rows)).join(",")
 }

@@ -8,7 +8,7 @@ use geoclaim_geometry::hilbert;
 use rusqlite::{Connection, Result, params};
 
 use super::{
-    bounds::{Edges, each_box, joined},
+    boxes::{Edges, each_box, joined},
     connection::LayerConnection,
     row::full,
 };

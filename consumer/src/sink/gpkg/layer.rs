@@ -12,7 +12,7 @@ use super::{
     functions::{GEOMETRY, with_geometry},
     multi::{as_multi, type_code},
     row::full,
-    table::each_feature,
+    values::each_feature,
 };
 
 /// Names of the geometry types, by their codes. The first one is for layers with several types.

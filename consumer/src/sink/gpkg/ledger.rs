@@ -9,7 +9,7 @@ use std::{sync::LazyLock, time::Duration};
 use geoclaim_common::{Clock as _, Envelope, Timestamp, clock::SystemClock, stream::LogPosition};
 use rusqlite::{OptionalExtension as _, Result, Row, params, params_from_iter, types::ToSqlOutput};
 
-use super::{bulk::marks, connection::LayerConnection};
+use super::connection::{LayerConnection, marks};
 use crate::{
     areas::{AreaSetDigest, bytes_of, digests_of},
     feature_index::hash,

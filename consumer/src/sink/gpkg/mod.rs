@@ -7,6 +7,7 @@
 
 mod bookmarks;
 mod bounds;
+mod boxes;
 mod bulk;
 mod compare;
 mod connection;
@@ -20,7 +21,10 @@ mod multi;
 mod replica;
 mod row;
 mod schema;
+mod settings;
+mod status;
 mod table;
+mod values;
 mod widen;
 mod write;
 
@@ -49,7 +53,7 @@ use super::{
     wkb,
 };
 use connection::LayerConnection;
-use write::WriteSettings;
+use settings::WriteSettings;
 
 pub(crate) use connection::layer_names;
 pub use geometry::gpkg_geometry;

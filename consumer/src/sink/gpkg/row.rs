@@ -9,12 +9,24 @@ use rusqlite::{
     types::{Null, ToSqlOutput, Value},
 };
 
-use super::{bounds::Edges, geometry::encode, table::FIXED};
+use super::{boxes::Edges, geometry::encode};
 use crate::sink::{Change, FeatureState, wkb::Wkb};
 
 /// Maximum length of a geometry blob, in bytes. A row of SQLite can have 1,000,000,000 bytes; the
 /// rest is for the properties.
 const MAX_BLOB_BYTES: usize = 900_000_000;
+
+/// Columns that every feature has, besides the geometry, in the order of the values.
+pub(super) const FIXED: [&str; 8] = [
+    "feature_id",
+    "properties",
+    "areas",
+    "event_id",
+    "version",
+    "occurred_at",
+    "body_sha256",
+    "clipped_to",
+];
 
 /// Values of a row.
 pub(super) struct LayerRow<'a> {

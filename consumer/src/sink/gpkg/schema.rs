@@ -12,7 +12,7 @@ use super::{
     connection::{LayerConnection, layer_names},
     functions, index,
     layer::LayerType,
-    replica, table,
+    status, table,
 };
 use crate::sink::tables::LayerTables;
 
@@ -219,7 +219,7 @@ fn migrate(transaction: LayerConnection<'_>) -> Result<()> {
     }
     transaction.execute_batch(AREAS)?;
     transaction.execute_batch(bookmarks::TABLE)?;
-    transaction.execute_batch(replica::TABLE)?;
+    transaction.execute_batch(status::TABLE)?;
     if !transaction.has_column("features", "clipped_to")? {
         transaction.execute_batch(CLIPPED_TO)?;
     }

@@ -2,25 +2,21 @@
 
 use bytes::Bytes;
 use geoclaim_common::{Spool, sqlite::is_busy, telemetry};
-use rusqlite::{
-    Result, params, params_from_iter,
-    types::{Null, ToSqlOutput},
-};
+use rusqlite::{Result, params, params_from_iter};
 
 use super::{
-    bounds::{self, Edges, joined},
+    bounds,
+    boxes::{Edges, joined},
     connection::LayerConnection,
     functions::{GEOMETRY, with_geometry},
     layer::LayerType,
-    row::LayerRow,
+    row::{FIXED, LayerRow},
+    values::{each_feature, type_of, values},
     widen::widen,
 };
-use crate::sink::{
-    attributes::{
-        Attribute, AttributeColumn, AttributeColumns, AttributeType, ColumnChange,
-        FeatureAttributes, attributes, quoted,
-    },
-    dates,
+use crate::sink::attributes::{
+    AttributeColumn, AttributeColumns, AttributeType, ColumnChange, FeatureAttributes, attributes,
+    quoted,
 };
 
 /// Maximum number of attribute columns. SQLite allows 2,000 columns.
@@ -32,18 +28,6 @@ const COMPARED_BYTES: usize = 1 << 20;
 /// Columns of the properties. The file lists them, so that a property keeps its column.
 const TABLE: &str = "CREATE TABLE geoclaim_columns (
   property TEXT PRIMARY KEY, column_name TEXT NOT NULL UNIQUE, type TEXT NOT NULL) WITHOUT ROWID";
-
-/// Columns that every feature has, besides the geometry, in the order of the values.
-pub(super) const FIXED: [&str; 8] = [
-    "feature_id",
-    "properties",
-    "areas",
-    "event_id",
-    "version",
-    "occurred_at",
-    "body_sha256",
-    "clipped_to",
-];
 
 /// Table of the features during one transaction.
 pub(super) struct FeatureTable<'t> {
@@ -114,8 +98,8 @@ impl<'t> FeatureTable<'t> {
         self.extend(row);
         let geometry = self.geometry(row)?;
         let run = |statement: &str| {
-            let values = row.fixed().into_iter();
-            let values = values.chain(self::values(&self.columns, &attributes));
+            let fixed = row.fixed().into_iter();
+            let values = fixed.chain(values(&self.columns, &attributes));
             let mut statement = self.transaction.file.prepare_cached(statement)?;
             with_geometry(geometry.clone(), || {
                 statement.execute(params_from_iter(values))
@@ -277,50 +261,6 @@ fn add(transaction: LayerConnection<'_>, name: &str, kind: AttributeType) -> Res
     transaction.execute_batch(&format!("ALTER TABLE features ADD COLUMN {name} {kind}"))
 }
 
-/// Returns the type of a column in the GeoPackage standard.
-pub(super) fn type_of(kind: AttributeType) -> &'static str {
-    match kind {
-        AttributeType::Boolean => "BOOLEAN",
-        AttributeType::Integer => "INTEGER",
-        AttributeType::Real => "REAL",
-        AttributeType::Text => "TEXT",
-        AttributeType::Date => "DATE",
-        AttributeType::Instant | AttributeType::LocalTime => "DATETIME",
-    }
-}
-
-/// Returns the value of each column. A column without a value that fits is null.
-pub(super) fn values<'a>(
-    columns: &AttributeColumns,
-    attributes: &'a FeatureAttributes<'_>,
-) -> impl Iterator<Item = ToSqlOutput<'a>> {
-    columns
-        .iter()
-        .map(|(property, column)| value(attributes.get(property), column.kind))
-}
-
-pub(super) fn value<'a>(
-    attribute: Option<&'a Attribute<'_>>,
-    kind: AttributeType,
-) -> ToSqlOutput<'a> {
-    let Some(attribute) = attribute.filter(|attribute| attribute.fits(kind)) else {
-        return Null.into();
-    };
-    let text = &*attribute.text;
-    match kind {
-        AttributeType::Boolean => (text == "true").into(),
-        AttributeType::Integer => text.parse::<i64>().map_or(Null.into(), Into::into),
-        AttributeType::Real => text.parse::<f64>().map_or(Null.into(), Into::into),
-        AttributeType::Text | AttributeType::Date => text.into(),
-        AttributeType::Instant | AttributeType::LocalTime => {
-            dates::standard_form(text).map_or(Null.into(), Into::into)
-        }
-    }
-}
-
-/// Number of rows that the migration reads at once.
-const MIGRATED_ROWS: i64 = 500;
-
 /// Creates the columns for the features of a file that has none yet.
 pub(super) fn migrate(transaction: LayerConnection<'_>) -> Result<()> {
     transaction.execute_batch(TABLE)?;
@@ -361,27 +301,4 @@ fn fill(transaction: LayerConnection<'_>) -> Result<()> {
             .execute(params_from_iter(values))
             .map(drop)
     })
-}
-
-/// Runs `work` on the number and the properties of each feature.
-pub(super) fn each_feature(
-    transaction: LayerConnection<'_>,
-    mut work: impl FnMut(i64, Option<&str>) -> Result<()>,
-) -> Result<()> {
-    let next = "SELECT fid, properties FROM features WHERE fid > ?1 ORDER BY fid LIMIT ?2";
-    let mut last = i64::MIN;
-    loop {
-        // A change of the table would end a running query.
-        let rows: Vec<(i64, Option<String>)> = transaction
-            .prepare_cached(next)?
-            .query_map([last, MIGRATED_ROWS], |row| Ok((row.get(0)?, row.get(1)?)))?
-            .collect::<Result<_>>()?;
-        let Some((fid, _)) = rows.last() else {
-            return Ok(());
-        };
-        last = *fid;
-        for (fid, properties) in &rows {
-            work(*fid, properties.as_deref())?;
-        }
-    }
 }

@@ -5,7 +5,7 @@ use rusqlite::{Result, params};
 use super::{
     connection::LayerConnection,
     declaration::{declare, without_triggers},
-    table::{each_feature, type_of, value},
+    values::{each_feature, type_of, value},
 };
 use crate::sink::attributes::{AttributeType, ColumnChange, attributes, quoted};
 

@@ -1,43 +1,25 @@
 //! Writes a batch in one transaction, or compares it with the rows.
 
-use std::sync::{
-    Arc,
-    atomic::{AtomicBool, Ordering},
-};
+use std::sync::atomic::Ordering;
 
-use geoclaim_common::Spool;
-use parking_lot::Mutex;
 use rusqlite::{Result, params};
 
 use super::{
-    GeoPackageHook, bulk,
+    bulk,
     compare::stored_row,
     connection::LayerConnection,
-    index, ledger, replica,
+    index, ledger,
     row::{WantedRow, areas_of},
+    settings::WriteSettings,
+    status,
     table::{self, FeatureTable},
 };
 use crate::sink::{
     Change, ChangeKind, Effect, OnLeft, RowDifference,
-    attributes::AttributeColumns,
     binding::Binding,
     order::{ApplyDecision, LastChange, decide_by_ledger},
     overrule::{StoredRow, WriteMode},
 };
-
-/// Settings of the sink, and the state that its batches share.
-#[derive(Clone, Debug)]
-pub(super) struct WriteSettings {
-    pub(super) consumer: Arc<str>,
-    pub(super) on_left: OnLeft,
-    pub(super) statements: Option<Arc<dyn GeoPackageHook>>,
-    /// Attribute columns after the last batch.
-    pub(super) columns: Arc<Mutex<AttributeColumns>>,
-    /// Set when a geometry is removed or replaced, so that the layer can have become smaller.
-    pub(super) has_shrunk: Arc<AtomicBool>,
-    /// Temporary files of large geometries.
-    pub(super) spool: Spool,
-}
 
 /// Applies a batch in order and records it in the ledger. Returns `None` if the sink is fenced. The
 /// transaction is immediate, because a deferred transaction that has already read cannot wait for
@@ -50,7 +32,7 @@ pub(super) fn apply(
     mode: WriteMode,
 ) -> Result<Option<Vec<Effect>>> {
     let transaction = connection.begin()?;
-    if replica::is_fenced(connection, &settings.consumer, binding)? {
+    if status::is_fenced(connection, &settings.consumer, binding)? {
         return Ok(None);
     }
     let dataset = binding.map(|binding| binding.dataset);
@@ -80,7 +62,7 @@ pub(super) fn apply(
     }
     let is_rejected = |effect: &Effect| matches!(effect, Effect::Rejected(_));
     if let Some(dataset) = dataset.filter(|_| effects.iter().any(is_rejected)) {
-        replica::doubt(connection, &settings.consumer, dataset)?;
+        status::doubt(connection, &settings.consumer, dataset)?;
     }
     transaction.commit()?;
     Ok(Some(effects))

@@ -13,8 +13,8 @@ use tokio_postgres::{Error, Transaction};
 use super::{
     decide::{CLAIMED, overrule},
     rows::{EncodedBatch, storable},
+    settings::BatchSettings,
     statements::PreparedStatements,
-    write::BatchSettings,
 };
 use crate::sink::{
     Change, Effect, FeatureState,

@@ -3,11 +3,13 @@
 //! Each column is added in a transaction of its own, before the batch that needs it. If the server
 //! refuses, the property is only in the column `properties`, until [`refill`](super::refill) succeeds.
 
+use std::collections::BTreeMap;
+
 use geoclaim_common::{Fault, telemetry};
 use serde_json::{Map, Value};
 use tokio_postgres::{Client, Error, GenericClient, error::SqlState};
 
-use super::{dependents::change_type, refill::RefusedChanges};
+use super::dependents::change_type;
 use crate::{
     postgres::fault_of,
     sink::{
@@ -23,6 +25,9 @@ use crate::{
 /// Maximum number of attribute columns. A row must fit in a page of 8 kB, even if all columns have
 /// a value.
 pub(super) const MAX_COLUMNS: usize = 250;
+
+/// Changes that the server has refused, by property.
+pub(super) type RefusedChanges = BTreeMap<String, ColumnChange>;
 
 /// Advisory lock held while a column is added. Only one consumer changes the table at a time.
 const LOCK: i64 = 0x0067_656f_636f_6c73;

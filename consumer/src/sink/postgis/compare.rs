@@ -8,9 +8,9 @@ use tokio_postgres::{Error, Row, Transaction, types::ToSql};
 use super::{
     columns,
     rows::EncodedBatch,
+    settings::BatchSettings,
     statements::{self, PreparedConnection, PreparedStatements},
     upload,
-    write::BatchSettings,
 };
 use crate::{
     postgres::fault_of,

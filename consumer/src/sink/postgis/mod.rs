@@ -37,6 +37,7 @@ mod refill;
 mod replica;
 mod rows;
 mod schema;
+mod settings;
 mod statements;
 mod upload;
 mod write;
@@ -55,8 +56,8 @@ use super::{
 };
 use crate::postgres::{Database, fault_of};
 use refill::RefillTask;
+use settings::BatchSettings;
 use statements::PreparedConnection;
-use write::BatchSettings;
 
 /// Statements that an embedding application adds to the transaction of each batch.
 #[async_trait]

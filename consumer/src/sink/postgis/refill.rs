@@ -4,18 +4,18 @@
 //! query. It counts itself in `geoclaim_schema.unfilled` instead. A task repeats the change until it
 //! succeeds, fills the gaps, and resets the count. After a kill, the next consumer does that.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use geoclaim_common::{Fault, FaultKind, clock::Stopwatch, telemetry};
 use parking_lot::Mutex;
 use tokio::{sync::mpsc, task::JoinHandle};
 use tokio_postgres::{Client, Error};
 
-use super::columns::{self, ColumnAttempt, MAX_COLUMNS};
+use super::columns::{self, ColumnAttempt, MAX_COLUMNS, RefusedChanges};
 use crate::{
     postgres::{Database, FIND_POSTGIS, fault_of},
     sink::{
-        attributes::{AttributeColumns, ColumnChange, attributes, quoted},
+        attributes::{AttributeColumns, attributes, quoted},
         tables::LayerTables,
     },
 };
@@ -34,9 +34,6 @@ const LONGEST_PAUSE: Duration = Duration::from_secs(3_600);
 
 /// Maximum wait of a closing sink for the other users of the table.
 const LAST_WAIT: Duration = Duration::from_secs(15);
-
-/// Changes that the server has refused, by property.
-pub(super) type RefusedChanges = BTreeMap<String, ColumnChange>;
 
 /// Task that fills the gaps of a sink.
 #[derive(Debug)]

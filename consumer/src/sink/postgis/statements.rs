@@ -5,7 +5,11 @@ use std::sync::Arc;
 use geoclaim_common::Fault;
 use tokio_postgres::{Client, Statement};
 
-use super::{columns, fence::Fence, refill::RefusedChanges, schema, upload};
+use super::{
+    columns::{self, RefusedChanges},
+    fence::Fence,
+    schema, upload,
+};
 use crate::{
     postgres::{FIND_POSTGIS, fault_of},
     sink::{

@@ -8,16 +8,16 @@
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 
-use geoclaim_common::{Fault, Spool, Timestamp, stream::LogPosition};
+use geoclaim_common::{Fault, Timestamp, stream::LogPosition};
 use tokio_postgres::{Client, Row, Statement, Transaction, types::ToSql};
 
 use super::{
-    PostgisHook,
     bulk::{self, BulkError},
     columns, compare,
     decide::{BatchRows, CLAIMED, EventOfFeature, decide, overrule},
     fence, index,
     rows::{EncodedBatch, LastChanges},
+    settings::BatchSettings,
     statements::{PreparedConnection, PreparedStatements, write_into},
     upload,
 };
@@ -26,8 +26,8 @@ use crate::{
     feature_index::hash,
     postgres::fault_of,
     sink::{
-        Change, Effect, MatchedEnvelope, OnLeft,
-        binding::{Binding, fenced},
+        Change, Effect, MatchedEnvelope,
+        binding::fenced,
         order::{LastChange, is_settled},
         overrule::WriteMode,
     },
@@ -39,18 +39,6 @@ const COPIED_BYTES: u64 = 512 << 10;
 /// Detail of the fault of a batch that was written for other columns than the table has now.
 pub(super) const STALE_COLUMNS: &str =
     "cannot write the batch: another session has changed the columns meanwhile";
-
-/// Settings of one batch.
-pub(super) struct BatchSettings<'a> {
-    pub(super) consumer: &'a str,
-    pub(super) on_left: OnLeft,
-    pub(super) statements: Option<&'a dyn PostgisHook>,
-    /// Temporary files of large geometries.
-    pub(super) spool: &'a Spool,
-    /// Reason why the states of the batch cannot be stored, if an earlier attempt has found one.
-    pub(super) refused: Option<&'a str>,
-    pub(super) binding: Option<Binding>,
-}
 
 /// Applies a batch.
 ///

@@ -17,8 +17,8 @@ use crate::{
     IdRule, Source,
     foreign::{ForeignChange, ForeignEvent, ForeignFeature, ForeignRecord, convert},
     publish::{
-        Problem, ProblemKind, Publisher, input::InputItem, prepare::record_of, report::add,
-        store::PreparedEvent,
+        Problem, ProblemKind, Publisher, event::PreparedEvent, input::InputItem,
+        prepare::record_of, report::add,
     },
     put::PutReceipt,
     read::{EventUnit, SourceLocation},

@@ -180,7 +180,7 @@ impl GdalLayer {
     }
 
     fn is_shapefile(&self) -> bool {
-        super::files::extension(self.dataset.as_ref()) == "shp"
+        super::names::extension(self.dataset.as_ref()) == "shp"
     }
 
     fn quoted_name(&self) -> String {

@@ -1,0 +1,89 @@
+//! Types and values of the attribute columns, and the stored properties that they come from.
+
+use rusqlite::{
+    Result,
+    types::{Null, ToSqlOutput},
+};
+
+use super::connection::LayerConnection;
+use crate::{
+    property::PropertyValue,
+    sink::attributes::{Attribute, AttributeColumns, AttributeType, FeatureAttributes},
+};
+
+/// Number of rows that are read at once.
+const PAGE_ROWS: i64 = 500;
+
+/// Returns the type of a column in the GeoPackage standard.
+pub(super) fn type_of(kind: AttributeType) -> &'static str {
+    match kind {
+        AttributeType::Boolean => "BOOLEAN",
+        AttributeType::Integer => "INTEGER",
+        AttributeType::Real => "REAL",
+        AttributeType::Text => "TEXT",
+        AttributeType::Date => "DATE",
+        AttributeType::Instant | AttributeType::LocalTime => "DATETIME",
+    }
+}
+
+/// Returns the value of each column. A column without a value that fits is null.
+pub(super) fn values<'a>(
+    columns: &AttributeColumns,
+    attributes: &'a FeatureAttributes<'_>,
+) -> impl Iterator<Item = ToSqlOutput<'a>> {
+    columns
+        .iter()
+        .map(|(property, column)| value(attributes.get(property), column.kind))
+}
+
+pub(super) fn value<'a>(
+    attribute: Option<&'a Attribute<'_>>,
+    kind: AttributeType,
+) -> ToSqlOutput<'a> {
+    let Some(attribute) = attribute.filter(|attribute| attribute.fits(kind)) else {
+        return Null.into();
+    };
+    let text = &*attribute.text;
+    match kind {
+        AttributeType::Boolean => (text == "true").into(),
+        AttributeType::Integer => text.parse::<i64>().map_or(Null.into(), Into::into),
+        AttributeType::Real => text.parse::<f64>().map_or(Null.into(), Into::into),
+        AttributeType::Text | AttributeType::Date => text.into(),
+        AttributeType::Instant | AttributeType::LocalTime => {
+            standard_form(text).map_or(Null.into(), Into::into)
+        }
+    }
+}
+
+/// Returns a time as a GeoPackage has it: with milliseconds, and in UTC if it has an offset.
+fn standard_form(text: &str) -> Option<String> {
+    let PropertyValue::Moment { time, zone } = PropertyValue::of_string(text) else {
+        return None;
+    };
+    let digits = if time.microsecond() == 0 { 3 } else { 6 };
+    let zone = if zone.is_empty() { "" } else { "Z" };
+    Some(format!("{time:.digits$}{zone}"))
+}
+
+/// Runs `work` on the number and the properties of each feature.
+pub(super) fn each_feature(
+    transaction: LayerConnection<'_>,
+    mut work: impl FnMut(i64, Option<&str>) -> Result<()>,
+) -> Result<()> {
+    let next = "SELECT fid, properties FROM features WHERE fid > ?1 ORDER BY fid LIMIT ?2";
+    let mut last = i64::MIN;
+    loop {
+        // A change of the table would end a running query.
+        let rows: Vec<(i64, Option<String>)> = transaction
+            .prepare_cached(next)?
+            .query_map([last, PAGE_ROWS], |row| Ok((row.get(0)?, row.get(1)?)))?
+            .collect::<Result<_>>()?;
+        let Some((fid, _)) = rows.last() else {
+            return Ok(());
+        };
+        last = *fid;
+        for (fid, properties) in &rows {
+            work(*fid, properties.as_deref())?;
+        }
+    }
+}

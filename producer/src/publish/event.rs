@@ -1,0 +1,30 @@
+//! An event between its measurement and its delivery.
+
+use std::sync::Arc;
+
+use geoclaim_common::{Body, Envelope, Fault, budget::Reservation};
+use tracing::Span;
+
+use super::Problem;
+use crate::{put::PutReceipt, read::SourceLocation};
+
+/// Event that is ready to send. Its body is inline or in the store.
+pub(super) struct PreparedEvent {
+    pub(super) source: Arc<str>,
+    pub(super) place: SourceLocation,
+    pub(super) envelope: Envelope,
+    /// Stored body, kept until the record is acknowledged. `None` for an inline body.
+    pub(super) stored: Option<Box<(Body, PutReceipt)>>,
+    pub(super) share: Reservation,
+    pub(super) span: Span,
+}
+
+/// Event that cannot be published.
+pub(super) struct UnpublishedEvent {
+    pub(super) problem: Problem,
+    pub(super) feature_id: Option<String>,
+    /// Fault that stops the run, if this event's problem affects all others too.
+    pub(super) stop: Option<Fault>,
+}
+
+pub(super) type Prepared = Result<Box<PreparedEvent>, Box<UnpublishedEvent>>;

@@ -1,0 +1,83 @@
+//! Names of input files and of their layers, and the options that choose among them.
+
+use std::path::Path;
+
+use geoclaim_common::store::InputBucket;
+use geoclaim_geometry::Bbox;
+
+/// Text between the path of a file and the name of one of its layers, as QGIS writes it.
+pub const LAYER_SEPARATOR: &str = "|layername=";
+
+/// Options for [`Source::files`].
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct FileOptions {
+    /// Read only the features in this box. Only for GeoParquet. Default: all features.
+    pub within: Option<Bbox>,
+    /// Layer to read of a file that has several. Default: such a file is refused.
+    pub layer: Option<String>,
+    /// Whether the features are areas. The rows of a table then get no member `id`, and long edges keep
+    /// their course when GDAL transforms them.
+    pub as_areas: bool,
+    /// Place of files in a bucket. Default: the server of the store.
+    pub bucket: InputBucket,
+}
+
+/// Separates the path of a file from the name of a layer that follows [`LAYER_SEPARATOR`].
+pub fn split_layer(path: &Path) -> (&Path, Option<&str>) {
+    let parts = path
+        .to_str()
+        .and_then(|text| text.split_once(LAYER_SEPARATOR));
+    let parts = parts.filter(|_| !path.exists());
+    parts.map_or((path, None), |(file, layer)| (Path::new(file), Some(layer)))
+}
+
+/// Returns the layer that the options name, or the only one.
+pub(super) fn chosen<L>(
+    mut layers: Vec<L>,
+    name: impl Fn(&L) -> &String,
+    file: &Path,
+    options: &FileOptions,
+) -> Result<L, String> {
+    let names = Vec::from_iter(layers.iter().map(|layer| &**name(layer)));
+    let is_wanted = |at: &usize| options.layer.as_ref().is_none_or(|it| it == names[*at]);
+    let wanted = Vec::from_iter((0..names.len()).filter(is_wanted));
+    let Some(first) = names.first() else {
+        return Err("it has no layer with geometries; check the file".to_owned());
+    };
+    if let [only] = wanted[..] {
+        return Ok(layers.swap_remove(only));
+    }
+    let cause = match &options.layer {
+        Some(layer) if wanted.is_empty() => format!("it has no layer {layer:?}, but {names:?}"),
+        _ => format!("it has several layers: {names:?}"),
+    };
+    let example = format!("{}{LAYER_SEPARATOR}{first}", file.display());
+    Err(format!(
+        "{cause}; name one, as in {}",
+        shell_word(example.as_ref())
+    ))
+}
+
+/// Returns whether a file or folder of a dataset has data, unlike `_SUCCESS` or `.part-0.crc`.
+pub(crate) fn is_data(name: &str) -> bool {
+    !name.starts_with(['_', '.']) || name.contains('=')
+}
+
+/// Returns the end of a file name after its last point, in lower case.
+pub(super) fn extension(path: &Path) -> String {
+    path.extension()
+        .unwrap_or_default()
+        .to_string_lossy()
+        .to_lowercase()
+}
+
+/// Returns a path as one word of a shell, which no program takes for an option.
+pub(super) fn shell_word(path: &Path) -> String {
+    let text = path.to_string_lossy();
+    let text = match text.starts_with('-') {
+        true => format!("./{text}").into(),
+        false => text,
+    };
+    shlex::try_quote(&text).map_or_else(|_| text.to_string(), Into::into)
+}

@@ -1,0 +1,232 @@
+//! The files of each crate import each other in one direction.
+//!
+//! A file imports another one if one of its paths, in a `use` or in the code, leads to an item that
+//! the other file defines. Re-exports are followed to the definition, so they hide no cycle. The files
+//! of a folder are parts of its module: they may use the items of their `mod.rs` or `lib.rs`, for
+//! example to implement a trait for its type. Unit tests do not count.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::architecture::sources;
+
+/// For each file, the files that it imports, with one of the paths that lead there.
+type Imports<'a> = BTreeMap<&'a str, BTreeMap<&'a str, String>>;
+
+/// The paths in one file.
+#[derive(Default)]
+struct FilePaths<'a> {
+    file: &'a str,
+    all: Vec<Vec<&'a str>>,
+    /// The paths of `use`, by the name that they introduce.
+    by_name: BTreeMap<&'a str, Vec<&'a str>>,
+    /// The paths of `use` that end with `*`.
+    globs: Vec<Vec<&'a str>>,
+    /// The names of the items that the file defines.
+    items: BTreeSet<&'a str>,
+}
+
+/// Files by their module, such as `common/src/kafka` for `common/src/kafka/mod.rs`.
+type Modules<'a> = BTreeMap<&'a str, FilePaths<'a>>;
+
+/// Splits code into words, `::` and single signs, without comments and literals of text.
+fn tokens(mut code: &str) -> Vec<&str> {
+    let mut tokens = Vec::new();
+    while let Some(first) = code.chars().next() {
+        let after = |start: usize, end: &str| start + code[start..].find(end).unwrap() + end.len();
+        let raw = code.strip_prefix("br").or(code.strip_prefix('r'));
+        let hashes = raw.and_then(|rest| rest.split_once('"')).map(|it| it.0);
+        let (length, is_token) = match hashes.filter(|it| it.bytes().all(|byte| byte == b'#')) {
+            Some(hashes) => (after(after(0, "\""), &format!("\"{hashes}")), false),
+            None if first == '"' => {
+                let mut letters = code.char_indices().skip(1);
+                loop {
+                    match letters.next().unwrap() {
+                        (at, '"') => break (at + 1, false),
+                        (_, '\\') => drop(letters.next()),
+                        _ => {}
+                    }
+                }
+            }
+            None if code.starts_with("'\"'") => (3, false),
+            None if code.starts_with("'\\\"'") => (4, false),
+            None if code.starts_with("//") => (after(0, "\n"), false),
+            None if code.starts_with("::") => (2, true),
+            None => {
+                let word = code.find(|it: char| !it.is_alphanumeric() && it != '_');
+                let length = word.unwrap_or(code.len()).max(first.len_utf8());
+                (length, !first.is_whitespace())
+            }
+        };
+        tokens.extend(is_token.then(|| &code[..length]));
+        code = &code[length..];
+    }
+    tokens
+}
+
+impl<'a> FilePaths<'a> {
+    fn of(file: &'a str, code: &'a str) -> Self {
+        const DEFINING: [&str; 7] = ["fn", "struct", "enum", "trait", "type", "const", "static"];
+        let mut paths = Self::default();
+        let tokens = tokens(code);
+        let mut rest = &tokens[..];
+        while let [first, second, ..] = *rest {
+            if first == "use" {
+                rest = paths.add_tree(Vec::new(), &rest[1..]);
+                continue;
+            }
+            paths
+                .items
+                .extend(DEFINING.contains(&first).then_some(second));
+            let mut path = vec![first];
+            rest = &rest[1..];
+            while let ["::", next, after @ ..] = rest {
+                path.push(next);
+                rest = after;
+            }
+            paths.all.extend((path.len() > 1).then_some(path));
+        }
+        Self { file, ..paths }
+    }
+
+    /// Adds the paths of a `use` that continue `path`. Returns the tokens after them.
+    fn add_tree<'t>(&mut self, mut path: Vec<&'a str>, tokens: &'t [&'a str]) -> &'t [&'a str] {
+        let (name, rest) = match tokens {
+            ["{", ..] => {
+                let mut rest = tokens;
+                while !matches!(rest, ["}", ..] | [_, "}", ..]) {
+                    rest = self.add_tree(path.clone(), &rest[1..]);
+                }
+                return &rest[if rest[0] == "}" { 1 } else { 2 }..];
+            }
+            ["*", rest @ ..] => {
+                self.all.push(path.clone());
+                self.globs.push(path);
+                return rest;
+            }
+            [word, "::", rest @ ..] => {
+                path.push(word);
+                return self.add_tree(path, rest);
+            }
+            [_, "as", name, rest @ ..] => (*name, rest),
+            ["self", rest @ ..] => (path[path.len() - 1], rest),
+            _ => (tokens[0], &tokens[1..]),
+        };
+        path.push(tokens[0]);
+        self.all.push(path.clone());
+        self.by_name.insert(name, path);
+        rest
+    }
+}
+
+/// Returns the module that a path names, or that defines its item; `None` for another crate.
+fn resolve<'a>(modules: &Modules<'a>, module: &'a str, path: &[&'a str]) -> Option<&'a str> {
+    let [first, rest @ ..] = path else {
+        return Some(module);
+    };
+    let paths = &modules[module];
+    let child = modules.get_key_value(&*format!("{module}/{first}"));
+    // A function can have the name of a module, and a name from another crate that of the crate.
+    let used = paths.by_name.get(first);
+    let used = used.filter(|used| used[0] != *first || rest.is_empty() && child.is_some());
+    match (*first, used, child) {
+        ("self", ..) => resolve(modules, module, rest),
+        ("super", ..) => resolve(modules, module.rsplit_once('/')?.0, rest),
+        ("crate", ..) => resolve(modules, &module[..module.find("src")? + 3], rest),
+        (_, _, Some((child, _))) if used.is_none() || !rest.is_empty() => {
+            resolve(modules, child, rest)
+        }
+        (_, Some(used), _) => resolve(modules, module, &[used, rest].concat()),
+        _ if paths.items.contains(first) => Some(module),
+        _ => {
+            let globs = paths.globs.iter().filter(|glob| glob[0] != *first);
+            let others = globs.filter_map(|glob| resolve(modules, module, glob));
+            let mut others = others.filter(|other| *other != module);
+            others.find_map(|other| resolve(modules, other, path))
+        }
+    }
+}
+
+fn imports(files: &[(String, String)]) -> Imports<'_> {
+    let mut modules = Modules::new();
+    for (file, code) in files {
+        let ends = ["/mod.rs", "/lib.rs", ".rs"];
+        let module = ends.iter().find_map(|end| file.strip_suffix(end));
+        modules.insert(module.unwrap(), FilePaths::of(file, code));
+    }
+    let mut imports = Imports::new();
+    for (module, paths) in &modules {
+        let imported = imports.entry(paths.file).or_default();
+        for path in &paths.all {
+            let is_part_of = |other: &&str| format!("{module}/").starts_with(&format!("{other}/"));
+            if let Some(other) = resolve(&modules, module, path).filter(|it| !is_part_of(it)) {
+                imported.insert(modules[other].file, path.join("::"));
+            }
+        }
+    }
+    imports
+}
+
+/// Returns each group of files that import each other, as a list of these imports.
+fn cycles<'a>(imports: &Imports<'a>) -> BTreeSet<Vec<String>> {
+    let reached_from = |file: &'a str| {
+        let (mut reached, mut open) = (BTreeSet::new(), vec![file]);
+        while let Some(file) = open.pop() {
+            open.extend(imports[file].keys().filter(|next| reached.insert(**next)));
+        }
+        reached
+    };
+    let reached = BTreeMap::from_iter(imports.keys().map(|file| (*file, reached_from(file))));
+    let cycle_of = |file: &&str| {
+        let is_member = |it: &&str| reached[file].contains(it) && reached[it].contains(file);
+        let mut lines = Vec::new();
+        for (from, imported) in imports.iter().filter(|(from, _)| is_member(from)) {
+            let inside = imported.iter().filter(|(to, _)| is_member(to));
+            lines.extend(inside.map(|(to, path)| format!("{from} -> {to}: {path}")));
+        }
+        lines
+    };
+    let cycles = imports.keys().filter(|file| reached[*file].contains(*file));
+    cycles.map(cycle_of).collect()
+}
+
+#[test]
+fn no_files_import_each_other_in_a_cycle() {
+    let sources = sources();
+    let imports = imports(&sources);
+    assert!(imports.values().flatten().count() > imports.len());
+    let cycles = cycles(&imports);
+    assert!(
+        cycles.is_empty(),
+        "move what these files share into a file below them: {cycles:#?}"
+    );
+}
+
+#[test]
+fn a_cycle_is_found_through_re_exports_aliases_and_paths_in_code() {
+    let found = |last: &str| {
+        let files = [
+            (
+                "src/lib.rs",
+                "pub use a::{self as first, A}; pub use c::*; struct Root;",
+            ),
+            ("src/a/mod.rs", "mod inner; pub use inner::A;"),
+            (
+                "src/a/inner.rs",
+                "use crate::{Root, b::{self as other}}; pub struct A(other::B);",
+            ),
+            ("src/b.rs", "pub struct B(super::C);"),
+            ("src/c.rs", &format!("pub struct C; {last}\n")),
+        ];
+        let files = files.map(|(name, code)| (name.to_owned(), code.to_owned()));
+        Vec::from_iter(cycles(&imports(&files)).iter().map(Vec::len))
+    };
+    for closing in ["use crate::A;", "fn f() { '\"'; crate::first::A::new() }"] {
+        assert_eq!(found(closing), [3], "{closing}");
+    }
+    for harmless in [
+        "use crate::Root; use other::A;",
+        r##"const T: [&str; 2] = ["\" crate::A", r#"" crate::A"#]; // crate::A"##,
+    ] {
+        assert_eq!(found(harmless), [0; 0], "{harmless}");
+    }
+}
