@@ -27,6 +27,9 @@ use crate::feature_index::hash;
 /// Maximum number of events, and of features, that the sink remembers.
 const REMEMBERED: usize = 500_000;
 
+/// Maximum size of the earlier events of all features, in bytes.
+const EARLIER_BYTES: usize = 16 << 20;
+
 /// Size of the write buffer, in bytes.
 const BUFFER: usize = 64 << 10;
 
@@ -41,6 +44,8 @@ struct LineState<W: Write> {
     events: VecDeque<u64>,
     last_changes: HashMap<u64, LastChange>,
     features: VecDeque<u64>,
+    /// Size of the earlier events in `last_changes`.
+    earlier_bytes: usize,
 }
 
 impl LineSink<io::Stdout> {
@@ -62,6 +67,7 @@ impl<W: Write + Send + 'static> LineSink<W> {
                 events,
                 last_changes,
                 features,
+                earlier_bytes: 0,
             })),
         }
     }
@@ -111,8 +117,8 @@ impl<W: Write> LineState<W> {
         let feature = hash(&change.feature_id);
         // Includes the feature, because two features can share an event id.
         let event = hash(&change.event_id).rotate_left(1) ^ feature;
-        let last_change = self.last_changes.get(&feature).copied();
-        let effect = effect_of(change, last_change.as_ref(), self.seen.contains(&event));
+        let last_change = self.last_changes.get(&feature);
+        let effect = effect_of(change, last_change, self.seen.contains(&event));
         if matches!(effect, Effect::Duplicate | Effect::Stale) {
             return Ok(effect);
         }
@@ -127,20 +133,21 @@ impl<W: Write> LineState<W> {
                 .write_all(&exit_line(&change.feature_id, "deleted"))?,
             ChangeKind::Leave | ChangeKind::Delete => {}
         }
-        self.remember(
-            event,
-            feature,
-            LastChange::after(change, last_change.as_ref()),
-        );
+        self.remember(event, feature, LastChange::after(change, last_change));
         Ok(effect)
     }
 
-    fn remember(&mut self, event: u64, feature: u64, last_change: LastChange) {
+    fn remember(&mut self, event: u64, feature: u64, mut last_change: LastChange) {
         if self.seen.insert(event) {
             self.events.push_back(event);
         }
-        if self.last_changes.insert(feature, last_change).is_none() {
-            self.features.push_back(feature);
+        if self.earlier_bytes > EARLIER_BYTES {
+            last_change.history.earlier = Vec::new();
+        }
+        self.earlier_bytes += last_change.history.earlier.len();
+        match self.last_changes.insert(feature, last_change) {
+            Some(replaced) => self.earlier_bytes -= replaced.history.earlier.len(),
+            None => self.features.push_back(feature),
         }
         if self.events.len() > REMEMBERED {
             self.events
@@ -148,9 +155,9 @@ impl<W: Write> LineState<W> {
                 .map(|oldest| self.seen.remove(&oldest));
         }
         if self.features.len() > REMEMBERED {
-            self.features
-                .pop_front()
-                .map(|oldest| self.last_changes.remove(&oldest));
+            let oldest = self.features.pop_front();
+            let oldest = oldest.and_then(|oldest| self.last_changes.remove(&oldest));
+            self.earlier_bytes -= oldest.map_or(0, |it| it.history.earlier.len());
         }
     }
 }

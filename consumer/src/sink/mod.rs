@@ -34,6 +34,8 @@ pub mod postgis;
 mod replica;
 pub mod side_effect;
 #[cfg(any(feature = "gpkg", feature = "postgis"))]
+mod stored;
+#[cfg(any(feature = "gpkg", feature = "postgis"))]
 pub(crate) mod tables;
 #[cfg_attr(not(any(feature = "gpkg", feature = "postgis")), allow(dead_code))]
 mod wkb;

@@ -1,19 +1,18 @@
-//! Decides which of two states of a feature is newer. All sinks share this decision.
+//! What a sink does with a change. [`FeatureHistory::judge`] decides which of two states is newer.
 
-use geoclaim_common::stream::LogPosition;
+use geoclaim_common::{
+    order::{Arrival, FeatureHistory, Ruling},
+    stream::LogPosition,
+};
 
 use super::{Change, ChangeKind, Effect, MatchedEnvelope};
-use crate::{areas::AreaSetDigest, feature_index::hash};
+use crate::areas::AreaSetDigest;
 
 /// Last change of a feature that the sink accepted.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct LastChange {
-    /// Hash of the event id.
-    pub(super) event: u64,
-    /// Highest version seen so far.
-    pub(super) version: Option<i64>,
-    /// Whether the change itself had a version. A deletion has none.
-    pub(super) is_versioned: bool,
+    /// Its event, the events before it, and their versions.
+    pub(super) history: FeatureHistory,
     /// Position of the change's record in the topic.
     pub(super) position: LogPosition,
     /// Whether the feature met an area. `false` after it left or was deleted.
@@ -39,80 +38,46 @@ pub(super) enum ApplyDecision {
     Stale,
 }
 
-/// Decides like [`decide_by_ledger`]. The last event of a feature counts as recorded even if the
-/// ledger has forgotten it, because an unchanged feature can be sent again at any time.
+/// Decides what to do with a change. `last_change` is the last accepted change of its feature, and
+/// `is_recorded` is whether the ledger contains its event.
+///
+/// A recorded event is applied again only if it is the feature's last event and the areas changed
+/// in between. The same event can then make the feature enter or leave, or clip it to other areas.
 pub(super) fn decide(
     change: &Change,
     last_change: Option<&LastChange>,
     is_recorded: bool,
 ) -> ApplyDecision {
-    let is_last = || last_change.is_some_and(|last| last.is_of(&change.event_id));
-    decide_by_ledger(change, last_change, is_recorded || is_last())
-}
-
-/// Decides what to do with a change. `last_change` is the last accepted change of its feature, and
-/// `is_recorded` is whether the ledger contains its event.
-///
-/// The higher version is the newer state. If one of the changes has no version, their order in the
-/// partition decides. Records of different partitions have no order and are applied as they arrive.
-/// A version below the highest one is always older, also after a change without a version.
-///
-/// A recorded event is applied again only if it is the feature's last event and the areas changed
-/// in between. The same event can then make the feature enter or leave, or clip it to other areas.
-pub(super) fn decide_by_ledger(
-    change: &Change,
-    last_change: Option<&LastChange>,
-    is_recorded: bool,
-) -> ApplyDecision {
-    let Some(last_change) = last_change else {
-        return if is_recorded {
-            ApplyDecision::Duplicate
-        } else {
-            ApplyDecision::Apply
+    let ruled = last_change.map(|last| {
+        let arrival = Arrival {
+            is_overtaken: change.position.is_before(&last.position),
+            ..Arrival::new(&change.event_id, change.version)
         };
-    };
-    if is_recorded {
-        let is_last = last_change.is_of(&change.event_id);
-        return match (&change.kind, last_change.is_held) {
-            (ChangeKind::Upsert(state), true)
-                if is_last && state.clipped_to != last_change.clipped_to =>
-            {
-                ApplyDecision::Apply
-            }
-            (ChangeKind::Upsert(_), true) if is_last => ApplyDecision::Renew,
-            (ChangeKind::Upsert(_), false) | (ChangeKind::Leave, true) if is_last => {
-                ApplyDecision::Apply
-            }
-            _ if is_last && change.near_areas.is_some() => ApplyDecision::Renew,
-            _ => ApplyDecision::Duplicate,
-        };
-    }
-    let is_before = change.position.is_before(&last_change.position);
-    let is_stale = match (change.version, last_change.version) {
-        (Some(version), Some(newest)) if last_change.is_versioned => version <= newest,
-        (Some(version), Some(newest)) => version < newest || is_before,
-        _ => is_before,
-    };
-    if is_stale {
-        ApplyDecision::Stale
-    } else {
-        ApplyDecision::Apply
+        (last.history.judge(arrival), last)
+    });
+    match ruled {
+        Some((Ruling::IsLast, last)) => last.repeated_by(change),
+        Some((Ruling::Repeats, _)) => ApplyDecision::Duplicate,
+        _ if is_recorded => ApplyDecision::Duplicate,
+        Some((Ruling::Loses, _)) => ApplyDecision::Stale,
+        Some((Ruling::Wins, _)) | None => ApplyDecision::Apply,
     }
 }
 
-/// Returns whether a recorded event would change nothing, whatever its body has. `last` is the
-/// feature's last accepted change: the hash of its event, and [`LastChange::near_areas`].
-///
-/// A recorded event never takes effect again if the feature has a later event. The feature's last
-/// event can take effect again if the areas near the feature may have changed.
+/// Returns whether an event was applied before, and would change nothing, whatever its body has.
+/// The other arguments are those of [`decide`].
 pub(super) fn is_settled(
     event: &MatchedEnvelope,
-    last: Option<(u64, Option<AreaSetDigest>)>,
+    last_change: Option<&LastChange>,
+    is_recorded: bool,
 ) -> bool {
-    last.is_none_or(|(last, near_areas)| {
-        last != hash(&event.envelope.event_id)
-            || (near_areas.is_some() && near_areas == event.near_areas)
-    })
+    let arrival = Arrival::new(&event.envelope.event_id, None);
+    match last_change.map(|last| (last.history.judge(arrival), last.near_areas)) {
+        // The last event can take effect again if the areas near the feature may have changed.
+        Some((Ruling::IsLast, near)) => near.is_some() && near == event.near_areas,
+        Some((Ruling::Repeats, _)) => true,
+        _ => is_recorded,
+    }
 }
 
 /// Returns the effect of a change in a sink that writes each state once and never updates it.
@@ -134,17 +99,23 @@ pub(super) fn effect_of(
 }
 
 impl LastChange {
-    /// Returns whether this event made the change.
-    pub(super) fn is_of(&self, event_id: &str) -> bool {
-        self.event == hash(event_id)
+    /// Decides on a change with the same event.
+    fn repeated_by(&self, again: &Change) -> ApplyDecision {
+        match (&again.kind, self.is_held) {
+            (ChangeKind::Upsert(state), true) if state.clipped_to == self.clipped_to => {
+                ApplyDecision::Renew
+            }
+            (ChangeKind::Upsert(_), _) | (ChangeKind::Leave, true) => ApplyDecision::Apply,
+            _ if again.near_areas.is_some() => ApplyDecision::Renew,
+            _ => ApplyDecision::Duplicate,
+        }
     }
 
     /// Returns the feature's last change after `change` has been applied.
     pub(super) fn after(change: &Change, before: Option<&Self>) -> Self {
+        let winner = Arrival::new(&change.event_id, change.version);
         Self {
-            event: hash(&change.event_id),
-            version: change.version.max(before.and_then(|before| before.version)),
-            is_versioned: change.version.is_some(),
+            history: FeatureHistory::after(before.map(|it| &it.history), winner),
             position: change.position,
             is_held: change.state().is_some(),
             clipped_to: change.state().and_then(|state| state.clipped_to),
@@ -231,7 +202,7 @@ mod tests {
     fn a_change_without_a_version_keeps_the_highest_that_was_seen() {
         let versioned = LastChange::after(&leave("a", Some(5), 1), None);
         let plain = LastChange::after(&leave("b", None, 2), Some(&versioned));
-        assert_eq!(plain.version, Some(5));
+        assert_eq!(plain.history.versions.highest, Some(5));
         assert_eq!(
             decide(&leave("c", Some(4), 3), Some(&plain), false),
             ApplyDecision::Stale

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use geoclaim_common::Fault;
+use geoclaim_common::{Fault, order::FeatureHistory};
 
 use super::{Bookkeeping, Change, Effect};
 
@@ -155,6 +155,15 @@ pub struct CopyEntry {
     pub has_row: bool,
     /// Whether the row is marked as left.
     pub is_marked: bool,
+    /// Event that the row itself names.
+    #[doc(hidden)]
+    pub row_event_id: Option<String>,
+    /// History up to the last change.
+    #[doc(hidden)]
+    pub history: Option<FeatureHistory>,
+    /// Whether the last change, and so the row, belongs to another owner than the bound one.
+    #[doc(hidden)]
+    pub is_foreign: bool,
 }
 
 /// How a row differs from the state of its feature.

@@ -7,6 +7,7 @@ mod clipped_rows;
 mod column_changes;
 mod contracts;
 mod databases;
+mod feature_histories;
 mod layers;
 mod leases;
 mod other_programs;

@@ -6,44 +6,62 @@
 
 use std::{sync::LazyLock, time::Duration};
 
-use geoclaim_common::{Clock as _, Envelope, Timestamp, clock::SystemClock, stream::LogPosition};
+use geoclaim_common::{
+    Clock as _, Envelope, Timestamp,
+    clock::SystemClock,
+    order::{FeatureHistory, event_hash},
+    stream::LogPosition,
+};
 use rusqlite::{OptionalExtension as _, Result, Row, params, params_from_iter, types::ToSqlOutput};
 
 use super::connection::{LayerConnection, marks};
 use crate::{
     areas::{AreaSetDigest, bytes_of, digests_of},
-    feature_index::hash,
     sink::{
         Change, Features, MatchedEnvelope,
         order::{LastChange, is_settled},
+        stored::{earlier_of, history_of},
     },
 };
 
-/// Returns whether the ledger has an event. The feature's last change `last` counts after the ledger
-/// has forgotten it, unless it is the work of another consumer.
-pub(super) fn is_recorded(
+/// What the sink knows about an event and its feature.
+pub(super) struct KnownEvent {
+    /// Last change of the feature.
+    pub(super) last: Option<LastChange>,
+    /// Whether the consumer's ledger has the event.
+    pub(super) is_recorded: bool,
+    /// Whether another consumer has made the event the last change. It is then new to this one.
+    pub(super) is_of_other: bool,
+}
+
+/// Looks an event up in the last changes and the ledger.
+pub(super) fn look_up(
     connection: LayerConnection<'_>,
     consumer: &str,
     event_id: &str,
     feature_id: &str,
-    last: Option<&LastChange>,
-) -> Result<bool> {
+) -> Result<KnownEvent> {
     const OWN: &str =
         "SELECT 1 FROM geoclaim_ledger WHERE consumer = ?1 AND event_id = ?2 AND feature_id = ?3";
     // Steps from one consumer to the next, because the key begins with the consumer.
     const ANY: &str = "WITH RECURSIVE names (name) AS (SELECT min(consumer) FROM geoclaim_ledger
         UNION ALL SELECT (SELECT min(consumer) FROM geoclaim_ledger WHERE consumer > name) FROM names WHERE name IS NOT NULL)
       SELECT 1 FROM names CROSS JOIN geoclaim_ledger ON consumer = name AND event_id = ?1 AND feature_id = ?2";
-    if connection
-        .prepare_cached(OWN)?
-        .exists([consumer, event_id, feature_id])?
-    {
-        return Ok(true);
-    }
-    Ok(last.is_some_and(|last| last.is_of(event_id))
-        && !connection
-            .prepare_cached(ANY)?
-            .exists([event_id, feature_id])?)
+    let has = |sql, key: &[&str]| {
+        connection
+            .prepare_cached(sql)?
+            .exists(params_from_iter(key))
+    };
+    let last = last_change(connection, feature_id)?;
+    let is_recorded = has(OWN, &[consumer, event_id, feature_id])?;
+    let is_last = last
+        .as_ref()
+        .is_some_and(|last| last.history.last == event_hash(event_id));
+    Ok(KnownEvent {
+        is_of_other: is_last && !is_recorded && has(ANY, &[event_id, feature_id])?,
+        last,
+        is_recorded,
+    })
 }
 
 /// Records the event of a change. An entry that exists gets the outcome only if `replaces` is set.
@@ -76,14 +94,8 @@ pub(super) fn has_applied(
         feature_id,
         ..
     } = &event.envelope;
-    let last = last_change(connection, feature_id)?;
-    if !is_recorded(connection, consumer, event_id, feature_id, last.as_ref())? {
-        return Ok(false);
-    }
-    Ok(is_settled(
-        event,
-        last.map(|last| (last.event, last.near_areas)),
-    ))
+    let known = look_up(connection, consumer, event_id, feature_id)?;
+    Ok(!known.is_of_other && is_settled(event, known.last.as_ref(), known.is_recorded))
 }
 
 /// Returns the last change of a feature.
@@ -91,22 +103,29 @@ pub(super) fn last_change(
     connection: LayerConnection<'_>,
     feature_id: &str,
 ) -> Result<Option<LastChange>> {
-    connection
-        .prepare_cached(
-            "SELECT event_id, version, held, partition, record_offset, record_time, near_areas, versioned,
-               (SELECT clipped_to FROM features WHERE feature_id = ?1) FROM geoclaim_features WHERE feature_id = ?1",
-        )?
-        .query_row([feature_id], |row| {
-            let timestamp = row.get::<_, Option<i64>>(5)?.map(Timestamp::from_millis);
-            let position = LogPosition { partition: row.get(3)?, offset: row.get(4)?, timestamp };
-            let event = hash(row.get_ref(0)?.as_str()?);
-            let near_areas = digest_of(row, 6)?;
-            let clipped_to = digest_of(row, 8)?;
-            let version = row.get(1)?;
-            let is_versioned = row.get(7)?;
-            Ok(LastChange { event, version, is_versioned, position, is_held: row.get(2)?, clipped_to, near_areas })
+    const READ: &str = "SELECT event_id, version, versioned, earlier, held, partition, record_offset, record_time, near_areas,
+      (SELECT clipped_to FROM features WHERE feature_id = ?1) FROM geoclaim_features WHERE feature_id = ?1";
+    let read = |row: &Row<'_>| {
+        Ok(LastChange {
+            history: history_in(row)?,
+            is_held: row.get(4)?,
+            position: LogPosition {
+                partition: row.get(5)?,
+                offset: row.get(6)?,
+                timestamp: row.get::<_, Option<i64>>(7)?.map(Timestamp::from_millis),
+            },
+            near_areas: digest_of(row, 8)?,
+            clipped_to: digest_of(row, 9)?,
         })
-        .optional()
+    };
+    let mut find = connection.prepare_cached(READ)?;
+    find.query_row([feature_id], read).optional()
+}
+
+/// Returns the history in a row that begins with `event_id`, `version`, `versioned` and `earlier`.
+pub(super) fn history_in(row: &Row<'_>) -> Result<FeatureHistory> {
+    let (event, earlier) = (row.get_ref(0)?.as_str()?, row.get_ref(3)?.as_blob().ok());
+    Ok(history_of(event, row.get(1)?, row.get(2)?, earlier))
 }
 
 fn digest_of(row: &Row<'_>, column: usize) -> Result<Option<AreaSetDigest>> {
@@ -116,7 +135,8 @@ fn digest_of(row: &Row<'_>, column: usize) -> Result<Option<AreaSetDigest>> {
 
 /// Start of a statement that stores last changes.
 const INSERT_LAST: &str = "INSERT INTO geoclaim_features
-  (feature_id, event_id, version, held, partition, record_offset, record_time, near_areas, versioned, dataset, loaded_at)
+  (feature_id, event_id, version, held, partition, record_offset, record_time, near_areas, versioned, dataset, loaded_at,
+    earlier)
   VALUES";
 
 /// Stores the first changes of features that a load has added. Their events need no entry in the ledger.
@@ -160,7 +180,8 @@ pub(super) fn store_last_change(
     const REPLACE: &str = "ON CONFLICT (feature_id) DO UPDATE SET event_id = excluded.event_id, version = excluded.version,
         held = excluded.held, partition = excluded.partition, record_offset = excluded.record_offset,
         record_time = excluded.record_time, near_areas = excluded.near_areas, versioned = excluded.versioned,
-        dataset = excluded.dataset, loaded_at = iif(event_id = excluded.event_id, loaded_at, NULL)";
+        dataset = excluded.dataset, earlier = excluded.earlier,
+        loaded_at = iif(event_id = excluded.event_id, loaded_at, NULL)";
     static STORE: LazyLock<String> =
         LazyLock::new(|| format!("{INSERT_LAST} {} {REPLACE}", marks(LAST_VALUES, 1)));
     let key = [consumer, &change.event_id, &change.feature_id];
@@ -169,7 +190,7 @@ pub(super) fn store_last_change(
     connection.prepare_cached(&STORE)?.execute(values).map(drop)
 }
 
-const LAST_VALUES: usize = 11;
+const LAST_VALUES: usize = 12;
 
 /// Returns the values for [`INSERT_LAST`].
 fn last_values<'a>(
@@ -182,15 +203,16 @@ fn last_values<'a>(
     [
         change.feature_id.as_str().into(),
         change.event_id.as_str().into(),
-        number(last.version),
+        number(last.history.versions.highest),
         last.is_held.into(),
         last.position.partition.into(),
         last.position.offset.into(),
         number(last.position.timestamp.map(Timestamp::as_millis)),
         ToSqlOutput::Owned(last.near_areas.map(|digest| digest.to_string()).into()),
-        last.is_versioned.into(),
+        last.history.versions.is_of_last.into(),
         number(dataset),
         number(loaded_at),
+        ToSqlOutput::Owned(earlier_of(&last.history).map(<[u8]>::to_vec).into()),
     ]
 }
 

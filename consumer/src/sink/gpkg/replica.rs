@@ -3,19 +3,21 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use geoclaim_common::Fault;
+use geoclaim_common::{Fault, Timestamp, order::FeatureHistory};
 use rusqlite::{Result, params};
 
 use super::{
     GeoPackageSink,
     connection::LayerConnection,
-    index,
-    status::{status, store_status},
+    index, ledger,
+    status::{is_fenced, status, store_status},
     write,
 };
 use crate::sink::{
-    Change, CopyEntry, CopyStatus, Effect, Replica, RowDifference, binding::Binding,
+    Bookkeeping, Change, CopyEntry, CopyStatus, Effect, Replica, RowDifference,
+    binding::{Binding, fenced},
     overrule::WriteMode,
+    stored::{earlier_of, kept_from},
 };
 
 #[async_trait]
@@ -86,6 +88,68 @@ impl Replica for GeoPackageSink {
         self.file.merge_log_when_idle();
         built
     }
+
+    fn bookkeeping(&self) -> Option<&dyn Bookkeeping> {
+        Some(self)
+    }
+}
+
+#[async_trait]
+impl Bookkeeping for GeoPackageSink {
+    async fn remember(&self, histories: Vec<(String, FeatureHistory)>) -> Result<(), Fault> {
+        self.behind_fence(move |connection| remember(connection, &histories))
+            .await
+    }
+
+    async fn forget_removed(&self, now: Timestamp) -> Result<(), Fault> {
+        const FORGET: &str = "DELETE FROM geoclaim_features AS last WHERE (record_time IS NULL OR record_time < ?1)
+          AND NOT EXISTS (SELECT 1 FROM features AS stored WHERE stored.feature_id = last.feature_id)";
+        self.behind_fence(move |connection| connection.execute(FORGET, [kept_from(now)]).map(drop))
+            .await
+    }
+
+    /// The features and their bookkeeping are one file.
+    async fn table_identity(&self) -> Result<String, Fault> {
+        Ok(String::new())
+    }
+}
+
+impl GeoPackageSink {
+    /// Runs `work` in a transaction, unless the sink is fenced.
+    async fn behind_fence(
+        &self,
+        work: impl FnOnce(LayerConnection<'_>) -> Result<()> + Send + 'static,
+    ) -> Result<(), Fault> {
+        let (consumer, binding) = (Arc::clone(&self.settings.consumer), *self.binding.lock());
+        let write = move |connection: LayerConnection<'_>| {
+            let transaction = connection.begin()?;
+            if is_fenced(connection, &consumer, binding)? {
+                return Ok(None);
+            }
+            work(connection)?;
+            transaction.commit().map(Some)
+        };
+        let written = self.with(write).await;
+        self.file.merge_log_when_idle();
+        written?.ok_or_else(fenced)
+    }
+}
+
+fn remember(connection: LayerConnection<'_>, histories: &[(String, FeatureHistory)]) -> Result<()> {
+    const STORE: &str = "UPDATE geoclaim_features SET version = ?2, versioned = ?3, earlier = ?4 WHERE feature_id = ?1";
+    for (id, history) in histories {
+        if ledger::last_change(connection, id)?.is_some_and(|it| it.history.last == history.last) {
+            let versions = history.versions;
+            let values = params![
+                id,
+                versions.highest,
+                versions.is_of_last,
+                earlier_of(history)
+            ];
+            connection.prepare_cached(STORE)?.execute(values)?;
+        }
+    }
+    Ok(())
 }
 
 /// Deletes the notes of a consumer, and its bookmarks in a topic.
@@ -108,23 +172,30 @@ fn entries(
     most: u32,
 ) -> Result<Vec<CopyEntry>> {
     // SQLite merges the two indexes, and stops at the limit.
-    const PAGE: &str = "SELECT page.id, last.event_id, last.held IS TRUE, last.dataset, stored.fid IS NOT NULL,
-        stored.left_at IS NOT NULL
+    const PAGE: &str = "SELECT last.event_id, last.version, last.versioned, last.earlier, page.id, last.held IS TRUE,
+        last.dataset, stored.fid IS NOT NULL, stored.left_at IS NOT NULL, CAST(stored.event_id AS TEXT)
       FROM (SELECT feature_id AS id FROM features WHERE feature_id >= coalesce(?1, '') AND feature_id IS NOT ?1
         UNION SELECT feature_id FROM geoclaim_features WHERE feature_id >= coalesce(?1, '') AND feature_id IS NOT ?1
         ORDER BY 1 LIMIT ?2) AS page
       LEFT JOIN geoclaim_features AS last ON last.feature_id = page.id
-      LEFT JOIN features AS stored ON stored.feature_id = page.id ORDER BY 1";
+      LEFT JOIN features AS stored ON stored.feature_id = page.id ORDER BY page.id";
     connection
         .prepare_cached(PAGE)?
         .query_map(params![after, most], |row| {
+            let event_id: Option<String> = row.get(0)?;
             Ok(CopyEntry {
-                feature_id: row.get(0)?,
-                event_id: row.get(1)?,
-                is_held: row.get(2)?,
-                dataset: row.get(3)?,
-                has_row: row.get(4)?,
-                is_marked: row.get(5)?,
+                history: event_id
+                    .as_ref()
+                    .map(|_| ledger::history_in(row))
+                    .transpose()?,
+                event_id,
+                feature_id: row.get(4)?,
+                is_held: row.get(5)?,
+                dataset: row.get(6)?,
+                has_row: row.get(7)?,
+                is_marked: row.get(8)?,
+                row_event_id: row.get(9)?,
+                is_foreign: false,
             })
         })?
         .collect()

@@ -128,6 +128,9 @@ const LOADED_AT: &str = "ALTER TABLE geoclaim_features ADD COLUMN loaded_at INTE
 /// Adds the dataset of each last change.
 const DATASET: &str = "ALTER TABLE geoclaim_features ADD COLUMN dataset INTEGER";
 
+/// Adds the digests of the events before each last change.
+const EARLIER: &str = "ALTER TABLE geoclaim_features ADD COLUMN earlier BLOB";
+
 /// Renames the column of a property with the name `clipped_to`, because the sink uses this name for
 /// a column of its own.
 const FREE_CLIPPED_TO: &str = "UPDATE geoclaim_columns SET column_name = 'clipped_to (property)' WHERE column_name = 'clipped_to' COLLATE NOCASE";
@@ -234,6 +237,9 @@ fn migrate(transaction: LayerConnection<'_>) -> Result<()> {
     }
     if !transaction.has_column("geoclaim_features", "loaded_at")? {
         transaction.execute_batch(LOADED_AT)?;
+    }
+    if !transaction.has_column("geoclaim_features", "earlier")? {
+        transaction.execute_batch(EARLIER)?;
     }
     if !transaction.has_table("geoclaim_columns")? {
         table::migrate(transaction)?;

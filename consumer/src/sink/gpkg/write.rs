@@ -17,7 +17,7 @@ use super::{
 use crate::sink::{
     Change, ChangeKind, Effect, OnLeft, RowDifference,
     binding::Binding,
-    order::{ApplyDecision, LastChange, decide_by_ledger},
+    order::{ApplyDecision, LastChange, decide},
     overrule::{StoredRow, WriteMode},
 };
 
@@ -100,11 +100,14 @@ fn apply_one(
     let consumer = &*settings.consumer;
     let transaction = table.transaction();
     let (event_id, feature_id) = (&change.event_id, &change.feature_id);
-    let before = ledger::last_change(transaction, feature_id)?;
-    let is_recorded =
-        ledger::is_recorded(transaction, consumer, event_id, feature_id, before.as_ref())?;
+    let known = ledger::look_up(transaction, consumer, event_id, feature_id)?;
+    let before = known.last;
     let after = LastChange::after(change, before.as_ref());
-    let effect = match decide_by_ledger(change, before.as_ref(), is_recorded) {
+    let decision = match known.is_of_other {
+        true => ApplyDecision::Apply,
+        false => decide(change, before.as_ref(), known.is_recorded),
+    };
+    let effect = match decision {
         ApplyDecision::Duplicate => return Ok(Effect::Duplicate),
         ApplyDecision::Renew => {
             renew_areas(transaction, change)?;
@@ -115,7 +118,7 @@ fn apply_one(
         }
         ApplyDecision::Stale => Effect::Stale,
         ApplyDecision::Apply => {
-            let wanted = WantedRow::of(change, after.version, &settings.spool)?;
+            let wanted = WantedRow::of(change, after.history.versions.highest, &settings.spool)?;
             let stored = stored_row(
                 transaction,
                 table.columns(),

@@ -8,6 +8,7 @@ use std::{
 use geoclaim_common::{
     Timestamp,
     kafka::DeliveredPosition,
+    order::{Arrival, FeatureHistory},
     stream::{Header, LogPosition, StoredRecord},
 };
 use serde::{Deserialize, Serialize};
@@ -77,10 +78,9 @@ impl<'a> LedgerHeader<'a> {
     fn last_change(&self, before: Option<&LastChange>) -> LastChange {
         let timestamp = self.time.map(Timestamp::from_millis);
         let digest = |text: &Option<String>| text.as_ref().and_then(|digest| digest.parse().ok());
+        let winner = Arrival::new(&self.event, self.version);
         LastChange {
-            event: hash(&*self.event),
-            version: self.version.max(before.and_then(|before| before.version)),
-            is_versioned: self.version.is_some(),
+            history: FeatureHistory::after(before.map(|it| &it.history), winner),
             position: LogPosition {
                 partition: self.partition,
                 offset: self.offset,
@@ -177,10 +177,12 @@ impl Ledger {
     /// Returns whether the ledger has the event of an envelope, and its body would change nothing.
     pub(super) fn has_applied(&self, event: &MatchedEnvelope) -> bool {
         let feature = id(&event.envelope.feature_id);
-        let last = self.features.get(feature);
-        self.events
-            .contains_key(&event_id(&event.envelope.event_id, feature))
-            && is_settled(event, last.map(|last| (last.event, last.near_areas)))
+        let key = event_id(&event.envelope.event_id, feature);
+        is_settled(
+            event,
+            self.features.get(feature),
+            self.events.contains_key(&key),
+        )
     }
 
     /// Removes the events whose records the topic has deleted.
@@ -243,7 +245,7 @@ impl<'a> LedgerDraft<'a> {
         let event = event_id(&change.event_id, feature);
         let position = self.ledger.events.entry(event);
         let was_recorded = matches!(position, Entry::Occupied(_));
-        let replaced = self.ledger.features.get(feature).copied();
+        let replaced = self.ledger.features.get(feature).cloned();
         let effect = effect_of(change, replaced.as_ref(), was_recorded);
         if !matches!(effect, Effect::Applied | Effect::Left | Effect::NotStored) {
             return (effect, None);
@@ -276,7 +278,7 @@ impl<'a> LedgerDraft<'a> {
 
 impl Drop for LedgerDraft<'_> {
     fn drop(&mut self) {
-        for entry in self.entries.iter().rev() {
+        for entry in self.entries.drain(..).rev() {
             if !entry.was_recorded {
                 self.ledger.events.remove(&entry.event);
             }

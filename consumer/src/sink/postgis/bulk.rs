@@ -137,13 +137,13 @@ impl CopyRows {
         for (id, (last, event)) in &decision.last_changes {
             let to = &mut self.changes;
             to.texts([consumer, id, event]);
-            to.plain(last.version);
+            to.plain(last.history.versions.highest);
             to.plain(Some(last.is_held));
             to.plain(Some(last.position.partition));
             to.plain(Some(last.position.offset));
             to.plain(last.position.timestamp.map(Timestamp::as_millis));
             to.plain(last.near_areas);
-            to.plain(Some(last.is_versioned));
+            to.plain(Some(last.history.versions.is_of_last));
             to.plain(settings.binding.map(|binding| binding.dataset));
             to.end_row();
         }

@@ -48,15 +48,15 @@ pub(super) fn decide<'a>(
 ) -> BatchRows<'a> {
     let mut decision = BatchRows::default();
     for (place, change) in batch.iter().enumerate() {
-        let before = last_changes.get(&change.feature_id).copied();
+        let before = last_changes.get(&change.feature_id).cloned();
         let event = (change.event_id.clone(), change.feature_id.clone());
         let is_recorded = recorded.contains(&event);
         let effect = match order::decide(change, before.as_ref(), is_recorded) {
             ApplyDecision::Duplicate => Effect::Duplicate,
             ApplyDecision::Renew => {
                 decision.renew(change);
-                if let Some(renewed) = before.and_then(|before| before.renewed(change)) {
-                    last_changes.insert(change.feature_id.clone(), renewed);
+                if let Some(renewed) = before.clone().and_then(|before| before.renewed(change)) {
+                    last_changes.insert(change.feature_id.clone(), renewed.clone());
                     decision
                         .last_changes
                         .insert(&change.feature_id, (renewed, &change.event_id));
@@ -70,14 +70,14 @@ pub(super) fn decide<'a>(
                     place,
                     change,
                     on_left,
-                    before.is_some_and(|before| before.is_held),
+                    before.as_ref().is_some_and(|before| before.is_held),
                 ),
             },
         };
         let takes_effect = matches!(effect, Effect::Applied | Effect::Left | Effect::NotStored);
         if takes_effect {
             let after = LastChange::after(change, before.as_ref());
-            last_changes.insert(change.feature_id.clone(), after);
+            last_changes.insert(change.feature_id.clone(), after.clone());
             decision
                 .last_changes
                 .insert(&change.feature_id, (after, &change.event_id));

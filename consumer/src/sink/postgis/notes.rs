@@ -13,6 +13,9 @@ use crate::{
 /// Returns the features added since the cursor `cursor`, and the next cursor. Transactions can
 /// commit in any order. The cursor is therefore the oldest transaction that was still open, and
 /// later features are returned again.
+///
+/// A dump keeps the transaction numbers of its cluster. In another one, they can lie in the future,
+/// and only the cursor 0 returns those features.
 pub(super) async fn features(
     client: &Client,
     tables: &LayerTables,
@@ -20,7 +23,8 @@ pub(super) async fn features(
     cursor: u64,
 ) -> Result<Features, Error> {
     const SINCE: &str = "SELECT pg_snapshot_xmin(pg_current_snapshot())::text, feature_id
-      FROM (SELECT 1) AS always LEFT JOIN geoclaim_features ON consumer = $1 AND entered >= $2::text::xid8";
+      FROM (SELECT 1) AS always LEFT JOIN geoclaim_features ON consumer = $1 AND entered >= $2::text::xid8
+        AND entered < CASE $2 WHEN '0' THEN '9223372036854775807' ELSE pg_snapshot_xmax(pg_current_snapshot()) END";
     let mut found = Features::since(cursor);
     for row in client
         .query(&*tables.sql(SINCE), &[&consumer, &cursor.to_string()])

@@ -3,15 +3,18 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use geoclaim_common::{Fault, FaultKind};
-use tokio_postgres::{Client, Error, Row};
+use geoclaim_common::{Fault, FaultKind, Timestamp, order::FeatureHistory};
+use tokio_postgres::{Client, Error, Row, types::ToSql};
 
-use super::{PostgisSink, compare, fence, in_halves, index};
+use super::{PostgisSink, compare, fence, in_halves, index, write::history_in};
 use crate::{
     postgres::fault_of,
     sink::{
-        Change, CopyEntry, CopyStatus, Effect, Replica, RowDifference, binding::Binding,
-        overrule::WriteMode, tables::LayerTables,
+        Bookkeeping, Change, CopyEntry, CopyStatus, Effect, Replica, RowDifference,
+        binding::{Binding, fenced},
+        overrule::WriteMode,
+        stored::{earlier_of, kept_from},
+        tables::LayerTables,
     },
 };
 
@@ -97,9 +100,83 @@ impl Replica for PostgisSink {
         let client = &mut self.connected(&mut slot).await?.client;
         index::complete(client, &self.tables).await
     }
+
+    fn bookkeeping(&self) -> Option<&dyn Bookkeeping> {
+        Some(self)
+    }
+}
+
+#[async_trait]
+impl Bookkeeping for PostgisSink {
+    async fn remember(&self, histories: Vec<(String, FeatureHistory)>) -> Result<(), Fault> {
+        // An insert finds its rows by key, whatever the statistics say. The digest is `event_hash`.
+        const STORE: &str = "INSERT INTO geoclaim_features (consumer, feature_id, version, versioned, earlier)
+          SELECT $1::text, feature_id, version, versioned, earlier
+          FROM unnest($2::text[], $3::bytea[], $4::bigint[], $5::boolean[], $6::bytea[])
+            AS given (feature_id, event, version, versioned, earlier)
+          WHERE event = (SELECT substr(sha256(convert_to(event_id, 'UTF8')), 1, 8) FROM geoclaim_features
+            WHERE consumer = $1 AND feature_id = given.feature_id)
+          ON CONFLICT (consumer, feature_id) DO UPDATE
+            SET version = excluded.version, versioned = excluded.versioned, earlier = excluded.earlier";
+        let all = || histories.iter().map(|(_, history)| history);
+        let ids = Vec::from_iter(histories.iter().map(|(id, _)| id));
+        let events = Vec::from_iter(all().map(|it| &it.last[..]));
+        let versions = Vec::from_iter(all().map(|it| it.versions.highest));
+        let versioned = Vec::from_iter(all().map(|it| it.versions.is_of_last));
+        let earlier = Vec::from_iter(all().map(earlier_of));
+        self.behind_fence(
+            STORE,
+            &[
+                &self.consumer,
+                &ids,
+                &events,
+                &versions,
+                &versioned,
+                &earlier,
+            ],
+        )
+        .await
+    }
+
+    async fn forget_removed(&self, now: Timestamp) -> Result<(), Fault> {
+        const FORGET: &str = "DELETE FROM geoclaim_features AS last
+          WHERE consumer = $1 AND (record_time IS NULL OR record_time < $2)
+            AND (SELECT true FROM features WHERE consumer = $1 AND feature_id = last.feature_id) IS NULL";
+        self.behind_fence(FORGET, &[&self.consumer, &kept_from(now)])
+            .await
+    }
+
+    /// A restored table has another oid, and a truncated one another file.
+    async fn table_identity(&self) -> Result<String, Fault> {
+        const READ: &str =
+            "SELECT concat(oid, '/', relfilenode) FROM pg_class WHERE oid = 'features'::regclass";
+        let mut slot = self.connection.lock().await;
+        let client = &self.connected(&mut slot).await?.client;
+        let row = client.query_one(&*self.tables.sql(READ), &[]).await;
+        row.and_then(|row| row.try_get(0)).map_err(fault_of)
+    }
 }
 
 impl PostgisSink {
+    /// Executes a statement, unless the sink is fenced.
+    async fn behind_fence(&self, sql: &str, values: &[&(dyn ToSql + Sync)]) -> Result<(), Fault> {
+        let mut slot = self.connection.lock().await;
+        let connection = self.connected(&mut slot).await?;
+        let binding = *self.binding.lock();
+        let write = async {
+            let transaction = connection.client.transaction().await?;
+            let fence = &connection.prepared.fence;
+            if !fence.pass(&transaction, &self.consumer, binding).await? {
+                return Ok(None);
+            }
+            transaction.batch_execute("SET LOCAL jit = off").await?;
+            transaction.execute(&*self.tables.sql(sql), values).await?;
+            transaction.commit().await.map(Some)
+        };
+        let written = write.await.map_err(fault_of);
+        written.inspect_err(|_| *slot = None)?.ok_or_else(fenced)
+    }
+
     async fn compare(
         &self,
         batch: &[Change],
@@ -125,10 +202,11 @@ async fn entries(
     // Without statistics, as after a first load, PostgreSQL would sort all later rows for each page.
     const BY_INDEX: &str = "SET LOCAL enable_sort = off; SET LOCAL jit = off";
     // A feature whose only change was rejected has a last change without an event.
-    const PAGE: &str = "SELECT feature_id, event_id, held IS TRUE, dataset, is_marked IS NOT NULL, is_marked IS TRUE
-      FROM (SELECT feature_id, left_at IS NOT NULL AS is_marked FROM features
+    const PAGE: &str = "SELECT event_id, version, versioned, earlier, feature_id, held IS TRUE, dataset,
+        is_marked IS NOT NULL, is_marked IS TRUE, row_event
+      FROM (SELECT feature_id, event_id AS row_event, left_at IS NOT NULL AS is_marked FROM features
         WHERE consumer = $1 AND ($2::text IS NULL OR feature_id > $2) ORDER BY feature_id LIMIT $3) AS stored
-      FULL JOIN (SELECT feature_id, event_id, held, dataset FROM geoclaim_features
+      FULL JOIN (SELECT feature_id, event_id, version, versioned, earlier, held, dataset FROM geoclaim_features
         WHERE consumer = $1 AND ($2::text IS NULL OR feature_id > $2) AND event_id IS NOT NULL
         ORDER BY feature_id LIMIT $3) AS last USING (feature_id)
       ORDER BY feature_id LIMIT $3";
@@ -140,12 +218,15 @@ async fn entries(
     transaction.commit().await?;
     let entry = |row: &Row| {
         Ok(CopyEntry {
-            feature_id: row.try_get(0)?,
-            event_id: row.try_get(1)?,
-            is_held: row.try_get(2)?,
-            dataset: row.try_get(3)?,
-            has_row: row.try_get(4)?,
-            is_marked: row.try_get(5)?,
+            event_id: row.try_get(0)?,
+            history: history_in(row)?,
+            feature_id: row.try_get(4)?,
+            is_held: row.try_get(5)?,
+            dataset: row.try_get(6)?,
+            has_row: row.try_get(7)?,
+            is_marked: row.try_get(8)?,
+            row_event_id: row.try_get(9)?,
+            is_foreign: false,
         })
     };
     rows.iter().map(entry).collect()

@@ -11,6 +11,7 @@ use crate::sink::{
     Change, FeatureState,
     attributes::AttributeColumns,
     order::LastChange,
+    stored::earlier_of,
     wkb::{self, Wkb},
 };
 
@@ -40,15 +41,16 @@ pub(super) struct LastChanges<'a> {
     pub(super) times: Vec<Option<i64>>,
     pub(super) near_areas: Vec<Option<String>>,
     pub(super) versioned: Vec<bool>,
+    pub(super) earlier: Vec<Option<&'a [u8]>>,
 }
 
 impl<'a> LastChanges<'a> {
-    pub(super) fn of(last_changes: &BTreeMap<&'a str, (LastChange, &'a str)>) -> Self {
+    pub(super) fn of(last_changes: &'a BTreeMap<&'a str, (LastChange, &'a str)>) -> Self {
         let mut kept = Self::default();
         for (feature, (last_change, event)) in last_changes {
             kept.features.push(feature);
             kept.events.push(event);
-            kept.versions.push(last_change.version);
+            kept.versions.push(last_change.history.versions.highest);
             kept.held.push(last_change.is_held);
             kept.partitions.push(last_change.position.partition);
             kept.offsets.push(last_change.position.offset);
@@ -56,7 +58,8 @@ impl<'a> LastChanges<'a> {
                 .push(last_change.position.timestamp.map(Timestamp::as_millis));
             let near_areas = last_change.near_areas.map(|digest| digest.to_string());
             kept.near_areas.push(near_areas);
-            kept.versioned.push(last_change.is_versioned);
+            kept.versioned.push(last_change.history.versions.is_of_last);
+            kept.earlier.push(earlier_of(&last_change.history));
         }
         kept
     }
@@ -213,7 +216,7 @@ impl<'b> EncodedBatch<'b> {
                         decision
                             .last_changes
                             .get(feature)
-                            .and_then(|(last_change, _)| last_change.version),
+                            .and_then(|(last_change, _)| last_change.history.versions.highest),
                     );
                     self.add(&mut columns, place, state, row.has_left, attributes);
                 }

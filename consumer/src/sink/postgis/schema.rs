@@ -175,9 +175,26 @@ pub(super) async fn prepare(
             .await
             .map_err(|error| cannot("store the schema version", &error))?;
     }
+    let added = add_earlier(&transaction, tables).await;
+    added.map_err(|error| unusable(tables, &error))?;
     let forgotten = forget_if_emptied(&transaction, tables, consumer).await;
     forgotten.map_err(|error| unusable(tables, &error))?;
     transaction.commit().await.map_err(fault_of)
+}
+
+/// Adds the column `earlier`. This is no migration step, because a higher version would lock out
+/// programs that work without the column.
+async fn add_earlier(transaction: &Transaction<'_>, tables: &LayerTables) -> Result<(), Error> {
+    // ADD COLUMN IF NOT EXISTS would wait for all users of the table at each start.
+    const FIND: &str =
+        "SELECT FROM pg_attribute WHERE attrelid = to_regclass($1) AND attname = 'earlier'";
+    const ADD: &str = "ALTER TABLE geoclaim_features ADD COLUMN earlier bytea;
+      COMMENT ON COLUMN geoclaim_features.earlier IS 'digests of the events before the last change, of 8 bytes each'";
+    let table = tables.sql("geoclaim_features");
+    match transaction.query_opt(FIND, &[&table]).await? {
+        Some(_) => Ok(()),
+        None => transaction.batch_execute(&tables.sql(ADD)).await,
+    }
 }
 
 /// Removes the SRID from the type of `geom_z`, which rewrites no row. Tile servers serve a column whose

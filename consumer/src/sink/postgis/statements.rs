@@ -98,24 +98,28 @@ const ENTER: &str = "INSERT INTO geoclaim_features (consumer, feature_id)
   SELECT $1, feature_id FROM unnest($2::text[]) AS given (feature_id) ON CONFLICT (consumer, feature_id) DO NOTHING";
 
 const LOCK: &str = "SELECT feature.* FROM unnest($2::text[]) AS given (feature_id) CROSS JOIN LATERAL (
-  SELECT feature_id, event_id, version, held, partition, record_offset, record_time, near_areas, versioned,
-    (SELECT clipped_to FROM features WHERE consumer = $1 AND feature_id = given.feature_id) FROM geoclaim_features
-  WHERE consumer = $1 AND feature_id = given.feature_id FOR UPDATE) AS feature";
+  SELECT event_id, version, versioned, earlier, held, partition, record_offset, record_time, near_areas,
+    (SELECT clipped_to FROM features WHERE consumer = $1 AND feature_id = given.feature_id), feature_id
+  FROM geoclaim_features WHERE consumer = $1 AND feature_id = given.feature_id FOR UPDATE) AS feature";
 
 const KEEP: &str = "INSERT INTO geoclaim_features
-    (consumer, feature_id, event_id, version, held, partition, record_offset, record_time, near_areas, versioned, dataset)
-  SELECT $1, given.*, $11::bigint FROM unnest($2::text[], $3::text[], $4::bigint[], $5::boolean[], $6::integer[], $7::bigint[], $8::bigint[],
-    $9::text[], $10::boolean[]) AS given
+    (consumer, feature_id, event_id, version, held, partition, record_offset, record_time, near_areas, versioned, earlier,
+      dataset)
+  SELECT $1, given.*, $12::bigint FROM unnest($2::text[], $3::text[], $4::bigint[], $5::boolean[], $6::integer[], $7::bigint[], $8::bigint[],
+    $9::text[], $10::boolean[], $11::bytea[]) AS given
   ON CONFLICT (consumer, feature_id) DO UPDATE SET event_id = excluded.event_id, version = excluded.version,
     held = excluded.held, partition = excluded.partition, record_offset = excluded.record_offset,
     record_time = excluded.record_time, near_areas = excluded.near_areas, versioned = excluded.versioned,
-    dataset = excluded.dataset";
+    earlier = excluded.earlier, dataset = excluded.dataset";
 
-const RECORDED: &str = "SELECT
-    (SELECT true FROM geoclaim_ledger WHERE consumer = $1 AND event_id = given.event_id AND feature_id = given.feature_id),
-    (SELECT event_id FROM geoclaim_features WHERE consumer = $1 AND feature_id = given.feature_id),
-    (SELECT near_areas FROM geoclaim_features WHERE consumer = $1 AND feature_id = given.feature_id)
-  FROM unnest($2::text[], $3::text[]) WITH ORDINALITY AS given (event_id, feature_id, number) ORDER BY number";
+/// Begins with the columns of `LOCK`. `OFFSET 0` keeps the subquery a lookup by key.
+const RECORDED: &str = "SELECT feature.*,
+    (SELECT true FROM geoclaim_ledger WHERE consumer = $1 AND event_id = given.event_id AND feature_id = given.feature_id)
+      IS TRUE AS is_recorded
+  FROM unnest($2::text[], $3::text[]) WITH ORDINALITY AS given (event_id, feature_id, number) LEFT JOIN LATERAL (
+    SELECT event_id, version, versioned, earlier, held, partition, record_offset, record_time, near_areas, NULL::text
+    FROM geoclaim_features WHERE consumer = $1 AND feature_id = given.feature_id OFFSET 0) AS feature ON true
+  ORDER BY number";
 
 const REMOVE: &str = "DELETE FROM features WHERE consumer = $1 AND feature_id = ANY ($2)";
 

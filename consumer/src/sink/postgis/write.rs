@@ -8,7 +8,7 @@
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 
-use geoclaim_common::{Fault, Timestamp, stream::LogPosition};
+use geoclaim_common::{Fault, Timestamp, order::FeatureHistory, stream::LogPosition};
 use tokio_postgres::{Client, Row, Statement, Transaction, types::ToSql};
 
 use super::{
@@ -23,13 +23,13 @@ use super::{
 };
 use crate::{
     areas::AreaSetDigest,
-    feature_index::hash,
     postgres::fault_of,
     sink::{
         Change, Effect, MatchedEnvelope,
         binding::fenced,
         order::{LastChange, is_settled},
         overrule::WriteMode,
+        stored::history_of,
     },
 };
 
@@ -205,7 +205,7 @@ fn last_changes(locked: &[Row]) -> Result<HashMap<String, LastChange>, tokio_pos
     let mut last_changes = HashMap::new();
     for row in locked {
         if let Some(last_change) = standing_of(row)? {
-            last_changes.insert(row.try_get(0)?, last_change);
+            last_changes.insert(row.try_get("feature_id")?, last_change);
         }
     }
     Ok(last_changes)
@@ -213,26 +213,34 @@ fn last_changes(locked: &[Row]) -> Result<HashMap<String, LastChange>, tokio_pos
 
 /// Reads the last change of a feature; `None` for a row that `ENTER` has just created.
 fn standing_of(row: &Row) -> Result<Option<LastChange>, tokio_postgres::Error> {
-    let Some(event) = row.try_get::<_, Option<&str>>(1)? else {
+    let Some(history) = history_in(row)? else {
         return Ok(None);
     };
-    let timestamp = row
-        .try_get::<_, Option<i64>>(6)?
-        .map(Timestamp::from_millis);
-    let position = LogPosition {
-        partition: row.try_get(4)?,
-        offset: row.try_get(5)?,
-        timestamp,
-    };
+    let time: Option<i64> = row.try_get(7)?;
     Ok(Some(LastChange {
-        event: hash(event),
-        version: row.try_get(2)?,
-        position,
-        is_held: row.try_get(3)?,
-        near_areas: digest_of(row, 7)?,
-        is_versioned: row.try_get(8)?,
+        history,
+        is_held: row.try_get(4)?,
+        position: LogPosition {
+            partition: row.try_get(5)?,
+            offset: row.try_get(6)?,
+            timestamp: time.map(Timestamp::from_millis),
+        },
+        near_areas: digest_of(row, 8)?,
         clipped_to: digest_of(row, 9)?,
     }))
+}
+
+/// Returns the history in a row that begins with `event_id`, `version`, `versioned` and `earlier`.
+pub(super) fn history_in(row: &Row) -> Result<Option<FeatureHistory>, tokio_postgres::Error> {
+    let read = |event| {
+        Ok(history_of(
+            event,
+            row.try_get(1)?,
+            row.try_get(2)?,
+            row.try_get(3)?,
+        ))
+    };
+    row.try_get::<_, Option<&str>>(0)?.map(read).transpose()
 }
 
 fn digest_of(row: &Row, column: usize) -> Result<Option<AreaSetDigest>, tokio_postgres::Error> {
@@ -255,13 +263,8 @@ pub(super) async fn has_applied(
         .query(&prepared.recorded, &[&consumer, &ids, &features])
         .await?;
     let has_applied = |(event, row): (&MatchedEnvelope, &Row)| {
-        let is_recorded = row.try_get::<_, Option<bool>>(0)?.is_some();
-        let last = match row.try_get::<_, Option<&str>>(1)? {
-            Some(last) => Some((hash(last), digest_of(row, 2)?)),
-            None => None,
-        };
-        let is_last = last.is_some_and(|(last, _)| last == hash(&event.envelope.event_id));
-        Ok((is_recorded || is_last) && is_settled(event, last))
+        let is_recorded = row.try_get("is_recorded")?;
+        Ok(is_settled(event, standing_of(row)?.as_ref(), is_recorded))
     };
     events.iter().zip(&rows).map(has_applied).collect()
 }
@@ -296,7 +299,7 @@ async fn write(
             Ok(())
         }
     };
-    let keep: [&(dyn ToSql + Sync); 11] = [
+    let keep: [&(dyn ToSql + Sync); 12] = [
         &consumer,
         &kept.features,
         &kept.events,
@@ -307,6 +310,7 @@ async fn write(
         &kept.times,
         &kept.near_areas,
         &kept.versioned,
+        &kept.earlier,
         &dataset,
     ];
     let columns = rows.parameters(&consumer);
