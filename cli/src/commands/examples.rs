@@ -61,7 +61,7 @@ pub(super) const AUDIT: &str = "Examples:
   geoclaim audit
   geoclaim audit --all --repair";
 
-pub(super) const LOAD: &str = "Examples:
+pub(super) const LOAD_TEST: &str = "Examples:
   geoclaim load --rate 200 --duration 1m --check
   geoclaim load --rate max --sink postgres://me@localhost/gis --plot load.svg";
 

@@ -10,7 +10,7 @@ mod export;
 mod extent;
 mod inspect;
 mod janitor;
-mod load;
+mod load_test;
 mod plan;
 mod publish;
 mod redrive;
@@ -62,7 +62,7 @@ pub(crate) enum Command {
     Snapshot(snapshot::SnapshotArgs),
     /// Find the records, snapshots and bodies that nothing needs, and with --delete, delete them
     #[command(after_help = examples::SWEEP, mut_args(without_local), mut_arg("spool", |spool| {
-        spool.help("Directory for temporary lists: 49 bytes per body and 8 per reference [default: TMPDIR, or /var/tmp]")
+        spool.help("Directory for temporary lists: 57 bytes per body and 17 per reference [default: TMPDIR, or /var/tmp]")
     }))]
     Sweep(sweep::SweepArgs),
     /// List dead letters, and with --send, send their records again
@@ -77,14 +77,14 @@ pub(crate) enum Command {
     /// Publish synthetic features at a rate, and measure how fast and how correctly consumers apply
     /// them
     #[command(
-        after_help = examples::LOAD,
+        after_help = examples::LOAD_TEST,
         // A variable must not send synthetic events to a topic with real ones.
         mut_arg("topic", |topic| {
             let topic = topic.env(None::<&str>).default_value("geoclaim-load");
             topic.help("Topic of the synthetic events")
         })
     )]
-    Load(load::LoadArgs),
+    Load(load_test::LoadTestArgs),
     /// Print a temporary URL with which anyone can download a body
     #[command(after_help = examples::URL)]
     Url(url::UrlArgs),
@@ -144,7 +144,10 @@ impl Command {
             Self::Redrive(_) | Self::Sweep(_) | Self::Janitor(_) | Self::Audit(_) => {
                 Err(Failure::without_feature("run this command", "kafka"))
             }
-            Self::Load(args) => load::run(args).await,
+            #[cfg(feature = "load-test")]
+            Self::Load(args) => load_test::run(args).await,
+            #[cfg(not(feature = "load-test"))]
+            Self::Load(_) => Err(Failure::without_feature("run a load test", "load-test")),
             Self::Url(args) => url::run(args).await,
             Self::Config(args) => config::run(&args),
             Self::Completions(args) => shell::completions(&args),

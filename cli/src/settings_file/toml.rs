@@ -41,7 +41,7 @@ const VARIABLE: &str = "GEOCLAIM_CONFIG";
 
 /// Settings that `geoclaim load` takes only from its own table. Otherwise, synthetic features could
 /// reach a topic with real ones.
-const OWN_SETTINGS_OF_LOAD: [&str; 3] = ["topic", "group", "sink"];
+const OWN_SETTINGS_OF_LOAD_TEST: [&str; 3] = ["topic", "group", "sink"];
 
 /// Settings of a file.
 #[derive(Debug)]
@@ -164,7 +164,7 @@ impl SettingsFile {
     fn settings<'a>(&'a self, command: &'a Command) -> Vec<FileSetting<'a>> {
         let own = self.table.get(command.get_name()).and_then(Value::as_table);
         let is_own =
-            |key: &str| command.get_name() == "load" && OWN_SETTINGS_OF_LOAD.contains(&key);
+            |key: &str| command.get_name() == "load" && OWN_SETTINGS_OF_LOAD_TEST.contains(&key);
         let own = own.into_iter().flatten();
         let own = own.filter_map(|(key, value)| {
             Some(FileSetting {

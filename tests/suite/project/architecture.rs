@@ -54,10 +54,7 @@ fn crates_depend_only_on_lower_layers() {
     assert_eq!(ours("geoclaim-producer"), base);
     assert_eq!(ours("geoclaim-consumer"), base);
     // What the program can do, an embedder can do.
-    assert_eq!(
-        ours("geoclaim-cli"),
-        ["geoclaim", "geoclaim-load", "geoclaim-map"]
-    );
+    assert_eq!(ours("geoclaim-cli"), ["geoclaim", "geoclaim-map"]);
     assert_eq!(ours("geoclaim-python"), ["geoclaim", "geoclaim-cli"]);
     for library in [
         "geoclaim",
@@ -225,7 +222,7 @@ fn no_test_is_ignored_and_no_debugging_macro_is_left() {
 fn unsafe_code_is_in_few_files() {
     let files = [
         "cli/src/allocator.rs",
-        "cli/src/commands/load/consumers.rs",
+        "cli/src/commands/load_test/consumers.rs",
         "cli/src/settings_file/env.rs",
         "common/src/kafka/native/admin.rs",
         "common/src/kafka/native/gzip.rs",

@@ -10,20 +10,24 @@ use geoclaim::{
 };
 use geoclaim_load::{FleetLedger, regions};
 
-use super::LoadArgs;
+use super::LoadTestArgs;
 use crate::{args::areas::read_areas, failure::Failure};
 
 /// Options of the consumers of one copy.
-pub(super) struct LoadCopy {
+pub(super) struct TestedCopy {
     pub(super) aoi: String,
     pub(super) sink: String,
     /// Also the name in the ledger.
     pub(super) group: String,
 }
 
-impl LoadCopy {
+impl TestedCopy {
     /// Returns the copies of a test. Without `--sink`, they are in `folder`.
-    pub(super) fn all(args: &LoadArgs, group: &str, folder: &Path) -> Result<Vec<Self>, Failure> {
+    pub(super) fn all(
+        args: &LoadTestArgs,
+        group: &str,
+        folder: &Path,
+    ) -> Result<Vec<Self>, Failure> {
         let copy = |aoi: String, suffix: &str| Self {
             aoi,
             sink: match &args.sink {
@@ -70,7 +74,7 @@ impl LoadCopy {
 }
 
 /// Creates the tables of all copies, and returns their ledger.
-pub(super) async fn ledger(copies: &[LoadCopy]) -> Result<Box<dyn LedgerReader>, Failure> {
+pub(super) async fn ledger(copies: &[TestedCopy]) -> Result<Box<dyn LedgerReader>, Failure> {
     let mut ledgers = Vec::new();
     for copy in copies {
         sink::open(copy.url(), &copy.group).await?.close().await?;

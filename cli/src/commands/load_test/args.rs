@@ -5,6 +5,7 @@ use std::{fs::OpenOptions, path::PathBuf, time::Duration};
 use bytesize::ByteSize;
 use clap::Args;
 use geoclaim::sink::SinkUrl;
+#[cfg(feature = "load-test")]
 use geoclaim_load::synthetic::{EventMix, SizeMix};
 
 use crate::{
@@ -13,7 +14,7 @@ use crate::{
 };
 
 #[derive(Debug, Args)]
-pub(crate) struct LoadArgs {
+pub(crate) struct LoadTestArgs {
     /// Events per second, or "max" for as many as possible
     #[arg(long, value_name = "N|max", default_value = "100", value_parser = rate)]
     pub(super) rate: EventRate,
@@ -91,45 +92,42 @@ pub(super) struct MixArgs {
     #[arg(long, value_name = "N", default_value_t = 10_000)]
     features: u32,
     /// Median size of the GeoJSON
-    #[arg(long, value_name = "BYTES", default_value_t = ByteSize(SizeMix::default().median_bytes))]
+    #[arg(long, value_name = "BYTES", default_value = "3.8 KiB")]
     median_size: ByteSize,
     /// Percentage of bodies above 256 KiB, which have most of the bytes
-    #[arg(long, value_name = "PERCENT", default_value_t = percent(SizeMix::default().large_share))]
+    #[arg(long, value_name = "PERCENT", default_value = "1.3")]
     large: f64,
     /// Largest body
-    #[arg(long, value_name = "BYTES", default_value_t = ByteSize(SizeMix::default().largest_bytes))]
+    #[arg(long, value_name = "BYTES", default_value = "28.6 MiB")]
     max_size: ByteSize,
     /// Percentage of positions inside the areas
-    #[arg(long, value_name = "PERCENT", default_value_t = percent(EventMix::default().inside))]
+    #[arg(long, value_name = "PERCENT", default_value = "50")]
     inside: f64,
     /// Percentage of events that repeat the feature's last GeoJSON
-    #[arg(long, value_name = "PERCENT", default_value_t = percent(EventMix::default().repeats))]
+    #[arg(long, value_name = "PERCENT", default_value = "5")]
     repeats: f64,
     /// Percentage of records that are sent twice
-    #[arg(long, value_name = "PERCENT", default_value_t = percent(EventMix::default().duplicates))]
+    #[arg(long, value_name = "PERCENT", default_value = "1")]
     duplicates: f64,
     /// Percentage of events that move the feature to another place
-    #[arg(long, value_name = "PERCENT", default_value_t = percent(EventMix::default().moves))]
+    #[arg(long, value_name = "PERCENT", default_value = "5")]
     moves: f64,
     /// Percentage of events that delete the feature
-    #[arg(long, value_name = "PERCENT", default_value_t = percent(EventMix::default().deletions))]
+    #[arg(long, value_name = "PERCENT", default_value = "2")]
     deletions: f64,
     /// Percentage of features across the antimeridian
-    #[arg(long, value_name = "PERCENT", default_value_t = percent(EventMix::default().wrapped))]
+    #[arg(long, value_name = "PERCENT", default_value = "1")]
     wrapped: f64,
     /// Percentage of defective features: rings that cross themselves, and GeoJSON that cannot be
     /// read
-    #[arg(long, value_name = "PERCENT", default_value_t = percent(EventMix::default().dirty))]
+    #[arg(long, value_name = "PERCENT", default_value = "1")]
     dirty: f64,
     /// Seed of the random numbers. The same seed gives the same events
     #[arg(long, value_name = "N", default_value_t = 1)]
     seed: u64,
 }
 
-fn percent(share: f64) -> f64 {
-    (share * 1e6).round() / 1e4
-}
-
+#[cfg(feature = "load-test")]
 impl MixArgs {
     pub(super) fn mix(&self) -> EventMix {
         EventMix {
@@ -151,7 +149,7 @@ impl MixArgs {
     }
 }
 
-impl LoadArgs {
+impl LoadTestArgs {
     /// Checks that the options fit together.
     pub(super) fn check(&self) -> Result<(), Failure> {
         let has_ledger = self.sink.as_ref().is_none_or(SinkUrl::keeps_state);
@@ -174,5 +172,34 @@ impl LoadArgs {
             })?;
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #[cfg(feature = "load-test")]
+    #[test]
+    fn the_default_mix_is_that_of_the_library() {
+        use clap::FromArgMatches as _;
+
+        use super::*;
+
+        let given = MixArgs::augment_args(clap::Command::new("load")).get_matches_from(["load"]);
+        // The options have rounded sizes.
+        let shown = |mix: EventMix| {
+            let sizes = [mix.sizes.median_bytes, mix.sizes.largest_bytes]
+                .map(|it| ByteSize(it).to_string());
+            let shares = EventMix {
+                sizes: SizeMix {
+                    median_bytes: 0,
+                    largest_bytes: 0,
+                    ..mix.sizes
+                },
+                ..mix
+            };
+            format!("{sizes:?} {shares:.6?}")
+        };
+        let mix = MixArgs::from_arg_matches(&given).unwrap().mix();
+        assert_eq!(shown(mix), shown(EventMix::default()));
     }
 }

@@ -1,9 +1,4 @@
-//! `geoclaim load`.
-
-mod args;
-mod consumers;
-mod copies;
-mod regions;
+//! Runs a load test, and prints its report.
 
 use std::{process::ExitCode, sync::Arc};
 
@@ -16,11 +11,12 @@ use geoclaim::{
 use geoclaim_load::{LoadProgress, LoadReport, LoadSettings, LoadTarget, LoadTest, plot};
 use serde::Serialize;
 
-pub(crate) use args::LoadArgs;
-use consumers::{ConsumerUse, Consumers};
-use copies::LoadCopy;
-use regions::RegionOutput;
-
+use super::{
+    LoadTestArgs,
+    consumers::{ConsumerUse, Consumers},
+    copies::{self, TestedCopy},
+    regions::{self, RegionOutput},
+};
 use crate::{
     args::areas::read_areas,
     failure::{Failure, status},
@@ -32,7 +28,7 @@ use crate::{
 /// Maximum number of differences that are printed. The report in JSON has the counts of all.
 const MAX_SHOWN: usize = 50;
 
-pub(crate) async fn run(mut args: LoadArgs) -> Result<ExitCode, Failure> {
+pub(crate) async fn run(mut args: LoadTestArgs) -> Result<ExitCode, Failure> {
     args.check()?;
     let areas = Arc::new(AreaSet::new(read_areas(&args.aoi)?));
     let folder = tempfile::Builder::new()
@@ -52,7 +48,7 @@ pub(crate) async fn run(mut args: LoadArgs) -> Result<ExitCode, Failure> {
     }
     // Short, because each feature id begins with it.
     let run = format!("load{}", &new_run().replace('-', "")[20..]);
-    let copies = LoadCopy::all(&args, args.group.as_ref().unwrap_or(&run), folder.path())?;
+    let copies = TestedCopy::all(&args, args.group.as_ref().unwrap_or(&run), folder.path())?;
     let (sink, group) = (copies[0].url(), &copies[0].group);
     sink.check()?;
     let topic = place
@@ -143,7 +139,7 @@ pub(crate) async fn run(mut args: LoadArgs) -> Result<ExitCode, Failure> {
         output::line(&output::printable(&difference.to_string()));
     }
     let is_right = report.is_right() && regions.iter().all(|region| region.verified);
-    let output = LoadOutput {
+    let output = LoadTestOutput {
         report,
         consumers,
         publisher_cpu_seconds,
@@ -157,7 +153,7 @@ pub(crate) async fn run(mut args: LoadArgs) -> Result<ExitCode, Failure> {
 }
 
 #[derive(Serialize)]
-struct LoadOutput {
+struct LoadTestOutput {
     #[serde(flatten)]
     report: LoadReport,
     /// `None` for consumers that the test has not started.
@@ -179,8 +175,8 @@ fn described(progress: LoadProgress) -> String {
     format!("{sent} sent, {acknowledged} acknowledged, {applied} applied, {awaited} in flight")
 }
 
-fn print(output: &LoadOutput) {
-    let LoadOutput {
+fn print(output: &LoadTestOutput) {
+    let LoadTestOutput {
         report,
         consumers,
         publisher_cpu_seconds,

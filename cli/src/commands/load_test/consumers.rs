@@ -18,7 +18,7 @@ use geoclaim::{
 use serde::Serialize;
 use serde_json::Value;
 
-use super::{LoadArgs, copies::LoadCopy};
+use super::{LoadTestArgs, copies::TestedCopy};
 use crate::{failure::Failure, monitoring::process};
 
 /// Maximum time until all consumers have joined their group.
@@ -79,7 +79,7 @@ struct ConsumerProcess {
 
 impl Consumers {
     /// Starts the consumers of each copy.
-    pub(super) fn start(args: &LoadArgs, copies: &[LoadCopy]) -> Result<Self, Failure> {
+    pub(super) fn start(args: &LoadTestArgs, copies: &[TestedCopy]) -> Result<Self, Failure> {
         let start = |copy| (0..args.consumers).map(move |_| ConsumerProcess::start(args, copy));
         let started: Result<_, _> = copies.iter().flat_map(start).collect();
         started.map(Self)
@@ -169,7 +169,7 @@ impl Consumers {
 }
 
 impl ConsumerProcess {
-    fn start(args: &LoadArgs, copy: &LoadCopy) -> Result<Self, Failure> {
+    fn start(args: &LoadTestArgs, copy: &TestedCopy) -> Result<Self, Failure> {
         let cannot = |error: std::io::Error| {
             Failure::wrong(format!("cannot start a consumer for the test: {error}"))
         };
