@@ -296,6 +296,7 @@ impl RunStart {
 }
 
 /// Reads the bookmarks of the sink. Also returns why the sink is behind its group, if it is.
+#[allow(deprecated)]
 async fn open_bookmarks(
     parts: &JobParts,
     state: &CurrentState,

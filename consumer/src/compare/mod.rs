@@ -111,6 +111,7 @@ impl Comparison {
 ///
 /// # Errors
 /// Returns an error if one of the sinks cannot be read.
+#[deprecated(note = "use `ConsumeJob::verify`, which compares a copy with its topic")]
 pub async fn compare(
     new: &dyn FeatureReader,
     old: &dyn FeatureReader,

@@ -86,7 +86,7 @@ impl LetterIndex {
     ///
     /// Ignores dead letters that `choice` does not select, so that they do not supersede selected
     /// ones.
-    fn note(&mut self, record: &StoredRecord, choice: &LetterFilter) {
+    fn add(&mut self, record: &StoredRecord, choice: &LetterFilter) {
         self.sent.extend(receipt_for(record));
         if !Letter::read(record.clone()).is_some_and(|letter| choice.takes(&letter)) {
             return;
@@ -162,7 +162,7 @@ impl Redrive {
         let mut latest = LetterIndex::default();
         let mut letters = read();
         while let Some(record) = letters.recv().await {
-            latest.note(&record?, &self.settings.choice);
+            latest.add(&record?, &self.settings.choice);
         }
         let mut report = RedriveReport::default();
         let ended = self

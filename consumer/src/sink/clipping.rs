@@ -239,10 +239,12 @@ impl Sink for ClippingSink {
         self.sink.load_discarded().await
     }
 
+    #[allow(deprecated)]
     async fn areas(&self) -> Result<Option<Vec<u64>>, Fault> {
         self.sink.areas().await
     }
 
+    #[allow(deprecated)]
     async fn store_areas(&self, digests: Vec<u64>) -> Result<(), Fault> {
         self.sink.store_areas(digests).await
     }

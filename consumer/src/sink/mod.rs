@@ -211,6 +211,7 @@ pub trait Sink: Send + Sync + std::fmt::Debug {
     ///
     /// # Errors
     /// Returns an error if the sink cannot be read.
+    #[deprecated(note = "implement `bookmarks` and `move_bookmarks`")]
     async fn areas(&self) -> Result<Option<Vec<u64>>, Fault> {
         Ok(None)
     }
@@ -220,6 +221,7 @@ pub trait Sink: Send + Sync + std::fmt::Debug {
     ///
     /// # Errors
     /// Returns an error if nothing was stored.
+    #[deprecated(note = "implement `bookmarks` and `move_bookmarks`")]
     async fn store_areas(&self, _digests: Vec<u64>) -> Result<(), Fault> {
         Ok(())
     }
@@ -320,10 +322,12 @@ impl Sink for Arc<dyn Sink> {
         (**self).load_discarded().await
     }
 
+    #[allow(deprecated)]
     async fn areas(&self) -> Result<Option<Vec<u64>>, Fault> {
         (**self).areas().await
     }
 
+    #[allow(deprecated)]
     async fn store_areas(&self, digests: Vec<u64>) -> Result<(), Fault> {
         (**self).store_areas(digests).await
     }

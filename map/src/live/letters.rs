@@ -20,7 +20,7 @@ pub(super) type RecordPlace = (i32, i64);
 
 /// Dead letter in the list of the page.
 #[derive(Clone, Debug, Serialize)]
-pub(super) struct LetterNote {
+pub(super) struct ListedLetter {
     /// Place of the dead letter in its own topic.
     place: RecordPlace,
     /// Place of the record that failed.
@@ -40,18 +40,18 @@ pub(super) struct LetterNote {
 
 /// Describes a dead letter of `topic`. Returns `None` for other records. `is_in_area` returns
 /// whether a record is an envelope in an area of the map.
-pub(super) fn note(
+pub(super) fn describe(
     record: StoredRecord,
     topic: &str,
     command: Option<&RedriveCommand>,
     is_in_area: impl Fn(&StoredRecord) -> bool,
-) -> Option<LetterNote> {
+) -> Option<ListedLetter> {
     let place = (record.partition, record.offset);
     let letter = Letter::read(record).filter(|letter| letter.topic == topic)?;
     let key = letter.record().key.as_deref().unwrap_or_default();
     let feature = String::from_utf8_lossy(key).into_owned();
     let is_in_area = is_in_area(letter.record());
-    Some(LetterNote {
+    Some(ListedLetter {
         place,
         partition: letter.original.partition,
         offset: letter.original.offset,
@@ -70,8 +70,8 @@ pub(super) struct LetterList {
     /// Place of the failed record, by the place of its dead letter.
     known: BTreeMap<RecordPlace, RecordPlace>,
     failed: BTreeMap<RecordPlace, FailedRecord>,
-    new: VecDeque<LetterNote>,
-    latest: VecDeque<LetterNote>,
+    new: VecDeque<ListedLetter>,
+    latest: VecDeque<ListedLetter>,
     changes: LetterChanges,
 }
 
@@ -94,7 +94,7 @@ pub(super) struct LetterChanges {
 
 impl LetterList {
     /// Adds a dead letter, unless it is known.
-    pub(super) fn take(&mut self, letter: LetterNote) {
+    pub(super) fn take(&mut self, letter: ListedLetter) {
         let failed = (letter.partition, letter.offset);
         if self.known.insert(letter.place, failed).is_some() {
             return;
@@ -144,12 +144,12 @@ impl LetterList {
     }
 
     /// Returns the dead letters since the last update, and those that were sent again.
-    pub(super) fn update(&self) -> (&VecDeque<LetterNote>, &LetterChanges) {
+    pub(super) fn update(&self) -> (&VecDeque<ListedLetter>, &LetterChanges) {
         (&self.new, &self.changes)
     }
 
     /// Returns the latest dead letters, without those that the next update will send.
-    pub(super) fn latest(&self) -> &VecDeque<LetterNote> {
+    pub(super) fn latest(&self) -> &VecDeque<ListedLetter> {
         &self.latest
     }
 
@@ -163,7 +163,7 @@ impl LetterList {
 }
 
 /// Adds a letter, and removes the oldest one if there are too many.
-fn push(letters: &mut VecDeque<LetterNote>, letter: LetterNote) {
+fn push(letters: &mut VecDeque<ListedLetter>, letter: ListedLetter) {
     letters.push_back(letter);
     if letters.len() > LATEST {
         letters.pop_front();
@@ -174,8 +174,8 @@ fn push(letters: &mut VecDeque<LetterNote>, letter: LetterNote) {
 mod tests {
     use super::*;
 
-    fn letter(place: i64, offset: i64) -> LetterNote {
-        LetterNote {
+    fn letter(place: i64, offset: i64) -> ListedLetter {
+        ListedLetter {
             place: (0, place),
             partition: 0,
             offset,

@@ -123,7 +123,7 @@ impl LiveMap {
         }
         let command = self.settings.redrive_command.as_deref();
         let is_in_area = |record: &StoredRecord| self.tally().is_in_area(record);
-        if let Some(letter) = letters::note(record, &self.settings.topic, command, is_in_area) {
+        if let Some(letter) = letters::describe(record, &self.settings.topic, command, is_in_area) {
             self.tally().letters().take(letter);
         }
     }

@@ -12,7 +12,7 @@ use super::{
     event::{EventOutcome, EventReader, MapEvent},
     history::History,
     json,
-    letters::{LetterChanges, LetterList, LetterNote, RecordPlace},
+    letters::{LetterChanges, LetterList, ListedLetter, RecordPlace},
 };
 use crate::shape::AreaOutline;
 
@@ -72,7 +72,7 @@ pub(super) struct MapTick<'a> {
     /// Next offset of the consumer group in each partition.
     positions: BTreeMap<i32, i64>,
     events: Vec<&'a MapEvent>,
-    letters: &'a VecDeque<LetterNote>,
+    letters: &'a VecDeque<ListedLetter>,
     #[serde(flatten)]
     letter_changes: Option<&'a LetterChanges>,
     /// Slots of the history that have changed, as [`History::slots`] returns them.
@@ -271,7 +271,7 @@ impl Tally {
     fn tick_of<'a>(
         &'a self,
         events: impl IntoIterator<Item = &'a MapEvent>,
-        letters: &'a VecDeque<LetterNote>,
+        letters: &'a VecDeque<ListedLetter>,
     ) -> MapTick<'a> {
         let positions = self.positions.iter();
         let progress = GroupProgress::of(self.positions.values());

@@ -277,13 +277,13 @@ fn select_bodies(
                 last,
                 ..
             }) => {
-                found.note_undecodable((last - first + 1).unsigned_abs(), || {
+                found.count_undecodable((last - first + 1).unsigned_abs(), || {
                     format!("{topic}/{partition}/{first}")
                 });
                 return ControlFlow::Continue(());
             }
         };
-        let Some(claim) = found.note(topic, &record) else {
+        let Some(claim) = found.add(topic, &record) else {
             return ControlFlow::Continue(());
         };
         let next = SelectedBody {
@@ -322,7 +322,7 @@ fn place(topic: &str, record: &StoredRecord) -> String {
 
 impl TopicContents {
     /// Adds a record to the statistics. Returns its claim check, if it has one.
-    fn note(&mut self, topic: &str, record: &StoredRecord) -> Option<ClaimCheck> {
+    fn add(&mut self, topic: &str, record: &StoredRecord) -> Option<ClaimCheck> {
         self.records += 1;
         self.newest = self.newest.max(record.timestamp);
         let value = record.value.as_deref()?;
@@ -340,13 +340,13 @@ impl TopicContents {
             }
             Ok(Content::Deleted) => None,
             Err(_) => {
-                self.note_undecodable(1, || place(topic, record));
+                self.count_undecodable(1, || place(topic, record));
                 None
             }
         }
     }
 
-    fn note_undecodable(&mut self, records: u64, place: impl FnOnce() -> String) {
+    fn count_undecodable(&mut self, records: u64, place: impl FnOnce() -> String) {
         self.undecodable += records;
         self.first_undecodable.get_or_insert_with(place);
     }

@@ -62,11 +62,11 @@ pub(super) struct DeliveryOutcome {
 fn prepared<'a>(
     publisher: &'a Publisher,
     putter: &'a Arc<Putter>,
-    fed: mpsc::Receiver<InputItem>,
+    input: mpsc::Receiver<InputItem>,
     shutdown: impl Future<Output = ()>,
 ) -> impl Stream<Item = Prepared> {
     Arc::new(publisher.clone())
-        .measured(fed, shutdown)
+        .measured(input, shutdown)
         .map(move |item| publisher.complete(item, putter))
         .buffered(publisher.settings.concurrency)
 }
@@ -95,13 +95,13 @@ impl<'a> PublishRun<'a> {
     /// Publishes the events until the input ends, `shutdown` completes, or a fault stops the run.
     pub(super) async fn publish(
         &mut self,
-        fed: mpsc::Receiver<InputItem>,
+        input: mpsc::Receiver<InputItem>,
         shutdown: impl Future<Output = ()>,
     ) {
         let publisher = self.publisher;
         let putter = Arc::clone(&self.putter);
         // After a shutdown, take no more input, but finish the events that have been taken.
-        let mut ready = pin!(prepared(publisher, &putter, fed, shutdown));
+        let mut ready = pin!(prepared(publisher, &putter, input, shutdown));
         while self.stopped.is_none() {
             tokio::select! {
                 biased;

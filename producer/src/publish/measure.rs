@@ -40,12 +40,12 @@ impl Publisher {
     /// Returns the items in their order, until `shutdown` completes.
     pub(super) fn measured<F: Future<Output = ()>>(
         self: Arc<Self>,
-        mut fed: mpsc::Receiver<InputItem>,
+        mut input: mpsc::Receiver<InputItem>,
         shutdown: F,
     ) -> impl Stream<Item = MeasuredItem> + use<F> {
         let batches = stream::poll_fn(move |context| {
             let mut batch = Vec::new();
-            let received = fed.poll_recv_many(context, &mut batch, BATCH);
+            let received = input.poll_recv_many(context, &mut batch, BATCH);
             received.map(|count| (count > 0).then_some(batch))
         });
         let measure = move |batch: Vec<InputItem>| {

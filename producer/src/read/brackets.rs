@@ -14,7 +14,7 @@ pub(super) struct BracketCounter {
 }
 
 impl BracketCounter {
-    /// Creates a counter for a value whose first byte is `first`. Feed it that byte too.
+    /// Creates a counter for a value whose first byte is `first`. Pass it that byte too.
     pub(super) fn of(first: u8) -> Self {
         let close = if first == b'{' { b'}' } else { b']' };
         Self {
@@ -28,7 +28,7 @@ impl BracketCounter {
 
     /// Processes the next piece. If the value ends in it, returns how many of its bytes belong to
     /// the value.
-    pub(super) fn feed(&mut self, piece: &[u8]) -> Option<usize> {
+    pub(super) fn advance(&mut self, piece: &[u8]) -> Option<usize> {
         let mut at = 0;
         while at < piece.len() {
             if self.escaped {
@@ -70,10 +70,13 @@ mod tests {
         let end = text.len() - " rest".len();
         for cut in 1..end {
             let mut balance = BracketCounter::of(b'{');
-            let first = balance.feed(&text[..cut]);
+            let first = balance.advance(&text[..cut]);
             assert_eq!(first, None, "{cut}");
-            assert_eq!(balance.feed(&text[cut..]), Some(end - cut), "{cut}");
+            assert_eq!(balance.advance(&text[cut..]), Some(end - cut), "{cut}");
         }
-        assert_eq!(BracketCounter::of(b'[').feed(b"[[{\"]\":1}],2],"), Some(13));
+        assert_eq!(
+            BracketCounter::of(b'[').advance(b"[[{\"]\":1}],2],"),
+            Some(13)
+        );
     }
 }

@@ -233,7 +233,7 @@ fn type_of(object: &[u8]) -> Option<&[u8]> {
         let start = cursor.position();
         match object.get(start)? {
             first @ (b'{' | b'[') => {
-                let length = BracketCounter::of(*first).feed(&object[start..])?;
+                let length = BracketCounter::of(*first).advance(&object[start..])?;
                 cursor.move_to(start + length);
             }
             _ => cursor.skip_value().ok()?,

@@ -183,7 +183,7 @@ impl<R: io::Read> MemberLookahead<'_, R> {
             Some(first @ (b'{' | b'[')) => {
                 let mut balance = BracketCounter::of(first);
                 loop {
-                    if let Some(length) = balance.feed(&self.window.available()[self.at..]) {
+                    if let Some(length) = balance.advance(&self.window.available()[self.at..]) {
                         self.at += length;
                         return Ok(true);
                     }

@@ -372,11 +372,11 @@ impl<R: io::Read> Iterator for Reader<R> {
     fn next(&mut self) -> Option<Self::Item> {
         loop {
             if let Some(item) = self.ready.pop_front() {
-                self.window.note_feature();
+                self.window.mark_feature_end();
                 return Some(item);
             }
             if let Some(mut nested) = self.nested.take() {
-                self.window.note_feature();
+                self.window.mark_feature_end();
                 if let Some(item) = nested.next() {
                     self.nested = Some(nested);
                     return Some(item);

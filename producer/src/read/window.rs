@@ -95,7 +95,7 @@ impl<R: io::Read> Window<R> {
     }
 
     /// Notes that the bytes so far have given a feature, or a problem in its place.
-    pub(super) fn note_feature(&mut self) {
+    pub(super) fn mark_feature_end(&mut self) {
         self.feature_end = self.offset;
     }
 
@@ -176,7 +176,7 @@ impl<R: io::Read> Window<R> {
         let mut balance = BracketCounter::of(self.available()[ahead]);
         let mut seen = ahead;
         loop {
-            if let Some(end) = balance.feed(&self.available()[seen..]) {
+            if let Some(end) = balance.advance(&self.available()[seen..]) {
                 let length = seen + end;
                 if length > self.most {
                     let problem = self.too_large();
@@ -205,7 +205,7 @@ impl<R: io::Read> Window<R> {
             if !self.fill()? {
                 return Err(self.problem("incomplete object: missing closing '}'"));
             }
-            if let Some(end) = balance.feed(self.available()) {
+            if let Some(end) = balance.advance(self.available()) {
                 self.advance(end);
                 return Ok(());
             }

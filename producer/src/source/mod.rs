@@ -122,6 +122,7 @@ impl Source {
     /// # Errors
     /// Returns the errors of the store, and an error if no file matches.
     #[cfg(feature = "parquet")]
+    #[deprecated(note = "use `remote_files` with `FileOptions::within`")]
     pub async fn remote_parquet(pattern: &str, within: Option<Bbox>) -> Result<Vec<Self>, Fault> {
         let options = FileOptions {
             within,

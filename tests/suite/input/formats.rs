@@ -135,7 +135,6 @@ fn a_converter_that_fails_halfway_deletes_nothing() {
         &site.run(1, "publish many.shp --delete-missing", ""),
         &["GDAL fails"],
     );
-    site.run(0, "publish many.fgb", "");
     assert_eq!(copied(&site).len(), 100);
 }
 

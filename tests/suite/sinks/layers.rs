@@ -1,5 +1,8 @@
 //! Several layers in one GeoPackage or PostGIS database.
 
+// A layer also keeps the digests of its areas apart.
+#![allow(deprecated)]
+
 use std::{process::Command, sync::Arc, time::Duration};
 
 use geoclaim::sink::SinkUrl;

@@ -1,5 +1,8 @@
 //! What GIS programs, tile servers and connection poolers need of a sink.
 
+// The comparison of two sinks must also survive the edits of other programs.
+#![allow(deprecated)]
+
 use std::{fs, process::Command, sync::Arc, time::Duration};
 
 use async_trait::async_trait;

@@ -12,6 +12,7 @@ use geoclaim_tests::contract::{change, of_kind, with_body};
 use tokio::sync::Barrier;
 
 use super::databases::{SinkDatabase, for_both};
+use crate::support::site::wait_until;
 
 for_both!(
     a_status_is_replaced_only_if_it_is_the_expected_one,
@@ -293,12 +294,13 @@ async fn a_new_token_waits_for_two_members_that_both_doubt_the_copy() {
             .await
     });
     let waiting = "SELECT count(*) FROM pg_stat_activity WHERE datname = current_database() AND wait_event_type = 'Lock'";
-    while database.query(waiting) == "0" {
+    wait_until("the new token waits for a lock", || {
         assert!(
             !replace.is_finished(),
             "the status changed under two writers"
         );
-    }
+        database.query(waiting) != "0"
+    });
     meeting.0.wait().await;
     for member in members {
         assert!(matches!(member.await.unwrap()[..], [Effect::Rejected(_)]));

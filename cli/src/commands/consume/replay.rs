@@ -6,7 +6,7 @@ use clap::Args;
 use geoclaim::{
     ConsumeStatus,
     common::{Timestamp, stream::ReplayFrom},
-    consumer::compare::{Comparison, compare},
+    consumer::compare::{self, Comparison},
     sink::{DEFAULT_LAYER, SinkUrl},
 };
 
@@ -30,7 +30,8 @@ pub(crate) struct ReplayArgs {
     /// Apply only features of these areas, for example of areas that you added later
     #[arg(long, value_name = "ID", value_delimiter = ',', num_args = 1.., requires = "replay")]
     pub(super) areas_only: Vec<String>,
-    /// Compare the sink after the replay with another one: gpkg:FILE or postgres://…
+    /// Deprecated: use `geoclaim verify`. Compare the sink after the replay with another one: gpkg:FILE
+    /// or postgres://…
     #[arg(long, value_name = "SINK", requires = "replay")]
     compare: Option<SinkUrl>,
     /// Name of the consumer whose features are compared in the other sink [default: the name that
@@ -80,10 +81,14 @@ impl ReplayArgs {
                 "cannot compare the sink with itself; name another sink with --compare",
             ));
         }
+        output::warning(
+            "--compare is deprecated; `geoclaim verify` compares a copy with its topic, and needs no replay",
+        );
         Ok(())
     }
 
     /// Compares the features of the sink with those in the same layer of the other one.
+    #[allow(deprecated)]
     pub(super) async fn compared(
         &self,
         sink: &SinkUrl,
@@ -100,7 +105,7 @@ impl ReplayArgs {
             .as_deref()
             .unwrap_or(job.default_name());
         let old = other.features_in(layer, consumer).await?;
-        Ok(Some(compare(new.as_ref(), old.as_ref()).await?))
+        Ok(Some(compare::compare(new.as_ref(), old.as_ref()).await?))
     }
 }
 

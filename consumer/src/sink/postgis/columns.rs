@@ -54,12 +54,12 @@ pub(super) async fn forget_dropped(
     {
         return Ok(());
     }
-    note_gaps(client, tables).await?;
+    record_gaps(client, tables).await?;
     client.batch_execute(&format!("DELETE {dropped}")).await
 }
 
 /// Records that rows have properties which their columns lack.
-pub(super) async fn note_gaps(
+pub(super) async fn record_gaps(
     client: &impl GenericClient,
     tables: &LayerTables,
 ) -> Result<(), Error> {

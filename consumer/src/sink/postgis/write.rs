@@ -169,7 +169,7 @@ async fn commit(
         doubted.map_err(fault_of)?;
     }
     if prepared.leaves_gaps {
-        let noted = columns::note_gaps(&transaction, &prepared.tables).await;
+        let noted = columns::record_gaps(&transaction, &prepared.tables).await;
         noted.map_err(fault_of)?;
     }
     transaction.commit().await.map_err(fault_of)?;
