@@ -108,7 +108,7 @@ settings! {
     MaxShare = "max_share_percent",
     /// Age at which the bucket deletes bodies.
     Lifecycle = "lifecycle",
-    /// Directory for the temporary lists of a sweep.
+    /// Directory for temporary files.
     SpoolDirectory = "spool_directory",
     /// Layer or table of a sink.
     Layer = "layer",

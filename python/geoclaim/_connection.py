@@ -24,6 +24,7 @@ def connect(
     store: FilePath | None = None,
     kafka_properties: Mapping[str, str] | None = None,
     progress: bool | None = None,
+    spool: FilePath | None = None,
 ) -> Connection:
     """Names a topic and its store. This sends no request.
 
@@ -37,6 +38,7 @@ def connect(
         store: URL of the store, such as `s3://bucket/prefix`. A store alone allows `read` and `export` of the last snapshot.
         kafka_properties: Properties of librdkafka, after those of `GEOCLAIM_KAFKA_CONFIG` and `GEOCLAIM_KAFKA_PROPERTIES`.
         progress: Whether long calls show a line on standard error. Default: in a terminal and in a notebook.
+        spool: Directory for temporary files, of up to twice the data. Default: `GEOCLAIM_SPOOL`, `TMPDIR`, or `/var/tmp`.
     """
 
     def variable(name: str) -> str | None:
@@ -44,11 +46,13 @@ def connect(
 
     if local is None and brokers is None and store is None:
         local, brokers, store, topic = variable("LOCAL"), variable("BROKERS"), variable("STORE"), topic or variable("TOPIC")
+    spool = variable("SPOOL") if spool is None else spool
     arguments = {
         "local": None if local is None else os.path.abspath(path_of(local)),
         "brokers": brokers,
         "topic": topic,
         "store": None if store is None else path_of(store),
+        "spool": None if spool is None else os.path.abspath(path_of(spool)),
         "kafka_config": variable("KAFKA_CONFIG"),
         "kafka_text": variable("KAFKA_PROPERTIES") or "",
         "kafka_properties": dict(kafka_properties or {}),

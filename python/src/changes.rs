@@ -3,7 +3,8 @@
 use std::{sync::mpsc, time::Duration};
 
 use geoclaim::{
-    ChangeBatch, ChangeBatches, Fault, FeatureChange, RowOrder, TableBuilder, topics::blocking,
+    ChangeBatch, ChangeBatches, Fault, FeatureChange, RowOrder, Spool, TableBuilder,
+    topics::blocking,
 };
 use parking_lot::Mutex;
 use pyo3::prelude::*;
@@ -25,11 +26,14 @@ impl PythonChanges {
     /// Returns the receiver, and the work that converts the batches for it.
     pub(crate) fn new(
         mut batches: ChangeBatches,
+        spool: Spool,
     ) -> (Self, impl Future<Output = Result<(), Fault>> + Send) {
         let (sender, ready) = mpsc::channel();
         let convert = async move {
             while let Some(batch) = batches.next_batch().await {
-                let converted = blocking(move || content(&batch).map(|content| (batch, content)));
+                let spool = spool.clone();
+                let converted =
+                    blocking(move || content(&batch, &spool).map(|content| (batch, content)));
                 let _ = sender.send(converted.await?);
             }
             Ok(())
@@ -39,9 +43,9 @@ impl PythonChanges {
     }
 }
 
-fn content(batch: &ChangeBatch) -> Result<BatchContent, Fault> {
+fn content(batch: &ChangeBatch, spool: &Spool) -> Result<BatchContent, Fault> {
     let (mut table, features) = (
-        TableBuilder::new(RowOrder::Id).with_changes(),
+        TableBuilder::in_spool(RowOrder::Id, spool).with_changes(),
         batch.features(),
     );
     features

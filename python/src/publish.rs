@@ -8,8 +8,8 @@ use std::{
 use arrow_array::ffi_stream::RecordBatchStreamReader;
 use arrow_pyarrow::FromPyArrow as _;
 use geoclaim::{
-    Connection, Fault, FaultKind, FileOptions, Problem, ProblemKind, PublishJob, Source, Spool,
-    topics::blocking,
+    Connection, Fault, FaultKind, FileOptions, Problem, ProblemKind, PublishJob, PublishSettings,
+    Source, Spool, topics::blocking,
 };
 use pyo3::{prelude::*, types::PyBytes};
 use tempfile::NamedTempFile;
@@ -53,6 +53,7 @@ impl PythonInput {
     /// Returns the sources, and the temporary file that they need.
     async fn open(
         self,
+        directory: PathBuf,
         control: &JobControl,
     ) -> Result<(Vec<Source>, Option<NamedTempFile>), Fault> {
         let paths = match self {
@@ -60,7 +61,7 @@ impl PythonInput {
             Self::GeoJson(text) => return Ok((vec![Source::bytes("the data", text)], None)),
             Self::Arrow(batches) => {
                 let control = control.clone();
-                let file = blocking(move || spooled(batches, &control)).await?;
+                let file = blocking(move || spooled(batches, directory, &control)).await?;
                 return Ok((vec![Source::parquet(&file, None)], Some(file)));
             }
         };
@@ -76,12 +77,15 @@ impl PythonInput {
 }
 
 /// Writes the whole table to a file first. So a stream that fails publishes nothing.
-fn spooled(batches: RecordBatchStreamReader, control: &JobControl) -> Result<NamedTempFile, Fault> {
-    let directory = Spool::default().directory;
+fn spooled(
+    batches: RecordBatchStreamReader,
+    directory: PathBuf,
+    control: &JobControl,
+) -> Result<NamedTempFile, Fault> {
     let file = NamedTempFile::with_prefix_in("geoclaim-", &directory).map_err(|why| {
         let directory = directory.display();
         Fault::configuration(format!(
-            "cannot create a file in {directory}: {why}; set TMPDIR"
+            "cannot create a file in {directory}: {why}; give spool= another directory"
         ))
     })?;
     frame::write(batches, file.as_file(), control)
@@ -89,8 +93,17 @@ fn spooled(batches: RecordBatchStreamReader, control: &JobControl) -> Result<Nam
     Ok(file)
 }
 
+/// Returns the default settings with a spool.
+pub(crate) fn settings(spool: Spool) -> PublishSettings {
+    PublishSettings {
+        spool,
+        ..PublishSettings::default()
+    }
+}
+
 pub(crate) fn start(
     connection: Connection,
+    spool: Spool,
     data: &Bound<'_, PyAny>,
     arguments: PublishArguments,
 ) -> PyResult<PythonJob> {
@@ -104,8 +117,10 @@ pub(crate) fn start(
     PythonJob::start(async move |control| {
         let has_rows = !matches!(input, PythonInput::Paths(_));
         control.show(|| "reading the input".to_owned());
-        let (sources, _file) = control.run(input.open(control)).await?;
-        let mut job = connection.publish(sources);
+        let (sources, _file) = control
+            .run(input.open(spool.directory.clone(), control))
+            .await?;
+        let mut job = connection.publish(sources).settings(settings(spool));
         job = arguments.id.into_iter().fold(job, PublishJob::id_property);
         job = limit.into_iter().fold(job, PublishJob::max_delete);
         job = arguments

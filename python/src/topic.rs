@@ -3,7 +3,8 @@
 use std::{collections::BTreeMap, path::PathBuf};
 
 use geoclaim::{
-    AreaSet, Connection, ConsumeJob, ExportFormat, Fault, ReadJob, ReadReport, RowOrder,
+    AreaSet, Connection, ConsumeJob, ConsumeSettings, ExportFormat, Fault, ReadJob, ReadReport,
+    RowOrder, Spool,
     kafka::{KafkaProperties, KafkaSettings},
 };
 use pyo3::prelude::*;
@@ -24,6 +25,7 @@ struct TopicArguments {
     brokers: Option<String>,
     topic: Option<String>,
     store: Option<String>,
+    spool: Option<PathBuf>,
     kafka_config: Option<PathBuf>,
     kafka_text: String,
     kafka_properties: BTreeMap<String, String>,
@@ -79,6 +81,7 @@ pub(crate) struct PythonTopic {
     connection: Option<Connection>,
     store: String,
     topic: Option<String>,
+    spool: Spool,
 }
 
 fn misuse(detail: &str) -> Fault {
@@ -134,11 +137,19 @@ impl PythonTopic {
             .ok_or_else(|| exception(misuse(why)))
     }
 
+    fn settings(&self) -> ConsumeSettings {
+        ConsumeSettings {
+            spool: self.spool.clone(),
+            ..ConsumeSettings::default()
+        }
+    }
+
     fn read_job(&self) -> ReadJob {
         let of_store = || ReadJob::of_store(&self.store, self.topic.as_deref());
         self.connection
             .as_ref()
             .map_or_else(of_store, Connection::read)
+            .settings(self.settings())
     }
 }
 
@@ -146,7 +157,13 @@ impl PythonTopic {
 impl PythonTopic {
     #[new]
     fn new(arguments: TopicArguments) -> PyResult<Self> {
+        let mut spool = Spool::default();
+        if let Some(directory) = &arguments.spool {
+            spool.directory.clone_from(directory);
+            spool.check().map_err(exception)?;
+        }
         Ok(Self {
+            spool,
             connection: arguments.connect().map_err(exception)?,
             store: arguments.store.unwrap_or_default(),
             topic: arguments.topic,
@@ -154,11 +171,12 @@ impl PythonTopic {
     }
 
     fn publish(&self, data: &Bound<'_, PyAny>, arguments: PublishArguments) -> PyResult<PythonJob> {
-        publish::start(self.connection()?, data, arguments)
+        publish::start(self.connection()?, self.spool.clone(), data, arguments)
     }
 
     fn delete(&self, ids: Vec<String>) -> PyResult<PythonJob> {
         let job = self.connection()?.delete(ids);
+        let job = job.settings(publish::settings(self.spool.clone()));
         PythonJob::start(async move |control| publish::run(job, false, control).await)
     }
 
@@ -190,9 +208,14 @@ impl PythonTopic {
         areas: AreaArguments,
         until_end: bool,
     ) -> PyResult<PythonJob> {
-        let connection = self.connection()?;
+        let (connection, settings) = (self.connection()?, self.settings());
         PythonJob::start(async move |control| {
-            consume(areas.of_sink(&connection, sink)?, until_end, control).await
+            consume(
+                areas.of_sink(&connection, sink)?.settings(settings),
+                until_end,
+                control,
+            )
+            .await
         })
     }
 
@@ -202,9 +225,12 @@ impl PythonTopic {
         areas: AreaArguments,
         repair: bool,
     ) -> PyResult<PythonJob> {
-        let connection = self.connection()?;
+        let (connection, settings) = (self.connection()?, self.settings());
         PythonJob::start(async move |control| {
-            let job = areas.of_sink(&connection, sink)?.verify();
+            let job = areas
+                .of_sink(&connection, sink)?
+                .settings(settings)
+                .verify();
             let progress = job.progress();
             control.show(move || progress.to_string());
             let verified = control.run(if repair { job.repair() } else { job }).await?;
@@ -225,8 +251,9 @@ impl PythonTopic {
         let (job, batches) = self
             .connection()?
             .changes(group, set.unwrap_or_else(AreaSet::world));
+        let job = job.settings(self.settings());
         let job = if areas.clip { job.clip() } else { job };
-        let (changes, convert) = PythonChanges::new(batches);
+        let (changes, convert) = PythonChanges::new(batches, self.spool.clone());
         let job = PythonJob::start(async move |control| {
             // The end of the conversion tells the job that no commit follows.
             let (consumed, converted) =

@@ -121,3 +121,17 @@ def test_a_frame_that_was_read_keeps_its_ids(topic: geoclaim.Connection, parcels
     again = topic.read().to_geopandas()
     assert sorted(map(int, again.index)) == list(range(12))
     assert topic.publish(again, delete_missing=True).unchanged == 12
+
+
+def test_each_connection_sorts_in_its_own_spool(topic: geoclaim.Connection, parcels: geopandas.GeoDataFrame) -> None:
+    # More than sorting keeps in memory.
+    topic.publish(parcels.assign(**{f"text_{n}": "x" * 250_000 for n in range(2)}), id="parcel_id")
+    with pytest.raises(geoclaim.ConfigurationError, match="scratch"):
+        geoclaim.connect(local="data", spool="scratch")
+    Path("scratch").mkdir()
+    other = geoclaim.connect(local="data", spool="scratch")
+    assert len(other.read()) == 12
+    Path("scratch").rmdir()
+    with pytest.raises(geoclaim.Error, match="temporary file in .*scratch"):
+        other.read()
+    assert len(topic.read()) == 12

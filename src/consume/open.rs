@@ -217,7 +217,7 @@ impl ConsumeJob {
             engine,
             counters: Arc::default(),
             areas: Arc::clone(&self.areas),
-            progress: Default::default(),
+            progress: crate::StateProgress::default().in_spool(&self.settings.spool),
             notices,
         })
     }

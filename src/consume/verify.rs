@@ -123,7 +123,7 @@ impl VerifyJob {
         let name = self.job.name.clone().unwrap_or(default_name);
         let notices = NoticeList::new(connection.notice_handler());
         let mut context = self.job.open_sink(store, &name, None, notices).await?;
-        context.progress = self.progress;
+        context.progress = self.progress.in_spool(context.progress.spool());
         let copy = RegionalCopy::of(&context.sink, dataset_of(&connection));
         let verified = match copy {
             Some(copy) => verify(&context, &copy, self.repairs).await,

@@ -94,7 +94,7 @@ impl ReadJob {
         mut out: W,
     ) -> Result<(W, ExportTable, ReadReport), Fault> {
         let (started, progress) = (Stopwatch::start(), self.progress());
-        let builder = Arc::new(Mutex::new(TableBuilder::new(order)));
+        let builder = Arc::new(Mutex::new(TableBuilder::in_spool(order, progress.spool())));
         let shared = Arc::clone(&builder);
         let take = move |features: Vec<_>| {
             let mut builder = shared.lock();

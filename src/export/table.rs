@@ -4,7 +4,7 @@ use std::{io, sync::Arc};
 
 use bytes::{Buf as _, BufMut as _, Bytes};
 use geoclaim_common::{
-    Fault, Setting,
+    Fault, Setting, Spool,
     sort::{RecordCursor, ScratchFile, SortedRecords, Sorter},
 };
 use geoclaim_geometry::hilbert;
@@ -43,10 +43,15 @@ pub struct TableBuilder {
 impl TableBuilder {
     /// Creates a table without features.
     pub fn new(order: RowOrder) -> Self {
+        Self::in_spool(order, &Spool::default())
+    }
+
+    /// Does the same, with the temporary files in a spool.
+    pub fn in_spool(order: RowOrder, spool: &Spool) -> Self {
         Self {
             order,
-            rows: Sorter::default(),
-            large: ScratchFile::default(),
+            rows: Sorter::new(spool),
+            large: ScratchFile::new(spool),
             survey: ColumnSurvey::default(),
         }
     }

@@ -155,7 +155,7 @@ impl Connection {
 }
 
 impl OpenSweep {
-    /// Sets the directory for the temporary lists of bodies. Default: the system's temporary directory.
+    /// Sets the directory for the temporary files of snapshots and lists. Default: that of [`Spool::default`](crate::Spool).
     pub fn spool_directory(mut self, directory: impl Into<PathBuf>) -> Self {
         self.sweep.spool_directory = Some(directory.into());
         self
@@ -196,7 +196,7 @@ impl OpenSweep {
             let snapshots = Snapshots::of(store, connection.topic_name(), None);
             KeptSnapshots::find(&snapshots, KeepRule::Recent(now)).await?;
             let job = connection.snapshot().if_due().within(&counters.progress);
-            let written = job.await?.written.into();
+            let written = job.spool(&self.sweep.spool()).await?.written.into();
             counters.snapshots_written.fetch_add(written, Relaxed);
         }
         Ok(())

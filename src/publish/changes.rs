@@ -89,7 +89,7 @@ impl ChangeGate {
         let GateMode { is_whole, .. } = self.mode;
         let read = move |state, worker: &Worker| KnownFeatures::read(state, is_whole, worker);
         let known = match state.filter(|_| self.mode.compares) {
-            None => KnownFeatures::empty()?,
+            None => KnownFeatures::empty(self.progress.spool())?,
             Some(state) => match state.clone().read(&self.progress, read).await {
                 // Without deletions, or when everything is sent, a job needs no snapshot.
                 Err(fault)

@@ -11,14 +11,14 @@ use geoclaim_common::{
 };
 use geoclaim_producer::{
     PublishReport,
-    history::{forget_deleted, read_feature_list, write_feature_list},
+    history::{read_feature_list, write_feature_list},
     identity::new_run,
 };
 
 use super::{
     DeleteLimit,
     changes::ChangeGate,
-    feature_list::{self, SentFeatures},
+    plain::{self, SentFeatures},
 };
 use crate::{Connection, Notice, notice::NoticeList};
 
@@ -54,7 +54,9 @@ impl Deletions {
     ) -> Result<(), Fault> {
         let sent = self.writer.take_ids();
         let named = Vec::from_iter(self.named.iter().cloned());
-        self.forget(&named).await?;
+        if !self.is_dry_run {
+            plain::forget(&self.store, &named).await?;
+        }
         // First, so that the features are not also missing.
         self.delete(named, &count).await?;
         if let Some(gate) = gate.filter(|gate| gate.mode.is_whole) {
@@ -68,14 +70,10 @@ impl Deletions {
             return Ok(());
         };
         check_whole(report, missing_pages)?;
-        let (mut missing, existing) =
-            feature_list::missing(&self.connection, &self.store, &sent).await?;
-        missing.retain(|id| !self.named.contains(id));
-        self.check_limit(missing.len() as u64, existing)?;
-        self.forget(&missing).await?;
-        self.delete(missing, count).await?;
-        // For the next publisher that looks for missing features.
-        write_feature_list(&self.store, self.connection.topic_name(), &sent).await
+        let check = |missing, existing| self.check_limit(missing, existing);
+        let delete = |ids| self.delete(ids, count);
+        let (connection, store) = (&self.connection, &self.store);
+        plain::delete_missing(connection, store, &sent, &self.named, check, delete).await
     }
 
     /// Deletes the features of the state that the input has not had.
@@ -120,15 +118,6 @@ impl Deletions {
                 Ok(())
             }
             _ => Ok(()),
-        }
-    }
-
-    /// Removes features from the histories of runs. Call it before their deletion: if the process is
-    /// killed between the two, only an unchanged feature is applied again.
-    async fn forget(&self, ids: &[String]) -> Result<(), Fault> {
-        match ids.is_empty() || self.is_dry_run {
-            true => Ok(()),
-            false => forget_deleted(&self.store, ids).await,
         }
     }
 

@@ -2,10 +2,9 @@
 
 mod changes;
 mod deletions;
-mod feature_list;
-mod history;
 mod limit;
 mod open;
+mod plain;
 mod run;
 #[cfg(feature = "kafka")]
 mod source_topic;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use geoclaim_common::{
-    Fault, FaultKind, Setting,
+    Fault, Setting,
     encoding::LEVEL,
     envelope::check_id,
     limits,
@@ -20,8 +20,7 @@ use super::{
     Compression, JobInput, OpenPublish, PublishJob, SourceList,
     changes::{ChangeGate, GateMode},
     deletions::Deletions,
-    feature_list::SentFeatures,
-    history,
+    plain::{self, SentFeatures},
     run::{PublishParts, PublishWork},
 };
 use crate::{
@@ -79,7 +78,7 @@ impl PublishJob {
             resends: self.resends,
             is_dry_run: self.is_dry_run,
         };
-        let progress = StateProgress::default();
+        let progress = StateProgress::default().in_spool(&settings.spool);
         let gate = (uses_state && has_sources)
             .then(|| Arc::new(ChangeGate::new(mode, progress.clone(), notices.clone())));
         let work = match self.input {
@@ -93,7 +92,7 @@ impl PublishJob {
         };
         let history = match &run {
             Some(run) if has_sources && !uses_state => {
-                history::open(connection, &store, run).await?
+                plain::history(connection, &store, run).await?
             }
             _ => RunHistory::new(&settings.run),
         };
@@ -165,10 +164,16 @@ impl PublishJob {
     async fn dry_target(&self) -> Result<PublishTarget, Fault> {
         let connection = &self.connection;
         let creates = connection.place().is_local() || self.new_partitions.is_some();
-        let (store, state) = match span(connection).await {
-            Err(fault) if creates && is_missing_topic(&fault) => (store::open("memory://")?, None),
-            found => {
-                found?;
+        let (store, state) = match creates
+            && !connection
+                .place()
+                .has_topic(connection.topic_name())
+                .await?
+        {
+            true => (store::open("memory://")?, None),
+            false => {
+                // First, so that the error names a missing topic, and not its missing store.
+                span(connection).await?;
                 let store = connection.readable_store().await?;
                 let state = CurrentState::find(connection, &store).await?;
                 (store, Some(state))
@@ -228,11 +233,4 @@ impl PublishJob {
         }
         Ok(settings)
     }
-}
-
-/// Returns whether a fault says that the topic does not exist.
-fn is_missing_topic(fault: &Fault) -> bool {
-    let causes = ["does not exist", "no such file"];
-    fault.kind == FaultKind::Configuration
-        && causes.iter().any(|cause| fault.detail.contains(cause))
 }

@@ -148,6 +148,7 @@ impl ReadJob {
 
     /// Sets limits and retries. Default: [`ConsumeSettings::default`].
     pub fn settings(mut self, settings: ConsumeSettings) -> Self {
+        self.progress = self.progress.in_spool(&settings.spool);
         self.settings = settings;
         self
     }

@@ -15,7 +15,7 @@ use geoclaim_consumer::sink::{
 use super::{SinkContext, url::wrong};
 use crate::{
     Notice,
-    state::{CurrentState, Worker},
+    state::{CurrentState, StateProgress, Worker},
     topics::blocking,
 };
 
@@ -108,7 +108,8 @@ impl OutputOptions {
             context.notices.give(Notice::ForgetfulOutput);
             return Ok(sink);
         }
-        Ok(sink.holding(state.read(&Default::default(), features_of).await?))
+        let progress = StateProgress::default().in_spool(&context.spool);
+        Ok(sink.holding(state.read(&progress, features_of).await?))
     }
 }
 

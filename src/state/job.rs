@@ -1,6 +1,6 @@
 //! Job that writes a snapshot.
 
-use geoclaim_common::{Fault, Setting, clock::Stopwatch, store::Store};
+use geoclaim_common::{Fault, Setting, Spool, clock::Stopwatch, store::Store};
 use serde::Serialize;
 
 use super::{CurrentState, Manifest, StateProgress, write::write};
@@ -64,6 +64,12 @@ impl SnapshotJob {
     /// lose the features that it lacks.
     pub fn declare_complete(mut self) -> Self {
         self.declares_complete = true;
+        self
+    }
+
+    /// Sets the place of the temporary files in which the job sorts. Default: [`Spool::default`].
+    pub fn spool(mut self, spool: &Spool) -> Self {
+        self.progress = self.progress.in_spool(spool);
         self
     }
 

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, ops::Range};
 
-use geoclaim_common::{Fault, sort::ScratchFile};
+use geoclaim_common::{Fault, Spool, sort::ScratchFile};
 
 use super::{
     CurrentState, StateEntry, StateReader, Worker,
@@ -79,10 +79,10 @@ struct FeatureList {
 }
 
 impl FeatureList {
-    fn new(expected: u64) -> Result<Self, Fault> {
+    fn new(expected: u64, spool: &Spool) -> Result<Self, Fault> {
         Ok(Self {
-            table: IdTable::new(expected).map_err(failed)?,
-            entries: ScratchFile::default(),
+            table: IdTable::new(expected, spool).map_err(failed)?,
+            entries: ScratchFile::new(spool),
             existing: 0,
             missing: 0,
         })
@@ -117,9 +117,9 @@ impl FeatureList {
 
 impl KnownFeatures {
     /// Creates a list that knows no state.
-    pub(crate) fn empty() -> Result<Self, Fault> {
+    pub(crate) fn empty(spool: &Spool) -> Result<Self, Fault> {
         Ok(Self {
-            list: FeatureList::new(0)?,
+            list: FeatureList::new(0, spool)?,
             reader: None,
             is_loaded: Vec::new(),
             unloaded: 0,
@@ -134,7 +134,10 @@ impl KnownFeatures {
         worker: &Worker,
     ) -> Result<Self, Fault> {
         let ends = state.span.ends();
-        let list = FeatureList::new(u64::from(is_whole) * state.manifest.features())?;
+        let list = FeatureList::new(
+            u64::from(is_whole) * state.manifest.features(),
+            worker.spool(),
+        )?;
         let reader = StateReader::of_entries(state, worker)?;
         let ranges = reader.ranges();
         let mut known = Self {

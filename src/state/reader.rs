@@ -45,7 +45,7 @@ impl StateReader {
         worker: &Worker,
     ) -> Result<Self, Fault> {
         worker.begin("records read");
-        let mut sorter = RowSorter::default();
+        let mut sorter = RowSorter::new(worker);
         let has_read_all = state.rows_in(&state.tail(), keeps, worker, |mut row| {
             visit(&mut row).and_then(|()| sorter.push(&row))
         })?;

@@ -54,7 +54,7 @@ impl Region {
         let of_tail = areas.cloned();
         let keeps = move |envelope: &Envelope| reaches(envelope, of_tail.as_deref());
         let mut reader = StateReader::open(state, keeps, worker)?;
-        let (state, mut old) = (&reader.state, RowSorter::default());
+        let (state, mut old) = (&reader.state, RowSorter::new(worker));
         let areas = areas.map(Arc::as_ref);
         near_rows(&state.snapshots, &state.manifest, areas, worker, |row| {
             let entry = state.adopt(row.entry);
@@ -63,7 +63,7 @@ impl Region {
         let old = old.finish()?;
         worker.begin("changed features compared");
         let (mut tail, mut olds) = (reader.tail.from("")?, old.from("")?);
-        let (mut envelopes, mut changed) = (reader.tail.from("")?, RowSorter::default());
+        let (mut envelopes, mut changed) = (reader.tail.from("")?, RowSorter::new(worker));
         while let Some((id, records)) = tail.take_feature()? {
             worker.count()?;
             let before = match olds.take_entries(&id)?.pop() {

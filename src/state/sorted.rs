@@ -9,13 +9,17 @@ use geoclaim_common::{
     stream::LogPosition,
 };
 
-use super::{FeatureRow, StateEntry};
+use super::{FeatureRow, StateEntry, Worker};
 
 /// Collects rows, and returns them in the order of their keys. A key can also stand without a row.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct RowSorter(Sorter);
 
 impl RowSorter {
+    pub(super) fn new(worker: &Worker) -> Self {
+        Self(Sorter::new(worker.spool()))
+    }
+
     /// Adds a row under its feature id.
     pub(super) fn push(&mut self, row: &FeatureRow) -> Result<(), Fault> {
         self.push_as(row.entry.feature_id.as_bytes(), Some(row))

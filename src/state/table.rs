@@ -5,7 +5,7 @@
 
 use std::{hash::BuildHasher as _, io};
 
-use geoclaim_common::sort::ScratchFile;
+use geoclaim_common::{Spool, sort::ScratchFile};
 
 /// Size of the shards that stay in memory, in bytes. Enough for one and a half million features.
 const MEMORY_BYTES: usize = 72 << 20;
@@ -52,16 +52,16 @@ impl IdTable {
     pub(super) const SHARDS: usize = 256;
 
     /// Creates a table with room for about `expected` features.
-    pub(super) fn new(expected: u64) -> io::Result<Self> {
-        Self::within(MEMORY_BYTES, expected)
+    pub(super) fn new(expected: u64, spool: &Spool) -> io::Result<Self> {
+        Self::within(MEMORY_BYTES, expected, spool)
     }
 
-    fn within(memory_bytes: usize, expected: u64) -> io::Result<Self> {
+    fn within(memory_bytes: usize, expected: u64, spool: &Spool) -> io::Result<Self> {
         let mut table = Self {
             hasher: Default::default(),
             shards: Vec::new(),
             room: memory_bytes,
-            file: ScratchFile::default(),
+            file: ScratchFile::new(spool),
         };
         let buckets = expected as usize / Self::SHARDS * 3 / 2 / BUCKET_SLOTS + 1;
         for _ in 0..Self::SHARDS {
@@ -186,7 +186,7 @@ mod tests {
 
     #[test]
     fn a_table_beyond_its_memory_keeps_every_value() {
-        let mut table = IdTable::within(300_000, 0).unwrap();
+        let mut table = IdTable::within(300_000, 0, &Spool::default()).unwrap();
         let value = |number: u64, round: u8| {
             let mut value = [round; VALUE_BYTES];
             value[1..9].copy_from_slice(&number.to_le_bytes());

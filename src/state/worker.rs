@@ -9,7 +9,7 @@ use std::{
     },
 };
 
-use geoclaim_common::Fault;
+use geoclaim_common::{Fault, Spool};
 use parking_lot::Mutex;
 use tokio::{runtime::Handle, task::JoinHandle};
 
@@ -22,7 +22,7 @@ const PIECES: usize = 4;
 ///
 /// `Display` gives the current step and its count, or nothing between two steps.
 #[derive(Clone, Debug, Default)]
-pub struct StateProgress(Arc<StepCounters>);
+pub struct StateProgress(Arc<StepCounters>, Spool);
 
 #[derive(Debug, Default)]
 struct StepCounters {
@@ -40,6 +40,15 @@ impl StateProgress {
     /// Returns whether a step is running.
     pub fn is_busy(&self) -> bool {
         self.0.step.lock().is_some()
+    }
+
+    /// Returns a handle for the same progress, whose workers keep their temporary files in `spool`.
+    pub(crate) fn in_spool(&self, spool: &Spool) -> Self {
+        Self(Arc::clone(&self.0), spool.clone())
+    }
+
+    pub(crate) fn spool(&self) -> &Spool {
+        &self.1
     }
 
     pub(super) fn add_bytes(&self, bytes: u64) {
@@ -90,6 +99,11 @@ impl Worker {
             done
         })
         .await
+    }
+
+    /// Returns the place for temporary files.
+    pub(crate) fn spool(&self) -> &Spool {
+        self.progress.spool()
     }
 
     /// Begins a step. `step` says what it counts.

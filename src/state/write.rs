@@ -47,7 +47,7 @@ pub(super) fn write(
     declares_complete: bool,
     worker: &Worker,
 ) -> Result<Option<Manifest>, Fault> {
-    let (mut envelopes, mut tail_bytes) = (RowSorter::default(), 0);
+    let (mut envelopes, mut tail_bytes) = (RowSorter::new(worker), 0);
     let take_envelope = |row: &mut FeatureRow| {
         if row.has_envelope() {
             tail_bytes += row.envelope.len() as u64;
@@ -119,7 +119,7 @@ fn write_index(
         let is_old = |time| now.since(time) > DELETIONS_KEPT;
         entry.content.is_none() && entry.position.timestamp.is_none_or(is_old)
     };
-    let (mut verdicts, mut rows) = (RowSorter::default(), Vec::new());
+    let (mut verdicts, mut rows) = (RowSorter::new(worker), Vec::new());
     let mut end_part = |rows: Vec<StateEntry>| match rows.first() {
         Some(first) => files.put(Some(first.feature_id.clone()), None, rows),
         None => Ok(()),

@@ -92,6 +92,21 @@ impl TopicPlace {
         Ok(())
     }
 
+    /// Returns whether a topic exists.
+    pub(crate) async fn has_topic(&self, topic: &str) -> Result<bool, Fault> {
+        let (place, topic) = (self.clone(), topic.to_owned());
+        blocking(move || match place {
+            #[cfg(feature = "kafka")]
+            Self::Kafka(kafka) => Ok(kafka::topic_facts(&kafka, &topic)?.is_some()),
+            #[cfg(feature = "gpkg")]
+            Self::Local(directory) => {
+                let exists = directory.file(&topic)?.try_exists();
+                exists.map_err(|error| directory.fault("read", &error))
+            }
+        })
+        .await
+    }
+
     /// Opens a writer for a topic. A missing Kafka topic is created if `new_partitions` is given,
     /// and a missing local topic always.
     pub async fn writer(

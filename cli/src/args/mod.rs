@@ -123,7 +123,7 @@ pub(crate) struct SpoolArgs {
 }
 
 impl SpoolArgs {
-    /// Returns the spool. Checks that a named directory can be written, and lets all sorting use it.
+    /// Returns the spool. Checks that a named directory can be written.
     pub(crate) fn spool(&self) -> Result<Spool, Fault> {
         let Some(directory) = self.spool.clone() else {
             return Ok(Spool::default());
@@ -133,7 +133,6 @@ impl SpoolArgs {
             ..Spool::default()
         };
         spool.check()?;
-        geoclaim::common::sort::use_directory(spool.directory.clone());
         Ok(spool)
     }
 }

@@ -29,10 +29,11 @@ pub(crate) struct SnapshotArgs {
 }
 
 pub(crate) async fn run(args: SnapshotArgs) -> Result<ExitCode, Failure> {
-    args.spool.spool()?;
+    let spool = args.spool.spool()?;
     let connection = args.connection.connect()?;
     let job = connection
         .snapshot()
+        .spool(&spool)
         .when(args.if_due, SnapshotJob::if_due)
         .when(args.declare_complete, SnapshotJob::declare_complete);
     let mut report = ProgressLine::of_state(job.progress(), job).await?;

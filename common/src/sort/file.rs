@@ -12,20 +12,17 @@ const WRITE_BYTES: usize = 256 << 10;
 
 static DIRECTORY: OnceLock<PathBuf> = OnceLock::new();
 
-/// Sets the directory of all [`ScratchFile`]s of this process. Only the first call counts. Default: that
-/// of [`Spool::default`].
+/// Sets the directory of the [`ScratchFile`]s of this process whose [`Spool`] has the default
+/// directory. Only the first call counts.
+#[deprecated(note = "give each job its `Spool`")]
 pub fn use_directory(directory: PathBuf) {
     let _ = DIRECTORY.set(directory);
 }
 
-fn directory() -> PathBuf {
-    let chosen = DIRECTORY.get().cloned();
-    chosen.unwrap_or_else(|| Spool::default().directory)
-}
-
-/// Bytes in a temporary [directory](use_directory). The file has no name, and ends with its process.
+/// Bytes in the directory of a [`Spool`]. The file has no name, and ends with its process.
 #[derive(Debug, Default)]
 pub struct ScratchFile {
+    spool: Spool,
     file: Option<File>,
     /// Length of the file.
     written: u64,
@@ -34,6 +31,14 @@ pub struct ScratchFile {
 }
 
 impl ScratchFile {
+    /// Creates an empty file.
+    pub fn new(spool: &Spool) -> Self {
+        Self {
+            spool: spool.clone(),
+            ..Self::default()
+        }
+    }
+
     /// Returns the offset after the last byte.
     pub fn end(&self) -> u64 {
         self.written + self.tail.len() as u64
@@ -48,13 +53,14 @@ impl ScratchFile {
         let file = match &self.file {
             Some(file) if self.tail.len() >= WRITE_BYTES => file,
             None if self.tail.len() > SMALL_BYTES => {
-                let file = tempfile::tempfile_in(directory());
-                self.file.insert(file.map_err(advised)?)
+                let file = tempfile::tempfile_in(self.directory());
+                self.file = Some(file.map_err(|error| self.advised(&error))?);
+                return self.append(&[]);
             }
             _ => return Ok(()),
         };
         file.write_all_at(&self.tail, self.written)
-            .map_err(advised)?;
+            .map_err(|error| self.advised(&error))?;
         self.written = self.end();
         self.tail.clear();
         self.tail.shrink_to(2 * WRITE_BYTES);
@@ -74,7 +80,7 @@ impl ScratchFile {
         second.copy_from_slice(&self.tail[start..start + second.len()]);
         let file = self.file.as_ref();
         file.map_or(Ok(()), |file| file.read_exact_at(first, offset))
-            .map_err(advised)
+            .map_err(|error| self.advised(&error))
     }
 
     /// Replaces the bytes at an offset.
@@ -90,7 +96,25 @@ impl ScratchFile {
         self.tail[start..start + second.len()].copy_from_slice(second);
         let file = self.file.as_ref();
         file.map_or(Ok(()), |file| file.write_all_at(first, offset))
-            .map_err(advised)
+            .map_err(|error| self.advised(&error))
+    }
+
+    fn directory(&self) -> &PathBuf {
+        let is_default = |_: &_| self.spool.directory == Spool::default().directory;
+        DIRECTORY
+            .get()
+            .filter(is_default)
+            .unwrap_or(&self.spool.directory)
+    }
+
+    fn advised(&self, error: &io::Error) -> io::Error {
+        let advice = match *self.directory() == Spool::default().directory {
+            true => "set TMPDIR to a writable directory with enough space",
+            false => "free some space, or name another directory",
+        };
+        let directory = self.directory().display();
+        let detail = format!("cannot use a temporary file in {directory}: {error}; {advice}");
+        io::Error::new(error.kind(), detail)
     }
 
     /// Returns how many bytes of a range are in the file, and where the others begin in the tail.
@@ -99,19 +123,6 @@ impl ScratchFile {
         let start = offset.saturating_sub(self.written);
         (in_file as usize, start as usize)
     }
-}
-
-fn advised(error: io::Error) -> io::Error {
-    let advice = match DIRECTORY.get() {
-        Some(_) => "free some space, or name another directory",
-        None => "set TMPDIR to a writable directory with enough space",
-    };
-    let directory = directory();
-    let detail = format!(
-        "cannot use a temporary file in {}: {error}; {advice}",
-        directory.display()
-    );
-    io::Error::new(error.kind(), detail)
 }
 
 #[cfg(test)]

@@ -16,7 +16,7 @@ const BUFFERS_BYTES: usize = 16 << 20;
 /// Least and most bytes in the buffer of one run.
 const BUFFER_BYTES: (usize, usize) = (8 << 10, 128 << 10);
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct Runs {
     pub(super) file: ScratchFile,
     pub(super) list: Vec<Run>,

@@ -8,6 +8,8 @@ mod merge;
 
 use std::{io, sync::Arc};
 
+use crate::Spool;
+#[allow(deprecated)]
 pub use file::{ScratchFile, use_directory};
 pub use merge::{RecordCursor, SortedRecords};
 use merge::{Run, Runs};
@@ -43,16 +45,24 @@ pub struct Sorter {
 
 impl Default for Sorter {
     fn default() -> Self {
-        Self {
-            run_bytes: RUN_BYTES,
-            records: Vec::new(),
-            order: Vec::new(),
-            runs: Runs::default(),
-        }
+        Self::new(&Spool::default())
     }
 }
 
 impl Sorter {
+    /// Creates a sorter whose temporary file is in the directory of a spool.
+    pub fn new(spool: &Spool) -> Self {
+        Self {
+            run_bytes: RUN_BYTES,
+            records: Vec::new(),
+            order: Vec::new(),
+            runs: Runs {
+                file: ScratchFile::new(spool),
+                list: Vec::new(),
+            },
+        }
+    }
+
     /// Adds a record. `value` appends the value to its argument.
     ///
     /// # Errors

@@ -26,7 +26,7 @@ use crate::{Fault, limits};
 
 pub use buffer::SpoolBuffer;
 
-/// Settings for bodies that are kept in files.
+/// Settings for temporary files: those of large bodies, and those in which a job sorts.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Spool {

@@ -19,7 +19,7 @@ use object_store::{Error, ObjectStoreExt as _};
 
 use super::{
     RateLimit, Sweep,
-    external_sort::{BodyList, ListedBody},
+    external_sort::{BodySorter, ListedBody},
 };
 
 /// Number of failed deletes after which no more are started.
@@ -32,7 +32,7 @@ const MAX_FAILURES: u64 = 100;
 /// Returns the first error, after all other candidates were tried.
 pub(super) async fn delete(
     sweep: &Sweep,
-    deletable: BodyList,
+    deletable: BodySorter,
     clock: &StoreClock,
     boundary: Duration,
     pace: &RateLimit,
@@ -44,7 +44,7 @@ pub(super) async fn delete(
     let mut ended = pin!(
         deletes
             .take_while(goes_on)
-            .map(|body| async move { one(sweep, &body?, clock, boundary, pace).await })
+            .map(|body| async move { one(sweep, &body?.0, clock, boundary, pace).await })
             .buffer_unordered(sweep.settings.concurrency)
     );
     let mut first = None;

@@ -45,7 +45,7 @@ use tokio::{
 
 use futures_util::{FutureExt as _, StreamExt as _, future::Shared};
 use geoclaim_common::{
-    Digest, Fault, FaultKind, Setting, Timestamp,
+    Digest, Fault, FaultKind, Setting, Spool, Timestamp,
     clock::Stopwatch,
     key,
     lease::{LeaseResult, Leases as _, StoreLeases, while_renewed},
@@ -54,7 +54,7 @@ use geoclaim_common::{
 };
 use object_store::{ObjectStore as _, path::Path};
 
-use external_sort::{BodyList, BodySorter, ListedBody};
+use external_sort::{BodySorter, ListedBody};
 pub use janitor::{Janitor, JanitorReport, Leftover};
 pub use log::{ArchiveLog, BodyReference, ReferenceLog, TopicLog};
 use plan::Plan;
@@ -75,7 +75,7 @@ pub struct Sweep {
     pub lifecycle: Lifecycle,
     /// All logs that refer to bodies: topics, dead letters and archives.
     pub logs: Vec<Arc<dyn ReferenceLog>>,
-    /// Directory for the temporary lists. Default (`None`): the system's temporary directory.
+    /// Directory for the temporary lists. Default (`None`): that of [`Spool::default`].
     pub spool_directory: Option<PathBuf>,
     /// Progress counters, updated during the run.
     pub counters: Arc<SweepCounters>,
@@ -145,7 +145,7 @@ impl Sweep {
         &self,
         clock: &StoreClock,
         pace: &RateLimit,
-    ) -> Result<(Duration, BodyList), Fault> {
+    ) -> Result<(Duration, BodySorter), Fault> {
         self.check_topics().await?;
         self.check_states().await?;
         // Announce the boundary before planning: publishers must know it before any body is
@@ -156,7 +156,7 @@ impl Sweep {
             timing: self.settings.timing,
         };
         announcement.announce(&self.store).await?;
-        let mut sorter = BodySorter::new(self.spool_directory.as_deref())?;
+        let mut sorter = BodySorter::new(&self.spool());
         // List bodies before reading references. In the other order, a body published in between
         // would look unreferenced.
         self.list(&mut sorter, pace).await?;
@@ -168,10 +168,25 @@ impl Sweep {
         let now = clock.ask().await?;
         let is_old = |body: &ListedBody| now.since(body.modified) > boundary;
         let plan = Plan::of(&self.store, pace).await?;
-        let deletable = plan
-            .renew(sorter, now, self.settings.timing, is_old, &self.counters)
-            .await?;
+        let mut deletable = BodySorter::new(&self.spool());
+        plan.renew(
+            sorter,
+            &mut deletable,
+            now,
+            self.settings.timing,
+            is_old,
+            &self.counters,
+        )
+        .await?;
         Ok((boundary, deletable))
+    }
+
+    /// Returns the spool in [`Self::spool_directory`].
+    #[doc(hidden)]
+    pub fn spool(&self) -> Spool {
+        let mut spool = Spool::default();
+        spool.directory = self.spool_directory.clone().unwrap_or(spool.directory);
+        spool
     }
 
     /// Returns an error if a topic that has published to the store is missing from the logs.

@@ -17,8 +17,11 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     RateLimit, SweepCounters,
-    external_sort::{BodyList, BodySorter, ListedBody, SHARDS},
+    external_sort::{BodySorter, ListedBody},
 };
+
+/// Number of shards: one for each first byte of a digest.
+const SHARDS: usize = 256;
 
 /// Maximum size of one shard's plan, in bytes.
 const MAX_BYTES: u64 = 256 << 20;
@@ -73,16 +76,17 @@ impl<'a> Plan<'a> {
     }
 
     /// Updates the plan: adds new candidates, keeps the time of known ones, and drops all others.
-    /// Returns the candidates whose grace period is over.
+    /// Adds the candidates whose grace period is over to `deletable`.
     pub(super) async fn renew(
         &self,
-        mut sorter: BodySorter,
+        sorter: BodySorter,
+        deletable: &mut BodySorter,
         now: Timestamp,
         timing: ProtocolTiming,
         is_old: impl Fn(&ListedBody) -> bool,
         counters: &SweepCounters,
-    ) -> Result<BodyList, Fault> {
-        let mut deletable = sorter.list()?;
+    ) -> Result<(), Fault> {
+        let mut bodies = sorter.bodies()?.peekable();
         for shard in 0..SHARDS {
             let before = self.read(shard).await?;
             let since = |body: &ListedBody| {
@@ -92,19 +96,23 @@ impl<'a> Plan<'a> {
                 is_same.then(|| Timestamp::from_millis(entry.since_ms))
             };
             let mut entries = Vec::new();
-            let mut failed = Ok(());
-            sorter.visit_shard(shard, |body, is_referenced| {
+            let is_later =
+                |(body, _): &(ListedBody, _)| usize::from(body.digest.as_bytes()[0]) > shard;
+            while let Some(next) = bodies.next_if(|next| !next.as_ref().is_ok_and(is_later)) {
+                let (body, is_referenced) = next?;
                 if is_referenced {
-                    return counters.referenced();
+                    counters.referenced();
+                    continue;
                 }
                 if !is_old(&body) {
-                    return counters.young();
+                    counters.young();
+                    continue;
                 }
                 let since = since(&body);
                 let is_ripe = since.is_some_and(|since| now.since(since) >= timing.grace_period);
                 counters.candidate(body.size, is_ripe);
-                if is_ripe && failed.is_ok() {
-                    failed = deletable.push(&body);
+                if is_ripe {
+                    deletable.body(&body)?;
                 }
                 entries.push(PlanEntry {
                     digest: body.digest.to_string(),
@@ -115,11 +123,10 @@ impl<'a> Plan<'a> {
                     bytes: body.size,
                     since_ms: since.unwrap_or(now).as_millis(),
                 });
-            })?;
-            failed?;
+            }
             self.write(shard, &entries).await?;
         }
-        Ok(deletable)
+        Ok(())
     }
 
     async fn read(&self, shard: usize) -> Result<HashMap<(Digest, Encoding), PlanEntry>, Fault> {

@@ -9,6 +9,7 @@ mod other_sinks;
 mod plain_topics;
 mod publishing;
 mod snapshots;
+mod spool;
 mod verify;
 
 /// Command that publishes standard input as the whole dataset.

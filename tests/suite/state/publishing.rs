@@ -217,3 +217,26 @@ async fn a_dry_run_counts_the_changes_and_creates_and_stores_nothing() {
         assert_eq!((site.records(), files()), (10, before));
     }
 }
+
+#[test]
+fn a_dry_run_does_not_take_a_damaged_topic_for_a_missing_one() {
+    let site = Site::local();
+    let dry_run = |status| {
+        let mut command = std::process::Command::new(geoclaim_tests::binary::path());
+        command
+            .args(["publish", "--dry-run", "--local"])
+            .arg(site.path("does not exist"));
+        let run = command.arg(site.path("a.geojson")).output().unwrap();
+        assert_eq!(run.status.code(), Some(status), "{run:?}");
+        String::from_utf8(run.stderr).unwrap()
+    };
+    fs::write(site.path("a.geojson"), Release::of(3).text()).unwrap();
+    assert!(dry_run(0).contains("3 added"));
+    fs::create_dir(site.path("does not exist")).unwrap();
+    fs::write(
+        site.path("does not exist/features.topic"),
+        "x".repeat(5_000),
+    )
+    .unwrap();
+    assert!(dry_run(2).contains("features.topic"));
+}

@@ -1,7 +1,10 @@
-//! Missing features of a plain topic: found in its records, and in the list of the last publisher.
+//! All that a publisher does only for a plain topic, which has no state to compare with.
+//!
+//! The history of a named run gives unchanged features their earlier event ids. Missing features are
+//! found in the records of the topic, and in the list of the last publisher.
 
 use std::{
-    collections::{HashMap, HashSet},
+    collections::{BTreeSet, HashMap, HashSet},
     ops::ControlFlow,
     sync::Arc,
     time::Duration,
@@ -9,20 +12,81 @@ use std::{
 
 use async_trait::async_trait;
 use geoclaim_common::{
-    Envelope, Fault,
+    Clock as _, Envelope, Fault,
+    clock::SystemClock,
     envelope::Content,
     store::Store,
-    stream::{EnvelopeWriter, OutgoingRecord, PendingWrite, TopicProperties},
+    stream::{EnvelopeWriter, OutgoingRecord, PendingWrite, StoredRecord, TopicProperties},
 };
-use geoclaim_producer::history::read_feature_list;
+use geoclaim_producer::{
+    RunHistory,
+    history::{forget_deleted, read_feature_list, write_feature_list},
+};
 use parking_lot::Mutex;
 
 use crate::Connection;
 
+/// Returns what earlier runs of the same name have published. If the last one was killed, its
+/// events are read from the topic.
+pub(super) async fn history(
+    connection: &Connection,
+    store: &Store,
+    run: &str,
+) -> Result<RunHistory, Fault> {
+    let (mut history, since) = RunHistory::open(store, run, SystemClock.now()).await?;
+    let Some(since) = since else {
+        return Ok(history);
+    };
+    tracing::info!(
+        run,
+        "another publisher of the run has not ended; reading its events from the topic"
+    );
+    let now = SystemClock.now();
+    let is_later = move |record: &StoredRecord| {
+        ControlFlow::Continue(record.timestamp.is_none_or(|time| time >= since))
+    };
+    let mut records = connection.place().read(connection.topic_name(), is_later);
+    while let Some(record) = records.recv().await {
+        if let Some(Ok(envelope)) = record?.value.as_deref().map(Envelope::decode) {
+            history.learn(&envelope);
+        }
+    }
+    history.keep(store, now).await?;
+    Ok(history)
+}
+
+/// Removes features from the histories of runs. Call it before their deletion: if the process is
+/// killed between the two, only an unchanged feature is applied again.
+pub(super) async fn forget(store: &Store, ids: &[String]) -> Result<(), Fault> {
+    match ids.is_empty() {
+        true => Ok(()),
+        false => forget_deleted(store, ids).await,
+    }
+}
+
+/// Calls `delete` with the features that were neither sent nor named. Before that, `check` gets their
+/// number and that of all features, and can refuse.
+pub(super) async fn delete_missing<F: Future<Output = Result<(), Fault>>>(
+    connection: &Connection,
+    store: &Store,
+    sent: &HashSet<String>,
+    named: &BTreeSet<String>,
+    check: impl FnOnce(u64, u64) -> Result<(), Fault>,
+    delete: impl FnOnce(Vec<String>) -> F,
+) -> Result<(), Fault> {
+    let (mut missing, existing) = missing(connection, store, sent).await?;
+    missing.retain(|id| !named.contains(id));
+    check(missing.len() as u64, existing)?;
+    forget(store, &missing).await?;
+    delete(missing).await?;
+    // For the next publisher that looks for missing features.
+    write_feature_list(store, connection.topic_name(), sent).await
+}
+
 /// Returns the features of the topic that exist but were not sent, and the number of features
 /// before this job. Reads the whole topic, and the list of the previous publisher for features
 /// whose envelopes have expired.
-pub(super) async fn missing(
+async fn missing(
     connection: &Connection,
     store: &Store,
     sent: &HashSet<String>,
