@@ -88,6 +88,8 @@ mod publish;
 #[cfg(any(feature = "kafka", feature = "gpkg"))]
 mod read;
 #[cfg(any(feature = "kafka", feature = "gpkg"))]
+mod selection;
+#[cfg(any(feature = "kafka", feature = "gpkg"))]
 mod state;
 #[cfg(any(feature = "kafka", feature = "gpkg"))]
 pub mod topics;

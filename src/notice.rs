@@ -205,6 +205,12 @@ pub enum Notice {
         /// Bytes of the snapshot that were downloaded.
         snapshot_bytes: u64,
     },
+    /// A comparison of the copy with the state is due, but the snapshot is damaged.
+    #[non_exhaustive]
+    NotCompared {
+        /// What is damaged.
+        cause: String,
+    },
     /// The copy may differ from the published state, and the consumer cannot make it equal.
     #[non_exhaustive]
     IncompleteCopy {
@@ -255,6 +261,12 @@ pub enum CopyGap {
     FailedFeatures,
     /// The sink has this number of rows from an earlier release, which the state does not know.
     UnknownRows(u64),
+    /// The topic has deleted records after a snapshot, but the store has none.
+    LostSnapshots,
+    /// The consumer has missed deletions that the state no longer remembers.
+    ForgottenDeletions,
+    /// Other members of the consumer group write their events to another sink.
+    SharedGroup,
 }
 
 /// How an incomplete state becomes complete.
@@ -266,6 +278,9 @@ impl fmt::Display for CopyGap {
             Self::ExpiredRecords => format!("the topic has deleted events that this copy has not read, and keeps no state; write a snapshot (geoclaim snapshot), then {COMPLETING}; or, as with a lifecycle rule on the bucket, publish all features again, and consume into a new sink"),
             Self::IncompleteState => format!("the topic was recreated, or has lost events that no snapshot has; {COMPLETING}"),
             Self::FailedFeatures => "features could not be applied, and the log has the reasons; repair their bodies or publish them corrected, and the next run applies them".to_owned(),
+            Self::LostSnapshots => format!("the topic has deleted events, and the store has no snapshot of it; check the address of the store; if the snapshots are lost, write one (geoclaim snapshot), then {COMPLETING}"),
+            Self::ForgottenDeletions => "the group has missed deletions that are more than 35 days old, and the topic has forgotten them; begin anew, with a new group and without the features that you have".to_owned(),
+            Self::SharedGroup => Setting::Group.after("other consumers of the group write a part of the events to another sink; give each copy its own group"),
             Self::UnknownRows(rows) => format!("it has {rows} rows of an earlier release that the topic does not know; unless another topic fills this layer, remove them with a repair (geoclaim verify --repair)"),
         })
     }
@@ -364,6 +379,7 @@ impl fmt::Display for Notice {
             Self::WaitingForLoad => "waiting for another consumer that loads the state into the sink".to_owned(),
             Self::WaitingForTransaction { topic, records } => format!("waiting for an open transaction of another producer, which hides {records} records of topic {topic}"),
             Self::Loaded { applied, left, .. } => format!("compared the copy with the state of the topic: {applied} written, {left} removed"),
+            Self::NotCompared { cause } => format!("the copy follows the events, but is not compared with the state: {cause}"),
             Self::IncompleteCopy { cause } => format!("the copy is not complete: {cause}"),
             Self::ForgetfulOutput => "the output topic has deleted records, so the consumer does not know its features, and passes on a deletion for every event outside the areas; let the output topic keep a complete state (geoclaim snapshot)".to_owned(),
             Self::UnwatchedOutput { cause } => format!("cannot note the areas of the output topic in the store: {cause}; allow this consumer to write to the folder topics/, or replay the topic after each change of the areas"),

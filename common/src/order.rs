@@ -32,6 +32,16 @@ pub fn is_forgotten(removed: Option<Timestamp>, now: Timestamp) -> bool {
     removed.is_none_or(|time| now.since(time) > REMOVALS_KEPT)
 }
 
+/// Returns whether the first event that somebody gets of a feature can repeat an earlier one, or lose
+/// to one. `knows_since` is the time up to which it may not know all events.
+pub fn may_be_known(
+    version: Option<i64>,
+    occurred_at: Option<Timestamp>,
+    knows_since: Option<Timestamp>,
+) -> bool {
+    version.is_some() || (knows_since.is_some() && occurred_at <= knows_since)
+}
+
 /// What the rule needs to know about an event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Arrival {

@@ -152,6 +152,12 @@ impl Bookmarks {
             .map_or(0, |mark| mark.next)
     }
 
+    /// Returns whether this consumer reads a partition.
+    #[doc(hidden)]
+    pub fn is_assigned(&self, partition: i32) -> bool {
+        self.state.lock().assigned.contains_key(&partition)
+    }
+
     /// Declares that the sink has these ranges of records, and no later ones.
     ///
     /// # Errors

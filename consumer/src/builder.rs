@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use geoclaim_common::{Clock, Fault, clock::SystemClock, store::Store};
+use geoclaim_common::{Clock, Fault, Timestamp, clock::SystemClock, store::Store};
 
 use crate::{
     Bookmarks, ConsumeCounters, ConsumeSettings, Consumer, DeadLetters,
@@ -26,6 +26,7 @@ pub struct ConsumerBuilder {
     closes_sink: bool,
     reports_progress: bool,
     bookmarks: Option<Arc<Bookmarks>>,
+    knows_since: Option<Timestamp>,
 }
 
 impl Consumer {
@@ -43,6 +44,7 @@ impl Consumer {
             closes_sink: true,
             reports_progress: true,
             bookmarks: None,
+            knows_since: None,
         }
     }
 }
@@ -114,6 +116,14 @@ impl ConsumerBuilder {
         self
     }
 
+    /// Says that the sink may not know events up to this time, unless it has their features. The
+    /// consumer counts such events as [unsure](ConsumeCounters::unsure). Default: it knows all events.
+    #[doc(hidden)]
+    pub fn knowing_since(mut self, time: Option<Timestamp>) -> Self {
+        self.knows_since = time;
+        self
+    }
+
     /// Builds the consumer.
     ///
     /// # Errors
@@ -131,6 +141,7 @@ impl ConsumerBuilder {
             cache: self.cache,
             features: Arc::default(),
             bookmarks: self.bookmarks,
+            knows_since: self.knows_since,
             clock: self.clock,
             counters: self.counters,
             closes_sink: self.closes_sink,

@@ -73,6 +73,8 @@ pub use bookmarks::Bookmarks;
 pub use builder::ConsumerBuilder;
 pub use dead_letter::DeadLetters;
 pub use engine::{Consumer, tombstone_event_id};
+#[doc(hidden)]
+pub use engine::{RowFaults, RowPurpose, StateRow};
 pub use omissions::Omissions;
 pub use report::{ConsumeCounters, ConsumeReport, Outcome};
 pub use settings::ConsumeSettings;

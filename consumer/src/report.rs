@@ -118,6 +118,8 @@ pub struct ConsumeCounters {
     pub chunk_failures: AtomicU64,
     pub in_flight: InFlightEvents,
     pub(crate) omissions: OmissionCounter,
+    /// Events of features that the sink did not know, and of which the state may know more.
+    pub(crate) unproven: AtomicU64,
     exported: OnceLock<ExportedCounters>,
 }
 
@@ -200,6 +202,13 @@ impl ConsumeCounters {
     /// Returns how many features the sink lacks, or has in another form than they were published.
     pub fn omissions(&self) -> Omissions {
         self.omissions.now()
+    }
+
+    /// Returns the number of events that the state of the topic may judge otherwise than the sink did,
+    /// because it remembers more or less of their features.
+    #[doc(hidden)]
+    pub fn unsure(&self) -> u64 {
+        self.unproven.load(Ordering::Relaxed) + self.get(Outcome::Stale)
     }
 
     /// Returns the number of records with an outcome.

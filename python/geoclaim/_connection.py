@@ -197,7 +197,13 @@ class Connection:
         return self._run(self._topic.verify(target, area_of(aoi, clip=clip), repair), Verified)
 
     def changes(
-        self, aoi: Area | None = None, *, group: str, until_end: bool = False, clip: bool = False
+        self,
+        aoi: Area | None = None,
+        *,
+        group: str,
+        until_end: bool = False,
+        clip: bool = False,
+        token: str | None = None,
     ) -> Generator[Batch, None, None]:
         """Follows the changes in some areas, from the last commit of a group on.
 
@@ -209,18 +215,22 @@ class Connection:
             group: Name under which the topic keeps the position.
             until_end: Stop at the end of the topic. By default, the iterator waits for more changes.
             clip: Give only the part of each feature that lies in the areas.
+            token: The `token` of the last batch that you have applied. With it, a local directory that was recreated
+                or restored is noticed, too.
 
         Raises:
-            ConfigurationError: If the group has followed other areas or another `clip`, or the topic was recreated.
-            IncompleteError: At the end of the topic, if changes could not be passed on.
+            ConfigurationError: If the group has followed other areas or another `clip`, if the topic was recreated, or
+                if it has lost the batch of `token`.
+            IncompleteError: If changes could not be passed on, or the group has missed deletions that the topic has
+                forgotten.
         """
-        job, changes = self._topic.changes(group, area_of(aoi, clip=clip), until_end)
+        job, changes = self._topic.changes(group, area_of(aoi, clip=clip), until_end, token)
         with _jobs.Running(job, progress=False) as running:
             while not running.has_ended(0):
                 content = changes.take(_jobs.STEP_MILLISECONDS)
                 if content is None:
                     continue
-                batch = Batch(*content, changes)
+                batch = Batch(*content[:3], changes, content[3])
                 try:
                     yield batch
                 finally:

@@ -95,12 +95,17 @@ class Batch(Rows):
 
     The column `change` is `upsert`, `left` or `deleted`. The rows of the last two have only an id, which is also in the
     lists `left` and `deleted`. As GeoJSON, they have the member `geoclaim` with that word.
+
+    `token` is a text to keep with the features, and to pass to `changes` in the next run.
     """
 
-    def __init__(self, table: _native.Table, left: list[str], deleted: list[str], changes: _native.Changes) -> None:
+    def __init__(
+        self, table: _native.Table, left: list[str], deleted: list[str], changes: _native.Changes, token: str = ""
+    ) -> None:
         super().__init__(table)
         self.left = left
         self.deleted = deleted
+        self.token = token
         self._changes: _native.Changes | None = changes
         self._is_committed = False
 

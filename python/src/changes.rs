@@ -11,8 +11,8 @@ use pyo3::prelude::*;
 
 use crate::table::PythonTable;
 
-/// Table of a batch, and the ids of the features that have left and that were deleted.
-type BatchContent = (PythonTable, Vec<String>, Vec<String>);
+/// Table of a batch, the ids of the features that have left and that were deleted, and its token.
+type BatchContent = (PythonTable, Vec<String>, Vec<String>, String);
 
 /// Receiver of batches.
 #[pyclass(name = "Changes", module = "geoclaim._native", frozen)]
@@ -56,7 +56,12 @@ fn content(batch: &ChangeBatch, spool: &Spool) -> Result<BatchContent, Fault> {
         wanted.map(|feature| feature.id.clone()).collect()
     };
     let table = PythonTable::of(table.finish()?)?;
-    Ok((table, ids(FeatureChange::Left), ids(FeatureChange::Deleted)))
+    Ok((
+        table,
+        ids(FeatureChange::Left),
+        ids(FeatureChange::Deleted),
+        batch.token().to_owned(),
+    ))
 }
 
 #[pymethods]

@@ -246,6 +246,7 @@ impl PythonTopic {
         group: &str,
         areas: AreaArguments,
         until_end: bool,
+        token: Option<String>,
     ) -> PyResult<(PythonJob, PythonChanges)> {
         let set = python.detach(|| crate::error::guarded(|| areas.read()))?;
         let (job, batches) = self
@@ -253,6 +254,7 @@ impl PythonTopic {
             .changes(group, set.unwrap_or_else(AreaSet::world));
         let job = job.settings(self.settings());
         let job = if areas.clip { job.clip() } else { job };
+        let job = token.into_iter().fold(job, ConsumeJob::after);
         let (changes, convert) = PythonChanges::new(batches, self.spool.clone());
         let job = PythonJob::start(async move |control| {
             // The end of the conversion tells the job that no commit follows.

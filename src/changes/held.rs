@@ -1,21 +1,24 @@
 //! Finds the features that a consumer group may have in its areas, without a list of its own.
 
-use std::{collections::HashSet, sync::Arc};
+use std::{
+    collections::{BTreeSet, HashSet},
+    sync::Arc,
+};
 
-use geoclaim_common::Fault;
+use geoclaim_common::{Fault, order::may_be_known, telemetry};
 use geoclaim_consumer::{
     areas::AreaSet,
     sink::{Change, Effect, Features},
 };
 
 use super::{
+    histories::Histories,
     note::{GroupNote, GroupOffsets},
-    versions::Versions,
 };
 use crate::{
     Connection, StateProgress,
     copy::CopyContext,
-    state::{CurrentState, Region, Worker},
+    state::{CurrentState, Region, StateReader, Worker},
     topics::blocking,
 };
 
@@ -30,7 +33,10 @@ pub(crate) struct HeldFeatures {
     areas: Arc<AreaSet>,
     /// `None` if the topic has lost events, so that the group may have any feature.
     ids: FeatureIds,
-    versions: Versions,
+    histories: Histories,
+    /// State at the last refresh, which also knows the features outside the areas.
+    state: Option<Arc<StateReader>>,
+    pub(super) topic_id: String,
     /// `None` before the first run.
     note: Option<GroupNote>,
     /// Offsets of the group at the last refresh.
@@ -46,10 +52,49 @@ impl HeldFeatures {
             group: group.to_owned(),
             areas,
             ids: Some(HashSet::new()),
-            versions: Versions::default(),
+            histories: Histories::default(),
+            state: None,
+            topic_id: String::new(),
             note: None,
             offsets: None,
             refreshes: 0,
+        }
+    }
+
+    /// Looks up the features that are new to the job, if the state may know more of them.
+    pub(super) async fn recall(&mut self, batch: &[Change]) {
+        let Some(state) = self.state.clone() else {
+            return;
+        };
+        let is_unsure = |it: &&Change| {
+            let is_new = it.state().is_some() && !self.histories.has(&it.feature_id);
+            is_new && may_be_known(it.version, it.occurred_at, Some(state.latest))
+        };
+        let ids = BTreeSet::from_iter(
+            batch
+                .iter()
+                .filter(is_unsure)
+                .map(|it| it.feature_id.clone()),
+        );
+        if ids.is_empty() {
+            return;
+        }
+        let find = move |worker: &Worker| {
+            let mut lookup = state.lookup(worker);
+            ids.iter()
+                .map(|id| lookup.entry(id))
+                .collect::<Result<Vec<_>, _>>()
+        };
+        match Worker::run(&StateProgress::default(), find).await {
+            Ok(entries) => entries
+                .iter()
+                .flatten()
+                .for_each(|it| self.histories.learn(it)),
+            // A job can run for longer than its snapshot is kept.
+            Err(fault) => {
+                telemetry::minor_failure("look up features in the state", &fault);
+                self.state = None;
+            }
         }
     }
 
@@ -61,7 +106,7 @@ impl HeldFeatures {
             if let Some(ids) = self.ids.as_mut().filter(|_| is_upsert) {
                 ids.insert(id.into());
             }
-            match self.versions.accept(change) {
+            match self.histories.accept(change) {
                 false => Effect::Stale,
                 true if is_upsert => Effect::Applied,
                 true if self.ids.as_ref().is_none_or(|ids| ids.contains(id)) => Effect::Left,
@@ -78,6 +123,7 @@ impl HeldFeatures {
         now: &CurrentState,
     ) -> Result<(), Fault> {
         self.note = Some(GroupNote::open(context, &self.group, now).await?);
+        self.topic_id.clone_from(&now.span.id);
         // Other members of the group can have passed on features since the last run.
         match self.offsets {
             Some(_) => self.refresh().await,
@@ -118,8 +164,9 @@ impl HeldFeatures {
         let positions = blocking(read).await?.into_iter();
         let offsets = GroupOffsets::from_iter(positions.map(|(id, at)| (id, at.next - at.missed)));
         if self.offsets.as_ref() != Some(&offsets) {
-            let (found, versions) = self.at(&offsets).await?;
-            self.versions.merge(versions);
+            let (found, histories, state) = self.at(&offsets).await?;
+            self.histories.merge(histories);
+            self.state = state.map(Arc::new);
             self.ids = found.zip(self.ids.take()).map(|(mut found, ids)| {
                 found.extend(ids);
                 found
@@ -129,16 +176,24 @@ impl HeldFeatures {
         Ok(())
     }
 
-    /// Returns the features near the areas before these offsets, and perhaps others.
-    async fn at(&self, offsets: &GroupOffsets) -> Result<(FeatureIds, Versions), Fault> {
+    /// Returns the features near the areas before these offsets, and perhaps others. Also returns their
+    /// histories, and the state that has them.
+    async fn at(
+        &self,
+        offsets: &GroupOffsets,
+    ) -> Result<(FeatureIds, Histories, Option<StateReader>), Fault> {
         let store = self.connection.readable_store().await?;
         let now = CurrentState::find(&self.connection, &store).await?;
         let (progress, note) = (StateProgress::default(), self.note.as_ref());
         let is_new = offsets.values().all(|next| *next == 0);
         let is_first_run = note.is_some_and(|note| note.is_first_run);
         let earlier = match is_new {
-            true if is_first_run || !now.needs_snapshot() => {
-                return Ok((Some(HashSet::new()), Versions::default()));
+            true if !now.needs_snapshot() => {
+                return Ok((Some(HashSet::new()), Histories::default(), None));
+            }
+            true if is_first_run => {
+                let state = now.read(&progress, StateReader::of_entries).await?;
+                return Ok((Some(HashSet::new()), Histories::default(), Some(state)));
             }
             // A new group begins with the snapshot, and can have had a part of it before a crash.
             true => now.before(&now.manifest.offsets).await?,
@@ -155,23 +210,23 @@ impl HeldFeatures {
             false => (Some(&state.span) != wanted.as_ref()).then(|| offsets.clone()),
         };
         Worker::run(&progress, move |worker| {
-            let (mut ids, mut versions) = (HashSet::new(), Versions::default());
+            let (mut ids, mut histories) = (HashSet::new(), Histories::default());
             region.each_row(worker, |row| {
-                versions.learn(&row.entry);
+                histories.learn(&row.entry);
                 ids.insert(row.entry.feature_id.into());
                 Ok(())
             })?;
             if let Some(offsets) = doubtful_from {
                 // Each feature that has changed since can have been in the areas.
-                region.reader.each_entry(worker, |entry| {
+                for entry in region.reader.entries(worker)? {
+                    let entry = entry?;
                     let next = offsets.get(&entry.position.partition);
                     if entry.position.offset >= next.copied().unwrap_or(0) {
                         ids.insert(entry.feature_id.into());
                     }
-                    worker.count()
-                })?;
+                }
             }
-            Ok((is_complete.then_some(ids), versions))
+            Ok((is_complete.then_some(ids), histories, Some(region.reader)))
         })
         .await
     }

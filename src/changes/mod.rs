@@ -3,8 +3,9 @@
 //! This is a consume job whose sink hands each batch to the caller, and returns when that has committed it.
 
 mod held;
+mod histories;
 mod note;
-mod versions;
+mod token;
 
 use std::{collections::HashMap, sync::Arc};
 
@@ -18,6 +19,7 @@ use tokio::sync::{Mutex, mpsc, oneshot};
 
 use crate::{Connection, ConsumeJob, FeatureChange, RegionFeature, topics::blocking};
 pub(crate) use held::HeldFeatures;
+pub(crate) use token::check_token;
 
 /// Changes of a region: the last one of each feature. The next batch comes after the
 /// [commit](Self::commit) of this one. A batch that is dropped without it comes again.
@@ -25,6 +27,7 @@ pub(crate) use held::HeldFeatures;
 #[must_use = "a batch comes again unless it is committed"]
 pub struct ChangeBatch {
     features: Vec<RegionFeature>,
+    token: String,
     commit: oneshot::Sender<()>,
 }
 
@@ -32,6 +35,11 @@ impl ChangeBatch {
     /// Returns the features that have changed, have left the areas, or were deleted.
     pub fn features(&self) -> &[RegionFeature] {
         &self.features
+    }
+
+    /// Returns a text to keep with the features, for [`ConsumeJob::after`] in the next run.
+    pub fn token(&self) -> &str {
+        &self.token
     }
 
     /// Lets the group move past the batch. If the process dies before the job has stored that
@@ -62,7 +70,7 @@ impl Connection {
     ///
     /// The caller keeps no state: the job finds out from the state of the topic which features the
     /// group has had, and so which ones have left. In doubt, it reports a feature that the group never had.
-    /// A late event does not replace a higher version that the state has in the areas, or that this job has seen.
+    /// Repeated events and late versions are ignored, as by the state.
     ///
     /// The job notes a new group in the store. It refuses that group for other areas, other clipping, or a
     /// recreated topic.
@@ -114,7 +122,14 @@ fn last_changes(batch: &[Change], effects: &[Effect]) -> Result<Vec<RegionFeatur
 #[async_trait]
 impl Sink for BatchSink {
     async fn apply(&self, batch: Arc<Vec<Change>>) -> Result<Vec<Effect>, Fault> {
-        let effects = self.held.lock().await.effects(&batch);
+        let (effects, token) = {
+            let mut held = self.held.lock().await;
+            held.recall(&batch).await;
+            (
+                held.effects(&batch),
+                token::token_of(&held.topic_id, &batch),
+            )
+        };
         let (changes, of_changes) = (Arc::clone(&batch), effects.clone());
         let features = blocking(move || last_changes(&changes, &of_changes)).await?;
         if features.is_empty() {
@@ -125,7 +140,14 @@ impl Sink for BatchSink {
             .filter(|it| it.change != FeatureChange::Upsert);
         let removed: Vec<String> = removals.map(|it| it.id.clone()).collect();
         let (commit, committed) = oneshot::channel();
-        let _ = self.batches.send(ChangeBatch { features, commit }).await;
+        let _ = self
+            .batches
+            .send(ChangeBatch {
+                features,
+                token,
+                commit,
+            })
+            .await;
         let is_committed = tokio::select! {
             biased;
             answer = committed => answer.is_ok(),

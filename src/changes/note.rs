@@ -14,7 +14,7 @@ pub(super) type GroupOffsets = BTreeMap<i32, i64>;
 /// Maximum size of a note, in bytes.
 const NOTE_BYTES: u64 = 1 << 20;
 
-/// Note of a group. It enters the store before the group moves, and never changes.
+/// Note of a group. It enters the store before the group moves.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct GroupNote {
     topic_id: String,
@@ -40,25 +40,36 @@ impl GroupNote {
         // The folder outlives the recreation of a Kafka topic, and keeps local directories apart.
         let names = format!("{}\n{group}", now.snapshots.folder);
         let key = output_status(Digest::of(names.as_bytes()));
+        let (areas, clip) = context.selection.shape();
         let mut new = Self {
             topic_id: now.span.id.clone(),
-            areas: context.areas.all().digest_of_edges().to_string(),
-            clip: context.clip_bytes.is_some(),
+            areas,
+            clip,
             log: now.span.starts(),
             snapshot: now.manifest.offsets.clone(),
             is_first_run: false,
         };
         let stored = async {
             let text = store::read(&context.store, &key, NOTE_BYTES).await?;
-            let stored = text.and_then(|text| serde_json::from_slice::<Self>(&text).ok());
-            if stored.is_none() {
-                let text = serde_json::json!(new).to_string();
-                context.store.put(&key, text.into()).await?;
-            }
+            let mut stored = text.and_then(|text| serde_json::from_slice::<Self>(&text).ok());
+            // After an upgrade of the brokers, the longer id also tells a recreated topic.
+            let is_upgraded = |note: &&mut Self| {
+                now.span.has_id(&note.topic_id) && note.topic_id.len() < new.topic_id.len()
+            };
+            let is_new = stored.is_none();
+            let text = match stored.as_mut().filter(is_upgraded) {
+                Some(note) => {
+                    note.topic_id.clone_from(&new.topic_id);
+                    serde_json::json!(note)
+                }
+                None if is_new => serde_json::json!(new),
+                None => return Ok(stored),
+            };
+            context.store.put(&key, text.to_string().into()).await?;
             Ok::<_, Fault>(stored)
         };
         match stored.await {
-            Ok(Some(stored)) => return stored.check(&new, group).map(|()| stored),
+            Ok(Some(stored)) => return stored.check(&new, now, group).map(|()| stored),
             Ok(None) => new.is_first_run = true,
             Err(fault) if fault.kind == FaultKind::Unavailable => return Err(fault),
             // The store may allow this client to read only.
@@ -70,8 +81,8 @@ impl GroupNote {
         Ok(new)
     }
 
-    fn check(&self, new: &Self, group: &str) -> Result<(), Fault> {
-        let cause = if self.topic_id != new.topic_id {
+    fn check(&self, new: &Self, now: &CurrentState, group: &str) -> Result<(), Fault> {
+        let cause = if !now.span.has_id(&self.topic_id) {
             "the topic was recreated, so its removals are unknown"
         } else if self.areas != new.areas {
             "it has followed other areas"

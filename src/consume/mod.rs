@@ -1,16 +1,23 @@
 //! Jobs that keep a regional copy up to date.
+//!
+//! A job repeats three things: `facts.rs` reads the log, the manifest, the group and the sink; `plan.rs`
+//! decides the next step from them; and `run.rs` takes that step, with `steps.rs`.
 
-mod catch_up;
+mod explain;
+mod facts;
 mod gaps;
 mod input;
 #[cfg(feature = "kafka")]
 mod kafka_topics;
+mod loads;
 mod names;
 mod open;
+mod parts;
+mod plan;
 mod run;
-mod standing;
 mod start;
 mod status;
+mod steps;
 mod verify;
 #[cfg(feature = "kafka")]
 mod waiting;
@@ -67,6 +74,7 @@ pub struct ConsumeJob {
     cache: Option<BodyCache>,
     /// For [`Connection::changes`], whose caller does not say which features it has.
     held: Option<Arc<Mutex<HeldFeatures>>>,
+    token: Option<String>,
 }
 
 impl Connection {
@@ -107,6 +115,7 @@ impl ConsumeJob {
             settings: ConsumeSettings::default(),
             cache: None,
             held: None,
+            token: None,
         }
     }
 
@@ -124,6 +133,14 @@ impl ConsumeJob {
             held,
             ..self
         }
+    }
+
+    /// For [`Connection::changes`], names the [token](crate::ChangeBatch::token) of the last batch that
+    /// the caller has applied. The job then refuses a topic that no longer has that batch, because it
+    /// was recreated or restored from a backup. Other jobs do not use it.
+    pub fn after(mut self, token: impl Into<String>) -> Self {
+        self.token = Some(token.into());
+        self
     }
 
     /// Reads the areas of interest from a [file](crate::read_areas), and again whenever the file changes while
@@ -205,6 +222,12 @@ impl ConsumeJob {
     pub fn copies(mut self, options: crate::sink::CopyOptions) -> Self {
         self.options.copies = options;
         self
+    }
+
+    /// Returns whether a sink `kafka:TOPIC` writes envelopes, from which its features can be listed.
+    #[cfg(feature = "kafka")]
+    fn emits_envelopes(&self) -> bool {
+        self.options.output.emit == crate::sink::Emit::Envelope
     }
 
     /// Sets the options of a sink `kafka:TOPIC`. Other sinks do not use them.

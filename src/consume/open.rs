@@ -12,13 +12,13 @@ use geoclaim_consumer::{ConsumeSettings, Consumer, DeadLetters, sink::OnLeft};
 use geoclaim_producer::identity::new_run;
 
 use super::{
-    ConsumeJob, ConsumeStatus, OpenConsume, input::ConsumerInput, run::JobParts,
-    standing::LoadHistory, start::RunStart,
+    ConsumeJob, input::ConsumerInput, parts::JobParts, run::OpenConsume, status::ConsumeStatus,
 };
 use crate::{
     Notice,
     copy::{CopyContext, RegionalCopy, dataset_of},
     notice::NoticeList,
+    selection::Selection,
     sink::{SinkContext, SinkUrl},
     state::CurrentState,
 };
@@ -44,6 +44,9 @@ impl ConsumeJob {
         let default_name = self.default_name(input.topic_id.as_deref()).await;
         let name = self.name.clone().unwrap_or_else(|| default_name.clone());
         let state = CurrentState::find(&self.connection, &store).await?;
+        if let Some(token) = self.token.as_ref().filter(|_| self.held.is_some()) {
+            crate::changes::check_token(token, &state).await?;
+        }
         if !state.is_kept() {
             input.ledger_check.clone()?;
         }
@@ -86,20 +89,14 @@ impl ConsumeJob {
                 _ => None,
             },
             job: self,
+            run: new_run(),
             input,
             context,
             status,
             loads: Default::default(),
             lifecycle: Default::default(),
         };
-        if let Some(copy) = parts.copy.as_ref().filter(|_| state.is_kept()) {
-            let is_file = matches!(parts.job.url, Some(SinkUrl::GeoPackage(_)));
-            copy.doubt_if_shared(is_file.then_some(parts.status.name()))
-                .await?;
-        }
-        let start = RunStart::prepare(&parts, state).await?;
-        *parts.loads.lock() = LoadHistory::beginning_with(start.status.as_ref());
-        Ok(OpenConsume { parts, start })
+        OpenConsume::new(parts, state).await
     }
 
     /// Checks that the settings fit together, before any request.
@@ -213,10 +210,13 @@ impl ConsumeJob {
             connection: self.connection.clone(),
             store,
             sink,
-            clip_bytes: clips.then_some(clip_bytes),
+            selection: Selection {
+                areas: Arc::clone(&self.areas),
+                clip_bytes: clips.then_some(clip_bytes),
+            },
+            marks: self.options.on_left == OnLeft::Mark,
             engine,
             counters: Arc::default(),
-            areas: Arc::clone(&self.areas),
             progress: crate::StateProgress::default().in_spool(&self.settings.spool),
             notices,
         })
@@ -228,11 +228,7 @@ impl ConsumeJob {
         let output = match &self.url {
             // Records that are no envelopes refer to no bodies, and a sweep could not read them.
             #[cfg(feature = "kafka")]
-            Some(SinkUrl::Topic(topic))
-                if self.options.output.emit == crate::sink::Emit::Envelope =>
-            {
-                Some(topic.clone())
-            }
+            Some(SinkUrl::Topic(topic)) if self.emits_envelopes() => Some(topic.clone()),
             _ => None,
         };
         for topic in std::iter::once(self.connection.dead_letter_topic_name()).chain(output) {

@@ -1,4 +1,4 @@
-//! Run of a consume job. It starts its engine again whenever the sink needs earlier records.
+//! Run of a consume job: takes one [planned](super::plan) step after the other.
 
 use std::{
     collections::BTreeSet,
@@ -11,26 +11,26 @@ use std::{
 
 use futures_util::future::OptionFuture;
 use geoclaim_common::{
-    Fault, FaultKind, Setting, clock::Stopwatch, fault::pause, stream::ReplayFrom, telemetry,
+    Fault, FaultKind, Setting, Timestamp, clock::Stopwatch, fault::pause, telemetry,
 };
 use geoclaim_consumer::{
     Bookmarks, ConsumerBuilder, DeadLetters,
     areas::{AreaSet, LiveAreas},
 };
-use parking_lot::Mutex;
-use tokio::sync::{Notify, OnceCell, watch};
+use tokio::sync::{Notify, watch};
 
 use super::{
-    ConsumeJob, ConsumeStatus, Consumed,
-    catch_up::commit,
+    facts::Lagging,
     gaps::GapWatch,
-    input::ConsumerInput,
-    standing::{Interruption, LoadHistory},
-    start::{Preparation, RunStart},
+    loads::LoadHistory,
+    parts::JobParts,
+    plan::{Reading, Step},
+    start::RunStart,
+    status::{ConsumeStatus, Consumed},
 };
 use crate::{
     Notice, Shortfall,
-    copy::{CopyContext, DoubtingWriter, LoadKind, RegionalCopy},
+    copy::{CopyStamp, DoubtingWriter},
     state::CurrentState,
 };
 
@@ -43,41 +43,19 @@ const CALM: Duration = Duration::from_secs(60);
 /// Pause after an outage that has ended a run.
 const RESTART_PAUSE: Duration = Duration::from_secs(1);
 
+/// Time between two looks of a running consumer at its topic.
+const LOOK_INTERVAL: Duration = Duration::from_secs(5);
+
+/// Time between two prunings of the ledger.
+const PRUNING_INTERVAL: Duration = Duration::from_secs(3_600);
+
 /// Consume job whose topics, store and sink are open. Made by
 /// [`ConsumeJob::open`](super::ConsumeJob::open).
 #[must_use = "a job does nothing until `run_until` is called"]
 pub struct OpenConsume {
-    pub(super) parts: JobParts,
-    pub(super) start: RunStart,
-}
-
-/// What the runs of a job share.
-pub(super) struct JobParts {
-    pub(super) job: ConsumeJob,
-    pub(super) input: ConsumerInput,
-    pub(super) context: CopyContext,
-    /// `None` if the sink is no replica.
-    pub(super) copy: Option<RegionalCopy>,
-    /// `None` if the sink is no topic.
-    #[cfg(feature = "kafka")]
-    pub(super) output: Option<crate::copy::Output>,
-    pub(super) status: ConsumeStatus,
-    pub(super) loads: Mutex<LoadHistory>,
-    /// Whether the bucket has a lifecycle rule.
-    pub(super) lifecycle: OnceCell<bool>,
-}
-
-impl JobParts {
-    /// Returns whether the job is a replay of the whole topic, for all its areas.
-    pub(super) fn replays_all(&self) -> bool {
-        let areas = &self.context.areas;
-        let has_all_areas = areas.selected_digests().count() == areas.digests().len();
-        matches!(self.job.replay, Some(ReplayFrom::Start)) && has_all_areas
-    }
-
-    fn has_end(&self) -> bool {
-        self.job.until_end || self.job.replay.is_some()
-    }
+    parts: JobParts,
+    start: RunStart,
+    first: Step,
 }
 
 /// What can end a run from outside.
@@ -89,6 +67,10 @@ struct RunControl {
 }
 
 impl RunControl {
+    fn is_stopped(&self) -> bool {
+        *self.is_stopped.borrow()
+    }
+
     async fn stopped(&self) {
         let _ = self
             .is_stopped
@@ -98,7 +80,30 @@ impl RunControl {
     }
 }
 
+/// Plans the first step of a run, and says what the sink lacks.
+async fn prepare(parts: &JobParts, start: RunStart) -> Result<(RunStart, Step), Fault> {
+    let step = parts.decide(&start.facts(parts).await?).await?;
+    if matches!(step, Step::Follow | Step::PassMissed) {
+        start.give_notices(parts).await?;
+    }
+    Ok((start, step))
+}
+
 impl OpenConsume {
+    /// Plans the first step of a job.
+    pub(super) async fn new(parts: JobParts, state: CurrentState) -> Result<Self, Fault> {
+        let start = RunStart::read(&parts, state).await?;
+        if let Some(status) = &start.status {
+            *parts.loads.lock() = LoadHistory::beginning_with(status);
+        }
+        let (start, first) = prepare(&parts, start).await?;
+        Ok(Self {
+            parts,
+            start,
+            first,
+        })
+    }
+
     /// Returns a handle for progress and health, which other tasks can read.
     pub fn status(&self) -> ConsumeStatus {
         self.parts.status.clone()
@@ -140,7 +145,7 @@ impl OpenConsume {
         };
         let closed = sink.close().await;
         ended.and(closed).map(|()| Consumed {
-            interrupted: has_end && *control.is_stopped.borrow(),
+            interrupted: has_end && control.is_stopped(),
             ..status.now()
         })
     }
@@ -166,81 +171,72 @@ impl OpenConsume {
         self.run(control).await
     }
 
-    /// Runs the engine, and again after a load, other areas, another topic or lost bookmarks.
+    /// Takes steps until the job is done or stopped.
     async fn run(mut self, control: &RunControl) -> Result<(), Fault> {
-        let mut losses = 0;
-        let mut is_restarted = false;
-        loop {
-            let interruption = match self.start.first.take() {
-                None => {
+        let (mut step, mut losses, mut is_restarted) = (self.first, 0, false);
+        while step != Step::Done {
+            step = match step {
+                Step::Follow => {
                     let started = Stopwatch::start();
                     let interruption = self.run_engine(control, is_restarted).await?;
                     losses *= u32::from(started.elapsed() < CALM);
-                    interruption
-                }
-                Some(Preparation::Load) => Some(Interruption::Load(LoadKind::Fill)),
-                Some(first) => {
-                    let is_last = !matches!(first, Preparation::Wait);
-                    let prepared = tokio::select! {
-                        prepared = self.prepare_for(first) => prepared,
-                        () = control.stopped() => return Ok(()),
-                    };
-                    if self.outlive(prepared).await? && is_last {
-                        continue;
+                    match interruption {
+                        _ if control.is_stopped() => Step::Done,
+                        Some(step) => step,
+                        None if self.has_lost_bookmarks() => Step::Restart,
+                        None => self.end(control).await?,
                     }
-                    Some(Interruption::Restart)
+                }
+                Step::Restart => {
+                    is_restarted = true;
+                    self.restart(control, &mut losses).await?
+                }
+                step => {
+                    let taken = self.parts.take(step, &self.start, control.stopped()).await;
+                    let leads_on = matches!(step, Step::PassMissed | Step::Renew);
+                    match self.outlive(taken).await? {
+                        _ if control.is_stopped() => Step::Done,
+                        true if leads_on => Step::Follow,
+                        _ => Step::Restart,
+                    }
                 }
             };
-            is_restarted = true;
-            if *control.is_stopped.borrow() {
-                return Ok(());
-            }
-            let bookmarks = self.start.bookmarks.as_ref();
-            let is_lost = bookmarks.is_some_and(|marks| marks.is_lost());
-            match (interruption, &self.parts.copy) {
-                (None, _) if !is_lost && !self.end(control).await? => return Ok(()),
-                (Some(Interruption::Load(kind)), Some(copy)) => {
-                    let loaded = self.parts.load(copy, kind, control.stopped()).await;
-                    self.outlive(loaded).await?;
-                }
-                _ => {}
-            }
-            let has_new_areas = self.has_other_areas(control);
-            self.parts.context.areas = control.areas.now();
-            let mut start = tokio::select! {
-                biased;
-                () = control.stopped() => return Ok(()),
-                start = self.prepare_patiently() => start?,
-            };
-            // A gap that no restart closes: the group is beyond the end of the topic, and must begin anew.
-            if self.start.has_gap() && start.next() == self.start.next() {
-                start.gaps = None;
-            }
-            // A load of another member is no loss, unless it has other areas.
-            let token = |start: &RunStart| start.status.as_ref().map(|status| status.token);
-            let is_contested = (is_lost && token(&start) == token(&self.start))
-                || (start.cause == Some(Shortfall::NewAreas) && !has_new_areas);
-            losses += u32::from(is_contested);
-            if losses > MAX_LOSSES {
-                let detail = format!(
-                    "cannot keep the position in the sink: another consumer with the name {} changes it; give each regional copy its own group and name",
-                    self.parts.status.name
-                );
-                return Err(Fault::configuration(detail).about(Setting::Group));
-            }
-            self.start = start;
         }
+        self.parts.close_run(&self.start).await;
+        Ok(())
     }
 
-    /// Waits for another load, or applies missed changes.
-    async fn prepare_for(&self, first: Preparation) -> Result<(), Fault> {
-        match (first, &self.parts.copy) {
-            (Preparation::Missed(missed), _) => self.start.pass_missed(&self.parts, missed).await,
-            #[cfg(feature = "kafka")]
-            (Preparation::Renew, _) => self.start.renew_output(&self.parts).await,
-            (_, Some(copy)) => copy.wait_for_load(&self.parts.status.notices).await,
-            (_, None) => Ok(()),
+    /// Reads all facts anew, for the latest areas. A running consumer outlives an outage meanwhile.
+    async fn restart(&mut self, control: &RunControl, losses: &mut u32) -> Result<Step, Fault> {
+        let (is_lost, has_new_areas) = (self.has_lost_bookmarks(), self.has_other_areas(control));
+        self.parts.context.selection.areas = control.areas.now();
+        let (mut start, step) = tokio::select! {
+            biased;
+            () = control.stopped() => return Ok(Step::Done),
+            prepared = self.prepare_patiently() => prepared?,
+        };
+        // A gap that no restart closes: the group is beyond the end of the topic, and must begin anew.
+        if self.start.has_gap() && start.next() == self.start.next() {
+            start.gaps = None;
         }
+        // A load of another member is no loss, unless it has other areas.
+        let token = |start: &RunStart| start.status.as_ref().map(|status| status.token);
+        let is_contested = (is_lost && token(&start) == token(&self.start))
+            || (start.cause == Some(Shortfall::NewAreas) && !has_new_areas);
+        *losses += u32::from(is_contested);
+        if *losses > MAX_LOSSES {
+            let detail = format!(
+                "cannot keep the position in the sink: another consumer with the name {} changes it; give each regional copy its own group and name",
+                self.parts.status.name
+            );
+            return Err(Fault::configuration(detail).about(Setting::Group));
+        }
+        self.start = start;
+        Ok(step)
+    }
+
+    fn has_lost_bookmarks(&self) -> bool {
+        self.start.bookmarks.as_ref().is_some_and(|it| it.is_lost())
     }
 
     /// Returns whether a step has succeeded. A running consumer outlives an outage, and any consumer
@@ -261,24 +257,91 @@ impl OpenConsume {
         fault.kind == FaultKind::Fenced && self.parts.copy.is_some()
     }
 
-    /// Ends a run that has reached the end of the topic. Returns whether another one must follow.
-    async fn end(&self, control: &RunControl) -> Result<bool, Fault> {
-        self.start.end(&self.parts).await?;
+    /// Ends a run that has reached the end of the topic: makes the copy right, or says why it is not.
+    async fn end(&self, control: &RunControl) -> Result<Step, Fault> {
+        let (parts, start) = (&self.parts, &self.start);
+        start.end(parts).await?;
         // A replay of a part makes no copy.
-        let makes_copy = self.parts.job.replay.is_none() || self.parts.replays_all();
-        let is_unfinished =
-            makes_copy && self.parts.settle(&self.start, || control.stopped()).await?;
-        let notice = self.start.notice_at_end(&self.parts);
-        if let Some(notice) = notice.filter(|_| self.parts.job.until_end && !is_unfinished) {
-            self.parts.status.notices.give(notice);
+        let mut is_open = parts.copy.is_some() && parts.reading() != Reading::PartialReplay;
+        let mut is_first = true;
+        while is_open {
+            let look = async {
+                let state = match std::mem::take(&mut is_first) {
+                    true => start.state.again().await?,
+                    false => {
+                        CurrentState::find(&parts.job.connection, &parts.context.store).await?
+                    }
+                };
+                let facts = start.later_facts(parts, &state, None).await?;
+                Ok::<_, Fault>((parts.decide(&facts).await?, state))
+            };
+            let (step, state) = tokio::select! {
+                biased;
+                () = control.stopped() => return Ok(Step::Done),
+                looked = look => looked?,
+            };
+            match (step, state.damage.clone()) {
+                (Step::Restart, _) => return Ok(step),
+                (Step::Done, Some(damage)) if parts.status.now().gap.is_some() => {
+                    return Err(damage);
+                }
+                (Step::Done, _) => {
+                    parts.prune_ledger(&state).await;
+                    is_open = false;
+                }
+                _ => parts.take(step, start, control.stopped()).await?,
+            }
         }
-        Ok(is_unfinished)
+        if let Some(notice) = start.notice_at_end(parts).filter(|_| parts.job.until_end) {
+            parts.status.notices.give(notice);
+        }
+        Ok(Step::Done)
+    }
+
+    /// Looks at the topic and the copy beside a running engine. Returns the step for which it must stop.
+    async fn watch(&self) -> Step {
+        let (parts, start) = (&self.parts, &self.start);
+        let (mut state, mut lagging) = (start.state.clone(), Lagging::new());
+        let mut pruned = None::<Stopwatch>;
+        loop {
+            let look = async {
+                // Another member removes its note when it ends.
+                if start.kind.is_kept() {
+                    parts.open_run().await?;
+                }
+                let facts = start.later_facts(parts, &state, Some(&mut lagging)).await?;
+                parts.decide(&facts).await
+            };
+            match look.await {
+                Ok(Step::Follow) => {}
+                Ok(step) => return step,
+                Err(fault) => telemetry::minor_failure("read the status of the copy", &fault),
+            }
+            if pruned.is_none_or(|since| since.elapsed() > PRUNING_INTERVAL) {
+                parts.prune_ledger(&state).await;
+                pruned = Some(Stopwatch::start());
+            }
+            tokio::time::sleep(LOOK_INTERVAL).await;
+            match state.again().await {
+                Ok(now) => state = now,
+                // The engine outlives an outage, and reports it.
+                Err(fault) => telemetry::minor_failure("look at the topic", &fault),
+            }
+        }
     }
 
     /// Returns the engine for the records of the topic.
     fn engine(&self, control: &RunControl) -> ConsumerBuilder {
         let JobParts { context, input, .. } = &self.parts;
-        let mut engine = context.engine_of(Arc::clone(&context.sink));
+        let stamp = self
+            .start
+            .status
+            .as_ref()
+            .map(|it| CopyStamp::of(&it.basis));
+        let known_since = stamp.and_then(|stamp| stamp.known_since_ms);
+        let mut engine = context
+            .engine_of(Arc::clone(&context.sink))
+            .knowing_since(known_since.map(Timestamp::from_millis));
         if let Some(copy) = self
             .parts
             .copy
@@ -290,7 +353,7 @@ impl OpenConsume {
         }
         match &self.start.bookmarks {
             Some(bookmarks) => engine.bookmarks(Arc::clone(bookmarks)),
-            None if self.start.watches_output => engine,
+            None if self.start.watches_output(&self.parts) => engine,
             None => engine.live_areas(Arc::clone(&control.areas)),
         }
     }
@@ -301,11 +364,18 @@ impl OpenConsume {
         &self,
         control: &RunControl,
         is_restarted: bool,
-    ) -> Result<Option<Interruption>, Fault> {
+    ) -> Result<Option<Step>, Fault> {
         let status = &self.parts.status;
+        let has_records = self.start.positions.values().any(|at| at.next < at.end);
+        if has_records
+            && self.start.kind.is_kept()
+            && !self.outlive(self.parts.open_run().await).await?
+        {
+            return Ok(Some(Step::Restart));
+        }
         let outdated = async {
             let bookmarks = self.start.bookmarks.as_deref();
-            if bookmarks.is_none() && !self.start.watches_output {
+            if bookmarks.is_none() && !self.start.watches_output(&self.parts) {
                 return pending().await;
             }
             while !self.has_other_areas(control) {
@@ -325,9 +395,9 @@ impl OpenConsume {
         let stop = async {
             tokio::select! {
                 () = control.stopped() => {}
-                Some(()) = gap => interruption = Some(Interruption::Restart),
-                () = outdated => interruption = Some(Interruption::Restart),
-                found = self.parts.watch(&self.start), if !self.parts.has_end() => interruption = Some(found),
+                Some(()) = gap => interruption = Some(Step::Restart),
+                () = outdated => interruption = Some(Step::Restart),
+                found = self.watch(), if !self.parts.has_end() => interruption = Some(found),
                 never = waiting => match never {},
             }
         };
@@ -339,8 +409,8 @@ impl OpenConsume {
         let ended = engine.run_until(source, stop).await;
         status.copy.is_paused.store(true, Ordering::Relaxed);
         match ended {
-            Ok(_) if self.start.has_gap() => Ok(Some(Interruption::Restart)),
-            Err(fault) if self.is_fenced(&fault) => Ok(Some(Interruption::Restart)),
+            Ok(_) if self.start.has_gap() => Ok(Some(Step::Restart)),
+            Err(fault) if self.is_fenced(&fault) => Ok(Some(Step::Restart)),
             // An outage between two runs must not end a service that outlives all others.
             Err(fault)
                 if fault.kind == FaultKind::Unavailable
@@ -348,7 +418,7 @@ impl OpenConsume {
             {
                 telemetry::retried("start the consumer again", &fault, 1);
                 tokio::time::sleep(RESTART_PAUSE).await;
-                Ok(Some(Interruption::Restart))
+                Ok(Some(Step::Restart))
             }
             ended => ended.map(|_| interruption),
         }
@@ -356,24 +426,24 @@ impl OpenConsume {
 
     /// Returns whether the file has other areas than the engine.
     fn has_other_areas(&self, control: &RunControl) -> bool {
-        let (latest, used) = (control.areas.now(), &self.parts.context.areas);
+        let (latest, used) = (control.areas.now(), &self.parts.context.selection.areas);
         let digests = |areas: &AreaSet| BTreeSet::from_iter(areas.digests().iter().copied());
         !Arc::ptr_eq(&latest, used) && digests(&latest) != digests(used)
     }
 
     /// Prepares the next run.
-    async fn prepare(&self) -> Result<RunStart, Fault> {
+    async fn prepare(&self) -> Result<(RunStart, Step), Fault> {
         let parts = &self.parts;
         let state = CurrentState::find(&parts.job.connection, &parts.context.store).await?;
         // The group may have committed its old offsets in the new topic.
-        if state.span.id != self.start.state.span.id {
-            commit(parts, state.span.starts()).await;
+        if !state.span.has_id(&self.start.state.span.id) {
+            parts.commit(state.span.starts()).await;
         }
-        RunStart::prepare(parts, state).await
+        prepare(parts, RunStart::read(parts, state).await?).await
     }
 
     /// Prepares the next run. A running consumer outlives an outage of the broker or the sink.
-    async fn prepare_patiently(&self) -> Result<RunStart, Fault> {
+    async fn prepare_patiently(&self) -> Result<(RunStart, Step), Fault> {
         let (parts, mut failures) = (&self.parts, 0);
         loop {
             match self.prepare().await {

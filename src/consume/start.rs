@@ -1,4 +1,4 @@
-//! Compares what the group has read with what the sink has, at the start and the end of a run.
+//! Where a run of the engine starts: the positions of the group and of the sink in the log.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -15,77 +15,60 @@ use geoclaim_consumer::{
     sink::{CopyPhase, CopyStatus},
 };
 
-use super::{gaps::GapWatch, run::JobParts};
-use crate::{Notice, Shortfall, sink::SinkUrl, state::CurrentState, topics::blocking};
+use super::{
+    gaps::GapWatch,
+    parts::JobParts,
+    plan::{Reading, StateKind},
+};
+use crate::{
+    Shortfall,
+    copy::{CopyStamp, RegionalCopy},
+    sink::SinkUrl,
+    state::CurrentState,
+    topics::blocking,
+};
 
 type Positions = BTreeMap<i32, GroupPosition>;
-
-/// Number of records before a snapshot from which on a new copy loads it. A shorter log costs
-/// little, and has every event.
-const WORTH_A_LOAD: i64 = 10_000;
-
-/// What must happen before the engine can follow the topic.
-pub(super) enum Preparation {
-    /// Another process loads the copy.
-    Wait,
-    /// The copy has no position in the log, or is faster with the snapshot.
-    Load,
-    /// The sink has missed these records, and cannot be loaded.
-    Missed(BTreeMap<i32, Range<i64>>),
-    /// The output topic agrees with other areas, or with another state.
-    #[cfg(feature = "kafka")]
-    Renew,
-}
 
 /// State of the topic, the group and the sink at the start of a run.
 pub(super) struct RunStart {
     pub(super) state: CurrentState,
+    pub(super) kind: StateKind,
     /// `None` if the sink is no replica.
     pub(super) status: Option<CopyStatus>,
     /// `None` if the sink keeps no bookmarks.
     pub(super) bookmarks: Option<Arc<Bookmarks>>,
     /// Why the sink is behind its group, if it is.
     pub(super) cause: Option<Shortfall>,
-    pub(super) first: Option<Preparation>,
     /// Takes the place of bookmarks in noticing deleted records.
     pub(super) gaps: Option<Arc<GapWatch>>,
-    /// Whether the sink is a topic that is renewed after other areas or another state.
-    pub(super) watches_output: bool,
-    /// Whether the job goes by the state of the topic.
-    pub(super) is_kept: bool,
     /// Where the run starts in each partition.
     pub(super) positions: Positions,
+    /// Number of records that the group has read, and the topic still has.
+    pub(super) read_by_group: u64,
 }
 
 impl RunStart {
-    /// Reads group and sink, and gives notices.
-    pub(super) async fn prepare(parts: &JobParts, state: CurrentState) -> Result<Self, Fault> {
+    /// Reads group and sink.
+    pub(super) async fn read(parts: &JobParts, state: CurrentState) -> Result<Self, Fault> {
         let JobParts { job, input, .. } = parts;
         if let Some(held) = &job.held {
             held.lock().await.begin(&parts.context, &state).await?;
         }
         let mut start = Self {
-            is_kept: parts.uses_state(&state).await,
+            kind: parts.kind_of(&state).await,
             state,
             status: None,
             bookmarks: None,
             cause: None,
-            first: None,
             gaps: None,
-            watches_output: false,
             positions: Positions::new(),
+            read_by_group: 0,
         };
         if let Some(copy) = &parts.copy {
-            let is_enough = start.state.is_log_enough();
-            let basis = if is_enough {
-                &start.state.basis()
-            } else {
-                "new"
-            };
-            let status = start.status.insert(copy.status(basis).await?);
-            copy.bind(status)?;
-            if status.phase == CopyPhase::Loading {
-                start.first = Some(Preparation::Wait);
+            let status = start.status_of(copy, parts).await?;
+            copy.bind(&status)?;
+            if start.status.insert(status).phase == CopyPhase::Loading {
                 return Ok(start);
             }
         }
@@ -98,53 +81,54 @@ impl RunStart {
         {
             rewind()?;
         }
-        let (connection, group) = (job.connection.clone(), parts.status.group.clone());
-        let read = move || {
-            connection
-                .place()
-                .positions(connection.topic_name(), &group)?()
-        };
-        start.positions = blocking(read).await?;
-        let of_group = GroupProgress::of(start.positions.values());
+        start.positions = group_positions(parts).await?;
+        start.read_by_group = GroupProgress::of(start.positions.values()).read;
         let opened = open_bookmarks(parts, &start.state, &start.positions).await?;
-        let is_checked = parts.copy.is_some() && start.can_load(parts);
+        let is_checked = parts.copy.is_some() && start.kind == StateKind::Complete;
         let shared = |bookmarks: Bookmarks| match is_checked {
             true => Arc::new(bookmarks.without_redrives()),
             false => Arc::new(bookmarks),
         };
         (start.bookmarks, start.cause) = opened.map(|(it, cause)| (shared(it), cause)).unzip();
-        let mut is_set_back = false;
         if let Some(bookmarks) = start.bookmarks.as_ref().filter(|_| job.replay.is_none()) {
             for (partition, at) in &mut start.positions {
-                // A local topic has its groups in its file. If that was restored from a backup, the
-                // offsets that the copy has read belong to other records now.
-                is_set_back |= input.topic_id.is_some() && at.next < bookmarks.reached(*partition);
                 let next = bookmarks.next(*partition, at.next - at.missed);
                 (at.next, at.missed) = (next.clamp(at.start, at.end), (at.start - next).max(0));
             }
         }
-        if let Some(copy) = parts.copy.as_ref().filter(|_| start.is_kept && is_set_back) {
-            copy.lower(CopyPhase::Doubtful).await?;
-        }
-        start.first = start.preparation(parts).await?;
-        #[cfg(feature = "kafka")]
-        start.prepare_output(parts).await?;
         // Other sinks without bookmarks would forget their features in a restart.
         if job.held.is_some() && job.replay.is_none() {
             start.gaps = Some(Arc::new(GapWatch::new(start.next())));
         }
-        if matches!(start.first, None | Some(Preparation::Missed(_))) {
-            start.give_notices(parts, of_group).await?;
-        }
         Ok(start)
+    }
+
+    /// Returns the status of a copy. Doubts it if the log has other records than the copy has read.
+    async fn status_of(&self, copy: &RegionalCopy, parts: &JobParts) -> Result<CopyStatus, Fault> {
+        let (state, context) = (&self.state, &parts.context);
+        // An empty sink that reads all records needs no comparison.
+        let first = CopyStamp {
+            basis: match state.is_log_enough() && !state.span.is_trimmed() {
+                true => state.basis(),
+                false => "new".to_owned(),
+            },
+            compared: context.compared_with(state).await?,
+            ..CopyStamp::default()
+        };
+        let status = copy.status(&first.to_string()).await?;
+        match CopyStamp::of(&status.basis).last_record {
+            Some(record) if self.kind.is_kept() && !context.has_record(state, record).await? => {
+                copy.lower(CopyPhase::Doubtful).await?;
+                copy.status("").await
+            }
+            _ => Ok(status),
+        }
     }
 
     /// Returns the offset at which the run starts in each partition.
     pub(super) fn next(&self) -> BTreeMap<i32, i64> {
-        self.positions
-            .iter()
-            .map(|(id, at)| (*id, at.next))
-            .collect()
+        let positions = self.positions.iter();
+        positions.map(|(id, at)| (*id, at.next)).collect()
     }
 
     /// Returns whether the topic has deleted records ahead of this run.
@@ -152,8 +136,19 @@ impl RunStart {
         self.gaps.as_ref().is_some_and(|gaps| gaps.has_gap())
     }
 
-    fn can_load(&self, parts: &JobParts) -> bool {
-        self.is_kept && parts.loads.lock().can_load(&self.state)
+    /// Returns the output topic, if it is renewed after another selection or another state.
+    #[cfg(feature = "kafka")]
+    pub(super) fn output<'a>(&self, parts: &'a JobParts) -> Option<&'a crate::copy::Output> {
+        let is_watched = self.kind.is_kept() && parts.job.replay.is_none();
+        parts.output.as_ref().filter(|_| is_watched)
+    }
+
+    #[cfg_attr(not(feature = "kafka"), allow(unused_variables))]
+    pub(super) fn watches_output(&self, parts: &JobParts) -> bool {
+        #[cfg(feature = "kafka")]
+        return self.output(parts).is_some();
+        #[cfg(not(feature = "kafka"))]
+        false
     }
 
     /// Returns the offsets that the run needs, and that the topic has deleted.
@@ -172,91 +167,14 @@ impl RunStart {
             .collect()
     }
 
-    /// Decides what comes before the engine. Records in the sink that it will not be right without.
-    async fn preparation(&self, parts: &JobParts) -> Result<Option<Preparation>, Fault> {
-        let missed = self.missed(parts);
-        let can_load = self.can_load(parts);
-        let Some((copy, bookmarks)) = parts.copy.as_ref().zip(self.bookmarks.as_ref()) else {
-            return Ok((!missed.is_empty()).then_some(Preparation::Missed(missed)));
-        };
-        if parts.job.replay.is_some() {
-            // A replay skips the records that a load has stood for.
-            let was_loaded = bookmarks.all().iter().any(|mark| mark.first > 0);
-            let needs_state = was_loaded || !missed.is_empty() || !self.state.is_log_enough();
-            if can_load && needs_state && parts.replays_all() && !parts.loads.lock().has_loaded() {
-                return Ok(Some(Preparation::Load));
-            }
-            let lacks = missed
-                .iter()
-                .any(|(id, at)| bookmarks.reached(*id) < at.end);
-            if self.is_kept && lacks {
-                copy.lower(CopyPhase::Incomplete).await?;
-            }
-            return Ok(None);
-        }
-        let reached = |id: &i32| bookmarks.reached(*id);
-        let is_new = self.positions.keys().all(|id| reached(id) == 0);
-        let is_long = self.state.manifest.offsets.values().sum::<i64>() > WORTH_A_LOAD;
-        let has_begun = self.cause == Some(Shortfall::OlderSink);
-        let starts_with_load = is_new && !has_begun && (is_long || !self.state.is_log_enough());
-        // A topic can lose its end, or be recreated at a broker that has no ids for topics.
-        let mut is_beyond = self.positions.iter().any(|(id, at)| reached(id) > at.end);
-        if is_beyond {
-            let now = crate::state::span(&parts.job.connection).await?.offsets;
-            is_beyond = now.iter().any(|(id, range)| reached(id) > range.end);
-        }
-        if can_load && (!missed.is_empty() || is_beyond || starts_with_load) {
-            return Ok(Some(Preparation::Load));
-        }
-        // A copy may begin in the middle of a plain topic.
-        if (!missed.is_empty() && (self.is_kept || has_begun)) || (is_beyond && self.is_kept) {
-            copy.lower(CopyPhase::Incomplete).await?;
-        }
-        if is_beyond {
-            let starts = self
-                .positions
-                .iter()
-                .map(|(id, at)| (*id, at.start..at.start));
-            bookmarks.set(starts.collect()).await?;
-        }
-        Ok((!missed.is_empty()).then_some(Preparation::Missed(missed)))
-    }
-
-    async fn give_notices(&self, parts: &JobParts, of_group: GroupProgress) -> Result<(), Fault> {
-        let (job, notices) = (&parts.job, &parts.status.notices);
-        let is_replay = job.replay.is_some();
-        let progress = GroupProgress::of(self.positions.values());
-        // A replay needs all deleted events.
-        let events = if is_replay {
-            progress.deleted
-        } else {
-            progress.missed
-        };
-        if events > 0 && !(self.is_kept && self.state.is_complete()) {
-            notices.give(Notice::DeletedEvents { events });
-        }
-        let events = of_group.read.saturating_sub(progress.read);
-        if let Some(cause) = self.cause.filter(|_| events > 0) {
-            notices.give(Notice::ReadingAgain { cause, events });
-        }
-        if self.cause == Some(Shortfall::NewAreas) && progress.deleted > 0 && !self.is_kept {
-            notices.give(Notice::OldAreas);
-        }
-        let continues_topic = matches!(job.url, Some(SinkUrl::Topic(_))) && progress.read > 0;
-        if continues_topic && !is_replay && parts.context.sink.features(0).await?.is_empty() {
-            notices.give(Notice::EmptyOutput);
-        }
-        Ok(())
-    }
-
     /// Ends a run that has reached the end of the topic. Records what a replay has filled.
     pub(super) async fn end(&self, parts: &JobParts) -> Result<(), Fault> {
         // After a trim, only a load gives a position.
-        let has_all = !self.is_kept || self.positions.values().all(|at| at.start == 0);
+        let has_all = !self.kind.is_kept() || self.positions.values().all(|at| at.start == 0);
         if let Some(bookmarks) = self
             .bookmarks
             .as_ref()
-            .filter(|_| parts.replays_all() && has_all)
+            .filter(|_| matches!(parts.reading(), Reading::WholeReplay { .. }) && has_all)
         {
             bookmarks.refresh().await?;
             // Otherwise, a consumer with other areas has changed the sink during the replay.
@@ -274,25 +192,17 @@ impl RunStart {
         }
         Ok(())
     }
+}
 
-    /// Returns why the result of a run to the end of the topic can be smaller than expected.
-    pub(super) fn notice_at_end(&self, parts: &JobParts) -> Option<Notice> {
-        let report = parts.status.now().report;
-        let progress = GroupProgress::of(self.positions.values());
-        let group = parts.job.group_name();
-        let areas = parts.context.areas.digests().len();
-        match (report.consumed, progress.read) {
-            _ if parts.loads.lock().has_loaded() => None,
-            (0, _) if parts.job.replay.is_some() => None,
-            // The start has said what is missing.
-            (0, 0) if progress.missed > 0 => None,
-            (0, 0) if progress.unread > 0 => Some(Notice::ReadByOthers { group }),
-            (0, 0) if progress.deleted == 0 => Some(Notice::EmptyTopic),
-            (0, events) => Some(Notice::AlreadyRead { group, events }),
-            (consumed, 0) if consumed == report.discarded => Some(Notice::NothingInAreas { areas }),
-            _ => None,
-        }
-    }
+/// Reads the offsets of the group.
+pub(super) async fn group_positions(parts: &JobParts) -> Result<Positions, Fault> {
+    let (connection, group) = (parts.job.connection.clone(), parts.status.group.clone());
+    blocking(move || {
+        connection
+            .place()
+            .positions(connection.topic_name(), &group)?()
+    })
+    .await
 }
 
 /// Reads the bookmarks of the sink. Also returns why the sink is behind its group, if it is.
@@ -308,7 +218,7 @@ async fn open_bookmarks(
     };
     // Earlier releases stored only the areas for which the sink has all that its group has read.
     let filled = sink.areas().await?.map(BTreeSet::from_iter);
-    let is_filled = filled.as_ref() == Some(&parts.context.digests());
+    let is_filled = filled.as_ref() == Some(&parts.context.selection.area_digests());
     let cause = if bookmarks.have_other_areas() {
         Shortfall::NewAreas
     } else if !bookmarks.all().is_empty() {

@@ -1,123 +1,115 @@
-//! Walks through the state of a region and the entries of a sink, and finds what may differ.
+//! Decides which features of a replica a load or a verification must look at.
 
-use std::{
-    cmp::Ordering,
-    collections::{BTreeMap, VecDeque},
-    sync::Arc,
-};
+use std::sync::Arc;
 
 use geoclaim_common::Fault;
-use geoclaim_consumer::{DeadLetters, sink::CopyEntry};
+use geoclaim_consumer::{
+    RowPurpose,
+    sink::{CopyEntry, Replica},
+};
 use parking_lot::Mutex;
 
 use super::{
-    CopyContext, Findings, RegionalCopy,
-    feed::Feed,
-    reconcile::{NoLetters, Reconciler},
+    context::CopyContext,
+    reconcile::{Depth, Findings, Reconciler},
+    rows::{RowSender, apply_rows},
+    status::RegionalCopy,
 };
-use crate::state::{FeatureRow, Region, Worker};
+use crate::state::{Delta, EntryLookup, FeatureRow, Region, StateEntry, Worker, difference};
 
 /// Number of entries that are read from the sink at once.
 const PAGE: u32 = 2_000;
 
-/// How closely a copy is compared.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Depth {
-    /// As [`Depth::Rows`], for a copy that has followed the topic up to these offsets with its
-    /// present areas. Features with later records are left to their events.
-    Events(BTreeMap<i32, i64>),
-    /// By the values of the rows. A stored body is not downloaded again.
-    Rows,
-    /// By the values of all rows, and a row of unknown origin counts as extra.
-    Bodies,
-}
-
-/// Rows that the state does not know, and that may belong to another topic. They stay.
+/// Rows that are not known to belong to the copy. They stay.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Strangers {
-    /// Rows of a layer that other datasets fill, too.
+    /// Rows of other owners.
     pub(crate) foreign: u64,
     /// Rows of an earlier release, in a layer without a sign of other datasets.
     pub(crate) unknown: u64,
 }
 
 struct Diff<'a> {
-    region: Region,
+    state: EntryLookup<'a>,
     depth: Depth,
     sink: &'a Reconciler,
-    feed: &'a Feed,
-    worker: &'a Worker,
+    rows: &'a mut RowSender,
     is_shared: bool,
     strangers: Strangers,
 }
 
 impl Diff<'_> {
-    fn run(&mut self) -> Result<(), Fault> {
-        let replica = self.sink.copy.replica()?;
-        self.is_shared = self
-            .worker
-            .wait(replica.is_shared(self.sink.copy.dataset))?;
-        self.worker.begin("features compared");
-        let (mut entries, mut rows) = (EntryPages::default(), self.region.rows()?);
-        loop {
-            self.worker.count()?;
-            // The engine writes only ids that the walk has passed, so no page has them.
-            let held = entries.first(|last| self.worker.wait(replica.entries(last, PAGE)))?;
-            let order = match (held, rows.id()) {
-                (None, None) => return Ok(()),
-                (Some(held), Some(wanted)) => held.cmp(wanted),
-                (Some(_), None) => Ordering::Less,
-                (None, Some(_)) => Ordering::Greater,
-            };
-            let entry = entries.page.pop_front_if(|_| order.is_le());
-            let row = order.is_ge().then(|| rows.take()).transpose()?;
-            match (row.flatten(), entry) {
-                (Some(row), entry) => self.in_region(row, entry)?,
-                (None, Some(entry)) => self.outside(entry)?,
-                (None, None) => {}
-            }
-        }
-    }
-
     fn in_region(&mut self, row: FeatureRow, entry: Option<CopyEntry>) -> Result<(), Fault> {
-        if self.is_pending(&row.entry.feature_id)? {
+        let last = &row.entry;
+        if self.is_pending(&last.feature_id)? {
             return Ok(());
         }
-        let has_event = entry.is_some_and(|entry| {
-            entry.event_id.as_ref() == Some(&row.entry.event_id)
-                && entry.is_held == (entry.has_row && !entry.is_marked)
+        let is_last = |event: &Option<String>| event.as_ref() == Some(&last.event_id);
+        // The row has its own event, so a table that was restored alone does not pass.
+        let has_event = entry.as_ref().is_some_and(|entry| {
+            let is_in_areas = entry.has_row && !entry.is_marked;
+            (!entry.is_foreign && is_last(&entry.event_id))
+                && entry.is_held == is_in_areas
+                && (!is_in_areas || is_last(&entry.row_event_id))
         });
-        // The event alone proves nothing: the sink may have it from other areas or other clipping.
-        if has_event && row.has_claim() && self.depth != Depth::Bodies {
-            self.sink.held.lock().insert(row.entry.feature_id.clone());
+        let has_history = entry
+            .as_ref()
+            .is_some_and(|it| it.history == Some(last.history()));
+        let is_remembered = has_event && has_history;
+        match self.depth {
+            Depth::Events(_) if is_remembered => return Ok(()),
+            Depth::Values(_) if is_remembered && row.has_claim() => return Ok(()),
+            // The event alone proves nothing: the sink may have it from other areas or other clipping.
+            Depth::Doubts(_) | Depth::Rows if is_remembered && row.has_claim() => {
+                self.sink.held.lock().insert(last.feature_id.clone());
+            }
+            _ => {}
         }
-        self.feed.feature(row)
+        if !is_remembered && (entry.is_some() || row.has_claim()) {
+            self.teach(last, true);
+        } else if last.has_past() {
+            self.teach(last, false);
+        }
+        self.rows.feature(row)
     }
 
     fn outside(&mut self, entry: CopyEntry) -> Result<(), Fault> {
         let id = entry.feature_id;
+        if entry.is_foreign {
+            self.strangers.foreign += u64::from(entry.has_row);
+            return Ok(());
+        }
         if !(entry.has_row || entry.is_held) || self.is_pending(&id)? {
             return Ok(());
         }
-        let last = self.region.reader.entry(&id, self.worker)?;
-        let is_mine = entry.dataset == Some(self.sink.copy.dataset) || entry.event_id.is_none();
-        let is_foreign = entry.dataset.is_some() || self.is_shared;
-        let strangers = match (last.is_some() || is_mine, is_foreign) {
-            (false, true) => &mut self.strangers.foreign,
-            (false, false) if self.depth != Depth::Bodies => &mut self.strangers.unknown,
-            _ => return self.feed.absence(id, last),
-        };
-        *strangers += u64::from(entry.has_row);
+        let last = self.state.entry(&id)?;
+        let is_legacy = last.is_none() && entry.dataset.is_none() && entry.event_id.is_some();
+        if is_legacy && self.is_shared {
+            self.strangers.foreign += u64::from(entry.has_row);
+        } else if is_legacy && self.depth != Depth::Bodies {
+            self.strangers.unknown += u64::from(entry.has_row);
+        } else {
+            if let Some(last) = &last {
+                self.teach(last, entry.is_held || entry.history != Some(last.history()));
+            }
+            self.rows.absence(id, last)?;
+        }
         Ok(())
+    }
+
+    /// Lets the sink store the history of a feature when it writes its change. With `is_due`, it writes
+    /// that even if the row is right.
+    fn teach(&self, last: &StateEntry, is_due: bool) {
+        let mut histories = self.sink.histories.lock();
+        histories.insert(last.feature_id.clone(), (last.history(), is_due));
     }
 
     /// Returns whether a feature has a record that the copy is going to read.
     fn is_pending(&mut self, id: &str) -> Result<bool, Fault> {
-        let Depth::Events(next) = &self.depth else {
+        let Some(next) = self.depth.position() else {
             return Ok(false);
         };
-        let records = self.region.reader.records_of(id)?;
-        let mut positions = records.iter().map(|record| record.position);
+        let mut positions = self.state.records_of(id)?.iter().map(|it| it.position);
         Ok(positions.any(|at| {
             next.get(&at.partition)
                 .is_none_or(|next| at.offset >= *next)
@@ -125,27 +117,22 @@ impl Diff<'_> {
     }
 }
 
-/// Entries of a sink in the order of their ids, which are read in pages.
-#[derive(Default)]
-struct EntryPages {
-    page: VecDeque<CopyEntry>,
-    last: Option<String>,
-    is_ended: bool,
-}
-
-impl EntryPages {
-    /// Returns the id of the next entry. `read` returns the page after an id.
-    fn first(
-        &mut self,
-        read: impl FnOnce(Option<String>) -> Result<Vec<CopyEntry>, Fault>,
-    ) -> Result<Option<&String>, Fault> {
-        if self.page.is_empty() && !self.is_ended {
-            self.page = read(self.last.take())?.into();
-            self.last = self.page.back().map(|entry| entry.feature_id.clone());
-            self.is_ended = self.page.is_empty();
+/// Returns the entries of a sink in the order of their ids.
+fn entries_of<'a>(
+    replica: &'a dyn Replica,
+    worker: &'a Worker,
+) -> impl Iterator<Item = Result<CopyEntry, Fault>> + 'a {
+    let (mut page, mut last) = (Vec::new().into_iter(), None);
+    let mut next = move || {
+        if page.len() == 0 {
+            // The engine writes only ids that the walk has passed, so no page has them.
+            let entries = worker.wait(replica.entries(last.take(), PAGE))?;
+            last = entries.last().map(|entry| entry.feature_id.clone());
+            page = entries.into_iter();
         }
-        Ok(self.page.front().map(|entry| &entry.feature_id))
-    }
+        Ok(page.next())
+    };
+    std::iter::from_fn(move || next().transpose())
 }
 
 impl CopyContext {
@@ -162,31 +149,42 @@ impl CopyContext {
             sink: Arc::clone(&self.sink),
             copy: copy.clone(),
             held: Mutex::default(),
+            histories: Mutex::default(),
+            expects_equal: depth.position().is_some(),
             findings: (!writes).then(Mutex::default),
         });
         let mut context = self.clone();
         // The caller has wrapped its own sink for clipping.
         if self.sink.takes_parts() {
-            context.clip_bytes.get_or_insert(u64::MAX);
+            context.selection.clip_bytes.get_or_insert(u64::MAX);
         }
-        let mut engine = context.engine_of(Arc::clone(&sink) as _);
-        if depth != Depth::Rows {
-            engine = engine.dead_letters(DeadLetters::new(NoLetters));
-        }
+        let engine = context.engine_of(Arc::clone(&sink) as _);
+        let purpose = match depth {
+            Depth::Events(_) | Depth::Values(_) | Depth::Doubts(_) => RowPurpose::Check,
+            Depth::Rows => RowPurpose::Fill,
+            Depth::Bodies => RowPurpose::Read,
+        };
         let reconciler = Arc::clone(&sink);
-        let walk = move |feed: &Feed, worker: &Worker| {
+        let walk = move |rows: &mut RowSender, worker: &Worker| {
+            let (replica, dataset) = (reconciler.copy.replica()?, reconciler.copy.dataset);
             let mut diff = Diff {
-                region,
+                state: region.reader.lookup(worker),
                 depth,
                 sink: &reconciler,
-                feed,
-                worker,
-                is_shared: false,
+                rows,
+                is_shared: worker.wait(replica.is_shared(dataset))?,
                 strangers: Strangers::default(),
             };
-            diff.run().map(|()| diff.strangers)
+            worker.begin("features compared");
+            for delta in difference(entries_of(replica, worker), |it| &it.feature_id, &region)? {
+                match worker.count().and(delta)? {
+                    Delta::Wanted(row, entry) => diff.in_region(row, entry)?,
+                    Delta::Unwanted(entry) => diff.outside(entry)?,
+                }
+            }
+            Ok(diff.strangers)
         };
-        let strangers = self.feed(engine, walk).await?;
+        let (strangers, _) = apply_rows(engine, purpose, &self.progress, walk).await?;
         let findings = sink.findings.as_ref();
         let findings = findings.map(|findings| std::mem::take(&mut *findings.lock()));
         Ok((findings.unwrap_or_default(), strangers))

@@ -5,17 +5,28 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use geoclaim_common::{Fault, FaultKind, clock::Stopwatch, telemetry};
+use geoclaim_common::{Fault, FaultKind, Timestamp, clock::Stopwatch, telemetry};
 use geoclaim_consumer::{Bookmarks, sink::CopyPhase};
 
-use super::{CopyContext, Depth, RegionalCopy, status::LoadTurn};
+use super::{
+    context::CopyContext,
+    reconcile::Depth,
+    stamp::CopyStamp,
+    status::{LoadTurn, RegionalCopy},
+};
 use crate::{CopyGap, Notice, state::CurrentState};
 
 /// How a load has ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum LoadEnd {
-    /// The copy was compared with the state of this basis. Without a gap, it is equal.
-    Compared(String, Option<CopyGap>),
+    /// The copy was compared with the state. Without a gap, it is equal.
+    Compared {
+        gap: Option<CopyGap>,
+        /// Whether the load has written rows, or moved the position of the copy.
+        has_changed: bool,
+    },
+    /// The state with this [identity](CurrentState::identity) cannot be read whole.
+    Unreadable(String),
     /// Another process loads the copy, or the job was stopped.
     Left,
 }
@@ -23,9 +34,14 @@ pub(crate) enum LoadEnd {
 /// Purpose of a load.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum LoadKind {
-    /// Check a copy that follows the topic. It keeps its position if that is after the snapshot.
+    /// Compare the last event of each feature, because the sink could not judge an event alone.
+    Events,
+    /// Compare the values of a copy against which nothing is known.
+    Routine,
+    /// Compare the values of a doubtful copy.
     Check,
-    /// Fill a copy, and move its position to the end of the topic.
+    /// Fill a copy, and move its position to the end of the topic. The kinds above keep the position
+    /// if it is after the snapshot.
     Fill,
     /// The same, and also undo all edits by hand.
     Repair,
@@ -47,12 +63,11 @@ impl CopyContext {
             fenced = turn.beat() => Err(fenced),
             () = stop => Ok(LoadEnd::Left),
         };
-        let is_finished = |gap: &Option<CopyGap>| *gap != Some(CopyGap::IncompleteState);
-        if !matches!(&loaded, Ok(LoadEnd::Compared(_, gap)) if is_finished(gap)) {
-            turn.abandon().await;
+        if !matches!(loaded, Ok(LoadEnd::Compared { .. })) {
+            turn.abandon(kind == LoadKind::Routine).await;
         }
         // After the turn, because the load could not show meanwhile that it is alive.
-        if matches!(loaded, Ok(LoadEnd::Compared(..)))
+        if loaded.as_ref().is_ok_and(|end| *end != LoadEnd::Left)
             && let Err(fault) = copy.replica()?.build_indexes().await
         {
             telemetry::index_not_built(&fault);
@@ -70,26 +85,41 @@ impl CopyContext {
         kind: LoadKind,
     ) -> Result<LoadEnd, Fault> {
         let (before, bytes_before) = (self.counters.report(0.0), self.progress.bytes_read());
-        let state = CurrentState::find(&self.connection, &self.store).await?;
-        // The state is the same if a damaged part makes the load use an earlier snapshot.
-        let basis = state.basis();
-        let region = self.region(state).await?;
-        let state = region.reader.state.clone();
-        if !region.reader.is_complete() {
-            let gap = Some(CopyGap::IncompleteState);
-            return Ok(LoadEnd::Compared(basis, gap));
-        }
+        // It stands for the state also if a damaged part makes the load use an earlier snapshot.
+        let found = CurrentState::find(&self.connection, &self.store).await?;
+        let region = match self.region(found.clone()).await {
+            Ok(region) if region.reader.is_complete() => region,
+            Ok(_) => return Ok(LoadEnd::Unreadable(found.identity())),
+            // The events still keep such a copy right.
+            Err(fault) if fault.kind == FaultKind::Corrupt && kind == LoadKind::Routine => {
+                let cause = fault.one_line();
+                self.notices.give(Notice::NotCompared { cause });
+                return Ok(LoadEnd::Unreadable(found.identity()));
+            }
+            Err(fault) => return Err(fault),
+        };
+        let (state, latest) = (region.reader.state.clone(), region.reader.latest);
         let followed = self.bookmarks(&state).await?;
-        let depth = match followed.and_then(|bookmarks| position_in_tail(&bookmarks, &state)) {
-            _ if kind == LoadKind::Repair => Depth::Bodies,
-            Some(next) if kind == LoadKind::Check => Depth::Events(next),
+        let depth = match (kind, followed.and_then(|it| position_in_tail(&it, &state))) {
+            (LoadKind::Events, Some(next)) => Depth::Events(next),
+            (LoadKind::Routine, Some(next)) => Depth::Values(next),
+            (LoadKind::Check, Some(next)) => Depth::Doubts(next),
+            (LoadKind::Repair, _) => Depth::Bodies,
             _ => Depth::Rows,
         };
-        let jumps = !matches!(depth, Depth::Events(_));
+        let (jumps, reads_values) = (
+            depth.position().is_none(),
+            !matches!(depth, Depth::Events(_)),
+        );
         if jumps {
             turn.forget(&self.identity(&state)).await?;
         }
         let (_, strangers) = self.reconcile(copy, region, depth, true).await?;
+        if let Some(bookkeeping) = copy.replica()?.bookkeeping() {
+            // At this time, the snapshot has forgotten the same features.
+            let written = Timestamp::from_millis(state.manifest.written_ms);
+            bookkeeping.forget_removed(written).await?;
+        }
         if jumps && let Some(bookmarks) = self.bookmarks(&state).await? {
             let ends = state.span.offsets.iter();
             let ends = ends.map(|(id, range)| (*id, range.end..range.end));
@@ -102,20 +132,27 @@ impl CopyContext {
             (0, rows) => Some(CopyGap::UnknownRows(rows)),
             _ => Some(CopyGap::FailedFeatures),
         };
-        let phase = match gap.is_none() {
-            true => CopyPhase::Current,
-            false => CopyPhase::Doubtful,
+        let (compared, last_record) =
+            (self.compared_with(&found).await?, self.last_record().await?);
+        let restamp = |stamp: &mut CopyStamp| {
+            (stamp.basis, stamp.last_record) = (found.basis(), last_record);
+            stamp.known_since_ms = Some(latest.as_millis());
+            if reads_values {
+                (stamp.compared, stamp.open_run) = (compared.clone(), None);
+            }
         };
-        turn.finish(phase, &basis).await?;
+        let phase = gap.map_or(CopyPhase::Current, |_| CopyPhase::Doubtful);
+        turn.finish(phase, restamp).await?;
         let (applied, left) = (after.applied - before.applied, after.left - before.left);
-        if jumps || applied + left > 0 {
+        let has_changed = jumps || applied + left > 0;
+        if has_changed {
             self.notices.give(Notice::Loaded {
                 applied,
                 left,
                 snapshot_bytes: self.progress.bytes_read() - bytes_before,
             });
         }
-        Ok(LoadEnd::Compared(basis, gap))
+        Ok(LoadEnd::Compared { gap, has_changed })
     }
 }
 

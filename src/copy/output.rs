@@ -3,16 +3,15 @@
 //! A topic has no place for a status, so the store has it: the areas and the state that the output was
 //! last made to agree with. After a change of these, the state passes through the sink's ledger again.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::collections::BTreeMap;
 
-use geoclaim_common::{Digest, Envelope, Fault, retention::output_status, store};
-use geoclaim_producer::identity::new_run;
+use geoclaim_common::{Digest, Fault, retention::output_status, store};
 use object_store::{ObjectStoreExt as _, path::Path};
 
-use super::{CopyContext, feed::Feed};
+use super::{context::CopyContext, relay::Relay};
 use crate::{
     Connection, Notice,
-    state::{CurrentState, FeatureRow, StateEntry, StateReader, Worker},
+    state::{CurrentState, StateReader},
 };
 
 /// Status of an output that has missed records which the state lacks, too.
@@ -38,7 +37,7 @@ impl Output {
     /// Returns the status of an output that agrees with a state.
     async fn status(&self, context: &CopyContext, state: &CurrentState) -> Result<String, Fault> {
         let id = crate::state::span(&self.connection).await?.id;
-        let status = format!("{id} {} {:?}", state.basis(), context.digests());
+        let status = format!("{id} {} {}", state.basis(), context.selection.text());
         Ok(format!(
             "{}{}",
             partitions(state),
@@ -78,6 +77,13 @@ impl Output {
         }
     }
 
+    /// Reads what the output has. Read it before the input, so that the state of the input knows all
+    /// that other members have written.
+    pub(crate) async fn written(&self, context: &CopyContext) -> Result<StateReader, Fault> {
+        let state = CurrentState::find(&self.connection, &context.store).await?;
+        state.read(&context.progress, StateReader::of_entries).await
+    }
+
     /// Passes on what differs between the output and the state. Features with a record at or after
     /// `next` are left to their events. Returns the offsets at which the group continues.
     pub(crate) async fn renew(
@@ -85,72 +91,44 @@ impl Output {
         context: &CopyContext,
         mut next: BTreeMap<i32, i64>,
     ) -> Result<BTreeMap<i32, i64>, Fault> {
-        // First, so that the state knows all that other members have written.
-        let written = CurrentState::find(&self.connection, &context.store).await?;
-        // The ledger has forgotten events that copies behind the output remember.
-        let needs_new_ids = written.span.is_trimmed();
-        let written = written.read(&context.progress, StateReader::of_entries);
-        let written = written.await?;
+        let written = self.written(context).await?;
+        let is_trimmed = written.state.span.is_trimmed();
+        // The snapshots are those of an earlier output, and the log has all of this one.
+        let is_recreated = written.state.is_kept() && !written.state.is_complete() && !is_trimmed;
         let state = CurrentState::find(&context.connection, &context.store).await?;
-        let mut region = context.region(state).await?;
-        let state = region.reader.state.clone();
+        let region = context.region(state).await?;
+        let (state, is_complete) = (region.reader.state.clone(), region.reader.is_complete());
         let status = self.status(context, &state).await?;
         let stored = store::read(&context.store, &self.key, 1 << 10).await?;
         // Since partitions were added, only the state has the events of a feature in their order.
         let is_ordered = stored.is_some_and(|it| it.starts_with(partitions(&state).as_bytes()));
-        if !(is_ordered || state.is_log_enough()) {
+        if is_recreated || !(is_ordered || state.is_log_enough()) {
             next = state.span.ends();
         }
-        let continues_at = next.clone();
-        let may_hold = context.sink.features(0).await?.into_test();
-        let produce = move |feed: &Feed, worker: &Worker| {
-            let is_read = |entry: &StateEntry| {
-                let next = next.get(&entry.position.partition);
-                next.map_or(entry.position.partition < 0, |next| {
-                    entry.position.offset < *next
-                })
-            };
-            worker.begin("features compared");
-            region.each_row(worker, |row| match is_read(&row.entry) {
-                true => feed.feature(if needs_new_ids { with_new_id(row) } else { row }),
-                false => Ok(()),
-            })?;
-            let mut rows = region.rows()?;
-            region.reader.each_entry(worker, |mut entry| {
-                let id = entry.feature_id.clone();
-                if !(is_read(&entry) && may_hold(&id)) || rows.has(&id)? {
-                    return worker.count();
-                }
-                if needs_new_ids {
-                    (entry.event_id, entry.is_versioned) = (new_run(), false);
-                }
-                feed.absence(id, Some(entry))
-            })?;
-            // Features that the state does not know. Only an output with envelopes lists them.
-            written.each_entry(worker, |entry| {
-                let id = entry.feature_id;
-                match entry.content.is_some() && region.reader.entry(&id, worker)?.is_none() {
-                    true => feed.absence(id, None),
-                    false => worker.count(),
-                }
-            })
+        let relay = Relay {
+            ranges: next.iter().map(|(id, next)| (*id, 0..*next)).collect(),
+            includes_older: true,
+            includes_deletions: false,
+            // The ledger has forgotten events that copies behind the output remember.
+            renames_events: is_trimmed,
+            written: Some(written),
         };
-        let engine = context.engine_of(Arc::clone(&context.sink));
-        context.feed(engine.without_progress(), produce).await?;
+        context.relay(region, relay).await?;
+        if is_recreated && is_complete {
+            let job = self.connection.snapshot().within(&context.progress);
+            if let Err(fault) = job.declare_complete().run_in(&context.store, true).await {
+                let cause = fault.one_line();
+                context.notices.give(Notice::NoSnapshot { cause });
+                // The next run tries again.
+                return Ok(next);
+            }
+        }
         self.store(context, status).await;
-        Ok(continues_at)
+        Ok(next)
     }
 }
 
 /// Returns the start of a status.
 fn partitions(state: &CurrentState) -> String {
     format!("{} partitions ", state.span.offsets.len())
-}
-
-fn with_new_id(mut row: FeatureRow) -> FeatureRow {
-    if let Ok(mut envelope) = Envelope::decode(&row.envelope) {
-        (envelope.event_id, envelope.version) = (new_run(), None);
-        row.envelope = envelope.encode().into();
-    }
-    row
 }

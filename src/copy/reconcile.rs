@@ -1,20 +1,42 @@
 //! Sink at the end of the engine during a load or a verification.
 
 use std::{
-    collections::{HashMap, HashSet},
+    collections::{BTreeMap, HashMap, HashSet},
     sync::Arc,
-    time::Duration,
 };
 
 use async_trait::async_trait;
-use geoclaim_common::{
-    Fault,
-    stream::{EnvelopeWriter, OutgoingRecord, PendingWrite},
-};
+use geoclaim_common::{Fault, order::FeatureHistory};
 use geoclaim_consumer::sink::{Change, Effect, MatchedEnvelope, Replica, RowDifference, Sink};
 use parking_lot::Mutex;
 
-use super::RegionalCopy;
+use super::status::RegionalCopy;
+
+/// How closely a copy is compared.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Depth {
+    /// By the last event of each feature, for a copy that has followed the topic up to these offsets
+    /// with its present selection. Features with later records are left to their events.
+    Events(BTreeMap<i32, i64>),
+    /// The same by the values of the rows, except those with a stored body.
+    Values(BTreeMap<i32, i64>),
+    /// The same for a doubtful copy, which can have a stored body from another selection.
+    Doubts(BTreeMap<i32, i64>),
+    /// By the values of the rows, for any copy. A stored body is not downloaded again.
+    Rows,
+    /// By the values of all rows, and a row of unknown origin counts as extra.
+    Bodies,
+}
+
+impl Depth {
+    /// Returns the offsets at which the copy continues, if it keeps its position.
+    pub(super) fn position(&self) -> Option<&BTreeMap<i32, i64>> {
+        match self {
+            Self::Events(next) | Self::Values(next) | Self::Doubts(next) => Some(next),
+            Self::Rows | Self::Bodies => None,
+        }
+    }
+}
 
 /// Maximum number of differing features whose ids are kept.
 const MAX_NAMED: usize = 100_000;
@@ -58,22 +80,71 @@ pub(super) struct Reconciler {
     pub(super) copy: RegionalCopy,
     /// Features with a stored body whose event the sink has. Only their download may be left out.
     pub(super) held: Mutex<HashSet<String>>,
+    /// Histories of features on their way to the sink, each with whether the sink has a wrong one.
+    pub(super) histories: Mutex<HashMap<String, (FeatureHistory, bool)>>,
+    /// Whether most rows are right, so that reading them first saves writes.
+    pub(super) expects_equal: bool,
     /// `None` if the sink is written.
     pub(super) findings: Option<Mutex<Findings>>,
+}
+
+impl Reconciler {
+    /// Writes a batch, and then the histories of its features.
+    async fn overrule(&self, batch: Arc<Vec<Change>>) -> Result<Vec<Effect>, Fault> {
+        let replica = self.copy.replica()?;
+        let effects = replica.overrule(Arc::clone(&batch)).await?;
+        let history = |change: &Change| {
+            let (history, _) = self.histories.lock().get(&change.feature_id).cloned()?;
+            (!history.earlier.is_empty()).then(|| (change.feature_id.clone(), history))
+        };
+        let histories = Vec::from_iter(batch.iter().filter_map(history));
+        if let Some(bookkeeping) = replica.bookkeeping().filter(|_| !histories.is_empty()) {
+            bookkeeping.remember(histories).await?;
+        }
+        Ok(effects)
+    }
+
+    /// Writes only those changes of a batch whose row or history differs.
+    async fn correct(&self, batch: Arc<Vec<Change>>) -> Result<Vec<Effect>, Fault> {
+        let found = self.copy.replica()?.differences(Arc::clone(&batch)).await?;
+        let is_wrong = |at: &usize| {
+            let histories = self.histories.lock();
+            let history = histories.get(&batch[*at].feature_id);
+            found[*at].is_some() || history.is_some_and(|(_, is_wrong)| *is_wrong)
+        };
+        let wrong = Vec::from_iter((0..batch.len()).filter(is_wrong));
+        let mut effects = vec![Effect::Duplicate; batch.len()];
+        if !wrong.is_empty() {
+            let changes = wrong.iter().map(|at| batch[*at].clone()).collect();
+            let written = self.overrule(Arc::new(changes)).await?;
+            for (at, effect) in wrong.into_iter().zip(written) {
+                effects[at] = effect;
+            }
+        }
+        Ok(effects)
+    }
 }
 
 #[async_trait]
 impl Sink for Reconciler {
     async fn apply(&self, batch: Arc<Vec<Change>>) -> Result<Vec<Effect>, Fault> {
-        let Some(findings) = &self.findings else {
-            return self.copy.replica()?.overrule(batch).await;
+        let effects = match &self.findings {
+            None if self.expects_equal => self.correct(Arc::clone(&batch)).await?,
+            None => self.overrule(Arc::clone(&batch)).await?,
+            Some(findings) => {
+                let found = self.copy.replica()?.differences(Arc::clone(&batch)).await?;
+                let mut findings = findings.lock();
+                for (change, difference) in batch.iter().zip(found) {
+                    findings.add(change, difference);
+                }
+                vec![Effect::Duplicate; batch.len()]
+            }
         };
-        let found = self.copy.replica()?.differences(Arc::clone(&batch)).await?;
-        let mut findings = findings.lock();
-        for (change, difference) in batch.iter().zip(found) {
-            findings.add(change, difference);
+        let mut histories = self.histories.lock();
+        for change in batch.iter() {
+            histories.remove(&change.feature_id);
         }
-        Ok(vec![Effect::Duplicate; batch.len()])
+        Ok(effects)
     }
 
     async fn has_applied(&self, events: Arc<Vec<MatchedEnvelope>>) -> Result<Vec<bool>, Fault> {
@@ -96,27 +167,4 @@ impl Sink for Reconciler {
     fn memory_for(&self, length: u64, vertex_count: Option<u64>) -> u64 {
         self.sink.memory_for(length, vertex_count)
     }
-}
-
-/// Writer for dead letters of features that have one already, or are only compared. The engine logs
-/// and counts them.
-#[derive(Debug)]
-pub(super) struct NoLetters;
-
-#[async_trait]
-impl EnvelopeWriter for NoLetters {
-    async fn send(&self, _record: OutgoingRecord) -> PendingWrite {
-        answered(Ok(()))
-    }
-
-    async fn flush(&self, _within: Duration) -> Result<(), Fault> {
-        Ok(())
-    }
-}
-
-/// Returns a write that has ended.
-pub(crate) fn answered(result: Result<(), Fault>) -> PendingWrite {
-    let (answer, pending) = PendingWrite::new();
-    let _ = answer.send(result);
-    pending
 }

@@ -19,8 +19,9 @@ pub(crate) struct CopyStamp {
     pub(crate) origin: CopyOrigin,
     /// What was in force at the last comparison of all values.
     pub(crate) compared: ComparedWith,
-    /// Time of the last comparison, in milliseconds since 1970; 0 if the copy has read all events.
-    pub(crate) compared_ms: i64,
+    /// Time of the last record at the last comparison, in milliseconds since 1970. Of earlier events, the
+    /// copy knows only those of its own features. `None` if it has read all events.
+    pub(crate) known_since_ms: Option<i64>,
     /// Job that has begun to write, and has not ended cleanly.
     pub(crate) open_run: Option<String>,
     /// Bookmark in a local topic, and the digest of the record before it.

@@ -12,7 +12,8 @@ use geoclaim_common::{
 use geoclaim_consumer::sink::{CopyPhase, CopyStatus, Replica, Sink};
 use geoclaim_producer::identity::new_run;
 
-use crate::{Notice, notice::NoticeList};
+use super::stamp::CopyStamp;
+use crate::{Notice, notice::NoticeList, state::number_of};
 
 /// Time between two signs of life of a load.
 const BEAT: Duration = Duration::from_millis(500);
@@ -94,16 +95,16 @@ impl RegionalCopy {
         self.update(None, lower).await.map(drop)
     }
 
-    /// Marks the copy as doubtful if others write its rows, too: consumers of another dataset or, if
-    /// all consumers share their rows, any with another name than `consumer`.
-    pub(crate) async fn doubt_if_shared(&self, consumer: Option<&str>) -> Result<(), Fault> {
-        let replica = self.replica()?;
-        let is_other = |(name, _): &(String, i64)| consumer.is_some_and(|own| own != name);
-        let is_shared = replica.copies().await?.iter().any(is_other);
-        match is_shared || replica.is_shared(self.dataset).await? {
-            true => self.lower(CopyPhase::Doubtful).await,
-            false => Ok(()),
-        }
+    /// Changes the stamp of the copy. Writes nothing if it stays the same.
+    pub(crate) async fn restamp(&self, change: impl Fn(&mut CopyStamp)) -> Result<(), Fault> {
+        let restamp = |status: &mut CopyStatus| {
+            let before = CopyStamp::of(&status.basis);
+            let mut stamp = before.clone();
+            change(&mut stamp);
+            status.basis = stamp.to_string();
+            stamp != before
+        };
+        self.update(None, restamp).await.map(drop)
     }
 
     /// Waits for the end of another process's load.
@@ -190,18 +191,28 @@ impl LoadTurn<'_> {
         self.update(Some(topic), |_| {}).await
     }
 
-    /// Ends a load that has compared all features with the state of this basis.
-    pub(super) async fn finish(&self, phase: CopyPhase, basis: &str) -> Result<(), Fault> {
-        let finish = |status: &mut CopyStatus| (status.phase, status.basis) = (phase, basis.into());
+    /// Ends a load that has compared all features with the state.
+    pub(super) async fn finish(
+        &self,
+        phase: CopyPhase,
+        change: impl Fn(&mut CopyStamp),
+    ) -> Result<(), Fault> {
+        let finish = |status: &mut CopyStatus| {
+            let mut stamp = CopyStamp::of(&status.basis);
+            change(&mut stamp);
+            (status.phase, status.basis) = (phase, stamp.to_string());
+        };
         self.update(None, finish).await
     }
 
     /// Ends an unfinished load, so that nobody waits for it. Fences its writes that are under way.
-    pub(super) async fn abandon(&self) {
+    /// With `was_routine`, nothing was known against the copy, so it keeps its phase.
+    pub(super) async fn abandon(&self, was_routine: bool) {
         let abandon = |status: &mut CopyStatus| {
             let is_mine = std::mem::replace(&mut status.token, token()) == self.token;
             status.phase = match self.before {
                 CopyPhase::Incomplete => CopyPhase::Incomplete,
+                CopyPhase::Current if was_routine => CopyPhase::Current,
                 _ => CopyPhase::Doubtful,
             };
             is_mine
@@ -211,7 +222,7 @@ impl LoadTurn<'_> {
 }
 
 fn token() -> i64 {
-    super::number_of(new_run().as_bytes())
+    number_of(new_run().as_bytes())
 }
 
 /// Writer of dead letters that first marks the copy as doubtful. So no bookmark passes a dead letter
@@ -229,7 +240,11 @@ impl EnvelopeWriter for DoubtingWriter {
                     telemetry::retried("mark the copy as doubtful", &fault, failures);
                     tokio::time::sleep(BEAT).await;
                 }
-                Err(fault) => return super::reconcile::answered(Err(fault)),
+                Err(fault) => {
+                    let (answer, pending) = PendingWrite::new();
+                    let _ = answer.send(Err(fault));
+                    return pending;
+                }
             }
         }
         self.1.send(record).await

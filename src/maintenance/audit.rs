@@ -12,7 +12,7 @@ use super::{
 };
 use crate::{
     Connection,
-    state::{Snapshots, StateProgress, span},
+    state::{Snapshots, StateProgress},
 };
 
 /// Name of the check of snapshots.
@@ -93,8 +93,8 @@ impl OpenAudit {
         let name = format!("snapshots of {topic}");
         let (read, bodies) = tokio::join!(read, self.audit.verify_claims(&name, claims));
         read?;
-        let span = span(&self.connection.clone().topic(topic)).await?;
-        kept.check_log(topic, &span)?;
+        kept.check_log(&self.connection.clone().topic(topic))
+            .await?;
         let newest = kept.newest();
         let (key, features) = (snapshots.key(newest.number), newest.features());
         let (status, detail) = match newest.complete {

@@ -13,7 +13,7 @@ use tokio::sync::mpsc;
 
 use crate::{
     Connection,
-    state::{Manifest, Snapshots, StateProgress, TRANSFERS, Worker},
+    state::{Manifest, Snapshots, StateProgress, TRANSFERS, Worker, span},
     topics::LogSpan,
 };
 
@@ -160,16 +160,17 @@ impl KeptSnapshots {
     /// Checks that the log has all records after the newest snapshot.
     ///
     /// Call it after the log was read. Then a snapshot that is written meanwhile refers only to
-    /// bodies that the caller has seen.
-    pub(super) fn check_log(&self, topic: &str, span: &LogSpan) -> Result<(), Fault> {
-        let newest = self.newest();
+    /// bodies that the caller has seen. Returns what the log has now.
+    pub(super) async fn check_log(&self, connection: &Connection) -> Result<LogSpan, Fault> {
+        let (newest, topic) = (self.newest(), connection.topic_name());
+        let span = span(connection).await?;
         let mut partitions = span.offsets.iter();
-        let why = if !newest.is_of(span) {
+        let why = if !newest.is_of(connection, &span).await? {
             "it was recreated or has lost its end"
         } else if partitions.any(|(id, range)| range.start > newest.offset(*id)) {
             "it has deleted records that no snapshot has"
         } else {
-            return Ok(());
+            return Ok(span);
         };
         Err(Fault::configuration(format!(
             "cannot continue {} with topic {topic}: {why}; resend the whole dataset and delete missing features",
@@ -179,7 +180,11 @@ impl KeptSnapshots {
 
     /// Returns the snapshot whose records the log no longer needs, if there is one.
     pub(super) fn trimmed_by(&self, span: &LogSpan) -> Option<&Manifest> {
-        let has_all = |manifest: &Manifest| manifest.complete && manifest.is_of(span);
+        // An older snapshot is ahead of the newest if the log was restored between them.
+        let is_covered = |(id, offset): (&i32, &i64)| *offset <= self.newest().offset(*id);
+        let has_all = |manifest: &Manifest| {
+            manifest.complete && manifest.fits(span) && manifest.offsets.iter().all(is_covered)
+        };
         let is_safe = span.is_kept_forever && self.manifests.iter().all(has_all);
         self.manifests.first().filter(|_| is_safe)
     }

@@ -92,7 +92,7 @@ pub(crate) async fn clean_local(connection: &Connection) -> Result<(), Fault> {
         None => HashSet::new(),
     };
     drop_claims(&kept, &mut unused).await?;
-    kept.check_log(topic, &span(connection).await?)?;
+    kept.check_log(connection).await?;
     kept.remove_others(connection, SystemClock.now()).await?;
     let trim = |(topic, before): &(FileTopic, i64)| topic.trim(*before).map(drop);
     blocking(move || trims.iter().try_for_each(trim)).await?;
@@ -215,7 +215,7 @@ async fn unreferenced(
         })
         .await?;
         if let Some(kept) = kept.as_ref().or(is_own.then_some(own)) {
-            kept.check_log(&name, &span(&of_topic).await?)?;
+            kept.check_log(&of_topic).await?;
         }
     }
     let is_alone = other_topics.is_empty() && other_states.is_empty();

@@ -117,7 +117,7 @@ impl ReferenceLog for StateLog {
         })?;
         let starts = self.starts(&kept)?;
         self.log.read_for_trim(&starts, visit)?;
-        kept.check_log(&self.log.topic, &self.span()?)?;
+        self.runtime.block_on(kept.check_log(&self.connection))?;
         *self.plan.lock() = Some(TrimPlan { kept, now, starts });
         Ok(())
     }
@@ -135,8 +135,7 @@ impl ReferenceLog for StateLog {
             return Ok(());
         }
         // The request names the topic only by its name, and the read can be long ago.
-        let span = self.span()?;
-        kept.check_log(&self.log.topic, &span)?;
+        let span = self.runtime.block_on(kept.check_log(&self.connection))?;
         kafka::delete_records(&self.log.kafka, &self.log.topic, &starts)?;
         let count = |(id, start): (&i32, &i64)| (start - span.offsets[id].start).max(0);
         let trimmed: i64 = starts.iter().map(count).sum();

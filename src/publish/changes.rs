@@ -1,6 +1,6 @@
 //! Compares the input with the state of the topic, so that only changes are sent.
 
-use std::time::Duration;
+use std::{collections::HashSet, time::Duration};
 
 use futures_util::future::BoxFuture;
 use geoclaim_common::{Envelope, Fault, FaultKind, clock::Stopwatch};
@@ -14,7 +14,10 @@ use tokio::sync::Mutex;
 use crate::{
     Notice,
     notice::NoticeList,
-    state::{CurrentState, Encounter, KnownFeatures, StateProgress, Worker, content_of},
+    state::{
+        CurrentState, Encounter, KnownFeatures, StateEntry, StateProgress, StateReader, Worker,
+        content_of,
+    },
 };
 
 /// Time after which a job that is not the whole dataset looks for records of other publishers. It
@@ -65,10 +68,15 @@ struct GateState {
     look: (Stopwatch, Duration),
     first_hidden: Option<String>,
     event_ids: EventIds,
+    /// An id below those of all events of the job.
+    lowest_id: String,
+    /// Features of a whole dataset that it has several times with versions, which decide among them.
+    contested: HashSet<String>,
 }
 
 impl ChangeGate {
     pub(super) fn new(mode: GateMode, progress: StateProgress, notices: NoticeList) -> Self {
+        let mut event_ids = EventIds::default();
         Self {
             mode,
             progress,
@@ -79,7 +87,9 @@ impl ChangeGate {
                 is_sure: false,
                 look: (Stopwatch::start(), LOOK_INTERVAL),
                 first_hidden: None,
-                event_ids: EventIds::default(),
+                lowest_id: event_ids.take(),
+                event_ids,
+                contested: HashSet::new(),
             }),
         }
     }
@@ -123,6 +133,36 @@ impl ChangeGate {
         }
     }
 
+    /// Checks by count and checksum that the state has exactly the input, apart from the features that
+    /// other publishers have changed meanwhile.
+    pub(super) async fn confirm(&self, state: CurrentState) -> Result<(), Fault> {
+        let (state, _pin) = state.pin().await?;
+        let later = state.read(&self.progress, StateReader::of_entries).await?;
+        let is_complete = later.is_complete();
+        let mut inner = self.inner.lock().await;
+        let own = inner.lowest_id.clone()..inner.event_ids.take();
+        let contested = std::mem::take(&mut inner.contested);
+        let is_exempt = move |entry: &StateEntry, is_later| {
+            (is_later && !own.contains(&entry.event_id)) || contested.contains(&entry.feature_id)
+        };
+        let tallies = inner.with_known(move |known, on| known.tallies(&later, is_exempt, on));
+        let [input, state] = tallies.await?;
+        let why = if !is_complete {
+            "the state of the topic is not complete".to_owned()
+        } else if input.features != state.features {
+            let (state, input) = (state.features, input.features);
+            format!("the state of the topic has {state} features, and the input {input}")
+        } else if input != state {
+            "features in the state of the topic differ from those of the input".to_owned()
+        } else {
+            return Ok(());
+        };
+        let detail = format!(
+            "cannot confirm the published dataset: {why}; publish it again, and check the clocks of all publishers"
+        );
+        Err(Fault::new(FaultKind::Mismatch, detail))
+    }
+
     /// Frees the memory and the temporary files of the known features.
     pub(super) async fn close(&self) {
         self.inner.lock().await.known = None;
@@ -137,7 +177,12 @@ impl ChangeGate {
     }
 
     /// Notes that the input has a feature, and returns what the state has of it now.
-    async fn meet(&self, inner: &mut GateState, id: &str) -> Result<Encounter, Fault> {
+    async fn meet(
+        &self,
+        inner: &mut GateState,
+        id: &str,
+        content: Option<i64>,
+    ) -> Result<Encounter, Fault> {
         if inner.known()?.lacks(id) {
             let id = id.to_owned();
             match inner.with_known(move |known, on| known.load(&id, on)).await {
@@ -155,14 +200,15 @@ impl ChangeGate {
             }
             inner.look = (Stopwatch::start(), LOOK_INTERVAL.max(4 * looking.elapsed()));
         }
-        inner.known()?.meet(id)
+        inner.known()?.meet(id, content)
     }
 
     async fn decide(&self, envelope: &mut Envelope) -> Result<GateDecision, Fault> {
         let inner = &mut *self.inner.lock().await;
-        let met = self.meet(inner, &envelope.feature_id).await?;
+        let (id, content) = (&envelope.feature_id, content_of(envelope));
+        let met = self.meet(inner, id, content).await?;
         let is_repeated = met.is_repeated;
-        let is_same = met.content.is_some() && met.content == content_of(envelope);
+        let is_same = !is_repeated && met.content.is_some() && met.content == content;
         let needs_entry = match is_same {
             true => self.mode.resends,
             false => envelope.version.is_some(),
@@ -171,7 +217,13 @@ impl ChangeGate {
             true => inner.known()?.entry(&met)?,
             false => None,
         };
-        let is_hidden = !is_same && before.as_ref().is_some_and(|it| it.hides(envelope.version));
+        let hides = |before: &StateEntry| before.versions().hides(envelope.version);
+        let is_hidden = !is_same && before.as_ref().is_some_and(hides);
+        if is_repeated && envelope.version.is_some() && self.mode.is_whole {
+            inner.contested.insert(id.clone());
+        } else if is_hidden {
+            inner.known()?.meet(id, met.content)?;
+        }
         if !is_repeated {
             let mut counts = self.counts.lock();
             if is_hidden {
@@ -187,8 +239,10 @@ impl ChangeGate {
                 inner.first_hidden = Some(envelope.feature_id.clone());
             }
         }
-        let is_known = inner.is_sure && !met.is_stale && !is_repeated;
-        let is_needless = is_known && (is_same || is_hidden) && !self.mode.resends;
+        let is_first = !met.is_stale && !is_repeated;
+        let is_known = inner.is_sure && is_first;
+        // A copy that does not know the higher version would apply a hidden change.
+        let is_needless = (is_first && is_hidden) || (is_known && is_same && !self.mode.resends);
         if !is_needless {
             // An id that follows from the content would repeat after the topic is restored from a
             // backup, and ledgers would ignore it.

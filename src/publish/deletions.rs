@@ -83,7 +83,9 @@ impl Deletions {
         let (named, has_list) = (self.named.clone(), !listed.is_empty());
         let counted = gate.with_known(move |known, _| {
             listed.iter().try_for_each(|id| known.assume(id))?;
-            named.iter().try_for_each(|id| known.meet(id).map(drop))?;
+            named
+                .iter()
+                .try_for_each(|id| known.meet(id, None).map(drop))?;
             Ok(known.count_missing())
         });
         let (missing, existing) = counted.await?;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use geoclaim_common::{
-    Fault, Setting,
+    Fault, FaultKind, Setting,
     encoding::LEVEL,
     envelope::check_id,
     limits,
@@ -24,7 +24,7 @@ use super::{
     run::{PublishParts, PublishWork},
 };
 use crate::{
-    Notice, StateProgress,
+    CopyGap, Notice, StateProgress,
     notice::NoticeList,
     state::{CurrentState, span},
 };
@@ -148,6 +148,10 @@ impl PublishJob {
         let mut state = CurrentState::find(connection, &store).await?;
         if may_keep && (place.is_local() || self.new_partitions.is_some()) {
             state = state.begin().await?;
+        }
+        if may_keep && self.deletes_missing && state.is_lost() {
+            let detail = format!("cannot delete missing features: {}", CopyGap::LostSnapshots);
+            return Err(Fault::new(FaultKind::Missing, detail).about(Setting::Store));
         }
         if may_keep && is_again && !state.is_kept() && !state.span.is_compacted {
             notices.give(Notice::PlainTopic);

@@ -177,6 +177,7 @@ impl OpenPublish {
     ///   [`on_problem`](super::PublishJob::on_problem).
     /// - [`FaultKind::Malformed`] if missing features are not deleted, because the input is empty,
     ///   not all of it was published, or they exceed the limit.
+    /// - [`FaultKind::Mismatch`] if the state of the topic differs from a whole dataset at the end.
     pub async fn run_until(self, shutdown: impl Future<Output = ()>) -> Result<Published, Fault> {
         let shutdown = shutdown.shared();
         let Deletions {
@@ -249,26 +250,33 @@ impl OpenPublish {
             .deletions
             .publish(report, missing_pages, gate, count)
             .await;
-        if let Some(gate) = gate {
+        let upkeep = upkeep.filter(|_| deleted.is_ok() && !report.interrupted);
+        let whole = gate.filter(|_| parts.takes_turn);
+        if let Some(gate) = gate.filter(|_| whole.is_none()) {
             gate.close().await;
         }
-        let has_sent_all = gate.is_some_and(|gate| gate.mode.resends) || !is_complete;
-        match upkeep.filter(|_| deleted.is_ok() && !report.interrupted) {
-            Some(upkeep) if parts.takes_turn && has_sent_all => tokio::select! {
-                completed = upkeep.complete() => completed?,
+        // Otherwise the job has just found the state equal to its input.
+        let has_sent = report.published + status.deleted.load(Ordering::Relaxed) > 0;
+        let ended = match (upkeep, whole) {
+            (Some(upkeep), Some(gate)) if has_sent || !is_complete => tokio::select! {
+                ended = upkeep.confirm(gate, gate.mode.resends || !is_complete) => ended,
                 () = shutdown => return Ok(self.status.interrupted()),
             },
-            Some(upkeep) => {
+            (Some(upkeep), _) => {
                 if !is_complete {
                     status.notices.give(Notice::IncompleteState);
                 }
                 tokio::select! {
-                    () = upkeep.keep() => {}
-                    () = shutdown => {}
+                    () = upkeep.keep() => Ok(()),
+                    () = shutdown => Ok(()),
                 }
             }
-            None => {}
+            (None, _) => Ok(()),
+        };
+        if let Some(gate) = whole {
+            gate.close().await;
         }
+        ended?;
         match (self.unhandled.get(), deleted) {
             (_, Err(fault)) if fault.kind != FaultKind::Malformed => Err(fault),
             (Some(problem), _) => Err(not_published(report, problem)),

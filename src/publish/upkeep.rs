@@ -4,7 +4,8 @@ use std::{convert::Infallible, time::Duration};
 
 use geoclaim_common::{Fault, FaultKind, store::Store};
 
-use crate::{Connection, Notice, StateProgress, notice::NoticeList};
+use super::changes::ChangeGate;
+use crate::{Connection, Notice, StateProgress, notice::NoticeList, state::CurrentState};
 
 /// Time between two looks of a running feed at the last snapshot.
 const FEED_INTERVAL: Duration = Duration::from_secs(600);
@@ -46,8 +47,24 @@ impl Upkeep {
         }
     }
 
+    /// Ends the job of a whole dataset: writes the snapshot, and compares the state with the input.
+    pub(super) async fn confirm(&self, gate: &ChangeGate, has_sent_all: bool) -> Result<(), Fault> {
+        match has_sent_all {
+            true => self.complete().await?,
+            false => self.keep().await,
+        }
+        let state = CurrentState::find(&self.connection, &self.store).await?;
+        let confirmed = gate.confirm(state).await;
+        if matches!(&confirmed, Err(fault) if fault.kind == FaultKind::Mismatch) {
+            // Times order the records of a tail across partitions, but each record after a snapshot wins.
+            let job = self.connection.snapshot().within(&self.progress);
+            let _ = job.run_in(&self.store, false).await;
+        }
+        confirmed
+    }
+
     /// Writes a complete snapshot, after all features were sent and all others deleted.
-    pub(super) async fn complete(&self) -> Result<(), Fault> {
+    async fn complete(&self) -> Result<(), Fault> {
         let job = || self.connection.snapshot().within(&self.progress);
         match job().declare_complete().run_in(&self.store, false).await {
             Err(fault) if fault.kind == FaultKind::Corrupt => {

@@ -54,7 +54,6 @@ enum StateOrigin {
 pub struct ReadJob {
     origin: StateOrigin,
     areas: Option<Arc<AreaSet>>,
-    #[cfg(feature = "objects")]
     is_clipping: bool,
     settings: ConsumeSettings,
     cache: Option<BodyCache>,
@@ -125,7 +124,6 @@ impl ReadJob {
         Self {
             origin,
             areas: None,
-            #[cfg(feature = "objects")]
             is_clipping: false,
             settings: ConsumeSettings::default(),
             cache: None,

@@ -1,6 +1,6 @@
 //! End of the engine during a read: passes the features on, and counts those that cannot be read.
 
-use std::{fmt, sync::Arc, time::Duration};
+use std::{fmt, sync::Arc};
 
 use async_trait::async_trait;
 use geoclaim_common::{
@@ -8,12 +8,10 @@ use geoclaim_common::{
     envelope::Content,
     fetch::{BodyDestination, fetch},
     store::Store,
-    stream::{EnvelopeWriter, OutgoingRecord, PendingWrite},
 };
 use geoclaim_consumer::{
     ConsumeSettings,
     areas::AreaSet,
-    dead_letter::HEADER_PREFIX,
     resolve::BodyBytes,
     sink::{Change, Effect, FeatureState, Sink},
 };
@@ -24,12 +22,12 @@ use geoclaim_geometry::{
 use parking_lot::Mutex;
 
 use super::{ReadReport, RegionFeature};
-use crate::{copy::answered, state::Worker, topics::blocking};
+use crate::{state::Worker, topics::blocking};
 
 /// Function that takes the next features. It may block.
 pub(crate) type TakeFeatures = dyn Fn(Vec<RegionFeature>) -> Result<(), Fault> + Send + Sync;
 
-/// Sink of the engine, and its writer of dead letters.
+/// Sink of the engine.
 #[derive(Clone)]
 pub(super) struct FeatureReceiver {
     pub(super) take: Arc<TakeFeatures>,
@@ -43,10 +41,11 @@ impl FeatureReceiver {
         (self.take)(features)
     }
 
-    fn leave_out(&self, id: &str, cause: &str) {
+    /// Counts features that cannot be read. `id` and `fault` are those of the first.
+    pub(super) fn leave_out(&self, count: u64, id: &str, fault: &Fault) {
         let mut report = self.report.lock();
-        report.unreadable += 1;
-        let first = || format!("{id:?}: {cause}");
+        report.unreadable += count;
+        let first = || format!("{id:?}: {}", fault.one_line());
         report.first_unreadable.get_or_insert_with(first);
     }
 
@@ -102,7 +101,7 @@ impl FeatureReceiver {
                 Err(fault)
             }
             Err(fault) => {
-                self.leave_out(id, &fault.one_line());
+                self.leave_out(1, id, &fault);
                 Ok(())
             }
         }
@@ -136,22 +135,6 @@ impl Sink for FeatureReceiver {
     /// The state has each feature once, so their order does not matter.
     fn keeps_newest(&self) -> bool {
         true
-    }
-}
-
-#[async_trait]
-impl EnvelopeWriter for FeatureReceiver {
-    async fn send(&self, letter: OutgoingRecord) -> PendingWrite {
-        let is_detail = |name: &str| name.strip_prefix(HEADER_PREFIX) == Some("detail");
-        let detail = letter.headers.into_iter().find(|(name, _)| is_detail(name));
-        let [id, cause] = [letter.key, detail.and_then(|(_, text)| text)]
-            .map(|text| String::from_utf8_lossy(&text.unwrap_or_default()).into_owned());
-        self.leave_out(&id, &cause);
-        answered(Ok(()))
-    }
-
-    async fn flush(&self, _within: Duration) -> Result<(), Fault> {
-        Ok(())
     }
 }
 

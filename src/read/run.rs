@@ -7,11 +7,7 @@ use geoclaim_common::{
     clock::Stopwatch,
     store::{self, Store},
 };
-use geoclaim_consumer::{
-    ConsumeCounters, Consumer, DeadLetters,
-    areas::{AreaSet, LiveAreas},
-    sink::Sink,
-};
+use geoclaim_consumer::{ConsumeCounters, Consumer, RowPurpose, areas::AreaSet};
 use parking_lot::Mutex;
 
 use super::{
@@ -20,14 +16,15 @@ use super::{
     stored::last_snapshot,
 };
 use crate::{
-    copy::{Feed, feed},
+    copy::{RowSender, apply_rows},
+    selection::Selection,
     state::{CurrentState, FeatureRow, Manifest, Region, Snapshots, Worker, near_rows, span},
 };
 
 /// Rows of the state, ready to be read.
 enum StateRows {
     Region(Box<Region>),
-    Snapshot(Snapshots, Manifest),
+    Snapshot(Snapshots, Box<Manifest>),
 }
 
 impl ReadJob {
@@ -42,24 +39,27 @@ impl ReadJob {
             spool: self.settings.spool.clone(),
             report: Arc::new(Mutex::new(report)),
         };
-        let report = Arc::clone(&receiver.report);
+        let outcome = receiver.clone();
         let counters = Arc::<ConsumeCounters>::default();
         let areas = self.areas.clone();
         let of_engine = areas.clone().unwrap_or_else(|| Arc::new(AreaSet::world()));
-        let engine = Consumer::builder(Arc::clone(&store), self.sink(receiver.clone()))
+        let is_clipping = self.is_clipping && areas.is_some();
+        let selection = Selection {
+            areas: Arc::clone(&of_engine),
+            clip_bytes: is_clipping.then_some(self.settings.budget_bytes / 2),
+        };
+        let engine = Consumer::builder(Arc::clone(&store), receiver.clone())
             .settings(self.settings.clone())
             .cache(self.cache)
-            .dead_letters(DeadLetters::new(receiver.clone()))
-            .counters(Arc::clone(&counters))
-            .live_areas(Arc::new(LiveAreas::sharing(Arc::clone(&of_engine))))
-            .without_progress();
+            .counters(Arc::clone(&counters));
+        let engine = selection.applied_to(engine, Arc::new(receiver.clone()));
         let settings = self.settings;
-        let produce = move |feed: &Feed, worker: &Worker| {
+        let produce = move |sender: &mut RowSender, worker: &Worker| {
             let visit = |row: FeatureRow| match placeless(&row).filter(|_| areas.is_none()) {
                 Some(envelope) => {
                     receiver.pass_placeless(envelope, (&store, &of_engine), &settings, worker)
                 }
-                None => feed.feature(row),
+                None => sender.feature(row),
             };
             match rows {
                 StateRows::Region(region) => {
@@ -71,8 +71,11 @@ impl ReadJob {
                 }
             }
         };
-        feed(engine, &counters, &self.progress, produce).await?;
-        let report = report.lock().clone();
+        let ((), faults) = apply_rows(engine, RowPurpose::Read, &self.progress, produce).await?;
+        if let Some((id, fault)) = faults.first {
+            outcome.leave_out(faults.count, &id, &fault);
+        }
+        let report = outcome.report.lock().clone();
         Ok(ReadReport {
             snapshot_bytes: self.progress.bytes_read(),
             bytes_fetched: counters.report(0.0).bytes_fetched,
@@ -103,19 +106,9 @@ impl ReadJob {
                 report.state_complete = manifest.complete;
                 report.snapshot_time =
                     Some(Timestamp::from_millis(manifest.written_ms).to_rfc3339());
-                Ok((store, StateRows::Snapshot(snapshots, manifest)))
+                Ok((store, StateRows::Snapshot(snapshots, Box::new(manifest))))
             }
         }
-    }
-
-    /// Returns the sink of the engine, with the clipping of the job.
-    fn sink(&self, receiver: FeatureReceiver) -> Arc<dyn Sink> {
-        #[cfg(feature = "objects")]
-        if self.is_clipping && self.areas.is_some() {
-            let clipping = crate::sink::clipping::ClippingSink::new(Arc::new(receiver));
-            return Arc::new(clipping.clipping_up_to(self.settings.budget_bytes / 2));
-        }
-        Arc::new(receiver)
     }
 }
 

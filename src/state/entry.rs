@@ -1,4 +1,4 @@
-//! The last change of a feature, and the rule by which a record replaces it.
+//! The last change of a feature, and how records replace it.
 
 use std::sync::LazyLock;
 
@@ -8,15 +8,13 @@ use geoclaim_common::{
     digest::Digester,
     envelope::{Content, check_id},
     limits,
+    order::{Arrival, FeatureHistory, Ruling, VersionMark, event_hash},
     stream::{LogPosition, StoredRecord},
 };
 use geoclaim_consumer::{dead_letter::redriven_from, tombstone_event_id};
 use memchr::memmem::Finder;
 
 use super::place::sort_key;
-
-/// Number of earlier events of a feature that are recognised when they are sent again.
-const EARLIER_EVENTS: usize = 8;
 
 /// Last change of a feature.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -32,7 +30,7 @@ pub(crate) struct StateEntry {
     pub(crate) position: LogPosition,
     /// Result of [`sort_key`], by which a part has the envelope; 0 for a deleted feature.
     pub(super) sort_key: i64,
-    /// Hashes of earlier events, of eight bytes each.
+    /// See [`FeatureHistory::earlier`].
     pub(super) earlier: Vec<u8>,
 }
 
@@ -134,29 +132,39 @@ impl StateEntry {
         self.position == other.position && self.event_id == other.event_id
     }
 
-    /// Returns whether a later record with this version is ignored. Sinks apply the same rule.
-    pub(crate) fn hides(&self, version: Option<i64>) -> bool {
-        let hides = |(new, highest)| new < highest || (new == highest && self.is_versioned);
-        version.zip(self.version).is_some_and(hides)
+    pub(crate) fn versions(&self) -> VersionMark {
+        VersionMark {
+            highest: self.version,
+            is_of_last: self.is_versioned,
+        }
     }
 
-    /// Returns the last change after this record; `None` if the record repeats an event, or its
-    /// version is too low.
-    pub(super) fn after(self, before: Option<&Self>) -> Option<Self> {
-        let Some(before) = before else {
+    pub(crate) fn history(&self) -> FeatureHistory {
+        FeatureHistory {
+            last: event_hash(&self.event_id),
+            versions: self.versions(),
+            earlier: self.earlier.clone(),
+        }
+    }
+
+    /// Returns whether the history says more than the last event does.
+    pub(crate) fn has_past(&self) -> bool {
+        !self.earlier.is_empty()
+    }
+
+    /// Returns the last change after this record; `None` if the record does not win.
+    fn after(self, before: Option<&Self>) -> Option<Self> {
+        let Some(before) = before.map(Self::history) else {
             return Some(self);
         };
-        let mut earlier = before.earlier.clone();
-        earlier.extend(hash(before.event_id.as_bytes()));
-        let (events, _) = earlier.as_chunks::<8>();
-        if events.contains(&hash(self.event_id.as_bytes())) || before.hides(self.version) {
-            return None;
-        }
-        earlier.drain(..earlier.len().saturating_sub(8 * EARLIER_EVENTS));
-        Some(Self {
-            version: self.version.max(before.version),
-            earlier,
-            ..self
+        let arrival = Arrival::new(&self.event_id, self.version);
+        (before.judge(arrival) == Ruling::Wins).then(|| {
+            let history = FeatureHistory::after(Some(&before), arrival);
+            Self {
+                version: history.versions.highest,
+                earlier: history.earlier,
+                ..self
+            }
         })
     }
 }
@@ -196,11 +204,7 @@ pub(crate) fn content_of(envelope: &Envelope) -> Option<i64> {
 
 /// Returns a number that stands for these bytes. Snapshots and sinks store such numbers.
 pub(crate) fn number_of(bytes: &[u8]) -> i64 {
-    i64::from_le_bytes(hash(bytes))
-}
-
-fn hash(bytes: &[u8]) -> [u8; 8] {
-    shortened(Digest::of(bytes))
+    i64::from_le_bytes(shortened(Digest::of(bytes)))
 }
 
 fn shortened(digest: Digest) -> [u8; 8] {

@@ -118,6 +118,8 @@ impl SnapshotJob {
             let mut state = CurrentState::find(&self.connection, store).await?;
             if starts_anew {
                 state = state.without_snapshot();
+            } else if !self.is_only_due {
+                state = state.tied().await?;
             }
             let is_needed = match self.is_only_due {
                 true => state.is_due(),

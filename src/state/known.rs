@@ -1,6 +1,10 @@
 //! Features that a publisher knows: those of the state, and those that it has met in its input.
 
-use std::{collections::BTreeMap, ops::Range};
+use std::{
+    collections::BTreeMap,
+    hash::{DefaultHasher, Hash as _, Hasher as _},
+    ops::Range,
+};
 
 use geoclaim_common::{Fault, Spool, sort::ScratchFile};
 
@@ -14,7 +18,8 @@ use super::{
 /// What is known about a feature of the input.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Encounter {
-    /// Content of its last change in the state; `None` if it does not exist.
+    /// Content of its last change in the state or, if it is repeated, in the input; `None` if it does not
+    /// exist.
     pub(crate) content: Option<i64>,
     /// Whether the input has had the feature before.
     pub(crate) is_repeated: bool,
@@ -55,6 +60,25 @@ impl Encounter {
     }
 }
 
+/// Number of features, and a checksum of their ids and contents that ignores their order.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct FeatureTally {
+    pub(crate) features: u64,
+    checksum: u64,
+}
+
+impl FeatureTally {
+    /// Adds a feature `times` times, if it has a content.
+    fn add(&mut self, id: &str, content: Option<i64>, times: i64) {
+        let Some(content) = content else { return };
+        let mut hasher = DefaultHasher::new();
+        (id, content).hash(&mut hasher);
+        let sum = hasher.finish().wrapping_mul(times.cast_unsigned());
+        self.features = self.features.wrapping_add_signed(times);
+        self.checksum = self.checksum.wrapping_add(sum);
+    }
+}
+
 /// Known features. Parts of the index are read when they are needed.
 #[derive(Debug)]
 pub(crate) struct KnownFeatures {
@@ -66,6 +90,8 @@ pub(crate) struct KnownFeatures {
     unloaded: usize,
     /// End of the log at the last look.
     ends: BTreeMap<i32, i64>,
+    /// Tally of the features that the input has had.
+    input: FeatureTally,
 }
 
 #[derive(Debug)]
@@ -124,6 +150,7 @@ impl KnownFeatures {
             is_loaded: Vec::new(),
             unloaded: 0,
             ends: BTreeMap::new(),
+            input: FeatureTally::default(),
         })
     }
 
@@ -146,6 +173,7 @@ impl KnownFeatures {
             is_loaded: vec![false; ranges],
             unloaded: ranges,
             ends,
+            input: FeatureTally::default(),
         };
         if is_whole {
             worker.begin("features read from the state");
@@ -178,10 +206,8 @@ impl KnownFeatures {
         self.is_loaded[ranges.clone()].fill(true);
         self.unloaded -= ranges.len();
         // A feature that is there already has a later record.
-        reader.each_in(ranges, worker, |entry| {
-            worker.count()?;
-            self.list.add(&entry, false)
-        })
+        let mut entries = reader.entries_of(ranges, worker)?;
+        entries.try_for_each(|entry| self.list.add(&entry?, false))
     }
 
     /// Reads the records that were published since the last look, and marks their features as stale.
@@ -194,7 +220,7 @@ impl KnownFeatures {
         let mut ranges = now.offsets.clone();
         for (partition, range) in &mut ranges {
             let start = self.ends.insert(*partition, range.end).unwrap_or(0);
-            if now.id != state.span.id || start < range.start || start > range.end {
+            if !now.has_id(&state.span.id) || start < range.start || start > range.end {
                 return Ok(false);
             }
             range.start = start;
@@ -202,17 +228,43 @@ impl KnownFeatures {
         state.entries_in(&ranges, worker, |entry| self.list.add(&entry, true))
     }
 
-    /// Notes that the input has a feature. Returns what was known about it.
-    pub(crate) fn meet(&mut self, id: &str) -> Result<Encounter, Fault> {
+    /// Notes that the input leaves a feature with this content. Returns what was known about it.
+    pub(crate) fn meet(&mut self, id: &str, content: Option<i64>) -> Result<Encounter, Fault> {
         let known = |value: Option<Value>| value.map(Encounter::of_value).unwrap_or_default();
         let before = self.list.table.update(id, |before| {
             let mut met = known(before);
-            met.is_repeated = true;
+            (met.is_repeated, met.content) = (true, content);
             Ok(Some(met.to_value()))
         });
         let before = known(before.map_err(failed)?);
         self.list.missing -= u64::from(before.is_missing());
+        let replaced = before.content.filter(|_| before.is_repeated);
+        self.input.add(id, replaced, -1);
+        self.input.add(id, content, 1);
         Ok(before)
+    }
+
+    /// Returns the tallies of the input and of a later state. Both leave out the features for which
+    /// `is_exempt` holds; its second argument is whether the change came after the state was first read.
+    pub(crate) fn tallies(
+        &mut self,
+        later: &StateReader,
+        is_exempt: impl Fn(&StateEntry, bool) -> bool,
+        worker: &Worker,
+    ) -> Result<[FeatureTally; 2], Fault> {
+        let (mut input, mut state) = (self.input, FeatureTally::default());
+        for entry in later.entries(worker)? {
+            let entry = entry?;
+            let (id, at) = (&entry.feature_id, entry.position);
+            let end = self.ends.get(&at.partition).copied().unwrap_or(0);
+            if !is_exempt(&entry, at.partition >= 0 && at.offset >= end) {
+                state.add(id, entry.content, 1);
+            } else if let Some(met) = self.list.table.update(id, |_| Ok(None)).map_err(failed)? {
+                let met = Encounter::of_value(met);
+                input.add(id, met.content.filter(|_| met.is_repeated), -1);
+            }
+        }
+        Ok([input, state])
     }
 
     /// Returns the last change of a feature in the state.

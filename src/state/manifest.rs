@@ -5,7 +5,10 @@ use std::collections::BTreeMap;
 use geoclaim_common::{Digest, Fault};
 use serde::{Deserialize, Serialize};
 
-use crate::topics::LogSpan;
+use crate::{
+    Connection,
+    topics::{LastRecords, LogSpan, blocking},
+};
 
 /// Version of the manifest and its parts.
 const FORMAT: u32 = 1;
@@ -19,9 +22,16 @@ pub(crate) struct Manifest {
     pub(crate) topic_id: String,
     /// Offset of the first record of each partition that the snapshot does not have.
     pub(crate) offsets: BTreeMap<i32, i64>,
+    /// Ties the snapshot to the log that it was made from. Older snapshots lack it.
+    #[serde(default)]
+    pub(crate) last_records: LastRecords,
+    /// For each partition, the offset after the last deletion that the index has forgotten.
+    #[serde(default)]
+    pub(crate) forgotten: BTreeMap<i32, i64>,
     /// Whether no record before these offsets is missing.
     pub(crate) complete: bool,
-    /// Number of the last snapshot that a copy cannot reach by events alone; 0 if there is none.
+    /// Random number that changes whenever the records of the log do not lead from the snapshot
+    /// before to this one. It is 0 until then.
     pub(crate) epoch: u64,
     /// Time of writing, in milliseconds since 1970.
     pub(crate) written_ms: i64,
@@ -75,13 +85,38 @@ impl Manifest {
         self.offsets.get(&partition).copied().unwrap_or(0)
     }
 
-    /// Returns whether the offsets of the snapshot are offsets of this log.
-    pub(crate) fn is_of(&self, span: &LogSpan) -> bool {
-        let has = |(partition, offset): (&i32, &i64)| {
-            let range = span.offsets.get(partition);
-            range.is_some_and(|range| *offset <= range.end)
+    /// Returns a text that no other snapshot has, although numbers can repeat. It is empty for the
+    /// state with which a topic begins.
+    pub(crate) fn identity(&self) -> String {
+        match self.number {
+            0 => String::new(),
+            number => format!("{number}@{}", self.written_ms),
+        }
+    }
+
+    /// Returns whether the snapshot names this topic, and its offsets fit.
+    pub(crate) fn fits(&self, span: &LogSpan) -> bool {
+        span.has_id(&self.topic_id) && span.reaches(&self.offsets)
+    }
+
+    /// Returns whether the snapshot was made from the records that the log has.
+    pub(crate) async fn is_of(
+        &self,
+        connection: &Connection,
+        span: &LogSpan,
+    ) -> Result<bool, Fault> {
+        if !self.fits(span) {
+            return Ok(false);
+        }
+        let (connection, span) = (connection.clone(), span.clone());
+        let (offsets, expected) = (self.offsets.clone(), self.last_records.clone());
+        let continues = move || {
+            let topic = connection.topic_name();
+            connection
+                .place()
+                .continues(topic, &span, &offsets, &expected)
         };
-        self.topic_id == span.id && self.offsets.iter().all(has)
+        blocking(continues).await
     }
 
     pub(super) fn encode(&self) -> serde_json::Result<Vec<u8>> {

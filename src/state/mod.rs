@@ -8,15 +8,18 @@
 //! - [`CurrentState`] relates the last snapshot to the log: is it complete, is a new one due?
 //! - [`StateReader`] folds snapshot and tail in temporary files. On it build [`Region`] for
 //!   consumers, [`KnownFeatures`] for publishers, and [`write`](mod@write) for the next snapshot.
+//! - [`difference()`] pairs a region with what a sink holds.
 //! - [`SnapshotJob`] is the public way to write one.
 //!
 //! Invariants:
 //!
-//! 1. A snapshot is the [fold](entry::StateEntry::after) of all committed records before its offsets.
+//! 1. A snapshot is the [fold](entry::fold) of all committed records before its offsets.
 //! 2. Parts are written first, then the manifest with a conditional create. Of two writers, one loses.
-//! 3. A state is *complete* only if the log begins at or before these offsets, in the same topic.
+//! 3. A state is *complete* only if the log begins at or before these offsets, and is the log
+//!    that the snapshot was made from.
 //!    An incomplete state never overrules a copy.
 
+mod difference;
 mod entry;
 mod job;
 mod known;
@@ -32,11 +35,12 @@ mod topic;
 mod worker;
 mod write;
 
+pub(crate) use difference::{Delta, difference};
 pub(crate) use entry::{FeatureRow, StateEntry, content_of, number_of};
 pub use job::{SnapshotJob, SnapshotReport};
 pub(crate) use known::{Encounter, KnownFeatures};
 pub(crate) use manifest::Manifest;
-pub(crate) use reader::StateReader;
+pub(crate) use reader::{EntryLookup, StateReader};
 pub(crate) use region::{Region, near_rows};
 pub(crate) use snapshots::{Snapshots, TRANSFERS};
 pub(crate) use topic::{CurrentState, span};

@@ -1,13 +1,17 @@
 //! Reads the tail of a topic, and folds it onto the index of the snapshot.
 
-use std::{collections::BTreeMap, ops::Range, sync::Arc};
+use std::{
+    collections::{BTreeMap, VecDeque},
+    ops::Range,
+    sync::Arc,
+};
 
-use geoclaim_common::{Envelope, Fault, stream::StoredRecord};
+use geoclaim_common::{Envelope, Fault, Timestamp, stream::StoredRecord};
 
 use super::{
     CurrentState, FeatureRow, StateEntry, Worker,
     entry::fold,
-    sorted::{RowCursor, RowSorter, SortedRows},
+    sorted::{RowCursor, RowSorter, SortedRows, first_of},
     worker::OrderedWork,
 };
 
@@ -21,11 +25,23 @@ pub(crate) struct StateReader {
     /// The changes of the tail, by their feature ids.
     pub(super) tail: SortedRows,
     has_read_all: bool,
+    /// No record of the state is later than this time, by the clocks of the publishers.
+    pub(crate) latest: Timestamp,
+}
+
+/// Finds the last changes of single features. Ask in the order of the ids, so that each part of the
+/// index is downloaded once.
+pub(crate) struct EntryLookup<'a> {
+    reader: &'a StateReader,
+    worker: &'a Worker,
     /// Part of the index that was used last, with its number.
     part: Option<(usize, Vec<StateEntry>)>,
     /// Feature that was looked up last, with its changes and the cursor after them.
     found: Option<(String, Vec<StateEntry>, RowCursor)>,
 }
+
+/// Entry of a feature in the snapshot, and its records in the tail.
+type FeatureChanges = (Option<StateEntry>, Vec<StateEntry>);
 
 impl StateReader {
     /// Reads the tail. Keeps the envelopes that `keeps` accepts, and of the others only the entry.
@@ -46,15 +62,20 @@ impl StateReader {
     ) -> Result<Self, Fault> {
         worker.begin("records read");
         let mut sorter = RowSorter::new(worker);
+        let mut latest = Timestamp::from_millis(state.manifest.written_ms);
         let has_read_all = state.rows_in(&state.tail(), keeps, worker, |mut row| {
+            latest = row
+                .entry
+                .position
+                .timestamp
+                .map_or(latest, |at| at.max(latest));
             visit(&mut row).and_then(|()| sorter.push(&row))
         })?;
         Ok(Self {
             state,
             tail: sorter.finish()?,
             has_read_all,
-            part: None,
-            found: None,
+            latest,
         })
     }
 
@@ -80,73 +101,85 @@ impl StateReader {
         later.saturating_sub(1)
     }
 
-    /// Passes each feature of some ranges to `visit`, in the order of the ids: its entry in the
-    /// snapshot, and its records in the tail.
-    pub(super) fn changes(
-        &self,
+    /// Returns each feature of some ranges, in the order of the ids.
+    pub(super) fn changes<'a>(
+        &'a self,
         ranges: Range<usize>,
-        worker: &Worker,
-        mut visit: impl FnMut(Option<StateEntry>, Vec<StateEntry>) -> Result<(), Fault>,
-    ) -> Result<(), Fault> {
+        worker: &'a Worker,
+    ) -> Result<impl Iterator<Item = Result<FeatureChanges, Fault>> + 'a, Fault> {
         let index = &self.state.manifest.index;
         let files = index.get(ranges.clone()).unwrap_or_default().to_vec();
-        let mut parts = self.state.snapshots.rows::<StateEntry>(files, worker);
+        let mut parts = self
+            .state
+            .snapshots
+            .rows::<StateEntry>(files, worker)
+            .fuse();
         let first_id = |range: usize| index.get(range)?.first_id.as_deref();
         let from = first_id(ranges.start).filter(|_| ranges.start > 0);
+        let end = first_id(ranges.end).map(str::as_bytes);
         let mut tail = self.tail.from(from.unwrap_or_default())?;
-        for range in ranges {
-            let old = parts.next().transpose()?.unwrap_or_default();
-            let mut old = old.into_iter().map(|old| self.state.adopt(old)).peekable();
-            let end = first_id(range + 1).map(str::as_bytes);
-            while tail.key().is_some_and(|id| end.is_none_or(|end| id < end))
-                && let Some((id, records)) = tail.take_feature()?
+        let mut old = VecDeque::new();
+        let mut next = move || {
+            while old.is_empty()
+                && let Some(part) = parts.next()
             {
-                while let Some(entry) = old.next_if(|entry| entry.feature_id < id) {
-                    visit(Some(entry), Vec::new())?;
-                }
-                visit(old.next_if(|entry| entry.feature_id == id), records)?;
+                old = part?.into();
             }
-            old.try_for_each(|entry| visit(Some(entry), Vec::new()))?;
-        }
-        Ok(())
+            let new = tail.key().filter(|id| end.is_none_or(|end| *id < end));
+            let first = old.front().map(|old| old.feature_id.as_bytes());
+            let Some(order) = first_of(first, new) else {
+                return Ok(None);
+            };
+            let before = old.pop_front_if(|_| order.is_le());
+            let records = order.is_ge().then(|| tail.take_feature()).transpose()?;
+            let records = records.flatten().map(|(_, records)| records);
+            let before = before.map(|old| self.state.adopt(old));
+            Ok(Some((before, records.unwrap_or_default())))
+        };
+        Ok(std::iter::from_fn(move || next().transpose()))
     }
 
-    /// Passes the last change of each feature of some ranges to `visit`, in the order of the ids.
-    pub(super) fn each_in(
-        &self,
+    /// Returns the last change of each feature of some ranges, in the order of the ids.
+    pub(super) fn entries_of<'a>(
+        &'a self,
         ranges: Range<usize>,
-        worker: &Worker,
-        mut visit: impl FnMut(StateEntry) -> Result<(), Fault>,
-    ) -> Result<(), Fault> {
-        self.changes(ranges, worker, |before, records| {
-            let after = fold(before.as_ref(), records);
-            let last = after.or(before);
-            last.map_or(Ok(()), &mut visit)
-        })
+        worker: &'a Worker,
+    ) -> Result<impl Iterator<Item = Result<StateEntry, Fault>> + 'a, Fault> {
+        let last = |change: Result<FeatureChanges, Fault>| {
+            let (before, records) = worker.count().and(change)?;
+            Ok(fold(before.as_ref(), records).or(before))
+        };
+        let changes = self.changes(ranges, worker)?;
+        Ok(changes.map(last).filter_map(Result::transpose))
     }
 
     /// Does the same for all features.
-    pub(crate) fn each_entry(
-        &self,
-        worker: &Worker,
-        visit: impl FnMut(StateEntry) -> Result<(), Fault>,
-    ) -> Result<(), Fault> {
-        self.each_in(0..self.ranges(), worker, visit)
+    pub(crate) fn entries<'a>(
+        &'a self,
+        worker: &'a Worker,
+    ) -> Result<impl Iterator<Item = Result<StateEntry, Fault>> + 'a, Fault> {
+        self.entries_of(0..self.ranges(), worker)
     }
 
-    /// Returns the entry of a feature in the snapshot. Ask in the order of the ids, so that each part
-    /// is downloaded once.
-    pub(super) fn in_snapshot(
-        &mut self,
-        id: &str,
-        worker: &Worker,
-    ) -> Result<Option<StateEntry>, Fault> {
-        let (range, state) = (self.range_of(id), &self.state);
+    pub(crate) fn lookup<'a>(&'a self, worker: &'a Worker) -> EntryLookup<'a> {
+        EntryLookup {
+            reader: self,
+            worker,
+            part: None,
+            found: None,
+        }
+    }
+}
+
+impl EntryLookup<'_> {
+    /// Returns the entry of a feature in the snapshot.
+    pub(super) fn in_snapshot(&mut self, id: &str) -> Result<Option<StateEntry>, Fault> {
+        let (range, state) = (self.reader.range_of(id), &self.reader.state);
         let entries = match self.part.take().filter(|(cached, _)| *cached == range) {
             Some((_, entries)) => entries,
             None => {
                 let file = Vec::from_iter(state.manifest.index.get(range).cloned());
-                let part = state.snapshots.rows(file, worker).next();
+                let part = state.snapshots.rows(file, self.worker).next();
                 part.transpose()?.unwrap_or_default()
             }
         };
@@ -155,19 +188,19 @@ impl StateReader {
         Ok(at.ok().map(|at| state.adopt(entries[at].clone())))
     }
 
-    /// Returns the last change of a feature, wherever it is. Ask in the order of the ids.
-    pub(crate) fn entry(&mut self, id: &str, worker: &Worker) -> Result<Option<StateEntry>, Fault> {
-        let before = self.in_snapshot(id, worker)?;
+    /// Returns the last change of a feature, wherever it is.
+    pub(crate) fn entry(&mut self, id: &str) -> Result<Option<StateEntry>, Fault> {
+        let before = self.in_snapshot(id)?;
         let after = fold(before.as_ref(), self.records_of(id)?.to_vec());
         Ok(after.or(before))
     }
 
-    /// Returns the records of a feature in the tail. Ask in the order of the ids.
+    /// Returns the records of a feature in the tail.
     pub(crate) fn records_of(&mut self, id: &str) -> Result<&[StateEntry], Fault> {
         let mut cursor = match self.found.take() {
             Some(found) if found.0 == id => return Ok(&self.found.insert(found).1),
             Some((last, _, cursor)) if *last < *id => cursor,
-            _ => self.tail.from(id)?,
+            _ => self.reader.tail.from(id)?,
         };
         let records = cursor.take_entries(id)?;
         Ok(&self.found.insert((id.to_owned(), records, cursor)).1)

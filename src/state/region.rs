@@ -53,7 +53,7 @@ impl Region {
     ) -> Result<Self, Fault> {
         let of_tail = areas.cloned();
         let keeps = move |envelope: &Envelope| reaches(envelope, of_tail.as_deref());
-        let mut reader = StateReader::open(state, keeps, worker)?;
+        let reader = StateReader::open(state, keeps, worker)?;
         let (state, mut old) = (&reader.state, RowSorter::new(worker));
         let areas = areas.map(Arc::as_ref);
         near_rows(&state.snapshots, &state.manifest, areas, worker, |row| {
@@ -64,13 +64,14 @@ impl Region {
         worker.begin("changed features compared");
         let (mut tail, mut olds) = (reader.tail.from("")?, old.from("")?);
         let (mut envelopes, mut changed) = (reader.tail.from("")?, RowSorter::new(worker));
+        let mut lookup = reader.lookup(worker);
         while let Some((id, records)) = tail.take_feature()? {
             worker.count()?;
             let before = match olds.take_entries(&id)?.pop() {
                 Some(before) => Some(before),
                 None if envelopes.find(&id, FeatureRow::has_envelope)?.is_none() => continue,
                 // The feature enters the region, unless the snapshot has a newer state elsewhere.
-                None => reader.in_snapshot(&id, worker)?,
+                None => lookup.in_snapshot(&id)?,
             };
             if let Some(entry) = fold(before.as_ref(), records) {
                 let is_last =
@@ -81,6 +82,7 @@ impl Region {
                 changed.push_as(id.as_bytes(), row.as_ref())?;
             }
         }
+        drop(lookup);
         Ok(Self {
             reader,
             old,
@@ -90,7 +92,7 @@ impl Region {
     }
 
     /// Returns the features in the order of their ids.
-    pub(crate) fn rows(&self) -> Result<RegionRows, Fault> {
+    pub(super) fn rows(&self) -> Result<RegionRows, Fault> {
         let mut rows = RegionRows {
             old: self.old.from("")?,
             changed: self.changed.from("")?,
@@ -116,7 +118,7 @@ impl Region {
 
 /// Position in the features of a region.
 #[derive(Debug)]
-pub(crate) struct RegionRows {
+pub(super) struct RegionRows {
     old: RowCursor,
     changed: RowCursor,
     next: Option<FeatureRow>,
@@ -124,12 +126,12 @@ pub(crate) struct RegionRows {
 
 impl RegionRows {
     /// Returns the id of the next feature; `None` at the end.
-    pub(crate) fn id(&self) -> Option<&String> {
+    pub(super) fn id(&self) -> Option<&String> {
         self.next.as_ref().map(|row| &row.entry.feature_id)
     }
 
     /// Moves past the next feature, and returns it.
-    pub(crate) fn take(&mut self) -> Result<Option<FeatureRow>, Fault> {
+    pub(super) fn take(&mut self) -> Result<Option<FeatureRow>, Fault> {
         let taken = self.next.take();
         while self.next.is_none() {
             self.next = match (self.old.key(), self.changed.key()) {
@@ -140,14 +142,6 @@ impl RegionRows {
             };
         }
         Ok(taken)
-    }
-
-    /// Moves up to a feature, and returns whether the region has it. Ask in the order of the ids.
-    pub(crate) fn has(&mut self, id: &String) -> Result<bool, Fault> {
-        while self.id().is_some_and(|next| next < id) {
-            self.take()?;
-        }
-        Ok(self.id() == Some(id))
     }
 }
 

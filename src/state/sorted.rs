@@ -1,6 +1,6 @@
 //! Rows in temporary files, which keep the memory of a job independent of the number of features.
 
-use std::io;
+use std::{cmp::Ordering, io};
 
 use bytes::{Buf as _, BufMut as _, Bytes};
 use geoclaim_common::{
@@ -185,6 +185,17 @@ impl FeatureRow {
             envelope: Bytes::copy_from_slice(from),
             bbox,
         })
+    }
+}
+
+/// Compares the next keys of two sorted lists, of which an ended one comes last. Returns `None` if both
+/// have ended.
+pub(super) fn first_of<K: Ord>(left: Option<K>, right: Option<K>) -> Option<Ordering> {
+    match (left, right) {
+        (None, None) => None,
+        (Some(left), Some(right)) => Some(left.cmp(&right)),
+        (Some(_), None) => Some(Ordering::Less),
+        (None, Some(_)) => Some(Ordering::Greater),
     }
 }
 

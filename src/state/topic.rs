@@ -32,6 +32,8 @@ pub(crate) struct CurrentState {
     pub(crate) manifest: Manifest,
     /// Why no snapshot can be used, although the topic has some.
     pub(crate) damage: Option<Fault>,
+    /// Whether the log has the last records of the snapshot; `None` until they are compared.
+    is_tied: Option<bool>,
 }
 
 impl CurrentState {
@@ -130,13 +132,26 @@ impl CurrentState {
             list,
             span,
             damage,
+            is_tied: None,
         };
+        // With Kafka, that costs a further client, so it waits until the snapshot is read.
+        if state.connection.place().is_local() {
+            state = state.tied().await?;
+        }
         if let Some(fault) = state.damage.clone().filter(|_| state.is_complete()) {
             let cause = fault.one_line();
             state.connection.notice_handler()(&Notice::DamagedSnapshot { cause });
             state.damage = None;
         }
         Ok(state)
+    }
+
+    /// Compares the last records of the snapshot with the log, unless that is done.
+    pub(super) async fn tied(mut self) -> Result<Self, Fault> {
+        if self.is_tied.is_none() {
+            self.is_tied = Some(self.manifest.is_of(&self.connection, &self.span).await?);
+        }
+        Ok(self)
     }
 
     /// Returns the snapshot of a topic without records.
@@ -155,6 +170,7 @@ impl CurrentState {
         Self {
             manifest: Self::origin(&self.span),
             damage: None,
+            is_tied: None,
             ..self
         }
     }
@@ -175,7 +191,10 @@ impl CurrentState {
                 ..earlier.clone()
             };
             if state.is_complete() {
-                return Ok(Some(state));
+                let state = state.tied().await?;
+                if state.is_complete() {
+                    return Ok(Some(state));
+                }
             }
         }
         // After a recreation, the log alone lacks the features from before it.
@@ -205,6 +224,7 @@ impl CurrentState {
             if let Some(damage) = self.damage {
                 return Err(damage);
             }
+            self = self.tied().await?;
             let (state, work) = (self.clone(), work.clone());
             let fault = match Worker::run(progress, move |worker| work(state, worker)).await {
                 Err(fault) if fault.kind == FaultKind::Corrupt => fault,
@@ -225,10 +245,16 @@ impl CurrentState {
             || (self.span.is_trimmed() && self.connection.place().is_local())
     }
 
+    /// Returns whether the store lacks the snapshots of the topic: it has none, although the topic has
+    /// deleted records, which only a sweep after a snapshot does to it.
+    pub(crate) fn is_lost(&self) -> bool {
+        !self.is_kept() && self.span.is_kept_forever && self.span.is_trimmed()
+    }
+
     /// Returns whether the offsets of the snapshot are those of the log. They are not after the
-    /// topic was recreated or has lost its end.
+    /// topic was recreated, restored or truncated.
     pub(crate) fn is_of_log(&self) -> bool {
-        self.manifest.is_of(&self.span)
+        self.is_tied != Some(false) && self.manifest.fits(&self.span)
     }
 
     /// Returns whether snapshot and tail have all records that were ever published.
@@ -278,6 +304,7 @@ impl CurrentState {
     pub(super) fn is_current(&self) -> bool {
         self.list.numbers.last() == Some(&self.manifest.number)
             && self.is_of_log()
+            && self.manifest.topic_id == self.span.id
             && self.has_same_partitions()
             && self.tail_records() == 0
     }
@@ -291,6 +318,7 @@ impl CurrentState {
         };
         let is_worth = 4 * self.tail_records() > self.manifest.features()
             || SystemClock.now().since(written) > max_age
+            || self.manifest.topic_id != self.span.id
             || self.list.numbers.last() != Some(&self.manifest.number);
         self.is_kept() && !self.is_current() && is_worth
     }
@@ -299,6 +327,25 @@ impl CurrentState {
     pub(crate) fn basis(&self) -> String {
         let partitions = self.span.offsets.len();
         format!("{} {}/{partitions}", self.span.id, self.manifest.epoch)
+    }
+
+    /// Returns a text that changes with the basis, and with each snapshot.
+    pub(crate) fn identity(&self) -> String {
+        format!("{} {}", self.basis(), self.manifest.identity())
+    }
+
+    /// Returns whether a stored [basis](Self::basis) is that of this state.
+    pub(crate) fn has_basis(&self, basis: &str) -> bool {
+        let both = basis
+            .split_once(' ')
+            .map(|(id, rest)| (id, format!("{} {rest}", self.span.id)));
+        both.is_some_and(|(id, renamed)| self.span.has_id(id) && renamed == self.basis())
+    }
+
+    /// Returns whether the state has forgotten a deletion in one of these ranges of offsets.
+    pub(crate) fn has_forgotten(&self, ranges: &BTreeMap<i32, Range<i64>>) -> bool {
+        let mut forgotten = self.manifest.forgotten.iter();
+        forgotten.any(|(id, end)| ranges.get(id).is_some_and(|range| range.start < *end))
     }
 
     /// Returns whether a rule of the bucket deletes bodies, which a state needs for good.

@@ -3,18 +3,15 @@
 //! The envelopes of the tail are sorted only once, by their place. Writing the index then shows which
 //! rows are outdated. It leaves a *verdict* for each place of a feature that has more than one row.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    time::Duration,
-};
+use std::collections::{BTreeMap, BTreeSet};
 
-use geoclaim_common::{Clock as _, Digest, Fault, clock::SystemClock};
+use geoclaim_common::{Clock as _, Digest, Fault, Timestamp, clock::SystemClock, order};
 use geoclaim_producer::identity::new_run;
 use tokio::task::JoinSet;
 
 use super::{
     CurrentState, FeatureRow, Manifest, Snapshots, StateEntry, StateReader, Worker,
-    entry::fold,
+    entry::{fold, number_of},
     manifest::PartFile,
     part::{self, PartRow},
     place::{class_of, enlarged},
@@ -22,9 +19,6 @@ use super::{
     sorted::{RowCursor, RowSorter, SortedRows},
 };
 use crate::topics::blocking;
-
-/// Time for which the index remembers a deleted feature. Dead letters last 30 days by default.
-const DELETIONS_KEPT: Duration = Duration::from_secs(35 * 86_400);
 
 /// Number of parts with envelopes that a large snapshot has. A region reads whole parts, so more of
 /// them save bytes, and cost requests.
@@ -68,7 +62,10 @@ pub(super) fn write(
         written: BTreeMap::new(),
         worker,
     };
-    let (index, verdicts) = write_index(&reader, files("index"))?;
+    let (now, offsets) = (SystemClock.now(), state.span.ends());
+    let mut forgotten = state.manifest.forgotten.clone();
+    forgotten.retain(|_, _| state.is_of_log());
+    let (index, verdicts) = write_index(&reader, files("index"), now, &mut forgotten)?;
     let most_bytes = state.manifest.envelope_bytes.max(tail_bytes) / PARTS;
     let new = EnvelopeParts {
         files: files("features"),
@@ -82,16 +79,20 @@ pub(super) fn write(
     let is_continued = reader.is_complete()
         && state.has_same_partitions()
         && state.list.numbers.contains(&state.manifest.number);
+    let (place, topic) = (state.connection.place(), state.connection.topic_name());
     let manifest = Manifest {
         number,
         topic_id: state.span.id.clone(),
-        offsets: state.span.ends(),
+        last_records: place.last_records(topic, &state.span, &offsets)?,
+        offsets,
+        forgotten,
         complete,
         epoch: match complete && !is_continued {
-            true => number,
+            // Numbers begin anew in a store that was emptied. Short enough for any reader of JSON.
+            true => number_of(folder.as_bytes()).unsigned_abs() >> 16 | 1,
             false => state.manifest.epoch,
         },
-        written_ms: SystemClock.now().as_millis(),
+        written_ms: now.as_millis(),
         envelope_bytes,
         parts,
         index,
@@ -106,18 +107,24 @@ fn place_of(entry: &StateEntry) -> Vec<u8> {
 }
 
 /// Writes the index. Also returns the verdicts by [`place_of`]: the last change if its row is there, and
-/// otherwise only the key.
+/// otherwise only the key. Notes in `forgotten` the deletions that are too old by `now`.
 fn write_index(
     reader: &StateReader,
     mut files: PartUploads<'_>,
+    now: Timestamp,
+    forgotten: &mut BTreeMap<i32, i64>,
 ) -> Result<(Vec<PartFile>, SortedRows), Fault> {
     let (state, worker) = (&reader.state, files.worker);
     let most = (state.manifest.features() + state.tail_records()) / INDEX_PARTS;
     let most = most.clamp(INDEX_ROWS.0, INDEX_ROWS.1);
-    let now = SystemClock.now();
-    let is_forgotten = |entry: &StateEntry| {
-        let is_old = |time| now.since(time) > DELETIONS_KEPT;
-        entry.content.is_none() && entry.position.timestamp.is_none_or(is_old)
+    let mut is_forgotten = |entry: &StateEntry| {
+        let at = entry.position;
+        let is_forgotten = entry.content.is_none() && order::is_forgotten(at.timestamp, now);
+        if is_forgotten && at.partition >= 0 {
+            let end = forgotten.entry(at.partition).or_default();
+            *end = (at.offset + 1).max(*end);
+        }
+        is_forgotten
     };
     let (mut verdicts, mut rows) = (RowSorter::new(worker), Vec::new());
     let mut end_part = |rows: Vec<StateEntry>| match rows.first() {
@@ -125,7 +132,8 @@ fn write_index(
         None => Ok(()),
     };
     worker.begin("features indexed");
-    reader.changes(0..reader.ranges(), worker, |before, records| {
+    for change in reader.changes(0..reader.ranges(), worker)? {
+        let (before, records) = change?;
         worker.count()?;
         let mut places = BTreeSet::new();
         if records.len() + usize::from(before.is_some()) > 1 {
@@ -133,18 +141,17 @@ fn write_index(
             places.extend(all.filter(|entry| entry.content.is_some()).map(place_of));
         }
         let after = fold(before.as_ref(), records);
-        let last = after.or(before.filter(|entry| !is_forgotten(entry)));
+        let last = after.or_else(|| before.filter(|entry| !is_forgotten(entry)));
         for place in places {
             let is_there = |last: &StateEntry| last.content.is_some() && place_of(last) == place;
             let row = last.clone().filter(is_there).map(FeatureRow::from);
             verdicts.push_as(&place, row.as_ref())?;
         }
         rows.extend(last);
-        match rows.len() as u64 >= most {
-            true => end_part(std::mem::take(&mut rows)),
-            false => Ok(()),
+        if rows.len() as u64 >= most {
+            end_part(std::mem::take(&mut rows))?;
         }
-    })?;
+    }
     end_part(rows)?;
     Ok((files.finish()?, verdicts.finish()?))
 }

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, ops::Range};
 
 #[cfg(feature = "kafka")]
 use geoclaim_common::kafka;
-use geoclaim_common::{Fault, Timestamp, stream::StoredRecord};
+use geoclaim_common::{Digest, Fault, FaultKind, Timestamp, stream::StoredRecord};
 
 use super::TopicPlace;
 
@@ -26,7 +26,28 @@ pub(crate) struct LogSpan {
     pub(crate) is_compacted: bool,
 }
 
+/// Digest of the record before an offset, for each partition. It tells a log from one that was
+/// restored or truncated, and has grown to the same length again.
+pub(crate) type LastRecords = BTreeMap<i32, i64>;
+
 impl LogSpan {
+    /// Returns whether a stored id is that of this topic. An upgrade of the brokers can give an id to
+    /// a topic that had only that of its cluster.
+    pub(crate) fn has_id(&self, id: &str) -> bool {
+        let is_cluster_of =
+            |cluster: &str, full: &str| full.rsplit_once('/').is_some_and(|(of, _)| of == cluster);
+        self.id == id || is_cluster_of(id, &self.id) || is_cluster_of(&self.id, id)
+    }
+
+    /// Returns whether none of these offsets is beyond the end of its partition.
+    pub(crate) fn reaches(&self, offsets: &BTreeMap<i32, i64>) -> bool {
+        let has = |(id, offset): (&i32, &i64)| {
+            let range = self.offsets.get(id);
+            range.is_some_and(|range| *offset <= range.end)
+        };
+        offsets.iter().all(has)
+    }
+
     /// Returns whether the topic has deleted records.
     pub(crate) fn is_trimmed(&self) -> bool {
         self.offsets.values().any(|range| range.start > 0)
@@ -96,6 +117,54 @@ impl TopicPlace {
                 Ok(true)
             }
         }
+    }
+
+    /// Returns the digests of the records before these offsets, where the topic still has them. Blocks.
+    pub(crate) fn last_records(
+        &self,
+        topic: &str,
+        span: &LogSpan,
+        offsets: &BTreeMap<i32, i64>,
+    ) -> Result<LastRecords, Fault> {
+        let last = |(id, range): (&i32, &Range<i64>)| {
+            let at = offsets.get(id)? - 1;
+            range.contains(&at).then_some((*id, at..at + 1))
+        };
+        let ranges: BTreeMap<_, _> = span.offsets.iter().filter_map(last).collect();
+        // The marker of a transaction has an offset, but is no record.
+        let mut found: LastRecords = ranges.keys().map(|id| (*id, 0)).collect();
+        let read = self.read_ranges(topic, &ranges, &mut |record| {
+            let bytes = record.value.or(record.key).unwrap_or_default();
+            let [a, b, c, d, e, f, ..] = *Digest::of(&bytes).as_bytes();
+            // Short enough for any reader of JSON.
+            let digest = i64::from_le_bytes([a, b, c, d, e, f, 0, 0]);
+            found.insert(record.partition, digest);
+            Ok(())
+        });
+        match read {
+            Err(fault) if fault.kind == FaultKind::Unavailable => match self.span(topic)? {
+                now if now.starts() != span.starts() => self.last_records(topic, &now, offsets),
+                _ => Err(fault),
+            },
+            read => read.map(|_| found),
+        }
+    }
+
+    /// Returns whether the topic reaches these offsets, and has no other records before them than the
+    /// `expected` ones. Blocks.
+    pub(crate) fn continues(
+        &self,
+        topic: &str,
+        span: &LogSpan,
+        offsets: &BTreeMap<i32, i64>,
+        expected: &LastRecords,
+    ) -> Result<bool, Fault> {
+        if !span.reaches(offsets) || expected.is_empty() {
+            return Ok(span.reaches(offsets));
+        }
+        let found = self.last_records(topic, span, offsets)?;
+        let is_expected = |(id, digest)| expected.get(id).is_none_or(|known| known == digest);
+        Ok(found.iter().all(is_expected))
     }
 
     /// Sets the offsets of a group that has no members. Blocks.

@@ -21,7 +21,7 @@ use tokio::sync::mpsc;
 
 #[cfg(feature = "gpkg")]
 pub use local::LocalDirectory;
-pub(crate) use log::LogSpan;
+pub(crate) use log::{LastRecords, LogSpan};
 #[cfg(feature = "kafka")]
 pub(crate) use transactions::wait_for_transactions;
 

@@ -7,6 +7,7 @@ use geoclaim_common::{
     clock::Stopwatch,
     envelope::{Content, check_id},
     limits,
+    order::may_be_known,
     stream::{IncomingRecord, LogPosition, OutgoingRecord},
     telemetry::trace,
 };
@@ -17,7 +18,7 @@ use crate::{
     Bookmarks,
     areas::AreaMatch,
     dead_letter::redriven_from,
-    report::Outcome,
+    report::{Outcome, add},
     resolve::{BodyBytes, BodyReservation},
     sink::{Change, ChangeKind, MatchedEnvelope, Sink},
 };
@@ -41,6 +42,7 @@ impl EngineContext {
         };
         InFlightRecord {
             record,
+            absence: None,
             timestamp,
             defect,
             received: Stopwatch::start(),
@@ -58,9 +60,10 @@ impl EngineContext {
     /// `latest` is the latest broker timestamp in the partition so far, this record included.
     pub(super) async fn decode(
         &self,
-        in_flight: InFlightRecord,
+        mut in_flight: InFlightRecord,
         latest: Option<Timestamp>,
     ) -> ParsedRecord {
+        let absence = in_flight.absence.take();
         let InFlightRecord {
             record,
             timestamp,
@@ -78,7 +81,8 @@ impl EngineContext {
         // run backwards if they come from the clocks of producers.
         let original = redriven_from(&record.headers);
         let position = original.unwrap_or(LogPosition {
-            timestamp: latest,
+            // Rows are not in the order of their records.
+            timestamp: self.rows.map_or(latest, |_| *timestamp),
             ..here
         });
         let mut occurred_at = None;
@@ -105,9 +109,11 @@ impl EngineContext {
                 }
                 Err(fault) => Err(fault),
             },
-            (None, None) => self
-                .tombstone(record.key.as_deref(), here, position)
-                .map(RecordStep::Tell),
+            (None, None) => {
+                let tombstone = || self.tombstone(record.key.as_deref(), here, position);
+                let change = absence.map_or_else(tombstone, |change| Ok(*change));
+                change.map(RecordStep::Tell)
+            }
         };
         // The retry window of a missing body starts here.
         let since = timestamp
@@ -174,6 +180,12 @@ impl EngineContext {
             None if envelope.vertex_count == Some(0) => AreaMatch::None,
             None => AreaMatch::Selected,
         };
+        if self.features.take_newcomer(&envelope.feature_id)
+            && envelope.content != Content::Deleted
+            && may_be_known(envelope.version, envelope.occurred_at, self.knows_since)
+        {
+            add(&self.counters.unproven, 1);
+        }
         match (envelope.content.clone(), reach) {
             (Content::Deleted, _) => Ok(RecordStep::Tell(Change::new(
                 envelope,

@@ -15,7 +15,8 @@
 //! apply.rs       applies batches of changes to the sink ───────────────────▶ offset advances
 //! ```
 //!
-//! `record.rs` defines a type for each state of a record on this path.
+//! `record.rs` defines a type for each state of a record on this path. Rows of the state of a topic
+//! enter through `rows.rs`, which takes the place of the source and the prefilter.
 
 mod applied_check;
 mod apply;
@@ -31,13 +32,14 @@ mod partition;
 mod prefilter;
 mod process;
 mod record;
+mod rows;
 mod tasks;
 mod ticket;
 
 use std::{future::Future, pin::pin, sync::Arc, time::Duration};
 
 use geoclaim_common::{
-    Clock, Fault,
+    Clock, Fault, Timestamp,
     clock::Stopwatch,
     store::Store,
     stream::{EnvelopeSource, IntoSource, Prefilter, SourceItem},
@@ -55,6 +57,8 @@ use crate::{
 };
 use prefilter::AreaPrefilter;
 pub use prefilter::tombstone_event_id;
+pub use record::{RowFaults, RowPurpose};
+pub use rows::StateRow;
 use tasks::{ConsumerTasks, LAST_WORK};
 
 /// Interval at which the gauges are updated.
@@ -78,6 +82,7 @@ pub struct Consumer {
     pub(crate) closes_sink: bool,
     pub(crate) reports_progress: bool,
     pub(crate) bookmarks: Option<Arc<Bookmarks>>,
+    pub(crate) knows_since: Option<Timestamp>,
 }
 
 impl Consumer {
@@ -128,7 +133,7 @@ impl Consumer {
         let mut source = topic.into_source(prefilter)?;
         self.counters.announce();
         let started = Stopwatch::start();
-        let mut tasks = ConsumerTasks::start(&self);
+        let mut tasks = ConsumerTasks::start(&self, None);
         let mut shutdown = pin!(shutdown);
         let mut is_stopping = false;
         let mut stopped = None;

@@ -8,7 +8,7 @@ use geoclaim_common::{
     telemetry::{self, trace},
 };
 
-use super::record::{EngineContext, InFlightRecord, RecordResult};
+use super::record::{EngineContext, InFlightRecord, RecordResult, RowPurpose};
 use super::ticket::RecordTicket;
 use crate::{
     dead_letter::{FinalFault, Origin},
@@ -86,6 +86,20 @@ impl EngineContext {
             origin.partition,
             origin.offset,
         );
+        if let Some(purpose) = self.rows {
+            let id = String::from_utf8_lossy(record.key.as_deref().unwrap_or_default());
+            {
+                let mut faults = self.row_faults.lock();
+                faults.count += 1;
+                let first = || (id.into_owned(), failed.fault.clone());
+                faults.first.get_or_insert_with(first);
+            }
+            // A redrive of a letter without a value would delete the feature for everybody.
+            if purpose != RowPurpose::Fill || record.value.is_none() {
+                self.end(ticket, Outcome::DeadLettered);
+                return Ok(());
+            }
+        }
         self.dead_letters
             .set_aside(
                 record,

@@ -24,6 +24,26 @@ use crate::{
     sink::{Change, MatchedEnvelope, Sink},
 };
 
+/// Why rows of the state pass the engine.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RowPurpose {
+    /// The rows stand for records that the sink does not read. A row that fails gets a dead letter.
+    Fill,
+    /// The sink should have the rows already. Only those that change it are counted.
+    Check,
+    /// The caller wants the result for each row.
+    Read,
+}
+
+/// Features of the state that could not be applied.
+#[derive(Debug, Default)]
+pub struct RowFaults {
+    /// Their number.
+    pub count: u64,
+    /// Id and fault of the first one.
+    pub first: Option<(String, Fault)>,
+}
+
 /// State shared by the tasks of all partitions.
 #[derive(Debug)]
 pub(super) struct EngineContext {
@@ -44,12 +64,19 @@ pub(super) struct EngineContext {
     pub(super) bookmarks: Option<Arc<Bookmarks>>,
     /// Minimum stored length of a body that is fetched in part, in bytes.
     pub(super) partial_fetch_bytes: u64,
+    /// See [`ConsumerBuilder::knowing_since`](crate::ConsumerBuilder::knowing_since).
+    pub(super) knows_since: Option<Timestamp>,
+    /// `None` if the engine reads records.
+    pub(super) rows: Option<RowPurpose>,
+    pub(super) row_faults: parking_lot::Mutex<RowFaults>,
 }
 
 /// A record in flight, with the data that a dead letter needs.
 #[derive(Debug)]
 pub(super) struct InFlightRecord {
     pub(super) record: OutgoingRecord,
+    /// Change of a row of the state that has no envelope.
+    pub(super) absence: Option<Box<Change>>,
     pub(super) timestamp: Option<Timestamp>,
     pub(super) defect: Option<RecordDefect>,
     pub(super) received: Stopwatch,

@@ -10,7 +10,7 @@ use super::{
     Consumer,
     applied_check::AppliedCheck,
     apply, partition,
-    record::{EngineContext, InFlightRecord, PendingChange},
+    record::{EngineContext, InFlightRecord, PendingChange, RowFaults, RowPurpose},
 };
 use crate::{ConsumeSettings, resolve::Resolver};
 
@@ -28,7 +28,8 @@ pub(super) struct ConsumerTasks {
 }
 
 impl ConsumerTasks {
-    pub(super) fn start(consumer: &Consumer) -> Self {
+    /// Starts the tasks, for records or for `rows`.
+    pub(super) fn start(consumer: &Consumer, rows: Option<RowPurpose>) -> Self {
         let Consumer {
             settings,
             areas,
@@ -42,6 +43,7 @@ impl ConsumerTasks {
             closes_sink: _,
             reports_progress,
             bookmarks,
+            knows_since,
         } = consumer.clone();
         let resolver = Resolver::new(
             store,
@@ -70,6 +72,9 @@ impl ConsumerTasks {
             reports_progress,
             bookmarks,
             partial_fetch_bytes: consumer.settings.partial_fetch_bytes,
+            knows_since,
+            rows,
+            row_faults: Default::default(),
         });
         let batch_events = settings.batch_events_of(&*context.sink);
         let settings = ConsumeSettings {
@@ -95,8 +100,12 @@ impl ConsumerTasks {
     /// After an abort, the record is dropped. Its offset does not advance, so it will be delivered
     /// again.
     pub(super) fn give(&mut self, record: IncomingRecord) {
-        let partition = record.ticket.partition();
-        let waiting = self.context.receive(record);
+        self.pass(self.context.receive(record));
+    }
+
+    /// Does the same for a record or a row that has been accepted.
+    pub(super) fn pass(&mut self, waiting: InFlightRecord) {
+        let partition = waiting.ticket.partition();
         let Some(ready) = self.ready.as_ref().filter(|_| !self.is_aborted) else {
             return;
         };
@@ -147,6 +156,11 @@ impl ConsumerTasks {
         gauge!(metrics::OLDEST_EVENT_AGE).set(age.as_secs_f64());
         let reserved = context.resolver.budgets().reserved_bytes();
         gauge!(metrics::IN_FLIGHT_BYTES).set(reserved as f64);
+    }
+
+    /// Returns the rows that have failed so far.
+    pub(super) fn row_faults(&self) -> RowFaults {
+        std::mem::take(&mut *self.context.row_faults.lock())
     }
 
     pub(super) fn abort(&mut self) {

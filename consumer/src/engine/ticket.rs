@@ -4,18 +4,35 @@ use std::sync::Arc;
 
 use geoclaim_common::{
     Timestamp,
-    stream::{Assignment, Ticket},
+    stream::{Assignment, LogPosition, Ticket},
 };
-
+use tokio::sync::OwnedSemaphorePermit;
 use tracing::Span;
 
 use crate::report::{ConsumeCounters, Outcome, add};
+
+/// What waits for the end of a record or a row.
+#[derive(Debug)]
+pub(super) enum Receipt {
+    /// The source, which then lets the offset advance.
+    Record(Ticket),
+    /// The next rows of the state, which need its room.
+    Row {
+        position: LogPosition,
+        /// Whether the row is counted if it changes nothing.
+        counts_unchanged: bool,
+        _room: OwnedSemaphorePermit,
+    },
+}
 
 /// Ticket of a record in flight. If it is dropped without an outcome, the offset does not advance
 /// and the record will be delivered again.
 #[derive(Debug)]
 pub(super) struct RecordTicket {
-    ticket: Option<Ticket>,
+    /// `None` once the record has ended.
+    receipt: Option<Receipt>,
+    partition: i32,
+    offset: i64,
     assignment: Arc<Assignment>,
     /// Timestamp of the record.
     since: Timestamp,
@@ -31,9 +48,25 @@ impl RecordTicket {
         span: Span,
     ) -> Self {
         let assignment = Arc::clone(ticket.assignment());
+        Self::of(Receipt::Record(ticket), assignment, since, counters, span)
+    }
+
+    pub(super) fn of(
+        receipt: Receipt,
+        assignment: Arc<Assignment>,
+        since: Timestamp,
+        counters: &Arc<ConsumeCounters>,
+        span: Span,
+    ) -> Self {
+        let (partition, offset) = match &receipt {
+            Receipt::Record(ticket) => (ticket.partition(), ticket.offset()),
+            Receipt::Row { position, .. } => (position.partition, position.offset),
+        };
         counters.in_flight.begin(since);
         Self {
-            ticket: Some(ticket),
+            receipt: Some(receipt),
+            partition,
+            offset,
             assignment,
             since,
             counters: Arc::clone(counters),
@@ -63,21 +96,33 @@ impl RecordTicket {
     }
 
     pub(super) fn partition(&self) -> i32 {
-        self.ticket.as_ref().map_or(-1, Ticket::partition)
+        self.partition
     }
 
     pub(super) fn offset(&self) -> i64 {
-        self.ticket.as_ref().map_or(-1, Ticket::offset)
+        self.offset
     }
 
     /// Ends the record: counts its outcome, then lets its offset advance.
     ///
     /// Callers must wait until the effect is durable.
     pub(super) fn end(mut self, outcome: Outcome) {
-        self.counters.count(outcome);
         self.span.record("outcome", outcome.name());
-        if let Some(ticket) = self.ticket.take() {
-            ticket.finish();
+        let is_unchanged = matches!(outcome, Outcome::Duplicate | Outcome::Discarded);
+        match self.receipt.take() {
+            Some(Receipt::Record(ticket)) => {
+                self.counters.count(outcome);
+                ticket.finish();
+            }
+            Some(Receipt::Row {
+                counts_unchanged,
+                _room,
+                ..
+            }) if counts_unchanged || !is_unchanged => {
+                add(&self.counters.received, 1);
+                self.counters.count(outcome);
+            }
+            Some(Receipt::Row { .. }) | None => {}
         }
     }
 }
@@ -85,7 +130,10 @@ impl RecordTicket {
 impl Drop for RecordTicket {
     fn drop(&mut self) {
         self.counters.in_flight.end(self.since);
-        if self.ticket.is_some() {
+        if let Some(receipt) = &self.receipt {
+            // The prefilter has counted a record.
+            let is_row = matches!(receipt, Receipt::Row { .. });
+            add(&self.counters.received, is_row.into());
             add(&self.counters.unfinished, 1);
         }
     }

@@ -15,7 +15,7 @@ use std::{
     hash::{BuildHasherDefault, Hasher},
 };
 
-use geoclaim_common::stream::LogPosition;
+use geoclaim_common::{order::VersionMark, stream::LogPosition};
 use parking_lot::{Mutex, MutexGuard};
 use siphasher::sip::SipHasher13;
 
@@ -137,6 +137,8 @@ struct IndexState {
     discarded: DiscardedEvents,
     /// Features with an event that was discarded before, and now meets an area.
     reentered: HashSet<u64, ByHash>,
+    /// Features whose first event is on its way to the sink, and has not been decoded.
+    newcomers: HashSet<u64, ByHash>,
 }
 
 impl FeatureIndex {
@@ -152,11 +154,19 @@ impl FeatureIndex {
 
     /// Returns whether a newer version of the feature was discarded, so that it has left the areas.
     pub(crate) fn is_outdated(&self, feature_id: &str, version: Option<i64>) -> bool {
-        let Some(version) = version else { return false };
-        self.inner()
-            .discarded
-            .newest(hash(feature_id))
-            .is_some_and(|newest| version < newest)
+        let newest = |_| self.inner().discarded.newest(hash(feature_id));
+        // The same version can be the same event, which other areas need.
+        let discarded = VersionMark {
+            highest: version.and_then(newest),
+            is_of_last: false,
+        };
+        discarded.hides(version)
+    }
+
+    /// Returns `true` once for each feature that has entered the areas, and that the sink did not know.
+    pub(crate) fn take_newcomer(&self, feature_id: &str) -> bool {
+        let newcomers = &mut self.inner().newcomers;
+        !newcomers.is_empty() && newcomers.remove(&hash(feature_id))
     }
 
     /// Returns whether an event without a version was discarded after this record of the feature, so
@@ -230,10 +240,13 @@ impl FeatureLookup<'_> {
         event_id: &[u8],
     ) {
         let inner = &mut *self.0;
-        let mut last = 0;
+        let (mut last, mut is_new) = (0, false);
         for feature in features {
             last = hash(feature);
-            inner.known.insert(last);
+            is_new = inner.known.insert(last);
+        }
+        if is_new {
+            inner.newcomers.insert(last);
         }
         let event = trace(event_id, last);
         if inner.discarded.has(event) {

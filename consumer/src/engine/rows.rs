@@ -1,0 +1,140 @@
+//! Second entry of the engine: rows of the state of a topic, instead of its records.
+//!
+//! A row is fetched, verified and clipped like an event. It has no offset to commit, and passes no
+//! prefilter, because the caller has chosen it.
+
+use std::sync::{Arc, atomic::Ordering};
+
+use bytes::Bytes;
+use geoclaim_common::{
+    Fault,
+    clock::Stopwatch,
+    stream::{Assignment, LogPosition, OutgoingRecord},
+};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
+
+use super::{
+    Consumer,
+    record::{InFlightRecord, RowFaults, RowPurpose},
+    tasks::ConsumerTasks,
+    ticket::{Receipt, RecordTicket},
+};
+use crate::sink::Change;
+
+/// Maximum size of the rows in flight, in bytes.
+const IN_FLIGHT_BYTES: usize = 16 << 20;
+
+/// Least size that a row counts with, in bytes. It limits the number of rows in flight to 20,000.
+const ROW_BYTES: usize = IN_FLIGHT_BYTES / 20_000;
+
+/// What the state of a topic says about a feature.
+#[derive(Debug)]
+pub enum StateRow {
+    /// The feature has this id and this envelope, which the record at this position had.
+    Present(String, Bytes, LogPosition),
+    /// The feature is outside the areas, or deleted.
+    Absent(Box<Change>),
+}
+
+impl StateRow {
+    /// Returns the size of the row, in bytes.
+    pub fn bytes(&self) -> usize {
+        match self {
+            Self::Present(_, envelope, _) => envelope.len().clamp(ROW_BYTES, IN_FLIGHT_BYTES),
+            Self::Absent(_) => ROW_BYTES,
+        }
+    }
+}
+
+impl Consumer {
+    /// Passes batches of rows to the sink until the channel closes. Returns the features that could not
+    /// be applied. Leaves the sink open.
+    #[doc(hidden)]
+    pub async fn apply_rows(
+        mut self,
+        mut batches: mpsc::Receiver<Vec<StateRow>>,
+        purpose: RowPurpose,
+    ) -> Result<RowFaults, Fault> {
+        self.reports_progress = false;
+        self.counters.announce();
+        let unfinished = || self.counters.unfinished.load(Ordering::Relaxed);
+        let unfinished_before = unfinished();
+        let mut tasks = ConsumerTasks::start(&self, Some(purpose));
+        let (room, assignment) = (Arc::new(Semaphore::new(IN_FLIGHT_BYTES)), Arc::default());
+        let take = |bytes: usize| Arc::clone(&room).acquire_many_owned(bytes as u32);
+        let stopped = 'rows: loop {
+            let batch = tokio::select! {
+                biased;
+                fault = tasks.failed() => break fault,
+                batch = batches.recv() => batch,
+            };
+            tasks.update_gauges();
+            let Some(batch) = batch else {
+                // All room is free only when no row is in flight.
+                break tokio::select! {
+                    fault = tasks.failed() => fault,
+                    _ = take(IN_FLIGHT_BYTES) => None,
+                };
+            };
+            for row in batch {
+                let permit = tokio::select! {
+                    biased;
+                    Ok(permit) = take(row.bytes()) => permit,
+                    fault = tasks.failed() => break 'rows fault,
+                };
+                tasks.pass(self.admit(row, purpose, permit, &assignment));
+            }
+        };
+        drop(batches);
+        if stopped.is_some() {
+            tasks.abort();
+        }
+        if let Some(fault) = stopped.or(tasks.finish().await) {
+            return Err(fault);
+        }
+        tasks.update_gauges();
+        match unfinished() == unfinished_before {
+            true => Ok(tasks.row_faults()),
+            false => Err(Fault::unavailable(
+                "cannot load the state: a feature was left unfinished; run the consumer again",
+            )),
+        }
+    }
+
+    fn admit(
+        &self,
+        row: StateRow,
+        purpose: RowPurpose,
+        _room: OwnedSemaphorePermit,
+        assignment: &Arc<Assignment>,
+    ) -> InFlightRecord {
+        let (id, value, position, absence) = match row {
+            StateRow::Present(id, envelope, position) => (id, Some(envelope), position, None),
+            StateRow::Absent(it) => (it.feature_id.clone(), None, it.position, Some(it)),
+        };
+        let receipt = Receipt::Row {
+            position,
+            counts_unchanged: purpose != RowPurpose::Check,
+            _room,
+        };
+        let since = position.timestamp.unwrap_or_else(|| self.clock.now());
+        InFlightRecord {
+            record: OutgoingRecord {
+                key: Some(id.into()),
+                value,
+                headers: Vec::new(),
+            },
+            absence,
+            timestamp: position.timestamp,
+            defect: None,
+            received: Stopwatch::start(),
+            ticket: RecordTicket::of(
+                receipt,
+                Arc::clone(assignment),
+                since,
+                &self.counters,
+                tracing::Span::none(),
+            ),
+        }
+    }
+}

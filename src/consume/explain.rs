@@ -1,0 +1,55 @@
+//! Notices that say why a run reads more or less than a user may expect.
+
+use geoclaim_common::{Fault, stream::GroupProgress};
+
+use super::{parts::JobParts, plan::StateKind, start::RunStart};
+use crate::{Notice, Shortfall, sink::SinkUrl};
+
+impl RunStart {
+    /// Says what the sink lacks at the start.
+    pub(super) async fn give_notices(&self, parts: &JobParts) -> Result<(), Fault> {
+        let (job, notices) = (&parts.job, &parts.status.notices);
+        let is_replay = job.replay.is_some();
+        let progress = GroupProgress::of(self.positions.values());
+        // A replay needs all deleted events.
+        let events = if is_replay {
+            progress.deleted
+        } else {
+            progress.missed
+        };
+        if events > 0 && self.kind != StateKind::Complete {
+            notices.give(Notice::DeletedEvents { events });
+        }
+        let events = self.read_by_group.saturating_sub(progress.read);
+        if let Some(cause) = self.cause.filter(|_| events > 0) {
+            notices.give(Notice::ReadingAgain { cause, events });
+        }
+        if self.cause == Some(Shortfall::NewAreas) && progress.deleted > 0 && !self.kind.is_kept() {
+            notices.give(Notice::OldAreas);
+        }
+        let continues_topic = matches!(job.url, Some(SinkUrl::Topic(_))) && progress.read > 0;
+        if continues_topic && !is_replay && parts.context.sink.features(0).await?.is_empty() {
+            notices.give(Notice::EmptyOutput);
+        }
+        Ok(())
+    }
+
+    /// Returns why the result of a run to the end of the topic can be smaller than expected.
+    pub(super) fn notice_at_end(&self, parts: &JobParts) -> Option<Notice> {
+        let report = parts.status.now().report;
+        let progress = GroupProgress::of(self.positions.values());
+        let group = parts.job.group_name();
+        let areas = parts.context.selection.areas.digests().len();
+        match (report.consumed, progress.read) {
+            _ if parts.loads.lock().has_changed => None,
+            (0, _) if parts.job.replay.is_some() => None,
+            // The start has said what is missing.
+            (0, 0) if progress.missed > 0 => None,
+            (0, 0) if progress.unread > 0 => Some(Notice::ReadByOthers { group }),
+            (0, 0) if progress.deleted == 0 => Some(Notice::EmptyTopic),
+            (0, events) => Some(Notice::AlreadyRead { group, events }),
+            (consumed, 0) if consumed == report.discarded => Some(Notice::NothingInAreas { areas }),
+            _ => None,
+        }
+    }
+}

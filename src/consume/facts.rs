@@ -1,0 +1,237 @@
+//! Reads the facts from which [the next step](super::plan::next) follows.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use geoclaim_common::Fault;
+use geoclaim_consumer::{Bookmarks, sink::CopyStatus};
+
+use super::{
+    parts::JobParts,
+    plan::{CopyFacts, CopyPlace, Facts, Missed, Moment, Reading, SinkFacts, StateKind},
+    start::{RunStart, group_positions},
+};
+use crate::{
+    Shortfall,
+    copy::{CopyStamp, position_in_tail, records_behind},
+    state::{CurrentState, span},
+};
+
+/// Number of records before a snapshot from which on a new copy loads it. A shorter log costs
+/// little, and has every event.
+const WORTH_A_LOAD: i64 = 10_000;
+
+/// Time that a consumer at the end of its partitions waits for the bookmarks of the others to move.
+const PATIENCE: Duration = Duration::from_secs(5);
+
+/// Bookmarks of the partitions of other members, where the log has later records.
+pub(super) type Lagging = BTreeMap<i32, i64>;
+
+impl RunStart {
+    /// Returns the facts before the engine starts.
+    pub(super) async fn facts(&self, parts: &JobParts) -> Result<Facts, Fault> {
+        let mut missed = self.missed(parts);
+        let mut sink = match parts.job.held {
+            Some(_) => SinkFacts::Changes,
+            None => SinkFacts::Other,
+        };
+        if let Some(status) = &self.status {
+            let place = self.first_place(parts, missed.is_empty()).await?;
+            // A replay also misses the records that the copy has read before.
+            if let Some(bookmarks) = self
+                .bookmarks
+                .as_ref()
+                .filter(|_| parts.job.replay.is_some())
+            {
+                missed.retain(|id, range| bookmarks.reached(*id) < range.end);
+            }
+            sink = SinkFacts::Copy(CopyFacts {
+                phase: status.phase,
+                place,
+                has_basis: true,
+                is_due: false,
+                is_unsure: false,
+                resting: None,
+            });
+        }
+        // A sink that begins with the state has none of the forgotten features.
+        let can_lose = missed.values().any(|range| range.start > 0);
+        #[cfg(feature = "kafka")]
+        let can_lose = can_lose && !(self.watches_output(parts) && parts.job.emits_envelopes());
+        #[cfg(feature = "kafka")]
+        if let Some(output) = self.output(parts) {
+            let has_read =
+                self.positions.values().any(|at| at.next > 0) || !self.state.is_log_enough();
+            let is_outdated = output
+                .is_outdated(&parts.context, &self.state, has_read)
+                .await?;
+            sink = SinkFacts::Output { is_outdated };
+        }
+        Ok(Facts {
+            moment: Moment::Start,
+            reading: parts.reading(),
+            state: self.kind,
+            missed: match missed.is_empty() {
+                true => Missed::Nothing,
+                false if can_lose && self.state.has_forgotten(&missed) => Missed::Deletions,
+                false => Missed::Records,
+            },
+            is_replaced: false,
+            sink,
+        })
+    }
+
+    /// Returns where a copy is at the start. `has_log` says that the run misses no record.
+    async fn first_place(&self, parts: &JobParts, has_log: bool) -> Result<CopyPlace, Fault> {
+        let Some(bookmarks) = &self.bookmarks else {
+            return Ok(CopyPlace::InLog);
+        };
+        let needs_state = !(has_log && self.state.is_log_enough());
+        if parts.job.replay.is_some() {
+            // A replay skips the records that a load has stood for.
+            let was_loaded = bookmarks.all().iter().any(|mark| mark.first > 0);
+            let needs_load = needs_state || was_loaded;
+            return Ok(CopyPlace::Nowhere { needs_load });
+        }
+        let reached = BTreeMap::from_iter(
+            self.positions
+                .keys()
+                .map(|id| (*id, bookmarks.reached(*id))),
+        );
+        if self.cause != Some(Shortfall::OlderSink) && reached.values().all(|next| *next == 0) {
+            let is_long = self.state.manifest.offsets.values().sum::<i64>() > WORTH_A_LOAD;
+            let needs_load = needs_state || is_long;
+            return Ok(CopyPlace::Nowhere { needs_load });
+        }
+        // Other members can have moved the bookmarks since the ends were read.
+        let is_beyond = self.positions.iter().any(|(id, at)| reached[id] > at.end)
+            && !span(&parts.job.connection).await?.reaches(&reached);
+        Ok(match is_beyond {
+            true => CopyPlace::Beyond,
+            false if self.cause == Some(Shortfall::OlderSink) => CopyPlace::InLog,
+            // The sink has taken the offsets of its group, and was never at an earlier place.
+            false => CopyPlace::Nowhere { needs_load: false },
+        })
+    }
+
+    /// Returns the facts beside the engine, or after it. `lagging` has those of the look before.
+    pub(super) async fn later_facts(
+        &self,
+        parts: &JobParts,
+        state: &CurrentState,
+        lagging: Option<&mut Lagging>,
+    ) -> Result<Facts, Fault> {
+        let moment = lagging.as_ref().map_or(Moment::End, |_| Moment::Running);
+        let has_begun = parts.copy.is_some() && state.is_kept() && !self.state.is_kept();
+        let is_output_old = self.watches_output(parts) && !state.has_basis(&self.state.basis());
+        let mut facts = Facts {
+            moment,
+            reading: parts.reading(),
+            state: parts.kind_of(state).await,
+            missed: Missed::Nothing,
+            // The client would keep its offsets in a recreated topic.
+            is_replaced: !state.span.has_id(&self.state.span.id)
+                || (moment == Moment::Running && (has_begun || is_output_old)),
+            sink: SinkFacts::Other,
+        };
+        let both = parts.copy.as_ref().zip(self.bookmarks.as_deref());
+        let Some((copy, bookmarks)) = both.filter(|_| !facts.is_replaced) else {
+            return Ok(facts);
+        };
+        let is_stranded = match lagging {
+            Some(lagging) => is_group_shared(parts, bookmarks, state, lagging).await?,
+            None if facts.state == StateKind::Complete && facts.reading == Reading::Onwards => {
+                self.is_behind(parts).await?
+            }
+            None => false,
+        };
+        let place = match position_in_tail(bookmarks, state) {
+            _ if is_stranded => CopyPlace::Stranded,
+            Some(_) => CopyPlace::InTail,
+            None => CopyPlace::InLog,
+        };
+        if bookmarks.take_redriven() {
+            parts.loads.lock().retry_now();
+        }
+        let status = copy.status("").await?;
+        facts.sink = SinkFacts::Copy(copy_facts(parts, state, &status, place, moment).await?);
+        Ok(facts)
+    }
+
+    /// Returns whether the copy lacks records from before the run, and nobody applies them. Other members
+    /// of the group may have other sinks, or may have stopped.
+    async fn is_behind(&self, parts: &JobParts) -> Result<bool, Fault> {
+        let Some(bookmarks) = parts.context.bookmarks(&self.state).await? else {
+            return Ok(false);
+        };
+        let behind = records_behind(&bookmarks, &self.state, PATIENCE).await?;
+        let has_records = || self.state.span.offsets.values().any(|at| at.end > 0);
+        Ok(behind.map_or_else(has_records, |records| records > 0))
+    }
+}
+
+async fn copy_facts(
+    parts: &JobParts,
+    state: &CurrentState,
+    status: &CopyStatus,
+    place: CopyPlace,
+    moment: Moment,
+) -> Result<CopyFacts, Fault> {
+    let (stamp, context) = (CopyStamp::of(&status.basis), &parts.context);
+    let is_outdated = stamp.compared != context.compared_with(state).await?;
+    // The topic was plain when this copy began, and its state has not been complete since.
+    let is_older = stamp.basis.is_empty() && state.manifest.epoch == 0 && !state.manifest.complete;
+    let report = context.counters.report(0.0);
+    let mut loads = parts.loads.lock();
+    let is_unclean = loads.unclean_run.is_some() && loads.unclean_run == stamp.open_run;
+    let is_unsure = loads.is_unsure(&context.counters);
+    Ok(CopyFacts {
+        phase: status.phase,
+        place,
+        has_basis: state.has_basis(&stamp.basis) || is_older,
+        // A busy publisher must not keep a job from ending. The next run takes its snapshot.
+        is_due: (is_outdated || is_unclean) && !(moment == Moment::End && loads.has_loaded),
+        is_unsure: match moment {
+            Moment::End => is_unsure || loads.has_duplicates(&context.counters),
+            // Each rebalance brings duplicates, and each load a rebalance.
+            _ => is_unsure && !loads.is_calm(),
+        },
+        resting: loads.resting(status.phase, report.dead_lettered + report.rejected > 0),
+    })
+}
+
+/// Returns whether the group gives records to another sink. A member commits only offsets that its
+/// bookmarks have reached, so the group is then ahead of bookmarks that stand still.
+async fn is_group_shared(
+    parts: &JobParts,
+    bookmarks: &Bookmarks,
+    state: &CurrentState,
+    lagging: &mut Lagging,
+) -> Result<bool, Fault> {
+    let others = state
+        .span
+        .offsets
+        .iter()
+        .filter(|(id, _)| !bookmarks.is_assigned(**id));
+    if others.clone().next().is_none() {
+        parts.loads.lock().is_group_shared = false;
+    }
+    let behind = others.filter(|(id, range)| bookmarks.reached(**id) < range.end);
+    let before = std::mem::replace(
+        lagging,
+        behind
+            .map(|(id, _)| (*id, bookmarks.reached(*id)))
+            .collect(),
+    );
+    let stands = |(id, next): &(&i32, &i64)| before.get(id) == Some(next);
+    let standing = Vec::from_iter(lagging.iter().filter(stands));
+    if !standing.is_empty() && parts.status.has_joined() {
+        let group = group_positions(parts).await?;
+        bookmarks.refresh().await?;
+        let is_passed = |(id, next): &(&i32, &i64)| {
+            let committed = group.get(id).map_or(0, |at| at.next - at.missed);
+            bookmarks.reached(**id) == **next && committed > **next
+        };
+        parts.loads.lock().is_group_shared |= standing.iter().any(is_passed);
+    }
+    Ok(parts.loads.lock().is_group_shared)
+}

@@ -1,0 +1,67 @@
+//! Which features a job wants, and in which form.
+
+use std::{collections::BTreeSet, sync::Arc};
+
+use geoclaim_consumer::{
+    ConsumerBuilder,
+    areas::{AreaSet, LiveAreas},
+    sink::Sink,
+};
+
+use crate::state::number_of;
+
+/// The part of a dataset that a copy holds. Sinks and the store keep its digests, so these must stay
+/// the same in later versions.
+#[derive(Clone, Debug)]
+pub(crate) struct Selection {
+    pub(crate) areas: Arc<AreaSet>,
+    /// Size of the largest body that is clipped to the areas; `None` without clipping.
+    pub(crate) clip_bytes: Option<u64>,
+}
+
+impl Selection {
+    /// Lets an engine write this selection to a sink.
+    pub(crate) fn applied_to(
+        &self,
+        engine: ConsumerBuilder,
+        sink: Arc<dyn Sink>,
+    ) -> ConsumerBuilder {
+        #[cfg(feature = "objects")]
+        let sink: Arc<dyn Sink> = match self.clip_bytes {
+            Some(bytes) => {
+                let clipping = crate::sink::clipping::ClippingSink::new(sink);
+                Arc::new(clipping.clipping_up_to(bytes))
+            }
+            None => sink,
+        };
+        let areas = LiveAreas::sharing(Arc::clone(&self.areas));
+        engine.sink(sink).live_areas(Arc::new(areas))
+    }
+
+    /// Returns the digest of each area. With clipping, they are inverted, so that a sink with whole
+    /// features does not count as filled with clipped ones.
+    pub(crate) fn area_digests(&self) -> BTreeSet<u64> {
+        let is_clipping = self.clip_bytes.is_some();
+        let digest = |area: &u64| if is_clipping { !area } else { *area };
+        self.areas.digests().iter().map(digest).collect()
+    }
+
+    /// Returns the digest that bookmarks have.
+    pub(crate) fn digest(&self) -> i64 {
+        let areas = self.area_digests().into_iter().flat_map(u64::to_le_bytes);
+        number_of(&Vec::from_iter(areas))
+    }
+
+    /// Returns the text that enters the status of an output topic.
+    #[cfg(feature = "kafka")]
+    pub(crate) fn text(&self) -> String {
+        let digests = Vec::from_iter(self.area_digests().iter().map(u64::to_string));
+        format!("{{{}}}", digests.join(", "))
+    }
+
+    /// Returns a digest that ignores the names of the areas, and whether features are clipped.
+    pub(crate) fn shape(&self) -> (String, bool) {
+        let edges = self.areas.all().digest_of_edges();
+        (edges.to_string(), self.clip_bytes.is_some())
+    }
+}
