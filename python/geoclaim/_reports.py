@@ -64,6 +64,8 @@ class Verified(Report):
     different: int
     repaired: int
     examples: dict[str, str]
+    index_flaw: str | None
+    column_flaws: list[dict[str, str | None]]
 
     def __bool__(self) -> bool:
         return self.is_equal

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use geoclaim_common::{Fault, FaultKind, Setting, clock::Stopwatch};
-use geoclaim_consumer::sink::RowDifference;
+use geoclaim_consumer::sink::{ColumnFlaw, RowDifference};
 use serde::Serialize;
 
 use super::ConsumeJob;
@@ -24,7 +24,8 @@ const EXAMPLES: usize = 100;
 const PATIENCE: Duration = Duration::from_millis(1_500);
 
 /// Job that answers whether a copy is complete and current. It compares the values of all rows, so
-/// it downloads the stored bodies of the region. It can run beside a consumer.
+/// it downloads the stored bodies of the region. It also checks the spatial index and the types of the
+/// columns. It can run beside a consumer, and writes nothing to the sink unless it repairs.
 ///
 /// Made by [`ConsumeJob::verify`].
 #[derive(Debug)]
@@ -54,6 +55,10 @@ pub struct Verified {
     pub foreign: u64,
     /// Features that cannot be compared, because their body is missing or invalid.
     pub unreadable: u64,
+    /// What is wrong with the spatial index, if anything.
+    pub index_flaw: Option<String>,
+    /// Columns of properties that a new copy would have with a narrower type or another name.
+    pub column_flaws: Vec<ColumnFlaw>,
     /// Ids of up to 100 features for each kind of difference.
     pub examples: BTreeMap<String, RowDifference>,
     /// Number of rows that a repair has written or removed. The other fields describe the copy after it.
@@ -68,6 +73,8 @@ impl Verified {
     /// Returns whether the copy equals the published state within its areas.
     pub fn is_equal(&self) -> bool {
         self.missing + self.extra + self.different + self.foreign + self.unreadable == 0
+            && self.index_flaw.is_none()
+            && self.column_flaws.is_empty()
     }
 }
 
@@ -113,8 +120,10 @@ impl VerifyJob {
                 );
                 return Err(Fault::new(FaultKind::Missing, detail));
             }
+            Some(url) if self.repairs => url.check_layer(&self.job.options).await?,
             _ => {}
         }
+        self.job.options.is_read_only = !self.repairs;
         let connection = self.job.connection.clone();
         let span = crate::state::span(&connection).await?;
         let store = connection.readable_store().await?;
@@ -148,6 +157,13 @@ async fn verify(
     if !state.is_complete() {
         return Err(unknown(state));
     }
+    let check = context.sink.replica().and_then(|it| it.layer_check());
+    // A damaged index would make the writes of the load fail.
+    if let Some(check) = check.filter(|_| repairs)
+        && check.index_flaw().await?.is_some()
+    {
+        check.rebuild_index().await?;
+    }
     let mut is_repaired = !repairs;
     while !is_repaired {
         copy.wait_for_load(&context.notices).await?;
@@ -175,6 +191,13 @@ async fn verify(
         named,
         mut unnamed,
     } = without_later_changes(findings, state, &context.progress).await?;
+    let (index_flaw, column_flaws) = match check {
+        Some(check) => (
+            check.index_flaw().await?,
+            check.column_flaws(repairs).await?,
+        ),
+        None => Default::default(),
+    };
     let mut shown = [0; 3];
     let examples = BTreeMap::from_iter(named).into_iter().filter(|(_, kind)| {
         let at = Findings::place(*kind);
@@ -191,6 +214,8 @@ async fn verify(
         different,
         foreign: strangers.foreign,
         unreadable: context.counters.report(0.0).dead_lettered - repair.dead_lettered,
+        index_flaw,
+        column_flaws,
         examples,
         repaired: repair.applied + repair.left,
         ..Verified::default()

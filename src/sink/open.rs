@@ -14,6 +14,10 @@
 use std::sync::Arc;
 
 use geoclaim_common::Fault;
+#[cfg(feature = "gpkg")]
+use geoclaim_consumer::sink::gpkg::GeoPackageSink;
+#[cfg(feature = "postgis")]
+use geoclaim_consumer::sink::postgis::PostgisSink;
 use geoclaim_consumer::sink::{DEFAULT_LAYER, LineSink, OnLeft, Sink};
 
 use super::{SinkContext, SinkUrl};
@@ -25,6 +29,8 @@ pub(crate) struct SinkOptions {
     pub(crate) on_left: OnLeft,
     /// Layer of a GeoPackage, or `[SCHEMA.]TABLE` of PostGIS, if the caller has named one.
     pub(crate) layer: Option<String>,
+    /// Whether a GeoPackage or PostGIS is only compared, and must stay as it is.
+    pub(crate) is_read_only: bool,
     #[cfg(feature = "objects")]
     pub(crate) copies: super::CopyOptions,
     #[cfg(feature = "kafka")]
@@ -58,6 +64,22 @@ pub async fn open(url: impl Into<SinkUrl>, consumer: &str) -> Result<Arc<dyn Sin
 }
 
 impl SinkUrl {
+    /// Checks that the sink has the layer, or else no layer of geoclaim. Changes nothing.
+    #[cfg_attr(not(feature = "postgis"), allow(clippy::unused_async))]
+    pub(crate) async fn check_layer(&self, options: &SinkOptions) -> Result<(), Fault> {
+        let layer = options.layer.as_deref().unwrap_or(DEFAULT_LAYER);
+        match self {
+            #[cfg(feature = "gpkg")]
+            Self::GeoPackage(file) if std::path::Path::new(file).exists() => {
+                check_file(file.as_ref())?;
+                GeoPackageSink::check_layer(file.as_ref(), layer)
+            }
+            #[cfg(feature = "postgis")]
+            Self::Postgis(url) => PostgisSink::check_layer(url, layer).await,
+            _ => Ok(()),
+        }
+    }
+
     /// Opens the sink.
     pub(crate) async fn open(
         &self,
@@ -69,7 +91,10 @@ impl SinkUrl {
             #[cfg(feature = "gpkg")]
             Self::GeoPackage(file) => {
                 check_file(file.as_ref())?;
-                let sink = super::gpkg::GeoPackageSink::open_layer(file, layer, context.consumer)?;
+                let sink = match options.is_read_only {
+                    true => GeoPackageSink::open_to_read(file.as_ref(), layer, context.consumer)?,
+                    false => GeoPackageSink::open_layer(file, layer, context.consumer)?,
+                };
                 if let Some(consumer) = sink.other_consumer().await? {
                     let file = file.clone();
                     let notice = crate::Notice::SharedGeoPackage { file, consumer };
@@ -79,8 +104,10 @@ impl SinkUrl {
             }
             #[cfg(feature = "postgis")]
             Self::Postgis(url) => {
-                let sink =
-                    super::postgis::PostgisSink::open_layer(url, layer, context.consumer).await?;
+                let sink = match options.is_read_only {
+                    true => PostgisSink::open_to_read(url, layer, context.consumer).await?,
+                    false => PostgisSink::open_layer(url, layer, context.consumer).await?,
+                };
                 Arc::new(sink.on_left(options.on_left).spool(context.spool))
             }
             #[cfg(feature = "objects")]
@@ -109,6 +136,10 @@ fn check_file(path: &std::path::Path) -> Result<(), Fault> {
         .filter(|parent| !parent.as_os_str().is_empty());
     if directory.is_some_and(|directory| !directory.is_dir()) {
         return cannot("its directory does not exist; create it");
+    }
+    // Reading the file would end the locks that other connections of this process have on it.
+    if geoclaim_common::sqlite::log_of(path).exists() {
+        return Ok(());
     }
     // A new database is empty at first.
     let start = file_start(path).filter(|start| !start.is_empty());

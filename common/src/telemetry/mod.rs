@@ -118,6 +118,13 @@ pub fn index_not_built(fault: &Fault) {
     );
 }
 
+/// Logs that the write-ahead log beside an SQLite file was discarded.
+#[cfg(feature = "sqlite")]
+pub(crate) fn foreign_log(file: &std::path::Path) {
+    let file = file.display();
+    tracing::warn!("{file} was replaced; the log of the earlier file, {file}-wal, is discarded");
+}
+
 /// Logs that a record is too large for the dead-letter topic. The dead letter is written without
 /// the record's value.
 pub fn dead_letter_shortened(topic: &str, partition: i32, offset: i64) {

@@ -273,24 +273,27 @@ impl AttributeColumns {
 
     /// Returns a column name for a property that no other column has.
     fn free_name(&self, property: &str, new_names: &BTreeSet<String>) -> String {
-        let mut plain: String = property
-            .chars()
-            .filter(|letter| !letter.is_control() && *letter != '"')
-            .collect();
-        while plain.len() > MAX_NAME_BYTES {
-            plain.pop();
-        }
-        let plain = match plain.trim() {
-            "" => "property",
-            trimmed => trimmed,
-        };
+        let plain = plain_name(property);
         let numbered = (2..).map(|number| format!("{plain}_{number}"));
-        let mut names = std::iter::once(plain.to_owned()).chain(numbered);
+        let mut names = std::iter::once(plain.clone()).chain(numbered);
         let is_free = |name: &String| {
             let name = name.to_lowercase();
             !self.taken.contains(&name) && !new_names.contains(&name)
         };
         names.find(is_free).unwrap_or_default()
+    }
+}
+
+/// Returns the name that the column of a property has, unless another column has taken it.
+pub(super) fn plain_name(property: &str) -> String {
+    let mut plain: String = property
+        .chars()
+        .filter(|letter| !letter.is_control() && *letter != '"')
+        .collect();
+    plain.truncate(plain.floor_char_boundary(MAX_NAME_BYTES));
+    match plain.trim() {
+        "" => "property".to_owned(),
+        trimmed => trimmed.to_owned(),
     }
 }
 

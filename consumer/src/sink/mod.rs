@@ -16,6 +16,7 @@ mod binding;
 mod bookkeeping;
 mod bookmark;
 mod change;
+mod check;
 #[cfg(feature = "clip")]
 pub mod clipping;
 mod emit;
@@ -36,6 +37,8 @@ pub mod side_effect;
 #[cfg(any(feature = "gpkg", feature = "postgis"))]
 mod stored;
 #[cfg(any(feature = "gpkg", feature = "postgis"))]
+mod survey;
+#[cfg(any(feature = "gpkg", feature = "postgis"))]
 pub(crate) mod tables;
 #[cfg_attr(not(any(feature = "gpkg", feature = "postgis")), allow(dead_code))]
 mod wkb;
@@ -49,6 +52,7 @@ use geoclaim_common::{Fault, stream::PartitionProgress};
 pub use bookkeeping::Bookkeeping;
 pub use bookmark::{Bookmark, BookmarkMove};
 pub use change::{Change, ChangeKind, Effect, FeatureState, MatchedEnvelope, OnLeft};
+pub use check::{ColumnFlaw, LayerCheck};
 pub use emit::Emit;
 pub use lines::LineSink;
 pub use replica::{CopyEntry, CopyPhase, CopyStatus, Replica, RowDifference};

@@ -39,6 +39,12 @@ pub trait Replica: Send + Sync {
     ///   [`CopyPhase::Doubtful`], in its transaction.
     fn bind(&self, dataset: i64, token: i64);
 
+    /// Returns the checks of the spatial index and of the columns. Default: `None`.
+    #[doc(hidden)]
+    fn layer_check(&self) -> Option<&dyn super::LayerCheck> {
+        None
+    }
+
     /// Returns the consumers and datasets that have a status in the layer.
     async fn copies(&self) -> Result<Vec<(String, i64)>, Fault>;
 

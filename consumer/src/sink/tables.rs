@@ -15,7 +15,7 @@ use super::{DEFAULT_LAYER, attributes::quoted};
 
 /// Bookkeeping tables, without their prefix. That is `geoclaim_` for the default layer, and
 /// `geoclaim_LAYER_` for others.
-const BOOKKEEPING: [&str; 8] = [
+pub(super) const BOOKKEEPING: [&str; 8] = [
     "ledger",
     "features",
     "notes",
@@ -98,6 +98,16 @@ impl LayerTables {
         })
     }
 
+    /// Returns the same tables of PostgreSQL in another schema, or without one.
+    pub(super) fn in_schema(self, schema: Option<&str>) -> Self {
+        Self {
+            schema: schema.map(str::to_owned),
+            catalog_name: qualified(schema, &self.name),
+            translations: Arc::default(),
+            ..self
+        }
+    }
+
     pub(crate) fn schema(&self) -> Option<&str> {
         self.schema.as_deref()
     }
@@ -124,14 +134,34 @@ impl LayerTables {
 
     /// Returns the error for a table with the name of the layer that no sink has created.
     pub(super) fn taken(&self) -> Fault {
-        let layer = match &self.schema {
-            Some(schema) => format!("{schema}.{}", self.name),
-            None => self.name.clone(),
-        };
-        unusable(
-            &layer,
+        self.unusable(
             "a table with this name exists, and geoclaim has not created it; choose another name, or rename the table",
         )
+    }
+
+    /// Returns the error for a layer that must exist, and is none of the `present` ones.
+    pub(super) fn absent(&self, present: &[String]) -> Fault {
+        self.unusable(&match present {
+            [] => {
+                "the sink has no such layer, and no other one; check the sink, or consume into it"
+                    .to_owned()
+            }
+            _ => format!("the sink has no such layer; it has: {}", present.join(", ")),
+        })
+    }
+
+    /// Returns the error for a layer that cannot be read before it is migrated.
+    pub(super) fn outdated(&self, cause: &str) -> Fault {
+        self.unusable(&format!(
+            "it cannot be read as it is ({cause}); if an earlier release has written it, upgrade it with one run of consume, or of verify with a repair"
+        ))
+    }
+
+    fn unusable(&self, why: &str) -> Fault {
+        match &self.schema {
+            Some(schema) => unusable(&format!("{schema}.{}", self.name), why),
+            None => unusable(&self.name, why),
+        }
     }
 
     /// Translates a statement like [`Self::sql`], but only at the first call.

@@ -1,6 +1,7 @@
 //! Sinks, their contracts, and leases.
 
 mod attributes;
+mod backups;
 mod bulk;
 mod clipped_copies;
 mod clipped_rows;
@@ -16,3 +17,4 @@ mod replica_status;
 mod side_effects;
 mod tables;
 mod topics;
+mod verification;

@@ -3,7 +3,10 @@
 use std::process::ExitCode;
 
 use clap::{Arg, Args};
-use geoclaim::{Verified, VerifyJob, sink::RowDifference};
+use geoclaim::{
+    Verified, VerifyJob,
+    sink::{ColumnFlaw, RowDifference},
+};
 use serde::Serialize;
 
 use super::ConsumeArgs;
@@ -119,6 +122,13 @@ fn print(verified: &Verified, repair: bool) {
             output::line(&format!("{} {what}", features(count)));
         }
     }
+    if let Some(flaw) = &verified.index_flaw {
+        let flaw = output::printable(flaw);
+        output::line(&format!("the spatial index is wrong: {flaw}"));
+    }
+    for flaw in &verified.column_flaws {
+        output::line(&output::printable(&describe(flaw)));
+    }
     output::line(&match verified.behind {
         Some(0) => "it has read the topic to its end".to_owned(),
         Some(events) => format!(
@@ -137,5 +147,23 @@ fn print(verified: &Verified, repair: bool) {
             }
             Some(_) => "run the consumer, or repeat with --repair",
         });
+    } else if (verified.index_flaw.is_some() || !verified.column_flaws.is_empty()) && !repair {
+        output::line("to make it equal, repeat with --repair");
     }
+}
+
+fn describe(flaw: &ColumnFlaw) -> String {
+    let (has, needs) = (&flaw.column_type, &flaw.right_type);
+    let name = &flaw.right_column;
+    let faults = [
+        (has != needs).then(|| format!("has the type {has}, but its values need only {needs}")),
+        (flaw.column != *name).then(|| format!("has the values that belong in the column {name}")),
+    ];
+    let faults = Vec::from_iter(faults.into_iter().flatten()).join(", and ");
+    let obstacle = flaw
+        .obstacle
+        .as_ref()
+        .map(|why| format!("; cannot change it: {why}; remove the cause, and repeat the repair"));
+    let (column, obstacle) = (&flaw.column, obstacle.unwrap_or_default());
+    format!("the column {column} {faults}{obstacle}")
 }

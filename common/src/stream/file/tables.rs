@@ -5,7 +5,7 @@ use std::{
     path::Path,
 };
 
-use rusqlite::{Connection, OptionalExtension as _, TransactionBehavior, params};
+use rusqlite::{Connection, OptionalExtension as _, params};
 
 use super::block::unpack;
 use crate::{Fault, sqlite, stream::StoredRecord};
@@ -40,7 +40,7 @@ pub(super) fn connect(path: &Path) -> Result<Connection, Fault> {
         if is_topic(connection)? {
             return Ok(());
         }
-        let transaction = connection.transaction_with_behavior(TransactionBehavior::Immediate)?;
+        let transaction = sqlite::begin(connection)?;
         // Another process may have created the tables meanwhile.
         if !is_topic(&transaction)? {
             transaction.execute_batch(TABLES)?;
@@ -82,7 +82,7 @@ pub(super) fn first_since(connection: &Connection, millis: i64) -> rusqlite::Res
 
 /// Deletes the records before an offset, except the last one of the topic. Returns their number.
 pub(super) fn delete_before(connection: &mut Connection, before: i64) -> rusqlite::Result<u64> {
-    let transaction = connection.transaction_with_behavior(TransactionBehavior::Immediate)?;
+    let transaction = sqlite::begin(connection)?;
     let Range { start, end } = offsets(&transaction)?;
     let before = before.min(end - 1).max(start);
     let delete = "DELETE FROM geoclaim_records WHERE record_offset < ?1";
@@ -107,10 +107,10 @@ pub(super) fn position(connection: &Connection, group: &str) -> rusqlite::Result
 
 pub(super) fn commit(connection: &Connection, group: &str, next: i64) -> rusqlite::Result<()> {
     let set = "INSERT INTO geoclaim_groups VALUES (?1, ?2) ON CONFLICT (name) DO UPDATE SET next_offset = excluded.next_offset";
-    connection
-        .prepare_cached(set)?
-        .execute(params![group, next])
-        .map(drop)
+    let transaction = sqlite::begin(connection)?;
+    let values = params![group, next];
+    transaction.prepare_cached(set)?.execute(values)?;
+    transaction.commit()
 }
 
 /// Passes the records from an offset on to `visit`, until it breaks. Returns the value of the break.

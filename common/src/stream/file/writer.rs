@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use async_trait::async_trait;
-use rusqlite::{Connection, TransactionBehavior};
+use rusqlite::Connection;
 use tokio::sync::{mpsc, oneshot};
 
 use super::{
@@ -16,7 +16,7 @@ use crate::{
     Budget, Clock as _, Fault,
     budget::Reservation,
     clock::SystemClock,
-    sqlite::fault_of,
+    sqlite::{begin, fault_of},
     stream::{EnvelopeWriter, OutgoingRecord, PendingWrite, TopicProperties},
 };
 
@@ -86,7 +86,7 @@ impl FileWriter {
 fn append(connection: &mut Connection, batch: &[Job]) -> rusqlite::Result<()> {
     let records = Vec::from_iter(batch.iter().filter_map(|(record, ..)| record.as_ref()));
     let rows = pack(&records).map_err(|why| rusqlite::Error::ToSqlConversionFailure(why.into()))?;
-    let transaction = connection.transaction_with_behavior(TransactionBehavior::Immediate)?;
+    let transaction = begin(connection)?;
     let time = SystemClock.now().as_millis();
     insert(&transaction, &rows, end(&transaction)?, time)?;
     transaction.commit()

@@ -2,9 +2,8 @@
 
 use std::iter::repeat_n;
 
-use rusqlite::{
-    CachedStatement, Connection, Params, Result, Row, Transaction, TransactionBehavior,
-};
+use geoclaim_common::sqlite::{begin, is_busy};
+use rusqlite::{CachedStatement, Connection, Params, Result, Row, Transaction};
 
 use crate::sink::tables::LayerTables;
 
@@ -19,7 +18,20 @@ pub(super) struct LayerConnection<'c> {
 impl<'c> LayerConnection<'c> {
     /// Begins a transaction that writes. All statements of the connection are part of it.
     pub(super) fn begin(self) -> Result<Transaction<'c>> {
-        Transaction::new_unchecked(self.file, TransactionBehavior::Immediate)
+        begin(self.file)
+    }
+
+    /// Runs a part of a transaction, and undoes it if SQLite refuses. The inner error is its reason.
+    pub(super) fn attempt(self, work: impl FnOnce() -> Result<()>) -> Result<Result<(), String>> {
+        self.file.execute_batch("SAVEPOINT geoclaim_attempt")?;
+        let (done, end) = match work() {
+            Ok(()) => (Ok(()), ""),
+            // On a full disk, SQLite ends the whole transaction.
+            Err(error) if is_busy(&error) || self.file.is_autocommit() => return Err(error),
+            Err(error) => (Err(error.to_string()), "ROLLBACK TO geoclaim_attempt;"),
+        };
+        let release = format!("{end} RELEASE geoclaim_attempt");
+        self.file.execute_batch(&release).map(|()| done)
     }
 
     pub(super) fn prepare_cached(self, sql: &'static str) -> Result<CachedStatement<'c>> {

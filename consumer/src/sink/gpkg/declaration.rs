@@ -2,7 +2,7 @@
 //!
 //! SQLite has no statement for this. Its documentation describes how to edit the schema instead.
 
-use rusqlite::{Error, OptionalExtension as _, Result, config::DbConfig, ffi};
+use rusqlite::{Connection, Error, OptionalExtension as _, Result, config::DbConfig, ffi};
 
 use super::connection::LayerConnection;
 
@@ -26,18 +26,23 @@ pub(super) fn declare(transaction: LayerConnection<'_>, column: &str, kind: &str
     let mut sql: String = transaction.query_row(&read, [], |row| row.get(0))?;
     let start = type_at(&sql, number, &before).ok_or_else(unusual)?;
     sql.replace_range(start..start + before.len(), kind);
-    let file = transaction.file;
+    let update = format!("UPDATE sqlite_schema SET sql = ?1 {TABLE}");
+    edit_schema(transaction.file, &transaction.tables.sql(&update), &sql)?;
+    let is_changed = declared()?.is_some_and(|(_, now)| now == kind);
+    is_changed.then_some(()).ok_or_else(unusual)
+}
+
+/// Runs a statement with one parameter that changes the table `sqlite_schema`.
+pub(super) fn edit_schema(file: &Connection, statement: &str, value: &str) -> Result<()> {
     file.pragma_update(None, "writable_schema", true)?;
-    let edited = transaction.execute(&format!("UPDATE sqlite_schema SET sql = ?1 {TABLE}"), [sql]);
+    let edited = file.execute(statement, [value]);
     // Ends the editing and reads the schema again.
     file.pragma_update(None, "writable_schema", "RESET")?;
     edited?;
     // Other connections then read it again, too. This must come last: after a rollback, SQLite
     // forgets the edited schema only if it knows of a change.
     let version: i64 = file.pragma_query_value(None, "schema_version", |row| row.get(0))?;
-    file.pragma_update(None, "schema_version", version + 1)?;
-    let is_changed = declared()?.is_some_and(|(_, now)| now == kind);
-    is_changed.then_some(()).ok_or_else(unusual)
+    file.pragma_update(None, "schema_version", version + 1)
 }
 
 /// Returns where `CREATE TABLE` has the type of the column with this number.

@@ -10,6 +10,7 @@ use rusqlite::{Connection, Result, params};
 use super::{
     boxes::{Edges, each_box, joined},
     connection::LayerConnection,
+    declaration::edit_schema,
     row::full,
 };
 use crate::sink::{CopyPhase, attributes::quoted};
@@ -61,13 +62,16 @@ const REGISTER: &str = "INSERT INTO gpkg_extensions VALUES
 const UNREGISTER: &str = "DELETE FROM gpkg_extensions
   WHERE table_name = ?1 COLLATE NOCASE AND extension_name = 'gpkg_rtree_index'";
 
+/// Ends of the names of the tables in which SQLite keeps the index.
+const OWN_TABLES: [&str; 3] = ["node", "parent", "rowid"];
+
 /// Length of a cell of a node: a number and four floats.
 const CELL_BYTES: usize = 24;
 
 /// Number of the root node.
 const ROOT: i64 = 1;
 
-fn name(connection: LayerConnection<'_>) -> String {
+pub(super) fn name(connection: LayerConnection<'_>) -> String {
     format!("rtree_{}_geom", connection.tables.name())
 }
 
@@ -88,7 +92,19 @@ pub(super) fn remove(transaction: LayerConnection<'_>) -> Result<()> {
         let trigger = quoted(&format!("{name}_{end}"));
         file.execute_batch(&format!("DROP TRIGGER IF EXISTS {trigger}"))?;
     }
-    file.execute_batch(&format!("DROP TABLE IF EXISTS {}", quoted(&name)))?;
+    let drop_table =
+        |name: &str| file.execute_batch(&format!("DROP TABLE IF EXISTS {}", quoted(name)));
+    // SQLite cannot drop an index whose own tables are damaged.
+    if transaction.attempt(|| drop_table(&name))?.is_err() {
+        edit_schema(
+            file,
+            "DELETE FROM sqlite_schema WHERE name = ?1 COLLATE NOCASE",
+            &name,
+        )?;
+    }
+    for end in OWN_TABLES {
+        drop_table(&format!("{name}_{end}"))?;
+    }
     file.execute(UNREGISTER, [transaction.tables.name()])
         .map(drop)
 }
@@ -124,7 +140,8 @@ pub(super) fn complete(connection: LayerConnection<'_>) -> Result<()> {
     transaction.commit()
 }
 
-fn create(transaction: LayerConnection<'_>) -> Result<()> {
+/// Builds the index anew.
+pub(super) fn create(transaction: LayerConnection<'_>) -> Result<()> {
     remove(transaction)?;
     let (file, name) = (transaction.file, name(transaction));
     let (rtree, layer) = (quoted(&name), quoted(transaction.tables.name()));
@@ -193,8 +210,7 @@ struct PackedTree<'c> {
 
 impl<'c> PackedTree<'c> {
     fn new(transaction: LayerConnection<'c>) -> Result<Self> {
-        let tables = ["node", "parent", "rowid"];
-        let tables = tables.map(|end| quoted(&format!("{}_{end}", name(transaction))));
+        let tables = OWN_TABLES.map(|end| quoted(&format!("{}_{end}", name(transaction))));
         let size = format!("SELECT length(data) FROM {}", tables[0]);
         let node_bytes: u32 = transaction.file.query_row(&size, [], |row| row.get(0))?;
         Ok(Self {

@@ -292,10 +292,11 @@ pub(super) fn store_areas(
     consumer: &str,
     digests: &[u64],
 ) -> Result<()> {
+    let transaction = connection.begin()?;
     connection
         .prepare_cached("INSERT OR REPLACE INTO geoclaim_areas VALUES (?1, ?2)")?
-        .execute(params![consumer, bytes_of(digests)])
-        .map(drop)
+        .execute(params![consumer, bytes_of(digests)])?;
+    transaction.commit()
 }
 
 /// Deletes old ledger events. Creates the index on their age at the first call, so that consumers
@@ -306,6 +307,7 @@ pub(super) fn forget(
     older_than: Duration,
     most: u32,
 ) -> Result<u64> {
+    let transaction = connection.begin()?;
     connection.execute_batch("CREATE INDEX IF NOT EXISTS geoclaim_ledger_ages ON geoclaim_ledger (consumer, recorded_at)")?;
     let age = format!("-{} seconds", older_than.as_secs());
     let forgotten = connection
@@ -315,5 +317,5 @@ pub(super) fn forget(
                WHERE consumer = ?1 AND recorded_at < strftime('%Y-%m-%dT%H:%M:%fZ', 'now', ?2) ORDER BY recorded_at LIMIT ?3)",
         )?
         .execute(params![consumer, age, most])?;
-    Ok(forgotten as u64)
+    transaction.commit().map(|()| forgotten as u64)
 }

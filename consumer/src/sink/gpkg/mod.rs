@@ -9,6 +9,7 @@ mod bookmarks;
 mod bounds;
 mod boxes;
 mod bulk;
+mod check;
 mod compare;
 mod connection;
 mod declaration;
@@ -18,6 +19,7 @@ mod index;
 mod layer;
 mod ledger;
 mod multi;
+mod reading;
 mod replica;
 mod row;
 mod schema;
@@ -87,6 +89,7 @@ pub struct GeoPackageSink {
     tables: Arc<LayerTables>,
     settings: WriteSettings,
     binding: Mutex<Option<Binding>>,
+    is_read_only: bool,
 }
 
 impl GeoPackageSink {
@@ -114,19 +117,50 @@ impl GeoPackageSink {
         let tables = Cell::new(Ok(LayerTables::of_gpkg(layer, &[])?));
         let prepare = |file: &mut _| schema::prepare(file, layer).map(|found| tables.set(found));
         let file = SqliteFile::open(path.as_ref(), schema::is_ours, prepare)?;
+        Ok(Self::of(file, tables.into_inner()?, consumer.into()))
+    }
+
+    /// Opens an existing layer only to compare it. No byte of the file changes.
+    ///
+    /// # Errors
+    /// Returns an error if the file lacks the layer, or if the layer must be migrated first.
+    #[doc(hidden)]
+    pub fn open_to_read(path: &Path, layer: &str, consumer: &str) -> Result<Self, Fault> {
+        let (file, tables) = SqliteFile::open_to_read(path, |file| reading::prepare(file, layer))?;
         Ok(Self {
+            is_read_only: true,
+            ..Self::of(file, tables?, consumer.into())
+        })
+    }
+
+    /// Checks that a file has this layer, or none of geoclaim. Changes nothing.
+    ///
+    /// # Errors
+    /// Returns an error that names the layers of the file.
+    #[doc(hidden)]
+    pub fn check_layer(path: &Path, layer: &str) -> Result<(), Fault> {
+        let (_, own) = SqliteFile::open_to_read(path, reading::own_layers)?;
+        match own.is_empty() {
+            true => Ok(()),
+            false => reading::find(&own, layer).map(drop),
+        }
+    }
+
+    fn of(file: SqliteFile, tables: LayerTables, consumer: Arc<str>) -> Self {
+        Self {
             file,
-            tables: Arc::new(tables.into_inner()?),
+            tables: Arc::new(tables),
+            is_read_only: false,
             binding: Mutex::default(),
             settings: WriteSettings {
-                consumer: consumer.into(),
+                consumer,
                 on_left: OnLeft::default(),
                 statements: None,
                 columns: Arc::default(),
                 has_shrunk: Arc::default(),
                 spool: wkb::spool(Spool::default()),
             },
-        })
+        }
     }
 
     /// Sets how the sink treats a feature that leaves the areas. [`OnLeft::Mark`] keeps the row and
@@ -183,7 +217,6 @@ impl GeoPackageSink {
         let applied = self
             .with(move |connection| write::apply(connection, &settings, binding, &batch, mode))
             .await;
-        self.file.merge_log_when_idle();
         applied?.ok_or_else(fenced)
     }
 }
@@ -279,7 +312,9 @@ impl Sink for GeoPackageSink {
                 telemetry::minor_failure("update the bounds of the layer", &fault);
             }
         }
-        if let Err(fault) = self.file.with(|file| end_logging(file)).await {
+        if !self.is_read_only
+            && let Err(fault) = self.file.with(|file| end_logging(file)).await
+        {
             telemetry::minor_failure("end write-ahead logging", &fault);
         }
         self.file.close().await

@@ -47,13 +47,15 @@ impl Replica for GeoPackageSink {
             }
             transaction.commit().map(|()| true)
         };
-        let replaced = self.with(replace).await;
-        self.file.merge_log_when_idle();
-        replaced
+        self.with(replace).await
     }
 
     fn bind(&self, dataset: i64, token: i64) {
         *self.binding.lock() = Some(Binding { dataset, token });
+    }
+
+    fn layer_check(&self) -> Option<&dyn crate::sink::LayerCheck> {
+        Some(self)
     }
 
     async fn copies(&self) -> Result<Vec<(String, i64)>, Fault> {
@@ -84,9 +86,7 @@ impl Replica for GeoPackageSink {
     }
 
     async fn build_indexes(&self) -> Result<(), Fault> {
-        let built = self.with(index::complete).await;
-        self.file.merge_log_when_idle();
-        built
+        self.with(index::complete).await
     }
 
     fn bookkeeping(&self) -> Option<&dyn Bookkeeping> {

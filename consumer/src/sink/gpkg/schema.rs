@@ -2,10 +2,10 @@
 
 use geoclaim_common::{
     Fault,
-    sqlite::{is_empty_or_has, merge_log},
+    sqlite::{begin, is_empty_or_has, merge_log},
     telemetry,
 };
-use rusqlite::{Connection, Result, TransactionBehavior};
+use rusqlite::{Connection, Result};
 
 use super::{
     bookmarks,
@@ -156,7 +156,7 @@ pub(super) fn prepare(file: &mut Connection, layer: &str) -> Result<Result<Layer
     file.set_prepared_statement_cache_capacity(40);
     functions::register(file)?;
     // Immediate: if two processes open a new file together, only one creates the tables.
-    let transaction = file.transaction_with_behavior(TransactionBehavior::Immediate)?;
+    let transaction = begin(file)?;
     let tables = match LayerTables::of_gpkg(layer, &layer_names(&transaction)?) {
         Ok(tables) => tables,
         Err(fault) => return Ok(Err(fault)),
@@ -183,7 +183,7 @@ pub(super) fn prepare(file: &mut Connection, layer: &str) -> Result<Result<Layer
 }
 
 /// Returns whether a sink has created the table of the features. A user can have replaced it.
-fn is_our_layer(connection: LayerConnection<'_>) -> Result<bool> {
+pub(super) fn is_our_layer(connection: LayerConnection<'_>) -> Result<bool> {
     Ok(connection.has_table("geoclaim_ledger")?
         && connection.has_column("features", "feature_id")?
         && connection.has_column("features", "event_id")?)

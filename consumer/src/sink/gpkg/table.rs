@@ -1,7 +1,7 @@
 //! Rows of the features in the GeoPackage, with one column for each property.
 
 use bytes::Bytes;
-use geoclaim_common::{Spool, sqlite::is_busy, telemetry};
+use geoclaim_common::{Spool, telemetry};
 use rusqlite::{Result, params, params_from_iter};
 
 use super::{
@@ -218,25 +218,14 @@ fn fit(
 ) -> Result<bool> {
     let mut has_changed = false;
     for change in columns.changes(attributes, MAX_COLUMNS) {
-        transaction.execute_batch("SAVEPOINT geoclaim_column")?;
         // A constraint of the user can refuse the new values.
-        let changed = apply(transaction, &change);
-        if changed.is_err() {
-            if transaction.file.is_autocommit() {
-                // On a full disk, SQLite ends the whole transaction.
-                return changed.map(|()| false);
-            }
-            transaction.execute_batch("ROLLBACK TO geoclaim_column")?;
-        }
-        transaction.execute_batch("RELEASE geoclaim_column")?;
-        match changed {
+        match transaction.attempt(|| apply(transaction, &change))? {
             Ok(()) => {
                 has_changed = true;
                 columns.accept(change);
             }
-            Err(error) if is_busy(&error) => return Err(error),
-            Err(error) => {
-                telemetry::column_refused(&change.property, &error.to_string());
+            Err(why) => {
+                telemetry::column_refused(&change.property, &why);
                 columns.refuse(change);
             }
         }
@@ -244,7 +233,8 @@ fn fit(
     Ok(has_changed)
 }
 
-fn apply(transaction: LayerConnection<'_>, change: &ColumnChange) -> Result<()> {
+/// Adds a column, or changes its type.
+pub(super) fn apply(transaction: LayerConnection<'_>, change: &ColumnChange) -> Result<()> {
     let AttributeColumn { name, kind } = &change.column;
     match change.before {
         None => add(transaction, name, *kind)?,

@@ -1,4 +1,4 @@
-//! Gives the column of a property a wider type.
+//! Gives the column of a property another type: a wider one, or in a repair a narrower one.
 
 use rusqlite::{Result, params};
 

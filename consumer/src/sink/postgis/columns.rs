@@ -30,7 +30,7 @@ pub(super) const MAX_COLUMNS: usize = 250;
 pub(super) type RefusedChanges = BTreeMap<String, ColumnChange>;
 
 /// Advisory lock held while a column is added. Only one consumer changes the table at a time.
-const LOCK: i64 = 0x0067_656f_636f_6c73;
+pub(super) const LOCK: i64 = 0x0067_656f_636f_6c73;
 
 /// Maximum number of attempts to add columns while other consumers change them.
 const TURNS: usize = 5;
@@ -297,7 +297,8 @@ async fn apply(
             name,
             &format!("{sql_type} USING {value}"),
         )
-        .await?;
+        .await
+        .map_err(|blocked| blocked.error)?;
     }
     transaction
         .execute(

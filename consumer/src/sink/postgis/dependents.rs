@@ -5,7 +5,10 @@
 
 use tokio_postgres::{Error, Row, Transaction};
 
-use crate::sink::{attributes::quoted, tables::LayerTables};
+use crate::{
+    postgres::fault_of,
+    sink::{attributes::quoted, tables::LayerTables},
+};
 
 /// Returns for each trigger and each view that depends on the column `$1` the statement that drops it,
 /// and those that create it. A view comes after the views that it reads.
@@ -85,16 +88,51 @@ pub(super) async fn would_refresh(
     Ok(dependents.iter().any(is_materialized))
 }
 
+/// Error of a change of a column.
+pub(super) struct BlockedChange {
+    pub(super) error: Error,
+    /// View or trigger that is in the way, such as `VIEW tall`.
+    dependent: Option<String>,
+}
+
+impl From<Error> for BlockedChange {
+    fn from(error: Error) -> Self {
+        let dependent = None;
+        Self { error, dependent }
+    }
+}
+
+impl BlockedChange {
+    /// Returns the cause for a user.
+    pub(super) fn cause(self) -> String {
+        let cause = fault_of(self.error).one_line();
+        match self.dependent {
+            Some(dependent) => format!("{dependent} is in the way: {cause}"),
+            None => cause,
+        }
+    }
+}
+
 /// Gives a column of the features another type. `kind` is the type, and can end with `USING`.
 pub(super) async fn change_type(
     transaction: &Transaction<'_>,
     tables: &LayerTables,
     column: &str,
     kind: &str,
-) -> Result<(), Error> {
+) -> Result<(), BlockedChange> {
     let dependents = dependents(transaction, tables, column).await?;
+    let run = async |dependent: &Row, statements: usize| {
+        let dropping: &str = dependent.try_get(0)?;
+        let done = transaction
+            .batch_execute(dependent.try_get(statements)?)
+            .await;
+        done.map_err(|error| BlockedChange {
+            error,
+            dependent: dropping.strip_prefix("DROP ").map(str::to_owned),
+        })
+    };
     for dependent in dependents.iter().rev() {
-        transaction.batch_execute(dependent.try_get(0)?).await?;
+        run(dependent, 0).await?;
     }
     let alter = format!(
         "ALTER TABLE features ALTER COLUMN {} TYPE {kind}",
@@ -102,7 +140,7 @@ pub(super) async fn change_type(
     );
     transaction.batch_execute(&tables.sql(&alter)).await?;
     for dependent in &dependents {
-        transaction.batch_execute(dependent.try_get(1)?).await?;
+        run(dependent, 1).await?;
     }
     Ok(())
 }

@@ -11,6 +11,21 @@ use crate::{
 
 const CREATE: &str = "CREATE INDEX IF NOT EXISTS features_geom ON features USING gist (geom)";
 
+/// Gives the name of the index to one that costs nothing, unless the name is in use.
+const EMPTY: &str = "CREATE INDEX IF NOT EXISTS features_geom ON features (fid) WHERE false";
+
+fn qualified_name(tables: &LayerTables) -> String {
+    let schema = tables.schema().map(|schema| quoted(schema) + ".");
+    schema.unwrap_or_default() + "features_geom"
+}
+
+/// Returns the statements that build the index anew.
+pub(super) fn rebuilding(tables: &LayerTables) -> String {
+    // After the first statement, the name cannot lead to an index in a later schema of the search path.
+    let name = qualified_name(tables);
+    format!("{EMPTY}; DROP INDEX {name}; {CREATE}; UPDATE geoclaim_schema SET lacks_index = false")
+}
+
 /// Drops the index of an empty table. Does nothing if someone uses the table, or a privilege is missing.
 pub(super) async fn defer(client: &mut Client, tables: &LayerTables) -> Result<(), Fault> {
     const IS_DUE: &str = "SELECT FROM geoclaim_schema WHERE NOT lacks_index
@@ -20,8 +35,7 @@ pub(super) async fn defer(client: &mut Client, tables: &LayerTables) -> Result<(
         if client.query(&*tables.sql(IS_DUE), &[]).await?.is_empty() {
             return Ok(());
         }
-        let schema = tables.schema().map(|schema| quoted(schema) + ".");
-        let drop = format!("DROP INDEX {}features_geom", schema.unwrap_or_default());
+        let drop = format!("DROP INDEX {}", qualified_name(tables));
         // Creating it once shows that this user can do so later.
         let statements = format!(
             "LOCK geoclaim_schema, features NOWAIT; {drop}; {CREATE}; {drop};

@@ -26,6 +26,7 @@
 
 mod bookmarks;
 mod bulk;
+mod check;
 mod columns;
 mod compare;
 mod decide;
@@ -33,6 +34,7 @@ mod dependents;
 mod fence;
 mod index;
 mod notes;
+mod reading;
 mod refill;
 mod replica;
 mod rows;
@@ -42,7 +44,7 @@ mod statements;
 mod upload;
 mod write;
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use geoclaim_common::{Fault, FaultKind, Spool};
@@ -89,6 +91,10 @@ pub struct PostgisSink {
     spool: Spool,
     refill: RefillTask,
     binding: parking_lot::Mutex<Option<Binding>>,
+    /// Properties for which a comparison has seen a decimal number with an exponent.
+    decimals: parking_lot::Mutex<BTreeSet<String>>,
+    /// The tables with their schema, if the sink only reads.
+    read_only: Option<LayerTables>,
     /// `None` after the connection is lost, until the next use.
     connection: Mutex<Option<PreparedConnection>>,
 }
@@ -125,16 +131,54 @@ impl PostgisSink {
         let mut connection = PreparedConnection::ready(first, &tables).await?;
         index::complete_if_idle(&mut connection.client, &tables).await?;
         Ok(Self {
+            refill,
+            ..Self::of(database, connection, consumer)
+        })
+    }
+
+    /// Opens an existing table only to compare it. The role needs only `SELECT`.
+    ///
+    /// # Errors
+    /// Returns an error if the database lacks the table, or if that must be migrated first.
+    #[doc(hidden)]
+    pub async fn open_to_read(url: &str, layer: &str, consumer: &str) -> Result<Self, Fault> {
+        let (wanted, database) = (LayerTables::of_postgis(layer)?, Database::parse(url)?);
+        let own = reading::own_layers(&database.connect().await?).await?;
+        let tables = reading::find(own, &wanted)?;
+        let connection = reading::connect(&database, &tables).await?;
+        Ok(Self {
+            read_only: Some(tables),
+            ..Self::of(database, connection, consumer.to_owned())
+        })
+    }
+
+    /// Checks that a database has this table, or none of geoclaim. Changes nothing.
+    ///
+    /// # Errors
+    /// Returns an error that names the tables of the database.
+    #[doc(hidden)]
+    pub async fn check_layer(url: &str, layer: &str) -> Result<(), Fault> {
+        let (wanted, database) = (LayerTables::of_postgis(layer)?, Database::parse(url)?);
+        match reading::own_layers(&database.connect().await?).await? {
+            own if own.is_empty() => Ok(()),
+            own => reading::find(own, &wanted).map(drop),
+        }
+    }
+
+    fn of(database: Database, connection: PreparedConnection, consumer: String) -> Self {
+        Self {
             database,
-            tables,
+            tables: Arc::clone(&connection.prepared.tables),
             consumer,
             on_left: OnLeft::default(),
             statements: None,
             spool: wkb::spool(Spool::default()),
-            refill,
+            refill: RefillTask::default(),
             binding: parking_lot::Mutex::default(),
+            decimals: parking_lot::Mutex::default(),
+            read_only: None,
             connection: Mutex::new(Some(connection)),
-        })
+        }
     }
 
     /// Sets how the sink treats a feature that leaves the areas. [`OnLeft::Mark`] keeps the row and
@@ -190,7 +234,7 @@ impl PostgisSink {
     ) -> Result<Vec<Effect>, Fault> {
         let mut slot = self.connection.lock().await;
         let connection = self.connected(&mut slot).await?;
-        // Ends, because geoclaim only adds and widens a limited number of columns.
+        // Ends, because consumers only add and widen a limited number of columns.
         let applied = loop {
             let missing = connection.fit(batch).await?;
             let (client, prepared) = (&mut connection.client, &connection.prepared);
@@ -199,7 +243,17 @@ impl PostgisSink {
             if let Some(missing) = missing {
                 self.refill.wake(missing);
             }
-            if !matches!(&applied, Err(fault) if fault.detail == write::STALE_COLUMNS) {
+            // A value can also fail because a repair has narrowed its column meanwhile.
+            let is_stale = match &applied {
+                Err(fault) if fault.kind == FaultKind::Unavailable => {
+                    fault.detail == write::STALE_COLUMNS
+                }
+                Err(_) => columns::load(client, &self.tables)
+                    .await
+                    .is_ok_and(|columns| !columns.is_same(&prepared.columns)),
+                Ok(_) => false,
+            };
+            if !is_stale {
                 break applied;
             }
         };
@@ -216,12 +270,17 @@ impl PostgisSink {
         &self,
         slot: &'a mut Option<PreparedConnection>,
     ) -> Result<&'a mut PreparedConnection, Fault> {
-        match slot.take().filter(PreparedConnection::is_open) {
-            Some(open) => Ok(slot.insert(open)),
-            None => Ok(slot.insert(
-                PreparedConnection::ready(self.database.connect().await?, &self.tables).await?,
-            )),
-        }
+        let connection = match (
+            slot.take().filter(PreparedConnection::is_open),
+            &self.read_only,
+        ) {
+            (Some(open), _) => open,
+            (None, Some(tables)) => reading::connect(&self.database, tables).await?,
+            (None, None) => {
+                PreparedConnection::ready(self.database.connect().await?, &self.tables).await?
+            }
+        };
+        Ok(slot.insert(connection))
     }
 }
 

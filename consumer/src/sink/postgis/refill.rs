@@ -36,7 +36,7 @@ const LONGEST_PAUSE: Duration = Duration::from_secs(3_600);
 const LAST_WAIT: Duration = Duration::from_secs(15);
 
 /// Task that fills the gaps of a sink.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct RefillTask(
     Mutex<Option<(mpsc::UnboundedSender<RefusedChanges>, JoinHandle<()>)>>,
 );

@@ -53,6 +53,10 @@ impl Replica for PostgisSink {
         *self.binding.lock() = Some(Binding { dataset, token });
     }
 
+    fn layer_check(&self) -> Option<&dyn crate::sink::LayerCheck> {
+        Some(self)
+    }
+
     async fn copies(&self) -> Result<Vec<(String, i64)>, Fault> {
         let sql = self
             .tables
@@ -184,6 +188,11 @@ impl PostgisSink {
     ) -> Result<Vec<Option<RowDifference>>, Fault> {
         let mut slot = self.connection.lock().await;
         let connection = self.connected(&mut slot).await?;
+        super::check::note_decimals(
+            &mut self.decimals.lock(),
+            &connection.prepared.columns,
+            batch,
+        );
         let compared = compare::differences(connection, &self.settings(refused), batch).await;
         if matches!(&compared, Err(fault) if fault.kind == FaultKind::Unavailable) {
             *slot = None;

@@ -1,18 +1,21 @@
 //! Tables in PostgreSQL, and their migrations.
 
 use geoclaim_common::{Fault, Setting, telemetry};
-use tokio_postgres::{Client, Error, Transaction, error::SqlState};
+use tokio_postgres::{Client, Error, GenericClient, Transaction, error::SqlState};
 
 use super::dependents::{change_type, would_refresh};
 use crate::{
     postgres::{FIND_POSTGIS, cannot, fault_of},
-    sink::{attributes::quoted, tables::LayerTables},
+    sink::{
+        attributes::quoted,
+        tables::{BOOKKEEPING, LayerTables},
+    },
 };
 
-/// Migration steps. The version of the schema is the number of steps that it has had. A released
-/// step never changes.
+/// Migration steps. The version of the schema is the number of steps that it has had. The effect
+/// of a released step never changes. A step can run again, to create a dropped table.
 const MIGRATIONS: &[&str] = &["
-CREATE TABLE features (
+CREATE TABLE IF NOT EXISTS features (
   fid bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY,
   consumer text COLLATE \"C\" NOT NULL,
   feature_id text COLLATE \"C\" NOT NULL,
@@ -26,12 +29,12 @@ CREATE TABLE features (
   body_sha256 text,
   left_at timestamptz,
   UNIQUE (consumer, feature_id));
-CREATE INDEX features_geom ON features USING gist (geom);
+CREATE INDEX IF NOT EXISTS features_geom ON features USING gist (geom);
 COMMENT ON TABLE features IS 'the latest state of each feature that meets an area of interest, of each consumer';
 COMMENT ON COLUMN features.geom IS 'longitude and latitude in degrees';
 COMMENT ON COLUMN features.geom_z IS 'the same with heights, where the body has them';
 COMMENT ON COLUMN features.left_at IS 'time at which the feature left the areas, with --on-left mark';
-CREATE TABLE geoclaim_ledger (
+CREATE TABLE IF NOT EXISTS geoclaim_ledger (
   consumer text COLLATE \"C\" NOT NULL,
   event_id text COLLATE \"C\" NOT NULL,
   feature_id text NOT NULL,
@@ -39,7 +42,7 @@ CREATE TABLE geoclaim_ledger (
   recorded_at timestamptz NOT NULL DEFAULT clock_timestamp(),
   PRIMARY KEY (consumer, event_id));
 COMMENT ON TABLE geoclaim_ledger IS 'applied events, with the result of each';
-CREATE TABLE geoclaim_features (
+CREATE TABLE IF NOT EXISTS geoclaim_features (
   consumer text COLLATE \"C\" NOT NULL,
   feature_id text COLLATE \"C\" NOT NULL,
   event_id text,
@@ -50,9 +53,9 @@ CREATE TABLE geoclaim_features (
   record_time bigint,
   entered xid8 NOT NULL DEFAULT pg_current_xact_id(),
   PRIMARY KEY (consumer, feature_id));
-CREATE INDEX geoclaim_features_entered ON geoclaim_features (consumer, entered);
+CREATE INDEX IF NOT EXISTS geoclaim_features_entered ON geoclaim_features (consumer, entered);
 COMMENT ON TABLE geoclaim_features IS 'last change of each feature, also of deleted ones, so that no older state restores it';
-CREATE TABLE geoclaim_notes (
+CREATE TABLE IF NOT EXISTS geoclaim_notes (
   number bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY,
   consumer text NOT NULL,
   note bytea NOT NULL);
@@ -61,10 +64,10 @@ COMMENT ON TABLE geoclaim_notes IS 'notes about discarded events';
 -- Two features can share the id of an event.
 ALTER TABLE geoclaim_ledger DROP CONSTRAINT geoclaim_ledger_pkey, ADD PRIMARY KEY (consumer, event_id, feature_id);
 ", "
-CREATE TABLE geoclaim_areas (consumer text COLLATE \"C\" PRIMARY KEY, digests bytea NOT NULL);
+CREATE TABLE IF NOT EXISTS geoclaim_areas (consumer text COLLATE \"C\" PRIMARY KEY, digests bytea NOT NULL);
 COMMENT ON TABLE geoclaim_areas IS 'digests of the areas whose features each consumer has stored';
 ", "
-CREATE TABLE geoclaim_columns (property text PRIMARY KEY, column_name text NOT NULL UNIQUE, type text NOT NULL);
+CREATE TABLE IF NOT EXISTS geoclaim_columns (property text PRIMARY KEY, column_name text NOT NULL UNIQUE, type text NOT NULL);
 COMMENT ON TABLE geoclaim_columns IS 'columns of the table features that have the values of one property';
 ", "
 -- A property with the name of the new column gets another column.
@@ -74,18 +77,18 @@ DO $$ BEGIN
     UPDATE geoclaim_columns SET column_name = 'clipped_to (property)' WHERE column_name = 'clipped_to';
   END IF;
 END $$;
-ALTER TABLE features ADD COLUMN clipped_to text;
+ALTER TABLE features ADD COLUMN IF NOT EXISTS clipped_to text;
 COMMENT ON COLUMN features.clipped_to IS 'digest of the areas to which the geometry is clipped; null for a whole geometry';
 ", "
-ALTER TABLE geoclaim_features ADD COLUMN near_areas text;
+ALTER TABLE geoclaim_features ADD COLUMN IF NOT EXISTS near_areas text;
 COMMENT ON COLUMN geoclaim_features.near_areas IS 'digest of the areas near the feature, when it was compared with them';
 ", "
-ALTER TABLE geoclaim_features ADD COLUMN versioned boolean NOT NULL DEFAULT true;
+ALTER TABLE geoclaim_features ADD COLUMN IF NOT EXISTS versioned boolean NOT NULL DEFAULT true;
 -- The last change of a removed feature can have been a deletion, which has no version.
 UPDATE geoclaim_features SET versioned = false WHERE NOT held;
 COMMENT ON COLUMN geoclaim_features.versioned IS 'whether the last change had a version; version is the highest one seen';
 ", "
-CREATE TABLE geoclaim_bookmarks (
+CREATE TABLE IF NOT EXISTS geoclaim_bookmarks (
   consumer text COLLATE \"C\" NOT NULL,
   topic text COLLATE \"C\" NOT NULL,
   partition integer NOT NULL,
@@ -94,7 +97,7 @@ CREATE TABLE geoclaim_bookmarks (
   areas bigint NOT NULL,
   PRIMARY KEY (consumer, topic, partition));
 COMMENT ON TABLE geoclaim_bookmarks IS 'how far each consumer has read each partition, and the digest of the areas with which it did';
-CREATE TABLE geoclaim_copies (
+CREATE TABLE IF NOT EXISTS geoclaim_copies (
   consumer text COLLATE \"C\" NOT NULL,
   dataset bigint NOT NULL,
   phase text NOT NULL,
@@ -103,12 +106,12 @@ CREATE TABLE geoclaim_copies (
   basis text NOT NULL,
   PRIMARY KEY (consumer, dataset));
 COMMENT ON TABLE geoclaim_copies IS 'whether the copy that each consumer has of each dataset is right, and the token of its writers';
-ALTER TABLE geoclaim_features ADD COLUMN dataset bigint;
+ALTER TABLE geoclaim_features ADD COLUMN IF NOT EXISTS dataset bigint;
 COMMENT ON COLUMN geoclaim_features.dataset IS 'dataset of the last change; null if it is unknown';
-ALTER TABLE geoclaim_schema ADD COLUMN lacks_index boolean NOT NULL DEFAULT false;
+ALTER TABLE geoclaim_schema ADD COLUMN IF NOT EXISTS lacks_index boolean NOT NULL DEFAULT false;
 COMMENT ON COLUMN geoclaim_schema.lacks_index IS 'whether a load has dropped the spatial index, and not yet built it again';
 ", "
-ALTER TABLE geoclaim_schema ADD COLUMN unfilled bigint NOT NULL DEFAULT 0;
+ALTER TABLE geoclaim_schema ADD COLUMN IF NOT EXISTS unfilled bigint NOT NULL DEFAULT 0;
 COMMENT ON COLUMN geoclaim_schema.unfilled IS 'number of transactions that have left properties without their column';
 -- Earlier versions did not count them.
 UPDATE geoclaim_schema SET unfilled = 1 WHERE EXISTS (SELECT FROM features);
@@ -135,7 +138,7 @@ pub(super) async fn prepare(
         .await
         .map_err(fault_of)?;
     create_schema(&transaction, tables).await?;
-    let mut version = version(&transaction, tables).await.map_err(|error| {
+    let version = version(&transaction, tables).await.map_err(|error| {
         let mut fault = cannot("read the schema version", &error);
         if error.code() == Some(&SqlState::INSUFFICIENT_PRIVILEGE) {
             fault.detail +=
@@ -143,40 +146,24 @@ pub(super) async fn prepare(
         }
         fault
     })?;
-    let known = MIGRATIONS.len();
-    let mut steps = usize::try_from(version).ok().and_then(|version| MIGRATIONS.get(version..)).ok_or_else(|| {
-        let what = format!("the schema has version {version}, and this geoclaim supports up to {known}; upgrade geoclaim");
-        Fault::configuration(format!("cannot use the PostgreSQL tables: {what}"))
-    })?;
+    let mut done = check_version(version)?;
+    let present = present_tables(&transaction, tables).await;
+    let present = present.map_err(fault_of)?;
     match is_ours(&transaction, tables).await.map_err(fault_of)? {
-        Some(is_ours) if !is_ours || version == 0 => return Err(tables.taken()),
-        None if version > 0 => {
+        Some(is_ours) if !is_ours || present.is_empty() => return Err(tables.taken()),
+        Some(_) => done = first_lacking_step(&present).map_or(done, |step| step.min(done)),
+        None if done > 0 || !present.is_empty() => {
             let forgotten = forget_layer(&transaction, tables).await;
-            version =
-                forgotten.map_err(|error| cannot("create the dropped table again", &error))?;
-            steps = MIGRATIONS;
+            forgotten.map_err(|error| cannot("create the dropped table again", &error))?;
+            done = 0;
         }
-        _ => {}
+        None => {}
     }
-    if version == 0 {
+    if done == 0 {
         has_postgis(&transaction).await?;
     }
-    for step in steps {
-        transaction
-            .batch_execute(&tables.sql(step))
-            .await
-            .map_err(|error| cannot("create the tables", &error))?;
-    }
-    if !steps.is_empty() {
-        let set = "UPDATE geoclaim_schema SET version = $1, migrated_at = now()";
-        let known = i32::try_from(known).unwrap_or(i32::MAX);
-        transaction
-            .execute(&*tables.sql(set), &[&known])
-            .await
-            .map_err(|error| cannot("store the schema version", &error))?;
-    }
-    let added = add_earlier(&transaction, tables).await;
-    added.map_err(|error| unusable(tables, &error))?;
+    let migrated = migrate(&transaction, tables, done).await;
+    migrated.map_err(|error| cannot("create the tables", &error))?;
     let forgotten = forget_if_emptied(&transaction, tables, consumer).await;
     forgotten.map_err(|error| unusable(tables, &error))?;
     transaction.commit().await.map_err(fault_of)
@@ -197,6 +184,59 @@ async fn add_earlier(transaction: &Transaction<'_>, tables: &LayerTables) -> Res
     }
 }
 
+/// Returns the number of steps that a schema version stands for.
+pub(super) fn check_version(version: i32) -> Result<usize, Fault> {
+    let (done, known) = (usize::try_from(version).unwrap_or(0), MIGRATIONS.len());
+    let newer = || {
+        Fault::configuration(format!(
+            "cannot use the PostgreSQL tables: the schema has version {version}, and this geoclaim supports up to {known}; upgrade geoclaim"
+        ))
+    };
+    (done <= known).then_some(done).ok_or_else(newer)
+}
+
+/// Runs the steps after the first `done` ones.
+pub(super) async fn migrate(
+    transaction: &Transaction<'_>,
+    tables: &LayerTables,
+    done: usize,
+) -> Result<(), Error> {
+    if done < MIGRATIONS.len() {
+        let (steps, known) = (MIGRATIONS[done..].concat(), MIGRATIONS.len());
+        let steps =
+            format!("{steps} UPDATE geoclaim_schema SET version = {known}, migrated_at = now()");
+        transaction.batch_execute(&tables.sql(&steps)).await?;
+    }
+    add_earlier(transaction, tables).await
+}
+
+/// Returns the bookkeeping tables that a layer has, such as `ledger`, apart from its version.
+pub(super) async fn present_tables(
+    client: &impl GenericClient,
+    tables: &LayerTables,
+) -> Result<Vec<String>, Error> {
+    const FIND: &str = "SELECT kind FROM unnest($3::text[]) AS kind
+      JOIN pg_class ON relname = ($2::text || kind)::name JOIN pg_namespace ON pg_namespace.oid = relnamespace
+      WHERE nspname = coalesce($1::text, current_schema()) AND kind <> 'schema'";
+    let (prefix, kinds) = (tables.name_of("geoclaim_"), &BOOKKEEPING[..]);
+    let rows = client
+        .query(FIND, &[&tables.schema(), &prefix, &kinds])
+        .await?;
+    rows.iter().map(|row| row.try_get(0)).collect()
+}
+
+/// Returns the number of the first step that creates a table which is not present.
+pub(super) fn first_lacking_step(present: &[String]) -> Option<usize> {
+    let lacking = BOOKKEEPING
+        .iter()
+        .filter(|kind| !present.iter().any(|it| it == *kind));
+    let step_of = |kind| {
+        let creation = format!("CREATE TABLE IF NOT EXISTS geoclaim_{kind} ");
+        MIGRATIONS.iter().position(|step| step.contains(&creation))
+    };
+    lacking.filter_map(step_of).min()
+}
+
 /// Removes the SRID from the type of `geom_z`, which rewrites no row. Tile servers serve a column whose
 /// type has one, and some only the last one of a table. If the server refuses, or a materialized view
 /// has the column, the next start tries again.
@@ -215,7 +255,9 @@ pub(super) async fn hide_heights(client: &mut Client, tables: &LayerTables) -> R
         if would_refresh(&transaction, tables, "geom_z").await? {
             return Ok(());
         }
-        change_type(&transaction, tables, "geom_z", "geometry").await?;
+        change_type(&transaction, tables, "geom_z", "geometry")
+            .await
+            .map_err(|blocked| blocked.error)?;
         transaction.commit().await
     };
     match hidden.await {
@@ -277,8 +319,8 @@ async fn is_ours(
     row.map(|row| row.try_get(0)).transpose()
 }
 
-/// Drops the bookkeeping tables, and returns the schema version after that.
-async fn forget_layer(transaction: &Transaction<'_>, tables: &LayerTables) -> Result<i32, Error> {
+/// Drops the bookkeeping tables.
+async fn forget_layer(transaction: &Transaction<'_>, tables: &LayerTables) -> Result<(), Error> {
     // A table that this layer lacks must not be found in a later schema of the search path.
     const OWN_SCHEMA: &str = "SELECT current_setting('search_path'), set_config('search_path', quote_ident(current_schema()), true)";
     let path: String = transaction.query_one(OWN_SCHEMA, &[]).await?.try_get(0)?;
@@ -288,7 +330,7 @@ async fn forget_layer(transaction: &Transaction<'_>, tables: &LayerTables) -> Re
     transaction
         .execute("SELECT set_config('search_path', $1, true)", &[&path])
         .await?;
-    version(transaction, tables).await
+    version(transaction, tables).await.map(drop)
 }
 
 /// Deletes the bookkeeping of a consumer that should have rows, and has none.
@@ -322,7 +364,10 @@ async fn forget_if_emptied(
 }
 
 /// Returns the schema version. Creates the version row, with version 0, if it is missing.
-async fn version(transaction: &Transaction<'_>, tables: &LayerTables) -> Result<i32, Error> {
+pub(super) async fn version(
+    transaction: &Transaction<'_>,
+    tables: &LayerTables,
+) -> Result<i32, Error> {
     transaction
         .batch_execute(&tables.sql(
             "CREATE TABLE IF NOT EXISTS geoclaim_schema (

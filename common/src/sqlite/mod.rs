@@ -1,6 +1,9 @@
 //! Access to SQLite files, for the GeoPackage sink, for leases in SQLite and for file topics.
 
+mod leftover;
+
 use std::{
+    fs::File,
     os::unix::fs::MetadataExt as _,
     path::{Path, PathBuf},
     sync::{
@@ -11,9 +14,11 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use rusqlite::{Connection, ErrorCode};
+use rusqlite::{Connection, ErrorCode, OpenFlags};
 
 use crate::{Fault, FaultKind, clock::Stopwatch};
+#[doc(hidden)]
+pub use leftover::{begin, log_of};
 
 /// Time without a change after which the write-ahead log is merged into the file.
 const IDLE: Duration = Duration::from_millis(500);
@@ -26,7 +31,8 @@ const LONGEST_READER: Duration = Duration::from_secs(60);
 
 /// Opens a file, or creates it; the directory must exist. `is_ours` refuses files of other
 /// programs, before anything is changed. `prepare` creates the tables. The file uses write-ahead
-/// logging, and committed changes have reached the disk.
+/// logging, and committed changes have reached the disk. If a backup has replaced the file, a log
+/// that is left from before is discarded.
 ///
 /// # Errors
 /// [`FaultKind::Configuration`] if the file cannot be opened or prepared.
@@ -35,6 +41,7 @@ pub fn open(
     is_ours: impl Fn(&Connection) -> rusqlite::Result<bool>,
     prepare: impl Fn(&mut Connection) -> rusqlite::Result<()>,
 ) -> Result<Connection, Fault> {
+    leftover::discard_if_foreign(path).map_err(|error| cannot_open(path, &error, ""))?;
     let open = || -> rusqlite::Result<Connection> {
         let mut connection = Connection::open(path)?;
         connection.busy_timeout(BUSY)?;
@@ -70,11 +77,38 @@ pub fn open(
                         }
                         _ => "",
                     };
-                    let path = path.display();
-                    Fault::configuration(format!("cannot open {path}: {error}{advice}"))
+                    cannot_open(path, &error, advice)
                 });
             }
         }
+    }
+}
+
+fn cannot_open(path: &Path, error: &impl std::fmt::Display, advice: &str) -> Fault {
+    Fault::configuration(format!("cannot open {}: {error}{advice}", path.display()))
+}
+
+/// Opens an existing file so that neither it nor its log changes, and no other file is left.
+fn open_unchanged(path: &Path) -> Result<Connection, Box<dyn std::error::Error>> {
+    let open = |flags: OpenFlags| -> rusqlite::Result<Connection> {
+        let connection = Connection::open_with_flags(path, flags)?;
+        connection.busy_timeout(BUSY)?;
+        Ok(connection)
+    };
+    if leftover::if_foreign(path, || Ok(()))? {
+        return Ok(leftover::open_without_log(path)?);
+    }
+    if log_of(path).exists() || !leftover::uses_log(&File::open(path)?)? {
+        return Ok(open(OpenFlags::SQLITE_OPEN_READ_ONLY)?);
+    }
+    // The file is the backup of an idle one. SQLite creates a log for it, and removes that again only
+    // if it may write.
+    let connection = open(OpenFlags::SQLITE_OPEN_READ_WRITE)?;
+    let has_log = !connection.is_readonly(rusqlite::MAIN_DB)?
+        && connection.execute_batch("PRAGMA schema_version").is_ok();
+    match has_log {
+        true => Ok(connection),
+        false => Ok(leftover::open_without_log(path)?),
     }
 }
 
@@ -139,13 +173,33 @@ impl SqliteFile {
         is_ours: impl Fn(&Connection) -> rusqlite::Result<bool>,
         prepare: impl Fn(&mut Connection) -> rusqlite::Result<()>,
     ) -> Result<Self, Fault> {
-        let connection = open(path, is_ours, prepare)?;
-        Ok(Self {
+        Ok(Self::of(path, open(path, is_ours, prepare)?))
+    }
+
+    /// Opens an existing file only to read it. `prepare` may create temporary tables.
+    ///
+    /// # Errors
+    /// [`FaultKind::Configuration`] if the file cannot be read.
+    #[doc(hidden)]
+    pub fn open_to_read<T>(
+        path: &Path,
+        prepare: impl FnOnce(&Connection) -> rusqlite::Result<T>,
+    ) -> Result<(Self, T), Fault> {
+        let connection = open_unchanged(path).map_err(|error| cannot_open(path, &error, ""))?;
+        let unusable = |error| fault_of(path, &error);
+        let prepared = prepare(&connection).map_err(unusable)?;
+        let protected = connection.pragma_update(None, "query_only", true);
+        protected.map_err(unusable)?;
+        Ok((Self::of(path, connection), prepared))
+    }
+
+    fn of(path: &Path, connection: Connection) -> Self {
+        Self {
             path: path.to_owned(),
             number: file_number(path),
             connection: Arc::new(Mutex::new(Some(connection))),
             merge: Arc::default(),
-        })
+        }
     }
 
     /// Returns the path of the file.
@@ -153,7 +207,8 @@ impl SqliteFile {
         &self.path
     }
 
-    /// Runs `work` on the connection, on a blocking thread.
+    /// Runs `work` on the connection, on a blocking thread. If it writes, the log is
+    /// [merged later](Self::merge_log_when_idle).
     ///
     /// # Errors
     /// Returns the error of `work`, classified by [`fault_of`]. Also returns an error if the file
@@ -178,7 +233,12 @@ impl SqliteFile {
                     file.path.display()
                 )));
             }
-            work(connection).map_err(|error| fault_of(&file.path, &error))
+            let before = connection.total_changes();
+            let done = work(connection);
+            if connection.total_changes() != before {
+                file.merge_log_when_idle();
+            }
+            done.map_err(|error| fault_of(&file.path, &error))
         };
         tokio::task::spawn_blocking(work)
             .await
@@ -186,7 +246,7 @@ impl SqliteFile {
     }
 
     /// Merges the write-ahead log into the file when this method was not called for half a second.
-    /// The file itself is then complete and can be copied.
+    /// The log is then empty, and the file can be copied.
     pub fn merge_log_when_idle(&self) {
         self.merge.calls.fetch_add(1, Ordering::Relaxed);
         if self.merge.is_scheduled.swap(true, Ordering::AcqRel) {
@@ -204,7 +264,7 @@ impl SqliteFile {
                 // Fails if the file was closed, which merges the log, too.
                 if let Ok(false) = file.with(|connection| merge_log(connection)).await {
                     // Another program still reads older data.
-                    tokio::time::sleep(BUSY).await;
+                    tokio::time::sleep(IDLE).await;
                     continue;
                 }
                 file.merge.is_scheduled.store(false, Ordering::Release);
@@ -244,15 +304,16 @@ pub fn is_empty_or_has(connection: &Connection, table: &str) -> rusqlite::Result
 }
 
 /// Merges the write-ahead log into the file, as far as no other connection still reads older data.
-/// Returns whether the file is complete.
+/// Returns whether the file is complete, and the log empty.
 ///
 /// # Errors
 /// Returns an error if the file cannot be written.
 pub fn merge_log(connection: &Connection) -> rusqlite::Result<bool> {
-    connection.query_row("PRAGMA wal_checkpoint(PASSIVE)", [], |row| {
-        let (pages, merged): (i64, i64) = (row.get(1)?, row.get(2)?);
-        Ok(pages == merged)
-    })
+    // While SQLite waits for a reader, it would stop all writers.
+    connection.busy_timeout(Duration::ZERO)?;
+    let is_busy = connection.query_row("PRAGMA wal_checkpoint(TRUNCATE)", [], |row| row.get(0));
+    connection.busy_timeout(BUSY)?;
+    is_busy.map(|is_busy: bool| !is_busy)
 }
 
 /// Returns the number of a file in its file system; `None` if the file does not exist.

@@ -1,0 +1,229 @@
+//! Tells whether the write-ahead log that a killed process has left belongs to its file.
+//!
+//! SQLite lays any log over the file beside it, also over a backup that has replaced the file. Each
+//! of these facts proves that a log is foreign:
+//!
+//! - The header of the file says that it uses no log. That is so for a closed GeoPackage.
+//! - The log has *stamps*, and the file has none of them. Each transaction of [`begin`] replaces a
+//!   random stamp, and keeps the earlier one beside it. So the log names the stamp that its file had
+//!   at first, and each one that a checkpoint can have written since.
+//! - The file is intact without the log, and damaged with it. This finds logs of other programs.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fs::{self, File},
+    io::{self, BufReader, Read as _},
+    os::unix::fs::{FileExt as _, MetadataExt as _},
+    path::{Path, PathBuf},
+    time::Duration,
+};
+
+use rusqlite::{
+    Connection, ErrorCode, OpenFlags, Transaction, TransactionBehavior, config::DbConfig,
+};
+
+use crate::{lock::FileLock, telemetry};
+
+const TABLE: &str = "CREATE TABLE IF NOT EXISTS geoclaim_stamp (
+  one INTEGER PRIMARY KEY, mark TEXT, earlier BLOB, latest BLOB)";
+
+/// Replaces the stamp. The only row of a table is at the end of its page.
+const STAMP: &str =
+    "INSERT INTO geoclaim_stamp VALUES (1, 'geoclaim stamp', zeroblob(8), randomblob(8))
+  ON CONFLICT DO UPDATE SET mark = excluded.mark, earlier = latest, latest = excluded.latest";
+
+/// Stamp of a file before its first transaction.
+const NO_STAMP: Stamp = [0; 8];
+
+/// Offset of the page that SQLite reserves for locks, and never writes.
+const LOCK_PAGE_OFFSET: u64 = 1 << 30;
+
+type Stamp = [u8; 8];
+
+/// Begins a transaction that writes, and ties its part of the log to the file.
+///
+/// # Errors
+/// Returns an error if the file is busy or cannot be written.
+pub fn begin(connection: &Connection) -> rusqlite::Result<Transaction<'_>> {
+    let transaction = Transaction::new_unchecked(connection, TransactionBehavior::Immediate)?;
+    for statement in [TABLE, STAMP] {
+        transaction.prepare_cached(statement)?.execute([])?;
+    }
+    Ok(transaction)
+}
+
+/// Returns the path of the log of a file. SQLite follows symbolic links.
+pub fn log_of(path: &Path) -> PathBuf {
+    let mut log = fs::canonicalize(path).unwrap_or_else(|_| path.to_owned());
+    log.as_mut_os_string().push("-wal");
+    log
+}
+
+/// Empties the log of a file if it is foreign.
+pub(super) fn discard_if_foreign(path: &Path) -> io::Result<()> {
+    let discard = || {
+        let log = File::options().write(true).open(log_of(path))?;
+        log.set_len(0)?;
+        telemetry::foreign_log(path);
+        log.sync_all()
+    };
+    if_foreign(path, discard).map(drop)
+}
+
+/// Returns whether the log of a file is foreign. If so, runs `act` while no other program can use the
+/// file. A log that a program still uses counts as belonging to the file.
+pub(super) fn if_foreign(path: &Path, act: impl FnOnce() -> io::Result<()>) -> io::Result<bool> {
+    let name = log_of(path);
+    let is_filled = |log: &File| log.metadata().is_ok_and(|it| it.len() > 0);
+    let Some(log) = File::open(&name).ok().filter(is_filled) else {
+        return Ok(false);
+    };
+    // Otherwise, two processes that start together would take each other for users of the log.
+    let _turn = FileLock::wait(log)?;
+    let Some(with_log) = open_alone(path) else {
+        return Ok(false);
+    };
+    // Closing a file ends all locks that the process has on it. So the file is opened only while no
+    // other connection has it, and is closed before `with_log`.
+    let (file, log) = (File::open(path)?, File::open(&name)?);
+    let (of_file, of_log) = (file.metadata()?, log.metadata()?);
+    let is_written_later =
+        (of_file.ctime(), of_file.ctime_nsec()) >= (of_log.mtime(), of_log.mtime_nsec());
+    let is_damaged_by_log =
+        || !is_intact(&with_log) && open_without_log(path).is_ok_and(|alone| is_intact(&alone));
+    let is_foreign =
+        of_log.len() > 0 && (contradicts(&file, &log)? || is_written_later && is_damaged_by_log());
+    if is_foreign {
+        act()?;
+    }
+    Ok(is_foreign)
+}
+
+/// Locks a file without changing it. Returns `None` if another connection has it open.
+fn open_alone(path: &Path) -> Option<Connection> {
+    let flags = OpenFlags::default() - OpenFlags::SQLITE_OPEN_CREATE;
+    let connection = Connection::open_with_flags(path, flags).ok()?;
+    let keeps_log = DbConfig::SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE;
+    connection.set_db_config(keeps_log, true).ok()?;
+    connection.busy_timeout(Duration::ZERO).ok()?;
+    let locked = connection.execute_batch("PRAGMA locking_mode = exclusive; PRAGMA schema_version");
+    match locked.map_err(|error| error.sqlite_error_code()) {
+        Ok(()) | Err(Some(ErrorCode::DatabaseCorrupt)) => Some(connection),
+        Err(_) => None,
+    }
+}
+
+/// Opens a file for reading, without its log and without locks.
+pub(super) fn open_without_log(path: &Path) -> rusqlite::Result<Connection> {
+    let url = fs::canonicalize(path).ok();
+    let url = url.and_then(|path| url::Url::from_file_path(path).ok());
+    let url = url.ok_or_else(|| rusqlite::Error::InvalidPath(path.to_owned()))?;
+    let flags = OpenFlags::SQLITE_OPEN_READ_ONLY | OpenFlags::SQLITE_OPEN_URI;
+    Connection::open_with_flags(format!("{url}?immutable=1"), flags)
+}
+
+fn is_intact(connection: &Connection) -> bool {
+    let check = "PRAGMA integrity_check(1)";
+    let result = connection.query_row(check, [], |row| row.get::<_, String>(0));
+    result.is_ok_and(|result| result == "ok")
+}
+
+/// Returns whether the header of a file says that it uses a log.
+pub(super) fn uses_log(file: &File) -> io::Result<bool> {
+    Ok(bytes_at(file, 18, 2)? == [2, 2])
+}
+
+/// Returns whether the header or the stamp of a file shows that a log is foreign.
+fn contradicts(file: &File, log: &File) -> io::Result<bool> {
+    if !uses_log(file)? {
+        return Ok(true);
+    }
+    let log = LoggedPages::read(log)?;
+    // `VACUUM`, `auto_vacuum` and a restore by SQLite can move the stamp, or bring another one.
+    let moves_pages = bytes_at(file, 52, 4)? != [0; 4];
+    if log.stamps.is_empty() || log.is_whole() || moves_pages {
+        return Ok(false);
+    }
+    for (number, stamps) in &log.stamps {
+        let page = bytes_at(file, (number - 1) * log.page_bytes, log.page_bytes)?;
+        if stamps.contains(&stamps_of(&page).map_or(NO_STAMP, |[_, latest]| latest)) {
+            return Ok(false);
+        }
+    }
+    Ok(true)
+}
+
+/// Reads a part of a file. Beyond its end, the bytes are zero.
+fn bytes_at(file: &File, offset: u64, length: u64) -> io::Result<Vec<u8>> {
+    let mut bytes = vec![0; length as usize];
+    match file.read_exact_at(&mut bytes, offset) {
+        Err(error) if error.kind() != io::ErrorKind::UnexpectedEof => Err(error),
+        _ => Ok(bytes),
+    }
+}
+
+/// Returns the earlier and the latest stamp, if a page is that of their table.
+fn stamps_of(page: &[u8]) -> Option<[Stamp; 2]> {
+    let (rest, latest) = page.split_last_chunk()?;
+    let (rest, earlier) = rest.split_last_chunk()?;
+    let is_leaf_with_one_row = matches!(rest, [13, _, _, 0, 1, ..]);
+    (is_leaf_with_one_row && rest.ends_with(b"geoclaim stamp")).then_some([*earlier, *latest])
+}
+
+/// What the committed transactions of a log have written. The format is described at
+/// <https://sqlite.org/fileformat2.html#walformat>.
+#[derive(Default)]
+struct LoggedPages {
+    page_bytes: u64,
+    /// Number of pages that the file has after the last transaction.
+    file_pages: u64,
+    numbers: BTreeSet<u64>,
+    /// Stamps by the number of their page.
+    stamps: BTreeMap<u64, Vec<Stamp>>,
+}
+
+impl LoggedPages {
+    fn read(log: &File) -> io::Result<Self> {
+        let number_at = |bytes: &[u8], at: usize| {
+            let digits = bytes[at..at + 4].iter();
+            digits.fold(0, |number, digit| number << 8 | u64::from(*digit))
+        };
+        let (mut log, mut header) = (BufReader::new(log), [0; 32]);
+        let mut pages = Self::default();
+        if !read_whole(&mut log, &mut header)? {
+            return Ok(pages);
+        }
+        pages.page_bytes = number_at(&header, 8).clamp(512, 65_536);
+        let (mut frame, mut pending) = (vec![0; 24 + pages.page_bytes as usize], Vec::new());
+        // Frames with other salts are left from before the log started anew.
+        while read_whole(&mut log, &mut frame)? && frame[8..16] == header[16..24] {
+            pending.push((number_at(&frame, 0).max(1), stamps_of(&frame[24..])));
+            let file_pages_at_commit = number_at(&frame, 4);
+            if file_pages_at_commit == 0 {
+                continue;
+            }
+            pages.file_pages = file_pages_at_commit;
+            for (number, stamps) in pending.drain(..) {
+                pages.numbers.insert(number);
+                if let Some(stamps) = stamps {
+                    pages.stamps.entry(number).or_default().extend(stamps);
+                }
+            }
+        }
+        Ok(pages)
+    }
+
+    /// Returns whether the log has all pages, so that nothing of the file shows through.
+    fn is_whole(&self) -> bool {
+        let lock_page = LOCK_PAGE_OFFSET / self.page_bytes + 1;
+        (1..=self.file_pages).all(|number| self.numbers.contains(&number) || number == lock_page)
+    }
+}
+
+/// Fills a buffer. Returns `false` if the input ends before that.
+fn read_whole(input: &mut BufReader<&File>, buffer: &mut [u8]) -> io::Result<bool> {
+    match input.read_exact(buffer) {
+        Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => Ok(false),
+        read => read.map(|()| true),
+    }
+}

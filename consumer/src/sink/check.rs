@@ -1,0 +1,39 @@
+//! Checks of a layer beyond its rows: the spatial index, and the columns of the properties.
+
+use async_trait::async_trait;
+use geoclaim_common::Fault;
+
+/// Layer whose spatial index and columns can be compared with those of a new copy of its rows.
+#[doc(hidden)]
+#[async_trait]
+pub trait LayerCheck: Send + Sync {
+    /// Returns what is wrong with the spatial index, if anything.
+    async fn index_flaw(&self) -> Result<Option<String>, Fault>;
+
+    /// Builds the spatial index anew.
+    async fn rebuild_index(&self) -> Result<(), Fault>;
+
+    /// Returns the columns that a new copy would have with another type or name. With `repairs`,
+    /// changes them, and returns only those that the database refuses.
+    ///
+    /// Call it after [`Replica::differences`](super::Replica::differences) has seen all features,
+    /// because PostgreSQL does not store whether a number was written as `1e3` or as `1000`.
+    async fn column_flaws(&self, repairs: bool) -> Result<Vec<ColumnFlaw>, Fault>;
+}
+
+/// Column of a property that has its type or its name from rows that are gone.
+#[derive(Clone, Debug, PartialEq, Eq, serde::Serialize)]
+#[non_exhaustive]
+pub struct ColumnFlaw {
+    /// Name of the column.
+    pub column: String,
+    /// Type of the column, such as `text` or `real`.
+    pub column_type: String,
+    /// Name that the column should have. It differs if an empty column has taken the name of the
+    /// property.
+    pub right_column: String,
+    /// Narrowest type for the present values, such as `integer`.
+    pub right_type: String,
+    /// Reason why a repair has left the column as it is, such as a view that needs its type.
+    pub obstacle: Option<String>,
+}

@@ -1,0 +1,177 @@
+//! Checks and repairs the spatial index and the attribute columns of a GeoPackage.
+
+use async_trait::async_trait;
+use geoclaim_common::{Fault, sqlite::is_busy};
+use rusqlite::{Error, ErrorCode, OptionalExtension as _, Result};
+
+use super::{
+    GeoPackageSink,
+    boxes::{Edges, each_box},
+    connection::LayerConnection,
+    index, table,
+};
+use crate::sink::{
+    ColumnFlaw, LayerCheck,
+    attributes::quoted,
+    survey::{ColumnRepair, ColumnSurvey},
+};
+
+/// Ends of the names of the triggers, in the versions 1.3 and 1.4 of the standard.
+const TRIGGERS: [&str; 2] = [
+    "insert delete update1 update2 update3 update4",
+    "insert delete update2 update4 update5 update6 update7",
+];
+
+/// Largest difference between an edge and its float in the index, as a part of the edge.
+const ROUNDING: f64 = 1e-6;
+
+#[async_trait]
+impl LayerCheck for GeoPackageSink {
+    async fn index_flaw(&self) -> Result<Option<String>, Fault> {
+        let check = |connection: LayerConnection<'_>| {
+            let _transaction = connection.file.unchecked_transaction()?;
+            match index_flaw(connection) {
+                Err(error) if is_damage(&error) => Ok(Some(format!("it is damaged: {error}"))),
+                flaw => flaw,
+            }
+        };
+        self.with(check).await
+    }
+
+    async fn rebuild_index(&self) -> Result<(), Fault> {
+        let rebuild = |connection: LayerConnection<'_>| {
+            let transaction = connection.begin()?;
+            index::create(connection)?;
+            transaction.commit()
+        };
+        self.with(rebuild).await
+    }
+
+    async fn column_flaws(&self, repairs: bool) -> Result<Vec<ColumnFlaw>, Fault> {
+        let check = move |connection: LayerConnection<'_>| {
+            let transaction = match repairs {
+                true => connection.begin()?,
+                false => connection.file.unchecked_transaction()?,
+            };
+            let mut flaws = Vec::new();
+            for due in due_repairs(connection)? {
+                if !repairs {
+                    flaws.push(due.flaw(None));
+                } else if let Err(why) = connection.attempt(|| repair(connection, &due))? {
+                    flaws.push(due.flaw(Some(why)));
+                }
+            }
+            transaction.commit().map(|()| flaws)
+        };
+        self.with(check).await
+    }
+}
+
+/// Returns whether an error comes from the content of the file.
+fn is_damage(error: &Error) -> bool {
+    let code = error.sqlite_error_code();
+    !is_busy(error)
+        && matches!(
+            code,
+            None | Some(ErrorCode::DatabaseCorrupt | ErrorCode::Unknown)
+        )
+}
+
+fn index_flaw(connection: LayerConnection<'_>) -> Result<Option<String>> {
+    const REGISTERED: &str = "SELECT 1 FROM gpkg_extensions
+      WHERE table_name = 'features' COLLATE NOCASE AND extension_name = 'gpkg_rtree_index'";
+    // A trigger of the index has its name twice: in its own name, and in its action.
+    const TRIGGER_ENDS: &str = "SELECT lower(substr(name, length(?1) + 2)) FROM sqlite_schema
+      WHERE type = 'trigger' AND tbl_name = 'features' COLLATE NOCASE AND instr(lower(name), lower(?1)) = 1
+        AND instr(substr(lower(sql), instr(lower(sql), 'begin')), 'rtree_')";
+    let (file, name) = (connection.file, index::name(connection));
+    if !index::exists(connection)? || !connection.prepare_cached(REGISTERED)?.exists([])? {
+        return Ok(Some("it is missing".to_owned()));
+    }
+    let ends: Vec<String> = connection
+        .prepare_cached(TRIGGER_ENDS)?
+        .query_map([&name], |row| row.get(0))?
+        .collect::<Result<_>>()?;
+    let lacking = TRIGGERS.map(|all| {
+        let is_lacking = |end: &&str| !ends.iter().any(|it| it == end);
+        Vec::from_iter(all.split(' ').filter(is_lacking))
+    });
+    if let Some([end, ..]) = lacking.iter().min_by_key(|it| it.len()).map(|it| &it[..]) {
+        return Ok(Some(format!("its trigger {name}_{end} is missing")));
+    }
+    let result: String = file.query_row("SELECT rtreecheck(?1)", [&name], |row| row.get(0))?;
+    if result != "ok" {
+        let first = result.lines().next().unwrap_or_default();
+        return Ok(Some(format!("it is damaged: {first}")));
+    }
+    let rtree = quoted(&name);
+    let find = format!("SELECT minx, maxx, miny, maxy FROM {rtree} WHERE id = ?1");
+    let mut find = file.prepare(&find)?;
+    let count = format!("SELECT count(*) FROM {rtree}");
+    let mut extra: i64 = file.query_row(&count, [], |row| row.get(0))?;
+    let (mut missing, mut wrong) = (0, 0);
+    each_box(connection, ("TRUE", []), |number, edges| {
+        let entry = find.query_row([number], |row| <(f64, f64, f64, f64)>::try_from(row));
+        match entry.optional()? {
+            Some(entry) => {
+                extra -= 1;
+                wrong += i64::from(!is_entry_of(entry.into(), edges));
+            }
+            None => missing += 1,
+        }
+        Ok(())
+    })?;
+    let flaw = format!("{missing} missing, {extra} extra and {wrong} different entries");
+    Ok((missing + extra + wrong > 0).then(|| format!("it has {flaw}")))
+}
+
+/// Returns whether an entry of the index contains a box, and exceeds it only by rounding.
+fn is_entry_of(entry: Edges, edges: Edges) -> bool {
+    (0..4).all(|at| {
+        let excess = (entry[at] - edges[at]) * [-1.0, 1.0][at % 2];
+        // A float has fewer digits near zero.
+        let least = f64::from(f32::MIN_POSITIVE);
+        (-least..=edges[at].abs() * ROUNDING + least).contains(&excess)
+    })
+}
+
+fn due_repairs(connection: LayerConnection<'_>) -> Result<Vec<ColumnRepair>> {
+    let columns = table::load(connection)?;
+    let mut survey = ColumnSurvey::of(&columns);
+    let mut rows = connection.prepare_cached("SELECT properties FROM features")?;
+    let mut rows = rows.query([])?;
+    for count in 0_u64.. {
+        let is_settled = count % 256 == 0 && survey.is_settled();
+        match rows.next()? {
+            Some(row) if !is_settled => survey.add(row.get_ref(0)?.as_str().ok()),
+            _ => break,
+        }
+    }
+    let mut due = Vec::new();
+    for repair in survey.repairs() {
+        // A row that a user has added has values without properties. They must stay.
+        let values = repair.columns().map(|name| quoted(name) + " NOT NULL");
+        let values = Vec::from_iter(values).join(" OR ");
+        let added =
+            format!("SELECT count(*) FROM features WHERE properties IS NULL AND ({values})");
+        if connection.query_row(&added, [], |row| row.get::<_, i64>(0))? == 0 {
+            due.push(repair);
+        }
+    }
+    Ok(due)
+}
+
+fn repair(transaction: LayerConnection<'_>, due: &ColumnRepair) -> Result<()> {
+    if let Some(replaced) = &due.replaces {
+        let [empty, old, new] = [replaced, &due.before.name, &due.after.name].map(|it| quoted(it));
+        transaction.execute_batch(&format!(
+            "ALTER TABLE features DROP COLUMN {empty}; ALTER TABLE features RENAME COLUMN {old} TO {new}"
+        ))?;
+        let forget = "DELETE FROM geoclaim_columns WHERE column_name = ?1";
+        transaction.execute(forget, [replaced])?;
+        let rename = "UPDATE geoclaim_columns SET column_name = ?2 WHERE property = ?1";
+        transaction.execute(rename, [&due.property, &due.after.name])?;
+    }
+    let narrow = |change| table::apply(transaction, &change);
+    due.narrowing().map_or(Ok(()), narrow)
+}

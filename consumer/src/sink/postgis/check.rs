@@ -1,0 +1,186 @@
+//! Checks and repairs the spatial index and the attribute columns in PostgreSQL.
+
+use std::collections::BTreeSet;
+
+use async_trait::async_trait;
+use geoclaim_common::Fault;
+use tokio_postgres::{Client, Error, Transaction};
+
+use super::{
+    PostgisSink,
+    columns::{self, literal, type_of},
+    dependents::{BlockedChange, change_type},
+    index,
+};
+use crate::{
+    postgres::{cannot, fault_of},
+    sink::{
+        Change, ColumnFlaw, LayerCheck,
+        attributes::{AttributeColumns, AttributeType, attributes, quoted},
+        survey::{ColumnRepair, ColumnSurvey},
+        tables::LayerTables,
+    },
+};
+
+/// Number of rows that are read at once.
+const PAGE_ROWS: i32 = 500;
+
+/// Limits the wait of a repair for other users of the table. Meanwhile, new ones wait, too.
+const PATIENCE: &str = "SET LOCAL lock_timeout = '10s'";
+
+#[async_trait]
+impl LayerCheck for PostgisSink {
+    async fn index_flaw(&self) -> Result<Option<String>, Fault> {
+        const IS_VALID: &str = "SELECT bool_or(indisvalid) FROM pg_index
+          JOIN pg_class ON pg_class.oid = indexrelid JOIN pg_am ON pg_am.oid = relam
+          JOIN pg_attribute ON (attrelid, attnum) = (indrelid, indkey[0])
+          WHERE indrelid = 'features'::regclass AND amname = 'gist' AND attname = 'geom' AND indpred IS NULL";
+        let mut slot = self.connection.lock().await;
+        let client = &self.connected(&mut slot).await?.client;
+        let row = client.query_one(&*self.tables.sql(IS_VALID), &[]).await;
+        let is_valid = row.and_then(|row| row.try_get(0)).map_err(fault_of)?;
+        Ok(match is_valid {
+            Some(true) => None,
+            Some(false) => Some("it is marked as invalid".to_owned()),
+            None => Some("it is missing".to_owned()),
+        })
+    }
+
+    async fn rebuild_index(&self) -> Result<(), Fault> {
+        let mut slot = self.connection.lock().await;
+        let client = &self.connected(&mut slot).await?.client;
+        let statements = format!("{PATIENCE}; {}", index::rebuilding(&self.tables));
+        let rebuilt = client.batch_execute(&self.tables.sql(&statements)).await;
+        rebuilt.map_err(|error| cannot("build the spatial index", &error))
+    }
+
+    async fn column_flaws(&self, repairs: bool) -> Result<Vec<ColumnFlaw>, Fault> {
+        let mut slot = self.connection.lock().await;
+        let client = &mut self.connected(&mut slot).await?.client;
+        let find = async {
+            let transaction = client.transaction().await?;
+            self.due_repairs(&transaction).await
+        };
+        let due = find.await.map_err(fault_of)?;
+        let flaws = |why: Option<String>| due.iter().map(|it| it.flaw(why.clone())).collect();
+        if !repairs || due.is_empty() {
+            return Ok(flaws(None));
+        }
+        match self.repair_columns(client).await {
+            Err(error) if error.code().is_some() => Ok(flaws(Some(fault_of(error).one_line()))),
+            repaired => repaired.map_err(fault_of),
+        }
+    }
+}
+
+impl PostgisSink {
+    async fn due_repairs(&self, transaction: &Transaction<'_>) -> Result<Vec<ColumnRepair>, Error> {
+        let tables = &self.tables;
+        // The lock of the query keeps the columns as they are.
+        let rows = tables.sql("SELECT properties::text FROM features");
+        let rows = transaction.bind(&*rows, &[]).await?;
+        let columns = columns::load(transaction, tables).await?;
+        let mut survey = ColumnSurvey::of(&columns);
+        for property in &*self.decimals.lock() {
+            survey.add(Some(&serde_json::json!({ property: 0.5 }).to_string()));
+        }
+        while !survey.is_settled() {
+            let page = transaction.query_portal(&rows, PAGE_ROWS).await?;
+            if page.is_empty() {
+                break;
+            }
+            for row in page {
+                survey.add(row.try_get(0)?);
+            }
+        }
+        let mut due = Vec::new();
+        for repair in survey.repairs() {
+            // A row that a user has added has values without properties, which must stay. In a row of
+            // another consumer, a whole number can have been published as a decimal one.
+            let values = repair.columns().map(|name| quoted(name) + " IS NOT NULL");
+            let unknown = format!(
+                "SELECT FROM features WHERE (properties IS NULL OR $2 AND consumer <> $1) AND ({}) LIMIT 1",
+                Vec::from_iter(values).join(" OR ")
+            );
+            let is_real = repair.before.kind == AttributeType::Real && repair.narrowing().is_some();
+            let unknown = transaction
+                .query_opt(&*tables.sql(&unknown), &[&self.consumer, &is_real])
+                .await?;
+            due.extend(unknown.is_none().then_some(repair));
+        }
+        Ok(due)
+    }
+
+    /// Makes the repairs that are due while no other session can write. Returns the refused ones.
+    async fn repair_columns(&self, client: &mut Client) -> Result<Vec<ColumnFlaw>, Error> {
+        let mut transaction = client.transaction().await?;
+        let lock = columns::LOCK;
+        let begin = format!("{PATIENCE}; SELECT pg_advisory_xact_lock({lock}); LOCK features");
+        transaction.batch_execute(&self.tables.sql(&begin)).await?;
+        // A table cannot be changed while a query on it is open, and this ends the query.
+        let reading = transaction.transaction().await?;
+        let repairs = self.due_repairs(&reading).await?;
+        reading.rollback().await?;
+        let mut flaws = Vec::new();
+        for due in repairs {
+            let attempt = transaction.transaction().await?;
+            match repair(&attempt, &self.tables, &due).await {
+                Ok(()) => attempt.commit().await?,
+                Err(blocked) if blocked.error.code().is_none() => return Err(blocked.error),
+                Err(blocked) => {
+                    attempt.rollback().await?;
+                    flaws.push(due.flaw(Some(blocked.cause())));
+                }
+            }
+        }
+        transaction.commit().await.map(|()| flaws)
+    }
+}
+
+async fn repair(
+    transaction: &Transaction<'_>,
+    tables: &LayerTables,
+    due: &ColumnRepair,
+) -> Result<(), BlockedChange> {
+    let (name, kind, property) = (&due.after.name, due.after.kind, literal(&due.property));
+    if let Some(replaced) = &due.replaces {
+        let [empty, old, new] = [replaced, &due.before.name, name].map(|it| quoted(it));
+        let rename = format!(
+            "ALTER TABLE features DROP COLUMN {empty}; ALTER TABLE features RENAME COLUMN {old} TO {new};
+             DELETE FROM geoclaim_columns WHERE column_name = {}",
+            literal(replaced)
+        );
+        transaction.batch_execute(&tables.sql(&rename)).await?;
+    }
+    if due.narrowing().is_some() {
+        let using = format!("{0} USING (properties ->> {property})::{0}", type_of(kind));
+        change_type(transaction, tables, name, &using).await?;
+    }
+    let list = "UPDATE geoclaim_columns SET column_name = $2, type = $3 WHERE property = $1";
+    transaction
+        .execute(&*tables.sql(list), &[&due.property, name, &kind.name()])
+        .await?;
+    Ok(())
+}
+
+/// Adds the properties that have a column, and a decimal number in a batch, to `decimals`.
+pub(super) fn note_decimals(
+    decimals: &mut BTreeSet<String>,
+    columns: &AttributeColumns,
+    batch: &[Change],
+) {
+    for state in batch.iter().filter_map(Change::state) {
+        // Only a number with an exponent looks whole in the stored properties.
+        let is_exponent = |pair: &[u8]| pair[0].is_ascii_digit() && matches!(pair[1], b'e' | b'E');
+        let has_exponent = |text: &&str| text.as_bytes().windows(2).any(is_exponent);
+        let attributes = attributes(state.properties().filter(has_exponent));
+        for (property, _) in columns.iter() {
+            let value = attributes.get(property);
+            if value
+                .is_some_and(|it| it.fits(AttributeType::Real) && !it.fits(AttributeType::Integer))
+            {
+                decimals.insert(property.to_owned());
+            }
+        }
+    }
+}
