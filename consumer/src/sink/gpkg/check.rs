@@ -86,7 +86,10 @@ fn index_flaw(connection: LayerConnection<'_>) -> Result<Option<String>> {
         AND instr(substr(lower(sql), instr(lower(sql), 'begin')), 'rtree_')";
     let (file, name) = (connection.file, index::name(connection));
     if !index::exists(connection)? || !connection.prepare_cached(REGISTERED)?.exists([])? {
-        return Ok(Some("it is missing".to_owned()));
+        // Releases without these tables built no index. The next consumer does.
+        let is_expected = connection.has_table("geoclaim_copies")?
+            || connection.has_table("geoclaim_bookmarks")?;
+        return Ok(is_expected.then(|| "it is missing".to_owned()));
     }
     let ends: Vec<String> = connection
         .prepare_cached(TRIGGER_ENDS)?
