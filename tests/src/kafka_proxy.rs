@@ -1,4 +1,5 @@
-//! A loopback proxy that lets one broker of Apache Kafka answer as Redpanda or Amazon MSK would.
+//! A loopback proxy that lets one broker of Apache Kafka answer as Redpanda, Amazon MSK or an
+//! earlier broker would.
 //!
 //! It imitates only the differences that [`BrokerDisguise`] lists, as their sources and manuals
 //! describe them.
@@ -33,6 +34,8 @@ pub enum BrokerDisguise {
     Redpanda,
     /// Demands SASL with `OAUTHBEARER`. The function returns whether a token is valid.
     Msk(fn(&str) -> bool),
+    /// Topics have other ids. Each pair has the id at the broker, and the id that clients see.
+    TopicIds(&'static [[u128; 2]]),
 }
 
 /// A proxy that listens until the process ends. The broker's answers name it as the only broker.
@@ -80,6 +83,14 @@ impl KafkaProxy {
         self.refusals.load(Ordering::SeqCst)
     }
 
+    fn topic_ids(&self) -> impl Iterator<Item = [[u8; 16]; 2]> {
+        let pairs = match self.disguise {
+            BrokerDisguise::TopicIds(pairs) => pairs,
+            _ => &[],
+        };
+        pairs.iter().map(|pair| pair.map(u128::to_be_bytes))
+    }
+
     fn serve(&self, client: &TcpStream) -> io::Result<()> {
         let broker = &TcpStream::connect(("127.0.0.1", self.ports.1))?;
         client.set_nodelay(true)?;
@@ -101,7 +112,10 @@ impl KafkaProxy {
     ) -> io::Result<()> {
         let mut is_known = false;
         loop {
-            let request = receive(client)?;
+            let mut request = receive(client)?;
+            for [real, shown] in self.topic_ids() {
+                replace(&mut request, &shown, &real);
+            }
             let number = |at: usize| i16::from_be_bytes([request[at], request[at + 1]]);
             let (kind, version, id) = (number(0), number(2), &request[4..8]);
             match (self.disguise, kind) {
@@ -140,6 +154,9 @@ impl KafkaProxy {
         let mut is_leader = !is_redpanda;
         loop {
             let mut answer = receive(broker)?;
+            for [real, shown] in self.topic_ids() {
+                replace(&mut answer, &real, &shown);
+            }
             let (kind, version) = asked
                 .lock()
                 .unwrap()

@@ -5,20 +5,26 @@ use std::{fs, path::PathBuf};
 use geoclaim::stream::{EnvelopeWriter, FileTopic, OutgoingRecord};
 use geoclaim_tests::{
     binary,
-    components::{Kafka, workspace},
+    components::{Kafka, Postgres, workspace},
 };
 use serde_json::Value;
 
 use crate::support::files_below;
 
 /// Commit of the latest release.
-pub const RELEASE: &str = "65f2631";
+pub const RELEASE: &str = "2e0710a";
 
-/// Commit of the release before.
+/// Commit of the last release whose topics were all plain.
+pub const PLAIN_RELEASE: &str = "65f2631";
+
+/// Commit of the release before that.
 pub const EARLIER_RELEASE: &str = "af6bead";
 
 /// Area of the consumers that wrote the fixtures.
 pub const AREA: &str = "--aoi=8,47,9,48";
+
+/// Areas of the output topics, of the clipped layer, and of the groups of `changes`.
+pub const AREAS_FILE: &str = "input/areas.geojson";
 
 /// Returns the path of a file in `tests/compatibility`.
 pub fn path(name: &str) -> PathBuf {
@@ -121,6 +127,14 @@ impl Folder {
         self.report(&format!(
             "publish input/{state}.geojsonl --inline-limit 4KiB {options}"
         ))
+    }
+
+    /// Creates a database with the tables of a dump. Returns its name.
+    pub fn restore(&self, dump: &str, postgres: &Postgres) -> String {
+        let database = postgres.create_database().unwrap();
+        let tables = fs::read_to_string(self.join(dump)).unwrap();
+        postgres.query(&database, &tables).unwrap();
+        database
     }
 
     /// Consumes the area up to the end of the topic.

@@ -7,7 +7,7 @@ use serde_json::json;
 use sha2::{Digest as _, Sha256};
 
 use super::{
-    fixture::{Folder, RELEASE},
+    fixture::{Folder, PLAIN_RELEASE},
     rows,
 };
 
@@ -26,7 +26,7 @@ fn consumers(folder: &Folder) -> Vec<String> {
 
 #[test]
 fn a_consumer_keeps_its_default_group_and_name_and_continues_where_it_stopped() {
-    let folder = Folder::of(RELEASE);
+    let folder = Folder::of(PLAIN_RELEASE);
     let before = (groups(&folder), consumers(&folder));
     assert_eq!(folder.consume(COPY)["consumed"], 0);
     folder.publish("third", "--local local --delete-missing");
@@ -43,7 +43,7 @@ fn a_consumer_with_postgis_keeps_its_default_group_and_name() {
     let Some(postgres) = require("postgres", Postgres::shared()) else {
         return;
     };
-    let folder = Folder::of(RELEASE);
+    let folder = Folder::of(PLAIN_RELEASE);
     let database = postgres.create_database().unwrap();
     folder.consume(&format!("--local local --sink {}", postgres.url(&database)));
     let names = postgres.query(&database, "SELECT DISTINCT consumer FROM features");
@@ -57,7 +57,7 @@ fn a_consumer_with_postgis_keeps_its_default_group_and_name() {
 
 #[test]
 fn the_same_file_again_changes_nothing() {
-    let folder = Folder::of(RELEASE);
+    let folder = Folder::of(PLAIN_RELEASE);
     let published = folder.publish("second", "--local local --delete-missing");
     assert_eq!(published["deleted"], 0);
     let report = folder.consume(COPY);
@@ -70,7 +70,7 @@ fn the_same_file_again_changes_nothing() {
 
 #[test]
 fn a_state_that_the_release_has_replaced_returns() {
-    let folder = Folder::of(RELEASE);
+    let folder = Folder::of(PLAIN_RELEASE);
     for state in ["first", "second", "third", "second"] {
         folder.publish(state, "--local local --delete-missing");
         folder.consume(COPY);
@@ -81,7 +81,7 @@ fn a_state_that_the_release_has_replaced_returns() {
 
 #[test]
 fn a_new_sink_gets_the_last_state() {
-    let folder = Folder::of(RELEASE);
+    let folder = Folder::of(PLAIN_RELEASE);
     folder.consume("--local local --sink gpkg:new.gpkg");
     assert_eq!(
         rows::of_gpkg(&folder.join("new.gpkg")),
@@ -91,7 +91,7 @@ fn a_new_sink_gets_the_last_state() {
 
 #[test]
 fn a_chunked_body_is_fetched_whole_or_in_part() {
-    let folder = Folder::of(RELEASE);
+    let folder = Folder::of(PLAIN_RELEASE);
     let consume = "consume --local chunked -e --aoi=10,-1,11,0.5";
     let whole = folder.report(&format!("{consume} --sink gpkg:whole.gpkg"));
     let (coast, _) = &rows::of_gpkg(&folder.join("whole.gpkg"))["coast"];

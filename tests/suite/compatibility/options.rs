@@ -1,11 +1,11 @@
-//! Tests that the program accepts the commands, options and variables of both releases.
+//! Tests that the program accepts the commands, options and variables of all releases.
 
 use std::collections::BTreeSet;
 
-use super::fixture::{EARLIER_RELEASE, Folder, RELEASE, assert_none_lost, recorded};
+use super::fixture::{EARLIER_RELEASE, Folder, PLAIN_RELEASE, RELEASE, assert_none_lost, recorded};
 
-fn of_both_releases(list: &str) -> BTreeSet<String> {
-    let lists = [RELEASE, EARLIER_RELEASE].map(|release| recorded(release, list));
+fn of_all_releases(list: &str) -> BTreeSet<String> {
+    let lists = [RELEASE, PLAIN_RELEASE, EARLIER_RELEASE].map(|release| recorded(release, list));
     lists.into_iter().flatten().collect()
 }
 
@@ -19,7 +19,7 @@ fn every_command_option_and_value_is_accepted() {
         (run.code() != 0).then(|| format!("{line}: {reason}"))
     };
     assert!(refusal("consume --on-left=nothing".to_owned()).is_some());
-    let mut lines = of_both_releases("options.txt");
+    let mut lines = of_all_releases("options.txt");
     // The earlier release also accepted a reason that no dead letter can have.
     lines.remove("redrive --reason=x");
     assert_none_lost(&lines.into_iter().filter_map(refusal).collect::<Vec<_>>());
@@ -50,7 +50,7 @@ fn every_variable_still_sets_an_option() {
         let mut words = help.split([' ', '\n', '=', ']']);
         !words.any(|word| word == variable)
     };
-    let lines = of_both_releases("variables.txt").into_iter();
+    let lines = of_all_releases("variables.txt").into_iter();
     assert_none_lost(&lines.filter(is_lost).collect::<Vec<_>>());
 }
 

@@ -118,8 +118,6 @@ fn new_postgis_tables_have_all_columns() {
     let select = "SELECT concat_ws(' ', 'postgis', attrelid::regclass, attname,
         format_type(atttypid, atttypmod)) FROM pg_attribute";
     let found = postgres.query(&database, select).unwrap();
-    // Only the values of this column have an SRID now, so that tile servers choose `geom`.
-    let found = found.replace("geom_z geometry\n", "geom_z geometry(GeometryZ,4326)\n");
     let found: Vec<String> = found.lines().map(str::to_owned).collect();
     assert_none_lost(&lost("columns.txt", "postgis ", &found));
 }

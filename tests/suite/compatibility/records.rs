@@ -4,14 +4,14 @@ use geoclaim::kafka::{KafkaSettings, KafkaTopic};
 use geoclaim_tests::components::{Kafka, require};
 
 use super::{
-    fixture::{EARLIER_RELEASE, Folder, RELEASE},
+    fixture::{EARLIER_RELEASE, Folder, PLAIN_RELEASE},
     rows,
 };
 
 #[tokio::test]
 async fn records_of_both_forms_fill_a_new_sink() {
     for records in ["records.jsonl", "cloudevents.jsonl"] {
-        let mut folder = Folder::of(RELEASE);
+        let mut folder = Folder::of(PLAIN_RELEASE);
         folder.use_records(records).await;
         let found = folder.report("inspect --resolve");
         let kinds = ["inline", "stored", "deleted"].map(|kind| &found[kind]);
@@ -34,7 +34,7 @@ async fn records_of_the_earlier_release_give_the_rows_that_it_wrote() {
 /// Returns the files of the release, with a new Kafka topic for its store.
 fn with_topic(kafka: &Kafka, topic: &str) -> Folder {
     kafka.create_topic(topic, 1, &[]).unwrap();
-    Folder::of(RELEASE).with_kafka(kafka, topic)
+    Folder::of(PLAIN_RELEASE).with_kafka(kafka, topic)
 }
 
 #[tokio::test]
@@ -42,7 +42,7 @@ async fn a_named_run_continues_its_history() {
     let Some(kafka) = require("kafka", Kafka::shared()) else {
         return;
     };
-    let name = format!("continued-{RELEASE}");
+    let name = format!("continued-{PLAIN_RELEASE}");
     let folder = with_topic(kafka, &name);
     let topic = KafkaTopic::new(KafkaSettings::new(kafka.bootstrap()), name);
     let writer = topic.writer().await.unwrap();
@@ -63,7 +63,7 @@ fn a_missing_feature_is_deleted_after_its_records_have_expired() {
         return;
     };
     // The topic has the name of the one that the release published to, and no records.
-    let folder = with_topic(kafka, &format!("nightly-{RELEASE}"));
+    let folder = with_topic(kafka, &format!("nightly-{PLAIN_RELEASE}"));
     let report = folder.publish("third", "--run nightly --delete-missing");
     assert_eq!(report["deleted"], 1, "{report}");
     assert_eq!(folder.report("inspect --feature road")["deleted"], 1);

@@ -19,7 +19,14 @@ pub fn of_input(state: &str) -> Rows {
     rows
 }
 
-fn of_lines(text: &str) -> Rows {
+/// Returns the towns of a night as lines of GeoJSON. Each night, one town goes and one comes.
+pub fn towns(night: usize) -> String {
+    let text = fs::read_to_string(path("input/towns.geojsonl")).unwrap();
+    let lines = text.split_inclusive('\n');
+    lines.skip(night - 1).take(78).collect()
+}
+
+pub fn of_lines(text: &str) -> Rows {
     let row = |line: &str| {
         let feature: Value = serde_json::from_str(line).unwrap();
         let id = feature["id"].as_str().unwrap().to_owned();
@@ -32,15 +39,24 @@ fn of_lines(text: &str) -> Rows {
 }
 
 pub fn of_postgis(postgres: &Postgres, database: &str) -> Rows {
+    of_table(postgres, database, "features")
+}
+
+pub fn of_table(postgres: &Postgres, database: &str, table: &str) -> Rows {
     let select = "SELECT json_build_object('id', feature_id, 'properties', properties,
-        'geometry', ST_AsGeoJSON(coalesce(geom_z, geom), 15, 0)::json) FROM features";
-    of_lines(&postgres.query(database, select).unwrap())
+        'geometry', ST_AsGeoJSON(coalesce(geom_z, geom), 15, 0)::json)";
+    let select = format!("{select} FROM {table}");
+    of_lines(&postgres.query(database, &select).unwrap())
 }
 
 pub fn of_gpkg(file: &Path) -> Rows {
+    of_layer(file, "features")
+}
+
+pub fn of_layer(file: &Path, layer: &str) -> Rows {
     let connection = Connection::open(file).unwrap();
-    let select = "SELECT feature_id, geom, properties FROM features";
-    let mut select = connection.prepare(select).unwrap();
+    let select = format!("SELECT feature_id, geom, properties FROM {layer}");
+    let mut select = connection.prepare(&select).unwrap();
     let rows = select.query_map([], |row| {
         let blob: Vec<u8> = row.get(1)?;
         let properties = serde_json::from_str(&row.get::<_, String>(2)?).unwrap();
@@ -52,7 +68,11 @@ pub fn of_gpkg(file: &Path) -> Rows {
 /// Returns a point, a line or a polygon of a GeoPackage as GeoJSON.
 fn geometry(blob: &[u8]) -> Value {
     let envelope_bytes = [0, 32, 48, 48, 64][usize::from(blob[3] >> 1 & 7)];
-    let mut wkb = &blob[8 + envelope_bytes..];
+    of_wkb(&blob[8 + envelope_bytes..])
+}
+
+/// Returns a point, a line or a polygon in WKB as GeoJSON.
+pub fn of_wkb(mut wkb: &[u8]) -> Value {
     assert_eq!(take(&mut wkb), [1], "little endian");
     let code = u32::from_le_bytes(take(&mut wkb)) as usize;
     let depth = code % 1000 - 1;

@@ -1,12 +1,10 @@
 //! Tests that give the topics of the release a state, and verify its copies.
 
-use std::fs;
-
 use geoclaim::stream::FileTopic;
 use geoclaim_tests::components::{Postgres, require};
 
 use super::{
-    fixture::{AREA, Folder, RELEASE},
+    fixture::{AREA, Folder, PLAIN_RELEASE},
     rows::{self, Rows},
 };
 
@@ -30,7 +28,7 @@ fn is_verified_and_continued(folder: &Folder, topic: &str, copy: &str, read: imp
 
 #[test]
 fn a_local_directory_gets_a_state_and_its_copy_is_verified() {
-    let mut folder = Folder::of(RELEASE);
+    let mut folder = Folder::of(PLAIN_RELEASE);
     folder.set("GEOCLAIM_LOCAL", "local");
     let copy = "--sink gpkg:/proc/self/cwd/local.gpkg";
     let read = || rows::of_gpkg(&folder.join("local.gpkg"));
@@ -39,7 +37,7 @@ fn a_local_directory_gets_a_state_and_its_copy_is_verified() {
 
 #[tokio::test]
 async fn a_geopackage_is_verified_with_the_records_of_the_release() {
-    let mut folder = Folder::of(RELEASE);
+    let mut folder = Folder::of(PLAIN_RELEASE);
     folder.use_records("records.jsonl").await;
     let copy = "--consumer region --sink features.gpkg";
     let read = || rows::of_gpkg(&folder.join("features.gpkg"));
@@ -51,11 +49,9 @@ async fn postgis_tables_are_verified_with_the_records_of_the_release() {
     let Some(postgres) = require("postgres", Postgres::shared()) else {
         return;
     };
-    let mut folder = Folder::of(RELEASE);
+    let mut folder = Folder::of(PLAIN_RELEASE);
     folder.use_records("records.jsonl").await;
-    let database = postgres.create_database().unwrap();
-    let tables = fs::read_to_string(folder.join("postgis.sql")).unwrap();
-    postgres.query(&database, &tables).unwrap();
+    let database = folder.restore("postgis.sql", postgres);
     let copy = format!("--consumer region --sink {}", postgres.url(&database));
     let read = || rows::of_postgis(postgres, &database);
     is_verified_and_continued(&folder, "data/features.topic", &copy, read);

@@ -5,7 +5,7 @@ use std::fs;
 use geoclaim_tests::components::{Postgres, require};
 
 use super::{
-    fixture::{EARLIER_RELEASE, Folder, RELEASE},
+    fixture::{EARLIER_RELEASE, Folder, PLAIN_RELEASE},
     rows::{self, Rows},
 };
 
@@ -75,7 +75,7 @@ async fn postgis_continues(release: &str) {
 
 #[tokio::test]
 async fn a_geopackage_of_the_release_continues() {
-    geopackage_continues(RELEASE).await;
+    geopackage_continues(PLAIN_RELEASE).await;
 }
 
 #[tokio::test]
@@ -85,7 +85,7 @@ async fn a_geopackage_of_the_earlier_release_continues() {
 
 #[tokio::test]
 async fn postgis_tables_of_the_release_continue() {
-    postgis_continues(RELEASE).await;
+    postgis_continues(PLAIN_RELEASE).await;
 }
 
 #[tokio::test]

@@ -1,0 +1,91 @@
+"""The parts of the record scripts that need Python. It must find the module `geoclaim` of the release.
+
+record.py follow GROUP [--clip]    lets a group of `changes` read input/areas.geojson to the end
+record.py topics TOPIC...          prints Kafka topics as JSON: id, records, and offsets of the groups
+record.py signatures               prints the public names of the module
+"""
+
+from __future__ import annotations
+
+import base64
+import inspect
+import json
+import os
+import sys
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import geoclaim
+
+
+def follow(group: str, *options: str) -> None:
+    areas = Path(__file__).parent / "input/areas.geojson"
+    for batch in geoclaim.connect().changes(areas, group=group, until_end=True, clip="--clip" in options):
+        batch.commit()
+
+
+def topics(*names: str) -> None:
+    import confluent_kafka as kafka
+    from confluent_kafka.admin import AdminClient
+
+    brokers = {"bootstrap.servers": os.environ["GEOCLAIM_BROKERS"]}
+    admin = AdminClient(brokers)
+    reader = kafka.Consumer({**brokers, "group.id": "record", "enable.auto.commit": False, "enable.partition.eof": True})
+
+    def text(data: bytes | None) -> str | None:
+        return None if data is None else base64.b64encode(data).decode()
+
+    def records(topic: str, partition: int) -> Iterator[dict[str, Any]]:
+        reader.assign([kafka.TopicPartition(topic, partition, 0)])
+        while not (record := reader.poll()).error():
+            headers = [[name, text(value)] for name, value in record.headers() or []]
+            yield {"time": record.timestamp()[1], "key": text(record.key()), "value": text(record.value()), "headers": headers}
+
+    def offsets(topic: str, group: str) -> dict[int, int]:
+        found = admin.list_consumer_group_offsets([kafka.ConsumerGroupTopicPartitions(group)])[group].result()
+        return {of.partition: of.offset for of in found.topic_partitions if of.topic == topic}
+
+    groups = sorted(group.group_id for group in admin.list_consumer_groups().result().valid)
+    for name in names:
+        topic = admin.describe_topics(kafka.TopicCollection([name]))[name].result()
+        halves = topic.topic_id.get_most_significant_bits(), topic.topic_id.get_least_significant_bits()
+        line = {
+            "name": name,
+            "id": "".join(f"{half % 2**64:016x}" for half in halves),
+            "groups": {group: found for group in groups if (found := offsets(name, group))},
+            "partitions": [list(records(name, partition.id)) for partition in topic.partitions],
+        }
+        print(json.dumps(line))
+
+
+def lines_of(name: str, item: Any) -> Iterator[str]:
+    """Returns what a program can rely on. A further line, such as for a new optional argument, breaks no program."""
+    yield name
+    if inspect.isclass(item):
+        yield from (f"{name} is {base.__name__}" for base in item.__mro__[1:-1])
+        own = [base for base in item.__mro__ if base.__module__.startswith("geoclaim")]
+        members = {member for base in own for member in (*vars(base), *getattr(base, "__annotations__", ()))}
+        for member in sorted(members):
+            value = getattr(item, member, None)
+            is_special = member.startswith("__") and (inspect.isfunction(value) or isinstance(value, property))
+            # Programs create only exceptions.
+            if not member.startswith("_") or (is_special and (member != "__init__" or issubclass(item, Exception))):
+                yield from lines_of(f"{name}.{member}", value)
+    elif inspect.isfunction(item):
+        arguments = inspect.signature(item).parameters.values()
+        yield f"{name} needs {[argument.name for argument in arguments if argument.default is argument.empty]}"
+        for position, argument in enumerate(arguments):
+            if argument.kind is not argument.KEYWORD_ONLY:
+                yield f"{name} takes {argument.name} at {position}"
+            if argument.default is not argument.empty:
+                yield f"{name} has {argument.name}={argument.default!r}"
+
+
+def signatures() -> None:
+    for name in geoclaim.__all__:
+        print(*lines_of(name, getattr(geoclaim, name)), sep="\n")
+
+
+if __name__ == "__main__":
+    {"follow": follow, "topics": topics, "signatures": signatures}[sys.argv[1]](*sys.argv[2:])
