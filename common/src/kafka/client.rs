@@ -3,7 +3,13 @@
 //! An error that no retry can cure ends the work at once. Every other error is passing: a poll goes
 //! on, and a request is repeated for [`REQUEST_TIMEOUT`].
 
-use std::{sync::OnceLock, time::Duration};
+use std::{
+    sync::{
+        OnceLock,
+        atomic::{AtomicI64, Ordering},
+    },
+    time::Duration,
+};
 
 use rdkafka::{
     ClientConfig, ClientContext,
@@ -30,12 +36,39 @@ pub(super) const RETRY_PAUSE: Duration = Duration::from_millis(100);
 /// has just become a leader, can learn of a topic late.
 const ABSENCE: Duration = Duration::from_secs(3);
 
+/// Maximum time without progress. On a slow line, one fetch can take the client's timeout of 60 s.
+pub(super) const PATIENCE: Duration = Duration::from_secs(75);
+
+/// Offset of the latest end signal. The binding drops it from the result of a poll, but first gives
+/// the context a text that has it.
+#[derive(Default)]
+pub(super) struct SignalledEnd(AtomicI64);
+
+impl SignalledEnd {
+    /// Notes the offset of an end signal, and logs any other error.
+    pub(super) fn note(&self, error: &KafkaError, reason: &str) {
+        if code_of(error) != Some(Code::PartitionEOF) {
+            return telemetry::minor_failure("use the Kafka client", &reason);
+        }
+        let rest = reason.split("at offset ").nth(1);
+        let offset = rest.and_then(|rest| rest.split(' ').next()?.parse().ok());
+        self.0.store(offset.unwrap_or(0), Ordering::Relaxed);
+    }
+}
+
 /// Context of a client that is no member of a group.
 #[derive(Default)]
 pub(super) struct BareContext {
     /// The broker's refusal to name the coordinator of the client's group. Requests to the
     /// coordinator only time out then.
     pub(super) group_refusal: OnceLock<KafkaError>,
+    end: SignalledEnd,
+}
+
+impl AsRef<SignalledEnd> for BareContext {
+    fn as_ref(&self) -> &SignalledEnd {
+        &self.end
+    }
 }
 
 impl ClientContext for BareContext {
@@ -44,8 +77,7 @@ impl ClientContext for BareContext {
     fn error(&self, error: KafkaError, reason: &str) {
         match code_of(&error) {
             Some(Code::GroupAuthorizationFailed) => drop(self.group_refusal.set(error)),
-            Some(Code::PartitionEOF) => {}
-            _ => telemetry::minor_failure("use the Kafka client", &reason),
+            _ => self.end.note(&error, reason),
         }
     }
 }
@@ -76,8 +108,12 @@ pub(super) enum PollResult<'a> {
     /// Nothing has arrived.
     Nothing,
     Record(BorrowedMessage<'a>),
-    /// The broker has no further record in this partition for now.
-    End(i32),
+    /// All records before `offset` were delivered, and the replica that answers has no further one for
+    /// now. That is not the end of the partition: a follower or a new leader can be behind.
+    End {
+        partition: i32,
+        offset: i64,
+    },
     /// A batch of some partition may be unreadable. See [`pass_over`](super::unreadable::pass_over).
     Unreadable,
     /// The client repeats what has failed, such as the connection to one of the brokers.
@@ -88,7 +124,7 @@ pub(super) enum PollResult<'a> {
 ///
 /// # Errors
 /// Returns an error that no further poll can cure.
-pub(super) fn poll<'a, C: ConsumerContext>(
+pub(super) fn poll<'a, C: ConsumerContext + AsRef<SignalledEnd>>(
     client: &'a BaseConsumer<C>,
     access: TopicAccess<'_>,
     wait: Duration,
@@ -96,7 +132,11 @@ pub(super) fn poll<'a, C: ConsumerContext>(
     let error = match client.poll(wait) {
         None => return Ok(PollResult::Nothing),
         Some(Ok(record)) => return Ok(PollResult::Record(record)),
-        Some(Err(KafkaError::PartitionEOF(partition))) => return Ok(PollResult::End(partition)),
+        Some(Err(KafkaError::PartitionEOF(partition))) => {
+            let end: &SignalledEnd = C::as_ref(client.context());
+            let offset = end.0.load(Ordering::Relaxed);
+            return Ok(PollResult::End { partition, offset });
+        }
         Some(Err(error)) => error,
     };
     match code_of(&error) {
@@ -207,4 +247,13 @@ pub(super) fn deleted(topic: &str) -> Fault {
     Fault::unavailable(format!(
         "cannot read topic {topic}: records were deleted before they were read; try again"
     ))
+}
+
+/// Logs that a reader waits for the replica that answers it. Returns the error for too long a wait.
+pub(super) fn behind(topic: &str, partition: i32, offset: i64, end: i64) -> Fault {
+    let fault = Fault::unavailable(format!(
+        "cannot read partition {partition} of topic {topic} up to offset {end}: the replica that answers is behind, at {offset}; check the replicas, or remove the property client.rack"
+    ));
+    telemetry::minor_failure("reach the end of a partition", &fault);
+    fault
 }

@@ -1,7 +1,7 @@
 //! Reads ranges of offsets to their ends. All readers that join no group and end use this loop.
 //!
-//! The ends are fixed before the read. The client's own signal for the end of a partition comes only
-//! when a fetch finds nothing new, which a busy producer can prevent forever.
+//! The ends are fixed before the read. The client's own signal for an end only says how far it has
+//! come: a replica that is behind sends it early, and a busy producer can prevent it forever.
 
 use std::{collections::BTreeMap, ops::Range, time::Duration};
 
@@ -11,15 +11,12 @@ use rdkafka::{
 
 use super::{
     KafkaSettings,
-    client::{BareClient, PollResult, deleted, poll},
+    client::{BareClient, PATIENCE, PollResult, behind, deleted, poll},
     fault::TopicAccess,
     offsets::watermarks,
     unreadable::{self, UnreadableRecords},
 };
 use crate::{Fault, FaultKind, clock::Stopwatch};
-
-/// Maximum time without progress. On a slow line, one fetch can take the client's timeout of 60 s.
-const PATIENCE: Duration = Duration::from_secs(75);
 
 /// Maximum wait of one poll.
 const IDLE: Duration = Duration::from_secs(1);
@@ -107,14 +104,19 @@ impl OffsetScan<'_> {
                         break;
                     }
                 }
-                // The last offsets of a range can be markers of transactions, or aborted records.
-                PollResult::End(partition) => {
-                    if let Some(range) = self.unread.get(&partition) {
-                        if watermarks(client, topic, partition)?.1 < range.end {
+                // The last offsets of a range can be markers of transactions, or aborted or compacted
+                // records.
+                PollResult::End { partition, offset } => {
+                    let Some(Range { start, end }) = self.unread.get(&partition).cloned() else {
+                        continue;
+                    };
+                    if offset < end {
+                        if watermarks(client, topic, partition)?.1 < end {
                             return Err(deleted(topic));
                         }
-                        advance(self, partition, 0, ScanStep::LeavePartition)?;
+                        last_fault = Some(behind(topic, partition, offset, end));
                     }
+                    advance(self, partition, offset.max(start), ScanStep::Continue)?;
                 }
                 PollResult::Unreadable => {
                     let next = self.unread.iter().map(|(id, at)| (*id, Some(at.start)));

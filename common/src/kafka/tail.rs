@@ -8,7 +8,7 @@ use super::{
     KafkaSettings,
     client::{BareClient, PollResult, connect, poll},
     fault::TopicAccess,
-    offsets::{offset_ranges, partition_ids},
+    offsets::{offset_ranges, partition_ids, watermarks},
     reader::{readable_partitions, stored},
     replay::at_time,
     unreadable,
@@ -64,7 +64,7 @@ pub fn tail_topic(
         }
         let mut record = None;
         match poll(&consumer, TopicAccess::to("Read", topic), IDLE)? {
-            PollResult::Nothing | PollResult::End(_) => {}
+            PollResult::Nothing | PollResult::End { .. } => {}
             PollResult::Passing(fault) => telemetry::kafka_retried(&fault),
             PollResult::Record(message) => {
                 next.insert(message.partition(), message.offset() + 1);
@@ -162,7 +162,12 @@ pub fn read_record(
             PollResult::Record(message) => {
                 return Ok(Some(stored(&message)).filter(|record| record.offset == offset));
             }
-            PollResult::End(_) => return Ok(None),
+            PollResult::End { offset: end, .. } => {
+                // Otherwise the replica that answers is behind.
+                if end > offset || watermarks(&consumer, topic, partition)?.1 <= offset {
+                    return Ok(None);
+                }
+            }
             PollResult::Nothing | PollResult::Unreadable | PollResult::Passing(_) => {}
         }
     }

@@ -186,6 +186,12 @@ impl Finder {
                         problem: detail,
                     }));
                 }
+                // The partition has the offset, so the replica that answers is behind.
+                Polled::Failed {
+                    code: Code::PartitionEOF,
+                    offset: end,
+                    ..
+                } if end <= offset => {}
                 Polled::Failed {
                     code: Code::PartitionEOF | Code::AutoOffsetReset | Code::OffsetOutOfRange,
                     ..

@@ -158,11 +158,21 @@ impl Kafka {
     ///
     /// As [`Kafka::shared`].
     pub fn start_cluster() -> Result<Vec<Self>, Unavailable> {
-        let places = BrokerPlace::for_cluster(3);
+        Self::start_cluster_with(&[&REPLICATED[..]; 3])
+    }
+
+    /// Starts a cluster with one broker for each list of additional settings. Their ids begin at 1.
+    ///
+    /// # Errors
+    ///
+    /// As [`Kafka::shared`].
+    pub fn start_cluster_with(settings: &[&[(&str, &str)]]) -> Result<Vec<Self>, Unavailable> {
+        let places = BrokerPlace::for_cluster(settings.len());
         let places = places.map_err(|error| Unavailable::because("kafka", &error))?;
         thread::scope(|threads| {
-            let start = |place| threads.spawn(move || Self::start_at(place, &REPLICATED));
-            let starting: Vec<_> = places.iter().map(start).collect();
+            let start = |(place, own)| threads.spawn(move || Self::start_at(place, own));
+            let brokers = places.iter().zip(settings.iter().copied());
+            let starting: Vec<_> = brokers.map(start).collect();
             let failed = |_| {
                 Err(Unavailable(
                     "kafka: the thread that starts it failed".into(),

@@ -109,6 +109,33 @@ fn records_behind_an_open_transaction_are_waited_for() {
 }
 
 #[test]
+fn a_reader_ends_after_aborted_records_whose_marker_is_beyond_its_range() {
+    let Some((site, kafka)) = site_with_topic("ends-aborted", &[]) else {
+        return;
+    };
+    write(&producer(kafka, &[]), "ends-aborted", points(0..2));
+    let [aborted, _open] = ["ends-aborted.1", "ends-aborted.2"].map(|id| {
+        let producer = producer(kafka, &[("transactional.id", id)]);
+        producer.init_transactions(Timeout::Never).unwrap();
+        producer.begin_transaction().unwrap();
+        write(&producer, "ends-aborted", points(2..4));
+        producer
+    });
+    aborted.abort_transaction(Timeout::Never).unwrap();
+    wait_until("the range ends at the open transaction", || {
+        site.records() == 4
+    });
+    let mut offsets = Vec::new();
+    let settings = KafkaSettings::new(kafka.bootstrap());
+    read_topic(&settings, "ends-aborted", |record| {
+        offsets.push(record.offset);
+        ControlFlow::Continue(())
+    })
+    .unwrap();
+    assert_eq!(offsets, [0, 1]);
+}
+
+#[test]
 fn the_marker_of_a_transaction_is_no_lost_record() {
     let Some((site, kafka)) = site_with_topic("ends-marker", &[]) else {
         return;

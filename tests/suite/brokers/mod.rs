@@ -2,6 +2,7 @@
 
 mod disguises;
 mod ends;
+mod followers;
 mod permissions;
 mod refusals;
 

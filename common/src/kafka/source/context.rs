@@ -21,7 +21,7 @@ use super::{membership::Membership, partitions::PartitionTable, start};
 use crate::{
     Fault,
     clock::Stopwatch,
-    kafka::{KafkaSettings, iam::signs_tokens, statistics, unreadable},
+    kafka::{KafkaSettings, client::SignalledEnd, iam::signs_tokens, statistics, unreadable},
     telemetry,
 };
 
@@ -38,6 +38,13 @@ pub(super) struct GroupContext {
     state: Mutex<PartitionTable>,
     pub(super) membership: Membership,
     kafka: KafkaSettings,
+    end: SignalledEnd,
+}
+
+impl AsRef<SignalledEnd> for GroupContext {
+    fn as_ref(&self) -> &SignalledEnd {
+        &self.end
+    }
 }
 
 impl GroupContext {
@@ -46,6 +53,7 @@ impl GroupContext {
             state: Mutex::new(state),
             membership,
             kafka,
+            end: SignalledEnd::default(),
         }
     }
 
@@ -229,6 +237,10 @@ impl GroupContext {
 
 impl ClientContext for GroupContext {
     signs_tokens!();
+
+    fn error(&self, error: KafkaError, reason: &str) {
+        self.end.note(&error, reason);
+    }
 
     fn stats(&self, found: Statistics) {
         let state = self.state();

@@ -8,6 +8,7 @@ use tokio::sync::mpsc;
 
 use crate::{
     Digest, Fault, FaultKind, Timestamp,
+    clock::Stopwatch,
     kafka::native,
     stream::{
         Assignment, IncomingRecord, LogPosition, RecordDefect, RecordView, Ticket, TicketResult,
@@ -36,8 +37,10 @@ pub(super) struct Partition {
     /// Number of records in flight.
     pub(super) in_flight: usize,
     pub(super) is_paused: bool,
-    pub(super) at_end: bool,
-    /// End of the partition when it was assigned, if the source stops at the end of the topic.
+    /// Offset and age of the client's end signal, if the source stops at the end of the topic and no
+    /// record has followed.
+    pub(super) signal: Option<(i64, Stopwatch)>,
+    /// End of the partition at its leader when it was assigned, if the source stops at the end of the topic.
     pub(super) end: Option<i64>,
 }
 
@@ -69,7 +72,7 @@ impl Partition {
         }
         self.last = Some(offset);
         self.last_time = time;
-        self.at_end = false;
+        self.signal = None;
         true
     }
 
@@ -98,12 +101,18 @@ impl Partition {
         };
     }
 
+    /// Returns whether the client has signalled an end that is not before that of the leader.
+    pub(super) fn is_at_end(&self) -> bool {
+        let both = self.signal.as_ref().zip(self.end);
+        both.is_some_and(|((offset, _), end)| *offset >= end)
+    }
+
     /// Returns whether all records are done that the partition had when it was assigned. The client
     /// reports no end while a producer keeps writing.
     pub(super) fn is_finished(&self) -> bool {
         // A start beyond the end does not count: the client goes back from there.
         let is_beyond = |end| self.last.is_some() && self.watermark.next() > Some(end);
-        (self.at_end && self.in_flight == 0) || self.end.is_some_and(is_beyond)
+        (self.is_at_end() && self.in_flight == 0) || self.end.is_some_and(is_beyond)
     }
 
     /// Records that the client is at the end. `position` is that of the client, which has also passed

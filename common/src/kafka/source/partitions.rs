@@ -228,7 +228,11 @@ impl PartitionTable {
     /// Returns whether the source can take no more records: the records in flight have reached the
     /// byte limit, or each partition that is not at its end has reached its limit of records.
     pub(super) fn is_full(&self) -> bool {
-        let mut unread = self.partitions.values().filter(|of| !of.at_end).peekable();
+        let mut unread = self
+            .partitions
+            .values()
+            .filter(|of| !of.is_at_end())
+            .peekable();
         self.in_flight_bytes >= self.settings.in_flight_bytes
             || (unread.peek().is_some()
                 && unread.all(|of| of.in_flight >= self.settings.records_per_partition))
@@ -327,20 +331,19 @@ impl PartitionTable {
             .sum()
     }
 
-    /// Marks the end of a partition. `position` is that of the client.
-    pub(super) fn mark_end(&mut self, partition: i32, position: Option<i64>) {
+    /// Records an end signal at `offset`. `position` is that of the client.
+    pub(super) fn mark_end(&mut self, partition: i32, offset: i64, position: Option<i64>) {
         if let Some(partition) = self.partitions.get_mut(&partition) {
             let has_end = self.settings.end == SourceEnd::EndOfTopic;
-            partition.at_end = has_end && partition.rewind_to.is_none();
+            let counts = has_end && partition.rewind_to.is_none();
+            partition.signal = counts.then(|| (offset, Stopwatch::start()));
             partition.pass_markers(position);
         }
     }
 
-    /// Records the ends that partitions have now.
-    pub(super) fn end_at(&mut self, ends: &BTreeMap<i32, i64>) {
-        for (id, partition) in &mut self.partitions {
-            partition.end = ends.get(id).copied().or(partition.end);
-        }
+    /// Returns the assigned partitions, by their ids.
+    pub(super) fn each_mut(&mut self) -> impl Iterator<Item = (&i32, &mut Partition)> {
+        self.partitions.iter_mut()
     }
 
     /// Lets all partitions begin again at their start.

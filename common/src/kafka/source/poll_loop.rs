@@ -10,7 +10,7 @@ use rdkafka::{
     consumer::{BaseConsumer, Consumer},
 };
 
-use super::context::GroupContext;
+use super::{context::GroupContext, start::confirm_ends};
 use crate::{
     Fault,
     clock::Stopwatch,
@@ -28,6 +28,9 @@ const IDLE: Duration = Duration::from_millis(50);
 /// Interval of commits for partitions without a transaction in flight.
 const COMMIT_INTERVAL: Duration = Duration::from_secs(1);
 
+/// Interval at which the leader is asked about a partition whose end signal has come early.
+const CONFIRM_INTERVAL: Duration = Duration::from_secs(1);
+
 /// Maximum records and bytes in one burst. Tickets are processed between bursts.
 const BURST: usize = 1_000;
 const BURST_BYTES: usize = 1 << 20;
@@ -42,6 +45,7 @@ pub(super) fn poll_until_ended(consumer: &BaseConsumer<GroupContext>, stop: &Ato
     let access = TopicAccess::to("Read", &topic).in_group(&name);
     let mut finished: Option<Stopwatch> = None;
     let mut committed = Stopwatch::start();
+    let mut confirmed = Stopwatch::start();
     while !stop.load(Ordering::Acquire) {
         group.membership.polled();
         group.store_offsets(consumer);
@@ -65,7 +69,12 @@ pub(super) fn poll_until_ended(consumer: &BaseConsumer<GroupContext>, stop: &Ato
         {
             break;
         }
-        if let Err(fault) = poll_burst(consumer, group, access) {
+        let mut polled = poll_burst(consumer, group, access);
+        if polled.is_ok() && confirmed.elapsed() >= CONFIRM_INTERVAL {
+            polled = confirm_ends(consumer, &mut group.state());
+            confirmed = Stopwatch::start();
+        }
+        if let Err(fault) = polled {
             group.state().send(SourceItem::Failed(fault));
             break;
         }
@@ -103,7 +112,7 @@ fn poll_burst(
                 bytes += record.key_len() + record.payload_len();
                 burst.push(record);
             }
-            Ok(PollResult::End(partition)) => {
+            Ok(PollResult::End { partition, offset }) => {
                 let mut state = group.state();
                 state.take(&burst);
                 let position = consumer.position().ok().and_then(|positions| {
@@ -112,7 +121,7 @@ fn poll_burst(
                         _ => None,
                     }
                 });
-                state.mark_end(partition, position);
+                state.mark_end(partition, offset, position);
                 burst.clear();
             }
             Ok(PollResult::Unreadable) => {

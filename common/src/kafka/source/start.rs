@@ -7,10 +7,11 @@ use rdkafka::{
     consumer::{BaseConsumer, Consumer as _, ConsumerContext},
 };
 
-use super::partitions::PartitionTable;
+use super::{partition::Partition, partitions::PartitionTable};
 use crate::{
+    Fault,
     kafka::{
-        client::{REQUEST_TIMEOUT, ask},
+        client::{PATIENCE, REQUEST_TIMEOUT, ask, behind},
         fault::TopicAccess,
         offsets::offsets_at,
     },
@@ -21,24 +22,60 @@ use crate::{
 /// Number of requests for the offsets of the group.
 const ATTEMPTS: usize = 3;
 
-/// Reads the ends of new partitions, if the source stops at the end of the topic.
+/// Asks the leaders for the ends of partitions, if the source stops at the end of the topic. A known
+/// end only moves back, as after a truncation.
 pub(super) fn note_ends<C: ConsumerContext>(
     consumer: &BaseConsumer<C>,
     partitions: &[i32],
     table: &mut PartitionTable,
 ) {
-    if table.settings.end == SourceEnd::EndOfTopic {
+    if table.settings.end == SourceEnd::EndOfTopic && !partitions.is_empty() {
         match offsets_at(
             consumer,
             &table.topic,
             partitions.iter().copied(),
             Offset::End,
         ) {
-            Ok(ends) => table.end_at(&ends),
-            // The client still reports an end as soon as no record is new.
+            Ok(ends) => table.each_mut().for_each(|(id, partition)| {
+                partition.end = ends.get(id).copied().into_iter().chain(partition.end).min();
+            }),
+            // `confirm_ends` asks again.
             Err(fault) => telemetry::kafka_retried(&fault),
         }
     }
+}
+
+/// Asks the leaders again about partitions whose end signal has come before their end, or without a
+/// known one.
+///
+/// # Errors
+/// Returns an error if such a partition has made no progress for [`PATIENCE`].
+pub(super) fn confirm_ends<C: ConsumerContext>(
+    consumer: &BaseConsumer<C>,
+    table: &mut PartitionTable,
+) -> Result<(), Fault> {
+    // A paused partition gets no further records.
+    let is_short = |of: &Partition| of.signal.is_some() && !of.is_at_end() && !of.is_paused;
+    let short = table
+        .each_mut()
+        .filter(|(_, partition)| is_short(partition));
+    let short: Vec<i32> = short.map(|(id, _)| *id).collect();
+    note_ends(consumer, &short, table);
+    let topic = table.topic.clone();
+    for (id, partition) in table.each_mut().filter(|(_, of)| is_short(of)) {
+        if let Some((offset, waiting)) = &partition.signal {
+            let fault = match partition.end {
+                Some(end) => behind(&topic, *id, *offset, end),
+                None => Fault::unavailable(format!(
+                    "cannot find the end of partition {id} of topic {topic}: its leader does not answer; check that the brokers run"
+                )),
+            };
+            if waiting.elapsed() > PATIENCE {
+                return Err(fault);
+            }
+        }
+    }
+    Ok(())
 }
 
 /// Sets the offsets in `assigned` at which the keeper of the positions differs from the group. The
