@@ -7,7 +7,7 @@ use geoclaim_common::lock::FileLock;
 use geoclaim_common::{
     Digest, Fault, FaultKind,
     lease::{Lease, LeaseResult, Leases as _, StoreLeases, while_renewed},
-    store::Store,
+    store::{Store, outlast_busy},
 };
 
 use crate::{Connection, Notice, notice::NoticeList};
@@ -61,7 +61,7 @@ impl Turn {
         }
         let leases = Arc::new(StoreLeases::new(Store::clone(store), LEASE));
         let job = Digest::of(format!("geoclaim publish {topic}").as_bytes());
-        match leases.claim(job).await {
+        match outlast_busy(|| leases.claim(job)).await {
             Ok(LeaseResult::Won(lease)) => Ok(Some(Self::Lease(leases, lease))),
             Ok(_) => Ok(None),
             Err(fault) if fault.kind == FaultKind::Configuration => {

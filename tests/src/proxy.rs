@@ -21,6 +21,9 @@ pub enum ProxyMode {
     Pass,
     /// Answers every connection with an HTTP 503.
     Unavailable,
+    /// Refuses some requests. The function receives the first line of each HTTP request, and returns the
+    /// status of a refusal, such as `503 Service Unavailable`.
+    Refuse(fn(&str) -> Option<&'static str>),
     /// Drops the response to a matching request.
     ///
     /// The function receives each chunk that the client sends, and returns whether it matches. The
@@ -183,8 +186,23 @@ impl ProxyState {
         let asked = Arc::clone(&is_asked);
         let client_too = client.try_clone()?;
         let server_too = server.try_clone()?;
+        let refused = client.try_clone()?;
         let up = thread::spawn(move || {
             let look = |sent: &[u8]| {
+                if let ProxyMode::Refuse(status_for) = state.mode()
+                    && let Some(line) = String::from_utf8_lossy(sent).lines().next()
+                    && let Some(status) = line
+                        .ends_with(" HTTP/1.1")
+                        .then(|| status_for(line))
+                        .flatten()
+                {
+                    let answer = "Content-Length: 0\r\nConnection: close\r\n\r\n";
+                    let _ =
+                        (&refused).write_all(format!("HTTP/1.1 {status}\r\n{answer}").as_bytes());
+                    // Closing with an unread body would reset the connection.
+                    let _ = io::copy(&mut &refused, &mut io::sink());
+                    return false;
+                }
                 state.carry(sent);
                 asked.store(true, Ordering::SeqCst);
                 state

@@ -12,9 +12,9 @@ use futures_util::TryStreamExt as _;
 use object_store::{Error, ObjectStore as _, ObjectStoreExt as _, path::Path};
 
 use crate::{
-    Fault,
+    Fault, FaultKind,
     store::{
-        Store, fault_of,
+        Store, exists, fault_of,
         layout::{STATE, TOPICS},
     },
 };
@@ -45,11 +45,17 @@ pub fn listed_name(topic: &str, cluster: Option<&str>) -> String {
 /// # Errors
 /// Returns the errors of the store.
 pub async fn add_topic(store: &Store, topic: &str) -> Result<(), Fault> {
-    store
-        .put(&path(topic), bytes::Bytes::new().into())
-        .await
-        .map(drop)
-        .map_err(Fault::from)
+    add_entry(store, &path(topic)).await
+}
+
+/// Writes an entry if it is missing, because a store can limit the writes to one name.
+async fn add_entry(store: &Store, key: &Path) -> Result<(), Fault> {
+    match exists(store, key).await {
+        Ok(true) => Ok(()),
+        Err(fault) if fault.kind == FaultKind::Unavailable => Err(fault),
+        // Without the right to list, S3 refuses the request for a missing key.
+        _ => Ok(store.put(key, "".into()).await.map(drop)?),
+    }
 }
 
 /// Makes versions of geoclaim that know no snapshots refuse to sweep the store. They would delete
@@ -61,10 +67,8 @@ pub async fn add_topic(store: &Store, topic: &str) -> Result<(), Fault> {
 /// # Errors
 /// Returns the errors of the store.
 pub async fn bar_old_sweeps(store: &Store) -> Result<(), Fault> {
-    let empty = bytes::Bytes::new().into();
     let key = OTHERS.into_iter().chain(["needs:newer-geoclaim"]);
-    store.put(&Path::from_iter(key), empty).await?;
-    Ok(())
+    add_entry(store, &Path::from_iter(key)).await
 }
 
 /// Removes a deleted topic from the list.

@@ -12,6 +12,7 @@ use super::{
     fault::NO_KEY,
     fault_of,
     layout::{BODIES, SELF_TESTS},
+    outlast_busy,
 };
 use crate::{Digest, Fault, FaultKind, key};
 
@@ -21,7 +22,7 @@ use crate::{Digest, Fault, FaultKind, key};
 /// # Errors
 /// [`FaultKind::Configuration`] or [`FaultKind::Unavailable`] if the store cannot be read.
 pub async fn check(store: &Store) -> Result<(), Fault> {
-    match check_access(store).await {
+    match outlast_busy(|| check_access(store)).await {
         // S3 also returns AccessDenied for a missing key if the account may read objects but not
         // list them.
         Err(fault) if fault.detail.contains("AccessDenied") => Ok(()),

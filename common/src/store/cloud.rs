@@ -1,6 +1,6 @@
 //! Clients for the buckets of S3, Google Cloud Storage and Azure Blob Storage.
 
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 
 #[cfg(feature = "aws")]
 use object_store::aws::{AmazonS3, AmazonS3Builder, AmazonS3ConfigKey};
@@ -75,10 +75,10 @@ pub(super) fn prefix(url: &Url) -> Path {
 }
 
 pub(super) fn prefixed<S: ObjectStore>(store: S, url: &Url) -> Store {
-    let (store, prefix) = (resuming(store), prefix(url));
+    let prefix = prefix(url);
     match prefix.as_ref() {
-        "" => store,
-        _ => Arc::new(PrefixStore::new(store, prefix)),
+        "" => resuming(store),
+        _ => resuming(PrefixStore::new(store, prefix)),
     }
 }
 

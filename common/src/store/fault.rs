@@ -151,7 +151,7 @@ const UNREACHABLE: &str =
 
 /// Replaces the text of a known cause by its explanation, with the words of the server. Removes
 /// query strings from other texts.
-fn explained(text: &str) -> String {
+pub(super) fn explained(text: &str) -> String {
     let says = |words: &[&str]| words.iter().any(|word| text.contains(word));
     let words = server_words(text);
     let in_brackets = words.as_ref().map(|words| format!(" ({words})"));

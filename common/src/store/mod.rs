@@ -9,6 +9,7 @@
 //! configured.
 
 mod bucket;
+mod busy;
 mod check;
 mod clock;
 #[cfg(feature = "cloud")]
@@ -44,6 +45,8 @@ use object_store::ObjectStore;
 use crate::Fault;
 
 pub use bucket::{Bucket, LONGEST_URL};
+#[doc(hidden)]
+pub use busy::outlast_busy;
 pub use check::{check, check_access, check_creates, check_updates, refuses_only};
 pub use clock::StoreClock;
 pub use damage::{DamagedBodies, mark_damaged, unmark_damaged};
@@ -82,7 +85,9 @@ enum Retries {
 /// Opens the store at `url`. A plain path is a local directory, which is created if it is missing.
 ///
 /// Local files are written with fsync. The client retries remote requests up to three times within
-/// 30 seconds, and then returns the error. A download continues after a broken connection.
+/// 30 seconds, and then returns the error. It repeats requests for snapshots, notes, registrations and
+/// checks for five minutes while the store answers 503 or 429. A download continues after a broken
+/// connection.
 ///
 /// # Errors
 /// [`crate::FaultKind::Configuration`] if the URL, the directory or the environment is invalid, or

@@ -1,19 +1,23 @@
-//! Store whose downloads continue after a broken connection.
+//! Store that continues where `object_store` gives up: after a broken connection, and while it is busy.
 //!
-//! `object_store` does that only three times, and only in the first 30 seconds of a download.
+//! `object_store` continues a download only three times, and only in its first 30 seconds.
 
 use std::{fmt, ops::Range, sync::Arc};
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use futures_util::{StreamExt as _, stream, stream::BoxStream};
+use futures_util::{StreamExt as _, TryStreamExt as _, stream, stream::BoxStream};
 use object_store::{
     CopyOptions, Error, GetOptions, GetResult, GetResultPayload, ListResult, MultipartUpload,
-    ObjectMeta, ObjectStore, PutMultipartOptions, PutOptions, PutPayload, PutResult, Result,
-    path::Path,
+    ObjectMeta, ObjectStore, ObjectStoreExt as _, PutMultipartOptions, PutOptions, PutPayload,
+    PutResult, Result, path::Path,
 };
 
-use super::{Store, fault_of};
+use super::{
+    Store, fault_of,
+    layout::{SELF_TESTS, STATE, TOPICS},
+    outlast_busy,
+};
 use crate::{
     FaultKind,
     fault::{RetrySettings, pause},
@@ -22,6 +26,24 @@ use crate::{
 
 /// Maximum number of attempts in a row that receive nothing.
 const ATTEMPTS: u32 = 3;
+
+/// Folders whose requests wait for a busy store. Bodies and leases have their own deadlines.
+const PATIENT: [&str; 3] = [STATE, TOPICS, SELF_TESTS];
+
+/// Number of objects that are deleted at the same time.
+const DELETES: usize = 20;
+
+/// Sends a request about a key or a folder.
+async fn send<T, F: Future<Output = Result<T>>>(
+    path: Option<&Path>,
+    mut request: impl FnMut() -> F,
+) -> Result<T> {
+    let folder = path.and_then(|path| path.as_ref().split('/').next());
+    match folder.is_some_and(|folder| PATIENT.contains(&folder)) {
+        true => outlast_busy(request).await,
+        false => request().await,
+    }
+}
 
 pub(super) fn resuming(store: impl ObjectStore) -> Store {
     Arc::new(ResumingStore(Arc::new(store)))
@@ -84,7 +106,7 @@ impl fmt::Display for ResumingStore {
 #[async_trait]
 impl ObjectStore for ResumingStore {
     async fn get_opts(&self, path: &Path, options: GetOptions) -> Result<GetResult> {
-        let mut got = self.0.get_opts(path, options.clone()).await?;
+        let mut got = send(Some(path), || self.0.get_opts(path, options.clone())).await?;
         // Without an ETag, the rest could be that of another object.
         got.payload = match (got.payload, got.meta.e_tag.clone()) {
             (GetResultPayload::Stream(pieces), if_match @ Some(_)) if !options.head => {
@@ -106,7 +128,10 @@ impl ObjectStore for ResumingStore {
     }
 
     async fn put_opts(&self, path: &Path, bytes: PutPayload, how: PutOptions) -> Result<PutResult> {
-        self.0.put_opts(path, bytes, how).await
+        send(Some(path), || {
+            self.0.put_opts(path, bytes.clone(), how.clone())
+        })
+        .await
     }
 
     async fn put_multipart_opts(
@@ -121,11 +146,29 @@ impl ObjectStore for ResumingStore {
         &self,
         paths: BoxStream<'static, Result<Path>>,
     ) -> BoxStream<'static, Result<Path>> {
-        self.0.delete_stream(paths)
+        let store = Arc::clone(&self.0);
+        let delete = move |path: Path| {
+            let store = Arc::clone(&store);
+            async move {
+                send(Some(&path), || store.delete(&path))
+                    .await
+                    .map(|()| path.clone())
+            }
+        };
+        paths.map_ok(delete).try_buffered(DELETES).boxed()
     }
 
     fn list(&self, folder: Option<&Path>) -> BoxStream<'static, Result<ObjectMeta>> {
-        self.0.list(folder)
+        let (store, folder) = (Arc::clone(&self.0), folder.cloned());
+        // Only the first page can be requested again without repeating objects.
+        let begin = async move {
+            let request = || async {
+                let mut objects = store.list(folder.as_ref()).fuse();
+                Ok(stream::iter(objects.try_next().await?.map(Ok)).chain(objects))
+            };
+            send(folder.as_ref(), request).await
+        };
+        stream::once(begin).try_flatten().boxed()
     }
 
     fn list_with_offset(
@@ -137,7 +180,7 @@ impl ObjectStore for ResumingStore {
     }
 
     async fn list_with_delimiter(&self, folder: Option<&Path>) -> Result<ListResult> {
-        self.0.list_with_delimiter(folder).await
+        send(folder, || self.0.list_with_delimiter(folder)).await
     }
 
     async fn copy_opts(&self, from: &Path, to: &Path, how: CopyOptions) -> Result<()> {

@@ -1,6 +1,7 @@
 //! Failures of brokers, stores, databases and processes, and hostile input.
 
 pub(crate) mod broker_outages;
+mod busy_stores;
 mod components;
 mod crashes;
 mod damaged_bodies;
