@@ -111,7 +111,7 @@ impl From<Fault> for Failure {
     fn from(fault: Fault) -> Self {
         let message = with_options(&fault.detail);
         match fault.kind {
-            FaultKind::Configuration => Self::misuse(message),
+            FaultKind::Configuration if !fault.is_full_disk() => Self::misuse(message),
             _ => Self::wrong(message),
         }
     }

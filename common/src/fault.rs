@@ -101,9 +101,27 @@ impl Fault {
         Self::new(FaultKind::Malformed, detail)
     }
 
-    /// Creates a fault of kind [`FaultKind::Configuration`].
+    /// Creates a fault of kind [`FaultKind::Configuration`]. If `detail` names a full disk as the cause,
+    /// the kind is [`FaultKind::Unavailable`], because no setting is wrong.
     pub fn configuration(detail: impl Into<String>) -> Self {
-        Self::new(FaultKind::Configuration, detail)
+        let fault = Self::new(FaultKind::Configuration, detail);
+        match fault.is_full_disk() {
+            true => Self::unavailable(fault.detail),
+            false => fault,
+        }
+    }
+
+    /// Returns whether the cause is a disk without room, in the words of the system, of SQLite or of
+    /// PostgreSQL.
+    #[doc(hidden)]
+    pub fn is_full_disk(&self) -> bool {
+        let words = [
+            "No space left on device",
+            "uota exceeded (os error",
+            "disk is full",
+            "[53100]",
+        ];
+        words.iter().any(|words| self.detail.contains(words))
     }
 
     /// Names a setting whose change can remove the fault.

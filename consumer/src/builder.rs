@@ -25,6 +25,7 @@ pub struct ConsumerBuilder {
     counters: Arc<ConsumeCounters>,
     closes_sink: bool,
     reports_progress: bool,
+    waits_for_room: bool,
     bookmarks: Option<Arc<Bookmarks>>,
     knows_since: Option<Timestamp>,
 }
@@ -43,6 +44,7 @@ impl Consumer {
             counters: Arc::default(),
             closes_sink: true,
             reports_progress: true,
+            waits_for_room: true,
             bookmarks: None,
             knows_since: None,
         }
@@ -59,6 +61,13 @@ impl ConsumerBuilder {
     /// Gives the sink no offsets to commit, for a source whose records are not in their order.
     pub fn without_progress(mut self) -> Self {
         self.reports_progress = false;
+        self
+    }
+
+    /// Sets whether the consumer waits without a limit while the disk of the sink is full. Default: `true`.
+    #[doc(hidden)]
+    pub fn waits_for_room(mut self, waits: bool) -> Self {
+        self.waits_for_room = waits;
         self
     }
 
@@ -146,6 +155,7 @@ impl ConsumerBuilder {
             counters: self.counters,
             closes_sink: self.closes_sink,
             reports_progress: self.reports_progress,
+            waits_for_room: self.waits_for_room,
         })
     }
 }

@@ -174,7 +174,6 @@ impl ConsumeJob {
 
     /// Opens the sink for the consumer with this name, and makes the engine for it. `input` has its
     /// topics and its group.
-    #[cfg_attr(not(feature = "kafka"), allow(unused_variables))]
     pub(super) async fn open_sink(
         &mut self,
         store: Store,
@@ -203,6 +202,7 @@ impl ConsumeJob {
         let engine = Consumer::builder(Arc::clone(&store), Arc::clone(&sink))
             .settings(self.settings.clone())
             .cache(self.cache.take())
+            .waits_for_room(input.is_some() && !self.until_end && self.replay.is_none())
             .without_closing();
         // A sink in an object store always clips.
         let clips = self.is_clipping && !matches!(url, SinkUrl::Objects(_));

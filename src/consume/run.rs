@@ -411,6 +411,7 @@ impl OpenConsume {
         match ended {
             Ok(_) if self.start.has_gap() => Ok(Some(Step::Restart)),
             Err(fault) if self.is_fenced(&fault) => Ok(Some(Step::Restart)),
+            Err(fault) if fault.is_full_disk() && self.parts.has_end() => Err(fault),
             // An outage between two runs must not end a service that outlives all others.
             Err(fault)
                 if fault.kind == FaultKind::Unavailable
@@ -447,6 +448,7 @@ impl OpenConsume {
         let (parts, mut failures) = (&self.parts, 0);
         loop {
             match self.prepare().await {
+                Err(fault) if fault.is_full_disk() && parts.has_end() => return Err(fault),
                 Err(fault) if fault.kind == FaultKind::Unavailable => {
                     failures += 1;
                     telemetry::retried("compare the sink with its group", &fault, failures);

@@ -1,6 +1,6 @@
 //! Cleans a local directory: deletes the snapshots, records and bodies that its topic no longer needs.
 
-use std::{collections::HashSet, future::ready, time::Duration};
+use std::{collections::HashSet, fs, future::ready, io, path::PathBuf, time::Duration};
 
 use futures_util::TryStreamExt as _;
 use geoclaim_common::{
@@ -10,7 +10,11 @@ use geoclaim_common::{
     key,
     lock::FileLock,
     retention::{states, topics},
-    store::{self, Store, layout::BODIES},
+    store::{
+        self, Store,
+        layout::{BODIES, folders},
+        staging_files,
+    },
     stream::{FileTopic, ReplayFrom, StoredRecord},
 };
 use object_store::{ObjectStore as _, ObjectStoreExt as _, path::Path};
@@ -34,6 +38,9 @@ const LETTERS_KEPT: Duration = DAY.saturating_mul(30);
 /// Time by which records can exceed their age. Each cleaning reads the whole state, so frequent
 /// publishers must not start one for each record.
 const LEEWAY: Duration = Duration::from_secs(3_600);
+
+/// Time without a change after which a staging file belongs to no running write.
+const LONGEST_WRITE: Duration = Duration::from_secs(3_600);
 
 /// Lock of the bodies of a directory. Publishers share it, because a new envelope can refer to any
 /// body. The cleaner holds it alone.
@@ -92,6 +99,13 @@ pub(crate) async fn clean_local(connection: &Connection) -> Result<(), Fault> {
         None => HashSet::new(),
     };
     drop_claims(&kept, &mut unused).await?;
+    if lock.is_some() {
+        let directory = directory.clone();
+        blocking(move || {
+            remove_staging_files(&directory).map_err(|error| directory.fault("clean", &error))
+        })
+        .await?;
+    }
     kept.check_log(connection).await?;
     kept.remove_others(connection, SystemClock.now()).await?;
     let trim = |(topic, before): &(FileTopic, i64)| topic.trim(*before).map(drop);
@@ -99,6 +113,20 @@ pub(crate) async fn clean_local(connection: &Connection) -> Result<(), Fault> {
     if !unused.is_empty() {
         let unused = unreferenced(connection, directory, &store, &kept, unused).await?;
         delete_bodies(&store, &unused).await?;
+    }
+    Ok(())
+}
+
+/// Removes the files that killed writes have left in the store. The caller holds the [`PublisherLock`]
+/// alone, so no body is being written. Snapshots and notes are written without that lock.
+fn remove_staging_files(directory: &LocalDirectory) -> io::Result<()> {
+    let now = SystemClock.now();
+    for folder in folders() {
+        let is_old = |changed| folder == BODIES || now.since(changed) > LONGEST_WRITE;
+        let folder = PathBuf::from(directory.store()).join(folder);
+        for (file, _) in staging_files(&folder, &is_old)? {
+            fs::remove_file(file)?;
+        }
     }
     Ok(())
 }

@@ -75,7 +75,7 @@ pub fn open(
                         Some(ErrorCode::CannotOpen | ErrorCode::ReadOnly) => {
                             "; the file and its directory must be writable, also for reading"
                         }
-                        _ => "",
+                        _ => advice_for(&error),
                     };
                     cannot_open(path, &error, advice)
                 });
@@ -348,12 +348,23 @@ pub fn fault_of(path: &Path, error: &rusqlite::Error) -> Fault {
         ) => FaultKind::Rejected,
         _ => FaultKind::Configuration,
     };
-    let advice = match is_busy(error) {
-        true => "; another program, such as QGIS, is changing the file: save or close it there",
-        false => "",
-    };
+    let advice = advice_for(error);
     Fault::new(
         kind,
         format!("cannot use {}: {error}{advice}", path.display()),
     )
+}
+
+fn advice_for(error: &rusqlite::Error) -> &'static str {
+    match error.sqlite_error_code() {
+        _ if is_busy(error) => {
+            "; another program, such as QGIS, is changing the file: save or close it there"
+        }
+        Some(ErrorCode::DiskFull) => "; make room on the disk of this file",
+        // SQLite also reports this if its shared memory cannot grow, or a quota is reached.
+        Some(ErrorCode::SystemIoFailure) => {
+            "; its disk is full or fails: make room, or check the disk"
+        }
+        _ => "",
+    }
 }

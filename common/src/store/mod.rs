@@ -34,6 +34,7 @@ mod read;
 mod resume;
 #[cfg(feature = "aws")]
 mod s3;
+mod staging;
 mod update;
 #[cfg(feature = "cloud")]
 mod upload;
@@ -58,6 +59,8 @@ pub use input::InputBucket;
 pub use lifecycle::{Lifecycle, Upload};
 use location::StoreLocation;
 pub use read::{exists, found, read};
+#[doc(hidden)]
+pub use staging::staging_files;
 pub use update::update;
 
 /// Shared object store.

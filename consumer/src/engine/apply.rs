@@ -37,6 +37,9 @@ const FORGOTTEN_AT_ONCE: u32 = 1_000;
 /// Pause after the last old event has been deleted from the ledger, or after an error.
 const FORGETTING_REST: Duration = Duration::from_secs(60);
 
+/// Retries of a batch on a full disk, for a job that has an end. By default, they take about ten seconds.
+const FULL_DISK_RETRIES: u32 = 7;
+
 /// Applies changes until the channel closes, each batch in one transaction of the sink.
 ///
 /// Offsets advance only after the transaction.
@@ -278,6 +281,9 @@ async fn apply_part(
             .map(|(change, in_flight)| PendingChange { change, in_flight })
             .collect();
         failures += 1;
+        if failures > FULL_DISK_RETRIES && !context.waits_for_room && fault.is_full_disk() {
+            return Err(fault);
+        }
         match action_after(
             fault.kind,
             RetryState {

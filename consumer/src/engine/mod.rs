@@ -81,6 +81,7 @@ pub struct Consumer {
     pub(crate) counters: Arc<ConsumeCounters>,
     pub(crate) closes_sink: bool,
     pub(crate) reports_progress: bool,
+    pub(crate) waits_for_room: bool,
     pub(crate) bookmarks: Option<Arc<Bookmarks>>,
     pub(crate) knows_since: Option<Timestamp>,
 }

@@ -61,6 +61,8 @@ pub(super) struct EngineContext {
     pub(super) applied_check: AppliedCheck,
     /// Whether the sink gets the offsets of each batch.
     pub(super) reports_progress: bool,
+    /// Whether a full disk is retried without a limit.
+    pub(super) waits_for_room: bool,
     pub(super) bookmarks: Option<Arc<Bookmarks>>,
     /// Minimum stored length of a body that is fetched in part, in bytes.
     pub(super) partial_fetch_bytes: u64,

@@ -42,6 +42,7 @@ impl ConsumerTasks {
             counters,
             closes_sink: _,
             reports_progress,
+            waits_for_room,
             bookmarks,
             knows_since,
         } = consumer.clone();
@@ -70,6 +71,7 @@ impl ConsumerTasks {
             area_labels: Default::default(),
             applied_check,
             reports_progress,
+            waits_for_room,
             bookmarks,
             partial_fetch_bytes: consumer.settings.partial_fetch_bytes,
             knows_since,

@@ -7,10 +7,7 @@
 //! - A killed start-up check or clock request leaves one small object.
 //! - Each claim of a lease leaves up to three small objects.
 
-use std::{
-    path::{Path as LocalPath, PathBuf},
-    time::Duration,
-};
+use std::{path::PathBuf, time::Duration};
 
 use futures_util::TryStreamExt as _;
 use geoclaim_common::{
@@ -19,6 +16,7 @@ use geoclaim_common::{
     store::{
         Bucket, Store, StoreClock, Upload, fault_of,
         layout::{CLOCKS, LEASES, SELF_TESTS, folders},
+        staging_files,
     },
 };
 use object_store::{Error, ObjectMeta, ObjectStore as _, ObjectStoreExt as _, path::Path};
@@ -105,10 +103,15 @@ impl Janitor {
         let directory = self.bucket.directory().into_iter();
         for folder in directory.flat_map(|directory| folders().map(|folder| directory.join(folder)))
         {
-            staging_files(&folder, &is_old, &mut found).map_err(|error| {
+            let files = staging_files(&folder, &is_old).map_err(|error| {
                 let folder = folder.display();
                 Fault::configuration(format!("cannot read {folder}: {error}; make it readable"))
             })?;
+            found.extend(
+                files
+                    .into_iter()
+                    .map(|(path, bytes)| Leftover::Staging(path, bytes)),
+            );
         }
         // Skip uploads without a start time: they may be new.
         let uploads = self
@@ -179,66 +182,4 @@ impl JanitorReport {
 
 fn modified(object: &ObjectMeta) -> Timestamp {
     Timestamp::from_millis(object.last_modified.timestamp_millis())
-}
-
-/// Finds the staging files (`NAME#N`) of a local store, which `object_store` does not list. Does
-/// not follow links.
-fn staging_files(
-    folder: &LocalPath,
-    is_old: &impl Fn(Timestamp) -> bool,
-    found: &mut Vec<Leftover>,
-) -> std::io::Result<()> {
-    let is_gone = |error: &std::io::Error| error.kind() == std::io::ErrorKind::NotFound;
-    let entries = match std::fs::read_dir(folder) {
-        Err(error) if is_gone(&error) => return Ok(()),
-        entries => entries?,
-    };
-    for entry in entries {
-        let entry = entry?;
-        let kind = entry.file_type()?;
-        if kind.is_dir() {
-            staging_files(&entry.path(), is_old, found)?;
-        } else if kind.is_file() && is_staging(&entry.file_name().to_string_lossy()) {
-            let meta = match entry.metadata() {
-                // The write has ended meanwhile.
-                Err(error) if is_gone(&error) => continue,
-                meta => meta?,
-            };
-            let age = meta
-                .modified()?
-                .duration_since(std::time::UNIX_EPOCH)
-                .unwrap_or_default();
-            if is_old(Timestamp::from_millis(
-                i64::try_from(age.as_millis()).unwrap_or(i64::MAX),
-            )) {
-                found.push(Leftover::Staging(entry.path(), meta.len()));
-            }
-        }
-    }
-    Ok(())
-}
-
-fn is_staging(name: &str) -> bool {
-    let number = name.rsplit_once('#').map(|(_, number)| number);
-    number.is_some_and(|number| {
-        !number.is_empty() && number.bytes().all(|digit| digit.is_ascii_digit())
-    })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_staging_files_are_taken_for_such() {
-        for (name, is) in [
-            ("ab.json#1", true),
-            ("ab.json#23", true),
-            ("ab.json", false),
-            ("a#b.json", false),
-            ("ab.json#", false),
-        ] {
-            assert_eq!(is_staging(name), is, "{name}");
-        }
-    }
 }

@@ -5,6 +5,7 @@ mod busy_stores;
 mod components;
 mod crashes;
 mod damaged_bodies;
+mod full_disks;
 pub(crate) mod hostile_records;
 mod kill_points;
 mod lost_answers;

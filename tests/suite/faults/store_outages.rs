@@ -1,9 +1,7 @@
-//! Faults of the store and the disk, as the program meets them: lost answers, silence, cut
-//! transfers, refusals, a full disk.
+//! Faults of the store, as the program meets them: lost answers, silence, cut transfers, refusals.
 
 use std::{
     path::Path,
-    process::Command,
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering},
@@ -30,8 +28,8 @@ use geoclaim_tests::{
 use object_store::throttle::{ThrottleConfig, ThrottledStore};
 
 use crate::support::{
-    Components, ConsumerFixture, THEN, TopicAndBucket, assert_adds_up, feature_ids, memory,
-    publish_to, published, run_named,
+    Components, ConsumerFixture, THEN, TopicAndBucket, assert_adds_up, memory, publish_to,
+    published, run_named,
 };
 
 const AREA: &str = "[0,0,40,40]";
@@ -196,56 +194,6 @@ async fn sixty_four_publishers_of_the_same_bytes_store_them_once() {
         (report.applied, report.dead_lettered, next),
         (64, 0, Some(64)),
         "{report:?}"
-    );
-}
-
-#[test]
-fn a_full_disk_stops_the_sink_until_there_is_room_and_loses_nothing() {
-    let folder = tempfile::tempdir().unwrap();
-    let features: Vec<String> = (0..12).map(|n| large(&format!("f{n:02}"))).collect();
-    let publish = ["publish", "-", "--local", "data", "--report", "json"];
-    let run = binary::run_in(
-        &publish,
-        &[],
-        lines(&features).as_bytes(),
-        Some(folder.path()),
-    );
-    assert_published(&run, 12);
-    // The limit makes writes fail beyond 2 MB, as a full disk does. A signal would end the process,
-    // so the shell ignores it.
-    let program = binary::path().display();
-    let consume = format!(
-        "trap '' XFSZ; exec prlimit --fsize=2000000:unlimited {program} consume --local data --aoi=0,0,40,40 -e --sink x.gpkg --report json"
-    );
-    let log = folder.path().join("log");
-    let mut consumer = Command::new("sh")
-        .args(["-c", &consume])
-        .current_dir(folder.path())
-        .stdout(std::process::Stdio::null())
-        .stderr(std::fs::File::create(&log).unwrap())
-        .spawn()
-        .unwrap();
-    let log = || std::fs::read_to_string(&log).unwrap();
-    let has_failed = (0..1_200).any(|_| {
-        thread::sleep(Duration::from_millis(100));
-        log().contains("disk I/O error")
-    });
-    assert!(has_failed, "a write must fail: {}", log());
-    let before = feature_ids(&folder.path().join("x.gpkg")).len();
-    assert!(before < 12, "the limit must have had an effect");
-    let id = consumer.id().to_string();
-    let lifted = Command::new("prlimit")
-        .args(["--pid", &id, "--fsize=unlimited"])
-        .status()
-        .unwrap();
-    assert!(lifted.success());
-    let ended = consumer.wait().unwrap();
-    let log = log();
-    assert!(ended.success(), "{log}");
-    assert_eq!(
-        feature_ids(&folder.path().join("x.gpkg")).len(),
-        12,
-        "{log}"
     );
 }
 

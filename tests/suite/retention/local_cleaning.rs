@@ -15,7 +15,7 @@ use geoclaim_common::{
     stream::{EnvelopeWriter as _, FileTopic, OutgoingRecord},
 };
 
-use crate::support::files_below;
+use crate::support::{files_below, make_old};
 
 /// Returns a feature of about this size, which differs for each `release`.
 pub(crate) fn sized(id: &str, release: u32, bytes: usize) -> String {
@@ -107,6 +107,24 @@ impl CleanedDirectory {
         let writer = self.topic(name).writer().unwrap();
         writer.send(record).await.acknowledged().await.unwrap();
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_files_of_killed_writes_go_but_not_that_of_a_running_one() {
+    let local = CleanedDirectory::with_releases().await;
+    let names = [
+        &format!("{}#1", key_of("a", 1)),
+        "state/9.json#1",
+        "state/9.json#2",
+    ];
+    let files = names.map(|name| local.0.path().join("bodies").join(name));
+    for file in &files {
+        fs::write(file, "{").unwrap();
+    }
+    make_old(&files[1], Duration::from_secs(7_200));
+    local.publish(stored("b", 4)).await;
+    assert_eq!(files.map(|file| file.exists()), [false, false, true]);
+    assert_eq!(local.releases(), [1, 2, 3, 4]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

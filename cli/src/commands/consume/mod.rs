@@ -82,7 +82,8 @@ fn job(args: &ConsumeArgs, connection: &Connection) -> Result<ConsumeJob, Failur
     args.check()?;
     let job = match &args.sink {
         SinkUrl::StandardOutput => {
-            connection.consume_lines(Escaping::new(output::StandardOutput { is_patient: true }))
+            let is_patient = !args.until_end && !args.replay.is_given();
+            connection.consume_lines(Escaping::new(output::StandardOutput { is_patient }))
         }
         sink => connection.consume(sink.clone()),
     };
