@@ -14,6 +14,7 @@ mod names;
 mod open;
 mod parts;
 mod plan;
+mod replayed;
 mod run;
 mod start;
 mod status;

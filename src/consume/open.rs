@@ -55,6 +55,10 @@ impl ConsumeJob {
             .await?;
         self.register_topics(&context.store, input.cluster.as_deref(), &notices)
             .await;
+        if let (Some(from), Some(SinkUrl::StandardOutput)) = (&self.replay, &self.url) {
+            let held = super::replayed::held_before(&context, &state, &group, from).await?;
+            context.sink.assume_held(held);
+        }
         let letters = DeadLetters::new(Arc::clone(&input.dead_letters)).of_consumer(&*name);
         context.engine = context.engine.dead_letters(letters);
         if state.is_kept() {

@@ -5,7 +5,8 @@
 //! only after the lines are flushed.
 //!
 //! If a written feature leaves the areas or is deleted, the sink writes one more line: a feature
-//! without geometry whose member `geoclaim` is `"left"` or `"deleted"`.
+//! without geometry whose member `geoclaim` is `"left"` or `"deleted"`. In a replay, it also does so
+//! for the features that the areas had before.
 
 use std::{
     collections::{HashMap, HashSet, VecDeque},
@@ -19,7 +20,7 @@ use geoclaim_geometry::geojson::{BodyCrs, GeoJsonType, member, scalar_text};
 use parking_lot::Mutex;
 
 use super::{
-    Change, ChangeKind, Effect, FeatureState, Sink,
+    Change, ChangeKind, Effect, FeatureState, Features, Sink,
     order::{LastChange, effect_of},
 };
 use crate::feature_index::hash;
@@ -46,6 +47,9 @@ struct LineState<W: Write> {
     features: VecDeque<u64>,
     /// Size of the earlier events in `last_changes`.
     earlier_bytes: usize,
+    /// Features that the reader may have from before this run, and a test for them.
+    assumed: Features,
+    is_assumed: Box<dyn Fn(&str) -> bool + Send>,
 }
 
 impl LineSink<io::Stdout> {
@@ -68,6 +72,8 @@ impl<W: Write + Send + 'static> LineSink<W> {
                 last_changes,
                 features,
                 earlier_bytes: 0,
+                assumed: Features::default(),
+                is_assumed: Box::new(|_| false),
             })),
         }
     }
@@ -107,6 +113,20 @@ impl<W: Write + Send + 'static> Sink for LineSink<W> {
             .unwrap_or_else(|error| Err(Fault::unavailable(error.to_string())))
     }
 
+    async fn features(&self, cursor: u64) -> Result<Features, Fault> {
+        let mut features = Features::since(1);
+        if cursor == 0 {
+            features.extend(&self.state.lock().assumed);
+        }
+        Ok(features)
+    }
+
+    fn assume_held(&self, features: Features) {
+        let mut state = self.state.lock();
+        state.is_assumed = Box::new(features.clone().into_test());
+        state.assumed = features;
+    }
+
     fn memory_for(&self, _length: u64, _vertex_count: Option<u64>) -> u64 {
         0
     }
@@ -122,6 +142,12 @@ impl<W: Write> LineState<W> {
         if matches!(effect, Effect::Duplicate | Effect::Stale) {
             return Ok(effect);
         }
+        let effect = match effect {
+            Effect::NotStored if last_change.is_none() && (self.is_assumed)(&change.feature_id) => {
+                Effect::Left
+            }
+            effect => effect,
+        };
         let was_held = effect == Effect::Left;
         match &change.kind {
             ChangeKind::Upsert(state) => write_line(&mut self.out, &change.feature_id, state)?,

@@ -193,6 +193,11 @@ pub trait Sink: Send + Sync + std::fmt::Debug {
         Ok(Features::since(cursor))
     }
 
+    /// Tells a sink that keeps nothing between runs which features its reader may have from earlier
+    /// events. Default: does nothing.
+    #[doc(hidden)]
+    fn assume_held(&self, _features: Features) {}
+
     /// Stores a note about discarded events, which [`Sink::load_discarded`] returns in a later run.
     /// Deletes the oldest notes if all notes exceed `max_bytes`. Default: does nothing.
     ///
@@ -316,6 +321,10 @@ impl Sink for Arc<dyn Sink> {
 
     async fn features(&self, cursor: u64) -> Result<Features, Fault> {
         (**self).features(cursor).await
+    }
+
+    fn assume_held(&self, features: Features) {
+        (**self).assume_held(features);
     }
 
     async fn store_discarded(&self, note: Vec<u8>, max_bytes: u64) -> Result<(), Fault> {

@@ -13,10 +13,11 @@ use geoclaim::{
         side_effect::{SideEffect, SideEffectSink, SideEffectStatus},
     },
 };
+use geoclaim_common::{Clock as _, clock::SystemClock};
 
 use crate::support::{
     release::{Release, WEST, area},
-    site::Site,
+    site::{Site, wait_until},
 };
 
 /// Lists the changes that it gets, as a sink or as a side effect: `+ID` or `-ID`.
@@ -127,6 +128,41 @@ async fn standard_output_gets_missed_changes_once() {
     assert_eq!(ids("--group lines"), "");
     for _ in 0..2 {
         assert_eq!(ids(""), "f00000 f00001 f00002 f00004");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_replay_shows_the_removal_of_features_from_before_its_start() {
+    let sites = [Some(Site::local()), Site::kafka("state-replayed")];
+    for site in sites.into_iter().flatten() {
+        let first = Release::of(40);
+        site.publish(&first).await;
+        let published = SystemClock.now().as_millis();
+        wait_until("a later time", || SystemClock.now().as_millis() > published);
+        let (since, start) = (SystemClock.now().to_rfc3339_with_millis(), site.ends());
+        site.publish(&first.edited([0, 1]).moved([2]).without([4, 5]))
+            .await;
+        let replayed = || {
+            let line = format!("consume --aoi=0,0,10,2 --sink stdout: --from {since}");
+            let lines = site.run(0, &line, "").lines();
+            let change = |line: &serde_json::Value| {
+                let how = line["geoclaim"].as_str().unwrap_or("changed");
+                format!("{} {how}", &line["id"].as_str().unwrap()[5..])
+            };
+            let mut changes: Vec<_> = lines.iter().map(change).collect();
+            changes.sort();
+            changes.join(", ")
+        };
+        assert_eq!(replayed(), "0 changed, 2 left, 4 deleted");
+        site.trim(&start);
+        assert_eq!(replayed(), "0 changed, 2 left, 4 deleted");
+        // Without the earlier state, any feature can have been in the areas.
+        site.data.snapshot().await.unwrap();
+        std::fs::remove_file(&site.snapshot_files("/1.json")[0]).unwrap();
+        assert_eq!(
+            replayed(),
+            "0 changed, 1 left, 2 left, 4 deleted, 5 deleted"
+        );
     }
 }
 
