@@ -2,7 +2,8 @@
 
 use std::{
     fs::File,
-    io::{self, BufRead as _, BufReader, Read, Seek as _},
+    io::{self, BufRead as _, BufReader, Read},
+    os::unix::fs::FileExt as _,
     process::{Child, ChildStdout, Command, Stdio},
 };
 
@@ -24,6 +25,8 @@ pub(super) struct Conversion {
     output: BufReader<ChildStdout>,
     /// Standard error. A pipe could fill and block the program.
     messages: File,
+    /// What that file had at the last look.
+    said: Vec<u8>,
     notes: InputNotes,
     has_id_column: bool,
     expected: Option<u64>,
@@ -51,6 +54,7 @@ impl Conversion {
                 child,
                 output: BufReader::with_capacity(256 << 10, output),
                 messages,
+                said: Vec::new(),
                 notes,
                 has_id_column,
                 expected,
@@ -67,7 +71,12 @@ impl Conversion {
         let mut line = Vec::new();
         while !self.has_ended {
             line.clear();
-            if self.output.read_until(b'\n', &mut line)? == 0 {
+            let is_end = self.output.read_until(b'\n', &mut line)? == 0;
+            // After an error, GDAL goes on with features that lack their geometry or properties.
+            if is_end || self.has_new_error()? {
+                if !is_end {
+                    self.child.kill()?;
+                }
                 self.has_ended = true;
                 return self.end();
             }
@@ -85,13 +94,23 @@ impl Conversion {
         Ok(Vec::new())
     }
 
+    /// Reads the new messages, and returns whether one is an error. GDAL writes it before the feature.
+    fn has_new_error(&mut self) -> io::Result<bool> {
+        const ERROR: &[u8] = b"\nERROR";
+        let known = self.said.len();
+        self.said
+            .resize(self.messages.metadata()?.len() as usize, 0);
+        self.messages
+            .read_exact_at(&mut self.said[known..], known as u64)?;
+        let mut new = self.said[known.saturating_sub(ERROR.len())..].windows(ERROR.len());
+        Ok(self.said.starts_with(&ERROR[1..]) || new.any(|it| it == ERROR))
+    }
+
     /// Checks that the program has written all features.
     fn end(&mut self) -> io::Result<Vec<u8>> {
         let status = self.child.wait()?;
-        let mut messages = Vec::new();
-        self.messages.rewind()?;
-        self.messages.read_to_end(&mut messages)?;
-        let messages = String::from_utf8_lossy(&messages);
+        self.has_new_error()?;
+        let messages = String::from_utf8_lossy(&self.said);
         if let Some(cause) = failure(&messages, status) {
             return Err(io::Error::other(cause));
         }
