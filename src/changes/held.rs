@@ -5,7 +5,7 @@ use std::{
     sync::Arc,
 };
 
-use geoclaim_common::{Fault, order::may_be_known, telemetry};
+use geoclaim_common::{Fault, Spool, order::may_be_known, telemetry};
 use geoclaim_consumer::{
     areas::AreaSet,
     sink::{Change, Effect, Features},
@@ -37,6 +37,8 @@ pub(crate) struct HeldFeatures {
     /// State at the last refresh, which also knows the features outside the areas.
     state: Option<Arc<StateReader>>,
     pub(super) topic_id: String,
+    /// Place of the temporary files of the job.
+    pub(super) spool: Spool,
     /// `None` before the first run.
     note: Option<GroupNote>,
     /// Offsets of the group at the last refresh.
@@ -55,6 +57,7 @@ impl HeldFeatures {
             histories: Histories::default(),
             state: None,
             topic_id: String::new(),
+            spool: Spool::default(),
             note: None,
             offsets: None,
             refreshes: 0,
@@ -124,6 +127,7 @@ impl HeldFeatures {
     ) -> Result<(), Fault> {
         self.note = Some(GroupNote::open(context, &self.group, now).await?);
         self.topic_id.clone_from(&now.span.id);
+        self.spool.clone_from(context.progress.spool());
         // Other members of the group can have passed on features since the last run.
         match self.offsets {
             Some(_) => self.refresh().await,
@@ -184,7 +188,8 @@ impl HeldFeatures {
     ) -> Result<(FeatureIds, Histories, Option<StateReader>), Fault> {
         let store = self.connection.readable_store().await?;
         let now = CurrentState::find(&self.connection, &store).await?;
-        let (progress, note) = (StateProgress::default(), self.note.as_ref());
+        let progress = StateProgress::default().in_spool(&self.spool);
+        let note = self.note.as_ref();
         let is_new = offsets.values().all(|next| *next == 0);
         let is_first_run = note.is_some_and(|note| note.is_first_run);
         let earlier = match is_new {

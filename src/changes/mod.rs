@@ -95,7 +95,11 @@ struct BatchSink {
 }
 
 /// Returns the last change of each feature that has an effect.
-fn last_changes(batch: &[Change], effects: &[Effect]) -> Result<Vec<RegionFeature>, Fault> {
+fn last_changes(
+    batch: &[Change],
+    effects: &[Effect],
+    spool: &Spool,
+) -> Result<Vec<RegionFeature>, Fault> {
     let ids = batch.iter().map(|it| &*it.feature_id).zip(0..);
     let last: HashMap<&str, usize> = ids
         .filter(|(_, at)| effects[*at] != Effect::Stale)
@@ -106,7 +110,7 @@ fn last_changes(batch: &[Change], effects: &[Effect]) -> Result<Vec<RegionFeatur
     let convert = |(_, change): (usize, &Change)| {
         let id = &change.feature_id;
         match &change.kind {
-            ChangeKind::Upsert(state) => RegionFeature::of_state(id, state, &Spool::default()),
+            ChangeKind::Upsert(state) => RegionFeature::of_state(id, state, spool),
             ChangeKind::Leave => Ok(RegionFeature::bare(id.clone(), FeatureChange::Left)),
             ChangeKind::Delete => Ok(RegionFeature::bare(id.clone(), FeatureChange::Deleted)),
         }
@@ -131,7 +135,8 @@ impl Sink for BatchSink {
             )
         };
         let (changes, of_changes) = (Arc::clone(&batch), effects.clone());
-        let features = blocking(move || last_changes(&changes, &of_changes)).await?;
+        let spool = self.held.lock().await.spool.clone();
+        let features = blocking(move || last_changes(&changes, &of_changes, &spool)).await?;
         if features.is_empty() {
             return Ok(effects);
         }

@@ -57,7 +57,7 @@ async fn jobs_of_one_process_sort_in_their_own_directories() {
         "d",
     );
 
-    assert_eq!(site.data.snapshot().await.unwrap().features, 25);
+    site.snapshot_and_trim().await;
     let load = site.job("new.gpkg").settings(settings("e")).until_end();
     assert_fails(load.await.err(), "e");
 }
