@@ -19,8 +19,11 @@
     clippy::print_stderr,
     reason = "only this crate prints"
 )]
-// Without Kafka, the commands that need it keep their options, but only report the missing feature.
-#![cfg_attr(not(feature = "kafka"), allow(dead_code, unused_imports))]
+// Without Kafka or the load test, the commands that need it keep their options, but only report the missing feature.
+#![cfg_attr(
+    not(all(feature = "kafka", feature = "load-test")),
+    allow(dead_code, unused_imports)
+)]
 
 mod allocator;
 mod args;

@@ -88,7 +88,6 @@ impl ConnectionArgs {
     }
 
     /// Uses a directory for the topic and the store, like --local.
-    #[cfg(feature = "load-test")]
     pub(crate) fn use_directory(&mut self, directory: PathBuf) {
         (self.local, self.store) = (Some(directory), None);
     }

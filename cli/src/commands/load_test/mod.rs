@@ -1,7 +1,6 @@
 //! `geoclaim load`: the load test.
 
 // Without its feature, the command keeps its options, but only reports the missing feature.
-#[cfg_attr(not(feature = "load-test"), allow(dead_code))]
 mod args;
 #[cfg(feature = "load-test")]
 mod consumers;
