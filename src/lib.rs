@@ -69,6 +69,7 @@ mod areas_file;
 #[cfg(feature = "contract")]
 pub mod contract;
 mod notice;
+mod owner;
 pub mod sink;
 
 #[cfg(any(feature = "kafka", feature = "gpkg"))]
@@ -101,6 +102,7 @@ pub use {
     changes::{ChangeBatch, ChangeBatches},
     connection::Connection,
     consume::{ConsumeJob, ConsumeStatus, Consumed, OpenConsume, Verified, VerifyJob},
+    maintenance::LayerOwners,
     publish::{
         ChangeCounts, Compression, DeleteLimit, OpenPublish, PublishJob, PublishStatus, Published,
     },
@@ -133,6 +135,7 @@ pub use geoclaim_producer::{
     source::FileOptions,
 };
 pub use notice::{CopyGap, Notice, Shortfall};
+pub use owner::SinkOwner;
 
 /// The crates that geoclaim consists of. They have every type that a signature names.
 pub use {

@@ -7,6 +7,8 @@ use geoclaim_consumer::areas::watch::Reload;
 use geoclaim_producer::read::InputNote;
 use parking_lot::Mutex;
 
+use crate::owner::SinkOwner;
+
 /// Something that a job wants a person to know, although the job continues.
 ///
 /// `Display` gives a sentence. It can end with [settings](Setting::split) that help.
@@ -69,7 +71,14 @@ pub enum Notice {
         /// What is wrong with the file.
         cause: String,
     },
-    /// The GeoPackage also has features of another consumer.
+    /// Other owners have rows in the layer.
+    #[non_exhaustive]
+    OtherOwners {
+        /// These owners.
+        owners: Vec<SinkOwner>,
+    },
+    /// The GeoPackage also has features of another consumer. No job gives this notice:
+    /// [`Notice::OtherOwners`] supersedes it.
     #[non_exhaustive]
     SharedGeoPackage {
         /// Path of the file.
@@ -312,6 +321,14 @@ impl Notice {
         })
     }
 
+    /// Returns the owners that [`Notice::OtherOwners`] names; none for other notices.
+    pub fn other_owners(&self) -> &[SinkOwner] {
+        match self {
+            Self::OtherOwners { owners } => owners,
+            _ => &[],
+        }
+    }
+
     /// Returns whether a person should act. Other notices only say what the job does.
     pub fn is_warning(&self) -> bool {
         !matches!(
@@ -357,6 +374,10 @@ impl fmt::Display for Notice {
             }
             Self::AreasLoaded { file, areas } => format!("loaded {areas} areas from {file}"),
             Self::AreasKept { file, cause } => format!("cannot reload areas from {file}: {cause}; keeping the previous areas"),
+            Self::OtherOwners { owners } => {
+                let each = owners.iter().map(|owner| format!("{owner} (to remove them: {})", owner.removal));
+                format!("the layer also has other owners: {}", Vec::from_iter(each).join("; "))
+            }
             Self::SharedGeoPackage { file, consumer } => Setting::Layer.after(format!("{file} also has features of the consumer {consumer}; consumers replace and delete the rows of each other, so give each one its own file or layer")),
             Self::WaitingForGroup { group, cause: Some(cause) } => format!("waiting for consumer group {group}: {cause}"),
             Self::WaitingForGroup { group, .. } => format!("waiting for consumer group {group} to assign the partitions"),

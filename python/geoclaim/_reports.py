@@ -52,6 +52,7 @@ class Consumed(Report):
     left: int
     discarded: int
     dead_lettered: int
+    other_owners: list[dict[str, object]]
 
 
 class Verified(Report):
@@ -66,6 +67,7 @@ class Verified(Report):
     examples: dict[str, str]
     index_flaw: str | None
     column_flaws: list[dict[str, str | None]]
+    other_owners: list[dict[str, object]]
 
     def __bool__(self) -> bool:
         return self.is_equal

@@ -290,8 +290,11 @@ async fn consume(job: ConsumeJob, until_end: bool, control: &JobControl) -> PyRe
     let gap = gap
         .unwrap_or_else(|| format!("{failed} events were dead-lettered or rejected; see the log"));
     let gap = format!("cannot apply all changes: {gap}");
-    outcome(
-        &consumed.report,
-        Some(gap).filter(|_| !consumed.is_complete()),
-    )
+    let mut report = serde_json::json!(consumed.report);
+    let others = consumed
+        .notices
+        .iter()
+        .flat_map(geoclaim::Notice::other_owners);
+    report["other_owners"] = serde_json::json!(Vec::from_iter(others));
+    outcome(&report, Some(gap).filter(|_| !consumed.is_complete()))
 }

@@ -8,7 +8,10 @@ use geoclaim_common::Digest;
 
 use super::ConsumeJob;
 use crate::sink::{DEFAULT_LAYER, SinkUrl};
-use crate::{copy::dataset_of, sink::SinkContext};
+use crate::{
+    copy::{LayerAddress, names_of_copies},
+    sink::SinkContext,
+};
 
 /// Consumer group and name in the ledger, unless the caller names others.
 const GROUP: &str = "geoclaim";
@@ -17,6 +20,14 @@ const GROUP: &str = "geoclaim";
 const LOCAL: &str = "local-";
 
 impl ConsumeJob {
+    /// Returns the sink and the layer, as the caller has named them.
+    pub(super) fn layer_address(&self) -> LayerAddress<'_> {
+        LayerAddress {
+            url: self.url.as_ref(),
+            layer: self.options.layer.as_deref(),
+        }
+    }
+
     /// Returns the consumer group.
     pub(super) fn group_name(&self) -> String {
         let is_local = self.connection.place().is_local();
@@ -69,7 +80,8 @@ impl ConsumeJob {
     }
 
     /// Returns the name that the consumer has in the ledger if the caller gives none. `topic_id` is
-    /// the id of a local topic. If that was recreated, the consumer keeps its name, and so its rows.
+    /// the id of a local topic. If that was moved or recreated, the consumer keeps its name, and so its
+    /// rows.
     pub(super) async fn default_name(&self, topic_id: Option<&str>) -> String {
         let name = self.first_name(topic_id);
         let is_of_topic = name.starts_with(LOCAL) && self.group.is_none() && self.name.is_none();
@@ -83,12 +95,14 @@ impl ConsumeJob {
                 .open(&self.options, SinkContext::quiet(&name))
                 .await
                 .ok()?;
-            let copies = sink.replica()?.copies().await;
+            let names =
+                names_of_copies(sink.replica()?.bookkeeping()?, &self.connection, topic_id?).await;
             let _ = sink.close().await;
-            let dataset = dataset_of(&self.connection);
-            let copies = copies.ok()?.into_iter();
-            let same = copies.filter(|(name, of)| *of == dataset && name.starts_with(LOCAL));
-            same.map(|(name, _)| name).min()
+            names
+                .ok()?
+                .into_iter()
+                .filter(|name| name.starts_with(LOCAL))
+                .min()
         };
         let earlier = earlier.await;
         earlier.unwrap_or(name)

@@ -16,7 +16,7 @@ use super::{
 };
 use crate::{
     Notice,
-    copy::{CopyContext, RegionalCopy, dataset_of},
+    copy::CopyContext,
     notice::NoticeList,
     selection::Selection,
     sink::{SinkContext, SinkUrl},
@@ -81,8 +81,9 @@ impl ConsumeJob {
             #[cfg(feature = "kafka")]
             membership: input.kafka.as_ref().map(|topic| topic.input().membership),
         };
+        let copy = context.open_copy(&status.name, &state.span.id, self.layer_address(), true);
         let parts = JobParts {
-            copy: RegionalCopy::of(&context.sink, dataset_of(&self.connection)),
+            copy: copy.await?.map(|open| open.copy),
             #[cfg(feature = "kafka")]
             output: match &self.url {
                 Some(SinkUrl::Topic(topic)) => Some(crate::copy::Output::new(

@@ -112,10 +112,15 @@ impl RunStart {
                 true => state.basis(),
                 false => "new".to_owned(),
             },
+            origin: copy.origin.clone(),
             compared: context.compared_with(state).await?,
             ..CopyStamp::default()
         };
-        let status = copy.status(&first.to_string()).await?;
+        let mut status = copy.status(&first.to_string()).await?;
+        if CopyStamp::of(&status.basis).origin != copy.origin {
+            copy.restamp(|_| {}).await?;
+            status = copy.status("").await?;
+        }
         match CopyStamp::of(&status.basis).last_record {
             Some(record) if self.kind.is_kept() && !context.has_record(state, record).await? => {
                 copy.lower(CopyPhase::Doubtful).await?;

@@ -8,10 +8,8 @@ use serde::Serialize;
 
 use super::ConsumeJob;
 use crate::{
-    CopyGap, JobFuture, StateProgress,
-    copy::{
-        CopyContext, Depth, Findings, LoadEnd, LoadKind, RegionalCopy, dataset_of, records_behind,
-    },
+    CopyGap, JobFuture, SinkOwner, StateProgress,
+    copy::{CopyContext, Depth, Findings, LoadEnd, LoadKind, RegionalCopy, records_behind},
     notice::{COMPLETING, NoticeList},
     sink::SinkUrl,
     state::{CurrentState, Worker},
@@ -53,6 +51,8 @@ pub struct Verified {
     pub different: u64,
     /// Rows that another topic has written to the same layer. A repair leaves them.
     pub foreign: u64,
+    /// Other owners that have rows in the layer.
+    pub other_owners: Vec<SinkOwner>,
     /// Features that cannot be compared, because their body is missing or invalid.
     pub unreadable: u64,
     /// What is wrong with the spatial index, if anything.
@@ -133,11 +133,15 @@ impl VerifyJob {
         let notices = NoticeList::new(connection.notice_handler());
         let mut context = self.job.open_sink(store, &name, None, notices).await?;
         context.progress = self.progress.in_spool(context.progress.spool());
-        let copy = RegionalCopy::of(&context.sink, dataset_of(&connection));
-        let verified = match copy {
-            Some(copy) => verify(&context, &copy, self.repairs).await,
-            None => Err(no_replica()),
+        let verified = async {
+            let open = context.open_copy(&name, &span.id, self.job.layer_address(), self.repairs);
+            let open = open.await?.ok_or_else(no_replica)?;
+            Ok::<_, Fault>(Verified {
+                other_owners: open.others,
+                ..verify(&context, &open.copy, self.repairs).await?
+            })
         };
+        let verified = verified.await;
         let closed = context.sink.close().await;
         let verified = verified?;
         closed.map(|()| Verified {

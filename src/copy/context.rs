@@ -10,7 +10,7 @@ use crate::{
     Connection, StateProgress,
     notice::NoticeList,
     selection::Selection,
-    state::{CurrentState, Region, number_of},
+    state::{CurrentState, Region},
     topics::blocking,
 };
 
@@ -96,15 +96,4 @@ impl CopyContext {
         })
         .await
     }
-}
-
-/// Returns the number by which a sink knows a dataset. It outlives a recreation of the topic.
-pub(crate) fn dataset_of(connection: &Connection) -> i64 {
-    let topic = connection.topic_name();
-    #[cfg(feature = "gpkg")]
-    if let Some(Ok(file)) = connection.place().directory().map(|it| it.file(topic)) {
-        let file = std::fs::canonicalize(&file).unwrap_or(file);
-        return number_of(file.as_os_str().as_encoded_bytes());
-    }
-    number_of(topic.as_bytes())
 }

@@ -5,6 +5,7 @@
 //! fetches, verifies and clips as for an event; only the last step overrules the ledger.
 //!
 //! - `status.rs`, `stamp.rs`: the row in the sink that says whether the copy is right, and who may write.
+//! - `owners.rs`: which copy of a layer belongs to a topic, and who else has rows there.
 //! - `diff.rs`: which features a load or a verification must look at.
 //! - `rows.rs`: passes them to the engine.
 //! - `reconcile.rs`: the sink at the engine's end.
@@ -17,16 +18,18 @@ mod diff;
 mod load;
 #[cfg(feature = "kafka")]
 mod output;
+mod owners;
 mod reconcile;
 mod relay;
 mod rows;
 mod stamp;
 mod status;
 
-pub(crate) use context::{CopyContext, dataset_of};
+pub(crate) use context::CopyContext;
 pub(crate) use load::{LoadEnd, LoadKind, position_in_tail, records_behind};
 #[cfg(feature = "kafka")]
 pub(crate) use output::Output;
+pub(crate) use owners::{KnownOwner, LayerAddress, names_of_copies};
 pub(crate) use reconcile::{Depth, Findings};
 pub(crate) use rows::{RowSender, apply_rows};
 pub(crate) use stamp::CopyStamp;

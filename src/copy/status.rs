@@ -12,7 +12,7 @@ use geoclaim_common::{
 use geoclaim_consumer::sink::{CopyPhase, CopyStatus, Replica, Sink};
 use geoclaim_producer::identity::new_run;
 
-use super::stamp::CopyStamp;
+use super::stamp::{CopyOrigin, CopyStamp};
 use crate::{Notice, notice::NoticeList, state::number_of};
 
 /// Time between two signs of life of a load.
@@ -26,14 +26,17 @@ const SILENCE: Duration = Duration::from_secs(5);
 pub(crate) struct RegionalCopy {
     sink: Arc<dyn Sink>,
     pub(super) dataset: i64,
+    /// Each new stamp has it.
+    pub(crate) origin: CopyOrigin,
 }
 
 impl RegionalCopy {
     /// Returns `None` if the sink is no replica.
-    pub(crate) fn of(sink: &Arc<dyn Sink>, dataset: i64) -> Option<Self> {
+    pub(crate) fn of(sink: &Arc<dyn Sink>, dataset: i64, origin: CopyOrigin) -> Option<Self> {
         sink.replica().map(|_| Self {
             sink: Arc::clone(sink),
             dataset,
+            origin,
         })
     }
 
@@ -101,6 +104,7 @@ impl RegionalCopy {
             let before = CopyStamp::of(&status.basis);
             let mut stamp = before.clone();
             change(&mut stamp);
+            stamp.origin = self.origin.clone();
             status.basis = stamp.to_string();
             stamp != before
         };
@@ -200,6 +204,7 @@ impl LoadTurn<'_> {
         let finish = |status: &mut CopyStatus| {
             let mut stamp = CopyStamp::of(&status.basis);
             change(&mut stamp);
+            stamp.origin = self.copy.origin.clone();
             (status.phase, status.basis) = (phase, stamp.to_string());
         };
         self.update(None, finish).await

@@ -6,6 +6,7 @@ mod audit;
 mod kept;
 #[cfg(feature = "gpkg")]
 mod local;
+mod owners;
 #[cfg(feature = "kafka")]
 mod redrive;
 #[cfg(feature = "kafka")]
@@ -17,6 +18,7 @@ mod sweep;
 
 #[cfg(feature = "gpkg")]
 pub(crate) use local::{PublisherLock, clean_local};
+pub use owners::LayerOwners;
 #[cfg(feature = "kafka")]
 pub use {
     audit::OpenAudit,

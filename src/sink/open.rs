@@ -95,11 +95,6 @@ impl SinkUrl {
                     true => GeoPackageSink::open_to_read(file.as_ref(), layer, context.consumer)?,
                     false => GeoPackageSink::open_layer(file, layer, context.consumer)?,
                 };
-                if let Some(consumer) = sink.other_consumer().await? {
-                    let file = file.clone();
-                    let notice = crate::Notice::SharedGeoPackage { file, consumer };
-                    context.notices.give(notice);
-                }
                 Arc::new(sink.on_left(options.on_left).spool(context.spool))
             }
             #[cfg(feature = "postgis")]

@@ -27,7 +27,7 @@ const SHARED: [&str; 16] = [
 ];
 
 #[rustfmt::skip]
-const COMMANDS: [Brief; 18] = [
+const COMMANDS: [Brief; 19] = [
     ("demo", "Publish and consume sample data or your files, and draw a map", &[
         "files: Your files, instead of the sample", "aoi", "crs", "dir: Directory for the results",
     ]),
@@ -60,6 +60,9 @@ const COMMANDS: [Brief; 18] = [
         "local", "brokers", "topic", "store",
     ]),
     ("extent", "Print the box and size of each feature", &["files", "id_property", "crs", "input_layer"]),
+    ("owners", "List who has rows in a layer, or remove one owner", &[
+        "sink: FILE.gpkg or postgres://…", "layer", "remove: Remove this owner with its rows", "json: Print JSON",
+    ]),
     ("snapshot", "Write the state of a topic to the store", &[
         "if_due: Only if enough has changed", "local", "brokers", "topic", "store",
     ]),

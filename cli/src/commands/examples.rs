@@ -24,6 +24,10 @@ pub(super) const EXPORT: &str = "Examples:
   geoclaim export --aoi areas.geojson --clip alps.geojson
   geoclaim export --store s3://bucket/prefix --aoi=5,45,11,48 alps.parquet";
 
+pub(super) const OWNERS: &str = "Examples:
+  geoclaim owners --sink alps.gpkg
+  geoclaim owners --sink postgres://me@db/gis --layer roads --remove test";
+
 pub(super) const SNAPSHOT: &str = "Examples:
   geoclaim snapshot
   geoclaim snapshot --local data";

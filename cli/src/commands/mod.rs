@@ -11,6 +11,7 @@ mod extent;
 mod inspect;
 mod janitor;
 mod load_test;
+mod owners;
 mod plan;
 mod publish;
 mod redrive;
@@ -57,6 +58,9 @@ pub(crate) enum Command {
     /// Print the bounding box, vertex count and size of each feature, one JSON line each
     #[command(after_help = examples::EXTENT)]
     Extent(extent::ExtentArgs),
+    /// List the consumers and topics that have rows in a layer, and with --remove, remove one
+    #[command(after_help = examples::OWNERS)]
+    Owners(owners::OwnersArgs),
     /// Write the current state of a topic to the store. An older topic keeps a state from then on
     #[command(after_help = examples::SNAPSHOT)]
     Snapshot(snapshot::SnapshotArgs),
@@ -127,6 +131,7 @@ impl Command {
             Self::Export(args) => export::run(args).await,
             #[cfg(not(feature = "parquet"))]
             Self::Export(_) => Err(Failure::without_feature("export features", "parquet")),
+            Self::Owners(args) => owners::run(args).await,
             Self::Snapshot(args) => snapshot::run(args).await,
             Self::Extent(args) => extent::run(args).await,
             Self::Plan(args) => plan::run(args, log.is_verbose()).await,

@@ -58,6 +58,7 @@ pub(crate) fn notice(notice: &Notice) {
         Notice::UnregisteredTopic { .. }
         | Notice::LargeDeletion { .. }
         | Notice::Input(_)
+        | Notice::OtherOwners { .. }
         | Notice::MissingPages { .. } => warning(&printable(&text)),
         _ => note(&printable(&text)),
     }

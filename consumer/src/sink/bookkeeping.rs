@@ -1,5 +1,7 @@
 //! What the jobs of geoclaim ask of its own replicas, beyond [`Replica`](super::Replica).
 
+use std::fmt;
+
 use async_trait::async_trait;
 use geoclaim_common::{Fault, Timestamp, order::FeatureHistory};
 
@@ -17,4 +19,52 @@ pub trait Bookkeeping: Send + Sync {
 
     /// Returns a text that changes when the table of the features is replaced without its bookkeeping.
     async fn table_identity(&self) -> Result<String, Fault>;
+
+    /// Returns all owners of the layer, in the order of their keys. Reads no rows.
+    async fn owners(&self) -> Result<Vec<StoredOwner>, Fault>;
+
+    /// Returns the number of rows that [`remove_owner`](Self::remove_owner) would delete.
+    async fn rows_of(&self, owner: OwnerKey) -> Result<u64, Fault>;
+
+    /// Deletes the rows and the bookkeeping of an owner in one transaction, and returns the number of
+    /// rows. Owners that could have missed these rows become doubtful, and read their topic again.
+    async fn remove_owner(&self, owner: OwnerKey) -> Result<u64, Fault>;
+
+    /// Returns whether a feature has one row for all consumer names, and not one for each.
+    fn has_one_row_per_feature(&self) -> bool;
+
+    /// Prepares a layer with other owners for the writes of this consumer with a dataset. It gets the
+    /// rows, the status and the bookmarks of the `retired` ones, and is then doubtful.
+    async fn take_over(&self, dataset: i64, retired: Vec<StoredOwner>) -> Result<(), Fault>;
+
+    /// Lets entries and differences count the rows of these owners as those of the bound one.
+    fn read_as(&self, _owners: Vec<OwnerKey>) {}
+}
+
+/// Consumer name and dataset to which rows belong. `Display` gives the id that people see.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct OwnerKey {
+    /// Name of the consumer.
+    pub consumer: String,
+    /// `None` for a name that has rows in PostGIS, but no status.
+    pub dataset: Option<i64>,
+}
+
+impl fmt::Display for OwnerKey {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.consumer)?;
+        let digits = self.dataset.map(|dataset| dataset.cast_unsigned() >> 32);
+        digits.map_or(Ok(()), |digits| write!(f, "@{digits:08x}"))
+    }
+}
+
+/// What a layer has stored about an owner.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct StoredOwner {
+    /// The owner.
+    pub key: OwnerKey,
+    /// [Basis](super::CopyStatus::basis) of its status.
+    pub basis: String,
+    /// Topics and digests of the areas in the bookmarks of its name.
+    pub bookmarks: Vec<(String, i64)>,
 }

@@ -20,6 +20,8 @@ mod check;
 #[cfg(feature = "clip")]
 pub mod clipping;
 mod emit;
+#[cfg(any(feature = "gpkg", feature = "postgis"))]
+mod foreign;
 #[cfg(feature = "gpkg")]
 pub mod gpkg;
 #[cfg(feature = "kafka")]
@@ -49,7 +51,7 @@ use async_trait::async_trait;
 use geoclaim_common::{Fault, stream::PartitionProgress};
 
 #[doc(hidden)]
-pub use bookkeeping::Bookkeeping;
+pub use bookkeeping::{Bookkeeping, OwnerKey, StoredOwner};
 pub use bookmark::{Bookmark, BookmarkMove};
 pub use change::{Change, ChangeKind, Effect, FeatureState, MatchedEnvelope, OnLeft};
 pub use check::{ColumnFlaw, LayerCheck};

@@ -35,6 +35,8 @@ pub trait Replica: Send + Sync {
     ///   [`FaultKind::Fenced`](geoclaim_common::FaultKind::Fenced), and `move_bookmarks` returns
     ///   `false`.
     /// - Each last change records the dataset.
+    /// - GeoPackage and PostGIS leave the rows of another consumer or dataset with a status alone.
+    ///   They reject a state for such a row, and do not store a removal.
     /// - A batch with [`Effect::Rejected`] turns [`CopyPhase::Current`] into
     ///   [`CopyPhase::Doubtful`], in its transaction.
     fn bind(&self, dataset: i64, token: i64);

@@ -42,15 +42,15 @@ async fn a_directory_from_a_backup_continues_with_other_records() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn rows_that_another_consumer_has_removed_come_back() {
+async fn a_consumer_with_other_areas_leaves_the_rows_of_the_first() {
     let folder = tempfile::tempdir().unwrap();
     let (data, file) = (Connection::local(&folder), folder.path().join("c.gpkg"));
     publish(&data, &[("a", 1), ("b", 9)]).await;
     copy(&data, &file, 10).await;
     let other = data.consume(file.to_str().unwrap()).group("other");
     let other = other.areas("0,0,5,2".parse().unwrap());
-    other.until_end().await.unwrap();
-    assert_eq!(rows(&file), ["a@1"]);
+    assert!(!other.until_end().await.unwrap().is_complete());
+    assert_eq!(rows(&file), ["a@1", "b@9"]);
     assert!(copy(&data, &file, 10).await.is_complete());
     assert_eq!(rows(&file), ["a@1", "b@9"]);
 }

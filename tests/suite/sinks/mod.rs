@@ -12,6 +12,7 @@ mod feature_histories;
 mod layers;
 mod leases;
 mod other_programs;
+mod owners;
 mod replica_rows;
 mod replica_status;
 mod side_effects;

@@ -62,6 +62,12 @@ pub(crate) async fn run(args: ConsumeArgs) -> Result<ExitCode, Failure> {
     if args.report.is_json() {
         output::json(&ConsumeOutput {
             notices: consumed.notices.iter().filter_map(Notice::reason).collect(),
+            other_owners: consumed
+                .notices
+                .iter()
+                .flat_map(Notice::other_owners)
+                .cloned()
+                .collect(),
             report: consumed.report,
             omissions: consumed.omissions,
             incomplete: consumed.gap.is_some(),

@@ -1,7 +1,7 @@
 //! Result of `geoclaim consume`, as text or JSON.
 
 use geoclaim::{
-    ConsumeReport, Consumed, Notice, Omissions,
+    ConsumeReport, Consumed, Notice, Omissions, SinkOwner,
     consumer::compare::Comparison,
     sink::{DEFAULT_LAYER, OnLeft, SinkUrl},
 };
@@ -22,6 +22,8 @@ pub(super) struct ConsumeOutput {
     pub(super) incomplete: bool,
     /// Why the result can be smaller than expected.
     pub(super) notices: Vec<&'static str>,
+    /// Other owners that had rows in the layer at the start.
+    pub(super) other_owners: Vec<SinkOwner>,
     /// Result of `--compare`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) compared: Option<Comparison>,

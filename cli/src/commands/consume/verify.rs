@@ -111,7 +111,7 @@ fn print(verified: &Verified, repair: bool) {
     for (count, what) in [
         (
             verified.foreign,
-            "from another topic; give each topic its own --layer, or consume into a new sink",
+            "from another topic; give each topic its own --layer; geoclaim owners removes the rows of one",
         ),
         (
             verified.unreadable,

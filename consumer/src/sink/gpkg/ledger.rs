@@ -136,7 +136,7 @@ fn digest_of(row: &Row<'_>, column: usize) -> Result<Option<AreaSetDigest>> {
 /// Start of a statement that stores last changes.
 const INSERT_LAST: &str = "INSERT INTO geoclaim_features
   (feature_id, event_id, version, held, partition, record_offset, record_time, near_areas, versioned, dataset, loaded_at,
-    earlier)
+    earlier, written_by)
   VALUES";
 
 /// Stores the first changes of features that a load has added. Their events need no entry in the ledger.
@@ -157,9 +157,15 @@ pub(super) fn store_loaded(
         }
     }
     let now = Some(SystemClock.now().as_millis() / 1_000);
-    let values = changes
-        .iter()
-        .flat_map(|change| last_values(change, &LastChange::after(change, None), dataset, now));
+    let values = changes.iter().flat_map(|change| {
+        last_values(
+            consumer,
+            change,
+            &LastChange::after(change, None),
+            dataset,
+            now,
+        )
+    });
     let start = connection.tables.constant_sql(INSERT_LAST);
     let insert = format!("{start} {}", marks(LAST_VALUES, changes.len()));
     let mut insert = connection.file.prepare_cached(&insert)?;
@@ -180,20 +186,21 @@ pub(super) fn store_last_change(
     const REPLACE: &str = "ON CONFLICT (feature_id) DO UPDATE SET event_id = excluded.event_id, version = excluded.version,
         held = excluded.held, partition = excluded.partition, record_offset = excluded.record_offset,
         record_time = excluded.record_time, near_areas = excluded.near_areas, versioned = excluded.versioned,
-        dataset = excluded.dataset, earlier = excluded.earlier,
+        dataset = excluded.dataset, earlier = excluded.earlier, written_by = excluded.written_by,
         loaded_at = iif(event_id = excluded.event_id, loaded_at, NULL)";
     static STORE: LazyLock<String> =
         LazyLock::new(|| format!("{INSERT_LAST} {} {REPLACE}", marks(LAST_VALUES, 1)));
     let key = [consumer, &change.event_id, &change.feature_id];
     connection.prepare_cached(RECORD_LOADED)?.execute(key)?;
-    let values = last_values(change, last_change, dataset, None);
+    let values = last_values(consumer, change, last_change, dataset, None);
     connection.prepare_cached(&STORE)?.execute(values).map(drop)
 }
 
-const LAST_VALUES: usize = 12;
+const LAST_VALUES: usize = 13;
 
 /// Returns the values for [`INSERT_LAST`].
 fn last_values<'a>(
+    consumer: &'a str,
     change: &'a Change,
     last: &LastChange,
     dataset: Option<i64>,
@@ -213,6 +220,7 @@ fn last_values<'a>(
         number(dataset),
         number(loaded_at),
         ToSqlOutput::Owned(earlier_of(&last.history).map(<[u8]>::to_vec).into()),
+        consumer.into(),
     ]
 }
 

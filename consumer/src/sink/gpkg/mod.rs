@@ -19,6 +19,7 @@ mod index;
 mod layer;
 mod ledger;
 mod multi;
+mod owners;
 mod reading;
 mod replica;
 mod row;
@@ -48,8 +49,10 @@ pub use rusqlite;
 use rusqlite::Transaction;
 
 use super::{
-    Bookmark, BookmarkMove, Change, Effect, Features, MatchedEnvelope, OnLeft, Replica, Sink,
+    Bookmark, BookmarkMove, Change, Effect, Features, MatchedEnvelope, OnLeft, OwnerKey, Replica,
+    Sink,
     binding::{Binding, fenced},
+    foreign::OtherOwners,
     overrule::WriteMode,
     tables::LayerTables,
     wkb,
@@ -90,6 +93,8 @@ pub struct GeoPackageSink {
     settings: WriteSettings,
     binding: Mutex<Option<Binding>>,
     is_read_only: bool,
+    /// Other owners whose rows a comparison counts as those of the bound one.
+    read_as: Mutex<Vec<OwnerKey>>,
 }
 
 impl GeoPackageSink {
@@ -152,6 +157,7 @@ impl GeoPackageSink {
             tables: Arc::new(tables),
             is_read_only: false,
             binding: Mutex::default(),
+            read_as: Mutex::default(),
             settings: WriteSettings {
                 consumer,
                 on_left: OnLeft::default(),
@@ -186,7 +192,7 @@ impl GeoPackageSink {
     }
 
     /// Returns the name of another consumer that has written to the layer. The layer has one row for
-    /// each feature id, so features of several consumers can replace each other.
+    /// each feature id, so sinks that are not [bound](Replica::bind) can replace the rows of each other.
     ///
     /// # Errors
     /// Returns an error if the file cannot be read.
@@ -210,6 +216,21 @@ impl GeoPackageSink {
                 })
             })
             .await
+    }
+
+    /// Runs `work`, which only reads, like [`Self::with`]. It also gets the other owners.
+    async fn with_others<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(LayerConnection<'_>, &OtherOwners) -> rusqlite::Result<T> + Send + 'static,
+    ) -> Result<T, Fault> {
+        let (consumer, binding) = (Arc::clone(&self.settings.consumer), *self.binding.lock());
+        let own = self.read_as.lock().clone();
+        self.with(move |connection| {
+            let mut others = owners::others(connection, &consumer, binding)?;
+            others.keys.retain(|key| !own.contains(key));
+            work(connection, &others)
+        })
+        .await
     }
 
     async fn write(&self, batch: Arc<Vec<Change>>, mode: WriteMode) -> Result<Vec<Effect>, Fault> {
@@ -240,8 +261,12 @@ impl Sink for GeoPackageSink {
 
     async fn has_applied(&self, events: Arc<Vec<MatchedEnvelope>>) -> Result<Vec<bool>, Fault> {
         let consumer = Arc::clone(&self.settings.consumer);
-        self.with(move |connection| {
-            let has_applied = |event| ledger::has_applied(connection, &consumer, event);
+        self.with_others(move |connection, others| {
+            let has_applied = |event: &MatchedEnvelope| {
+                let foreign =
+                    owners::foreign_entry(connection, others, &event.envelope.feature_id)?;
+                Ok(foreign.is_none() && ledger::has_applied(connection, &consumer, event)?)
+            };
             events.iter().map(has_applied).collect()
         })
         .await

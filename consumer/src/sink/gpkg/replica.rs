@@ -1,6 +1,6 @@
 //! The GeoPackage as a replica: its status, its entries, and how its rows differ from changes.
 
-use std::sync::Arc;
+use std::sync::{Arc, atomic::Ordering};
 
 use async_trait::async_trait;
 use geoclaim_common::{Fault, Timestamp, order::FeatureHistory};
@@ -9,13 +9,15 @@ use rusqlite::{Result, params};
 use super::{
     GeoPackageSink,
     connection::LayerConnection,
-    index, ledger,
+    index, ledger, owners,
     status::{is_fenced, status, store_status},
     write,
 };
 use crate::sink::{
-    Bookkeeping, Change, CopyEntry, CopyStatus, Effect, Replica, RowDifference,
+    Bookkeeping, Change, CopyEntry, CopyStatus, Effect, OwnerKey, Replica, RowDifference,
+    StoredOwner,
     binding::{Binding, fenced},
+    foreign::OtherOwners,
     overrule::WriteMode,
     stored::{earlier_of, kept_from},
 };
@@ -59,7 +61,7 @@ impl Replica for GeoPackageSink {
     }
 
     async fn copies(&self) -> Result<Vec<(String, i64)>, Fault> {
-        self.with(copies).await
+        self.with(owners::copies).await
     }
 
     async fn is_shared(&self, dataset: i64) -> Result<bool, Fault> {
@@ -68,8 +70,10 @@ impl Replica for GeoPackageSink {
     }
 
     async fn entries(&self, after: Option<String>, most: u32) -> Result<Vec<CopyEntry>, Fault> {
-        self.with(move |connection| entries(connection, after.as_deref(), most))
-            .await
+        self.with_others(move |connection, others| {
+            entries(connection, others, after.as_deref(), most)
+        })
+        .await
     }
 
     async fn differences(
@@ -77,8 +81,10 @@ impl Replica for GeoPackageSink {
         batch: Arc<Vec<Change>>,
     ) -> Result<Vec<Option<RowDifference>>, Fault> {
         let settings = self.settings.clone();
-        self.with(move |connection| write::differences(connection, &settings, &batch))
-            .await
+        self.with_others(move |connection, others| {
+            write::differences(connection, &settings, others, &batch)
+        })
+        .await
     }
 
     async fn overrule(&self, batch: Arc<Vec<Change>>) -> Result<Vec<Effect>, Fault> {
@@ -97,14 +103,12 @@ impl Replica for GeoPackageSink {
 #[async_trait]
 impl Bookkeeping for GeoPackageSink {
     async fn remember(&self, histories: Vec<(String, FeatureHistory)>) -> Result<(), Fault> {
-        self.behind_fence(move |connection| remember(connection, &histories))
+        self.behind_fence(move |connection, others| remember(connection, others, &histories))
             .await
     }
 
     async fn forget_removed(&self, now: Timestamp) -> Result<(), Fault> {
-        const FORGET: &str = "DELETE FROM geoclaim_features AS last WHERE (record_time IS NULL OR record_time < ?1)
-          AND NOT EXISTS (SELECT 1 FROM features AS stored WHERE stored.feature_id = last.feature_id)";
-        self.behind_fence(move |connection| connection.execute(FORGET, [kept_from(now)]).map(drop))
+        self.behind_fence(move |connection, others| forget_removed(connection, others, now))
             .await
     }
 
@@ -112,13 +116,42 @@ impl Bookkeeping for GeoPackageSink {
     async fn table_identity(&self) -> Result<String, Fault> {
         Ok(String::new())
     }
+
+    async fn owners(&self) -> Result<Vec<StoredOwner>, Fault> {
+        self.with(owners::list).await
+    }
+
+    async fn rows_of(&self, owner: OwnerKey) -> Result<u64, Fault> {
+        self.with(move |connection| owners::rows_of(connection, &owner))
+            .await
+    }
+
+    async fn remove_owner(&self, owner: OwnerKey) -> Result<u64, Fault> {
+        self.settings.has_shrunk.store(true, Ordering::Relaxed);
+        self.with(move |connection| owners::remove(connection, &owner))
+            .await
+    }
+
+    fn has_one_row_per_feature(&self) -> bool {
+        true
+    }
+
+    async fn take_over(&self, dataset: i64, retired: Vec<StoredOwner>) -> Result<(), Fault> {
+        let consumer = Arc::clone(&self.settings.consumer);
+        self.with(move |connection| owners::take_over(connection, (&consumer, dataset), &retired))
+            .await
+    }
+
+    fn read_as(&self, owners: Vec<OwnerKey>) {
+        *self.read_as.lock() = owners;
+    }
 }
 
 impl GeoPackageSink {
     /// Runs `work` in a transaction, unless the sink is fenced.
     async fn behind_fence(
         &self,
-        work: impl FnOnce(LayerConnection<'_>) -> Result<()> + Send + 'static,
+        work: impl FnOnce(LayerConnection<'_>, &OtherOwners) -> Result<()> + Send + 'static,
     ) -> Result<(), Fault> {
         let (consumer, binding) = (Arc::clone(&self.settings.consumer), *self.binding.lock());
         let write = move |connection: LayerConnection<'_>| {
@@ -126,19 +159,46 @@ impl GeoPackageSink {
             if is_fenced(connection, &consumer, binding)? {
                 return Ok(None);
             }
-            work(connection)?;
+            work(connection, &owners::others(connection, &consumer, binding)?)?;
             transaction.commit().map(Some)
         };
-        let written = self.with(write).await;
-        self.file.merge_log_when_idle();
-        written?.ok_or_else(fenced)
+        self.with(write).await?.ok_or_else(fenced)
     }
 }
 
-fn remember(connection: LayerConnection<'_>, histories: &[(String, FeatureHistory)]) -> Result<()> {
+fn forget_removed(
+    connection: LayerConnection<'_>,
+    others: &OtherOwners,
+    now: Timestamp,
+) -> Result<()> {
+    const DUE: &str =
+        "FROM geoclaim_features AS last WHERE (record_time IS NULL OR record_time < ?1)
+      AND NOT EXISTS (SELECT 1 FROM features AS stored WHERE stored.feature_id = last.feature_id)";
+    let (from, writers) = (
+        kept_from(now),
+        format!("SELECT DISTINCT written_by, dataset {DUE}"),
+    );
+    let mut writers = connection.file.prepare(&connection.tables.sql(&writers))?;
+    let writers = writers.query_map([from], |row| row.try_into())?;
+    for (name, dataset) in writers.collect::<Result<Vec<(Option<String>, _)>>>()? {
+        if others.find(name.as_deref(), dataset).is_none() {
+            let forget = format!("DELETE {DUE} AND written_by IS ?2 AND dataset IS ?3");
+            connection.execute(&forget, params![from, name, dataset])?;
+        }
+    }
+    Ok(())
+}
+
+fn remember(
+    connection: LayerConnection<'_>,
+    others: &OtherOwners,
+    histories: &[(String, FeatureHistory)],
+) -> Result<()> {
     const STORE: &str = "UPDATE geoclaim_features SET version = ?2, versioned = ?3, earlier = ?4 WHERE feature_id = ?1";
     for (id, history) in histories {
-        if ledger::last_change(connection, id)?.is_some_and(|it| it.history.last == history.last) {
+        let is_same =
+            ledger::last_change(connection, id)?.is_some_and(|it| it.history.last == history.last);
+        if is_same && owners::foreign_entry(connection, others, id)?.is_none() {
             let versions = history.versions;
             let values = params![
                 id,
@@ -160,20 +220,15 @@ fn forget_position(connection: LayerConnection<'_>, consumer: &str, topic: &str)
     connection.execute(BOOKMARKS, [consumer, topic]).map(drop)
 }
 
-fn copies(connection: LayerConnection<'_>) -> Result<Vec<(String, i64)>> {
-    let mut copies = connection.prepare_cached("SELECT consumer, dataset FROM geoclaim_copies")?;
-    let copies = copies.query_map([], |row| Ok((row.get(0)?, row.get(1)?)))?;
-    copies.collect()
-}
-
 fn entries(
     connection: LayerConnection<'_>,
+    others: &OtherOwners,
     after: Option<&str>,
     most: u32,
 ) -> Result<Vec<CopyEntry>> {
     // SQLite merges the two indexes, and stops at the limit.
     const PAGE: &str = "SELECT last.event_id, last.version, last.versioned, last.earlier, page.id, last.held IS TRUE,
-        last.dataset, stored.fid IS NOT NULL, stored.left_at IS NOT NULL, CAST(stored.event_id AS TEXT)
+        last.dataset, stored.fid IS NOT NULL, stored.left_at IS NOT NULL, CAST(stored.event_id AS TEXT), last.written_by
       FROM (SELECT feature_id AS id FROM features WHERE feature_id >= coalesce(?1, '') AND feature_id IS NOT ?1
         UNION SELECT feature_id FROM geoclaim_features WHERE feature_id >= coalesce(?1, '') AND feature_id IS NOT ?1
         ORDER BY 1 LIMIT ?2) AS page
@@ -195,7 +250,9 @@ fn entries(
                 has_row: row.get(7)?,
                 is_marked: row.get(8)?,
                 row_event_id: row.get(9)?,
-                is_foreign: false,
+                is_foreign: others
+                    .find(row.get_ref(10)?.as_str().ok(), row.get(6)?)
+                    .is_some(),
             })
         })?
         .collect()

@@ -131,6 +131,10 @@ const DATASET: &str = "ALTER TABLE geoclaim_features ADD COLUMN dataset INTEGER"
 /// Adds the digests of the events before each last change.
 const EARLIER: &str = "ALTER TABLE geoclaim_features ADD COLUMN earlier BLOB";
 
+/// Adds the consumer of each last change. The name `consumer` would make a query of earlier releases
+/// ambiguous.
+const WRITTEN_BY: &str = "ALTER TABLE geoclaim_features ADD COLUMN written_by TEXT";
+
 /// Renames the column of a property with the name `clipped_to`, because the sink uses this name for
 /// a column of its own.
 const FREE_CLIPPED_TO: &str = "UPDATE geoclaim_columns SET column_name = 'clipped_to (property)' WHERE column_name = 'clipped_to' COLLATE NOCASE";
@@ -240,6 +244,9 @@ fn migrate(transaction: LayerConnection<'_>) -> Result<()> {
     }
     if !transaction.has_column("geoclaim_features", "earlier")? {
         transaction.execute_batch(EARLIER)?;
+    }
+    if !transaction.has_column("geoclaim_features", "written_by")? {
+        transaction.execute_batch(WRITTEN_BY)?;
     }
     if !transaction.has_table("geoclaim_columns")? {
         table::migrate(transaction)?;

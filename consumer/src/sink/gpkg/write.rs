@@ -8,7 +8,7 @@ use super::{
     bulk,
     compare::stored_row,
     connection::LayerConnection,
-    index, ledger,
+    index, ledger, owners,
     row::{WantedRow, areas_of},
     settings::WriteSettings,
     status,
@@ -17,6 +17,7 @@ use super::{
 use crate::sink::{
     Change, ChangeKind, Effect, OnLeft, RowDifference,
     binding::Binding,
+    foreign::{ForeignEntry, OtherOwners},
     order::{ApplyDecision, LastChange, decide},
     overrule::{StoredRow, WriteMode},
 };
@@ -35,7 +36,8 @@ pub(super) fn apply(
     if status::is_fenced(connection, &settings.consumer, binding)? {
         return Ok(None);
     }
-    let dataset = binding.map(|binding| binding.dataset);
+    let others = &owners::others(connection, &settings.consumer, binding)?;
+    let dataset = others.dataset;
     if mode == WriteMode::Overrule {
         index::defer(connection)?;
     }
@@ -43,14 +45,14 @@ pub(super) fn apply(
     let mut table = FeatureTable::open(connection, &columns, &settings.spool)?;
     let effects: Result<Vec<_>> = match mode {
         WriteMode::Apply => {
-            let apply = |change| apply_one(&mut table, settings, dataset, change);
+            let apply = |change| write_one(&mut table, settings, others, change, mode);
             batch.iter().map(apply).collect()
         }
         WriteMode::Overrule => {
             let added = bulk::add_new(&mut table, settings, dataset, batch)?;
             let overrule = |(change, is_added)| match is_added {
                 true => Ok(Effect::Applied),
-                false => overrule_one(&mut table, settings, dataset, change),
+                false => write_one(&mut table, settings, others, change, mode),
             };
             batch.iter().zip(added).map(overrule).collect()
         }
@@ -73,11 +75,15 @@ pub(super) fn apply(
 pub(super) fn differences(
     connection: LayerConnection<'_>,
     settings: &WriteSettings,
+    others: &OtherOwners,
     batch: &[Change],
 ) -> Result<Vec<Option<RowDifference>>> {
     let _transaction = connection.file.unchecked_transaction()?;
     let columns = table::load(connection)?.refusing_as(&settings.columns.lock());
     let difference = |change: &Change| {
+        if owners::foreign_entry(connection, others, &change.feature_id)?.is_some() {
+            return Ok(StoredRow::Absent.difference(change, settings.on_left));
+        }
         let wanted = WantedRow::of(change, change.version, &settings.spool)?;
         let stored = stored_row(
             connection,
@@ -91,17 +97,38 @@ pub(super) fn differences(
     batch.iter().map(difference).collect()
 }
 
+/// Writes a change, unless another owner has the row of its feature.
+fn write_one(
+    table: &mut FeatureTable<'_>,
+    settings: &WriteSettings,
+    others: &OtherOwners,
+    change: &Change,
+    mode: WriteMode,
+) -> Result<Effect> {
+    let transaction = table.transaction();
+    let foreign = owners::foreign_entry(transaction, others, &change.feature_id)?;
+    match (foreign.as_ref().and_then(|it| it.refusal(change)), mode) {
+        (Some(effect), _) => {
+            let outcome = effect.recorded_as().unwrap_or_default();
+            ledger::record(transaction, &settings.consumer, change, outcome, true).map(|()| effect)
+        }
+        (None, WriteMode::Apply) => apply_one(table, settings, others.dataset, change, foreign),
+        (None, WriteMode::Overrule) => overrule_one(table, settings, others.dataset, change),
+    }
+}
+
 fn apply_one(
     table: &mut FeatureTable<'_>,
     settings: &WriteSettings,
     dataset: Option<i64>,
     change: &Change,
+    foreign: Option<ForeignEntry>,
 ) -> Result<Effect> {
     let consumer = &*settings.consumer;
     let transaction = table.transaction();
     let (event_id, feature_id) = (&change.event_id, &change.feature_id);
     let known = ledger::look_up(transaction, consumer, event_id, feature_id)?;
-    let before = known.last;
+    let before = known.last.filter(|_| foreign.is_none());
     let after = LastChange::after(change, before.as_ref());
     let decision = match known.is_of_other {
         true => ApplyDecision::Apply,

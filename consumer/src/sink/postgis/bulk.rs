@@ -125,7 +125,14 @@ impl CopyRows {
         let consumer = settings.consumer;
         let encoded = EncodedBatch::prepare(part, settings.spool, settings.refused)?;
         let (stored, flaw) = (vec![StoredRow::Absent; part.len()], |at| encoded.flaw(at));
-        let decision = overrule(part, settings.on_left, &HashSet::new(), &stored, flaw);
+        let decision = overrule(
+            part,
+            settings.on_left,
+            &HashSet::new(),
+            &stored,
+            &Default::default(),
+            flaw,
+        );
         for (place, state) in decision.rows.values().filter_map(|row| row.state) {
             let (to, change) = (&mut self.features, &part[place]);
             to.texts([consumer, &change.feature_id, &change.event_id]);

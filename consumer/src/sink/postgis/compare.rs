@@ -6,7 +6,7 @@ use geoclaim_common::Fault;
 use tokio_postgres::{Error, Row, Transaction, types::ToSql};
 
 use super::{
-    columns,
+    columns, owners,
     rows::EncodedBatch,
     settings::BatchSettings,
     statements::{self, PreparedConnection, PreparedStatements},
@@ -28,6 +28,16 @@ pub(super) async fn differences(
     let compare = async {
         let transaction = client.transaction().await?;
         let mut stored = stored_rows(&transaction, prepared, consumer, batch).await?;
+        let ids = Vec::from_iter(batch.iter().map(|change| &*change.feature_id));
+        let own = (consumer, settings.binding);
+        let foreign = owners::foreign_entries(&transaction, prepared, own, &ids).await?;
+        for (row, _) in stored
+            .iter_mut()
+            .zip(ids)
+            .filter(|(_, id)| foreign.contains_key(*id))
+        {
+            *row = StoredRow::Absent;
+        }
         compare_values(&transaction, prepared, consumer, &encoded, &mut stored).await?;
         transaction.commit().await.map(|()| stored)
     };

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
+use super::owners::ForeignEntries;
 use crate::sink::{
     Change, ChangeKind, Effect, FeatureState, OnLeft,
     order::{self, ApplyDecision, LastChange},
@@ -44,10 +45,15 @@ pub(super) fn decide<'a>(
     on_left: OnLeft,
     mut recorded: HashSet<EventOfFeature>,
     mut last_changes: HashMap<String, LastChange>,
+    foreign: &ForeignEntries,
     flaw: impl Fn(usize) -> Option<String>,
 ) -> BatchRows<'a> {
     let mut decision = BatchRows::default();
+    last_changes.retain(|id, _| !foreign.contains_key(id));
     for (place, change) in batch.iter().enumerate() {
+        if decision.refuses(change, foreign) {
+            continue;
+        }
         let before = last_changes.get(&change.feature_id).cloned();
         let event = (change.event_id.clone(), change.feature_id.clone());
         let is_recorded = recorded.contains(&event);
@@ -102,10 +108,14 @@ pub(super) fn overrule<'a>(
     on_left: OnLeft,
     recorded: &HashSet<EventOfFeature>,
     stored: &[StoredRow],
+    foreign: &ForeignEntries,
     flaw: impl Fn(usize) -> Option<String>,
 ) -> BatchRows<'a> {
     let mut decision = BatchRows::default();
     for (place, (change, row)) in batch.iter().zip(stored).enumerate() {
+        if decision.refuses(change, foreign) {
+            continue;
+        }
         let is_recorded = recorded.contains(&(change.event_id.clone(), change.feature_id.clone()));
         let effect = if row.difference(change, on_left).is_some() {
             let effect = match change.state().and_then(|_| flaw(place)) {
@@ -137,6 +147,19 @@ pub(super) fn overrule<'a>(
 pub(super) const CLAIMED: &str = "applied";
 
 impl<'a> BatchRows<'a> {
+    /// Decides a change if another owner has the row of its feature, and returns whether it did.
+    fn refuses(&mut self, change: &'a Change, foreign: &ForeignEntries) -> bool {
+        let Some(effect) = foreign
+            .get(&change.feature_id)
+            .and_then(|it| it.refusal(change))
+        else {
+            return false;
+        };
+        self.record(change, effect.recorded_as().unwrap_or_default(), true);
+        self.effects.push(effect);
+        true
+    }
+
     /// Sets the outcome of a change in the ledger, unless its claim has done so.
     fn record(&mut self, change: &'a Change, outcome: &'static str, is_recorded: bool) {
         if outcome != CLAIMED || is_recorded {
@@ -241,6 +264,7 @@ mod tests {
                 on_left,
                 Default::default(),
                 Default::default(),
+                &Default::default(),
                 |_| None,
             )
         };
@@ -259,6 +283,7 @@ mod tests {
             OnLeft::Mark,
             Default::default(),
             Default::default(),
+            &Default::default(),
             |_| None,
         )
         .rows["f"];
@@ -273,6 +298,7 @@ mod tests {
             OnLeft::Remove,
             Default::default(),
             Default::default(),
+            &Default::default(),
             |_| Some("no".into()),
         );
         assert_eq!(decision.effects, [Effect::Rejected("no".into())]);

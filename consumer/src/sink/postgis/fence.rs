@@ -54,6 +54,19 @@ impl Fence {
     }
 }
 
+/// Waits for the writers of a copy, and lets no other pass until the transaction ends.
+pub(super) async fn close(
+    transaction: &Transaction<'_>,
+    consumer: &str,
+    dataset: i64,
+) -> Result<(), Error> {
+    let lock = "SELECT pg_advisory_xact_lock($1)";
+    transaction
+        .execute(lock, &[&lock_of(consumer, dataset)])
+        .await
+        .map(drop)
+}
+
 /// Returns the key of the advisory lock of a copy.
 fn lock_of(consumer: &str, dataset: i64) -> i64 {
     hash(consumer).cast_signed() ^ dataset
@@ -95,10 +108,7 @@ pub(super) async fn replace_status(
     const NOTES: &str = "DELETE FROM geoclaim_notes WHERE consumer = $1";
     const BOOKMARKS: &str = "DELETE FROM geoclaim_bookmarks WHERE consumer = $1 AND topic = $2";
     let transaction = client.transaction().await?;
-    let lock = lock_of(consumer, dataset);
-    transaction
-        .execute("SELECT pg_advisory_xact_lock($1)", &[&lock])
-        .await?;
+    close(&transaction, consumer, dataset).await?;
     if status(&transaction, tables, consumer, dataset).await? != old {
         return transaction.rollback().await.map(|()| false);
     }

@@ -34,6 +34,7 @@ mod dependents;
 mod fence;
 mod index;
 mod notes;
+mod owners;
 mod reading;
 mod refill;
 mod replica;
@@ -328,7 +329,8 @@ impl Sink for PostgisSink {
     async fn has_applied(&self, events: Arc<Vec<MatchedEnvelope>>) -> Result<Vec<bool>, Fault> {
         let mut slot = self.connection.lock().await;
         let connection = self.connected(&mut slot).await?;
-        write::has_applied(connection, &self.consumer, &events)
+        let binding = *self.binding.lock();
+        write::has_applied(connection, (&self.consumer, binding), &events)
             .await
             .map_err(fault_of)
     }

@@ -4,17 +4,20 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use geoclaim_common::{Fault, FaultKind, Timestamp, order::FeatureHistory};
-use tokio_postgres::{Client, Error, Row, types::ToSql};
+use tokio_postgres::{Error, Row, types::ToSql};
 
-use super::{PostgisSink, compare, fence, in_halves, index, write::history_in};
+use super::{
+    PostgisSink, compare, fence, in_halves, index, owners, statements::PreparedConnection,
+    write::history_in,
+};
 use crate::{
     postgres::fault_of,
     sink::{
-        Bookkeeping, Change, CopyEntry, CopyStatus, Effect, Replica, RowDifference,
+        Bookkeeping, Change, CopyEntry, CopyStatus, Effect, OwnerKey, Replica, RowDifference,
+        StoredOwner,
         binding::{Binding, fenced},
         overrule::WriteMode,
         stored::{earlier_of, kept_from},
-        tables::LayerTables,
     },
 };
 
@@ -79,8 +82,9 @@ impl Replica for PostgisSink {
 
     async fn entries(&self, after: Option<String>, most: u32) -> Result<Vec<CopyEntry>, Fault> {
         let mut slot = self.connection.lock().await;
-        let client = &mut self.connected(&mut slot).await?.client;
-        let entries = entries(client, &self.tables, &self.consumer, after.as_deref(), most).await;
+        let connection = self.connected(&mut slot).await?;
+        let own = (&*self.consumer, *self.binding.lock());
+        let entries = entries(connection, own, after.as_deref(), most).await;
         entries.map_err(fault_of)
     }
 
@@ -119,7 +123,8 @@ impl Bookkeeping for PostgisSink {
           FROM unnest($2::text[], $3::bytea[], $4::bigint[], $5::boolean[], $6::bytea[])
             AS given (feature_id, event, version, versioned, earlier)
           WHERE event = (SELECT substr(sha256(convert_to(event_id, 'UTF8')), 1, 8) FROM geoclaim_features
-            WHERE consumer = $1 AND feature_id = given.feature_id)
+            WHERE consumer = $1 AND feature_id = given.feature_id
+              AND (dataset IN (SELECT dataset FROM geoclaim_copies WHERE consumer = $1 AND dataset <> $7)) IS NOT TRUE)
           ON CONFLICT (consumer, feature_id) DO UPDATE
             SET version = excluded.version, versioned = excluded.versioned, earlier = excluded.earlier";
         let all = || histories.iter().map(|(_, history)| history);
@@ -137,6 +142,7 @@ impl Bookkeeping for PostgisSink {
                 &versions,
                 &versioned,
                 &earlier,
+                &self.dataset(),
             ],
         )
         .await
@@ -145,8 +151,9 @@ impl Bookkeeping for PostgisSink {
     async fn forget_removed(&self, now: Timestamp) -> Result<(), Fault> {
         const FORGET: &str = "DELETE FROM geoclaim_features AS last
           WHERE consumer = $1 AND (record_time IS NULL OR record_time < $2)
-            AND (SELECT true FROM features WHERE consumer = $1 AND feature_id = last.feature_id) IS NULL";
-        self.behind_fence(FORGET, &[&self.consumer, &kept_from(now)])
+            AND (SELECT true FROM features WHERE consumer = $1 AND feature_id = last.feature_id) IS NULL
+            AND (dataset IN (SELECT dataset FROM geoclaim_copies WHERE consumer = $1 AND dataset <> $3)) IS NOT TRUE";
+        self.behind_fence(FORGET, &[&self.consumer, &kept_from(now), &self.dataset()])
             .await
     }
 
@@ -159,9 +166,47 @@ impl Bookkeeping for PostgisSink {
         let row = client.query_one(&*self.tables.sql(READ), &[]).await;
         row.and_then(|row| row.try_get(0)).map_err(fault_of)
     }
+
+    async fn owners(&self) -> Result<Vec<StoredOwner>, Fault> {
+        let mut slot = self.connection.lock().await;
+        let client = &self.connected(&mut slot).await?.client;
+        owners::list(client, &self.tables).await.map_err(fault_of)
+    }
+
+    async fn rows_of(&self, owner: OwnerKey) -> Result<u64, Fault> {
+        let mut slot = self.connection.lock().await;
+        let client = &self.connected(&mut slot).await?.client;
+        owners::rows_of(client, &self.tables, &owner)
+            .await
+            .map_err(fault_of)
+    }
+
+    async fn remove_owner(&self, owner: OwnerKey) -> Result<u64, Fault> {
+        let mut slot = self.connection.lock().await;
+        let client = &mut self.connected(&mut slot).await?.client;
+        owners::remove(client, &self.tables, &owner)
+            .await
+            .map_err(fault_of)
+    }
+
+    fn has_one_row_per_feature(&self) -> bool {
+        false
+    }
+
+    async fn take_over(&self, dataset: i64, retired: Vec<StoredOwner>) -> Result<(), Fault> {
+        let mut slot = self.connection.lock().await;
+        let client = &mut self.connected(&mut slot).await?.client;
+        let taken = owners::take_over(client, &self.tables, (&self.consumer, dataset), &retired);
+        taken.await.map_err(fault_of)
+    }
 }
 
 impl PostgisSink {
+    /// Returns the dataset to which the sink is bound.
+    fn dataset(&self) -> Option<i64> {
+        self.binding.lock().map(|binding| binding.dataset)
+    }
+
     /// Executes a statement, unless the sink is fenced.
     async fn behind_fence(&self, sql: &str, values: &[&(dyn ToSql + Sync)]) -> Result<(), Fault> {
         let mut slot = self.connection.lock().await;
@@ -202,9 +247,8 @@ impl PostgisSink {
 }
 
 async fn entries(
-    client: &mut Client,
-    tables: &LayerTables,
-    consumer: &str,
+    PreparedConnection { client, prepared }: &mut PreparedConnection,
+    (consumer, binding): (&str, Option<Binding>),
     after: Option<&str>,
     most: u32,
 ) -> Result<Vec<CopyEntry>, Error> {
@@ -222,8 +266,12 @@ async fn entries(
     let transaction = client.transaction().await?;
     transaction.batch_execute(BY_INDEX).await?;
     let rows = transaction
-        .query(&*tables.sql(PAGE), &[&consumer, &after, &i64::from(most)])
+        .query(
+            &*prepared.tables.sql(PAGE),
+            &[&consumer, &after, &i64::from(most)],
+        )
         .await?;
+    let others = owners::others(&transaction, prepared, consumer, binding).await?;
     transaction.commit().await?;
     let entry = |row: &Row| {
         Ok(CopyEntry {
@@ -235,7 +283,7 @@ async fn entries(
             has_row: row.try_get(7)?,
             is_marked: row.try_get(8)?,
             row_event_id: row.try_get(9)?,
-            is_foreign: false,
+            is_foreign: others.find(None, row.try_get(6)?).is_some(),
         })
     };
     rows.iter().map(entry).collect()

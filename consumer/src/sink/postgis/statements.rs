@@ -78,6 +78,7 @@ pub(super) struct PreparedStatements {
     pub(super) recorded: Statement,
     pub(super) hold: Statement,
     pub(super) marks: Statement,
+    pub(super) datasets: Statement,
     pub(super) fence: Fence,
     pub(super) tables: Arc<LayerTables>,
     /// Attribute columns that `write` fills.
@@ -130,6 +131,8 @@ const HOLD: &str = "INSERT INTO geoclaim_features (consumer, feature_id)
 
 const MARKS: &str = "SELECT (SELECT left_at IS NOT NULL FROM features WHERE consumer = $1 AND feature_id = given.feature_id)
   FROM unnest($2::text[]) WITH ORDINALITY AS given (feature_id, number) ORDER BY number";
+
+const DATASETS: &str = "SELECT dataset FROM geoclaim_copies WHERE consumer = $1";
 
 /// Returns the rows of the parameters as the table `given`. With `has_pieces`, some geometries were
 /// [uploaded](upload).
@@ -238,6 +241,7 @@ impl PreparedStatements {
             recorded: prepare(RECORDED).await?,
             hold: prepare(HOLD).await?,
             marks: prepare(MARKS).await?,
+            datasets: prepare(DATASETS).await?,
             fence: Fence::on(client, tables).await?,
             tables: Arc::clone(tables),
             columns,

@@ -15,7 +15,7 @@ use super::{
     bulk::{self, BulkError},
     columns, compare,
     decide::{BatchRows, CLAIMED, EventOfFeature, decide, overrule},
-    fence, index,
+    fence, index, owners,
     rows::{EncodedBatch, LastChanges},
     settings::BatchSettings,
     statements::{PreparedConnection, PreparedStatements, write_into},
@@ -26,7 +26,7 @@ use crate::{
     postgres::fault_of,
     sink::{
         Change, Effect, MatchedEnvelope,
-        binding::fenced,
+        binding::{Binding, fenced},
         order::{LastChange, is_settled},
         overrule::WriteMode,
         stored::history_of,
@@ -69,6 +69,7 @@ pub(super) async fn apply(
     let locking: [&(dyn ToSql + Sync); 2] = [&consumer, &ids];
     let pass = prepared.fence.pass(&transaction, consumer, binding);
     let claim = claim(&transaction, prepared, consumer, batch);
+    let foreign = owners::foreign_entries(&transaction, prepared, (consumer, binding), &ids);
     let encode = |has_passed| match has_passed {
         true => EncodedBatch::prepare(batch, applying.spool, applying.refused),
         false => Err(fenced()),
@@ -78,27 +79,30 @@ pub(super) async fn apply(
         WriteMode::Apply => {
             let enter = transaction.execute(&prepared.enter, &locking);
             let lock = transaction.query(&prepared.lock, &locking);
-            let (has_passed, recorded, _, locked) =
-                futures_util::try_join!(pass, claim, enter, lock).map_err(fault_of)?;
+            let (has_passed, recorded, _, locked, foreign) =
+                futures_util::try_join!(pass, claim, enter, lock, foreign).map_err(fault_of)?;
             let written = encode(has_passed)?;
             let last_changes = last_changes(&locked).map_err(fault_of)?;
             let flaw = |place| written.flaw(place);
             (
-                decide(batch, on_left, recorded, last_changes, flaw),
+                decide(batch, on_left, recorded, last_changes, &foreign, flaw),
                 written,
             )
         }
         WriteMode::Overrule => {
             let hold = transaction.execute(&prepared.hold, &locking);
             let stored = compare::stored_rows(&transaction, prepared, consumer, batch);
-            let (has_passed, recorded, _, mut stored) =
-                futures_util::try_join!(pass, claim, hold, stored).map_err(fault_of)?;
+            let (has_passed, recorded, _, mut stored, foreign) =
+                futures_util::try_join!(pass, claim, hold, stored, foreign).map_err(fault_of)?;
             let written = encode(has_passed)?;
             compare::compare_values(&transaction, prepared, consumer, &written, &mut stored)
                 .await
                 .map_err(fault_of)?;
             let flaw = |place| written.flaw(place);
-            (overrule(batch, on_left, &recorded, &stored, flaw), written)
+            (
+                overrule(batch, on_left, &recorded, &stored, &foreign, flaw),
+                written,
+            )
         }
     };
     let dataset = binding.map(|binding| binding.dataset);
@@ -252,19 +256,22 @@ fn digest_of(row: &Row, column: usize) -> Result<Option<AreaSetDigest>, tokio_po
 /// nothing.
 pub(super) async fn has_applied(
     PreparedConnection { client, prepared }: &PreparedConnection,
-    consumer: &str,
+    (consumer, binding): (&str, Option<Binding>),
     events: &[MatchedEnvelope],
 ) -> Result<Vec<bool>, tokio_postgres::Error> {
     let envelopes = events.iter().map(|event| &event.envelope);
     let (ids, features): (Vec<&str>, Vec<&str>) = envelopes
         .map(|envelope| (&*envelope.event_id, &*envelope.feature_id))
         .unzip();
-    let rows = client
-        .query(&prepared.recorded, &[&consumer, &ids, &features])
-        .await?;
+    let key: [&(dyn ToSql + Sync); 3] = [&consumer, &ids, &features];
+    let (rows, foreign) = futures_util::try_join!(
+        client.query(&prepared.recorded, &key),
+        owners::foreign_entries(client, prepared, (consumer, binding), &features)
+    )?;
     let has_applied = |(event, row): (&MatchedEnvelope, &Row)| {
         let is_recorded = row.try_get("is_recorded")?;
-        Ok(is_settled(event, standing_of(row)?.as_ref(), is_recorded))
+        let is_own = !foreign.contains_key(&event.envelope.feature_id);
+        Ok(is_own && is_settled(event, standing_of(row)?.as_ref(), is_recorded))
     };
     events.iter().zip(&rows).map(has_applied).collect()
 }

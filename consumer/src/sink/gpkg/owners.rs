@@ -1,0 +1,170 @@
+//! Owners of a layer in the GeoPackage: which rows each has, and how it is retired or removed.
+
+use rusqlite::{OptionalExtension as _, Result, params};
+
+use super::connection::LayerConnection;
+use crate::sink::{
+    OwnerKey, StoredOwner,
+    binding::Binding,
+    foreign::{ForeignEntry, OtherOwners},
+};
+
+/// Selects the last changes of the owner `?1`, `?2`. Those without a known name go with the last name
+/// of their dataset.
+const OWNED: &str = "SELECT feature_id FROM geoclaim_features WHERE dataset = ?2
+  AND (written_by IS ?1 OR NOT EXISTS (SELECT 1 FROM geoclaim_copies WHERE dataset = ?2 AND consumer <> ?1))";
+
+const DELETE_STATUS: &str = "DELETE FROM geoclaim_copies WHERE consumer = ?1 AND dataset = ?2";
+
+const DOUBT: &str = "UPDATE geoclaim_copies SET phase = 'doubtful' WHERE phase = 'current'";
+
+/// Returns the consumers and datasets that have a status.
+pub(super) fn copies(connection: LayerConnection<'_>) -> Result<Vec<(String, i64)>> {
+    let mut copies = connection.prepare_cached("SELECT consumer, dataset FROM geoclaim_copies")?;
+    copies.query_map([], |row| row.try_into())?.collect()
+}
+
+/// Returns the owners beside the bound one.
+pub(super) fn others(
+    connection: LayerConnection<'_>,
+    consumer: &str,
+    binding: Option<Binding>,
+) -> Result<OtherOwners> {
+    let read = |binding| Ok(OtherOwners::of(consumer, binding, copies(connection)?));
+    binding.map_or(Ok(OtherOwners::default()), read)
+}
+
+/// Returns the last change of a feature, if one of the others has made it.
+pub(super) fn foreign_entry(
+    connection: LayerConnection<'_>,
+    others: &OtherOwners,
+    feature_id: &str,
+) -> Result<Option<ForeignEntry>> {
+    const FIND: &str =
+        "SELECT written_by, dataset, EXISTS (SELECT 1 FROM features WHERE feature_id = ?1)
+      FROM geoclaim_features WHERE feature_id = ?1";
+    if others.keys.is_empty() {
+        return Ok(None);
+    }
+    let mut find = connection.prepare_cached(FIND)?;
+    let found = find.query_row([feature_id], |row| {
+        let owner = others.find(row.get_ref(0)?.as_str().ok(), row.get(1)?);
+        let has_row = row.get(2)?;
+        Ok(owner.cloned().map(|owner| ForeignEntry { owner, has_row }))
+    });
+    found.optional().map(Option::flatten)
+}
+
+pub(super) fn list(connection: LayerConnection<'_>) -> Result<Vec<StoredOwner>> {
+    const STATUSES: &str = "SELECT consumer, dataset, basis FROM geoclaim_copies ORDER BY 1, 2";
+    const BOOKMARKS: &str =
+        "SELECT DISTINCT topic, areas FROM geoclaim_bookmarks WHERE consumer = ?1";
+    let mut bookmarks = connection.prepare_cached(BOOKMARKS)?;
+    let mut statuses = connection.prepare_cached(STATUSES)?;
+    let owners = statuses.query_map([], |row| {
+        let (consumer, dataset, basis): (String, _, _) = row.try_into()?;
+        let bookmarks = bookmarks.query_map([&consumer], |row| row.try_into())?;
+        Ok(StoredOwner {
+            bookmarks: bookmarks.collect::<Result<_>>()?,
+            key: OwnerKey { consumer, dataset },
+            basis,
+        })
+    });
+    owners?.collect()
+}
+
+pub(super) fn rows_of(connection: LayerConnection<'_>, owner: &OwnerKey) -> Result<u64> {
+    let count = format!("SELECT count(*) FROM ({OWNED}) JOIN features USING (feature_id)");
+    let key = params![owner.consumer, owner.dataset];
+    connection.query_row(&count, key, |row| row.get(0).map(i64::unsigned_abs))
+}
+
+/// Deletes the rows and the bookkeeping of an owner, and returns the number of rows.
+pub(super) fn remove(connection: LayerConnection<'_>, owner: &OwnerKey) -> Result<u64> {
+    let transaction = connection.begin()?;
+    let key = params![owner.consumer, owner.dataset];
+    let delete = |table| {
+        connection.execute(
+            &format!("DELETE FROM {table} WHERE feature_id IN ({OWNED})"),
+            key,
+        )
+    };
+    // Without a state, only the events can give these features to a consumer that was refused them.
+    let rewind = format!(
+        "DELETE FROM geoclaim_bookmarks WHERE consumer = ?1
+           OR consumer IN (SELECT consumer FROM geoclaim_ledger WHERE feature_id IN ({OWNED}))"
+    );
+    connection.execute(&rewind, key)?;
+    let rows = delete("features")?;
+    delete("geoclaim_ledger")?;
+    delete("geoclaim_features")?;
+    connection.execute(DELETE_STATUS, key)?;
+    connection.execute(DOUBT, [])?;
+    forget_name(connection, &owner.consumer, None)?;
+    transaction.commit().map(|()| rows as u64)
+}
+
+/// Gives the rows and the bookkeeping of some owners to a consumer with a dataset.
+pub(super) fn take_over(
+    connection: LayerConnection<'_>,
+    (consumer, dataset): (&str, i64),
+    retired: &[StoredOwner],
+) -> Result<()> {
+    const STATUS: &str = "UPDATE OR IGNORE geoclaim_copies SET consumer = ?3, dataset = ?4
+      WHERE consumer = ?1 AND dataset = ?2";
+    const BOOKMARKS: [&str; 2] = [
+        "UPDATE OR IGNORE geoclaim_bookmarks SET consumer = ?3 WHERE consumer = ?1 AND topic = ?2",
+        "DELETE FROM geoclaim_bookmarks WHERE consumer = ?1 AND topic = ?2 AND consumer <> ?3",
+    ];
+    // Earlier releases record no name. A new name must not take such rows, and others must agree on them.
+    const NAME: &str = "UPDATE geoclaim_features SET written_by =
+        (SELECT consumer FROM geoclaim_copies WHERE dataset = ?2 ORDER BY consumer <> ?1, consumer LIMIT 1)
+      WHERE EXISTS (SELECT 1 FROM geoclaim_copies WHERE dataset = ?2 AND consumer <> ?1) AND dataset = ?2
+        AND (written_by IN (SELECT consumer FROM geoclaim_copies WHERE dataset = ?2)) IS NOT TRUE";
+    let transaction = connection.begin()?;
+    let own = params![consumer, dataset];
+    for StoredOwner { key, bookmarks, .. } in retired {
+        let both = params![key.consumer, key.dataset, consumer, dataset];
+        let changes = format!(
+            "UPDATE geoclaim_features SET written_by = ?3, dataset = ?4 WHERE feature_id IN ({OWNED})"
+        );
+        connection.execute(&changes, both)?;
+        connection.execute(STATUS, both)?;
+        connection.execute(DELETE_STATUS, &both[..2])?;
+        for (topic, _) in bookmarks {
+            for statement in BOOKMARKS {
+                connection.execute(statement, [&key.consumer, topic, consumer])?;
+            }
+        }
+        forget_name(connection, &key.consumer, Some(consumer))?;
+        connection.execute(&format!("{DOUBT} AND consumer = ?1 AND dataset = ?2"), own)?;
+    }
+    if connection.execute(NAME, own)? > 0 {
+        connection.execute(&format!("{DOUBT} AND dataset = ?1"), [dataset])?;
+    }
+    transaction.commit()
+}
+
+/// Deletes what is stored under a name, unless that still has a status. `heir` gets its ledger and notes.
+fn forget_name(connection: LayerConnection<'_>, name: &str, heir: Option<&str>) -> Result<()> {
+    if copies(connection)?.iter().any(|(other, _)| other == name) {
+        return Ok(());
+    }
+    for (kind, heir) in [
+        ("ledger", heir),
+        ("notes", heir),
+        ("areas", None),
+        ("bookmarks", None),
+    ] {
+        if let Some(heir) = heir {
+            let give =
+                format!("UPDATE OR IGNORE geoclaim_{kind} SET consumer = ?2 WHERE consumer = ?1");
+            connection.execute(&give, [name, heir])?;
+        }
+        connection.execute(
+            &format!("DELETE FROM geoclaim_{kind} WHERE consumer = ?1"),
+            [name],
+        )?;
+    }
+    Ok(())
+}
