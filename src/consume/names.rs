@@ -101,7 +101,7 @@ impl ConsumeJob {
             names
                 .ok()?
                 .into_iter()
-                .filter(|name| name.starts_with(LOCAL))
+                .filter(|other| other.starts_with(LOCAL) && other.len() == name.len())
                 .min()
         };
         let earlier = earlier.await;

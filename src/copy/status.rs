@@ -182,7 +182,10 @@ impl LoadTurn<'_> {
     pub(super) async fn beat(&self) -> Fault {
         loop {
             tokio::time::sleep(BEAT).await;
-            match self.update(None, |status| status.beat += 1).await {
+            match self
+                .update(None, |status| status.beat = status.beat.wrapping_add(1))
+                .await
+            {
                 Err(fault) if fault.kind == FaultKind::Fenced => return fault,
                 // The load itself reports a sink that cannot be used.
                 _ => {}

@@ -146,7 +146,9 @@ fn contradicts(file: &File, log: &File) -> io::Result<bool> {
     }
     for (number, stamps) in &log.stamps {
         let page = bytes_at(file, (number - 1) * log.page_bytes, log.page_bytes)?;
-        if stamps.contains(&stamps_of(&page).map_or(NO_STAMP, |[_, latest]| latest)) {
+        let is_known = stamps_of(&page).is_some_and(|[_, latest]| stamps.contains(&latest));
+        // A log that has created the table does not know what the file had there.
+        if is_known || stamps.contains(&NO_STAMP) {
             return Ok(false);
         }
     }

@@ -37,7 +37,7 @@ pub(super) enum AttributeType {
 }
 
 impl AttributeType {
-    const ALL: [(Self, &'static str); 7] = [
+    pub(super) const ALL: [(Self, &'static str); 7] = [
         (Self::Boolean, "boolean"),
         (Self::Integer, "integer"),
         (Self::Real, "real"),
@@ -168,6 +168,8 @@ pub(super) struct AttributeColumns {
     taken: BTreeSet<String>,
     /// Properties whose change the database has refused.
     refused: BTreeSet<String>,
+    /// Columns that belong neither to the sink nor to a property, with each type that they can have.
+    unlisted: Vec<AttributeColumn>,
 }
 
 impl AttributeColumns {
@@ -180,8 +182,28 @@ impl AttributeColumns {
         Self {
             by_property,
             taken: names.into_iter().map(|name| name.to_lowercase()).collect(),
-            refused: BTreeSet::new(),
+            ..Self::default()
         }
+    }
+
+    pub(super) fn with_unlisted(self, unlisted: Vec<AttributeColumn>) -> Self {
+        Self { unlisted, ..self }
+    }
+
+    /// Returns the unlisted columns that can be the one which a change would add.
+    pub(super) fn lost_columns(&self, change: &ColumnChange) -> Vec<ColumnChange> {
+        let is_candidate = |column: &&AttributeColumn| {
+            change.before.is_none() && is_name_for(&column.name, &change.property)
+        };
+        let instead = |column: &AttributeColumn| ColumnChange {
+            column: column.clone(),
+            ..change.clone()
+        };
+        self.unlisted
+            .iter()
+            .filter(is_candidate)
+            .map(instead)
+            .collect()
     }
 
     /// Returns the properties with their columns.
@@ -263,6 +285,7 @@ impl AttributeColumns {
     /// Adds a change that the database has made.
     pub(super) fn accept(&mut self, change: ColumnChange) {
         self.taken.insert(change.column.name.to_lowercase());
+        self.unlisted.retain(|it| it.name != change.column.name);
         self.by_property.insert(change.property, change.column);
     }
 
@@ -295,6 +318,18 @@ pub(super) fn plain_name(property: &str) -> String {
         "" => "property".to_owned(),
         trimmed => trimmed.to_owned(),
     }
+}
+
+/// Returns whether a sink can have given this name to the column of a property.
+pub(super) fn is_name_for(name: &str, property: &str) -> bool {
+    let (name, plain) = (name.to_lowercase(), plain_name(property).to_lowercase());
+    let is_number = |end: &str| {
+        end.strip_prefix('_')
+            .is_some_and(|it| it.parse::<u32>().is_ok())
+    };
+    // A migration has added the second ending.
+    let end = name.strip_prefix(&plain);
+    end.is_some_and(|end| ["", " (property)"].contains(&end) || is_number(end))
 }
 
 /// Returns a name in double quotes, for SQL.

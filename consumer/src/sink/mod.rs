@@ -27,6 +27,8 @@ pub mod gpkg;
 #[cfg(feature = "kafka")]
 pub mod kafka;
 pub mod lines;
+#[cfg(any(feature = "gpkg", feature = "postgis"))]
+mod listing;
 #[cfg(feature = "objects")]
 pub mod object;
 mod order;

@@ -217,6 +217,7 @@ fn a_local_topic_keeps_its_own_log_and_discards_that_beside_a_backup() {
     let (site, first) = (Site::local(), Release::of(20));
     let topic = "features.topic";
     publish(&site, &first);
+    assert_eq!(log_bytes(&site, topic), 0);
     copy(&site, topic, "backup");
     publish(&site, &first.edited(0..2));
     let reader = query_in(&site.path(topic));

@@ -7,6 +7,7 @@ mod clipped_copies;
 mod clipped_rows;
 mod column_changes;
 mod contracts;
+mod damaged_bookkeeping;
 mod databases;
 mod feature_histories;
 mod layers;

@@ -39,6 +39,19 @@ pub struct FileWriter {
     topic: String,
     jobs: mpsc::Sender<Job>,
     budget: Budget,
+    /// Is dropped after `jobs`, whose end lets the thread end.
+    _thread: WriterThread,
+}
+
+/// Waits for the thread of a writer when it is dropped. A program that ended before that thread has
+/// closed the file would leave the records in the write-ahead log, and a copy of the file would lack them.
+#[derive(Debug)]
+struct WriterThread(Option<std::thread::JoinHandle<()>>);
+
+impl Drop for WriterThread {
+    fn drop(&mut self) {
+        drop(self.0.take().map(std::thread::JoinHandle::join));
+    }
 }
 
 impl FileWriter {
@@ -57,7 +70,7 @@ impl FileWriter {
                 }
             }
         };
-        std::thread::Builder::new()
+        let thread = std::thread::Builder::new()
             .name("geoclaim-writer".into())
             .spawn(write)
             .map_err(|error| {
@@ -67,6 +80,7 @@ impl FileWriter {
             topic: topic.name.clone(),
             jobs,
             budget: Budget::new(WAITING_BYTES),
+            _thread: WriterThread(Some(thread)),
         })
     }
 

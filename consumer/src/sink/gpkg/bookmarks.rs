@@ -2,7 +2,10 @@
 
 use rusqlite::{Result, params};
 
-use super::{connection::LayerConnection, status::is_fenced};
+use super::{
+    connection::{LayerConnection, readable},
+    status::is_fenced,
+};
 use crate::sink::{Bookmark, BookmarkMove, binding::Binding};
 
 /// How far each consumer has read each partition, and with which areas.
@@ -20,17 +23,9 @@ pub(super) fn read(
 ) -> Result<Vec<Bookmark>> {
     const READ: &str = "SELECT partition, first_offset, next_offset, areas FROM geoclaim_bookmarks
       WHERE consumer = ?1 AND topic = ?2";
-    connection
-        .prepare_cached(READ)?
-        .query_map([consumer, topic], |row| {
-            Ok(Bookmark::new(
-                row.get(0)?,
-                row.get(1)?,
-                row.get(2)?,
-                row.get(3)?,
-            ))
-        })?
-        .collect()
+    let bookmark = |(partition, first, next, areas)| Bookmark::new(partition, first, next, areas);
+    let mut read = connection.prepare_cached(READ)?;
+    readable(read.query_map([consumer, topic], |row| row.try_into().map(bookmark))?)
 }
 
 /// Stores all bookmarks, or none if one of them does not continue the stored one or the sink is

@@ -3,7 +3,9 @@
 use std::iter::repeat_n;
 
 use geoclaim_common::sqlite::{begin, is_busy};
-use rusqlite::{CachedStatement, Connection, Params, Result, Row, Transaction};
+use rusqlite::{
+    CachedStatement, Connection, Error, Params, Result, Row, Transaction, types::FromSql,
+};
 
 use crate::sink::tables::LayerTables;
 
@@ -80,4 +82,16 @@ pub(crate) fn layer_names(file: &Connection) -> Result<Vec<String>> {
 pub(super) fn marks(width: usize, rows: usize) -> String {
     let row = format!("(?{})", ",?".repeat(width - 1));
     Vec::from_iter(repeat_n(&*row, rows)).join(",")
+}
+
+/// Reads a value of the bookkeeping. SQLite takes any type in any column, and a wrong one counts as the
+/// default: the next comparison with the state replaces it.
+pub(super) fn or_default<T: FromSql + Default>(row: &Row<'_>, column: usize) -> T {
+    row.get(column).unwrap_or_default()
+}
+
+/// Collects rows of the bookkeeping, without those that have a value of a wrong type.
+pub(super) fn readable<T>(rows: impl Iterator<Item = Result<T>>) -> Result<Vec<T>> {
+    let is_readable = |row: &Result<T>| matches!(row, Ok(_) | Err(Error::SqliteFailure(..)));
+    rows.filter(is_readable).collect()
 }

@@ -14,7 +14,7 @@ use geoclaim_common::{
 };
 use rusqlite::{OptionalExtension as _, Result, Row, params, params_from_iter, types::ToSqlOutput};
 
-use super::connection::{LayerConnection, marks};
+use super::connection::{LayerConnection, marks, or_default, readable};
 use crate::{
     areas::{AreaSetDigest, bytes_of, digests_of},
     sink::{
@@ -107,15 +107,15 @@ pub(super) fn last_change(
       (SELECT clipped_to FROM features WHERE feature_id = ?1) FROM geoclaim_features WHERE feature_id = ?1";
     let read = |row: &Row<'_>| {
         Ok(LastChange {
-            history: history_in(row)?,
-            is_held: row.get(4)?,
+            history: history_in(row),
+            is_held: or_default(row, 4),
             position: LogPosition {
-                partition: row.get(5)?,
-                offset: row.get(6)?,
-                timestamp: row.get::<_, Option<i64>>(7)?.map(Timestamp::from_millis),
+                partition: or_default(row, 5),
+                offset: or_default(row, 6),
+                timestamp: row.get(7).ok().map(Timestamp::from_millis),
             },
-            near_areas: digest_of(row, 8)?,
-            clipped_to: digest_of(row, 9)?,
+            near_areas: digest_of(row, 8),
+            clipped_to: digest_of(row, 9),
         })
     };
     let mut find = connection.prepare_cached(READ)?;
@@ -123,14 +123,22 @@ pub(super) fn last_change(
 }
 
 /// Returns the history in a row that begins with `event_id`, `version`, `versioned` and `earlier`.
-pub(super) fn history_in(row: &Row<'_>) -> Result<FeatureHistory> {
-    let (event, earlier) = (row.get_ref(0)?.as_str()?, row.get_ref(3)?.as_blob().ok());
-    Ok(history_of(event, row.get(1)?, row.get(2)?, earlier))
+pub(super) fn history_in(row: &Row<'_>) -> FeatureHistory {
+    let (event, earlier) = (
+        text_in(row, 0),
+        row.get_ref(3).ok().and_then(|it| it.as_blob().ok()),
+    );
+    history_of(event, or_default(row, 1), or_default(row, 2), earlier)
 }
 
-fn digest_of(row: &Row<'_>, column: usize) -> Result<Option<AreaSetDigest>> {
-    let digest = row.get_ref(column)?.as_str_or_null()?;
-    Ok(digest.and_then(|digest| digest.parse().ok()))
+fn digest_of(row: &Row<'_>, column: usize) -> Option<AreaSetDigest> {
+    text_in(row, column).parse().ok()
+}
+
+/// Reads a text like [`or_default`], without copying it.
+fn text_in<'r>(row: &'r Row<'_>, column: usize) -> &'r str {
+    let text = row.get_ref(column).ok().and_then(|it| it.as_str().ok());
+    text.unwrap_or_default()
 }
 
 /// Start of a statement that stores last changes.
@@ -234,7 +242,7 @@ pub(super) fn features(connection: LayerConnection<'_>, cursor: u64) -> Result<F
     )?;
     let mut rows = rows.query([after])?;
     while let Some(row) = rows.next()? {
-        found.add(row.get_ref(0)?.as_str()?);
+        found.add(text_in(row, 0));
         found.cursor = row.get::<_, i64>(1)?.unsigned_abs();
     }
     Ok(found)
@@ -250,7 +258,7 @@ pub(super) fn other_consumer(
          UNION SELECT max(consumer) FROM geoclaim_ledger
          UNION SELECT consumer FROM geoclaim_copies WHERE EXISTS (SELECT 1 FROM geoclaim_features)) WHERE name <> ?1 LIMIT 1";
     connection
-        .query_row(NAMES, [consumer], |row| row.get(0))
+        .query_row(NAMES, [consumer], |row| Ok(or_default(row, 0)))
         .optional()
 }
 
@@ -283,14 +291,16 @@ pub(super) fn load_discarded(
 ) -> Result<Vec<Vec<u8>>> {
     let mut notes = connection
         .prepare_cached("SELECT note FROM geoclaim_notes WHERE consumer = ?1 ORDER BY number")?;
-    notes.query_map([consumer], |row| row.get(0))?.collect()
+    readable(notes.query_map([consumer], |row| row.get(0))?)
 }
 
 /// Returns the digests of the consumer's areas.
 pub(super) fn areas(connection: LayerConnection<'_>, consumer: &str) -> Result<Option<Vec<u64>>> {
     connection
         .prepare_cached("SELECT digests FROM geoclaim_areas WHERE consumer = ?1")?
-        .query_row([consumer], |row| Ok(digests_of(row.get_ref(0)?.as_blob()?)))
+        .query_row([consumer], |row| {
+            Ok(digests_of(&or_default::<Vec<u8>>(row, 0)))
+        })
         .optional()
 }
 

@@ -2,7 +2,7 @@
 
 use rusqlite::{OptionalExtension as _, Result, params};
 
-use super::connection::LayerConnection;
+use super::connection::{LayerConnection, or_default, readable};
 use crate::sink::{
     OwnerKey, StoredOwner,
     binding::Binding,
@@ -21,7 +21,7 @@ const DOUBT: &str = "UPDATE geoclaim_copies SET phase = 'doubtful' WHERE phase =
 /// Returns the consumers and datasets that have a status.
 pub(super) fn copies(connection: LayerConnection<'_>) -> Result<Vec<(String, i64)>> {
     let mut copies = connection.prepare_cached("SELECT consumer, dataset FROM geoclaim_copies")?;
-    copies.query_map([], |row| row.try_into())?.collect()
+    readable(copies.query_map([], |row| row.try_into())?)
 }
 
 /// Returns the owners beside the bound one.
@@ -48,7 +48,7 @@ pub(super) fn foreign_entry(
     }
     let mut find = connection.prepare_cached(FIND)?;
     let found = find.query_row([feature_id], |row| {
-        let owner = others.find(row.get_ref(0)?.as_str().ok(), row.get(1)?);
+        let owner = others.find(row.get_ref(0)?.as_str().ok(), or_default(row, 1));
         let has_row = row.get(2)?;
         Ok(owner.cloned().map(|owner| ForeignEntry { owner, has_row }))
     });
@@ -62,15 +62,16 @@ pub(super) fn list(connection: LayerConnection<'_>) -> Result<Vec<StoredOwner>> 
     let mut bookmarks = connection.prepare_cached(BOOKMARKS)?;
     let mut statuses = connection.prepare_cached(STATUSES)?;
     let owners = statuses.query_map([], |row| {
-        let (consumer, dataset, basis): (String, _, _) = row.try_into()?;
+        let (consumer, dataset): (String, _) = row.try_into()?;
+        let basis = or_default(row, 2);
         let bookmarks = bookmarks.query_map([&consumer], |row| row.try_into())?;
         Ok(StoredOwner {
-            bookmarks: bookmarks.collect::<Result<_>>()?,
+            bookmarks: readable(bookmarks)?,
             key: OwnerKey { consumer, dataset },
             basis,
         })
     });
-    owners?.collect()
+    readable(owners?)
 }
 
 pub(super) fn rows_of(connection: LayerConnection<'_>, owner: &OwnerKey) -> Result<u64> {

@@ -8,7 +8,7 @@ use rusqlite::{Result, params};
 
 use super::{
     GeoPackageSink,
-    connection::LayerConnection,
+    connection::{LayerConnection, or_default, readable},
     index, ledger, owners,
     status::{is_fenced, status, store_status},
     write,
@@ -179,8 +179,9 @@ fn forget_removed(
         format!("SELECT DISTINCT written_by, dataset {DUE}"),
     );
     let mut writers = connection.file.prepare(&connection.tables.sql(&writers))?;
-    let writers = writers.query_map([from], |row| row.try_into())?;
-    for (name, dataset) in writers.collect::<Result<Vec<(Option<String>, _)>>>()? {
+    let writers: Vec<(Option<String>, _)> =
+        readable(writers.query_map([from], |row| row.try_into())?)?;
+    for (name, dataset) in writers {
         if others.find(name.as_deref(), dataset).is_none() {
             let forget = format!("DELETE {DUE} AND written_by IS ?2 AND dataset IS ?3");
             connection.execute(&forget, params![from, name, dataset])?;
@@ -231,27 +232,24 @@ fn entries(
         last.dataset, stored.fid IS NOT NULL, stored.left_at IS NOT NULL, CAST(stored.event_id AS TEXT), last.written_by
       FROM (SELECT feature_id AS id FROM features WHERE feature_id >= coalesce(?1, '') AND feature_id IS NOT ?1
         UNION SELECT feature_id FROM geoclaim_features WHERE feature_id >= coalesce(?1, '') AND feature_id IS NOT ?1
-        ORDER BY 1 LIMIT ?2) AS page
+          AND typeof(feature_id) = 'text' ORDER BY 1 LIMIT ?2) AS page
       LEFT JOIN geoclaim_features AS last ON last.feature_id = page.id
       LEFT JOIN features AS stored ON stored.feature_id = page.id ORDER BY page.id";
     connection
         .prepare_cached(PAGE)?
         .query_map(params![after, most], |row| {
-            let event_id: Option<String> = row.get(0)?;
+            let event_id: Option<String> = or_default(row, 0);
             Ok(CopyEntry {
-                history: event_id
-                    .as_ref()
-                    .map(|_| ledger::history_in(row))
-                    .transpose()?,
+                history: event_id.as_ref().map(|_| ledger::history_in(row)),
                 event_id,
                 feature_id: row.get(4)?,
                 is_held: row.get(5)?,
-                dataset: row.get(6)?,
+                dataset: or_default(row, 6),
                 has_row: row.get(7)?,
                 is_marked: row.get(8)?,
                 row_event_id: row.get(9)?,
                 is_foreign: others
-                    .find(row.get_ref(10)?.as_str().ok(), row.get(6)?)
+                    .find(row.get_ref(10)?.as_str().ok(), or_default(row, 6))
                     .is_some(),
             })
         })?

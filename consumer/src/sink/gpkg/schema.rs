@@ -50,17 +50,22 @@ INSERT INTO gpkg_extensions VALUES
   (NULL, NULL, 'gdal_aspatial', 'http://gdal.org/geopackage_aspatial.html', 'read-write');
 "#;
 
-/// Tables of a layer, as the first files had them.
-const LAYER_TABLES: &str = r#"
+/// Table of the features.
+const FEATURES: &str = r#"
 CREATE TABLE features (
   fid INTEGER PRIMARY KEY AUTOINCREMENT NOT NULL, geom GEOMETRY, feature_id TEXT NOT NULL UNIQUE, properties TEXT,
   areas TEXT NOT NULL, event_id TEXT NOT NULL, version INTEGER, occurred_at DATETIME, body_sha256 TEXT,
   left_at DATETIME, clipped_to TEXT);
-CREATE TABLE geoclaim_ledger (
+"#;
+
+/// Applied events, and notes about skipped ones.
+const EVENTS: &str = "
+CREATE TABLE IF NOT EXISTS geoclaim_ledger (
   consumer TEXT NOT NULL, event_id TEXT NOT NULL, feature_id TEXT NOT NULL, outcome TEXT NOT NULL,
   recorded_at TEXT NOT NULL DEFAULT (strftime('%Y-%m-%dT%H:%M:%fZ','now')),
   PRIMARY KEY (consumer, event_id, feature_id)) WITHOUT ROWID;
-"#;
+CREATE TABLE IF NOT EXISTS geoclaim_notes (number INTEGER PRIMARY KEY AUTOINCREMENT, consumer TEXT NOT NULL, note BLOB NOT NULL);
+";
 
 /// Lists a layer with the name `?1` and the data type `?2`. A renamed layer can still have the name as
 /// its identifier.
@@ -83,26 +88,21 @@ const CATALOGS: [&str; 6] = [
 
 /// Migrates the ledger. In the first files, it had one row per event, even if two features share
 /// the event.
-const LEDGER_BY_FEATURE: &str = "
-ALTER TABLE geoclaim_ledger RENAME TO geoclaim_ledger_before;
-CREATE TABLE geoclaim_ledger (
-  consumer TEXT NOT NULL, event_id TEXT NOT NULL, feature_id TEXT NOT NULL, outcome TEXT NOT NULL,
-  recorded_at TEXT NOT NULL DEFAULT (strftime('%Y-%m-%dT%H:%M:%fZ','now')),
-  PRIMARY KEY (consumer, event_id, feature_id)) WITHOUT ROWID;
-INSERT INTO geoclaim_ledger SELECT consumer, event_id, feature_id, outcome, recorded_at FROM geoclaim_ledger_before;
-DROP TABLE geoclaim_ledger_before;
-";
+const LEDGER_BY_FEATURE: [&str; 3] = [
+    "ALTER TABLE geoclaim_ledger RENAME TO geoclaim_ledger_before;",
+    EVENTS,
+    "INSERT INTO geoclaim_ledger SELECT consumer, event_id, feature_id, outcome, recorded_at FROM geoclaim_ledger_before;
+     DROP TABLE geoclaim_ledger_before",
+];
 
-/// Adds the tables that the first files lack. `geoclaim_features` contains the last change of every
-/// feature, including deletions, so that older states cannot restore a feature. `geoclaim_notes`
-/// contains notes about skipped events.
-const LATER_TABLES: &str = "
+/// Adds a table that the first files lack. `geoclaim_features` contains the last change of every
+/// feature, including deletions, so that older states cannot restore a feature.
+const LAST_CHANGES: &str = "
 CREATE TABLE geoclaim_features (
   number INTEGER PRIMARY KEY AUTOINCREMENT, feature_id TEXT NOT NULL UNIQUE, event_id TEXT NOT NULL, version INTEGER,
   held INTEGER NOT NULL, partition INTEGER NOT NULL, record_offset INTEGER NOT NULL, record_time INTEGER);
 INSERT INTO geoclaim_features (feature_id, event_id, version, held, partition, record_offset)
   SELECT feature_id, event_id, version, 1, -1, -1 FROM features;
-CREATE TABLE geoclaim_notes (number INTEGER PRIMARY KEY AUTOINCREMENT, consumer TEXT NOT NULL, note BLOB NOT NULL);
 ";
 
 /// Digests of the areas whose features each consumer has stored.
@@ -137,7 +137,8 @@ const WRITTEN_BY: &str = "ALTER TABLE geoclaim_features ADD COLUMN written_by TE
 
 /// Renames the column of a property with the name `clipped_to`, because the sink uses this name for
 /// a column of its own.
-const FREE_CLIPPED_TO: &str = "UPDATE geoclaim_columns SET column_name = 'clipped_to (property)' WHERE column_name = 'clipped_to' COLLATE NOCASE";
+const FREE_CLIPPED_TO: &str = "UPDATE geoclaim_columns SET column_name = 'clipped_to (property)' 
+  WHERE column_name = 'clipped_to' COLLATE NOCASE AND property LIKE '%clipped_to%'";
 const RENAME_CLIPPED_TO: &str = "
 ALTER TABLE features RENAME COLUMN clipped_to TO \"clipped_to (property)\";
 ALTER TABLE features ADD COLUMN clipped_to TEXT;
@@ -145,7 +146,7 @@ ALTER TABLE features ADD COLUMN clipped_to TEXT;
 
 /// Returns whether a file is new, or was made by this sink.
 pub(super) fn is_ours(connection: &Connection) -> Result<bool> {
-    let ledgers = "SELECT 1 FROM sqlite_schema WHERE name GLOB 'geoclaim_*ledger'";
+    let ledgers = "SELECT 1 FROM sqlite_schema WHERE name GLOB 'geoclaim_*ledger' OR name GLOB 'geoclaim_*features'";
     Ok(
         is_empty_or_has(connection, "geoclaim_leases")?
             || connection.prepare(ledgers)?.exists([])?,
@@ -188,9 +189,11 @@ pub(super) fn prepare(file: &mut Connection, layer: &str) -> Result<Result<Layer
 
 /// Returns whether a sink has created the table of the features. A user can have replaced it.
 pub(super) fn is_our_layer(connection: LayerConnection<'_>) -> Result<bool> {
-    Ok(connection.has_table("geoclaim_ledger")?
-        && connection.has_column("features", "feature_id")?
-        && connection.has_column("features", "event_id")?)
+    Ok(
+        (connection.has_table("geoclaim_ledger")? || connection.has_table("geoclaim_features")?)
+            && connection.has_column("features", "feature_id")?
+            && connection.has_column("features", "event_id")?,
+    )
 }
 
 /// Creates a layer. Removes what is left of a dropped one, so that the layer is filled again.
@@ -209,20 +212,31 @@ fn create(connection: LayerConnection<'_>) -> Result<()> {
             file.execute(&forget, [tables.name()])?;
         }
     }
-    connection.execute_batch(LAYER_TABLES)?;
+    connection.execute_batch(FEATURES)?;
     file.execute(CONTENTS, [tables.name(), "features"])?;
     connection.execute_batch(GEOMETRY_COLUMN)
 }
 
+/// Also creates a table again that a user has dropped.
 fn migrate(transaction: LayerConnection<'_>) -> Result<()> {
+    for table in ["geoclaim_features", "geoclaim_notes"] {
+        // After the highest possible number, SQLite would add no further row.
+        let is_exhausted = format!("SELECT count(*) > 0 FROM {table} WHERE number > 1 << 62");
+        if transaction.has_table(table)?
+            && transaction.query_row(&is_exhausted, [], |row| row.get(0))?
+        {
+            transaction.execute_batch(&format!("DROP TABLE {table}"))?;
+        }
+    }
+    transaction.execute_batch(EVENTS)?;
     if !transaction.has_table("geoclaim_features")? {
-        transaction.execute_batch(LATER_TABLES)?;
+        transaction.execute_batch(LAST_CHANGES)?;
         if !transaction.has_column("features", "left_at")? {
             transaction.execute_batch("ALTER TABLE features ADD COLUMN left_at DATETIME")?;
         }
     }
     if !has_ledger_by_feature(transaction)? {
-        transaction.execute_batch(LEDGER_BY_FEATURE)?;
+        transaction.execute_batch(&LEDGER_BY_FEATURE.concat())?;
     }
     transaction.execute_batch(AREAS)?;
     transaction.execute_batch(bookmarks::TABLE)?;

@@ -2,7 +2,7 @@
 
 use rusqlite::{OptionalExtension as _, Result, params};
 
-use super::connection::LayerConnection;
+use super::connection::{LayerConnection, or_default};
 use crate::sink::{CopyPhase, CopyStatus, binding::Binding};
 
 /// Status of each consumer's copy of each dataset.
@@ -21,12 +21,12 @@ pub(super) fn status(
     connection
         .prepare_cached(READ)?
         .query_row(params![consumer, dataset], |row| {
-            let phase = CopyPhase::of_name(row.get_ref(0)?.as_str()?);
+            let phase = CopyPhase::of_name(&or_default::<String>(row, 0));
             Ok(CopyStatus::new(
                 phase,
-                row.get(1)?,
-                row.get(2)?,
-                row.get(3)?,
+                or_default(row, 1),
+                or_default(row, 2),
+                or_default(row, 3),
             ))
         })
         .optional()

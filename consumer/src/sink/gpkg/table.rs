@@ -11,12 +11,15 @@ use super::{
     functions::{GEOMETRY, with_geometry},
     layer::LayerType,
     row::{FIXED, LayerRow},
-    values::{each_feature, type_of, values},
+    values::{each_feature, type_of, value, values},
     widen::widen,
 };
-use crate::sink::attributes::{
-    AttributeColumn, AttributeColumns, AttributeType, ColumnChange, FeatureAttributes, attributes,
-    quoted,
+use crate::sink::{
+    attributes::{
+        AttributeColumn, AttributeColumns, AttributeType, ColumnChange, FeatureAttributes,
+        attributes, quoted,
+    },
+    listing::DeclaredTable,
 };
 
 /// Maximum number of attribute columns. SQLite allows 2,000 columns.
@@ -57,8 +60,7 @@ impl<'t> FeatureTable<'t> {
         before: &AttributeColumns,
         spool: &'t Spool,
     ) -> Result<Self> {
-        restore(transaction)?;
-        let columns = load(transaction)?.refusing_as(before);
+        let columns = restore(transaction)?.refusing_as(before);
         Ok(Self {
             layer: LayerType::load(transaction)?,
             statements: statements(transaction, &columns),
@@ -187,26 +189,29 @@ fn statements(connection: LayerConnection<'_>, columns: &AttributeColumns) -> Ro
 
 /// Reads the columns, without those that another program has renamed or deleted.
 pub(super) fn load(connection: LayerConnection<'_>) -> Result<AttributeColumns> {
-    let columns = "SELECT property, column_name, type FROM geoclaim_columns
-       WHERE column_name COLLATE NOCASE IN (SELECT name FROM pragma_table_xinfo('features'))";
-    let mut columns = connection.prepare_cached(columns)?;
-    let columns = columns.query_map([], |row| {
-        let column = AttributeColumn {
-            name: row.get(1)?,
-            kind: AttributeType::of_name(row.get_ref(2)?.as_str()?),
-        };
-        Ok((row.get(0)?, column))
+    Ok(read_list(connection)?.0)
+}
+
+/// Returns the columns, and whether the list has entries that do not count.
+fn read_list(connection: LayerConnection<'_>) -> Result<(AttributeColumns, bool)> {
+    let entries = "SELECT property, column_name, type FROM geoclaim_columns";
+    let mut entries = connection.prepare_cached(entries)?;
+    let entries = entries.query_map([], |row| {
+        Ok([0, 1, 2].map(|at| row.get(at).unwrap_or_default()))
     })?;
-    let columns = columns.collect::<Result<_>>()?;
     // A user can have added columns, too. The last three are names of the row number.
-    let names = "SELECT name FROM pragma_table_xinfo('features')
-      UNION VALUES ('rowid'), ('oid'), ('_rowid_')";
-    let mut names = connection.prepare_cached(names)?;
-    let names = names.query_map([], |row| row.get(0))?;
-    Ok(AttributeColumns::new(
-        columns,
-        names.collect::<Result<Vec<_>>>()?,
-    ))
+    let columns = "SELECT name, type FROM pragma_table_xinfo('features')
+      UNION ALL VALUES ('rowid', ''), ('oid', ''), ('_rowid_', '')";
+    let mut columns = connection.prepare_cached(columns)?;
+    let columns = columns.query_map([], |row| row.try_into())?;
+    let table = DeclaredTable {
+        columns: columns.collect::<Result<_>>()?,
+        own: &[&FIXED[..], &["fid", "geom", "left_at"]].concat(),
+        type_of,
+        ignores_case: true,
+    };
+    let (columns, refuted) = table.confirm(entries.collect::<Result<_>>()?);
+    Ok((columns, !refuted.is_empty()))
 }
 
 /// Adds or widens columns, so that they can hold the attributes. Returns whether a column has
@@ -218,6 +223,12 @@ fn fit(
 ) -> Result<bool> {
     let mut has_changed = false;
     for change in columns.changes(attributes, MAX_COLUMNS) {
+        for lost in columns.lost_columns(&change) {
+            if adopt(transaction, &lost)? {
+                columns.accept(lost);
+                return fit(transaction, columns, attributes).map(|_| true);
+            }
+        }
         // A constraint of the user can refuse the new values.
         match transaction.attempt(|| apply(transaction, &change))? {
             Ok(()) => {
@@ -240,6 +251,46 @@ pub(super) fn apply(transaction: LayerConnection<'_>, change: &ColumnChange) -> 
         None => add(transaction, name, *kind)?,
         Some(before) => widen(transaction, change, before)?,
     }
+    list(transaction, change)
+}
+
+/// Lists a column again if it has the values of the property. Returns whether it has.
+fn adopt(transaction: LayerConnection<'_>, lost: &ColumnChange) -> Result<bool> {
+    let name = quoted(&lost.column.name);
+    let prepare = |sql: String| transaction.file.prepare(&transaction.tables.sql(&sql));
+    let mut has = prepare(format!(
+        "SELECT 1 FROM features WHERE fid = ?1 AND {name} = ?2"
+    ))?;
+    let mut has_values = None;
+    each_feature(transaction, |fid, properties| {
+        if has_values != Some(false)
+            && let Some(attribute) = attributes(properties).get(&*lost.property)
+        {
+            let value = value(Some(attribute), lost.column.kind);
+            has_values = Some(has.exists(params![fid, value])?);
+        }
+        Ok(())
+    })?;
+    if has_values != Some(true) {
+        return Ok(false);
+    }
+    // A row can have lost the property while the column was unlisted.
+    let mut clear = prepare(format!(
+        "UPDATE features SET {name} = NULL WHERE fid = ?1 AND {name} NOT NULL"
+    ))?;
+    each_feature(transaction, |fid, properties| {
+        let lacks = properties.is_some() && !attributes(properties).contains_key(&*lost.property);
+        if lacks {
+            clear.execute([fid]).map(drop)
+        } else {
+            Ok(())
+        }
+    })?;
+    list(transaction, lost).map(|()| true)
+}
+
+fn list(transaction: LayerConnection<'_>, change: &ColumnChange) -> Result<()> {
+    let AttributeColumn { name, kind } = &change.column;
     transaction
         .prepare_cached("INSERT OR REPLACE INTO geoclaim_columns VALUES (?1, ?2, ?3)")?
         .execute(params![change.property, name, kind.name()])
@@ -257,14 +308,18 @@ pub(super) fn migrate(transaction: LayerConnection<'_>) -> Result<()> {
     fill(transaction)
 }
 
-/// Creates columns again that another program has renamed or deleted.
-fn restore(transaction: LayerConnection<'_>) -> Result<()> {
-    let forget = "DELETE FROM geoclaim_columns
-       WHERE column_name COLLATE NOCASE NOT IN (SELECT name FROM pragma_table_xinfo('features'))";
-    match transaction.prepare_cached(forget)?.execute([])? {
-        0 => Ok(()),
-        _ => fill(transaction),
+/// Reads the columns, after creating those again that another program has renamed or deleted.
+fn restore(transaction: LayerConnection<'_>) -> Result<AttributeColumns> {
+    let (columns, has_refuted) = read_list(transaction)?;
+    if !has_refuted {
+        return Ok(columns);
     }
+    let forget =
+        "DELETE FROM geoclaim_columns WHERE property NOT IN (SELECT value FROM json_each(?1))";
+    let kept = serde_json::Value::from_iter(columns.iter().map(|(property, _)| property));
+    transaction.execute(forget, [kept.to_string()])?;
+    fill(transaction)?;
+    load(transaction)
 }
 
 /// Creates missing columns, and sets the values of all columns.

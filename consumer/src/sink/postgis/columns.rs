@@ -9,7 +9,7 @@ use geoclaim_common::{Fault, telemetry};
 use serde_json::{Map, Value};
 use tokio_postgres::{Client, Error, GenericClient, error::SqlState};
 
-use super::dependents::change_type;
+use super::{dependents::change_type, lost_columns::adopt};
 use crate::{
     postgres::fault_of,
     sink::{
@@ -18,6 +18,7 @@ use crate::{
             AttributeColumn, AttributeColumns, AttributeType, ColumnChange, FeatureAttributes,
             attributes, quoted,
         },
+        listing::DeclaredTable,
         tables::LayerTables,
     },
 };
@@ -35,27 +36,36 @@ pub(super) const LOCK: i64 = 0x0067_656f_636f_6c73;
 /// Maximum number of attempts to add columns while other consumers change them.
 const TURNS: usize = 5;
 
-/// Condition for a listed column that no user has dropped or renamed.
-const EXISTS: &str =
-    "column_name IN (SELECT attname::text FROM pg_attribute WHERE attrelid = 'features'::regclass)";
+/// Columns that the sink has for other values than properties.
+const OWN: [&str; 13] = [
+    "fid",
+    "consumer",
+    "feature_id",
+    "geom",
+    "geom_z",
+    "properties",
+    "areas",
+    "event_id",
+    "version",
+    "occurred_at",
+    "body_sha256",
+    "left_at",
+    "clipped_to",
+];
 
-/// Deletes the columns from the list that a user has dropped or renamed.
+/// Deletes the columns from the list that a user has dropped or renamed. Returns the others.
 pub(super) async fn forget_dropped(
     client: &impl GenericClient,
     tables: &LayerTables,
-) -> Result<(), Error> {
-    let dropped = format!("FROM geoclaim_columns WHERE NOT {EXISTS}");
-    let dropped = tables.sql(&dropped);
+) -> Result<AttributeColumns, Error> {
+    let (columns, refuted) = read_list(client, tables).await?;
     // A user who adds no columns need not have the privilege to delete.
-    if client
-        .query(&format!("SELECT {dropped}"), &[])
-        .await?
-        .is_empty()
-    {
-        return Ok(());
+    if !refuted.is_empty() {
+        record_gaps(client, tables).await?;
+        let forget = tables.sql("DELETE FROM geoclaim_columns WHERE property = ANY ($1)");
+        client.execute(&*forget, &[&refuted]).await?;
     }
-    record_gaps(client, tables).await?;
-    client.batch_execute(&format!("DELETE {dropped}")).await
+    Ok(columns)
 }
 
 /// Records that rows have properties which their columns lack.
@@ -76,25 +86,33 @@ pub(super) async fn load(
     client: &impl GenericClient,
     tables: &LayerTables,
 ) -> Result<AttributeColumns, Error> {
-    // Includes the system columns.
-    const NAMES: &str =
-        "SELECT attname::text FROM pg_attribute WHERE attrelid = 'features'::regclass";
-    let columns =
-        format!("SELECT property, column_name, type FROM geoclaim_columns WHERE {EXISTS}");
-    let (columns, names) = (tables.sql(&columns), tables.sql(NAMES));
-    let (rows, names) =
-        futures_util::try_join!(client.query(&*columns, &[]), client.query(&*names, &[]))?;
-    let columns = rows.iter().map(|row| {
-        let column = AttributeColumn {
-            name: row.try_get(1)?,
-            kind: AttributeType::of_name(row.try_get(2)?),
-        };
-        Ok((row.try_get(0)?, column))
-    });
-    let columns = columns.collect::<Result<_, Error>>()?;
-    let names = names.iter().map(|row| row.try_get(0));
-    let names = names.collect::<Result<Vec<String>, Error>>()?;
-    Ok(AttributeColumns::new(columns, names))
+    Ok(read_list(client, tables).await?.0)
+}
+
+/// Returns the columns, and the properties whose entry in the list does not count.
+async fn read_list(
+    client: &impl GenericClient,
+    tables: &LayerTables,
+) -> Result<(AttributeColumns, Vec<String>), Error> {
+    // One statement sees the list and the catalog at the same moment. It includes the system columns.
+    const READ: &str = "SELECT property, column_name, type FROM geoclaim_columns
+      UNION ALL SELECT NULL, attname::text, typname::text FROM pg_attribute JOIN pg_type ON pg_type.oid = atttypid
+      WHERE attrelid = 'features'::regclass";
+    let (mut entries, mut columns) = (Vec::new(), Vec::new());
+    for row in client.query(&*tables.sql(READ), &[]).await? {
+        let (name, kind) = (row.try_get(1)?, row.try_get(2)?);
+        match row.try_get(0)? {
+            Some(property) => entries.push([property, name, kind]),
+            None => columns.push((name, kind)),
+        }
+    }
+    let table = DeclaredTable {
+        columns,
+        own: &OWN,
+        type_of,
+        ignores_case: false,
+    };
+    Ok(table.confirm(entries))
 }
 
 /// Returns the columns after adding those that the properties of a batch need, and the changes that
@@ -180,6 +198,10 @@ impl ColumnAttempt {
         for _ in 0..TURNS {
             let mut is_current = true;
             for change in columns.changes(attributes, MAX_COLUMNS) {
+                if adopt(client, tables, &columns.lost_columns(&change)).await? {
+                    is_current = false;
+                    continue;
+                }
                 match self.apply(client, tables, &change).await? {
                     Ok(true) => columns.accept(change),
                     Ok(false) => is_current = false,
@@ -269,13 +291,11 @@ async fn apply(
     transaction
         .execute("SELECT pg_advisory_xact_lock($1)", &[&LOCK])
         .await?;
-    forget_dropped(&transaction, tables).await?;
-    let column = "SELECT type FROM geoclaim_columns WHERE property = $1";
-    let column = transaction
-        .query_opt(&*tables.sql(column), &[&change.property])
-        .await?;
-    let present = column.map(|row| row.try_get(0).map(AttributeType::of_name));
-    if present.transpose()? != change.before {
+    let columns = forget_dropped(&transaction, tables).await?;
+    let present = columns
+        .iter()
+        .find(|(property, _)| *property == change.property);
+    if present.map(|(_, column)| column.kind) != change.before {
         return Ok(false);
     }
     let (quoted, sql_type) = (quoted(name), type_of(*kind));
@@ -312,12 +332,12 @@ async fn apply(
     transaction.commit().await.map(|()| true)
 }
 
-/// Returns the type of a column in PostgreSQL.
+/// Returns the type of a column, as `pg_type` names it.
 pub(super) fn type_of(kind: AttributeType) -> &'static str {
     match kind {
-        AttributeType::Boolean => "boolean",
-        AttributeType::Integer => "bigint",
-        AttributeType::Real => "double precision",
+        AttributeType::Boolean => "bool",
+        AttributeType::Integer => "int8",
+        AttributeType::Real => "float8",
         AttributeType::Text => "text",
         AttributeType::Date => "date",
         AttributeType::Instant => "timestamptz",

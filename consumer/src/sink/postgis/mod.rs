@@ -33,6 +33,7 @@ mod decide;
 mod dependents;
 mod fence;
 mod index;
+mod lost_columns;
 mod notes;
 mod owners;
 mod reading;

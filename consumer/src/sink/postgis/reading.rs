@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use geoclaim_common::{Fault, FaultKind};
-use tokio_postgres::{Client, Error};
+use tokio_postgres::{Client, Error, error::SqlState};
 
 use super::{schema, statements::PreparedConnection};
 use crate::{
@@ -87,7 +87,7 @@ pub(super) async fn connect(
         Ok(true) => PreparedConnection::ready(client, &bare).await,
         Ok(false) => Err(tables.outdated("its table lacks a column")),
         Err(error) => Err(match cannot("prepare temporary tables", &error) {
-            fault if fault.kind == FaultKind::Unavailable => fault,
+            fault if fault.kind == FaultKind::Unavailable && !is_read_only(&fault) => fault,
             fault => tables.outdated(&fault.detail),
         }),
     }
@@ -127,4 +127,11 @@ async fn create_stand_ins(
         transaction.batch_execute(&statement).await?;
     }
     transaction.commit().await.map(|()| true)
+}
+
+/// Returns whether a fault comes from a session that may not write, not even to a temporary table. A
+/// consumer waits for the end of a failover then, but a reader has no reason to.
+pub(super) fn is_read_only(fault: &Fault) -> bool {
+    let code = SqlState::READ_ONLY_SQL_TRANSACTION;
+    fault.detail.contains(&format!("[{}]", code.code()))
 }

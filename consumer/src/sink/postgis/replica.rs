@@ -242,7 +242,13 @@ impl PostgisSink {
         if matches!(&compared, Err(fault) if fault.kind == FaultKind::Unavailable) {
             *slot = None;
         }
-        compared
+        compared.map_err(|fault| match self.read_only.is_some() && super::reading::is_read_only(&fault) {
+            true => Fault::configuration(format!(
+                "cannot compare a large geometry: {}; use a server and a role that allow temporary tables",
+                fault.detail
+            )),
+            false => fault,
+        })
     }
 }
 
