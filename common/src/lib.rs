@@ -43,6 +43,8 @@ pub mod spool;
 pub mod sqlite;
 pub mod store;
 pub mod stream;
+#[doc(hidden)]
+pub mod task;
 pub mod telemetry;
 #[cfg(feature = "tls")]
 pub mod tls;

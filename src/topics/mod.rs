@@ -262,6 +262,5 @@ pub fn default_dead_letters(topic: &str) -> String {
 pub async fn blocking<T: Send + 'static>(
     ask: impl FnOnce() -> Result<T, Fault> + Send + 'static,
 ) -> Result<T, Fault> {
-    let asked = tokio::task::spawn_blocking(ask).await;
-    asked.map_err(|error| Fault::unavailable(error.to_string()))?
+    geoclaim_common::task::blocking(ask).await
 }

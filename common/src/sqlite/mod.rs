@@ -16,7 +16,7 @@ use std::{
 use parking_lot::Mutex;
 use rusqlite::{Connection, ErrorCode, OpenFlags};
 
-use crate::{Fault, FaultKind, clock::Stopwatch};
+use crate::{Fault, FaultKind, clock::Stopwatch, task::blocking};
 #[doc(hidden)]
 pub use leftover::{begin, log_of};
 
@@ -240,9 +240,7 @@ impl SqliteFile {
             }
             done.map_err(|error| fault_of(&file.path, &error))
         };
-        tokio::task::spawn_blocking(work)
-            .await
-            .unwrap_or_else(|error| Err(Fault::unavailable(error.to_string())))
+        blocking(work).await
     }
 
     /// Merges the write-ahead log into the file when this method was not called for half a second.
@@ -288,9 +286,7 @@ impl SqliteFile {
                 open.close().map_err(|(_, error)| fault_of(&path, &error))
             })
         };
-        tokio::task::spawn_blocking(close)
-            .await
-            .unwrap_or_else(|error| Err(Fault::unavailable(error.to_string())))
+        blocking(close).await
     }
 }
 

@@ -15,7 +15,7 @@ use std::{
 };
 
 use async_trait::async_trait;
-use geoclaim_common::{Fault, FaultKind};
+use geoclaim_common::{Fault, FaultKind, task::blocking};
 use geoclaim_geometry::geojson::{BodyCrs, GeoJsonType, member, scalar_text};
 use parking_lot::Mutex;
 
@@ -108,9 +108,7 @@ impl<W: Write + Send + 'static> Sink for LineSink<W> {
                     )
                 })
         };
-        tokio::task::spawn_blocking(write)
-            .await
-            .unwrap_or_else(|error| Err(Fault::unavailable(error.to_string())))
+        blocking(write).await
     }
 
     async fn features(&self, cursor: u64) -> Result<Features, Fault> {

@@ -9,6 +9,7 @@ use geoclaim_common::{
     fetch::{BodyDestination, fetch},
     store::Store,
     stream::StoredRecord,
+    task::blocking,
 };
 use geoclaim_geometry::{
     geojson::{BodyCrs, ScanOptions},
@@ -132,12 +133,4 @@ async fn fetched(store: Option<&Store>, claim: ClaimCheck) -> Result<bytes::Byte
     }
     let body = fetch(store, claim, BodyDestination::Memory).await?;
     Ok(body.map(|body| body.bytes().clone()).unwrap_or_default())
-}
-
-/// Runs `work`, which blocks, on another thread.
-async fn blocking<T: Send + 'static>(
-    work: impl FnOnce() -> Result<T, Fault> + Send + 'static,
-) -> Result<T, Fault> {
-    let done = tokio::task::spawn_blocking(work).await;
-    done.unwrap_or_else(|error| Err(Fault::unavailable(error.to_string())))
 }

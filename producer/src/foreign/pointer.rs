@@ -10,7 +10,7 @@
 use std::io::{self, Read as _};
 
 use bytes::Bytes;
-use geoclaim_common::{Digest, Fault, FaultKind, store::download, stream::Header};
+use geoclaim_common::{Digest, Fault, FaultKind, store::download, stream::Header, task::blocking};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 use serde_json::Value;
 use url::Url;
@@ -189,10 +189,7 @@ impl Pointer {
     pub async fn resolve(&self, max_bytes: u64) -> Result<Bytes, Fault> {
         let stored = download(&self.url, max_bytes).await?;
         let pointer = self.clone();
-        let check = tokio::task::spawn_blocking(move || pointer.check(stored, max_bytes));
-        check
-            .await
-            .unwrap_or_else(|error| Err(Fault::unavailable(error.to_string())))
+        blocking(move || pointer.check(stored, max_bytes)).await
     }
 
     /// Unpacks a stored object, and verifies the body.

@@ -51,6 +51,7 @@ use geoclaim_common::{
     lease::{LeaseResult, Leases as _, StoreLeases, while_renewed},
     retention::{LogRetention, PublishedRetention, body_lifetime, boundary, states, topics},
     store::{Lifecycle, Store, StoreClock, layout::BODIES},
+    task::blocking,
 };
 use object_store::{ObjectStore as _, path::Path};
 
@@ -288,15 +289,6 @@ impl Sweep {
         }
         Ok(())
     }
-}
-
-/// Runs `work`, which blocks, on another thread.
-async fn blocking<T: Send + 'static>(
-    work: impl FnOnce() -> Result<T, Fault> + Send + 'static,
-) -> Result<T, Fault> {
-    tokio::task::spawn_blocking(work)
-        .await
-        .map_err(|error| Fault::unavailable(error.to_string()))?
 }
 
 /// Formats an age for messages.

@@ -58,6 +58,7 @@ use geoclaim_common::{
     clock::Stopwatch,
     kafka::{Follower, InputTopic, KafkaSettings, Membership, TransactionalWriter},
     stream::{Assignment, PartitionProgress},
+    task::blocking,
 };
 use parking_lot::{Mutex, MutexGuard};
 
@@ -198,8 +199,7 @@ impl TopicSink {
         work: impl FnOnce(&TopicSinkInner) -> Result<T, Fault> + Send + 'static,
     ) -> Result<T, Fault> {
         let inner = Arc::clone(&self.inner);
-        let done = tokio::task::spawn_blocking(move || work(&inner)).await;
-        done.unwrap_or_else(|error| Err(Fault::unavailable(error.to_string())))
+        blocking(move || work(&inner)).await
     }
 }
 

@@ -11,6 +11,7 @@ use geoclaim_common::{
         EnvelopeSource, IncomingRecord, OutgoingRecord, PartitionProgress, PolledSource,
         SourceItem, Ticket,
     },
+    task::blocking,
 };
 
 use super::TopicRun;
@@ -149,9 +150,7 @@ impl TopicRun {
             return Ok(());
         }
         let output = Arc::clone(&self.output);
-        let written =
-            tokio::task::spawn_blocking(move || output.write(&records, &progress).map(drop)).await;
-        written.unwrap_or_else(|error| Err(Fault::unavailable(error.to_string())))
+        blocking(move || output.write(&records, &progress).map(drop)).await
     }
 
     fn count(&self, published: usize, stored: usize, problems: &[Problem]) {

@@ -6,6 +6,7 @@ use geoclaim_common::{
     Fault,
     kafka::{InputTopic, KafkaTopic, RecreationWatch},
     stream::IncomingRecord,
+    task::blocking,
     telemetry,
 };
 use parking_lot::Mutex;
@@ -17,13 +18,6 @@ const INTERVAL: Duration = Duration::from_secs(5);
 pub(super) struct InputWatch {
     input: InputTopic,
     topic: Arc<Mutex<RecreationWatch>>,
-}
-
-async fn blocking<T: Send + 'static>(
-    work: impl FnOnce() -> Result<T, Fault> + Send + 'static,
-) -> Result<T, Fault> {
-    let done = tokio::task::spawn_blocking(work).await;
-    done.map_err(|error| Fault::unavailable(error.to_string()))?
 }
 
 impl InputWatch {
