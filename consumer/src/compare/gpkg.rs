@@ -97,10 +97,11 @@ impl FeatureReader for GeoPackageFeatures {
                     true => "clipped_to",
                     false => "NULL",
                 };
-            let mut rows = connection.prepare_cached(&features.tables.sql(&format!(
-                "SELECT feature_id, event_id, version, body_sha256, areas, left_at IS NOT NULL, geom, properties, {clipped_to} FROM features
+            let features = features.tables.table("features");
+            let mut rows = connection.prepare_cached(&format!(
+                "SELECT feature_id, event_id, version, body_sha256, areas, left_at IS NOT NULL, geom, properties, {clipped_to} FROM {features}
                  WHERE ?1 IS NULL OR feature_id > ?1 ORDER BY feature_id LIMIT ?2",
-            )))?;
+            ))?;
             rows.query_map(params![after, most], held)?
                 .collect::<rusqlite::Result<Vec<_>>>()
         };

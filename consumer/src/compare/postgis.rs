@@ -10,12 +10,6 @@ use crate::{
     sink::{DEFAULT_LAYER, tables::LayerTables},
 };
 
-/// Query for features. `CLIPPED_TO` stands for a column that tables of earlier versions lack.
-const READ: &str = "SELECT feature_id, event_id, version, body_sha256, areas, left_at IS NOT NULL,
-  encode(sha256(coalesce(ST_AsEWKB(geom), '') || coalesce(ST_AsEWKB(geom_z), '')
-    || convert_to(coalesce(properties::text, ''), 'UTF8')), 'hex'), CLIPPED_TO
-  FROM features WHERE consumer = $1 AND ($2::text IS NULL OR feature_id > $2) ORDER BY feature_id LIMIT $3";
-
 /// Read-only access to the features that a sink has written to PostGIS.
 #[derive(Debug)]
 pub struct PostgisFeatures {
@@ -46,22 +40,28 @@ impl PostgisFeatures {
         let tables = LayerTables::of_postgis(layer)?;
         let client = QueryClient::open(url).await?;
         client.execute("find PostGIS", FIND_POSTGIS).await?;
-        let has_column = "SELECT EXISTS (SELECT FROM pg_attribute WHERE attrelid = to_regclass('features') AND attname = 'clipped_to')";
+        let has_column = "SELECT EXISTS (SELECT FROM pg_attribute WHERE attrelid = to_regclass({features_name}) AND attname = 'clipped_to')";
         let read = |row: &Row| row.try_get::<_, bool>(0);
         let found = client
             .rows("read the columns", &tables.sql(has_column), &[], read)
             .await?;
+        // Tables of earlier versions lack this column.
         let clipped_to = if found == [true] {
             "clipped_to"
         } else {
             "NULL"
         };
+        let features = tables.table("features");
+        let sql = format!(
+            "SELECT feature_id, event_id, version, body_sha256, areas, left_at IS NOT NULL,
+               encode(sha256(coalesce(ST_AsEWKB(geom), '') || coalesce(ST_AsEWKB(geom_z), '')
+                 || convert_to(coalesce(properties::text, ''), 'UTF8')), 'hex'), {clipped_to}
+             FROM {features} WHERE consumer = $1 AND ($2::text IS NULL OR feature_id > $2) ORDER BY feature_id LIMIT $3"
+        );
         Ok(Self {
             client,
             consumer: consumer.into(),
-            sql: tables
-                .sql(&READ.replace("CLIPPED_TO", clipped_to))
-                .into_owned(),
+            sql,
         })
     }
 }

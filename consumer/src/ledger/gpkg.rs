@@ -15,8 +15,8 @@ const BUSY: Duration = Duration::from_secs(10);
 
 /// Last changes that stand for an entry, because a load has stored them.
 const LOADED: &str = "SELECT consumer, event_id, feature_id, 'applied', strftime('%Y-%m-%dT%H:%M:%fZ', loaded_at, 'unixepoch')
-  FROM geoclaim_features AS last JOIN geoclaim_copies AS copy USING (dataset) WHERE loaded_at NOT NULL AND NOT EXISTS (
-    SELECT 1 FROM geoclaim_ledger WHERE (consumer, event_id, feature_id) = (copy.consumer, last.event_id, last.feature_id))";
+  FROM {geoclaim_features} AS last JOIN {geoclaim_copies} AS copy USING (dataset) WHERE loaded_at NOT NULL AND NOT EXISTS (
+    SELECT 1 FROM {geoclaim_ledger} WHERE (consumer, event_id, feature_id) = (copy.consumer, last.event_id, last.feature_id))";
 
 /// Read-only access to the ledger of a GeoPackage.
 #[derive(Clone, Debug)]
@@ -67,12 +67,16 @@ impl GeoPackageLedger {
             let changes = tables.name_of("geoclaim_features");
             let has_loaded = connection.column_exists(None, &*changes, "loaded_at");
             let loaded = match has_loaded {
-                Ok(true) => format!("UNION ALL SELECT * FROM ({LOADED}) WHERE {condition}"),
+                Ok(true) => format!(
+                    "UNION ALL SELECT * FROM ({}) WHERE {condition}",
+                    tables.sql(LOADED)
+                ),
                 _ => String::new(),
             };
-            let mut rows = connection.prepare_cached(&tables.sql(&format!(
-                "SELECT consumer, event_id, feature_id, outcome, recorded_at FROM geoclaim_ledger WHERE {condition} {loaded}"
-            )))?;
+            let ledger = tables.table("geoclaim_ledger");
+            let mut rows = connection.prepare_cached(&format!(
+                "SELECT consumer, event_id, feature_id, outcome, recorded_at FROM {ledger} WHERE {condition} {loaded}"
+            ))?;
             rows.query_map(parameter, entry)?.collect()
         };
         blocking(read).await

@@ -42,12 +42,13 @@ impl PostgisLedger {
         condition: &str,
         parameters: &[&(dyn ToSql + Sync)],
     ) -> Result<Vec<LedgerEntry>, Fault> {
+        let ledger = self.tables.table("geoclaim_ledger");
         let sql = format!(
             "SELECT consumer, event_id, feature_id, outcome, (extract(epoch FROM recorded_at) * 1000)::bigint
-             FROM geoclaim_ledger WHERE {condition}"
+             FROM {ledger} WHERE {condition}"
         );
         self.client
-            .rows("read the ledger", &self.tables.sql(&sql), parameters, entry)
+            .rows("read the ledger", &sql, parameters, entry)
             .await
     }
 }

@@ -1,12 +1,12 @@
 //! Tables of a layer. Each layer has one table of features, and its own bookkeeping tables.
 //!
-//! The sinks write their statements for the default layer. [`LayerTables::sql`] replaces the names
-//! for another one.
+//! A constant statement is a template for [`LayerTables::sql`]. A statement with other parts, such as
+//! the name of a property, takes its tables from [`LayerTables::table`].
 
 // Each sink uses another part.
 #![cfg_attr(not(all(feature = "gpkg", feature = "postgis")), allow(dead_code))]
 
-use std::{borrow::Cow, collections::BTreeMap, sync::Arc};
+use std::{collections::BTreeMap, sync::Arc};
 
 use geoclaim_common::{Digest, Fault, Setting};
 use parking_lot::Mutex;
@@ -35,7 +35,7 @@ const MAX_NAME_BYTES: usize = 63;
 /// Maximum length of the layer's part in the name of a bookkeeping table or index, in bytes.
 const MAX_PART_BYTES: usize = MAX_NAME_BYTES - "geoclaim__features_entered".len();
 
-type Translations = BTreeMap<(usize, usize), Arc<str>>;
+type FilledTemplates = BTreeMap<(usize, usize), Arc<str>>;
 
 /// Names of the tables of one layer.
 #[derive(Clone, Debug)]
@@ -46,8 +46,8 @@ pub(crate) struct LayerTables {
     prefix: String,
     /// Text that stands for the table in the catalog of the database.
     catalog_name: String,
-    /// Translations of constant statements, by the address and length of their text.
-    translations: Arc<Mutex<Translations>>,
+    /// Statements by the address and length of their templates.
+    statements: Arc<Mutex<FilledTemplates>>,
 }
 
 impl LayerTables {
@@ -67,7 +67,7 @@ impl LayerTables {
             name: name.to_owned(),
             prefix: prefix_of(&lower),
             catalog_name: name.to_owned(),
-            translations: Arc::default(),
+            statements: Arc::default(),
         })
     }
 
@@ -94,7 +94,7 @@ impl LayerTables {
             name: name.to_owned(),
             prefix: prefix_of(name),
             catalog_name: qualified(schema, name),
-            translations: Arc::default(),
+            statements: Arc::default(),
         })
     }
 
@@ -103,7 +103,7 @@ impl LayerTables {
         Self {
             schema: schema.map(str::to_owned),
             catalog_name: qualified(schema, &self.name),
-            translations: Arc::default(),
+            statements: Arc::default(),
             ..self
         }
     }
@@ -125,11 +125,55 @@ impl LayerTables {
         }
     }
 
-    /// Returns the statements that drop the bookkeeping tables, for [`Self::sql`].
-    pub(super) fn dropping_bookkeeping() -> String {
-        BOOKKEEPING
-            .map(|kind| format!("DROP TABLE IF EXISTS geoclaim_{kind};"))
+    /// Returns the name of a table for a statement. `table` is its name in the default layer.
+    pub(crate) fn table(&self, table: &str) -> String {
+        self.identifier(self.schema(), self.name_of(table))
+    }
+
+    /// The names of the default layer need no quotes, and SQLite stores them as they are written.
+    fn identifier(&self, schema: Option<&str>, name: String) -> String {
+        match (schema, &*self.name) {
+            (None, DEFAULT_LAYER) => name,
+            _ => qualified(schema, &name),
+        }
+    }
+
+    /// Returns the statements that drop the bookkeeping tables.
+    pub(super) fn dropping_bookkeeping(&self) -> String {
+        let tables = BOOKKEEPING.map(|kind| self.table(&format!("geoclaim_{kind}")));
+        tables
+            .map(|table| format!("DROP TABLE IF EXISTS {table};"))
             .concat()
+    }
+
+    /// Fills a template. It has each table and index in braces, under its name in the default layer:
+    /// `{features}`, `{geoclaim_ledger}`. `{features_name}` is the text that stands for the table of
+    /// the features in the catalog.
+    pub(crate) fn sql(&self, template: &'static str) -> Arc<str> {
+        let fill = || {
+            let mut parts = template.split('{');
+            let mut statement = parts.next().unwrap_or_default().to_owned();
+            for part in parts {
+                let named = part.split_once('}');
+                let filled = named.and_then(|(name, rest)| Some(self.value_of(name)? + rest));
+                statement += &filled.unwrap_or_else(|| format!("{{{part}"));
+            }
+            statement.into()
+        };
+        let key = (template.as_ptr().addr(), template.len());
+        Arc::clone(self.statements.lock().entry(key).or_insert_with(fill))
+    }
+
+    fn value_of(&self, name: &str) -> Option<String> {
+        let kind = name.strip_prefix("geoclaim_").unwrap_or_default();
+        Some(match name {
+            "features_name" => format!("'{}'", self.catalog_name.replace('\'', "''")),
+            "features_geom" if self.name == DEFAULT_LAYER => name.to_owned(),
+            "features_geom" => quoted(&self.name_of("geoclaim_geom")),
+            _ if INDEXES.contains(&kind) => self.identifier(None, self.name_of(name)),
+            _ if name == "features" || BOOKKEEPING.contains(&kind) => self.table(name),
+            _ => return None,
+        })
     }
 
     /// Returns the error for a table with the name of the layer that no sink has created.
@@ -163,55 +207,6 @@ impl LayerTables {
             None => unusable(&self.name, why),
         }
     }
-
-    /// Translates a statement like [`Self::sql`], but only at the first call.
-    pub(super) fn constant_sql(&self, statement: &'static str) -> Arc<str> {
-        let mut translations = self.translations.lock();
-        let known = translations.entry((statement.as_ptr().addr(), statement.len()));
-        Arc::clone(known.or_insert_with(|| self.sql(statement).into()))
-    }
-
-    /// Translates a statement for the default layer. Replaces the names of its tables if they have no
-    /// quotes, and the text `'features'` after a space or a parenthesis. Other quoted text stays, so
-    /// that a property can have any name.
-    pub(crate) fn sql<'s>(&self, statement: &'s str) -> Cow<'s, str> {
-        if self.schema.is_none() && self.name == DEFAULT_LAYER {
-            return Cow::Borrowed(statement);
-        }
-        let mut translated = String::with_capacity(2 * statement.len());
-        let mut rest = statement;
-        while !rest.is_empty() {
-            let token;
-            (token, rest) = rest.split_at(token_length(rest));
-            let kind = token.strip_prefix("geoclaim_").unwrap_or_default();
-            translated += &match token {
-                "'features'" if translated.ends_with([' ', '(']) => {
-                    format!("'{}'", self.catalog_name.replace('\'', "''")).into()
-                }
-                "features_geom" if self.name != DEFAULT_LAYER => {
-                    quoted(&self.name_of("geoclaim_geom")).into()
-                }
-                _ if token == "features" || BOOKKEEPING.contains(&kind) => {
-                    qualified(self.schema(), &self.name_of(token)).into()
-                }
-                _ if INDEXES.contains(&kind) => quoted(&self.name_of(token)).into(),
-                _ => Cow::Borrowed(token),
-            };
-        }
-        Cow::Owned(translated)
-    }
-}
-
-/// Returns the length of the word, quoted text, comment or single character at the start of SQL.
-fn token_length(sql: &str) -> usize {
-    let is_word = |letter: char| letter.is_alphanumeric() || letter == '_';
-    let length = match sql.chars().next() {
-        Some(quote @ ('"' | '\'')) => sql[1..].find(quote).map(|end| end + 2),
-        Some('-') if sql.starts_with("--") => sql.find('\n'),
-        Some(letter) if is_word(letter) => sql.find(|letter| !is_word(letter)),
-        other => other.map(char::len_utf8),
-    };
-    length.unwrap_or(sql.len())
 }
 
 fn qualified(schema: Option<&str>, name: &str) -> String {

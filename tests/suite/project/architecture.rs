@@ -171,6 +171,39 @@ fn each_external_api_is_used_in_one_place() {
     );
 }
 
+/// A table without braces would be that of the default layer, in every layer.
+#[test]
+fn statements_of_the_sinks_name_their_tables_through_templates() {
+    let folders = ["consumer/src/sink/gpkg/", "consumer/src/sink/postgis/"];
+    let mut sources = sources();
+    sources.retain(|(name, _)| folders.iter().any(|it| name.starts_with(it)));
+    let tables = "features geoclaim_features geoclaim_ledger geoclaim_notes geoclaim_areas \
+        geoclaim_columns geoclaim_bookmarks geoclaim_copies geoclaim_schema";
+    let keywords = [
+        "FROM", "INTO", "UPDATE", "IGNORE", "TABLE", "EXISTS", "JOIN", "ON", "LOCK",
+    ];
+    let mut templates = 0;
+    for (name, text) in sources {
+        let words = Vec::from_iter(text.split_whitespace());
+        for pair in words
+            .windows(2)
+            .filter(|it| keywords.iter().any(|word| it[0].ends_with(word)))
+        {
+            let table = pair[1].trim_end_matches(|it: char| !it.is_alphanumeric());
+            assert!(
+                !tables.split(' ').any(|it| it == table),
+                "{name} has {pair:?}"
+            );
+            templates += usize::from(table == "{features");
+        }
+        assert!(
+            !text.contains("'features'"),
+            "{name} needs {{features_name}}"
+        );
+    }
+    assert!(templates > 30, "{templates}");
+}
+
 #[test]
 fn the_pure_core_is_neither_async_nor_does_it_do_io() {
     let pure = |name: &str| {

@@ -80,6 +80,7 @@ async fn layers_of_any_name_share_nothing(database: SinkDatabase) {
     let layers = [
         "features",
         "ages",
+        "{geoclaim_ledger} {features}",
         r#"My "roads"; it's \ --"#,
         "a geom GEOMETRY, b",
         &long,
@@ -89,7 +90,9 @@ async fn layers_of_any_name_share_nothing(database: SinkDatabase) {
         let sink = database.layer(layer).await.unwrap();
         start_bookkeeping(&sink).await;
         // The properties have the names of tables, and the second one widens a column.
-        let properties = format!(r#"{{"features":{number},"geoclaim_ledger":1,"p{number}":1}}"#);
+        let properties = format!(
+            r#"{{"features":{number},"geoclaim_ledger":1,"p{number}":1,"q{{features}}":1}}"#
+        );
         let first = with_body("f", "e", Some(1), &properties, POINT);
         let second = with_body("g", "e", Some(1), r#"{"features":"text"}"#, POINT);
         assert_eq!(apply(&sink, first.clone()).await, Effect::Applied);
@@ -123,7 +126,7 @@ async fn layers_of_any_name_share_nothing(database: SinkDatabase) {
         );
     }
     let columns = database.query("SELECT property FROM geoclaim_columns ORDER BY 1");
-    assert_eq!(columns, "features\ngeoclaim_ledger\np0");
+    assert_eq!(columns, "features\ngeoclaim_ledger\np0\nq{features}");
 }
 
 async fn unusable_names_are_refused(database: SinkDatabase) {

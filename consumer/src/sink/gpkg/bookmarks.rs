@@ -10,7 +10,7 @@ use crate::sink::{Bookmark, BookmarkMove, binding::Binding};
 
 /// How far each consumer has read each partition, and with which areas.
 pub(super) const TABLE: &str = "
-CREATE TABLE IF NOT EXISTS geoclaim_bookmarks (
+CREATE TABLE IF NOT EXISTS {geoclaim_bookmarks} (
   consumer TEXT NOT NULL, topic TEXT NOT NULL, partition INTEGER NOT NULL,
   first_offset INTEGER NOT NULL, next_offset INTEGER NOT NULL, areas INTEGER NOT NULL,
   PRIMARY KEY (consumer, topic, partition)) WITHOUT ROWID";
@@ -21,7 +21,8 @@ pub(super) fn read(
     consumer: &str,
     topic: &str,
 ) -> Result<Vec<Bookmark>> {
-    const READ: &str = "SELECT partition, first_offset, next_offset, areas FROM geoclaim_bookmarks
+    const READ: &str =
+        "SELECT partition, first_offset, next_offset, areas FROM {geoclaim_bookmarks}
       WHERE consumer = ?1 AND topic = ?2";
     let bookmark = |(partition, first, next, areas)| Bookmark::new(partition, first, next, areas);
     let mut read = connection.prepare_cached(READ)?;
@@ -37,8 +38,8 @@ pub(super) fn store(
     topic: &str,
     moves: &[BookmarkMove],
 ) -> Result<bool> {
-    const STORE: &str = "INSERT INTO geoclaim_bookmarks SELECT ?1, ?2, ?3, ?4, ?5, ?6
-      WHERE ?7 = 0 OR EXISTS (SELECT 1 FROM geoclaim_bookmarks
+    const STORE: &str = "INSERT INTO {geoclaim_bookmarks} SELECT ?1, ?2, ?3, ?4, ?5, ?6
+      WHERE ?7 = 0 OR EXISTS (SELECT 1 FROM {geoclaim_bookmarks}
         WHERE consumer = ?1 AND topic = ?2 AND partition = ?3 AND areas = ?6 AND next_offset >= ?7)
       ON CONFLICT DO UPDATE SET first_offset = min(first_offset, ?4), areas = ?6,
         next_offset = CASE WHEN ?7 > 0 AND ?5 > ?7 THEN max(next_offset, ?5) ELSE ?5 END";

@@ -14,7 +14,7 @@ pub(super) fn extend(transaction: LayerConnection<'_>, edges: Option<Edges>) -> 
         "UPDATE gpkg_contents SET last_change = strftime('%Y-%m-%dT%H:%M:%fZ','now'),
         min_x = coalesce(min(min_x, ?1), min_x, ?1), max_x = coalesce(max(max_x, ?2), max_x, ?2),
         min_y = coalesce(min(min_y, ?3), min_y, ?3), max_y = coalesce(max(max_y, ?4), max_y, ?4)
-      WHERE table_name = 'features'";
+      WHERE table_name = {features_name}";
     let edges = [0, 1, 2, 3].map(|at| edges.map(|edges| edges[at]));
     transaction.prepare_cached(EXTEND)?.execute(edges).map(drop)
 }
@@ -28,7 +28,7 @@ pub(super) fn refresh(connection: LayerConnection<'_>) -> Result<()> {
             bounds = Some(joined(bounds, edges));
             Ok(())
         })?;
-        let store = "UPDATE gpkg_contents SET min_x = ?1, max_x = ?2, min_y = ?3, max_y = ?4 WHERE table_name = 'features'";
+        let store = "UPDATE gpkg_contents SET min_x = ?1, max_x = ?2, min_y = ?3, max_y = ?4 WHERE table_name = {features_name}";
         let edges = [0, 1, 2, 3].map(|at| bounds.map(|edges| edges[at]));
         connection.execute(store, edges)?;
     }
@@ -38,7 +38,7 @@ pub(super) fn refresh(connection: LayerConnection<'_>) -> Result<()> {
 /// Returns whether the spatial index shows that the stored bounds are exact.
 fn are_reached(connection: LayerConnection<'_>) -> Result<bool> {
     const BOUNDS: &str =
-        "SELECT min_x, max_x, min_y, max_y FROM gpkg_contents WHERE table_name = 'features'";
+        "SELECT min_x, max_x, min_y, max_y FROM gpkg_contents WHERE table_name = {features_name}";
     let read = |row: &rusqlite::Row<'_>| <(f64, f64, f64, f64)>::try_from(row);
     let bounds = connection.query_row(BOUNDS, [], read).map(Edges::from);
     let (Ok(bounds), true) = (bounds, index::exists(connection)?) else {

@@ -19,13 +19,14 @@ pub(super) fn each_box(
     (condition, values): (&str, impl Params),
     mut visit: impl FnMut(i64, Edges) -> Result<()>,
 ) -> Result<()> {
+    let features = connection.features();
     // Of a large geometry, only the header is read: it can have hundreds of megabytes.
     let select = format!(
-        "SELECT fid, CASE WHEN length(geom) < 8192 THEN geom END FROM features
+        "SELECT fid, CASE WHEN length(geom) < 8192 THEN geom END FROM {features}
          WHERE typeof(geom) = 'blob' AND {condition}"
     );
     let LayerConnection { file, tables } = connection;
-    let mut rows = file.prepare(&tables.sql(&select))?;
+    let mut rows = file.prepare(&select)?;
     let mut rows = rows.query(values)?;
     while let Some(row) = rows.next()? {
         let (number, mut header) = (row.get(0)?, [0; HEADER_BYTES]);

@@ -81,10 +81,10 @@ pub(super) fn add_new(
 
 /// Returns the indexes of the small states of new features.
 fn new_places(transaction: LayerConnection<'_>, batch: &[Change]) -> Result<Vec<usize>> {
-    const LAST: &str = "SELECT max(coalesce((SELECT max(feature_id) FROM features), ''),
-      coalesce((SELECT max(feature_id) FROM geoclaim_features), ''))";
-    const FIND: &str = "SELECT 1 FROM geoclaim_features WHERE feature_id = ?1
-      UNION ALL SELECT 1 FROM features WHERE feature_id = ?1";
+    const LAST: &str = "SELECT max(coalesce((SELECT max(feature_id) FROM {features}), ''),
+      coalesce((SELECT max(feature_id) FROM {geoclaim_features}), ''))";
+    const FIND: &str = "SELECT 1 FROM {geoclaim_features} WHERE feature_id = ?1
+      UNION ALL SELECT 1 FROM {features} WHERE feature_id = ?1";
     // A load comes in the order of the ids, so most of them need no lookup. A row that was added by
     // hand can have an id that is no text.
     let last: Option<String> = transaction.query_row(LAST, [], |row| Ok(row.get(0).ok()))?;

@@ -79,10 +79,10 @@ fn is_damage(error: &Error) -> bool {
 
 fn index_flaw(connection: LayerConnection<'_>) -> Result<Option<String>> {
     const REGISTERED: &str = "SELECT 1 FROM gpkg_extensions
-      WHERE table_name = 'features' COLLATE NOCASE AND extension_name = 'gpkg_rtree_index'";
+      WHERE table_name = {features_name} COLLATE NOCASE AND extension_name = 'gpkg_rtree_index'";
     // A trigger of the index has its name twice: in its own name, and in its action.
     const TRIGGER_ENDS: &str = "SELECT lower(substr(name, length(?1) + 2)) FROM sqlite_schema
-      WHERE type = 'trigger' AND tbl_name = 'features' COLLATE NOCASE AND instr(lower(name), lower(?1)) = 1
+      WHERE type = 'trigger' AND tbl_name = {features_name} COLLATE NOCASE AND instr(lower(name), lower(?1)) = 1
         AND instr(substr(lower(sql), instr(lower(sql), 'begin')), 'rtree_')";
     let (file, name) = (connection.file, index::name(connection));
     if !index::exists(connection)? || !connection.prepare_cached(REGISTERED)?.exists([])? {
@@ -141,7 +141,7 @@ fn is_entry_of(entry: Edges, edges: Edges) -> bool {
 fn due_repairs(connection: LayerConnection<'_>) -> Result<Vec<ColumnRepair>> {
     let columns = table::load(connection)?;
     let mut survey = ColumnSurvey::of(&columns);
-    let mut rows = connection.prepare_cached("SELECT properties FROM features")?;
+    let mut rows = connection.prepare_cached("SELECT properties FROM {features}")?;
     let mut rows = rows.query([])?;
     for count in 0_u64.. {
         let is_settled = count % 256 == 0 && survey.is_settled();
@@ -150,14 +150,19 @@ fn due_repairs(connection: LayerConnection<'_>) -> Result<Vec<ColumnRepair>> {
             _ => break,
         }
     }
+    let features = connection.features();
     let mut due = Vec::new();
     for repair in survey.repairs() {
         // A row that a user has added has values without properties. They must stay.
         let values = repair.columns().map(|name| quoted(name) + " NOT NULL");
         let values = Vec::from_iter(values).join(" OR ");
         let added =
-            format!("SELECT count(*) FROM features WHERE properties IS NULL AND ({values})");
-        if connection.query_row(&added, [], |row| row.get::<_, i64>(0))? == 0 {
+            format!("SELECT count(*) FROM {features} WHERE properties IS NULL AND ({values})");
+        if connection
+            .file
+            .query_row(&added, [], |row| row.get::<_, i64>(0))?
+            == 0
+        {
             due.push(repair);
         }
     }
@@ -167,12 +172,13 @@ fn due_repairs(connection: LayerConnection<'_>) -> Result<Vec<ColumnRepair>> {
 fn repair(transaction: LayerConnection<'_>, due: &ColumnRepair) -> Result<()> {
     if let Some(replaced) = &due.replaces {
         let [empty, old, new] = [replaced, &due.before.name, &due.after.name].map(|it| quoted(it));
-        transaction.execute_batch(&format!(
-            "ALTER TABLE features DROP COLUMN {empty}; ALTER TABLE features RENAME COLUMN {old} TO {new}"
+        let features = transaction.features();
+        transaction.file.execute_batch(&format!(
+            "ALTER TABLE {features} DROP COLUMN {empty}; ALTER TABLE {features} RENAME COLUMN {old} TO {new}"
         ))?;
-        let forget = "DELETE FROM geoclaim_columns WHERE column_name = ?1";
+        let forget = "DELETE FROM {geoclaim_columns} WHERE column_name = ?1";
         transaction.execute(forget, [replaced])?;
-        let rename = "UPDATE geoclaim_columns SET column_name = ?2 WHERE property = ?1";
+        let rename = "UPDATE {geoclaim_columns} SET column_name = ?2 WHERE property = ?1";
         transaction.execute(rename, [&due.property, &due.after.name])?;
     }
     let narrow = |change| table::apply(transaction, &change);

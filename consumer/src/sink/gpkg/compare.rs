@@ -25,7 +25,7 @@ pub(super) fn stored_row(
     row: Option<&LayerRow<'_>>,
     spool: &Spool,
 ) -> Result<StoredRow> {
-    let find = "SELECT left_at IS NOT NULL, length(geom) FROM features WHERE feature_id = ?1";
+    let find = "SELECT left_at IS NOT NULL, length(geom) FROM {features} WHERE feature_id = ?1";
     let found: Option<(bool, Option<i64>)> = connection
         .prepare_cached(find)?
         .query_row([feature_id], |row| Ok((row.get(0)?, row.get(1)?)))
@@ -79,7 +79,7 @@ fn statement(connection: LayerConnection<'_>, columns: &AttributeColumns) -> Str
     let attributes = numbered.map(|((_, column), at)| format!("{} IS ?{at}", quoted(&column.name)));
     // A chain of AND would exceed SQLite's depth of an expression.
     let tests: Vec<String> = fixed.chain(attributes).collect();
-    let table = connection.tables.constant_sql("features");
+    let table = connection.features();
     format!(
         "SELECT 0 NOT IN (geom IS {GEOMETRY}(), {}) FROM {table} WHERE feature_id = ?1",
         tests.join(", ")

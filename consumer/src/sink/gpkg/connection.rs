@@ -9,10 +9,10 @@ use rusqlite::{
 
 use crate::sink::tables::LayerTables;
 
-/// Connection whose statements are [translated](LayerTables::sql) for a layer.
+/// Connection that runs [templates](LayerTables::sql) on the tables of a layer.
 #[derive(Clone, Copy)]
 pub(super) struct LayerConnection<'c> {
-    /// The connection without translation.
+    /// The connection, for statements that are no templates.
     pub(super) file: &'c Connection,
     pub(super) tables: &'c LayerTables,
 }
@@ -37,24 +37,29 @@ impl<'c> LayerConnection<'c> {
     }
 
     pub(super) fn prepare_cached(self, sql: &'static str) -> Result<CachedStatement<'c>> {
-        self.file.prepare_cached(&self.tables.constant_sql(sql))
+        self.file.prepare_cached(&self.tables.sql(sql))
     }
 
-    pub(super) fn execute(self, sql: &str, values: impl Params) -> Result<usize> {
+    pub(super) fn execute(self, sql: &'static str, values: impl Params) -> Result<usize> {
         self.file.execute(&self.tables.sql(sql), values)
     }
 
-    pub(super) fn execute_batch(self, sql: &str) -> Result<()> {
+    pub(super) fn execute_batch(self, sql: &'static str) -> Result<()> {
         self.file.execute_batch(&self.tables.sql(sql))
     }
 
     pub(super) fn query_row<T>(
         self,
-        sql: &str,
+        sql: &'static str,
         values: impl Params,
         read: impl FnOnce(&Row<'_>) -> Result<T>,
     ) -> Result<T> {
         self.file.query_row(&self.tables.sql(sql), values, read)
+    }
+
+    /// Returns the name of the table of the features, for a statement.
+    pub(super) fn features(self) -> String {
+        self.tables.table("features")
     }
 
     /// Returns whether the name that a table has in this layer is in use.

@@ -9,8 +9,7 @@ use super::connection::LayerConnection;
 /// Declares a column of the features with a type. The caller converts its values and its indexes.
 pub(super) fn declare(transaction: LayerConnection<'_>, column: &str, kind: &str) -> Result<()> {
     let declared = || {
-        let find =
-            "SELECT cid, type FROM pragma_table_xinfo('features') WHERE name = ?1 COLLATE NOCASE";
+        let find = "SELECT cid, type FROM pragma_table_xinfo({features_name}) WHERE name = ?1 COLLATE NOCASE";
         let read = |row: &rusqlite::Row<'_>| Ok((row.get::<_, u16>(0)?, row.get::<_, String>(1)?));
         transaction.query_row(find, [column], read).optional()
     };
@@ -21,13 +20,13 @@ pub(super) fn declare(transaction: LayerConnection<'_>, column: &str, kind: &str
         let detail = format!("cannot find the type of the column {column} in its table");
         Error::SqliteFailure(ffi::Error::new(ffi::SQLITE_ERROR), Some(detail))
     };
-    const TABLE: &str = "WHERE type = 'table' AND name = 'features'";
-    let read = format!("SELECT sql FROM sqlite_schema {TABLE}");
-    let mut sql: String = transaction.query_row(&read, [], |row| row.get(0))?;
+    let read = "SELECT sql FROM sqlite_schema WHERE type = 'table' AND name = {features_name}";
+    let mut sql: String = transaction.query_row(read, [], |row| row.get(0))?;
     let start = type_at(&sql, number, &before).ok_or_else(unusual)?;
     sql.replace_range(start..start + before.len(), kind);
-    let update = format!("UPDATE sqlite_schema SET sql = ?1 {TABLE}");
-    edit_schema(transaction.file, &transaction.tables.sql(&update), &sql)?;
+    let update =
+        "UPDATE sqlite_schema SET sql = ?1 WHERE type = 'table' AND name = {features_name}";
+    edit_schema(transaction.file, &transaction.tables.sql(update), &sql)?;
     let is_changed = declared()?.is_some_and(|(_, now)| now == kind);
     is_changed.then_some(()).ok_or_else(unusual)
 }

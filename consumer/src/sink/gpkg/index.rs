@@ -111,7 +111,7 @@ pub(super) fn remove(transaction: LayerConnection<'_>) -> Result<()> {
 
 /// Removes the index of an empty layer, before a load fills it.
 pub(super) fn defer(transaction: LayerConnection<'_>) -> Result<()> {
-    let mut rows = transaction.prepare_cached("SELECT 1 FROM features")?;
+    let mut rows = transaction.prepare_cached("SELECT 1 FROM {features}")?;
     match !rows.exists([])? && exists(transaction)? {
         true => remove(transaction),
         false => Ok(()),
@@ -120,7 +120,8 @@ pub(super) fn defer(transaction: LayerConnection<'_>) -> Result<()> {
 
 /// Creates the index if it is missing, unless a load is running or has been killed.
 pub(super) fn complete_if_idle(connection: LayerConnection<'_>) -> Result<()> {
-    let mut loads = connection.prepare_cached("SELECT 1 FROM geoclaim_copies WHERE phase = ?1")?;
+    let mut loads =
+        connection.prepare_cached("SELECT 1 FROM {geoclaim_copies} WHERE phase = ?1")?;
     match loads.exists([CopyPhase::Loading.name()])? {
         true => Ok(()),
         false => complete(connection),

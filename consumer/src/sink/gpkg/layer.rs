@@ -37,8 +37,7 @@ pub(super) struct LayerType {
 
 impl LayerType {
     pub(super) fn load(connection: LayerConnection<'_>) -> Result<Self> {
-        let layer =
-            "SELECT geometry_type_name, z FROM gpkg_geometry_columns WHERE table_name = 'features'";
+        let layer = "SELECT geometry_type_name, z FROM gpkg_geometry_columns WHERE table_name = {features_name}";
         connection.query_row(layer, [], |row| {
             Ok(Self {
                 name: Cow::Owned(row.get(0)?),
@@ -62,7 +61,7 @@ impl LayerType {
         if *self == found {
             return Ok(());
         }
-        let has_any = "SELECT 1 FROM features WHERE geom IS NOT NULL";
+        let has_any = "SELECT 1 FROM {features} WHERE geom IS NOT NULL";
         let has_any = transaction.prepare_cached(has_any)?.exists([])?;
         let layer = match has_any {
             true => self.with(&found),
@@ -72,7 +71,7 @@ impl LayerType {
             return Ok(());
         }
         transaction.execute(
-            "UPDATE gpkg_geometry_columns SET geometry_type_name = ?1, z = ?2 WHERE table_name = 'features'",
+            "UPDATE gpkg_geometry_columns SET geometry_type_name = ?1, z = ?2 WHERE table_name = {features_name}",
             params![layer.name, layer.z],
         )?;
         if layer.is_multi() && !self.is_multi() {
@@ -133,9 +132,10 @@ impl LayerType {
 
 /// Converts the stored geometries into multi geometries. Their boxes stay the same.
 fn convert_rows(transaction: LayerConnection<'_>, spool: &Spool) -> Result<()> {
-    let mut read = transaction.prepare_cached("SELECT geom FROM features WHERE fid = ?1")?;
-    let update = format!("UPDATE features SET geom = {GEOMETRY}() WHERE fid = ?1");
-    let mut update = transaction.file.prepare(&transaction.tables.sql(&update))?;
+    let mut read = transaction.prepare_cached("SELECT geom FROM {features} WHERE fid = ?1")?;
+    let features = transaction.features();
+    let update = format!("UPDATE {features} SET geom = {GEOMETRY}() WHERE fid = ?1");
+    let mut update = transaction.file.prepare(&update)?;
     each_feature(transaction, |fid, _| {
         let multi = read.query_row([fid], |row| {
             as_multi(row.get_ref(0)?.as_blob().unwrap_or_default(), spool).map_err(full)

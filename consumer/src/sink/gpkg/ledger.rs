@@ -42,11 +42,11 @@ pub(super) fn look_up(
     feature_id: &str,
 ) -> Result<KnownEvent> {
     const OWN: &str =
-        "SELECT 1 FROM geoclaim_ledger WHERE consumer = ?1 AND event_id = ?2 AND feature_id = ?3";
+        "SELECT 1 FROM {geoclaim_ledger} WHERE consumer = ?1 AND event_id = ?2 AND feature_id = ?3";
     // Steps from one consumer to the next, because the key begins with the consumer.
-    const ANY: &str = "WITH RECURSIVE names (name) AS (SELECT min(consumer) FROM geoclaim_ledger
-        UNION ALL SELECT (SELECT min(consumer) FROM geoclaim_ledger WHERE consumer > name) FROM names WHERE name IS NOT NULL)
-      SELECT 1 FROM names CROSS JOIN geoclaim_ledger ON consumer = name AND event_id = ?1 AND feature_id = ?2";
+    const ANY: &str = "WITH RECURSIVE names (name) AS (SELECT min(consumer) FROM {geoclaim_ledger}
+        UNION ALL SELECT (SELECT min(consumer) FROM {geoclaim_ledger} WHERE consumer > name) FROM names WHERE name IS NOT NULL)
+      SELECT 1 FROM names CROSS JOIN {geoclaim_ledger} ON consumer = name AND event_id = ?1 AND feature_id = ?2";
     let has = |sql, key: &[&str]| {
         connection
             .prepare_cached(sql)?
@@ -75,8 +75,8 @@ pub(super) fn record(
 ) -> Result<()> {
     connection
         .prepare_cached(
-            "INSERT INTO geoclaim_ledger (consumer, event_id, feature_id, outcome) SELECT ?1, ?2, ?3, ?4
-             WHERE ?5 OR NOT EXISTS (SELECT 1 FROM geoclaim_features WHERE feature_id = ?3 AND event_id = ?2 AND loaded_at NOT NULL)
+            "INSERT INTO {geoclaim_ledger} (consumer, event_id, feature_id, outcome) SELECT ?1, ?2, ?3, ?4
+             WHERE ?5 OR NOT EXISTS (SELECT 1 FROM {geoclaim_features} WHERE feature_id = ?3 AND event_id = ?2 AND loaded_at NOT NULL)
              ON CONFLICT (consumer, event_id, feature_id) DO UPDATE SET outcome = excluded.outcome WHERE ?5",
         )?
         .execute(params![consumer, change.event_id, change.feature_id, outcome, replaces])
@@ -104,7 +104,7 @@ pub(super) fn last_change(
     feature_id: &str,
 ) -> Result<Option<LastChange>> {
     const READ: &str = "SELECT event_id, version, versioned, earlier, held, partition, record_offset, record_time, near_areas,
-      (SELECT clipped_to FROM features WHERE feature_id = ?1) FROM geoclaim_features WHERE feature_id = ?1";
+      (SELECT clipped_to FROM {features} WHERE feature_id = ?1) FROM {geoclaim_features} WHERE feature_id = ?1";
     let read = |row: &Row<'_>| {
         Ok(LastChange {
             history: history_in(row),
@@ -142,7 +142,7 @@ fn text_in<'r>(row: &'r Row<'_>, column: usize) -> &'r str {
 }
 
 /// Start of a statement that stores last changes.
-const INSERT_LAST: &str = "INSERT INTO geoclaim_features
+const INSERT_LAST: &str = "INSERT INTO {geoclaim_features}
   (feature_id, event_id, version, held, partition, record_offset, record_time, near_areas, versioned, dataset, loaded_at,
     earlier, written_by)
   VALUES";
@@ -155,9 +155,9 @@ pub(super) fn store_loaded(
     dataset: Option<i64>,
 ) -> Result<()> {
     // The sink may have rejected an event before.
-    const CORRECT: &str = "UPDATE geoclaim_ledger SET outcome = 'applied'
+    const CORRECT: &str = "UPDATE {geoclaim_ledger} SET outcome = 'applied'
       WHERE consumer = ?1 AND event_id = ?2 AND feature_id = ?3";
-    let mut entries = connection.prepare_cached("SELECT 1 FROM geoclaim_ledger")?;
+    let mut entries = connection.prepare_cached("SELECT 1 FROM {geoclaim_ledger}")?;
     if entries.exists([])? {
         let mut correct = connection.prepare_cached(CORRECT)?;
         for change in changes {
@@ -174,7 +174,7 @@ pub(super) fn store_loaded(
             now,
         )
     });
-    let start = connection.tables.constant_sql(INSERT_LAST);
+    let start = connection.tables.sql(INSERT_LAST);
     let insert = format!("{start} {}", marks(LAST_VALUES, changes.len()));
     let mut insert = connection.file.prepare_cached(&insert)?;
     insert.execute(params_from_iter(values)).map(drop)
@@ -188,9 +188,9 @@ pub(super) fn store_last_change(
     last_change: &LastChange,
     dataset: Option<i64>,
 ) -> Result<()> {
-    const RECORD_LOADED: &str = "INSERT OR IGNORE INTO geoclaim_ledger
+    const RECORD_LOADED: &str = "INSERT OR IGNORE INTO {geoclaim_ledger}
       SELECT ?1, event_id, feature_id, 'applied', strftime('%Y-%m-%dT%H:%M:%fZ', loaded_at, 'unixepoch')
-      FROM geoclaim_features WHERE feature_id = ?3 AND event_id <> ?2 AND loaded_at NOT NULL";
+      FROM {geoclaim_features} WHERE feature_id = ?3 AND event_id <> ?2 AND loaded_at NOT NULL";
     const REPLACE: &str = "ON CONFLICT (feature_id) DO UPDATE SET event_id = excluded.event_id, version = excluded.version,
         held = excluded.held, partition = excluded.partition, record_offset = excluded.record_offset,
         record_time = excluded.record_time, near_areas = excluded.near_areas, versioned = excluded.versioned,
@@ -238,7 +238,7 @@ pub(super) fn features(connection: LayerConnection<'_>, cursor: u64) -> Result<F
     let mut found = Features::since(cursor);
     let after = i64::try_from(cursor).unwrap_or(i64::MAX);
     let mut rows = connection.prepare_cached(
-        "SELECT feature_id, number FROM geoclaim_features WHERE number > ?1 ORDER BY number",
+        "SELECT feature_id, number FROM {geoclaim_features} WHERE number > ?1 ORDER BY number",
     )?;
     let mut rows = rows.query([after])?;
     while let Some(row) = rows.next()? {
@@ -254,9 +254,9 @@ pub(super) fn other_consumer(
     consumer: &str,
 ) -> Result<Option<String>> {
     // The index finds the first and the last name without reading the ledger.
-    const NAMES: &str = "SELECT name FROM (SELECT min(consumer) AS name FROM geoclaim_ledger
-         UNION SELECT max(consumer) FROM geoclaim_ledger
-         UNION SELECT consumer FROM geoclaim_copies WHERE EXISTS (SELECT 1 FROM geoclaim_features)) WHERE name <> ?1 LIMIT 1";
+    const NAMES: &str = "SELECT name FROM (SELECT min(consumer) AS name FROM {geoclaim_ledger}
+         UNION SELECT max(consumer) FROM {geoclaim_ledger}
+         UNION SELECT consumer FROM {geoclaim_copies} WHERE EXISTS (SELECT 1 FROM {geoclaim_features})) WHERE name <> ?1 LIMIT 1";
     connection
         .query_row(NAMES, [consumer], |row| Ok(or_default(row, 0)))
         .optional()
@@ -271,13 +271,13 @@ pub(super) fn store_discarded(
 ) -> Result<()> {
     let transaction = connection.begin()?;
     connection
-        .prepare_cached("INSERT INTO geoclaim_notes (consumer, note) VALUES (?1, ?2)")?
+        .prepare_cached("INSERT INTO {geoclaim_notes} (consumer, note) VALUES (?1, ?2)")?
         .execute(params![consumer, note])?;
     let kept = i64::try_from(max_bytes).unwrap_or(i64::MAX);
     connection
         .prepare_cached(
-            "DELETE FROM geoclaim_notes WHERE consumer = ?1 AND number IN (
-               SELECT number FROM (SELECT number, sum(length(note)) OVER (ORDER BY number DESC) AS newer FROM geoclaim_notes
+            "DELETE FROM {geoclaim_notes} WHERE consumer = ?1 AND number IN (
+               SELECT number FROM (SELECT number, sum(length(note)) OVER (ORDER BY number DESC) AS newer FROM {geoclaim_notes}
                  WHERE consumer = ?1) WHERE newer > ?2)",
         )?
         .execute(params![consumer, kept])?;
@@ -290,14 +290,14 @@ pub(super) fn load_discarded(
     consumer: &str,
 ) -> Result<Vec<Vec<u8>>> {
     let mut notes = connection
-        .prepare_cached("SELECT note FROM geoclaim_notes WHERE consumer = ?1 ORDER BY number")?;
+        .prepare_cached("SELECT note FROM {geoclaim_notes} WHERE consumer = ?1 ORDER BY number")?;
     readable(notes.query_map([consumer], |row| row.get(0))?)
 }
 
 /// Returns the digests of the consumer's areas.
 pub(super) fn areas(connection: LayerConnection<'_>, consumer: &str) -> Result<Option<Vec<u64>>> {
     connection
-        .prepare_cached("SELECT digests FROM geoclaim_areas WHERE consumer = ?1")?
+        .prepare_cached("SELECT digests FROM {geoclaim_areas} WHERE consumer = ?1")?
         .query_row([consumer], |row| {
             Ok(digests_of(&or_default::<Vec<u8>>(row, 0)))
         })
@@ -312,7 +312,7 @@ pub(super) fn store_areas(
 ) -> Result<()> {
     let transaction = connection.begin()?;
     connection
-        .prepare_cached("INSERT OR REPLACE INTO geoclaim_areas VALUES (?1, ?2)")?
+        .prepare_cached("INSERT OR REPLACE INTO {geoclaim_areas} VALUES (?1, ?2)")?
         .execute(params![consumer, bytes_of(digests)])?;
     transaction.commit()
 }
@@ -326,12 +326,12 @@ pub(super) fn forget(
     most: u32,
 ) -> Result<u64> {
     let transaction = connection.begin()?;
-    connection.execute_batch("CREATE INDEX IF NOT EXISTS geoclaim_ledger_ages ON geoclaim_ledger (consumer, recorded_at)")?;
+    connection.execute_batch("CREATE INDEX IF NOT EXISTS {geoclaim_ledger_ages} ON {geoclaim_ledger} (consumer, recorded_at)")?;
     let age = format!("-{} seconds", older_than.as_secs());
     let forgotten = connection
         .prepare_cached(
-            "DELETE FROM geoclaim_ledger WHERE consumer = ?1 AND (event_id, feature_id) IN (
-               SELECT event_id, feature_id FROM geoclaim_ledger
+            "DELETE FROM {geoclaim_ledger} WHERE consumer = ?1 AND (event_id, feature_id) IN (
+               SELECT event_id, feature_id FROM {geoclaim_ledger}
                WHERE consumer = ?1 AND recorded_at < strftime('%Y-%m-%dT%H:%M:%fZ', 'now', ?2) ORDER BY recorded_at LIMIT ?3)",
         )?
         .execute(params![consumer, age, most])?;

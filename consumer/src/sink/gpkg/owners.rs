@@ -11,16 +11,17 @@ use crate::sink::{
 
 /// Selects the last changes of the owner `?1`, `?2`. Those without a known name go with the last name
 /// of their dataset.
-const OWNED: &str = "SELECT feature_id FROM geoclaim_features WHERE dataset = ?2
-  AND (written_by IS ?1 OR NOT EXISTS (SELECT 1 FROM geoclaim_copies WHERE dataset = ?2 AND consumer <> ?1))";
+const OWNED: &str = "SELECT feature_id FROM {geoclaim_features} WHERE dataset = ?2
+  AND (written_by IS ?1 OR NOT EXISTS (SELECT 1 FROM {geoclaim_copies} WHERE dataset = ?2 AND consumer <> ?1))";
 
-const DELETE_STATUS: &str = "DELETE FROM geoclaim_copies WHERE consumer = ?1 AND dataset = ?2";
+const DELETE_STATUS: &str = "DELETE FROM {geoclaim_copies} WHERE consumer = ?1 AND dataset = ?2";
 
-const DOUBT: &str = "UPDATE geoclaim_copies SET phase = 'doubtful' WHERE phase = 'current'";
+const DOUBT: &str = "UPDATE {geoclaim_copies} SET phase = 'doubtful' WHERE phase = 'current'";
 
 /// Returns the consumers and datasets that have a status.
 pub(super) fn copies(connection: LayerConnection<'_>) -> Result<Vec<(String, i64)>> {
-    let mut copies = connection.prepare_cached("SELECT consumer, dataset FROM geoclaim_copies")?;
+    let mut copies =
+        connection.prepare_cached("SELECT consumer, dataset FROM {geoclaim_copies}")?;
     readable(copies.query_map([], |row| row.try_into())?)
 }
 
@@ -41,8 +42,8 @@ pub(super) fn foreign_entry(
     feature_id: &str,
 ) -> Result<Option<ForeignEntry>> {
     const FIND: &str =
-        "SELECT written_by, dataset, EXISTS (SELECT 1 FROM features WHERE feature_id = ?1)
-      FROM geoclaim_features WHERE feature_id = ?1";
+        "SELECT written_by, dataset, EXISTS (SELECT 1 FROM {features} WHERE feature_id = ?1)
+      FROM {geoclaim_features} WHERE feature_id = ?1";
     if others.keys.is_empty() {
         return Ok(None);
     }
@@ -56,9 +57,9 @@ pub(super) fn foreign_entry(
 }
 
 pub(super) fn list(connection: LayerConnection<'_>) -> Result<Vec<StoredOwner>> {
-    const STATUSES: &str = "SELECT consumer, dataset, basis FROM geoclaim_copies ORDER BY 1, 2";
+    const STATUSES: &str = "SELECT consumer, dataset, basis FROM {geoclaim_copies} ORDER BY 1, 2";
     const BOOKMARKS: &str =
-        "SELECT DISTINCT topic, areas FROM geoclaim_bookmarks WHERE consumer = ?1";
+        "SELECT DISTINCT topic, areas FROM {geoclaim_bookmarks} WHERE consumer = ?1";
     let mut bookmarks = connection.prepare_cached(BOOKMARKS)?;
     let mut statuses = connection.prepare_cached(STATUSES)?;
     let owners = statuses.query_map([], |row| {
@@ -75,30 +76,37 @@ pub(super) fn list(connection: LayerConnection<'_>) -> Result<Vec<StoredOwner>> 
 }
 
 pub(super) fn rows_of(connection: LayerConnection<'_>, owner: &OwnerKey) -> Result<u64> {
-    let count = format!("SELECT count(*) FROM ({OWNED}) JOIN features USING (feature_id)");
+    let (features, owned) = (connection.features(), connection.tables.sql(OWNED));
+    let count = format!("SELECT count(*) FROM ({owned}) JOIN {features} USING (feature_id)");
     let key = params![owner.consumer, owner.dataset];
-    connection.query_row(&count, key, |row| row.get(0).map(i64::unsigned_abs))
+    connection
+        .file
+        .query_row(&count, key, |row| row.get(0).map(i64::unsigned_abs))
 }
 
 /// Deletes the rows and the bookkeeping of an owner, and returns the number of rows.
 pub(super) fn remove(connection: LayerConnection<'_>, owner: &OwnerKey) -> Result<u64> {
     let transaction = connection.begin()?;
     let key = params![owner.consumer, owner.dataset];
+    let LayerConnection { file, tables } = connection;
+    let owned = tables.sql(OWNED);
     let delete = |table| {
-        connection.execute(
-            &format!("DELETE FROM {table} WHERE feature_id IN ({OWNED})"),
+        file.execute(
+            &format!("DELETE FROM {table} WHERE feature_id IN ({owned})"),
             key,
         )
     };
+    let [bookmarks, ledger, changes] =
+        ["geoclaim_bookmarks", "geoclaim_ledger", "geoclaim_features"].map(|it| tables.table(it));
     // Without a state, only the events can give these features to a consumer that was refused them.
     let rewind = format!(
-        "DELETE FROM geoclaim_bookmarks WHERE consumer = ?1
-           OR consumer IN (SELECT consumer FROM geoclaim_ledger WHERE feature_id IN ({OWNED}))"
+        "DELETE FROM {bookmarks} WHERE consumer = ?1
+           OR consumer IN (SELECT consumer FROM {ledger} WHERE feature_id IN ({owned}))"
     );
-    connection.execute(&rewind, key)?;
-    let rows = delete("features")?;
-    delete("geoclaim_ledger")?;
-    delete("geoclaim_features")?;
+    file.execute(&rewind, key)?;
+    let rows = delete(connection.features())?;
+    delete(ledger)?;
+    delete(changes)?;
     connection.execute(DELETE_STATUS, key)?;
     connection.execute(DOUBT, [])?;
     forget_name(connection, &owner.consumer, None)?;
@@ -111,25 +119,27 @@ pub(super) fn take_over(
     (consumer, dataset): (&str, i64),
     retired: &[StoredOwner],
 ) -> Result<()> {
-    const STATUS: &str = "UPDATE OR IGNORE geoclaim_copies SET consumer = ?3, dataset = ?4
+    const STATUS: &str = "UPDATE OR IGNORE {geoclaim_copies} SET consumer = ?3, dataset = ?4
       WHERE consumer = ?1 AND dataset = ?2";
     const BOOKMARKS: [&str; 2] = [
-        "UPDATE OR IGNORE geoclaim_bookmarks SET consumer = ?3 WHERE consumer = ?1 AND topic = ?2",
-        "DELETE FROM geoclaim_bookmarks WHERE consumer = ?1 AND topic = ?2 AND consumer <> ?3",
+        "UPDATE OR IGNORE {geoclaim_bookmarks} SET consumer = ?3 WHERE consumer = ?1 AND topic = ?2",
+        "DELETE FROM {geoclaim_bookmarks} WHERE consumer = ?1 AND topic = ?2 AND consumer <> ?3",
     ];
     // Earlier releases record no name. A new name must not take such rows, and others must agree on them.
-    const NAME: &str = "UPDATE geoclaim_features SET written_by =
-        (SELECT consumer FROM geoclaim_copies WHERE dataset = ?2 ORDER BY consumer <> ?1, consumer LIMIT 1)
-      WHERE EXISTS (SELECT 1 FROM geoclaim_copies WHERE dataset = ?2 AND consumer <> ?1) AND dataset = ?2
-        AND (written_by IN (SELECT consumer FROM geoclaim_copies WHERE dataset = ?2)) IS NOT TRUE";
+    const NAME: &str = "UPDATE {geoclaim_features} SET written_by =
+        (SELECT consumer FROM {geoclaim_copies} WHERE dataset = ?2 ORDER BY consumer <> ?1, consumer LIMIT 1)
+      WHERE EXISTS (SELECT 1 FROM {geoclaim_copies} WHERE dataset = ?2 AND consumer <> ?1) AND dataset = ?2
+        AND (written_by IN (SELECT consumer FROM {geoclaim_copies} WHERE dataset = ?2)) IS NOT TRUE";
     let transaction = connection.begin()?;
     let own = params![consumer, dataset];
+    let LayerConnection { file, tables } = connection;
+    let [last, owned, doubt] = ["{geoclaim_features}", OWNED, DOUBT].map(|it| tables.sql(it));
     for StoredOwner { key, bookmarks, .. } in retired {
         let both = params![key.consumer, key.dataset, consumer, dataset];
         let changes = format!(
-            "UPDATE geoclaim_features SET written_by = ?3, dataset = ?4 WHERE feature_id IN ({OWNED})"
+            "UPDATE {last} SET written_by = ?3, dataset = ?4 WHERE feature_id IN ({owned})"
         );
-        connection.execute(&changes, both)?;
+        file.execute(&changes, both)?;
         connection.execute(STATUS, both)?;
         connection.execute(DELETE_STATUS, &both[..2])?;
         for (topic, _) in bookmarks {
@@ -138,10 +148,10 @@ pub(super) fn take_over(
             }
         }
         forget_name(connection, &key.consumer, Some(consumer))?;
-        connection.execute(&format!("{DOUBT} AND consumer = ?1 AND dataset = ?2"), own)?;
+        file.execute(&format!("{doubt} AND consumer = ?1 AND dataset = ?2"), own)?;
     }
     if connection.execute(NAME, own)? > 0 {
-        connection.execute(&format!("{DOUBT} AND dataset = ?1"), [dataset])?;
+        file.execute(&format!("{doubt} AND dataset = ?1"), [dataset])?;
     }
     transaction.commit()
 }
@@ -157,15 +167,14 @@ fn forget_name(connection: LayerConnection<'_>, name: &str, heir: Option<&str>) 
         ("areas", None),
         ("bookmarks", None),
     ] {
+        let table = connection.tables.table(&format!("geoclaim_{kind}"));
         if let Some(heir) = heir {
-            let give =
-                format!("UPDATE OR IGNORE geoclaim_{kind} SET consumer = ?2 WHERE consumer = ?1");
-            connection.execute(&give, [name, heir])?;
+            let give = format!("UPDATE OR IGNORE {table} SET consumer = ?2 WHERE consumer = ?1");
+            connection.file.execute(&give, [name, heir])?;
         }
-        connection.execute(
-            &format!("DELETE FROM geoclaim_{kind} WHERE consumer = ?1"),
-            [name],
-        )?;
+        connection
+            .file
+            .execute(&format!("DELETE FROM {table} WHERE consumer = ?1"), [name])?;
     }
     Ok(())
 }

@@ -172,19 +172,22 @@ fn forget_removed(
     now: Timestamp,
 ) -> Result<()> {
     const DUE: &str =
-        "FROM geoclaim_features AS last WHERE (record_time IS NULL OR record_time < ?1)
-      AND NOT EXISTS (SELECT 1 FROM features AS stored WHERE stored.feature_id = last.feature_id)";
+        "FROM {geoclaim_features} AS last WHERE (record_time IS NULL OR record_time < ?1)
+      AND NOT EXISTS (SELECT 1 FROM {features} AS stored WHERE stored.feature_id = last.feature_id)";
+    let due = connection.tables.sql(DUE);
     let (from, writers) = (
         kept_from(now),
-        format!("SELECT DISTINCT written_by, dataset {DUE}"),
+        format!("SELECT DISTINCT written_by, dataset {due}"),
     );
-    let mut writers = connection.file.prepare(&connection.tables.sql(&writers))?;
+    let mut writers = connection.file.prepare(&writers)?;
     let writers: Vec<(Option<String>, _)> =
         readable(writers.query_map([from], |row| row.try_into())?)?;
     for (name, dataset) in writers {
         if others.find(name.as_deref(), dataset).is_none() {
-            let forget = format!("DELETE {DUE} AND written_by IS ?2 AND dataset IS ?3");
-            connection.execute(&forget, params![from, name, dataset])?;
+            let forget = format!("DELETE {due} AND written_by IS ?2 AND dataset IS ?3");
+            connection
+                .file
+                .execute(&forget, params![from, name, dataset])?;
         }
     }
     Ok(())
@@ -195,7 +198,7 @@ fn remember(
     others: &OtherOwners,
     histories: &[(String, FeatureHistory)],
 ) -> Result<()> {
-    const STORE: &str = "UPDATE geoclaim_features SET version = ?2, versioned = ?3, earlier = ?4 WHERE feature_id = ?1";
+    const STORE: &str = "UPDATE {geoclaim_features} SET version = ?2, versioned = ?3, earlier = ?4 WHERE feature_id = ?1";
     for (id, history) in histories {
         let is_same =
             ledger::last_change(connection, id)?.is_some_and(|it| it.history.last == history.last);
@@ -215,8 +218,8 @@ fn remember(
 
 /// Deletes the notes of a consumer, and its bookmarks in a topic.
 fn forget_position(connection: LayerConnection<'_>, consumer: &str, topic: &str) -> Result<()> {
-    const NOTES: &str = "DELETE FROM geoclaim_notes WHERE consumer = ?1";
-    const BOOKMARKS: &str = "DELETE FROM geoclaim_bookmarks WHERE consumer = ?1 AND topic = ?2";
+    const NOTES: &str = "DELETE FROM {geoclaim_notes} WHERE consumer = ?1";
+    const BOOKMARKS: &str = "DELETE FROM {geoclaim_bookmarks} WHERE consumer = ?1 AND topic = ?2";
     connection.execute(NOTES, [consumer])?;
     connection.execute(BOOKMARKS, [consumer, topic]).map(drop)
 }
@@ -230,11 +233,11 @@ fn entries(
     // SQLite merges the two indexes, and stops at the limit.
     const PAGE: &str = "SELECT last.event_id, last.version, last.versioned, last.earlier, page.id, last.held IS TRUE,
         last.dataset, stored.fid IS NOT NULL, stored.left_at IS NOT NULL, CAST(stored.event_id AS TEXT), last.written_by
-      FROM (SELECT feature_id AS id FROM features WHERE feature_id >= coalesce(?1, '') AND feature_id IS NOT ?1
-        UNION SELECT feature_id FROM geoclaim_features WHERE feature_id >= coalesce(?1, '') AND feature_id IS NOT ?1
+      FROM (SELECT feature_id AS id FROM {features} WHERE feature_id >= coalesce(?1, '') AND feature_id IS NOT ?1
+        UNION SELECT feature_id FROM {geoclaim_features} WHERE feature_id >= coalesce(?1, '') AND feature_id IS NOT ?1
           AND typeof(feature_id) = 'text' ORDER BY 1 LIMIT ?2) AS page
-      LEFT JOIN geoclaim_features AS last ON last.feature_id = page.id
-      LEFT JOIN features AS stored ON stored.feature_id = page.id ORDER BY page.id";
+      LEFT JOIN {geoclaim_features} AS last ON last.feature_id = page.id
+      LEFT JOIN {features} AS stored ON stored.feature_id = page.id ORDER BY page.id";
     connection
         .prepare_cached(PAGE)?
         .query_map(params![after, most], |row| {

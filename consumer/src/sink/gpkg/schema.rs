@@ -52,7 +52,7 @@ INSERT INTO gpkg_extensions VALUES
 
 /// Table of the features.
 const FEATURES: &str = r#"
-CREATE TABLE features (
+CREATE TABLE {features} (
   fid INTEGER PRIMARY KEY AUTOINCREMENT NOT NULL, geom GEOMETRY, feature_id TEXT NOT NULL UNIQUE, properties TEXT,
   areas TEXT NOT NULL, event_id TEXT NOT NULL, version INTEGER, occurred_at DATETIME, body_sha256 TEXT,
   left_at DATETIME, clipped_to TEXT);
@@ -60,11 +60,11 @@ CREATE TABLE features (
 
 /// Applied events, and notes about skipped ones.
 const EVENTS: &str = "
-CREATE TABLE IF NOT EXISTS geoclaim_ledger (
+CREATE TABLE IF NOT EXISTS {geoclaim_ledger} (
   consumer TEXT NOT NULL, event_id TEXT NOT NULL, feature_id TEXT NOT NULL, outcome TEXT NOT NULL,
   recorded_at TEXT NOT NULL DEFAULT (strftime('%Y-%m-%dT%H:%M:%fZ','now')),
   PRIMARY KEY (consumer, event_id, feature_id)) WITHOUT ROWID;
-CREATE TABLE IF NOT EXISTS geoclaim_notes (number INTEGER PRIMARY KEY AUTOINCREMENT, consumer TEXT NOT NULL, note BLOB NOT NULL);
+CREATE TABLE IF NOT EXISTS {geoclaim_notes} (number INTEGER PRIMARY KEY AUTOINCREMENT, consumer TEXT NOT NULL, note BLOB NOT NULL);
 ";
 
 /// Lists a layer with the name `?1` and the data type `?2`. A renamed layer can still have the name as
@@ -74,7 +74,7 @@ const CONTENTS: &str =
   (?1, ?2, (SELECT ?1 EXCEPT SELECT identifier FROM gpkg_contents),
    'the latest state of each feature that meets an area of interest', 4326)";
 const GEOMETRY_COLUMN: &str =
-    "INSERT INTO gpkg_geometry_columns VALUES ('features', 'geom', 'GEOMETRY', 4326, 2, 0)";
+    "INSERT INTO gpkg_geometry_columns VALUES ({features_name}, 'geom', 'GEOMETRY', 4326, 2, 0)";
 
 /// Tables that can still list a layer after `DROP TABLE`.
 const CATALOGS: [&str; 6] = [
@@ -89,59 +89,59 @@ const CATALOGS: [&str; 6] = [
 /// Migrates the ledger. In the first files, it had one row per event, even if two features share
 /// the event.
 const LEDGER_BY_FEATURE: [&str; 3] = [
-    "ALTER TABLE geoclaim_ledger RENAME TO geoclaim_ledger_before;",
+    "ALTER TABLE {geoclaim_ledger} RENAME TO geoclaim_ledger_before;",
     EVENTS,
-    "INSERT INTO geoclaim_ledger SELECT consumer, event_id, feature_id, outcome, recorded_at FROM geoclaim_ledger_before;
+    "INSERT INTO {geoclaim_ledger} SELECT consumer, event_id, feature_id, outcome, recorded_at FROM geoclaim_ledger_before;
      DROP TABLE geoclaim_ledger_before",
 ];
 
 /// Adds a table that the first files lack. `geoclaim_features` contains the last change of every
 /// feature, including deletions, so that older states cannot restore a feature.
 const LAST_CHANGES: &str = "
-CREATE TABLE geoclaim_features (
+CREATE TABLE {geoclaim_features} (
   number INTEGER PRIMARY KEY AUTOINCREMENT, feature_id TEXT NOT NULL UNIQUE, event_id TEXT NOT NULL, version INTEGER,
   held INTEGER NOT NULL, partition INTEGER NOT NULL, record_offset INTEGER NOT NULL, record_time INTEGER);
-INSERT INTO geoclaim_features (feature_id, event_id, version, held, partition, record_offset)
-  SELECT feature_id, event_id, version, 1, -1, -1 FROM features;
+INSERT INTO {geoclaim_features} (feature_id, event_id, version, held, partition, record_offset)
+  SELECT feature_id, event_id, version, 1, -1, -1 FROM {features};
 ";
 
 /// Digests of the areas whose features each consumer has stored.
-const AREAS: &str = "CREATE TABLE IF NOT EXISTS geoclaim_areas (consumer TEXT PRIMARY KEY, digests BLOB NOT NULL) WITHOUT ROWID";
+const AREAS: &str = "CREATE TABLE IF NOT EXISTS {geoclaim_areas} (consumer TEXT PRIMARY KEY, digests BLOB NOT NULL) WITHOUT ROWID";
 
 /// Adds the digest of the areas to which a geometry is clipped.
-const CLIPPED_TO: &str = "ALTER TABLE features ADD COLUMN clipped_to TEXT";
+const CLIPPED_TO: &str = "ALTER TABLE {features} ADD COLUMN clipped_to TEXT";
 
 /// Adds the digest of the areas near a feature, when it was compared with them.
-const NEAR_AREAS: &str = "ALTER TABLE geoclaim_features ADD COLUMN near_areas TEXT";
+const NEAR_AREAS: &str = "ALTER TABLE {geoclaim_features} ADD COLUMN near_areas TEXT";
 
 /// Adds the column `versioned`: whether the last change of a feature had a version. It is 0 for a
 /// removed feature, because its last change can be a deletion, which has no version.
 const VERSIONED: &str = "
-ALTER TABLE geoclaim_features ADD COLUMN versioned INTEGER NOT NULL DEFAULT 1;
-UPDATE geoclaim_features SET versioned = held;
+ALTER TABLE {geoclaim_features} ADD COLUMN versioned INTEGER NOT NULL DEFAULT 1;
+UPDATE {geoclaim_features} SET versioned = held;
 ";
 
 /// Adds the time at which a load has stored a last change instead of an entry in the ledger, in seconds
 /// since 1970.
-const LOADED_AT: &str = "ALTER TABLE geoclaim_features ADD COLUMN loaded_at INTEGER";
+const LOADED_AT: &str = "ALTER TABLE {geoclaim_features} ADD COLUMN loaded_at INTEGER";
 
 /// Adds the dataset of each last change.
-const DATASET: &str = "ALTER TABLE geoclaim_features ADD COLUMN dataset INTEGER";
+const DATASET: &str = "ALTER TABLE {geoclaim_features} ADD COLUMN dataset INTEGER";
 
 /// Adds the digests of the events before each last change.
-const EARLIER: &str = "ALTER TABLE geoclaim_features ADD COLUMN earlier BLOB";
+const EARLIER: &str = "ALTER TABLE {geoclaim_features} ADD COLUMN earlier BLOB";
 
 /// Adds the consumer of each last change. The name `consumer` would make a query of earlier releases
 /// ambiguous.
-const WRITTEN_BY: &str = "ALTER TABLE geoclaim_features ADD COLUMN written_by TEXT";
+const WRITTEN_BY: &str = "ALTER TABLE {geoclaim_features} ADD COLUMN written_by TEXT";
 
 /// Renames the column of a property with the name `clipped_to`, because the sink uses this name for
 /// a column of its own.
-const FREE_CLIPPED_TO: &str = "UPDATE geoclaim_columns SET column_name = 'clipped_to (property)' 
+const FREE_CLIPPED_TO: &str = "UPDATE {geoclaim_columns} SET column_name = 'clipped_to (property)' 
   WHERE column_name = 'clipped_to' COLLATE NOCASE AND property LIKE '%clipped_to%'";
 const RENAME_CLIPPED_TO: &str = "
-ALTER TABLE features RENAME COLUMN clipped_to TO \"clipped_to (property)\";
-ALTER TABLE features ADD COLUMN clipped_to TEXT;
+ALTER TABLE {features} RENAME COLUMN clipped_to TO \"clipped_to (property)\";
+ALTER TABLE {features} ADD COLUMN clipped_to TEXT;
 ";
 
 /// Returns whether a file is new, or was made by this sink.
@@ -204,7 +204,7 @@ fn create(connection: LayerConnection<'_>) -> Result<()> {
         file.pragma_update(None, "application_id", APPLICATION_ID)?;
         file.pragma_update(None, "user_version", USER_VERSION)?;
     }
-    connection.execute_batch(&LayerTables::dropping_bookkeeping())?;
+    file.execute_batch(&tables.dropping_bookkeeping())?;
     index::remove(connection)?;
     for catalog in CATALOGS {
         if file.table_exists(None, catalog)? {
@@ -220,23 +220,24 @@ fn create(connection: LayerConnection<'_>) -> Result<()> {
 /// Also creates a table again that a user has dropped.
 fn migrate(transaction: LayerConnection<'_>) -> Result<()> {
     for table in ["geoclaim_features", "geoclaim_notes"] {
+        let (file, name) = (transaction.file, transaction.tables.table(table));
         // After the highest possible number, SQLite would add no further row.
-        let is_exhausted = format!("SELECT count(*) > 0 FROM {table} WHERE number > 1 << 62");
-        if transaction.has_table(table)?
-            && transaction.query_row(&is_exhausted, [], |row| row.get(0))?
-        {
-            transaction.execute_batch(&format!("DROP TABLE {table}"))?;
+        let is_exhausted = format!("SELECT count(*) > 0 FROM {name} WHERE number > 1 << 62");
+        if transaction.has_table(table)? && file.query_row(&is_exhausted, [], |row| row.get(0))? {
+            file.execute_batch(&format!("DROP TABLE {name}"))?;
         }
     }
     transaction.execute_batch(EVENTS)?;
     if !transaction.has_table("geoclaim_features")? {
         transaction.execute_batch(LAST_CHANGES)?;
         if !transaction.has_column("features", "left_at")? {
-            transaction.execute_batch("ALTER TABLE features ADD COLUMN left_at DATETIME")?;
+            transaction.execute_batch("ALTER TABLE {features} ADD COLUMN left_at DATETIME")?;
         }
     }
     if !has_ledger_by_feature(transaction)? {
-        transaction.execute_batch(&LEDGER_BY_FEATURE.concat())?;
+        LEDGER_BY_FEATURE
+            .into_iter()
+            .try_for_each(|step| transaction.execute_batch(step))?;
     }
     transaction.execute_batch(AREAS)?;
     transaction.execute_batch(bookmarks::TABLE)?;

@@ -7,7 +7,7 @@ use crate::sink::{CopyPhase, CopyStatus, binding::Binding};
 
 /// Status of each consumer's copy of each dataset.
 pub(super) const TABLE: &str = "
-CREATE TABLE IF NOT EXISTS geoclaim_copies (
+CREATE TABLE IF NOT EXISTS {geoclaim_copies} (
   consumer TEXT NOT NULL, dataset INTEGER NOT NULL, phase TEXT NOT NULL, token INTEGER NOT NULL,
   beat INTEGER NOT NULL, basis TEXT NOT NULL, PRIMARY KEY (consumer, dataset)) WITHOUT ROWID";
 
@@ -16,7 +16,7 @@ pub(super) fn status(
     consumer: &str,
     dataset: i64,
 ) -> Result<Option<CopyStatus>> {
-    const READ: &str = "SELECT phase, token, beat, basis FROM geoclaim_copies
+    const READ: &str = "SELECT phase, token, beat, basis FROM {geoclaim_copies}
       WHERE consumer = ?1 AND dataset = ?2";
     connection
         .prepare_cached(READ)?
@@ -38,7 +38,7 @@ pub(super) fn store_status(
     dataset: i64,
     status: &CopyStatus,
 ) -> Result<()> {
-    const STORE: &str = "INSERT OR REPLACE INTO geoclaim_copies VALUES (?1, ?2, ?3, ?4, ?5, ?6)";
+    const STORE: &str = "INSERT OR REPLACE INTO {geoclaim_copies} VALUES (?1, ?2, ?3, ?4, ?5, ?6)";
     let CopyStatus {
         phase,
         token,
@@ -63,8 +63,7 @@ pub(super) fn is_fenced(
 
 /// Turns a current copy into a doubtful one.
 pub(super) fn doubt(connection: LayerConnection<'_>, consumer: &str, dataset: i64) -> Result<()> {
-    const DOUBT: &str =
-        "UPDATE geoclaim_copies SET phase = ?4 WHERE consumer = ?1 AND dataset = ?2 AND phase = ?3";
+    const DOUBT: &str = "UPDATE {geoclaim_copies} SET phase = ?4 WHERE consumer = ?1 AND dataset = ?2 AND phase = ?3";
     let [from, to] = [CopyPhase::Current, CopyPhase::Doubtful].map(CopyPhase::name);
     let values = params![consumer, dataset, from, to];
     connection.execute(DOUBT, values).map(drop)

@@ -29,7 +29,7 @@ pub(super) const MAX_COLUMNS: usize = 1_500;
 const COMPARED_BYTES: usize = 1 << 20;
 
 /// Columns of the properties. The file lists them, so that a property keeps its column.
-const TABLE: &str = "CREATE TABLE geoclaim_columns (
+const TABLE: &str = "CREATE TABLE {geoclaim_columns} (
   property TEXT PRIMARY KEY, column_name TEXT NOT NULL UNIQUE, type TEXT NOT NULL) WITHOUT ROWID";
 
 /// Table of the features during one transaction.
@@ -172,18 +172,18 @@ fn statements(connection: LayerConnection<'_>, columns: &AttributeColumns) -> Ro
         let numbered = names.iter().zip(1..).map(|(name, at)| text(name, at));
         numbered.collect::<Vec<_>>().join(", ")
     };
-    let start = format!("INSERT INTO features (geom, {}) VALUES", names.join(", "));
+    let features = connection.features();
+    let start = format!("INSERT INTO {features} (geom, {}) VALUES", names.join(", "));
     let values = numbered(|_, at| format!("?{at}"));
     let set =
         numbered(|name, at| format!("{name} = ?{at}")) + ", left_at = NULL WHERE feature_id = ?1";
-    let sql = |statement: &str| connection.tables.sql(statement).into_owned();
     RowStatements {
-        insert_start: sql(&start),
-        insert: sql(&format!("{start} ({GEOMETRY}(), {values})")),
-        update: sql(&format!("UPDATE features SET geom = {GEOMETRY}(), {set}")),
-        update_attributes: sql(&format!(
-            "UPDATE features SET {set} AND length(geom) = length({GEOMETRY}()) AND geom = {GEOMETRY}()"
-        )),
+        insert: format!("{start} ({GEOMETRY}(), {values})"),
+        update: format!("UPDATE {features} SET geom = {GEOMETRY}(), {set}"),
+        update_attributes: format!(
+            "UPDATE {features} SET {set} AND length(geom) = length({GEOMETRY}()) AND geom = {GEOMETRY}()"
+        ),
+        insert_start: start,
     }
 }
 
@@ -194,13 +194,13 @@ pub(super) fn load(connection: LayerConnection<'_>) -> Result<AttributeColumns> 
 
 /// Returns the columns, and whether the list has entries that do not count.
 fn read_list(connection: LayerConnection<'_>) -> Result<(AttributeColumns, bool)> {
-    let entries = "SELECT property, column_name, type FROM geoclaim_columns";
+    let entries = "SELECT property, column_name, type FROM {geoclaim_columns}";
     let mut entries = connection.prepare_cached(entries)?;
     let entries = entries.query_map([], |row| {
         Ok([0, 1, 2].map(|at| row.get(at).unwrap_or_default()))
     })?;
     // A user can have added columns, too. The last three are names of the row number.
-    let columns = "SELECT name, type FROM pragma_table_xinfo('features')
+    let columns = "SELECT name, type FROM pragma_table_xinfo({features_name})
       UNION ALL VALUES ('rowid', ''), ('oid', ''), ('_rowid_', '')";
     let mut columns = connection.prepare_cached(columns)?;
     let columns = columns.query_map([], |row| row.try_into())?;
@@ -257,9 +257,10 @@ pub(super) fn apply(transaction: LayerConnection<'_>, change: &ColumnChange) -> 
 /// Lists a column again if it has the values of the property. Returns whether it has.
 fn adopt(transaction: LayerConnection<'_>, lost: &ColumnChange) -> Result<bool> {
     let name = quoted(&lost.column.name);
-    let prepare = |sql: String| transaction.file.prepare(&transaction.tables.sql(&sql));
+    let features = transaction.features();
+    let prepare = |sql: String| transaction.file.prepare(&sql);
     let mut has = prepare(format!(
-        "SELECT 1 FROM features WHERE fid = ?1 AND {name} = ?2"
+        "SELECT 1 FROM {features} WHERE fid = ?1 AND {name} = ?2"
     ))?;
     let mut has_values = None;
     each_feature(transaction, |fid, properties| {
@@ -276,7 +277,7 @@ fn adopt(transaction: LayerConnection<'_>, lost: &ColumnChange) -> Result<bool> 
     }
     // A row can have lost the property while the column was unlisted.
     let mut clear = prepare(format!(
-        "UPDATE features SET {name} = NULL WHERE fid = ?1 AND {name} NOT NULL"
+        "UPDATE {features} SET {name} = NULL WHERE fid = ?1 AND {name} NOT NULL"
     ))?;
     each_feature(transaction, |fid, properties| {
         let lacks = properties.is_some() && !attributes(properties).contains_key(&*lost.property);
@@ -292,14 +293,17 @@ fn adopt(transaction: LayerConnection<'_>, lost: &ColumnChange) -> Result<bool> 
 fn list(transaction: LayerConnection<'_>, change: &ColumnChange) -> Result<()> {
     let AttributeColumn { name, kind } = &change.column;
     transaction
-        .prepare_cached("INSERT OR REPLACE INTO geoclaim_columns VALUES (?1, ?2, ?3)")?
+        .prepare_cached("INSERT OR REPLACE INTO {geoclaim_columns} VALUES (?1, ?2, ?3)")?
         .execute(params![change.property, name, kind.name()])
         .map(drop)
 }
 
 fn add(transaction: LayerConnection<'_>, name: &str, kind: AttributeType) -> Result<()> {
     let (name, kind) = (quoted(name), type_of(kind));
-    transaction.execute_batch(&format!("ALTER TABLE features ADD COLUMN {name} {kind}"))
+    let features = transaction.features();
+    transaction
+        .file
+        .execute_batch(&format!("ALTER TABLE {features} ADD COLUMN {name} {kind}"))
 }
 
 /// Creates the columns for the features of a file that has none yet.
@@ -315,7 +319,7 @@ fn restore(transaction: LayerConnection<'_>) -> Result<AttributeColumns> {
         return Ok(columns);
     }
     let forget =
-        "DELETE FROM geoclaim_columns WHERE property NOT IN (SELECT value FROM json_each(?1))";
+        "DELETE FROM {geoclaim_columns} WHERE property NOT IN (SELECT value FROM json_each(?1))";
     let kept = serde_json::Value::from_iter(columns.iter().map(|(property, _)| property));
     transaction.execute(forget, [kept.to_string()])?;
     fill(transaction)?;
@@ -335,8 +339,8 @@ fn fill(transaction: LayerConnection<'_>) -> Result<()> {
     if names.is_empty() {
         return Ok(());
     }
-    let update = format!("UPDATE features SET {} WHERE fid = ?", names.join(", "));
-    let update = transaction.tables.sql(&update);
+    let features = transaction.features();
+    let update = format!("UPDATE {features} SET {} WHERE fid = ?", names.join(", "));
     each_feature(transaction, |fid, properties| {
         let attributes = attributes(properties);
         let values = values(&columns, &attributes).chain([fid.into()]);

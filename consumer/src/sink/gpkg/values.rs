@@ -70,7 +70,7 @@ pub(super) fn each_feature(
     transaction: LayerConnection<'_>,
     mut work: impl FnMut(i64, Option<&str>) -> Result<()>,
 ) -> Result<()> {
-    let next = "SELECT fid, properties FROM features WHERE fid > ?1 ORDER BY fid LIMIT ?2";
+    let next = "SELECT fid, properties FROM {features} WHERE fid > ?1 ORDER BY fid LIMIT ?2";
     let mut last = i64::MIN;
     loop {
         // A change of the table would end a running query.

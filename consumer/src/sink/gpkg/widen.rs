@@ -18,13 +18,15 @@ pub(super) fn widen(
     before: AttributeType,
 ) -> Result<()> {
     // SQLite would not find the entries of the old type in an index.
-    let indexes = "SELECT name, sql FROM sqlite_schema WHERE type = 'index' AND tbl_name = 'features' AND sql IS NOT NULL";
+    let indexes = "SELECT name, sql FROM sqlite_schema WHERE type = 'index' AND tbl_name = {features_name} AND sql IS NOT NULL";
     let indexes: Vec<(String, String)> = transaction
         .prepare_cached(indexes)?
         .query_map([], |row| Ok((row.get(0)?, row.get(1)?)))?
         .collect::<Result<_>>()?;
     for (index, _) in &indexes {
-        transaction.execute_batch(&format!("DROP INDEX {}", quoted(index)))?;
+        transaction
+            .file
+            .execute_batch(&format!("DROP INDEX {}", quoted(index)))?;
     }
     declare(transaction, &column.name, type_of(column.kind))?;
     // A row that a user has added has no properties.
@@ -33,11 +35,12 @@ pub(super) fn widen(
         AttributeType::Boolean => format!("CASE {name} WHEN 1 THEN 'true' WHEN 0 THEN 'false' END"),
         _ => name.clone(),
     };
+    let features = transaction.features();
     let update = format!(
-        "UPDATE features SET {name} = coalesce(?1, {old}) WHERE fid = ?2 AND coalesce(?1, {name}) IS NOT NULL"
+        "UPDATE {features} SET {name} = coalesce(?1, {old}) WHERE fid = ?2 AND coalesce(?1, {name}) IS NOT NULL"
     );
     without_triggers(transaction, || {
-        let mut update = transaction.file.prepare(&transaction.tables.sql(&update))?;
+        let mut update = transaction.file.prepare(&update)?;
         each_feature(transaction, |fid, properties| {
             let attributes = attributes(properties);
             let value = value(attributes.get(&**property), column.kind);

@@ -212,9 +212,9 @@ fn take_effect(
             return Ok(Effect::Applied);
         }
         (WantedRow::Gone, ChangeKind::Leave, OnLeft::Mark) => {
-            "UPDATE features SET left_at = strftime('%Y-%m-%dT%H:%M:%fZ','now') WHERE feature_id = ?1 AND left_at IS NULL"
+            "UPDATE {features} SET left_at = strftime('%Y-%m-%dT%H:%M:%fZ','now') WHERE feature_id = ?1 AND left_at IS NULL"
         }
-        (WantedRow::Gone, ..) => "DELETE FROM features WHERE feature_id = ?1",
+        (WantedRow::Gone, ..) => "DELETE FROM {features} WHERE feature_id = ?1",
     };
     if !table.remove(gone, &change.feature_id)? {
         return Ok(Effect::NotStored);
@@ -229,7 +229,7 @@ fn renew_areas(transaction: LayerConnection<'_>, change: &Change) -> Result<()> 
         return Ok(());
     };
     transaction
-        .prepare_cached("UPDATE features SET areas = ?2 WHERE feature_id = ?1 AND areas <> ?2")?
+        .prepare_cached("UPDATE {features} SET areas = ?2 WHERE feature_id = ?1 AND areas <> ?2")?
         .execute(params![change.feature_id, areas_of(state)])?;
     Ok(())
 }

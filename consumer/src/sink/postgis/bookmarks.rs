@@ -12,7 +12,8 @@ pub(super) async fn read(
     consumer: &str,
     topic: &str,
 ) -> Result<Vec<Bookmark>, Error> {
-    const READ: &str = "SELECT partition, first_offset, next_offset, areas FROM geoclaim_bookmarks
+    const READ: &str =
+        "SELECT partition, first_offset, next_offset, areas FROM {geoclaim_bookmarks}
       WHERE consumer = $1 AND topic = $2";
     let bookmark = |row: &Row| {
         Ok(Bookmark::new(
@@ -37,9 +38,9 @@ pub(super) async fn store(
     topic: &str,
     moves: &[BookmarkMove],
 ) -> Result<bool, Error> {
-    const STORE: &str = "INSERT INTO geoclaim_bookmarks AS stored
+    const STORE: &str = "INSERT INTO {geoclaim_bookmarks} AS stored
       SELECT $1::text, $2::text, $3::integer, $4::bigint, $5::bigint, $6::bigint
-      WHERE $7::bigint = 0 OR EXISTS (SELECT FROM geoclaim_bookmarks WHERE consumer = $1 AND topic = $2 AND partition = $3)
+      WHERE $7::bigint = 0 OR EXISTS (SELECT FROM {geoclaim_bookmarks} WHERE consumer = $1 AND topic = $2 AND partition = $3)
       ON CONFLICT (consumer, topic, partition) DO UPDATE
         SET first_offset = least(stored.first_offset, $4), areas = $6,
           next_offset = CASE WHEN $7 > 0 AND $5 > $7 THEN greatest(stored.next_offset, $5) ELSE $5 END

@@ -36,6 +36,7 @@ pub(super) async fn is_new(
 ) -> Result<bool, Error> {
     // A load comes in the order of the ids, so most of them need no lookup.
     let has = |table: &str| {
+        let table = tables.table(table);
         format!(
             "given.id <= (SELECT feature_id FROM {table} WHERE consumer = $1 ORDER BY feature_id DESC LIMIT 1)
              AND (SELECT true FROM {table} WHERE consumer = $1 AND feature_id = given.id)"
@@ -48,9 +49,7 @@ pub(super) async fn is_new(
     let by_index = "SET LOCAL enable_sort = off; SET LOCAL jit = off";
     transaction.batch_execute(by_index).await?;
     let ids: Vec<&str> = batch.iter().map(|change| &*change.feature_id).collect();
-    let found = transaction
-        .query(&*tables.sql(&find), &[&consumer, &ids])
-        .await?;
+    let found = transaction.query(&find, &[&consumer, &ids]).await?;
     let as_before = "SET LOCAL enable_sort TO DEFAULT; SET LOCAL jit TO DEFAULT";
     transaction.batch_execute(as_before).await?;
     Ok(found.is_empty())
@@ -65,17 +64,18 @@ pub(super) async fn write(
     settings: &BatchSettings<'_>,
     batch: &[Change],
 ) -> Result<Vec<Effect>, BulkError> {
-    const CHANGES: &str = "geoclaim_features (consumer, feature_id, event_id, version, held, partition, record_offset,
+    const CHANGES: &str = "{geoclaim_features} (consumer, feature_id, event_id, version, held, partition, record_offset,
       record_time, near_areas, versioned, dataset)";
-    const LEDGER: &str = "geoclaim_ledger (consumer, event_id, feature_id, outcome)";
+    const LEDGER: &str = "{geoclaim_ledger} (consumer, event_id, feature_id, outcome)";
     let names = columns.iter().map(|(_, column)| quoted(&column.name));
+    let features = tables.table("features");
     let features = format!(
-        "features (consumer, feature_id, event_id, version, occurred_at, geom, geom_z, properties, areas,
+        "{features} (consumer, feature_id, event_id, version, occurred_at, geom, geom_z, properties, areas,
           body_sha256, clipped_to{})",
         String::from_iter(names.map(|name| format!(", {name}")))
     );
     let copy = async |target: &str| {
-        let statement = format!("COPY {} FROM STDIN", tables.sql(target));
+        let statement = format!("COPY {target} FROM STDIN");
         transaction.copy_in::<_, Bytes>(&statement).await
     };
     let mut rows = CopyRows::default();
@@ -88,7 +88,7 @@ pub(super) async fn write(
     }
     sink.finish().await?;
     for (target, text) in [(CHANGES, rows.changes), (LEDGER, rows.ledger)] {
-        let mut sink = pin!(copy(target).await?);
+        let mut sink = pin!(copy(&tables.sql(target)).await?);
         sink.send(text.0.into()).await?;
         sink.finish().await?;
     }

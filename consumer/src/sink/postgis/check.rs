@@ -34,7 +34,7 @@ impl LayerCheck for PostgisSink {
         const IS_VALID: &str = "SELECT bool_or(indisvalid) FROM pg_index
           JOIN pg_class ON pg_class.oid = indexrelid JOIN pg_am ON pg_am.oid = relam
           JOIN pg_attribute ON (attrelid, attnum) = (indrelid, indkey[0])
-          WHERE indrelid = 'features'::regclass AND amname = 'gist' AND attname = 'geom' AND indpred IS NULL";
+          WHERE indrelid = {features_name}::regclass AND amname = 'gist' AND attname = 'geom' AND indpred IS NULL";
         let mut slot = self.connection.lock().await;
         let client = &self.connected(&mut slot).await?.client;
         let row = client.query_one(&*self.tables.sql(IS_VALID), &[]).await;
@@ -50,7 +50,7 @@ impl LayerCheck for PostgisSink {
         let mut slot = self.connection.lock().await;
         let client = &self.connected(&mut slot).await?.client;
         let statements = format!("{PATIENCE}; {}", index::rebuilding(&self.tables));
-        let rebuilt = client.batch_execute(&self.tables.sql(&statements)).await;
+        let rebuilt = client.batch_execute(&statements).await;
         rebuilt.map_err(|error| cannot("build the spatial index", &error))
     }
 
@@ -77,7 +77,7 @@ impl PostgisSink {
     async fn due_repairs(&self, transaction: &Transaction<'_>) -> Result<Vec<ColumnRepair>, Error> {
         let tables = &self.tables;
         // The lock of the query keeps the columns as they are.
-        let rows = tables.sql("SELECT properties::text FROM features");
+        let rows = tables.sql("SELECT properties::text FROM {features}");
         let rows = transaction.bind(&*rows, &[]).await?;
         let columns = columns::load(transaction, tables).await?;
         let mut survey = ColumnSurvey::of(&columns);
@@ -93,18 +93,19 @@ impl PostgisSink {
                 survey.add(row.try_get(0)?);
             }
         }
+        let features = tables.table("features");
         let mut due = Vec::new();
         for repair in survey.repairs() {
             // A row that a user has added has values without properties, which must stay. In a row of
             // another consumer, a whole number can have been published as a decimal one.
             let values = repair.columns().map(|name| quoted(name) + " IS NOT NULL");
             let unknown = format!(
-                "SELECT FROM features WHERE (properties IS NULL OR $2 AND consumer <> $1) AND ({}) LIMIT 1",
+                "SELECT FROM {features} WHERE (properties IS NULL OR $2 AND consumer <> $1) AND ({}) LIMIT 1",
                 Vec::from_iter(values).join(" OR ")
             );
             let is_real = repair.before.kind == AttributeType::Real && repair.narrowing().is_some();
             let unknown = transaction
-                .query_opt(&*tables.sql(&unknown), &[&self.consumer, &is_real])
+                .query_opt(&unknown, &[&self.consumer, &is_real])
                 .await?;
             due.extend(unknown.is_none().then_some(repair));
         }
@@ -114,9 +115,9 @@ impl PostgisSink {
     /// Makes the repairs that are due while no other session can write. Returns the refused ones.
     async fn repair_columns(&self, client: &mut Client) -> Result<Vec<ColumnFlaw>, Error> {
         let mut transaction = client.transaction().await?;
-        let lock = columns::LOCK;
-        let begin = format!("{PATIENCE}; SELECT pg_advisory_xact_lock({lock}); LOCK features");
-        transaction.batch_execute(&self.tables.sql(&begin)).await?;
+        let (lock, features) = (columns::LOCK, self.tables.table("features"));
+        let begin = format!("{PATIENCE}; SELECT pg_advisory_xact_lock({lock}); LOCK {features}");
+        transaction.batch_execute(&begin).await?;
         // A table cannot be changed while a query on it is open, and this ends the query.
         let reading = transaction.transaction().await?;
         let repairs = self.due_repairs(&reading).await?;
@@ -145,18 +146,19 @@ async fn repair(
     let (name, kind, property) = (&due.after.name, due.after.kind, literal(&due.property));
     if let Some(replaced) = &due.replaces {
         let [empty, old, new] = [replaced, &due.before.name, name].map(|it| quoted(it));
+        let [features, columns] = ["features", "geoclaim_columns"].map(|it| tables.table(it));
         let rename = format!(
-            "ALTER TABLE features DROP COLUMN {empty}; ALTER TABLE features RENAME COLUMN {old} TO {new};
-             DELETE FROM geoclaim_columns WHERE column_name = {}",
+            "ALTER TABLE {features} DROP COLUMN {empty}; ALTER TABLE {features} RENAME COLUMN {old} TO {new};
+             DELETE FROM {columns} WHERE column_name = {}",
             literal(replaced)
         );
-        transaction.batch_execute(&tables.sql(&rename)).await?;
+        transaction.batch_execute(&rename).await?;
     }
     if due.narrowing().is_some() {
         let using = format!("{0} USING (properties ->> {property})::{0}", type_of(kind));
         change_type(transaction, tables, name, &using).await?;
     }
-    let list = "UPDATE geoclaim_columns SET column_name = $2, type = $3 WHERE property = $1";
+    let list = "UPDATE {geoclaim_columns} SET column_name = $2, type = $3 WHERE property = $1";
     transaction
         .execute(&*tables.sql(list), &[&due.property, name, &kind.name()])
         .await?;

@@ -62,7 +62,7 @@ pub(super) async fn forget_dropped(
     // A user who adds no columns need not have the privilege to delete.
     if !refuted.is_empty() {
         record_gaps(client, tables).await?;
-        let forget = tables.sql("DELETE FROM geoclaim_columns WHERE property = ANY ($1)");
+        let forget = tables.sql("DELETE FROM {geoclaim_columns} WHERE property = ANY ($1)");
         client.execute(&*forget, &[&refuted]).await?;
     }
     Ok(columns)
@@ -73,11 +73,11 @@ pub(super) async fn record_gaps(
     client: &impl GenericClient,
     tables: &LayerTables,
 ) -> Result<(), Error> {
-    let may_note = "SELECT FROM geoclaim_schema WHERE has_table_privilege(tableoid, 'UPDATE')";
+    let may_note = "SELECT FROM {geoclaim_schema} WHERE has_table_privilege(tableoid, 'UPDATE')";
     if client.query(&*tables.sql(may_note), &[]).await?.is_empty() {
         return Ok(());
     }
-    let note = "UPDATE geoclaim_schema SET unfilled = unfilled + 1";
+    let note = "UPDATE {geoclaim_schema} SET unfilled = unfilled + 1";
     client.batch_execute(&tables.sql(note)).await
 }
 
@@ -95,9 +95,9 @@ async fn read_list(
     tables: &LayerTables,
 ) -> Result<(AttributeColumns, Vec<String>), Error> {
     // One statement sees the list and the catalog at the same moment. It includes the system columns.
-    const READ: &str = "SELECT property, column_name, type FROM geoclaim_columns
+    const READ: &str = "SELECT property, column_name, type FROM {geoclaim_columns}
       UNION ALL SELECT NULL, attname::text, typname::text FROM pg_attribute JOIN pg_type ON pg_type.oid = atttypid
-      WHERE attrelid = 'features'::regclass";
+      WHERE attrelid = {features_name}::regclass";
     let (mut entries, mut columns) = (Vec::new(), Vec::new());
     for row in client.query(&*tables.sql(READ), &[]).await? {
         let (name, kind) = (row.try_get(1)?, row.try_get(2)?);
@@ -160,7 +160,7 @@ pub(super) async fn may_add(
     tables: &LayerTables,
 ) -> Result<bool, Error> {
     const OWNS: &str =
-        "SELECT pg_has_role(relowner, 'USAGE') FROM pg_class WHERE oid = 'features'::regclass";
+        "SELECT pg_has_role(relowner, 'USAGE') FROM pg_class WHERE oid = {features_name}::regclass";
     client.query_one(&*tables.sql(OWNS), &[]).await?.try_get(0)
 }
 
@@ -300,8 +300,9 @@ async fn apply(
     }
     let (quoted, sql_type) = (quoted(name), type_of(*kind));
     if change.before.is_none() {
-        let add = format!("ALTER TABLE features ADD COLUMN {quoted} {sql_type}");
-        transaction.batch_execute(&tables.sql(&add)).await?;
+        let features = tables.table("features");
+        let add = format!("ALTER TABLE {features} ADD COLUMN {quoted} {sql_type}");
+        transaction.batch_execute(&add).await?;
     } else {
         // Text is the value as written in the GeoJSON. The old column may have rounded a number.
         let value = match kind {
@@ -323,7 +324,7 @@ async fn apply(
     transaction
         .execute(
             &*tables.sql(
-                "INSERT INTO geoclaim_columns VALUES ($1, $2, $3)
+                "INSERT INTO {geoclaim_columns} VALUES ($1, $2, $3)
              ON CONFLICT (property) DO UPDATE SET type = excluded.type",
             ),
             &[&change.property, name, &kind.name()],
@@ -369,7 +370,7 @@ pub(super) fn expression(column: &AttributeColumn) -> String {
     format!("(given.members ->> {name})::{}", type_of(column.kind))
 }
 
-/// Returns a text in single quotes, for SQL. [`LayerTables::sql`] does not change it.
+/// Returns a text in single quotes, for SQL.
 pub(super) fn literal(text: &str) -> String {
     format!("E'{}'", text.replace('\\', "\\\\").replace('\'', "''"))
 }

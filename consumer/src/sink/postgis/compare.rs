@@ -104,9 +104,9 @@ async fn are_same(
 ) -> Result<Vec<Option<bool>>, Error> {
     let rows = encoded.states(places, columns);
     upload::send(transaction, &rows.large).await?;
-    let query = statements::compare_with(columns, !rows.large.is_empty());
+    let query = statements::compare_with(&prepared.tables, columns, !rows.large.is_empty());
     let found = transaction
-        .query(&*prepared.tables.sql(&query), &rows.parameters(&consumer))
+        .query(&query, &rows.parameters(&consumer))
         .await?;
     found.iter().map(|row| row.try_get(0)).collect()
 }

@@ -15,7 +15,7 @@ use crate::{
 const DEPENDENTS: &str = "
 WITH RECURSIVE used AS (
   SELECT classid, objid FROM pg_depend JOIN pg_attribute ON (attrelid, attnum) = (refobjid, refobjsubid)
-  WHERE refclassid = 'pg_class'::regclass AND attrelid = 'features'::regclass AND attname = $1::text
+  WHERE refclassid = 'pg_class'::regclass AND attrelid = {features_name}::regclass AND attname = $1::text
 ), readers (oid, depth) AS (
   SELECT ev_class, 1 FROM used JOIN pg_rewrite ON oid = objid AND classid = 'pg_rewrite'::regclass AND ev_type = '1'
   UNION
@@ -134,11 +134,12 @@ pub(super) async fn change_type(
     for dependent in dependents.iter().rev() {
         run(dependent, 0).await?;
     }
+    let features = tables.table("features");
     let alter = format!(
-        "ALTER TABLE features ALTER COLUMN {} TYPE {kind}",
+        "ALTER TABLE {features} ALTER COLUMN {} TYPE {kind}",
         quoted(column)
     );
-    transaction.batch_execute(&tables.sql(&alter)).await?;
+    transaction.batch_execute(&alter).await?;
     for dependent in &dependents {
         run(dependent, 1).await?;
     }

@@ -12,7 +12,7 @@ use crate::{
 };
 
 const STATUS: &str =
-    "SELECT phase, token, beat, basis FROM geoclaim_copies WHERE consumer = $1 AND dataset = $2";
+    "SELECT phase, token, beat, basis FROM {geoclaim_copies} WHERE consumer = $1 AND dataset = $2";
 
 /// Prepared statements of the fence.
 #[derive(Debug)]
@@ -103,10 +103,10 @@ pub(super) async fn replace_status(
     (old, new): (Option<CopyStatus>, CopyStatus),
     forgets: Option<String>,
 ) -> Result<bool, Error> {
-    const STORE: &str = "INSERT INTO geoclaim_copies VALUES ($1, $2, $3, $4, $5, $6)
+    const STORE: &str = "INSERT INTO {geoclaim_copies} VALUES ($1, $2, $3, $4, $5, $6)
       ON CONFLICT (consumer, dataset) DO UPDATE SET phase = $3, token = $4, beat = $5, basis = $6";
-    const NOTES: &str = "DELETE FROM geoclaim_notes WHERE consumer = $1";
-    const BOOKMARKS: &str = "DELETE FROM geoclaim_bookmarks WHERE consumer = $1 AND topic = $2";
+    const NOTES: &str = "DELETE FROM {geoclaim_notes} WHERE consumer = $1";
+    const BOOKMARKS: &str = "DELETE FROM {geoclaim_bookmarks} WHERE consumer = $1 AND topic = $2";
     let transaction = client.transaction().await?;
     close(&transaction, consumer, dataset).await?;
     if status(&transaction, tables, consumer, dataset).await? != old {
@@ -136,8 +136,7 @@ pub(super) async fn doubt(
     consumer: &str,
     dataset: i64,
 ) -> Result<(), Error> {
-    const DOUBT: &str =
-        "UPDATE geoclaim_copies SET phase = $4 WHERE consumer = $1 AND dataset = $2 AND phase = $3";
+    const DOUBT: &str = "UPDATE {geoclaim_copies} SET phase = $4 WHERE consumer = $1 AND dataset = $2 AND phase = $3";
     let [from, to] = [CopyPhase::Current, CopyPhase::Doubtful].map(CopyPhase::name);
     transaction
         .execute(&*tables.sql(DOUBT), &[&consumer, &dataset, &from, &to])

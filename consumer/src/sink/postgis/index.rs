@@ -9,40 +9,45 @@ use crate::{
     sink::{CopyPhase, attributes::quoted, tables::LayerTables},
 };
 
-const CREATE: &str = "CREATE INDEX IF NOT EXISTS features_geom ON features USING gist (geom)";
+const CREATE: &str = "CREATE INDEX IF NOT EXISTS {features_geom} ON {features} USING gist (geom)";
 
 /// Gives the name of the index to one that costs nothing, unless the name is in use.
-const EMPTY: &str = "CREATE INDEX IF NOT EXISTS features_geom ON features (fid) WHERE false";
+const EMPTY: &str = "CREATE INDEX IF NOT EXISTS {features_geom} ON {features} (fid) WHERE false";
+
+const IS_BUILT: &str = "UPDATE {geoclaim_schema} SET lacks_index = false";
 
 fn qualified_name(tables: &LayerTables) -> String {
     let schema = tables.schema().map(|schema| quoted(schema) + ".");
-    schema.unwrap_or_default() + "features_geom"
+    schema.unwrap_or_default() + &tables.sql("{features_geom}")
 }
 
 /// Returns the statements that build the index anew.
 pub(super) fn rebuilding(tables: &LayerTables) -> String {
     // After the first statement, the name cannot lead to an index in a later schema of the search path.
     let name = qualified_name(tables);
-    format!("{EMPTY}; DROP INDEX {name}; {CREATE}; UPDATE geoclaim_schema SET lacks_index = false")
+    let [empty, create, is_built] = [EMPTY, CREATE, IS_BUILT].map(|it| tables.sql(it));
+    format!("{empty}; DROP INDEX {name}; {create}; {is_built}")
 }
 
 /// Drops the index of an empty table. Does nothing if someone uses the table, or a privilege is missing.
 pub(super) async fn defer(client: &mut Client, tables: &LayerTables) -> Result<(), Fault> {
-    const IS_DUE: &str = "SELECT FROM geoclaim_schema WHERE NOT lacks_index
-      AND NOT EXISTS (SELECT FROM features)
-      AND (SELECT pg_has_role(relowner, 'USAGE') FROM pg_class WHERE oid = 'features'::regclass)";
+    const IS_DUE: &str = "SELECT FROM {geoclaim_schema} WHERE NOT lacks_index
+      AND NOT EXISTS (SELECT FROM {features})
+      AND (SELECT pg_has_role(relowner, 'USAGE') FROM pg_class WHERE oid = {features_name}::regclass)";
     let deferred = async {
         if client.query(&*tables.sql(IS_DUE), &[]).await?.is_empty() {
             return Ok(());
         }
         let drop = format!("DROP INDEX {}", qualified_name(tables));
+        let [version, features, create] =
+            ["{geoclaim_schema}", "{features}", CREATE].map(|it| tables.sql(it));
         // Creating it once shows that this user can do so later.
         let statements = format!(
-            "LOCK geoclaim_schema, features NOWAIT; {drop}; {CREATE}; {drop};
-             UPDATE geoclaim_schema SET lacks_index = true"
+            "LOCK {version}, {features} NOWAIT; {drop}; {create}; {drop};
+             UPDATE {version} SET lacks_index = true"
         );
         let transaction = client.transaction().await?;
-        transaction.batch_execute(&tables.sql(&statements)).await?;
+        transaction.batch_execute(&statements).await?;
         transaction.commit().await
     };
     let deferred: Result<(), Error> = deferred.await;
@@ -54,14 +59,14 @@ pub(super) async fn defer(client: &mut Client, tables: &LayerTables) -> Result<(
 
 /// Creates the index if a load has dropped it.
 pub(super) async fn complete(client: &mut Client, tables: &LayerTables) -> Result<(), Fault> {
-    const IS_DUE: &str = "SELECT FROM geoclaim_schema WHERE lacks_index";
+    const IS_DUE: &str = "SELECT FROM {geoclaim_schema} WHERE lacks_index";
     let completed = async {
         if client.query(&*tables.sql(IS_DUE), &[]).await?.is_empty() {
             return Ok(());
         }
-        let statements = format!("UPDATE geoclaim_schema SET lacks_index = false; {CREATE}");
+        let statements = [IS_BUILT, CREATE].map(|it| tables.sql(it)).join("; ");
         let transaction = client.transaction().await?;
-        transaction.batch_execute(&tables.sql(&statements)).await?;
+        transaction.batch_execute(&statements).await?;
         transaction.commit().await
     };
     match completed.await {
@@ -79,7 +84,7 @@ pub(super) async fn complete_if_idle(
     client: &mut Client,
     tables: &LayerTables,
 ) -> Result<(), Fault> {
-    let loads = tables.sql("SELECT FROM geoclaim_copies WHERE phase = $1");
+    let loads = tables.sql("SELECT FROM {geoclaim_copies} WHERE phase = $1");
     let loads = client.query(&*loads, &[&CopyPhase::Loading.name()]).await;
     match loads.map_err(fault_of)?.is_empty() {
         true => complete(client, tables).await,

@@ -36,32 +36,30 @@ async fn try_column(
     }: &ColumnChange,
 ) -> Result<bool, Error> {
     let name = quoted(&column.name);
+    let [features, columns] = ["features", "geoclaim_columns"].map(|it| tables.table(it));
     // The row converts the text to the type of the column. As text, a number or a list has another form
     // in `properties` than it was published with.
     let has_values = format!(
         "SELECT bool_and((CASE
            WHEN {name} = (jsonb_populate_record(stored.*, jsonb_build_object($2::text, properties ->> $1))).{name} THEN true
            ELSE {name}::text::jsonb = properties -> $1 END) IS TRUE) IS TRUE
-         FROM features AS stored WHERE properties ->> $1::text IS NOT NULL"
+         FROM {features} AS stored WHERE properties ->> $1::text IS NOT NULL"
     );
     let transaction = client.transaction().await?;
     let row = transaction
-        .query_one(&*tables.sql(&has_values), &[property, &column.name])
+        .query_one(&has_values, &[property, &column.name])
         .await?;
     if !row.try_get::<_, bool>(0)? {
         return Ok(false);
     }
     // A row can have lost the property while the column was unlisted.
     let list = format!(
-        "WITH cleared AS (UPDATE features SET {name} = NULL
+        "WITH cleared AS (UPDATE {features} SET {name} = NULL
            WHERE {name} IS NOT NULL AND properties IS NOT NULL AND properties ->> $1::text IS NULL)
-         INSERT INTO geoclaim_columns VALUES ($1, $2, $3) ON CONFLICT (property) DO NOTHING"
+         INSERT INTO {columns} VALUES ($1, $2, $3) ON CONFLICT (property) DO NOTHING"
     );
     transaction
-        .execute(
-            &*tables.sql(&list),
-            &[property, &column.name, &column.kind.name()],
-        )
+        .execute(&list, &[property, &column.name, &column.kind.name()])
         .await?;
     transaction.commit().await.map(|()| true)
 }

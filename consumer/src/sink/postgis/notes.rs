@@ -23,7 +23,7 @@ pub(super) async fn features(
     cursor: u64,
 ) -> Result<Features, Error> {
     const SINCE: &str = "SELECT pg_snapshot_xmin(pg_current_snapshot())::text, feature_id
-      FROM (SELECT 1) AS always LEFT JOIN geoclaim_features ON consumer = $1 AND entered >= $2::text::xid8
+      FROM (SELECT 1) AS always LEFT JOIN {geoclaim_features} ON consumer = $1 AND entered >= $2::text::xid8
         AND entered < CASE $2 WHEN '0' THEN '9223372036854775807' ELSE pg_snapshot_xmax(pg_current_snapshot()) END";
     let mut found = Features::since(cursor);
     for row in client
@@ -46,14 +46,14 @@ pub(super) async fn store_discarded(
     note: &[u8],
     max_bytes: u64,
 ) -> Result<(), Error> {
-    const FORGET: &str = "DELETE FROM geoclaim_notes WHERE consumer = $1 AND number IN (
-      SELECT number FROM (SELECT number, sum(length(note)) OVER (ORDER BY number DESC) AS newer FROM geoclaim_notes
+    const FORGET: &str = "DELETE FROM {geoclaim_notes} WHERE consumer = $1 AND number IN (
+      SELECT number FROM (SELECT number, sum(length(note)) OVER (ORDER BY number DESC) AS newer FROM {geoclaim_notes}
         WHERE consumer = $1) AS notes WHERE newer > $2)";
     let kept = i64::try_from(max_bytes).unwrap_or(i64::MAX);
     let transaction = client.transaction().await?;
     transaction
         .execute(
-            &*tables.sql("INSERT INTO geoclaim_notes (consumer, note) VALUES ($1, $2)"),
+            &*tables.sql("INSERT INTO {geoclaim_notes} (consumer, note) VALUES ($1, $2)"),
             &[&consumer, &note],
         )
         .await?;
@@ -71,7 +71,7 @@ pub(super) async fn load_discarded(
 ) -> Result<Vec<Vec<u8>>, Error> {
     let rows = client
         .query(
-            &*tables.sql("SELECT note FROM geoclaim_notes WHERE consumer = $1 ORDER BY number"),
+            &*tables.sql("SELECT note FROM {geoclaim_notes} WHERE consumer = $1 ORDER BY number"),
             &[&consumer],
         )
         .await?;
@@ -84,7 +84,7 @@ pub(super) async fn areas(
     tables: &LayerTables,
     consumer: &str,
 ) -> Result<Option<Vec<u64>>, Error> {
-    const AREAS: &str = "SELECT digests FROM geoclaim_areas WHERE consumer = $1";
+    const AREAS: &str = "SELECT digests FROM {geoclaim_areas} WHERE consumer = $1";
     let row = client.query_opt(&*tables.sql(AREAS), &[&consumer]).await?;
     row.map(|row| row.try_get(0).map(digests_of)).transpose()
 }
@@ -96,7 +96,7 @@ pub(super) async fn store_areas(
     consumer: &str,
     digests: &[u64],
 ) -> Result<(), Error> {
-    const STORE: &str = "INSERT INTO geoclaim_areas VALUES ($1, $2)
+    const STORE: &str = "INSERT INTO {geoclaim_areas} VALUES ($1, $2)
       ON CONFLICT (consumer) DO UPDATE SET digests = excluded.digests";
     client
         .execute(&*tables.sql(STORE), &[&consumer, &bytes_of(digests)])
@@ -113,14 +113,14 @@ pub(super) async fn forget(
     older_than: Duration,
     most: u32,
 ) -> Result<u64, Error> {
-    const FORGET: &str = "DELETE FROM geoclaim_ledger WHERE consumer = $1 AND (event_id, feature_id) IN (
-      SELECT event_id, feature_id FROM geoclaim_ledger
+    const FORGET: &str = "DELETE FROM {geoclaim_ledger} WHERE consumer = $1 AND (event_id, feature_id) IN (
+      SELECT event_id, feature_id FROM {geoclaim_ledger}
       WHERE consumer = $1 AND recorded_at < clock_timestamp() - make_interval(secs => $2) ORDER BY recorded_at LIMIT $3)";
     // CREATE INDEX blocks the writers and needs the owner of the table, even if the index exists.
     const HAS_INDEX: &str = "SELECT FROM pg_index JOIN pg_class ON pg_class.oid = indexrelid
       WHERE indrelid = to_regclass($1) AND relname = $2::text";
     let (ledger, index) = (
-        tables.sql("geoclaim_ledger"),
+        tables.table("geoclaim_ledger"),
         tables.name_of("geoclaim_ledger_ages"),
     );
     if client
@@ -128,7 +128,7 @@ pub(super) async fn forget(
         .await?
         .is_none()
     {
-        client.batch_execute(&tables.sql("CREATE INDEX IF NOT EXISTS geoclaim_ledger_ages ON geoclaim_ledger (consumer, recorded_at)")).await?;
+        client.batch_execute(&tables.sql("CREATE INDEX IF NOT EXISTS {geoclaim_ledger_ages} ON {geoclaim_ledger} (consumer, recorded_at)")).await?;
     }
     client
         .execute(

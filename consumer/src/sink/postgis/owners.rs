@@ -19,11 +19,11 @@ pub(super) type ForeignEntries = HashMap<String, ForeignEntry>;
 
 /// Condition for the rows of the owner `$1`, `$2`. The last owner of a name has all of them.
 const OWNED: &str = "consumer = $1::text AND (
-  NOT EXISTS (SELECT FROM geoclaim_copies WHERE consumer = $1 AND dataset IS DISTINCT FROM $2::bigint)
-  OR (SELECT last.dataset FROM geoclaim_features AS last WHERE last.consumer = $1 AND last.feature_id = own.feature_id) = $2)";
+  NOT EXISTS (SELECT FROM {geoclaim_copies} WHERE consumer = $1 AND dataset IS DISTINCT FROM $2::bigint)
+  OR (SELECT last.dataset FROM {geoclaim_features} AS last WHERE last.consumer = $1 AND last.feature_id = own.feature_id) = $2)";
 
 const DOUBT: &str =
-    "UPDATE geoclaim_copies SET phase = 'doubtful' WHERE phase = 'current' AND consumer = $1";
+    "UPDATE {geoclaim_copies} SET phase = 'doubtful' WHERE phase = 'current' AND consumer = $1";
 
 /// Returns the owners of the same name beside the bound one.
 pub(super) async fn others(
@@ -49,8 +49,8 @@ pub(super) async fn foreign_entries(
     (consumer, binding): (&str, Option<Binding>),
     ids: &[&str],
 ) -> Result<ForeignEntries, Error> {
-    const FIND: &str = "SELECT id, (SELECT dataset FROM geoclaim_features WHERE consumer = $1 AND feature_id = given.id),
-        (SELECT true FROM features WHERE consumer = $1 AND feature_id = given.id) IS TRUE
+    const FIND: &str = "SELECT id, (SELECT dataset FROM {geoclaim_features} WHERE consumer = $1 AND feature_id = given.id),
+        (SELECT true FROM {features} WHERE consumer = $1 AND feature_id = given.id) IS TRUE
       FROM unnest($2::text[]) AS given (id)";
     let others = others(client, prepared, consumer, binding).await?;
     let mut found = ForeignEntries::new();
@@ -71,12 +71,12 @@ pub(super) async fn foreign_entries(
 
 pub(super) async fn list(client: &Client, tables: &LayerTables) -> Result<Vec<StoredOwner>, Error> {
     // Steps from one name to the next in the index.
-    const LIST: &str = "WITH RECURSIVE names (consumer) AS (SELECT min(consumer) FROM features
-        UNION ALL SELECT (SELECT min(consumer) FROM features WHERE consumer > names.consumer) FROM names WHERE consumer IS NOT NULL)
+    const LIST: &str = "WITH RECURSIVE names (consumer) AS (SELECT min(consumer) FROM {features}
+        UNION ALL SELECT (SELECT min(consumer) FROM {features} WHERE consumer > names.consumer) FROM names WHERE consumer IS NOT NULL)
       SELECT consumer, dataset, coalesce(basis, ''), coalesce(topics, '{}'), coalesce(digests, '{}')
-      FROM names FULL JOIN geoclaim_copies USING (consumer) LEFT JOIN (
+      FROM names FULL JOIN {geoclaim_copies} USING (consumer) LEFT JOIN (
         SELECT consumer, array_agg(topic) AS topics, array_agg(areas) AS digests
-        FROM (SELECT DISTINCT consumer, topic, areas FROM geoclaim_bookmarks) AS marks GROUP BY consumer) AS marks USING (consumer)
+        FROM (SELECT DISTINCT consumer, topic, areas FROM {geoclaim_bookmarks}) AS marks GROUP BY consumer) AS marks USING (consumer)
       WHERE consumer IS NOT NULL ORDER BY 1, 2";
     let owner = |row: &Row| {
         let (topics, areas): (Vec<String>, Vec<i64>) = (row.try_get(3)?, row.try_get(4)?);
@@ -100,9 +100,10 @@ pub(super) async fn rows_of(
     tables: &LayerTables,
     owner: &OwnerKey,
 ) -> Result<u64, Error> {
-    let count = format!("SELECT count(*) FROM features AS own WHERE {OWNED}");
+    let [features, owned] = ["{features}", OWNED].map(|it| tables.sql(it));
+    let count = format!("SELECT count(*) FROM {features} AS own WHERE {owned}");
     let row = client
-        .query_one(&*tables.sql(&count), &[&owner.consumer, &owner.dataset])
+        .query_one(&count, &[&owner.consumer, &owner.dataset])
         .await?;
     row.try_get(0).map(i64::unsigned_abs)
 }
@@ -113,8 +114,8 @@ pub(super) async fn remove(
     tables: &LayerTables,
     owner: &OwnerKey,
 ) -> Result<u64, Error> {
-    const STATUS: &str = "DELETE FROM geoclaim_copies WHERE consumer = $1 AND dataset = $2";
-    const IS_UNUSED: &str = "AND NOT EXISTS (SELECT FROM geoclaim_copies WHERE consumer = $1)";
+    const STATUS: &str = "DELETE FROM {geoclaim_copies} WHERE consumer = $1 AND dataset = $2";
+    const IS_UNUSED: &str = "AND NOT EXISTS (SELECT FROM {geoclaim_copies} WHERE consumer = $1)";
     let transaction = client.transaction().await?;
     fence::close(
         &transaction,
@@ -123,22 +124,31 @@ pub(super) async fn remove(
     )
     .await?;
     let key: [&(dyn ToSql + Sync); 2] = [&owner.consumer, &owner.dataset];
-    let run =
-        async |sql: &str, count: usize| transaction.execute(&*tables.sql(sql), &key[..count]).await;
-    let owned = |table| format!("DELETE FROM {table} AS own WHERE {OWNED}");
+    let run = async |sql: &str, count: usize| transaction.execute(sql, &key[..count]).await;
+    let owned = |table| {
+        format!(
+            "DELETE FROM {} AS own WHERE {}",
+            tables.table(table),
+            tables.sql(OWNED)
+        )
+    };
     let rows = run(&owned("features"), 2).await?;
     run(&owned("geoclaim_ledger"), 2).await?;
     run(&owned("geoclaim_features"), 2).await?;
-    run(STATUS, 2).await?;
-    run(DOUBT, 1).await?;
+    run(&tables.sql(STATUS), 2).await?;
+    run(&tables.sql(DOUBT), 1).await?;
     // Without a state, only the events can give these features to a dataset that was refused them.
     for (kind, condition) in [
         ("bookmarks", ""),
         ("notes", IS_UNUSED),
         ("areas", IS_UNUSED),
     ] {
+        let (table, condition) = (
+            tables.table(&format!("geoclaim_{kind}")),
+            tables.sql(condition),
+        );
         run(
-            &format!("DELETE FROM geoclaim_{kind} WHERE consumer = $1 {condition}"),
+            &format!("DELETE FROM {table} WHERE consumer = $1 {condition}"),
             1,
         )
         .await?;
@@ -153,9 +163,9 @@ pub(super) async fn take_over(
     (consumer, dataset): (&str, i64),
     retired: &[StoredOwner],
 ) -> Result<(), Error> {
-    const MOVE: &str = "WITH changes AS (UPDATE geoclaim_features SET dataset = $3 WHERE consumer = $1 AND dataset = $2),
-        old AS (DELETE FROM geoclaim_copies WHERE consumer = $1 AND dataset = $2 RETURNING *)
-      INSERT INTO geoclaim_copies SELECT consumer, $3, phase, token, beat, basis FROM old ON CONFLICT DO NOTHING";
+    const MOVE: &str = "WITH changes AS (UPDATE {geoclaim_features} SET dataset = $3 WHERE consumer = $1 AND dataset = $2),
+        old AS (DELETE FROM {geoclaim_copies} WHERE consumer = $1 AND dataset = $2 RETURNING *)
+      INSERT INTO {geoclaim_copies} SELECT consumer, $3, phase, token, beat, basis FROM old ON CONFLICT DO NOTHING";
     for old in retired.iter().filter_map(|owner| owner.key.dataset) {
         let transaction = client.transaction().await?;
         fence::close(&transaction, consumer, old).await?;

@@ -71,7 +71,7 @@ pub(super) async fn connect(
         set.map(|()| client).map_err(fault_of)
     };
     let client = connect().await?;
-    let version = format!("SELECT version FROM {}", tables.sql("geoclaim_schema"));
+    let version = format!("SELECT version FROM {}", tables.table("geoclaim_schema"));
     if let Ok(row) = client.query_one(&version, &[]).await {
         schema::check_version(row.try_get(0).map_err(fault_of)?)?;
     }

@@ -132,7 +132,7 @@ async fn refill(
     tables: &LayerTables,
     attempt: &mut ColumnAttempt,
 ) -> Result<(), Fault> {
-    let unfilled = tables.sql("SELECT unfilled FROM geoclaim_schema");
+    let unfilled = tables.sql("SELECT unfilled FROM {geoclaim_schema}");
     let unfilled = client.query_one(&*unfilled, &[]).await.map_err(fault_of)?;
     let unfilled: i64 = unfilled.get(0);
     if unfilled == 0 || !columns::may_add(client, tables).await.map_err(fault_of)? {
@@ -146,10 +146,8 @@ async fn refill(
     let mut columns = columns::load(client, tables).await.map_err(fault_of)?;
     let mut last = i64::MIN;
     loop {
-        let query = gaps(&columns);
-        let rows = client
-            .query(&*tables.sql(&query), &[&last, &PAGE_ROWS])
-            .await;
+        let query = gaps(tables, &columns);
+        let rows = client.query(&query, &[&last, &PAGE_ROWS]).await;
         let rows = rows.map_err(fault_of)?;
         let rows = Vec::from_iter(rows.iter().map(|row| (row.get(0), row.get(1), row.get(2))));
         for (fid, missing, _) in &rows {
@@ -165,7 +163,7 @@ async fn refill(
             .map_err(fault_of)?;
     }
     if attempt.refused.is_empty() {
-        let reset = tables.sql("UPDATE geoclaim_schema SET unfilled = 0 WHERE unfilled = $1");
+        let reset = tables.sql("UPDATE {geoclaim_schema} SET unfilled = 0 WHERE unfilled = $1");
         client
             .execute(&*reset, &[&unfilled])
             .await
@@ -176,14 +174,15 @@ async fn refill(
 
 /// Returns the query for the next rows with properties that no column has: their numbers, these
 /// properties, and all properties.
-fn gaps(columns: &AttributeColumns) -> String {
+fn gaps(tables: &LayerTables, columns: &AttributeColumns) -> String {
+    let features = tables.table("features");
     let filled = columns.iter().map(|(property, column)| {
         let (name, property) = (quoted(&column.name), columns::literal(property));
         format!("CASE WHEN {name} IS NOT NULL THEN {property} END")
     });
     format!(
         "SELECT fid, missing::text, properties::text FROM (SELECT fid, properties,
-           CASE jsonb_typeof(properties) WHEN 'object' THEN properties - ARRAY[{}]::text[] END AS missing FROM features) AS stored
+           CASE jsonb_typeof(properties) WHEN 'object' THEN properties - ARRAY[{}]::text[] END AS missing FROM {features}) AS stored
          WHERE fid > $1 AND jsonb_strip_nulls(missing) <> '{{}}' ORDER BY fid LIMIT $2",
         Vec::from_iter(filled).join(", ")
     )
@@ -216,14 +215,15 @@ async fn fill(
         )
     });
     // Skips rows that another consumer has changed since they were read.
+    let features = tables.table("features");
     let update = format!(
-        "UPDATE features AS stored SET {} FROM (SELECT fid AS number, members::jsonb AS members, read
+        "UPDATE {features} AS stored SET {} FROM (SELECT fid AS number, members::jsonb AS members, read
            FROM unnest($1::bigint[], $2::text[], $3::text[]) AS given (fid, members, read)) AS given
          WHERE fid = given.number AND properties::text = given.read",
         Vec::from_iter(sets).join(", ")
     );
     client
-        .execute(&*tables.sql(&update), &[&numbers, &members, &read])
+        .execute(&update, &[&numbers, &members, &read])
         .await
         .map(drop)
 }

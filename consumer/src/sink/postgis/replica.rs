@@ -63,7 +63,7 @@ impl Replica for PostgisSink {
     async fn copies(&self) -> Result<Vec<(String, i64)>, Fault> {
         let sql = self
             .tables
-            .sql("SELECT consumer, dataset FROM geoclaim_copies");
+            .sql("SELECT consumer, dataset FROM {geoclaim_copies}");
         let mut slot = self.connection.lock().await;
         let client = &self.connected(&mut slot).await?.client;
         let rows = client.query(&*sql, &[]).await.map_err(fault_of)?;
@@ -118,13 +118,13 @@ impl Replica for PostgisSink {
 impl Bookkeeping for PostgisSink {
     async fn remember(&self, histories: Vec<(String, FeatureHistory)>) -> Result<(), Fault> {
         // An insert finds its rows by key, whatever the statistics say. The digest is `event_hash`.
-        const STORE: &str = "INSERT INTO geoclaim_features (consumer, feature_id, version, versioned, earlier)
+        const STORE: &str = "INSERT INTO {geoclaim_features} (consumer, feature_id, version, versioned, earlier)
           SELECT $1::text, feature_id, version, versioned, earlier
           FROM unnest($2::text[], $3::bytea[], $4::bigint[], $5::boolean[], $6::bytea[])
             AS given (feature_id, event, version, versioned, earlier)
-          WHERE event = (SELECT substr(sha256(convert_to(event_id, 'UTF8')), 1, 8) FROM geoclaim_features
+          WHERE event = (SELECT substr(sha256(convert_to(event_id, 'UTF8')), 1, 8) FROM {geoclaim_features}
             WHERE consumer = $1 AND feature_id = given.feature_id
-              AND (dataset IN (SELECT dataset FROM geoclaim_copies WHERE consumer = $1 AND dataset <> $7)) IS NOT TRUE)
+              AND (dataset IN (SELECT dataset FROM {geoclaim_copies} WHERE consumer = $1 AND dataset <> $7)) IS NOT TRUE)
           ON CONFLICT (consumer, feature_id) DO UPDATE
             SET version = excluded.version, versioned = excluded.versioned, earlier = excluded.earlier";
         let all = || histories.iter().map(|(_, history)| history);
@@ -149,18 +149,17 @@ impl Bookkeeping for PostgisSink {
     }
 
     async fn forget_removed(&self, now: Timestamp) -> Result<(), Fault> {
-        const FORGET: &str = "DELETE FROM geoclaim_features AS last
+        const FORGET: &str = "DELETE FROM {geoclaim_features} AS last
           WHERE consumer = $1 AND (record_time IS NULL OR record_time < $2)
-            AND (SELECT true FROM features WHERE consumer = $1 AND feature_id = last.feature_id) IS NULL
-            AND (dataset IN (SELECT dataset FROM geoclaim_copies WHERE consumer = $1 AND dataset <> $3)) IS NOT TRUE";
+            AND (SELECT true FROM {features} WHERE consumer = $1 AND feature_id = last.feature_id) IS NULL
+            AND (dataset IN (SELECT dataset FROM {geoclaim_copies} WHERE consumer = $1 AND dataset <> $3)) IS NOT TRUE";
         self.behind_fence(FORGET, &[&self.consumer, &kept_from(now), &self.dataset()])
             .await
     }
 
     /// A restored table has another oid, and a truncated one another file.
     async fn table_identity(&self) -> Result<String, Fault> {
-        const READ: &str =
-            "SELECT concat(oid, '/', relfilenode) FROM pg_class WHERE oid = 'features'::regclass";
+        const READ: &str = "SELECT concat(oid, '/', relfilenode) FROM pg_class WHERE oid = {features_name}::regclass";
         let mut slot = self.connection.lock().await;
         let client = &self.connected(&mut slot).await?.client;
         let row = client.query_one(&*self.tables.sql(READ), &[]).await;
@@ -208,7 +207,11 @@ impl PostgisSink {
     }
 
     /// Executes a statement, unless the sink is fenced.
-    async fn behind_fence(&self, sql: &str, values: &[&(dyn ToSql + Sync)]) -> Result<(), Fault> {
+    async fn behind_fence(
+        &self,
+        sql: &'static str,
+        values: &[&(dyn ToSql + Sync)],
+    ) -> Result<(), Fault> {
         let mut slot = self.connection.lock().await;
         let connection = self.connected(&mut slot).await?;
         let binding = *self.binding.lock();
@@ -263,9 +266,9 @@ async fn entries(
     // A feature whose only change was rejected has a last change without an event.
     const PAGE: &str = "SELECT event_id, version, versioned, earlier, feature_id, held IS TRUE, dataset,
         is_marked IS NOT NULL, is_marked IS TRUE, row_event
-      FROM (SELECT feature_id, event_id AS row_event, left_at IS NOT NULL AS is_marked FROM features
+      FROM (SELECT feature_id, event_id AS row_event, left_at IS NOT NULL AS is_marked FROM {features}
         WHERE consumer = $1 AND ($2::text IS NULL OR feature_id > $2) ORDER BY feature_id LIMIT $3) AS stored
-      FULL JOIN (SELECT feature_id, event_id, version, versioned, earlier, held, dataset FROM geoclaim_features
+      FULL JOIN (SELECT feature_id, event_id, version, versioned, earlier, held, dataset FROM {geoclaim_features}
         WHERE consumer = $1 AND ($2::text IS NULL OR feature_id > $2) AND event_id IS NOT NULL
         ORDER BY feature_id LIMIT $3) AS last USING (feature_id)
       ORDER BY feature_id LIMIT $3";

@@ -15,7 +15,7 @@ use crate::{
 /// Migration steps. The version of the schema is the number of steps that it has had. The effect
 /// of a released step never changes. A step can run again, to create a dropped table.
 const MIGRATIONS: &[&str] = &["
-CREATE TABLE IF NOT EXISTS features (
+CREATE TABLE IF NOT EXISTS {features} (
   fid bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY,
   consumer text COLLATE \"C\" NOT NULL,
   feature_id text COLLATE \"C\" NOT NULL,
@@ -29,20 +29,20 @@ CREATE TABLE IF NOT EXISTS features (
   body_sha256 text,
   left_at timestamptz,
   UNIQUE (consumer, feature_id));
-CREATE INDEX IF NOT EXISTS features_geom ON features USING gist (geom);
-COMMENT ON TABLE features IS 'the latest state of each feature that meets an area of interest, of each consumer';
-COMMENT ON COLUMN features.geom IS 'longitude and latitude in degrees';
-COMMENT ON COLUMN features.geom_z IS 'the same with heights, where the body has them';
-COMMENT ON COLUMN features.left_at IS 'time at which the feature left the areas, with --on-left mark';
-CREATE TABLE IF NOT EXISTS geoclaim_ledger (
+CREATE INDEX IF NOT EXISTS {features_geom} ON {features} USING gist (geom);
+COMMENT ON TABLE {features} IS 'the latest state of each feature that meets an area of interest, of each consumer';
+COMMENT ON COLUMN {features}.geom IS 'longitude and latitude in degrees';
+COMMENT ON COLUMN {features}.geom_z IS 'the same with heights, where the body has them';
+COMMENT ON COLUMN {features}.left_at IS 'time at which the feature left the areas, with --on-left mark';
+CREATE TABLE IF NOT EXISTS {geoclaim_ledger} (
   consumer text COLLATE \"C\" NOT NULL,
   event_id text COLLATE \"C\" NOT NULL,
   feature_id text NOT NULL,
   outcome text NOT NULL,
   recorded_at timestamptz NOT NULL DEFAULT clock_timestamp(),
   PRIMARY KEY (consumer, event_id));
-COMMENT ON TABLE geoclaim_ledger IS 'applied events, with the result of each';
-CREATE TABLE IF NOT EXISTS geoclaim_features (
+COMMENT ON TABLE {geoclaim_ledger} IS 'applied events, with the result of each';
+CREATE TABLE IF NOT EXISTS {geoclaim_features} (
   consumer text COLLATE \"C\" NOT NULL,
   feature_id text COLLATE \"C\" NOT NULL,
   event_id text,
@@ -53,42 +53,42 @@ CREATE TABLE IF NOT EXISTS geoclaim_features (
   record_time bigint,
   entered xid8 NOT NULL DEFAULT pg_current_xact_id(),
   PRIMARY KEY (consumer, feature_id));
-CREATE INDEX IF NOT EXISTS geoclaim_features_entered ON geoclaim_features (consumer, entered);
-COMMENT ON TABLE geoclaim_features IS 'last change of each feature, also of deleted ones, so that no older state restores it';
-CREATE TABLE IF NOT EXISTS geoclaim_notes (
+CREATE INDEX IF NOT EXISTS {geoclaim_features_entered} ON {geoclaim_features} (consumer, entered);
+COMMENT ON TABLE {geoclaim_features} IS 'last change of each feature, also of deleted ones, so that no older state restores it';
+CREATE TABLE IF NOT EXISTS {geoclaim_notes} (
   number bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY,
   consumer text NOT NULL,
   note bytea NOT NULL);
-COMMENT ON TABLE geoclaim_notes IS 'notes about discarded events';
+COMMENT ON TABLE {geoclaim_notes} IS 'notes about discarded events';
 ", "
 -- Two features can share the id of an event.
-ALTER TABLE geoclaim_ledger DROP CONSTRAINT geoclaim_ledger_pkey, ADD PRIMARY KEY (consumer, event_id, feature_id);
+ALTER TABLE {geoclaim_ledger} DROP CONSTRAINT {geoclaim_ledger_pkey}, ADD PRIMARY KEY (consumer, event_id, feature_id);
 ", "
-CREATE TABLE IF NOT EXISTS geoclaim_areas (consumer text COLLATE \"C\" PRIMARY KEY, digests bytea NOT NULL);
-COMMENT ON TABLE geoclaim_areas IS 'digests of the areas whose features each consumer has stored';
+CREATE TABLE IF NOT EXISTS {geoclaim_areas} (consumer text COLLATE \"C\" PRIMARY KEY, digests bytea NOT NULL);
+COMMENT ON TABLE {geoclaim_areas} IS 'digests of the areas whose features each consumer has stored';
 ", "
-CREATE TABLE IF NOT EXISTS geoclaim_columns (property text PRIMARY KEY, column_name text NOT NULL UNIQUE, type text NOT NULL);
-COMMENT ON TABLE geoclaim_columns IS 'columns of the table features that have the values of one property';
+CREATE TABLE IF NOT EXISTS {geoclaim_columns} (property text PRIMARY KEY, column_name text NOT NULL UNIQUE, type text NOT NULL);
+COMMENT ON TABLE {geoclaim_columns} IS 'columns of the table features that have the values of one property';
 ", "
 -- A property with the name of the new column gets another column.
 DO $$ BEGIN
-  IF EXISTS (SELECT 1 FROM geoclaim_columns WHERE column_name = 'clipped_to') THEN
-    ALTER TABLE features RENAME COLUMN clipped_to TO \"clipped_to (property)\";
-    UPDATE geoclaim_columns SET column_name = 'clipped_to (property)' WHERE column_name = 'clipped_to';
+  IF EXISTS (SELECT 1 FROM {geoclaim_columns} WHERE column_name = 'clipped_to') THEN
+    ALTER TABLE {features} RENAME COLUMN clipped_to TO \"clipped_to (property)\";
+    UPDATE {geoclaim_columns} SET column_name = 'clipped_to (property)' WHERE column_name = 'clipped_to';
   END IF;
 END $$;
-ALTER TABLE features ADD COLUMN IF NOT EXISTS clipped_to text;
-COMMENT ON COLUMN features.clipped_to IS 'digest of the areas to which the geometry is clipped; null for a whole geometry';
+ALTER TABLE {features} ADD COLUMN IF NOT EXISTS clipped_to text;
+COMMENT ON COLUMN {features}.clipped_to IS 'digest of the areas to which the geometry is clipped; null for a whole geometry';
 ", "
-ALTER TABLE geoclaim_features ADD COLUMN IF NOT EXISTS near_areas text;
-COMMENT ON COLUMN geoclaim_features.near_areas IS 'digest of the areas near the feature, when it was compared with them';
+ALTER TABLE {geoclaim_features} ADD COLUMN IF NOT EXISTS near_areas text;
+COMMENT ON COLUMN {geoclaim_features}.near_areas IS 'digest of the areas near the feature, when it was compared with them';
 ", "
-ALTER TABLE geoclaim_features ADD COLUMN IF NOT EXISTS versioned boolean NOT NULL DEFAULT true;
+ALTER TABLE {geoclaim_features} ADD COLUMN IF NOT EXISTS versioned boolean NOT NULL DEFAULT true;
 -- The last change of a removed feature can have been a deletion, which has no version.
-UPDATE geoclaim_features SET versioned = false WHERE NOT held;
-COMMENT ON COLUMN geoclaim_features.versioned IS 'whether the last change had a version; version is the highest one seen';
+UPDATE {geoclaim_features} SET versioned = false WHERE NOT held;
+COMMENT ON COLUMN {geoclaim_features}.versioned IS 'whether the last change had a version; version is the highest one seen';
 ", "
-CREATE TABLE IF NOT EXISTS geoclaim_bookmarks (
+CREATE TABLE IF NOT EXISTS {geoclaim_bookmarks} (
   consumer text COLLATE \"C\" NOT NULL,
   topic text COLLATE \"C\" NOT NULL,
   partition integer NOT NULL,
@@ -96,8 +96,8 @@ CREATE TABLE IF NOT EXISTS geoclaim_bookmarks (
   next_offset bigint NOT NULL,
   areas bigint NOT NULL,
   PRIMARY KEY (consumer, topic, partition));
-COMMENT ON TABLE geoclaim_bookmarks IS 'how far each consumer has read each partition, and the digest of the areas with which it did';
-CREATE TABLE IF NOT EXISTS geoclaim_copies (
+COMMENT ON TABLE {geoclaim_bookmarks} IS 'how far each consumer has read each partition, and the digest of the areas with which it did';
+CREATE TABLE IF NOT EXISTS {geoclaim_copies} (
   consumer text COLLATE \"C\" NOT NULL,
   dataset bigint NOT NULL,
   phase text NOT NULL,
@@ -105,16 +105,16 @@ CREATE TABLE IF NOT EXISTS geoclaim_copies (
   beat bigint NOT NULL,
   basis text NOT NULL,
   PRIMARY KEY (consumer, dataset));
-COMMENT ON TABLE geoclaim_copies IS 'whether the copy that each consumer has of each dataset is right, and the token of its writers';
-ALTER TABLE geoclaim_features ADD COLUMN IF NOT EXISTS dataset bigint;
-COMMENT ON COLUMN geoclaim_features.dataset IS 'dataset of the last change; null if it is unknown';
-ALTER TABLE geoclaim_schema ADD COLUMN IF NOT EXISTS lacks_index boolean NOT NULL DEFAULT false;
-COMMENT ON COLUMN geoclaim_schema.lacks_index IS 'whether a load has dropped the spatial index, and not yet built it again';
+COMMENT ON TABLE {geoclaim_copies} IS 'whether the copy that each consumer has of each dataset is right, and the token of its writers';
+ALTER TABLE {geoclaim_features} ADD COLUMN IF NOT EXISTS dataset bigint;
+COMMENT ON COLUMN {geoclaim_features}.dataset IS 'dataset of the last change; null if it is unknown';
+ALTER TABLE {geoclaim_schema} ADD COLUMN IF NOT EXISTS lacks_index boolean NOT NULL DEFAULT false;
+COMMENT ON COLUMN {geoclaim_schema}.lacks_index IS 'whether a load has dropped the spatial index, and not yet built it again';
 ", "
-ALTER TABLE geoclaim_schema ADD COLUMN IF NOT EXISTS unfilled bigint NOT NULL DEFAULT 0;
-COMMENT ON COLUMN geoclaim_schema.unfilled IS 'number of transactions that have left properties without their column';
+ALTER TABLE {geoclaim_schema} ADD COLUMN IF NOT EXISTS unfilled bigint NOT NULL DEFAULT 0;
+COMMENT ON COLUMN {geoclaim_schema}.unfilled IS 'number of transactions that have left properties without their column';
 -- Earlier versions did not count them.
-UPDATE geoclaim_schema SET unfilled = 1 WHERE EXISTS (SELECT FROM features);
+UPDATE {geoclaim_schema} SET unfilled = 1 WHERE EXISTS (SELECT FROM {features});
 "];
 
 /// Advisory lock held while the schema is created or migrated. If several consumers start together,
@@ -175,9 +175,9 @@ async fn add_earlier(transaction: &Transaction<'_>, tables: &LayerTables) -> Res
     // ADD COLUMN IF NOT EXISTS would wait for all users of the table at each start.
     const FIND: &str =
         "SELECT FROM pg_attribute WHERE attrelid = to_regclass($1) AND attname = 'earlier'";
-    const ADD: &str = "ALTER TABLE geoclaim_features ADD COLUMN earlier bytea;
-      COMMENT ON COLUMN geoclaim_features.earlier IS 'digests of the events before the last change, of 8 bytes each'";
-    let table = tables.sql("geoclaim_features");
+    const ADD: &str = "ALTER TABLE {geoclaim_features} ADD COLUMN earlier bytea;
+      COMMENT ON COLUMN {geoclaim_features}.earlier IS 'digests of the events before the last change, of 8 bytes each'";
+    let table = tables.table("geoclaim_features");
     match transaction.query_opt(FIND, &[&table]).await? {
         Some(_) => Ok(()),
         None => transaction.batch_execute(&tables.sql(ADD)).await,
@@ -202,10 +202,10 @@ pub(super) async fn migrate(
     done: usize,
 ) -> Result<(), Error> {
     if done < MIGRATIONS.len() {
-        let (steps, known) = (MIGRATIONS[done..].concat(), MIGRATIONS.len());
-        let steps =
-            format!("{steps} UPDATE geoclaim_schema SET version = {known}, migrated_at = now()");
-        transaction.batch_execute(&tables.sql(&steps)).await?;
+        let steps = Vec::from_iter(MIGRATIONS[done..].iter().map(|step| tables.sql(step))).join("");
+        let (version, known) = (tables.table("geoclaim_schema"), MIGRATIONS.len());
+        let steps = format!("{steps} UPDATE {version} SET version = {known}, migrated_at = now()");
+        transaction.batch_execute(&steps).await?;
     }
     add_earlier(transaction, tables).await
 }
@@ -231,7 +231,7 @@ pub(super) fn first_lacking_step(present: &[String]) -> Option<usize> {
         .iter()
         .filter(|kind| !present.iter().any(|it| it == *kind));
     let step_of = |kind| {
-        let creation = format!("CREATE TABLE IF NOT EXISTS geoclaim_{kind} ");
+        let creation = format!("CREATE TABLE IF NOT EXISTS {{geoclaim_{kind}}} ");
         MIGRATIONS.iter().position(|step| step.contains(&creation))
     };
     lacking.filter_map(step_of).min()
@@ -242,7 +242,7 @@ pub(super) fn first_lacking_step(present: &[String]) -> Option<usize> {
 /// has the column, the next start tries again.
 pub(super) async fn hide_heights(client: &mut Client, tables: &LayerTables) -> Result<(), Fault> {
     const IS_DUE: &str = "SELECT FROM pg_attribute JOIN pg_class ON oid = attrelid
-      WHERE oid = 'features'::regclass AND attname = 'geom_z' AND atttypmod >= 0 AND pg_has_role(relowner, 'USAGE')";
+      WHERE oid = {features_name}::regclass AND attname = 'geom_z' AND atttypmod >= 0 AND pg_has_role(relowner, 'USAGE')";
     let hidden = async {
         if client.query(&*tables.sql(IS_DUE), &[]).await?.is_empty() {
             return Ok(());
@@ -325,7 +325,7 @@ async fn forget_layer(transaction: &Transaction<'_>, tables: &LayerTables) -> Re
     const OWN_SCHEMA: &str = "SELECT current_setting('search_path'), set_config('search_path', quote_ident(current_schema()), true)";
     let path: String = transaction.query_one(OWN_SCHEMA, &[]).await?.try_get(0)?;
     transaction
-        .batch_execute(&tables.sql(&LayerTables::dropping_bookkeeping()))
+        .batch_execute(&tables.dropping_bookkeeping())
         .await?;
     transaction
         .execute("SELECT set_config('search_path', $1, true)", &[&path])
@@ -339,8 +339,8 @@ async fn forget_if_emptied(
     tables: &LayerTables,
     consumer: &str,
 ) -> Result<(), Error> {
-    const IS_EMPTIED: &str = "SELECT NOT EXISTS (SELECT FROM features WHERE consumer = $1)
-      AND EXISTS (SELECT FROM geoclaim_features WHERE consumer = $1 AND held)";
+    const IS_EMPTIED: &str = "SELECT NOT EXISTS (SELECT FROM {features} WHERE consumer = $1)
+      AND EXISTS (SELECT FROM {geoclaim_features} WHERE consumer = $1 AND held)";
     let row = transaction
         .query_one(&*tables.sql(IS_EMPTIED), &[&consumer])
         .await?;
@@ -355,10 +355,9 @@ async fn forget_if_emptied(
         "bookmarks",
         "copies",
     ] {
-        let forget = format!("DELETE FROM geoclaim_{kind} WHERE consumer = $1");
-        transaction
-            .execute(&*tables.sql(&forget), &[&consumer])
-            .await?;
+        let table = tables.table(&format!("geoclaim_{kind}"));
+        let forget = format!("DELETE FROM {table} WHERE consumer = $1");
+        transaction.execute(&forget, &[&consumer]).await?;
     }
     Ok(())
 }
@@ -370,14 +369,14 @@ pub(super) async fn version(
 ) -> Result<i32, Error> {
     transaction
         .batch_execute(&tables.sql(
-            "CREATE TABLE IF NOT EXISTS geoclaim_schema (
+            "CREATE TABLE IF NOT EXISTS {geoclaim_schema} (
                one boolean PRIMARY KEY DEFAULT true CHECK (one), version integer NOT NULL,
                migrated_at timestamptz NOT NULL DEFAULT now());
-             INSERT INTO geoclaim_schema (version) VALUES (0) ON CONFLICT DO NOTHING",
+             INSERT INTO {geoclaim_schema} (version) VALUES (0) ON CONFLICT DO NOTHING",
         ))
         .await?;
     transaction
-        .query_one(&*tables.sql("SELECT version FROM geoclaim_schema"), &[])
+        .query_one(&*tables.sql("SELECT version FROM {geoclaim_schema}"), &[])
         .await?
         .try_get(0)
 }

@@ -49,7 +49,7 @@ impl PreparedConnection {
         if has_changed {
             let write = self
                 .client
-                .prepare(&tables.sql(&write_into(&columns, false)))
+                .prepare(&write_into(tables, &columns, false))
                 .await;
             self.prepared.write = write.map_err(fault_of)?;
         }
@@ -91,19 +91,19 @@ pub(super) struct PreparedStatements {
 // statement as long as the connection lives. A plan made for small tables would read whole tables
 // for every later batch. Updates of existing rows are therefore written as inserts with ON CONFLICT
 // DO UPDATE.
-const CLAIM: &str = "INSERT INTO geoclaim_ledger (consumer, event_id, feature_id, outcome)
+const CLAIM: &str = "INSERT INTO {geoclaim_ledger} (consumer, event_id, feature_id, outcome)
   SELECT $1, event_id, feature_id, $4 FROM unnest($2::text[], $3::text[]) AS given (event_id, feature_id)
   ON CONFLICT (consumer, event_id, feature_id) DO NOTHING RETURNING event_id, feature_id";
 
-const ENTER: &str = "INSERT INTO geoclaim_features (consumer, feature_id)
+const ENTER: &str = "INSERT INTO {geoclaim_features} (consumer, feature_id)
   SELECT $1, feature_id FROM unnest($2::text[]) AS given (feature_id) ON CONFLICT (consumer, feature_id) DO NOTHING";
 
 const LOCK: &str = "SELECT feature.* FROM unnest($2::text[]) AS given (feature_id) CROSS JOIN LATERAL (
   SELECT event_id, version, versioned, earlier, held, partition, record_offset, record_time, near_areas,
-    (SELECT clipped_to FROM features WHERE consumer = $1 AND feature_id = given.feature_id), feature_id
-  FROM geoclaim_features WHERE consumer = $1 AND feature_id = given.feature_id FOR UPDATE) AS feature";
+    (SELECT clipped_to FROM {features} WHERE consumer = $1 AND feature_id = given.feature_id), feature_id
+  FROM {geoclaim_features} WHERE consumer = $1 AND feature_id = given.feature_id FOR UPDATE) AS feature";
 
-const KEEP: &str = "INSERT INTO geoclaim_features
+const KEEP: &str = "INSERT INTO {geoclaim_features}
     (consumer, feature_id, event_id, version, held, partition, record_offset, record_time, near_areas, versioned, earlier,
       dataset)
   SELECT $1, given.*, $12::bigint FROM unnest($2::text[], $3::text[], $4::bigint[], $5::boolean[], $6::integer[], $7::bigint[], $8::bigint[],
@@ -115,24 +115,24 @@ const KEEP: &str = "INSERT INTO geoclaim_features
 
 /// Begins with the columns of `LOCK`. `OFFSET 0` keeps the subquery a lookup by key.
 const RECORDED: &str = "SELECT feature.*,
-    (SELECT true FROM geoclaim_ledger WHERE consumer = $1 AND event_id = given.event_id AND feature_id = given.feature_id)
+    (SELECT true FROM {geoclaim_ledger} WHERE consumer = $1 AND event_id = given.event_id AND feature_id = given.feature_id)
       IS TRUE AS is_recorded
   FROM unnest($2::text[], $3::text[]) WITH ORDINALITY AS given (event_id, feature_id, number) LEFT JOIN LATERAL (
     SELECT event_id, version, versioned, earlier, held, partition, record_offset, record_time, near_areas, NULL::text
-    FROM geoclaim_features WHERE consumer = $1 AND feature_id = given.feature_id OFFSET 0) AS feature ON true
+    FROM {geoclaim_features} WHERE consumer = $1 AND feature_id = given.feature_id OFFSET 0) AS feature ON true
   ORDER BY number";
 
-const REMOVE: &str = "DELETE FROM features WHERE consumer = $1 AND feature_id = ANY ($2)";
+const REMOVE: &str = "DELETE FROM {features} WHERE consumer = $1 AND feature_id = ANY ($2)";
 
 /// Locks the last changes like `ENTER` and `LOCK` together, without reading them.
-const HOLD: &str = "INSERT INTO geoclaim_features (consumer, feature_id)
+const HOLD: &str = "INSERT INTO {geoclaim_features} (consumer, feature_id)
   SELECT $1, feature_id FROM unnest($2::text[]) AS given (feature_id)
   ON CONFLICT (consumer, feature_id) DO UPDATE SET held = false WHERE false";
 
-const MARKS: &str = "SELECT (SELECT left_at IS NOT NULL FROM features WHERE consumer = $1 AND feature_id = given.feature_id)
+const MARKS: &str = "SELECT (SELECT left_at IS NOT NULL FROM {features} WHERE consumer = $1 AND feature_id = given.feature_id)
   FROM unnest($2::text[]) WITH ORDINALITY AS given (feature_id, number) ORDER BY number";
 
-const DATASETS: &str = "SELECT dataset FROM geoclaim_copies WHERE consumer = $1";
+const DATASETS: &str = "SELECT dataset FROM {geoclaim_copies} WHERE consumer = $1";
 
 /// Returns the rows of the parameters as the table `given`. With `has_pieces`, some geometries were
 /// [uploaded](upload).
@@ -160,7 +160,12 @@ const TIME: &str = "to_timestamp(given.occurred_at / 1000.0)";
 
 /// Returns the query whether each row has the values that [`write_into`] would write; null without a
 /// row.
-pub(super) fn compare_with(columns: &AttributeColumns, has_pieces: bool) -> String {
+pub(super) fn compare_with(
+    tables: &LayerTables,
+    columns: &AttributeColumns,
+    has_pieces: bool,
+) -> String {
+    let features = tables.table("features");
     let mut attributes = String::new();
     for (property, column) in columns.iter() {
         let (name, value) = (quoted(&column.name), columns::expression(column));
@@ -178,14 +183,19 @@ pub(super) fn compare_with(columns: &AttributeColumns, has_pieces: bool) -> Stri
       AND stored.properties::text IS NOT DISTINCT FROM given.properties::jsonb::text AND stored.left_at IS NULL
       AND (stored.occurred_at IS NULL) = (given.occurred_at IS NULL)
       AND (given.version IS NULL OR stored.version = given.version){attributes}) IS TRUE
-    FROM features AS stored WHERE stored.consumer = $1 AND stored.feature_id = given.feature_id)
+    FROM {features} AS stored WHERE stored.consumer = $1 AND stored.feature_id = given.feature_id)
   FROM {} ORDER BY given.number",
         given(has_pieces)
     )
 }
 
 /// Returns the statement that inserts or replaces features, with all their attribute columns.
-pub(super) fn write_into(columns: &AttributeColumns, has_pieces: bool) -> String {
+pub(super) fn write_into(
+    tables: &LayerTables,
+    columns: &AttributeColumns,
+    has_pieces: bool,
+) -> String {
+    let features = tables.table("features");
     let mut names = String::new();
     let mut values = String::new();
     let mut updates = String::new();
@@ -197,7 +207,7 @@ pub(super) fn write_into(columns: &AttributeColumns, has_pieces: bool) -> String
     }
     let given = given(has_pieces);
     format!(
-        "INSERT INTO features AS feature
+        "INSERT INTO {features} AS feature
     (consumer, feature_id, geom, geom_z, areas, event_id, body_sha256, clipped_to, occurred_at, properties, version,
       left_at{names})
   SELECT $1, feature_id, {VALUES}, {TIME}, properties::jsonb, version, CASE WHEN has_left THEN now() END{values}
@@ -209,14 +219,14 @@ pub(super) fn write_into(columns: &AttributeColumns, has_pieces: bool) -> String
     )
 }
 
-const MARK: &str = "UPDATE features SET left_at = now() WHERE consumer = $1 AND feature_id = ANY ($2) AND left_at IS NULL";
+const MARK: &str = "UPDATE {features} SET left_at = now() WHERE consumer = $1 AND feature_id = ANY ($2) AND left_at IS NULL";
 
-const AREAS: &str = "UPDATE features AS feature SET areas = given.areas
+const AREAS: &str = "UPDATE {features} AS feature SET areas = given.areas
   FROM (SELECT feature_id, ARRAY (SELECT jsonb_array_elements_text(areas::jsonb)) AS areas
     FROM unnest($2::text[], $3::text[]) AS given (feature_id, areas)) AS given
   WHERE feature.consumer = $1 AND feature.feature_id = given.feature_id AND feature.areas <> given.areas";
 
-const OUTCOME: &str = "INSERT INTO geoclaim_ledger (consumer, event_id, feature_id, outcome)
+const OUTCOME: &str = "INSERT INTO {geoclaim_ledger} (consumer, event_id, feature_id, outcome)
   SELECT $1, event_id, feature_id, outcome FROM unnest($2::text[], $3::text[], $4::text[]) AS given (event_id, feature_id, outcome)
   ON CONFLICT (consumer, event_id, feature_id) DO UPDATE SET outcome = excluded.outcome";
 
@@ -227,14 +237,14 @@ impl PreparedStatements {
         columns: AttributeColumns,
     ) -> Result<Self, tokio_postgres::Error> {
         let prepare = |sql| async move { client.prepare(&tables.sql(sql)).await };
-        let write = write_into(&columns, false);
+        let write = write_into(tables, &columns, false);
         Ok(Self {
             claim: prepare(CLAIM).await?,
             enter: prepare(ENTER).await?,
             lock: prepare(LOCK).await?,
             keep: prepare(KEEP).await?,
             remove: prepare(REMOVE).await?,
-            write: prepare(&write).await?,
+            write: client.prepare(&write).await?,
             mark: prepare(MARK).await?,
             areas: prepare(AREAS).await?,
             outcome: prepare(OUTCOME).await?,

@@ -293,7 +293,7 @@ async fn write(
         true => None,
         false => Some(
             transaction
-                .prepare(&prepared.tables.sql(&write_into(&prepared.columns, true)))
+                .prepare(&write_into(&prepared.tables, &prepared.columns, true))
                 .await?,
         ),
     };
