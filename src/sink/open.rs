@@ -93,7 +93,12 @@ impl SinkUrl {
                 check_file(file.as_ref())?;
                 let sink = match options.is_read_only {
                     true => GeoPackageSink::open_to_read(file.as_ref(), layer, context.consumer)?,
-                    false => GeoPackageSink::open_layer(file, layer, context.consumer)?,
+                    false => GeoPackageSink::open_in_spool(
+                        file.as_ref(),
+                        layer,
+                        context.consumer.into(),
+                        &context.spool,
+                    )?,
                 };
                 Arc::new(sink.on_left(options.on_left).spool(context.spool))
             }

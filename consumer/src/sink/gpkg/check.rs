@@ -39,9 +39,10 @@ impl LayerCheck for GeoPackageSink {
     }
 
     async fn rebuild_index(&self) -> Result<(), Fault> {
-        let rebuild = |connection: LayerConnection<'_>| {
+        let spool = self.settings.spool.clone();
+        let rebuild = move |connection: LayerConnection<'_>| {
             let transaction = connection.begin()?;
-            index::create(connection)?;
+            index::create(connection, &spool)?;
             transaction.commit()
         };
         self.with(rebuild).await

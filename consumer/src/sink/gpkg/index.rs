@@ -3,7 +3,7 @@
 //! Triggers keep the index current. A load into an empty layer does without it, because building it
 //! afterwards from sorted boxes is several times as fast.
 
-use geoclaim_common::sort::Sorter;
+use geoclaim_common::{Spool, sort::Sorter};
 use geoclaim_geometry::hilbert;
 use rusqlite::{Connection, Result, params};
 
@@ -119,37 +119,37 @@ pub(super) fn defer(transaction: LayerConnection<'_>) -> Result<()> {
 }
 
 /// Creates the index if it is missing, unless a load is running or has been killed.
-pub(super) fn complete_if_idle(connection: LayerConnection<'_>) -> Result<()> {
+pub(super) fn complete_if_idle(connection: LayerConnection<'_>, spool: &Spool) -> Result<()> {
     let mut loads =
         connection.prepare_cached("SELECT 1 FROM {geoclaim_copies} WHERE phase = ?1")?;
     match loads.exists([CopyPhase::Loading.name()])? {
         true => Ok(()),
-        false => complete(connection),
+        false => complete(connection, spool),
     }
 }
 
 /// Creates the index if it is missing, in a transaction of its own.
-pub(super) fn complete(connection: LayerConnection<'_>) -> Result<()> {
+pub(super) fn complete(connection: LayerConnection<'_>, spool: &Spool) -> Result<()> {
     if exists(connection)? {
         return Ok(());
     }
     let transaction = connection.begin()?;
     // Another process may have been faster.
     if !exists(connection)? {
-        create(connection)?;
+        create(connection, spool)?;
     }
     transaction.commit()
 }
 
 /// Builds the index anew.
-pub(super) fn create(transaction: LayerConnection<'_>) -> Result<()> {
+pub(super) fn create(transaction: LayerConnection<'_>, spool: &Spool) -> Result<()> {
     remove(transaction)?;
     let (file, name) = (transaction.file, name(transaction));
     let (rtree, layer) = (quoted(&name), quoted(transaction.tables.name()));
     file.execute_batch(&format!(
         "CREATE VIRTUAL TABLE {rtree} USING rtree(id, minx, maxx, miny, maxy)"
     ))?;
-    fill(transaction)?;
+    fill(transaction, spool)?;
     for (end, event, action) in TRIGGERS {
         let trigger = quoted(&format!("{name}_{end}"));
         let event = event.replace("PLACED", PLACED).replace("LAYER", &layer);
@@ -163,8 +163,8 @@ pub(super) fn create(transaction: LayerConnection<'_>) -> Result<()> {
 }
 
 /// Fills an empty index with full nodes, along a Hilbert curve.
-fn fill(transaction: LayerConnection<'_>) -> Result<()> {
-    let mut cells = Sorter::default();
+fn fill(transaction: LayerConnection<'_>, spool: &Spool) -> Result<()> {
+    let mut cells = Sorter::new(spool);
     each_box(transaction, ("TRUE", []), |number, edges| {
         let [west, east, south, north] = edges;
         let place = hilbert::place([west, south, east, north]).to_be_bytes();
@@ -172,7 +172,7 @@ fn fill(transaction: LayerConnection<'_>) -> Result<()> {
         cells.push(&place, cell).map_err(full)
     })?;
     let mut cells = cells.finish().and_then(|all| all.from(b"")).map_err(full)?;
-    let mut tree = PackedTree::new(transaction)?;
+    let mut tree = PackedTree::new(transaction, spool)?;
     while let Some((_, cell)) = cells.record() {
         tree.add(0, cell)?;
         cells.advance().map_err(full)?;
@@ -210,7 +210,7 @@ struct PackedTree<'c> {
 }
 
 impl<'c> PackedTree<'c> {
-    fn new(transaction: LayerConnection<'c>) -> Result<Self> {
+    fn new(transaction: LayerConnection<'c>, spool: &Spool) -> Result<Self> {
         let tables = OWN_TABLES.map(|end| quoted(&format!("{}_{end}", name(transaction))));
         let size = format!("SELECT length(data) FROM {}", tables[0]);
         let node_bytes: u32 = transaction.file.query_row(&size, [], |row| row.get(0))?;
@@ -220,7 +220,7 @@ impl<'c> PackedTree<'c> {
             node_bytes: node_bytes as usize,
             levels: vec![Vec::new()],
             last_node: ROOT,
-            leaves: Sorter::default(),
+            leaves: Sorter::new(spool),
         })
     }
 

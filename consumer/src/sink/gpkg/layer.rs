@@ -161,7 +161,9 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let open = || Connection::open(folder.path().join("x.gpkg")).unwrap();
         let mut consumer = open();
-        let tables = &schema::prepare(&mut consumer, "features").unwrap().unwrap();
+        let tables = &schema::prepare(&mut consumer, "features", &Spool::default())
+            .unwrap()
+            .unwrap();
         let transaction = consumer.transaction().unwrap();
         let points = LayerType {
             name: "POINT".into(),

@@ -118,11 +118,23 @@ impl GeoPackageSink {
         layer: &str,
         consumer: impl Into<Arc<str>>,
     ) -> Result<Self, Fault> {
+        Self::open_in_spool(path.as_ref(), layer, consumer.into(), &Spool::default())
+    }
+
+    /// Does the same with a [spool](Self::spool), in which it also sorts a missing spatial index.
+    #[doc(hidden)]
+    pub fn open_in_spool(
+        path: &Path,
+        layer: &str,
+        consumer: Arc<str>,
+        spool: &Spool,
+    ) -> Result<Self, Fault> {
         // Checks the name before the file is created.
         let tables = Cell::new(Ok(LayerTables::of_gpkg(layer, &[])?));
-        let prepare = |file: &mut _| schema::prepare(file, layer).map(|found| tables.set(found));
-        let file = SqliteFile::open(path.as_ref(), schema::is_ours, prepare)?;
-        Ok(Self::of(file, tables.into_inner()?, consumer.into()))
+        let prepare =
+            |file: &mut _| schema::prepare(file, layer, spool).map(|found| tables.set(found));
+        let file = SqliteFile::open(path, schema::is_ours, prepare)?;
+        Ok(Self::of(file, tables.into_inner()?, consumer).spool(spool.clone()))
     }
 
     /// Opens an existing layer only to compare it. No byte of the file changes.
@@ -184,7 +196,7 @@ impl GeoPackageSink {
         self
     }
 
-    /// Sets the directory for temporary files of large geometries. Default: that of [`Spool`].
+    /// Sets the directory for temporary files of large geometries and of sorting. Default: that of [`Spool`].
     #[must_use]
     pub fn spool(mut self, spool: Spool) -> Self {
         self.settings.spool = wkb::spool(spool);

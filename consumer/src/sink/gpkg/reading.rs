@@ -43,7 +43,7 @@ pub(super) fn prepare(file: &Connection, layer: &str) -> Result<Result<LayerTabl
     };
     functions::register(file)?;
     let mut model = Connection::open_in_memory()?;
-    if let Err(fault) = schema::prepare(&mut model, tables.name())? {
+    if let Err(fault) = schema::prepare(&mut model, tables.name(), &Default::default())? {
         return Ok(Err(fault));
     }
     let names = "SELECT name FROM sqlite_schema WHERE type = 'table' AND (name GLOB 'geoclaim_*' OR name = ?1)";

@@ -92,7 +92,9 @@ impl Replica for GeoPackageSink {
     }
 
     async fn build_indexes(&self) -> Result<(), Fault> {
-        self.with(index::complete).await
+        let spool = self.settings.spool.clone();
+        self.with(move |connection| index::complete(connection, &spool))
+            .await
     }
 
     fn bookkeeping(&self) -> Option<&dyn Bookkeeping> {

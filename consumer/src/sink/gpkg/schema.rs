@@ -1,7 +1,7 @@
 //! Tables of the GeoPackage: those of OGC 12-128r18 (GeoPackage 1.3), the features, and the ledger.
 
 use geoclaim_common::{
-    Fault,
+    Fault, Spool,
     sqlite::{begin, is_empty_or_has, merge_log},
     telemetry,
 };
@@ -155,7 +155,11 @@ pub(super) fn is_ours(connection: &Connection) -> Result<bool> {
 
 /// Creates the missing tables of a layer, and migrates old ones. The inner error says why the layer
 /// cannot have this name; nothing is changed then.
-pub(super) fn prepare(file: &mut Connection, layer: &str) -> Result<Result<LayerTables, Fault>> {
+pub(super) fn prepare(
+    file: &mut Connection,
+    layer: &str,
+    spool: &Spool,
+) -> Result<Result<LayerTables, Fault>> {
     file.pragma_update(None, "cache_size", -16_000)?;
     // A batch uses more statements than the default of 16.
     file.set_prepared_statement_cache_capacity(40);
@@ -178,10 +182,11 @@ pub(super) fn prepare(file: &mut Connection, layer: &str) -> Result<Result<Layer
     migrate(connection)?;
     transaction.commit()?;
     // The features can be used without it.
-    if let Err(error) = index::complete_if_idle(LayerConnection {
+    let connection = LayerConnection {
         file,
         tables: &tables,
-    }) {
+    };
+    if let Err(error) = index::complete_if_idle(connection, spool) {
         telemetry::index_not_built(&Fault::unavailable(error.to_string()));
     }
     merge_log(file).map(|_| Ok(tables))
