@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shutil
 import signal
 import sqlite3
 import subprocess
@@ -57,6 +58,34 @@ def test_changes_include_deletions_and_features_that_left(place: dict[str, str],
     topic.publish(parcels, id="parcel_id", delete_missing=True)
     assert topic.delete([2, 7]).deleted == 2
     assert changes(topic) == {"5": "left", "6": "upsert", "7": "deleted"}
+
+
+@pytest.mark.parametrize("mishap", ["recreated", "restored", "restored and grown"])
+def test_a_token_tells_a_replaced_directory(topic: geoclaim.Connection, parcels: geopandas.GeoDataFrame, mishap: str) -> None:
+    def follow(token: str | None) -> str | None:
+        for batch in topic.changes(ALPS, group="alerts", until_end=True, token=token):
+            token = batch.token
+            batch.commit()
+        return token
+
+    topic.publish(parcels, id="parcel_id", delete_missing=True)
+    first = follow(None)
+    shutil.copytree("data", "backup")
+    topic.delete([7])
+    token = follow(first)
+    assert token != first
+    assert follow(token) == token
+    shutil.rmtree("data")
+    if mishap == "recreated":
+        topic.publish(parcels, id="parcel_id", delete_missing=True)
+    else:
+        shutil.copytree("backup", "data")
+    if mishap == "restored and grown":
+        topic.delete([8, 9])
+    with pytest.raises(geoclaim.ConfigurationError, match=mishap.split()[0][:7]):
+        follow(token)
+    with pytest.raises(geoclaim.ConfigurationError, match="that is no token"):
+        follow("12")
 
 
 def test_a_batch_without_a_commit_comes_again(topic: geoclaim.Connection, parcels: geopandas.GeoDataFrame) -> None:

@@ -23,8 +23,8 @@ const WORTH_A_LOAD: i64 = 10_000;
 /// Time that a consumer at the end of its partitions waits for the bookmarks of the others to move.
 const PATIENCE: Duration = Duration::from_secs(5);
 
-/// Bookmarks of the partitions of other members, where the log has later records.
-pub(super) type Lagging = BTreeMap<i32, i64>;
+/// Bookmarks of the partitions that other members of the group read.
+pub(super) type OtherBookmarks = BTreeMap<i32, i64>;
 
 impl RunStart {
     /// Returns the facts before the engine starts.
@@ -113,14 +113,14 @@ impl RunStart {
         })
     }
 
-    /// Returns the facts beside the engine, or after it. `lagging` has those of the look before.
+    /// Returns the facts beside the engine, or after it. `others` has those of the look before.
     pub(super) async fn later_facts(
         &self,
         parts: &JobParts,
         state: &CurrentState,
-        lagging: Option<&mut Lagging>,
+        others: Option<&mut OtherBookmarks>,
     ) -> Result<Facts, Fault> {
-        let moment = lagging.as_ref().map_or(Moment::End, |_| Moment::Running);
+        let moment = others.as_ref().map_or(Moment::End, |_| Moment::Running);
         let has_begun = parts.copy.is_some() && state.is_kept() && !self.state.is_kept();
         let is_output_old = self.watches_output(parts) && !state.has_basis(&self.state.basis());
         let mut facts = Facts {
@@ -137,8 +137,8 @@ impl RunStart {
         let Some((copy, bookmarks)) = both.filter(|_| !facts.is_replaced) else {
             return Ok(facts);
         };
-        let is_stranded = match lagging {
-            Some(lagging) => is_group_shared(parts, bookmarks, state, lagging).await?,
+        let is_stranded = match others {
+            Some(others) => is_group_shared(parts, bookmarks, state, others).await?,
             None if facts.state == StateKind::Complete && facts.reading == Reading::Onwards => {
                 self.is_behind(parts).await?
             }
@@ -205,31 +205,24 @@ async fn is_group_shared(
     parts: &JobParts,
     bookmarks: &Bookmarks,
     state: &CurrentState,
-    lagging: &mut Lagging,
+    others: &mut OtherBookmarks,
 ) -> Result<bool, Fault> {
-    let others = state
-        .span
-        .offsets
-        .iter()
-        .filter(|(id, _)| !bookmarks.is_assigned(**id));
-    if others.clone().next().is_none() {
+    let unassigned = state.span.offsets.keys().filter(|id| !bookmarks.is_assigned(**id));
+    let now = unassigned.map(|id| (*id, bookmarks.reached(*id)));
+    let before = std::mem::replace(others, now.collect());
+    let both = || others.iter().filter_map(|(id, next)| Some((*id, *next, *before.get(id)?)));
+    // A bookmark that moves shows that the other member has this sink.
+    if others.is_empty() || both().any(|(_, next, before)| next != before) {
         parts.loads.lock().is_group_shared = false;
     }
-    let behind = others.filter(|(id, range)| bookmarks.reached(**id) < range.end);
-    let before = std::mem::replace(
-        lagging,
-        behind
-            .map(|(id, _)| (*id, bookmarks.reached(*id)))
-            .collect(),
-    );
-    let stands = |(id, next): &(&i32, &i64)| before.get(id) == Some(next);
-    let standing = Vec::from_iter(lagging.iter().filter(stands));
+    let stands = |(id, next, before): &(i32, i64, i64)| next == before && *next < state.span.offsets[id].end;
+    let standing = Vec::from_iter(both().filter(stands));
     if !standing.is_empty() && parts.status.has_joined() {
         let group = group_positions(parts).await?;
         bookmarks.refresh().await?;
-        let is_passed = |(id, next): &(&i32, &i64)| {
+        let is_passed = |(id, next, _): &(i32, i64, i64)| {
             let committed = group.get(id).map_or(0, |at| at.next - at.missed);
-            bookmarks.reached(**id) == **next && committed > **next
+            bookmarks.reached(*id) == *next && committed > *next
         };
         parts.loads.lock().is_group_shared |= standing.iter().any(is_passed);
     }

@@ -20,7 +20,7 @@ use geoclaim_consumer::{
 use tokio::sync::{Notify, watch};
 
 use super::{
-    facts::Lagging,
+    facts::OtherBookmarks,
     gaps::GapWatch,
     loads::LoadHistory,
     parts::JobParts,
@@ -301,7 +301,7 @@ impl OpenConsume {
     /// Looks at the topic and the copy beside a running engine. Returns the step for which it must stop.
     async fn watch(&self) -> Step {
         let (parts, start) = (&self.parts, &self.start);
-        let (mut state, mut lagging) = (start.state.clone(), Lagging::new());
+        let (mut state, mut others) = (start.state.clone(), OtherBookmarks::new());
         let mut pruned = None::<Stopwatch>;
         loop {
             let look = async {
@@ -309,7 +309,7 @@ impl OpenConsume {
                 if start.kind.is_kept() {
                     parts.open_run().await?;
                 }
-                let facts = start.later_facts(parts, &state, Some(&mut lagging)).await?;
+                let facts = start.later_facts(parts, &state, Some(&mut others)).await?;
                 parts.decide(&facts).await
             };
             match look.await {
