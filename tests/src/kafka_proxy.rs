@@ -10,11 +10,12 @@ use std::{
     net::{Shutdown, TcpListener, TcpStream},
     sync::{
         Arc, Mutex,
-        atomic::{AtomicUsize, Ordering},
+        atomic::{AtomicBool, AtomicUsize, Ordering},
     },
     thread,
 };
 
+const FETCH: i16 = 1;
 const LIST_OFFSETS: i16 = 2;
 const METADATA: i16 = 3;
 const FIND_COORDINATOR: i16 = 10;
@@ -34,6 +35,9 @@ pub enum BrokerDisguise {
     Redpanda,
     /// Demands SASL with `OAUTHBEARER`. The function returns whether a token is valid.
     Msk(fn(&str) -> bool),
+    /// Offers no requests with ids of topics until [`KafkaProxy::upgrade`], as Kafka before 2.8 and
+    /// Redpanda before 25.2.
+    BeforeTopicIds,
     /// Topics have other ids. Each pair has the id at the broker, and the id that clients see.
     TopicIds(&'static [[u128; 2]]),
 }
@@ -45,6 +49,7 @@ pub struct KafkaProxy {
     ports: (u16, u16),
     disguise: BrokerDisguise,
     refusals: Arc<AtomicUsize>,
+    is_upgraded: Arc<AtomicBool>,
 }
 
 impl KafkaProxy {
@@ -62,6 +67,7 @@ impl KafkaProxy {
             ),
             disguise,
             refusals: Arc::default(),
+            is_upgraded: Arc::default(),
         };
         let serving = proxy.clone();
         thread::spawn(move || {
@@ -81,6 +87,17 @@ impl KafkaProxy {
     /// Returns the number of requests that the proxy has answered as a former leader.
     pub fn refusals(&self) -> usize {
         self.refusals.load(Ordering::SeqCst)
+    }
+
+    /// Offers all requests from now on. As after a restart of the broker, the next request on an
+    /// earlier connection closes it.
+    pub fn upgrade(&self) {
+        self.is_upgraded.store(true, Ordering::SeqCst);
+    }
+
+    fn is_before_topic_ids(&self) -> bool {
+        matches!(self.disguise, BrokerDisguise::BeforeTopicIds)
+            && !self.is_upgraded.load(Ordering::SeqCst)
     }
 
     fn topic_ids(&self) -> impl Iterator<Item = [[u8; 16]; 2]> {
@@ -110,9 +127,12 @@ impl KafkaProxy {
         broker: &TcpStream,
         asked: &Mutex<HashMap<Vec<u8>, (i16, i16)>>,
     ) -> io::Result<()> {
-        let mut is_known = false;
+        let (mut is_known, was_old) = (false, self.is_before_topic_ids());
         loop {
             let mut request = receive(client)?;
+            if was_old != self.is_before_topic_ids() {
+                return Ok(());
+            }
             for [real, shown] in self.topic_ids() {
                 replace(&mut request, &shown, &real);
             }
@@ -166,6 +186,20 @@ impl KafkaProxy {
                 replace(&mut answer, &address(self.ports.1), &address(self.ports.0));
             }
             match kind {
+                // After the error and the length, each request has its kind, its lowest and highest
+                // version, and no tags.
+                API_VERSIONS if self.is_before_topic_ids() && version >= 3 => {
+                    for offer in answer[7..].as_chunks_mut::<7>().0 {
+                        match i16::from_be_bytes([offer[0], offer[1]]) {
+                            FETCH => offer[5] = 12,
+                            METADATA => {
+                                offer[5] = 9;
+                                break;
+                            }
+                            _ => {}
+                        }
+                    }
+                }
                 // The start of the id that the brokers of the tests have.
                 METADATA if is_redpanda => replace(&mut answer, b"Z2VvY2xha", b"redpanda."),
                 DESCRIBE_CONFIGS if is_redpanda => {

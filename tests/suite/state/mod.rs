@@ -2,15 +2,24 @@
 
 mod bulk;
 mod changes;
+mod comparisons;
+mod confirmation;
 mod copies;
 mod damage;
-mod export;
+pub(crate) mod export;
+mod forgetting;
+mod lost_stores;
 mod other_sinks;
 mod plain_topics;
 mod publishing;
+mod repeats;
+mod restores;
 mod snapshots;
+mod split_groups;
 mod spool;
+mod upgrades;
 mod verify;
+mod versions;
 
 /// Command that publishes standard input as the whole dataset.
 const PUBLISH: &str = "publish - --delete-missing";

@@ -1,7 +1,10 @@
 //! Helpers shared by several test modules.
 
+pub(crate) mod copy;
+pub(crate) mod directory;
 pub(crate) mod effects;
 pub(crate) mod flow;
+pub(crate) mod records;
 pub(crate) mod release;
 pub(crate) mod site;
 

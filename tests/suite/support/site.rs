@@ -44,6 +44,8 @@ pub struct Site {
     pub data: Connection,
     /// Environment variables of the program.
     pub env: Vec<(String, String)>,
+    /// Folder with the store and a local topic. It is the temporary folder, unless a test names another.
+    pub directory: PathBuf,
     folder: tempfile::TempDir,
 }
 
@@ -53,6 +55,7 @@ impl Site {
         Self {
             data: Connection::local(&folder),
             env: vec![("GEOCLAIM_LOCAL".into(), folder.path().display().to_string())],
+            directory: folder.path().into(),
             folder,
         }
     }
@@ -71,6 +74,7 @@ impl Site {
         Some(Self {
             env: env.map(|(name, value)| (name.into(), value.into())).into(),
             data: Connection::kafka(brokers, topic, store),
+            directory: folder.path().into(),
             folder,
         })
     }
@@ -165,7 +169,7 @@ impl Site {
 
     /// Returns the files of the snapshots whose paths contain `part`, sorted.
     pub fn snapshot_files(&self, part: &str) -> Vec<PathBuf> {
-        let state = self.path("bodies/state");
+        let state = self.directory.join("bodies/state");
         let mut files = files_below(&state);
         files.retain(|file| {
             let name = file.strip_prefix(&state).unwrap();
@@ -175,18 +179,25 @@ impl Site {
         files
     }
 
-    /// Returns the description of the last snapshot.
-    pub fn manifest(&self) -> Value {
+    /// Returns the files of the manifests of the topic, the last snapshot first.
+    pub fn manifest_files(&self) -> Vec<PathBuf> {
         let folder = match self.data.place().is_local() {
             true => format!("features.{}/", self.file_topic().id().unwrap()),
             false => format!("{}/", self.data.topic_name()),
         };
-        let files = self.snapshot_files(&folder).into_iter();
+        let mut files = self.snapshot_files(&folder);
         let number = |file: &PathBuf| {
             let name = file.file_name()?.to_str()?;
             name.strip_suffix(".json")?.parse::<u64>().ok()
         };
-        let text = fs::read(files.max_by_key(number).unwrap()).unwrap();
+        files.retain(|file| number(file).is_some());
+        files.sort_by_key(|file| std::cmp::Reverse(number(file)));
+        files
+    }
+
+    /// Returns the description of the last snapshot.
+    pub fn manifest(&self) -> Value {
+        let text = fs::read(&self.manifest_files()[0]).unwrap();
         serde_json::from_slice::<Value>(&text).unwrap()["snapshot"].take()
     }
 
@@ -196,7 +207,7 @@ impl Site {
     }
 
     pub fn file_topic(&self) -> FileTopic {
-        FileTopic::open(self.path("features.topic")).unwrap()
+        FileTopic::open(self.directory.join("features.topic")).unwrap()
     }
 
     /// Returns the settings of the Kafka topic, if it exists.
@@ -263,7 +274,7 @@ impl Site {
     pub fn delete_topic(&self) {
         let Some(admin) = self.admin() else {
             for end in ["", "-wal", "-shm"] {
-                let _ = fs::remove_file(self.path(&format!("features.topic{end}")));
+                let _ = fs::remove_file(self.directory.join(format!("features.topic{end}")));
             }
             return;
         };

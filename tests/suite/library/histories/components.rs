@@ -8,7 +8,7 @@ use geoclaim_tests::{
     random::Random,
 };
 
-use super::oracle::Oracle;
+use super::{oracle::Oracle, source::Editor};
 use crate::support::{
     Components,
     flow::setting,
@@ -38,11 +38,12 @@ fn two_members_keep_postgis_equal_through_trims_added_partitions_and_a_recreated
     let publish = |oracle: &mut Oracle, random: &mut Random| {
         let before = oracle.rows();
         while oracle.rows() == before {
-            oracle.replace(oracle.next_release(random));
+            let next = Editor { top_version: None }.next_release(&oracle.data.source, random);
+            oracle.data.replace(&next, false);
         }
         let options = format!("--create-topic --partitions 2 --inline-limit {INLINE_BYTES}");
         let line = format!("publish - --delete-missing {options}");
-        site.run(0, &line, &oracle.release.text());
+        site.run(0, &line, &oracle.data.source.release.text());
     };
     let write_areas = |areas| {
         fs::write(site.path("draft"), format!("[{}]", area(areas))).unwrap();

@@ -2,21 +2,39 @@
 
 use std::{fs, time::Duration};
 
-use geoclaim::{ConsumeJob, ConsumeSettings, FaultKind, sink::OnLeft, stream::ReplayFrom};
-use tokio::sync::oneshot;
+use geoclaim::{
+    ConsumeJob, ConsumeSettings, Consumed, Fault, FaultKind, sink::OnLeft, stream::ReplayFrom,
+};
+use tokio::{sync::oneshot, task::JoinHandle};
 
 use super::{History, kill};
 use crate::support::{release::area, site::wait_until};
 
+/// A consumer that follows the topic.
+pub(super) struct RunningJob(oneshot::Sender<()>, JoinHandle<Result<Consumed, Fault>>);
+
+impl RunningJob {
+    pub(super) async fn start(job: ConsumeJob) -> Self {
+        let (open, (stop, stopped)) = (job.open().await.unwrap(), oneshot::channel());
+        let shutdown = async { drop(stopped.await) };
+        Self(stop, tokio::spawn(open.run_until(shutdown)))
+    }
+
+    pub(super) async fn stop(self) {
+        drop(self.0);
+        self.1.await.unwrap().unwrap();
+    }
+}
+
 impl History {
-    fn job(&mut self) -> ConsumeJob {
+    pub(super) fn job(&mut self) -> ConsumeJob {
         let (areas, is_clipping) = (self.oracle.areas, self.oracle.is_clipping);
         self.tell(format!("areas {areas:?}, clip: {is_clipping}"));
         let mut settings = ConsumeSettings::default();
         settings.retry.fresh_window = Duration::ZERO;
         let mut job = self.site.job("c.gpkg").settings(settings);
-        if self.names_group {
-            job = job.group(self.site.data.topic_name());
+        if let Some(group) = &self.group {
+            job = job.group(group);
         }
         if self.marks {
             job = job.on_left(OnLeft::Mark);
@@ -33,10 +51,12 @@ impl History {
     }
 
     /// Notes that the copy may have read the whole topic. Returns whether it has missed records.
-    fn note_reading(&mut self) -> bool {
+    pub(super) fn note_reading(&mut self) -> bool {
+        let origin = self.origin();
+        self.oracle.copy.origins.extend(origin);
         let has_missed = self.oracle.has_missed(&self.site.extent());
         if !has_missed {
-            self.oracle.read = Some(self.site.ends());
+            self.oracle.copy.read = Some(self.site.ends());
         }
         has_missed
     }
@@ -57,14 +77,24 @@ impl History {
         assert!(!consumed.interrupted);
         match consumed.gap {
             Some(gap) => assert!(!self.oracle.can_be_copied(), "{gap}"),
-            None => assert_eq!(self.site.rows(), self.oracle.rows()),
+            None => {
+                assert_eq!(self.site.rows(), self.oracle.rows());
+                assert!(self.marks || !self.has_marked_rows());
+                self.oracle.copy.origins = self.origin().into_iter().collect();
+            }
         }
         if has_missed {
             assert!(!consumed.is_complete(), "the copy has missed records");
         }
-        if self.oracle.is_whole && self.lost_bodies.is_empty() {
+        if self.oracle.data.is_intact() {
             assert!(consumed.is_complete(), "{consumed:?}");
         }
+    }
+
+    fn has_marked_rows(&self) -> bool {
+        let query = "SELECT count(left_at) > 0 FROM features";
+        let database = self.site.database();
+        database.query_row(query, [], |row| row.get(0)).unwrap()
     }
 
     pub(super) async fn interrupt(&mut self) {
@@ -76,12 +106,17 @@ impl History {
             let polls = self.random.below(80);
             self.tell(format!("killed after {polls} polls, replay: {replays}"));
             kill(polls, job.into_future()).await;
-            return self.wait_for_threads();
+            return self.site.wait_for_threads();
         }
         self.tell(format!("stopped, replay: {replays}"));
         let open = job.open().await.unwrap();
         let stop = tokio::time::sleep(Duration::from_millis(self.random.below(20)));
         open.run_until(stop).await.unwrap();
+    }
+
+    pub(super) fn wait_for(&self, running: &RunningJob) {
+        let is_right = || running.1.is_finished() || self.site.rows() == self.oracle.rows();
+        wait_until("the running consumer has the state", is_right);
     }
 
     pub(super) async fn follow(&mut self) {
@@ -91,18 +126,15 @@ impl History {
             fs::rename(&draft, &file).unwrap();
         };
         write(self.oracle.areas);
-        let open = self.job().areas_file(&file).unwrap().open().await.unwrap();
-        let (stop, stopped) = oneshot::channel::<()>();
-        let running = tokio::spawn(open.run_until(async { drop(stopped.await) }));
+        let job = self.job().areas_file(&file).unwrap();
+        let running = RunningJob::start(job).await;
         self.publish_some().await;
         self.oracle.change_areas(&mut self.random);
         self.tell(format!("areas {:?}", self.oracle.areas));
         write(self.oracle.areas);
         self.publish_all().await;
-        let is_right = || running.is_finished() || self.site.rows() == self.oracle.rows();
-        wait_until("the running consumer has the state", is_right);
-        drop(stop);
-        running.await.unwrap().unwrap();
+        self.wait_for(&running);
+        running.stop().await;
         self.note_reading();
     }
 
@@ -110,7 +142,7 @@ impl History {
     pub(super) async fn verify(&mut self) -> bool {
         let verified = self.job().verify().await;
         self.tell(format!("{verified:?}"));
-        if !self.oracle.is_whole {
+        if !self.oracle.data.is_whole {
             assert_eq!(verified.unwrap_err().kind, FaultKind::Missing);
             return false;
         }
@@ -118,11 +150,12 @@ impl History {
         let (rows, wanted) = (self.site.rows(), self.oracle.rows());
         // It also compares columns that the oracle does not know, such as the id of the event.
         for id in rows.keys().chain(wanted.keys()) {
-            let is_named = verified.examples.contains_key(id) || self.oracle.bodiless.contains(id);
+            let is_named =
+                verified.examples.contains_key(id) || self.oracle.data.bodiless.contains(id);
             assert!(is_named || rows.get(id) == wanted.get(id), "{id}");
         }
         assert!(rows == wanted || !verified.is_equal());
-        if self.oracle.bodiless.is_empty() && !self.marks {
+        if self.oracle.data.bodiless.is_empty() && !self.has_marked_rows() {
             let missing = wanted.keys().filter(|id| !rows.contains_key(*id)).count();
             let extra = rows.len() + missing - wanted.len();
             let found = [verified.missing, verified.extra, verified.unreadable];

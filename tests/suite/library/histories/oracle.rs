@@ -1,100 +1,115 @@
-//! What a history has published, and what follows from that for its copy.
+//! What a history has published and lost, and what follows from that for its copy.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
     ops::Range,
+    path::PathBuf,
 };
 
 use geoclaim_tests::random::Random;
 
-use super::pick;
+use super::{pick, repeats::RecordStock, source::SourceModel};
 use crate::support::{
-    release::{Line, Release, Rows, Strip, id},
+    directory::DirectoryArchive,
+    release::{Line, Release, Rows, Strip},
     site::Offsets,
 };
 
-/// Features that change.
-pub(super) const IDS: [&str; 5] = ["a", "b", "c", "d", "e"];
-
-/// The lines at 8 and 18 cross the border of an area.
-const PLACES: [Option<i32>; 7] = [
-    Some(1),
-    Some(1),
-    Some(8),
-    Some(13),
-    Some(18),
-    Some(35),
-    None,
-];
-
 const AREAS: [Strip; 4] = [(0, 10), (10, 20), (0, 20), (10, 30)];
 
-pub(super) struct Oracle {
-    /// The last published state.
-    pub(super) release: Release,
-    pub(super) areas: Strip,
-    pub(super) is_clipping: bool,
+/// Id of a local topic, and the path of its directory.
+pub(super) type Origin = (String, PathBuf);
+
+/// What is true of the topic and the store. A backup of the directory preserves it.
+#[derive(Clone, Default)]
+pub(super) struct DatasetTruth {
+    pub(super) source: SourceModel,
     /// Whether the snapshots and the topic together have all that was published.
     pub(super) is_whole: bool,
-    /// Features whose current body is not in the store.
+    /// Features whose current body may not be in the store.
     pub(super) bodiless: BTreeSet<String>,
-    /// Offsets beyond which the copy has not read; `None` if it has missed a recreation.
-    pub(super) read: Option<Offsets>,
-    pub(super) read_by_backup: Option<Offsets>,
+    /// Bodies that were taken from the store.
+    pub(super) lost_bodies: DirectoryArchive,
+    /// Whether a record was repeated after its body had been deleted.
+    pub(super) has_orphans: bool,
+    pub(super) stock: RecordStock,
 }
 
-/// Returns a feature from so few that earlier states often return.
-pub(super) fn any_line(random: &mut Random) -> Line {
-    Line {
-        west: pick(random, &PLACES),
-        edit: random.below(2),
-        is_padded: random.one_in(3),
+/// What is true of the copy. A backup of the copy preserves it.
+#[derive(Clone)]
+pub(super) struct CopyTruth {
+    /// Offsets beyond which the copy has not read; `None` if it has missed a recreation.
+    pub(super) read: Option<Offsets>,
+    /// Where its rows can come from.
+    pub(super) origins: BTreeSet<Origin>,
+}
+
+pub(super) struct Oracle {
+    pub(super) data: DatasetTruth,
+    pub(super) copy: CopyTruth,
+    pub(super) backup: CopyTruth,
+    pub(super) areas: Strip,
+    pub(super) is_clipping: bool,
+}
+
+impl CopyTruth {
+    pub(super) fn empty() -> Self {
+        Self {
+            read: Some(Offsets::new()),
+            origins: BTreeSet::new(),
+        }
+    }
+}
+
+impl DatasetTruth {
+    /// Returns the truth of a new topic.
+    pub(super) fn of(source: SourceModel) -> Self {
+        Self {
+            source,
+            is_whole: true,
+            ..Self::default()
+        }
+    }
+
+    /// Notes that a feature was published, or without a line, deleted.
+    pub(super) fn set(&mut self, id: &str, line: Option<Line>, is_versioned: bool) {
+        self.source.apply(id, line, is_versioned);
+        if self.source.release.0.get(id) == line.as_ref() {
+            self.bodiless.remove(id);
+        }
+    }
+
+    /// Notes that a whole dataset was published.
+    pub(super) fn replace(&mut self, release: &Release, is_versioned: bool) {
+        let ids = self.source.release.0.keys().chain(release.0.keys());
+        for id in BTreeSet::from_iter(ids.cloned()) {
+            self.set(&id, release.0.get(&id).copied(), is_versioned);
+        }
+        self.is_whole = true;
+    }
+
+    /// Notes that events are lost. `ends` are the offsets after the last records.
+    pub(super) fn lose_events(&mut self, ends: Offsets) {
+        self.is_whole = false;
+        self.source.lose_versions();
+        self.stock = RecordStock::after(ends);
+    }
+
+    /// Returns whether no event is lost, and each record has its body.
+    pub(super) fn is_intact(&self) -> bool {
+        self.is_whole && self.lost_bodies.is_empty() && !self.has_orphans
     }
 }
 
 impl Oracle {
     pub(super) fn new(random: &mut Random) -> Self {
-        // Features that never change make snapshots rarer, so that the state has a tail.
-        let constant = (0..pick(random, &[1, 12, 60])).map(|n| (id(n), Line::at(50)));
         Self {
-            release: Release(constant.collect()),
+            data: DatasetTruth::of(SourceModel::new(random)),
+            copy: CopyTruth::empty(),
+            backup: CopyTruth::empty(),
             areas: AREAS[0],
             is_clipping: false,
-            is_whole: true,
-            bodiless: BTreeSet::new(),
-            read: Some(Offsets::new()),
-            read_by_backup: None,
         }
-    }
-
-    /// Returns the dataset with some features added, changed and deleted.
-    pub(super) fn next_release(&self, random: &mut Random) -> Release {
-        let mut next = self.release.clone();
-        // A dataset is never empty.
-        next.0.insert(id(0), Line::at(50));
-        for id in IDS {
-            match random.below(7) {
-                0 => next.0.remove(id),
-                1..=3 => next.0.insert(id.into(), any_line(random)),
-                _ => None,
-            };
-        }
-        next
-    }
-
-    /// Notes that a feature was published, or without a line, deleted.
-    pub(super) fn set(&mut self, id: &str, line: Option<Line>) {
-        self.bodiless.remove(id);
-        match line {
-            Some(line) => self.release.0.insert(id.into(), line),
-            None => self.release.0.remove(id),
-        };
-    }
-
-    /// Notes that a whole dataset was published.
-    pub(super) fn replace(&mut self, release: Release) {
-        (self.release, self.is_whole) = (release, true);
-        self.bodiless.clear();
     }
 
     pub(super) fn change_areas(&mut self, random: &mut Random) {
@@ -102,18 +117,19 @@ impl Oracle {
     }
 
     pub(super) fn rows(&self) -> Rows {
-        self.release.rows(self.areas, self.is_clipping)
+        self.data.source.release.rows(self.areas, self.is_clipping)
     }
 
     /// Returns whether any copy can be made right.
     pub(super) fn can_be_copied(&self) -> bool {
         let rows = self.rows();
-        self.is_whole && !self.bodiless.iter().any(|id| rows.contains_key(id))
+        self.data.is_whole && !self.data.bodiless.iter().any(|id| rows.contains_key(id))
     }
 
     /// Returns whether the copy has missed records that neither the topic nor a snapshot has.
     pub(super) fn has_missed(&self, extent: &BTreeMap<i32, Range<i64>>) -> bool {
-        !self.is_whole && self.read.as_ref().is_none_or(|read| is_gone(read, extent))
+        let read = self.copy.read.as_ref();
+        !self.data.is_whole && read.is_none_or(|read| is_gone(read, extent))
     }
 }
 

@@ -1,6 +1,6 @@
-//! Steps of a history that change the topic and the store.
+//! Steps of a history that publish.
 
-use std::{fs, ops::ControlFlow, sync::Arc};
+use std::{ops::ControlFlow, sync::Arc};
 
 use geoclaim::{
     PublishJob, PublishSettings, Source,
@@ -8,55 +8,68 @@ use geoclaim::{
     consumer::redrive::{LetterFilter, Redrive, RedriveSettings},
 };
 
-use super::{
-    History, kill,
-    oracle::{IDS, any_line, is_gone},
-    pick,
-};
-use crate::support::{
-    files_below,
-    release::{INLINE_BYTES, Release},
-};
+use super::{History, kill, pick, source::IDS};
+use crate::support::release::{INLINE_BYTES, Line, Release};
 
 impl History {
+    pub(super) fn any_line(&mut self, id: &str) -> Line {
+        let source = &self.oracle.data.source;
+        self.editor.any_line(source, id, &mut self.random)
+    }
+
+    /// Returns whether the next job has versions. A rollback leaves them out.
+    fn has_versions(&mut self) -> bool {
+        self.editor.top_version.is_some() && !self.random.one_in(8)
+    }
+
     /// Gives a job any run name or none, and sometimes lets it resend.
-    fn with_any_options(&mut self, job: PublishJob) -> PublishJob {
+    fn with_any_options(&mut self, job: PublishJob, is_versioned: bool) -> PublishJob {
         let run = pick(&mut self.random, &[None, None, Some("n"), Some("other")]);
-        let resends = self.random.one_in(6);
-        self.tell(format!("run {run:?}, resend: {resends}"));
+        let resends = self.random.one_in(if is_versioned { 3 } else { 6 });
+        self.tell(format!(
+            "run {run:?}, resend: {resends}, versions: {is_versioned}"
+        ));
         let job = job.create_topic(2).settings(PublishSettings {
             inline_limit_bytes: INLINE_BYTES,
+            version_property: is_versioned.then(|| "edit".into()),
             ..PublishSettings::default()
         });
         let job = run.into_iter().fold(job, PublishJob::run);
         if resends { job.resend() } else { job }
     }
 
-    fn next_release(&mut self) -> (Release, PublishJob) {
-        let next = self.oracle.next_release(&mut self.random);
+    fn next_release(&mut self, is_versioned: bool) -> (Release, PublishJob) {
+        let source = &self.oracle.data.source;
+        let next = self.editor.next_release(source, &mut self.random);
         let changing = next.0.iter().filter(|(id, _)| IDS.contains(&id.as_str()));
         self.tell(format!("{:?}", Vec::from_iter(changing)));
-        let job = self.with_any_options(self.site.whole(&next));
+        let job = self.with_any_options(self.site.whole(&next), is_versioned);
         (next, job)
     }
 
     pub(super) async fn publish_all(&mut self) {
-        let (next, job) = self.next_release();
+        let is_versioned = self.has_versions();
+        self.publish_all_with(is_versioned).await;
+    }
+
+    pub(super) async fn publish_all_with(&mut self, is_versioned: bool) {
+        let (next, job) = self.next_release(is_versioned);
         assert!(job.await.unwrap().is_complete());
-        self.oracle.replace(next);
+        self.oracle.data.replace(&next, is_versioned);
     }
 
     /// Publishes a few events, in which a feature can repeat. On Kafka and without a run name, they
     /// are a feed.
     pub(super) async fn publish_some(&mut self) {
-        let mut sources = Vec::new();
+        let (mut sources, is_versioned) = (Vec::new(), self.has_versions());
         for _ in 0..=self.random.below(4) {
-            let (id, line) = (pick(&mut self.random, &IDS), any_line(&mut self.random));
+            let id = pick(&mut self.random, &IDS);
+            let line = self.any_line(id);
             self.tell(format!("{id}: {line:?}"));
             sources.push(Source::bytes(id, line.text(id)));
-            self.oracle.set(id, Some(line));
+            self.oracle.data.set(id, Some(line), is_versioned);
         }
-        let job = self.with_any_options(self.site.data.publish(sources));
+        let job = self.with_any_options(self.site.data.publish(sources), is_versioned);
         assert!(job.await.unwrap().is_complete());
     }
 
@@ -64,91 +77,49 @@ impl History {
         let id = pick(&mut self.random, &IDS);
         self.tell(id.into());
         self.site.data.delete([id]).await.unwrap();
-        self.oracle.set(id, None);
+        self.oracle.data.set(id, None, false);
     }
 
     /// Kills a publisher. The keys in the topic tell how far it has come.
     pub(super) async fn kill_publisher(&mut self) {
-        let (next, job) = self.next_release();
+        let is_versioned = self.has_versions();
+        let (next, job) = self.next_release(is_versioned);
         let (before, snapshot) = (self.site.records(), self.site.manifest());
         kill(self.random.below(60), job.into_future()).await;
-        self.wait_for_threads();
-        let read = self.site.file_topic().read(|record| {
-            if record.offset >= before {
-                let id = std::str::from_utf8(record.key.as_deref().unwrap()).unwrap();
-                self.oracle.set(id, next.0.get(id).copied());
-            }
-            ControlFlow::Continue(())
-        });
-        read.unwrap();
+        self.site.wait_for_threads();
+        for record in self.site.log().iter().filter(|it| it.offset >= before) {
+            let id = std::str::from_utf8(record.key.as_deref().unwrap()).unwrap();
+            let line = next.0.get(id).copied();
+            self.oracle.data.set(id, line, is_versioned);
+        }
         let now = self.site.manifest();
         if now != snapshot && now["complete"] == true {
-            self.oracle.replace(next);
+            self.oracle.data.replace(&next, is_versioned);
         }
-        self.tell(format!(
-            "{} records have arrived",
-            self.site.records() - before
-        ));
+        let arrived = self.site.records() - before;
+        self.tell(format!("{arrived} records have arrived"));
     }
 
     pub(super) async fn snapshot(&mut self) {
-        let report = self.site.data.snapshot().await.unwrap();
-        assert_eq!(report.complete, self.oracle.is_whole);
-        if self.oracle.is_whole {
-            assert_eq!(report.features, self.oracle.release.0.len() as u64);
+        let (report, data) = (self.site.data.snapshot().await.unwrap(), &self.oracle.data);
+        assert_eq!(report.complete, data.is_whole);
+        if data.is_whole {
+            assert_eq!(report.features, data.source.release.0.len() as u64);
         }
-    }
-
-    pub(super) fn trim(&mut self) {
-        // Otherwise the snapshot can be that of an earlier topic.
-        if self.oracle.is_whole {
-            self.site.trim(&self.site.covered());
-            self.tell(format!("{:?}", self.site.extent()));
-        }
-    }
-
-    pub(super) async fn expire(&mut self) {
-        if self.random.one_in(2) {
-            self.publish_some().await;
-        }
-        self.site.expire();
-        self.oracle.is_whole &= !is_gone(&self.site.covered(), &self.site.extent());
-        self.tell(format!("whole: {}", self.oracle.is_whole));
-    }
-
-    pub(super) async fn recreate(&mut self) {
-        self.wait_for_threads();
-        self.site.delete_topic();
-        (self.oracle.read, self.oracle.read_by_backup) = (None, None);
-        match self.is_local() {
-            // A new file has snapshots of its own.
-            true => self.oracle.replace(Release::default()),
-            false => self.oracle.is_whole = false,
-        }
-        match self.random.one_in(2) {
-            true => self.publish_all().await,
-            false => self.publish_some().await,
-        }
-    }
-
-    pub(super) fn lose_bodies(&mut self) {
-        for file in files_below(&self.site.path("bodies/geom")) {
-            let body = fs::read(&file).unwrap();
-            fs::remove_file(&file).unwrap();
-            self.lost_bodies.insert(file, body);
-        }
-        let lines = self.oracle.release.0.iter();
-        let stored = lines.filter(|(_, line)| line.is_padded);
-        self.oracle.bodiless = stored.map(|(id, _)| id.clone()).collect();
     }
 
     pub(super) async fn redrive(&mut self) {
-        for (file, body) in std::mem::take(&mut self.lost_bodies) {
-            fs::create_dir_all(file.parent().unwrap()).unwrap();
-            fs::write(file, body).unwrap();
+        for (name, body) in std::mem::take(&mut self.oracle.data.lost_bodies) {
+            let file = self.site.directory.join(name);
+            std::fs::create_dir_all(file.parent().unwrap()).unwrap();
+            std::fs::write(file, body).unwrap();
         }
-        self.oracle.bodiless.clear();
-        if self.results == [0; 2] || self.random.one_in(3) {
+        self.oracle.data.bodiless.clear();
+        let has_letters = match self.is_local() {
+            true => (self.site.directory.join("features.dead-letters.topic")).exists(),
+            false => self.results != [0; 2],
+        };
+        if self.random.one_in(3) || !has_letters {
             return;
         }
         // `Connection::redrive` does the same, but only with Kafka.

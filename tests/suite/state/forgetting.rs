@@ -1,0 +1,86 @@
+//! Deleted features are forgotten after 35 days. Whoever has missed their deletion learns of that.
+
+use crate::support::{
+    copy::{Chain, Follower, SiteCopy},
+    release::{Line, Release, id},
+    site::Site,
+};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_kafka_sink_removes_features_whose_deletions_are_forgotten() {
+    let Some(chain) = Chain::new("forgotten-sink") else {
+        return;
+    };
+    let first = Release::of(20);
+    chain.input.publish(&first).await;
+    chain.assert_passes_on(&first).await;
+    chain.input.delete_days_ago(40, (0..6).map(id));
+    chain.input.pass_weeks().await;
+    chain.assert_passes_on(&first.without(0..6)).await;
+}
+
+/// Returns a follower that has missed the deletion of six features, and the other features.
+async fn miss_deletions(site: &Site, days: i64) -> (Follower, Release) {
+    let (first, mut follower) = (Release::of(20), Follower::new(site, "old"));
+    site.publish(&first).await;
+    follower.assert_gets(site, &first).await;
+    site.delete_days_ago(days, (0..6).map(id));
+    site.age_snapshots(days);
+    site.pass_weeks().await;
+    (follower, first.without(0..6))
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_follower_that_has_missed_forgotten_deletions_is_incomplete_until_it_has_a_new_group() {
+    let sites = [Some(Site::local()), Site::kafka("forgotten-changes")];
+    for site in sites.into_iter().flatten() {
+        let (mut follower, mut release) = miss_deletions(&site, 64).await;
+        for _ in 0..3 {
+            let consumed = follower.follow(&site).await;
+            assert!(consumed.gap.is_some(), "{consumed:?}");
+            release = release.edited([8]);
+            site.publish(&release).await;
+        }
+        let mut anew = Follower::new(&site, "new");
+        anew.assert_gets(&site, &release).await;
+        anew.assert_gets(&site, &release).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_follower_gets_missed_deletions_that_are_not_forgotten() {
+    let site = Site::local();
+    let (mut follower, release) = miss_deletions(&site, 24).await;
+    follower.assert_gets(&site, &release).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_follower_that_has_read_deletions_stays_complete_when_they_are_forgotten() {
+    let (site, first) = (Site::local(), Release::of(20));
+    let mut follower = Follower::new(&site, "changes");
+    site.publish(&first).await;
+    site.delete_days_ago(64, (0..6).map(id));
+    follower.assert_gets(&site, &first.without(0..6)).await;
+    site.pass_weeks().await;
+    follower.assert_gets(&site, &first.without(0..6)).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_bookkeeping_of_a_copy_does_not_grow_with_releases_of_new_ids() {
+    for copy in SiteCopy::local() {
+        let (site, mut release) = (&copy.site, Release::default());
+        for round in 0..4 {
+            let lines = (0..20).map(|n| (id(20 * round + n), Line::at(1)));
+            let before = std::mem::replace(&mut release, Release(lines.collect()));
+            site.data.publish(release.sources()).await.unwrap();
+            site.delete_days_ago(40, before.0.keys());
+            copy.assert_copies(&release).await;
+            site.pass_weeks().await;
+            copy.assert_copies(&release).await;
+        }
+        assert_eq!(
+            copy.count("geoclaim_features WHERE feature_id LIKE 'f%'"),
+            20
+        );
+    }
+}
