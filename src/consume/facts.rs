@@ -207,15 +207,24 @@ async fn is_group_shared(
     state: &CurrentState,
     others: &mut OtherBookmarks,
 ) -> Result<bool, Fault> {
-    let unassigned = state.span.offsets.keys().filter(|id| !bookmarks.is_assigned(**id));
+    let unassigned = state
+        .span
+        .offsets
+        .keys()
+        .filter(|id| !bookmarks.is_assigned(**id));
     let now = unassigned.map(|id| (*id, bookmarks.reached(*id)));
     let before = std::mem::replace(others, now.collect());
-    let both = || others.iter().filter_map(|(id, next)| Some((*id, *next, *before.get(id)?)));
+    let both = || {
+        others
+            .iter()
+            .filter_map(|(id, next)| Some((*id, *next, *before.get(id)?)))
+    };
     // A bookmark that moves shows that the other member has this sink.
     if others.is_empty() || both().any(|(_, next, before)| next != before) {
         parts.loads.lock().is_group_shared = false;
     }
-    let stands = |(id, next, before): &(i32, i64, i64)| next == before && *next < state.span.offsets[id].end;
+    let stands =
+        |(id, next, before): &(i32, i64, i64)| next == before && *next < state.span.offsets[id].end;
     let standing = Vec::from_iter(both().filter(stands));
     if !standing.is_empty() && parts.status.has_joined() {
         let group = group_positions(parts).await?;

@@ -150,7 +150,7 @@ impl Bookkeeping for PostgisSink {
 
     async fn forget_removed(&self, now: Timestamp) -> Result<(), Fault> {
         const FORGET: &str = "DELETE FROM {geoclaim_features} AS last
-          WHERE consumer = $1 AND (record_time IS NULL OR record_time < $2)
+          WHERE consumer = $1 AND (record_time IS NULL OR record_time < $2) AND near_areas IS NULL
             AND (SELECT true FROM {features} WHERE consumer = $1 AND feature_id = last.feature_id) IS NULL
             AND (dataset IN (SELECT dataset FROM {geoclaim_copies} WHERE consumer = $1 AND dataset <> $3)) IS NOT TRUE";
         self.behind_fence(FORGET, &[&self.consumer, &kept_from(now), &self.dataset()])
