@@ -20,7 +20,9 @@ impl RunStart {
         if events > 0 && self.kind != StateKind::Complete {
             notices.give(Notice::DeletedEvents { events });
         }
-        let events = self.read_by_group.saturating_sub(progress.read);
+        let events = GroupProgress::of(self.of_group.values())
+            .read
+            .saturating_sub(progress.read);
         if let Some(cause) = self.cause.filter(|_| events > 0) {
             notices.give(Notice::ReadingAgain { cause, events });
         }

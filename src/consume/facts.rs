@@ -23,8 +23,13 @@ const WORTH_A_LOAD: i64 = 10_000;
 /// Time that a consumer at the end of its partitions waits for the bookmarks of the others to move.
 const PATIENCE: Duration = Duration::from_secs(5);
 
-/// Bookmarks of the partitions that other members of the group read.
-pub(super) type OtherBookmarks = BTreeMap<i32, i64>;
+/// Number of looks for which a bookmark may stand behind offsets that the group had at the start. The
+/// other member may have to join the group before it reads these records again.
+const LOOKS_TO_CATCH_UP: u32 = 3;
+
+/// Bookmarks of the partitions that other members of the group read, each with the number of looks since
+/// it has moved.
+pub(super) type OtherBookmarks = BTreeMap<i32, (i64, u32)>;
 
 impl RunStart {
     /// Returns the facts before the engine starts.
@@ -138,7 +143,7 @@ impl RunStart {
             return Ok(facts);
         };
         let is_stranded = match others {
-            Some(others) => is_group_shared(parts, bookmarks, state, others).await?,
+            Some(others) => is_group_shared(parts, self, bookmarks, state, others).await?,
             None if facts.state == StateKind::Complete && facts.reading == Reading::Onwards => {
                 self.is_behind(parts).await?
             }
@@ -203,35 +208,39 @@ async fn copy_facts(
 /// bookmarks have reached, so the group is then ahead of bookmarks that stand still.
 async fn is_group_shared(
     parts: &JobParts,
+    start: &RunStart,
     bookmarks: &Bookmarks,
     state: &CurrentState,
     others: &mut OtherBookmarks,
 ) -> Result<bool, Fault> {
-    let unassigned = state
+    let (before, mut has_moved, mut standing) = (std::mem::take(others), false, Vec::new());
+    for (id, range) in state
         .span
         .offsets
-        .keys()
-        .filter(|id| !bookmarks.is_assigned(**id));
-    let now = unassigned.map(|id| (*id, bookmarks.reached(*id)));
-    let before = std::mem::replace(others, now.collect());
-    let both = || {
-        others
-            .iter()
-            .filter_map(|(id, next)| Some((*id, *next, *before.get(id)?)))
-    };
+        .iter()
+        .filter(|(id, _)| !bookmarks.is_assigned(**id))
+    {
+        let next = bookmarks.reached(*id);
+        has_moved |= before.get(id).is_some_and(|(before, _)| *before != next);
+        let same = before.get(id).filter(|(before, _)| *before == next);
+        let looks = same.map_or(0, |(_, looks)| looks.saturating_add(1));
+        others.insert(*id, (next, looks));
+        if looks > 0 && next < range.end {
+            standing.push((*id, next, looks));
+        }
+    }
     // A bookmark that moves shows that the other member has this sink.
-    if others.is_empty() || both().any(|(_, next, before)| next != before) {
+    if others.is_empty() || has_moved {
         parts.loads.lock().is_group_shared = false;
     }
-    let stands =
-        |(id, next, before): &(i32, i64, i64)| next == before && *next < state.span.offsets[id].end;
-    let standing = Vec::from_iter(both().filter(stands));
     if !standing.is_empty() && parts.status.has_joined() {
         let group = group_positions(parts).await?;
         bookmarks.refresh().await?;
-        let is_passed = |(id, next, _): &(i32, i64, i64)| {
+        let is_passed = |(id, next, looks): &(i32, i64, u32)| {
             let committed = group.get(id).map_or(0, |at| at.next - at.missed);
-            bookmarks.reached(*id) == *next && committed > *next
+            let is_new = committed > start.of_group.get(id).map_or(0, |at| at.next - at.missed);
+            let is_ahead = bookmarks.reached(*id) == *next && committed > *next;
+            is_ahead && (is_new || *looks >= LOOKS_TO_CATCH_UP)
         };
         parts.loads.lock().is_group_shared |= standing.iter().any(is_passed);
     }

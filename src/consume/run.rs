@@ -139,7 +139,8 @@ impl OpenConsume {
             crate::reload_areas(file, Arc::clone(&control.areas), report).await
         };
         let ended = tokio::select! {
-            ended = self.run_to_true_end(&control) => ended,
+            // Without optimisation, each level above would copy the large future onto its stack.
+            ended = Box::pin(self.run_to_true_end(&control)) => ended,
             never = stopping => match never {},
             never = reloading => match never {},
         };

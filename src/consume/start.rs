@@ -8,7 +8,7 @@ use std::{
 
 use geoclaim_common::{
     Fault,
-    stream::{GroupPosition, GroupProgress, ReplayFrom},
+    stream::{GroupPosition, ReplayFrom},
 };
 use geoclaim_consumer::{
     Bookmarks,
@@ -44,8 +44,8 @@ pub(super) struct RunStart {
     pub(super) gaps: Option<Arc<GapWatch>>,
     /// Where the run starts in each partition.
     pub(super) positions: Positions,
-    /// Number of records that the group has read, and the topic still has.
-    pub(super) read_by_group: u64,
+    /// Where the group was at that time.
+    pub(super) of_group: Positions,
 }
 
 impl RunStart {
@@ -63,7 +63,7 @@ impl RunStart {
             cause: None,
             gaps: None,
             positions: Positions::new(),
-            read_by_group: 0,
+            of_group: Positions::new(),
         };
         if let Some(copy) = &parts.copy {
             let status = start.status_of(copy, parts).await?;
@@ -82,7 +82,7 @@ impl RunStart {
             rewind()?;
         }
         start.positions = group_positions(parts).await?;
-        start.read_by_group = GroupProgress::of(start.positions.values()).read;
+        start.of_group.clone_from(&start.positions);
         let opened = open_bookmarks(parts, &start.state, &start.positions).await?;
         let is_checked = parts.copy.is_some() && start.kind == StateKind::Complete;
         let shared = |bookmarks: Bookmarks| match is_checked {

@@ -72,7 +72,7 @@ impl JobParts {
             _ => tokio::select! {
                 biased;
                 () = stop => Ok(()),
-                done = work => done,
+                done = Box::pin(work) => done,
             },
         }
     }
@@ -83,7 +83,7 @@ impl JobParts {
         kind: LoadKind,
         stop: impl Future<Output = ()>,
     ) -> Result<(), Fault> {
-        let end = self.context.load(copy, kind, stop).await?;
+        let end = Box::pin(self.context.load(copy, kind, stop)).await?;
         self.loads
             .lock()
             .add(kind, end.clone(), &self.context.counters);

@@ -194,7 +194,8 @@ impl OpenPublish {
             },
             false => Turn::Free,
         };
-        turn.during(self.run(shutdown)).await
+        // Without optimisation, each level above would copy the large future onto its stack.
+        turn.during(Box::pin(self.run(shutdown))).await
     }
 
     async fn run(self, shutdown: Shared<impl Future<Output = ()>>) -> Result<Published, Fault> {
@@ -259,7 +260,7 @@ impl OpenPublish {
         let has_sent = report.published + status.deleted.load(Ordering::Relaxed) > 0;
         let ended = match (upkeep, whole) {
             (Some(upkeep), Some(gate)) if has_sent || !is_complete => tokio::select! {
-                ended = upkeep.confirm(gate, gate.mode.resends || !is_complete) => ended,
+                ended = Box::pin(upkeep.confirm(gate, gate.mode.resends || !is_complete)) => ended,
                 () = shutdown => return Ok(self.status.interrupted()),
             },
             (Some(upkeep), _) => {

@@ -224,6 +224,7 @@ async fn two_running_members_follow_other_areas_and_a_restored_database() {
     eventually("a@16", places).await;
     for (stop, member) in members {
         stop.send(()).unwrap();
-        assert!(member.await.unwrap().unwrap().is_complete());
+        let consumed = member.await.unwrap().unwrap();
+        assert!(consumed.is_complete(), "{consumed:?}");
     }
 }
