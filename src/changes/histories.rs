@@ -7,7 +7,7 @@ use geoclaim_common::{
     order::{Arrival, FeatureHistory, Ruling, is_forgotten},
     stream::LogPosition,
 };
-use geoclaim_consumer::sink::Change;
+use geoclaim_consumer::sink::{Change, ChangeKind};
 
 use crate::state::StateEntry;
 
@@ -15,7 +15,13 @@ use crate::state::StateEntry;
 struct KnownChange {
     history: FeatureHistory,
     position: LogPosition,
-    is_removal: bool,
+    is_deletion: bool,
+}
+
+impl KnownChange {
+    fn is_forgotten(&self, now: Timestamp) -> bool {
+        self.is_deletion && is_forgotten(self.position.timestamp, now)
+    }
 }
 
 /// Histories of the features in the areas, and of those that have left them. They can be ahead of the
@@ -23,7 +29,7 @@ struct KnownChange {
 #[derive(Debug, Default)]
 pub(super) struct Histories {
     features: HashMap<Box<str>, KnownChange>,
-    /// Number of features after old removals were last forgotten.
+    /// Number of features after old deletions were last forgotten.
     kept: usize,
 }
 
@@ -37,7 +43,7 @@ impl Histories {
         let known = KnownChange {
             history: entry.history(),
             position: entry.position,
-            is_removal: entry.content.is_none(),
+            is_deletion: entry.content.is_none(),
         };
         self.features
             .insert(entry.feature_id.as_str().into(), known);
@@ -71,7 +77,9 @@ impl Histories {
 
     /// Notes a change. Returns whether it is the last change of its feature.
     pub(super) fn accept(&mut self, change: &Change) -> bool {
+        let now = change.position.timestamp;
         let before = self.features.get(change.feature_id.as_str());
+        let before = before.filter(|known| !now.is_some_and(|now| known.is_forgotten(now)));
         let arrival = Arrival {
             is_overtaken: before.is_some_and(|it| change.position.is_before(&it.position)),
             ..Arrival::new(&change.event_id, change.version)
@@ -85,23 +93,52 @@ impl Histories {
         let known = KnownChange {
             history: FeatureHistory::after(before, arrival),
             position: change.position,
-            is_removal: change.state().is_none(),
+            is_deletion: matches!(change.kind, ChangeKind::Delete),
         };
         self.features
             .insert(change.feature_id.as_str().into(), known);
-        if let Some(now) = change.position.timestamp {
-            self.forget_removals(now);
+        if let Some(now) = now {
+            self.forget_deletions(now);
         }
         true
     }
 
-    /// Forgets old removals, whenever the number of features has doubled.
-    fn forget_removals(&mut self, now: Timestamp) {
+    /// Forgets old deletions, whenever the number of features has doubled.
+    fn forget_deletions(&mut self, now: Timestamp) {
         if self.features.len() > 2 * self.kept {
-            let is_old =
-                |it: &KnownChange| it.is_removal && is_forgotten(it.position.timestamp, now);
-            self.features.retain(|_, known| !is_old(known));
+            self.features.retain(|_, known| !known.is_forgotten(now));
             self.kept = self.features.len();
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_deleted_feature_loses_its_version_after_five_weeks() {
+        let change = |day: i64, version, kind| Change {
+            feature_id: "f".to_owned(),
+            event_id: day.to_string(),
+            version: Some(version),
+            occurred_at: None,
+            position: LogPosition {
+                partition: 0,
+                offset: day,
+                timestamp: Some(Timestamp::from_millis(day * 86_400_000)),
+            },
+            near_areas: None,
+            kind,
+        };
+        for (kind, day, wins) in [
+            (ChangeKind::Delete, 35, false),
+            (ChangeKind::Delete, 36, true),
+            (ChangeKind::Leave, 36, false),
+        ] {
+            let mut histories = Histories::default();
+            assert!(histories.accept(&change(0, 3, kind)));
+            assert_eq!(histories.accept(&change(day, 1, ChangeKind::Leave)), wins);
         }
     }
 }

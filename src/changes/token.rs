@@ -42,7 +42,7 @@ pub(crate) async fn check_token(token: &str, state: &CurrentState) -> Result<(),
     let cause = match state.span.offsets.get(&partition).cloned() {
         _ if !state.span.has_id(topic_id) => "the topic was recreated",
         None if partition < 0 => return Ok(()),
-        Some(range) if offset < range.start => return Ok(()),
+        Some(range) if offset < range.start || state.span.is_compacted => return Ok(()),
         Some(range)
             if range.contains(&offset) && has_event(state, (partition, offset), event).await? =>
         {

@@ -145,7 +145,7 @@ impl RunStart {
         let is_stranded = match others {
             Some(others) => is_group_shared(parts, self, bookmarks, state, others).await?,
             None if facts.state == StateKind::Complete && facts.reading == Reading::Onwards => {
-                self.is_behind(parts).await?
+                self.is_behind(parts, state).await?
             }
             None => false,
         };
@@ -164,12 +164,19 @@ impl RunStart {
 
     /// Returns whether the copy lacks records from before the run, and nobody applies them. Other members
     /// of the group may have other sinks, or may have stopped.
-    async fn is_behind(&self, parts: &JobParts) -> Result<bool, Fault> {
+    async fn is_behind(&self, parts: &JobParts, now: &CurrentState) -> Result<bool, Fault> {
         let Some(bookmarks) = parts.context.bookmarks(&self.state).await? else {
             return Ok(false);
         };
-        let behind = records_behind(&bookmarks, &self.state, PATIENCE).await?;
-        let has_records = || self.state.span.offsets.values().any(|at| at.end > 0);
+        // The log can have lost its end during the run.
+        let mut wanted = self.state.clone();
+        for (id, range) in &mut wanted.span.offsets {
+            range.end = range
+                .end
+                .min(now.span.offsets.get(id).map_or(0, |now| now.end));
+        }
+        let behind = records_behind(&bookmarks, &wanted, PATIENCE).await?;
+        let has_records = || wanted.span.offsets.values().any(|at| at.end > 0);
         Ok(behind.map_or_else(has_records, |records| records > 0))
     }
 }
@@ -182,7 +189,8 @@ async fn copy_facts(
     moment: Moment,
 ) -> Result<CopyFacts, Fault> {
     let (stamp, context) = (CopyStamp::of(&status.basis), &parts.context);
-    let is_outdated = stamp.compared != context.compared_with(state).await?;
+    let compared = context.compared_with(state).await?;
+    let is_outdated = stamp.compared != compared;
     // The topic was plain when this copy began, and its state has not been complete since.
     let is_older = stamp.basis.is_empty() && state.manifest.epoch == 0 && !state.manifest.complete;
     let report = context.counters.report(0.0);
@@ -192,7 +200,8 @@ async fn copy_facts(
     Ok(CopyFacts {
         phase: status.phase,
         place,
-        has_basis: state.has_basis(&stamp.basis) || is_older,
+        has_basis: (state.has_basis(&stamp.basis) || is_older)
+            && !stamp.compared.is_contradicted_by(&compared),
         // A busy publisher must not keep a job from ending. The next run takes its snapshot.
         is_due: (is_outdated || is_unclean) && !(moment == Moment::End && loads.has_loaded),
         is_unsure: match moment {

@@ -80,6 +80,9 @@ impl LoadHistory {
                 self.retry = is_wrong.then(|| Rest::after(self.retry));
                 if kind == LoadKind::Events {
                     self.calm = Some(Rest::after(self.calm.filter(|_| !has_changed)));
+                } else {
+                    // A running member writes its note again.
+                    self.unclean_run = None;
                 }
             }
         }

@@ -65,9 +65,11 @@ pub(super) enum CopyPlace {
 pub(super) struct CopyFacts {
     pub(super) phase: CopyPhase,
     pub(super) place: CopyPlace,
-    /// Whether the records of the log lead from what the copy has agreed with to the state.
+    /// Whether the records of the log lead from what the copy has agreed with to the state. They do not
+    /// if its table was replaced, or has marked rows that are no longer wanted.
     pub(super) has_basis: bool,
-    /// Whether a snapshot, an unclean end, a replaced table or another option calls for a comparison.
+    /// Whether a new snapshot or an unclean end calls for a comparison, although nothing is known
+    /// against the copy.
     pub(super) is_due: bool,
     /// Whether the sink has had events that the state may judge otherwise.
     pub(super) is_unsure: bool,

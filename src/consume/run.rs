@@ -343,12 +343,8 @@ impl OpenConsume {
         let mut engine = context
             .engine_of(Arc::clone(&context.sink))
             .knowing_since(known_since.map(Timestamp::from_millis));
-        if let Some(copy) = self
-            .parts
-            .copy
-            .clone()
-            .filter(|_| self.start.state.is_kept())
-        {
+        // Also in a topic that looks plain, which it does with a wrong store.
+        if let Some(copy) = self.parts.copy.clone() {
             let letters = DeadLetters::new(DoubtingWriter(copy, Arc::clone(&input.dead_letters)));
             engine = engine.dead_letters(letters.of_consumer(&*self.parts.status.name));
         }

@@ -130,12 +130,14 @@ impl JobParts {
         let is_complete = start.kind == StateKind::Complete;
         #[cfg(feature = "kafka")]
         let written = match start.output(self) {
-            Some(output) if is_complete => Some(output.written(&self.context).await?),
-            Some(output) => {
+            Some(output) if is_complete && start.state.has_forgotten(&missed) => {
+                Some(output.written(&self.context).await?)
+            }
+            Some(output) if !is_complete => {
                 output.mark_incomplete(&self.context).await;
                 None
             }
-            None => None,
+            _ => None,
         };
         #[cfg(not(feature = "kafka"))]
         let written = None;

@@ -34,6 +34,9 @@ struct Diff<'a> {
     depth: Depth,
     sink: &'a Reconciler,
     rows: &'a mut RowSender,
+    worker: &'a Worker,
+    /// Whether the sink marks the rows of features that leave.
+    marks: bool,
     is_shared: bool,
     strangers: Strangers,
 }
@@ -50,12 +53,22 @@ impl Diff<'_> {
             let is_in_areas = entry.has_row && !entry.is_marked;
             (!entry.is_foreign && is_last(&entry.event_id))
                 && entry.is_held == is_in_areas
+                && (self.marks || !entry.is_marked)
                 && (!is_in_areas || is_last(&entry.row_event_id))
         });
         let has_history = entry
             .as_ref()
             .is_some_and(|it| it.history == Some(last.history()));
-        let is_remembered = has_event && has_history;
+        // A stored body is not downloaded for its history alone.
+        let spares_body = has_event && row.has_claim() && self.depth != Depth::Bodies;
+        if let Some(sink) = self.sink.copy.replica()?.bookkeeping()
+            && spares_body
+            && !has_history
+        {
+            let history = (last.feature_id.clone(), last.history());
+            self.worker.wait(sink.remember(vec![history]))?;
+        }
+        let is_remembered = spares_body || (has_event && has_history);
         match self.depth {
             Depth::Events(_) if is_remembered => return Ok(()),
             Depth::Values(_) if is_remembered && row.has_claim() => return Ok(()),
@@ -164,7 +177,7 @@ impl CopyContext {
             Depth::Rows => RowPurpose::Fill,
             Depth::Bodies => RowPurpose::Read,
         };
-        let reconciler = Arc::clone(&sink);
+        let (reconciler, marks) = (Arc::clone(&sink), self.marks);
         let walk = move |rows: &mut RowSender, worker: &Worker| {
             let (replica, dataset) = (reconciler.copy.replica()?, reconciler.copy.dataset);
             let mut diff = Diff {
@@ -172,6 +185,8 @@ impl CopyContext {
                 depth,
                 sink: &reconciler,
                 rows,
+                worker,
+                marks,
                 is_shared: worker.wait(replica.is_shared(dataset))?,
                 strangers: Strangers::default(),
             };

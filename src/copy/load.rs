@@ -59,7 +59,7 @@ impl CopyContext {
             return Ok(LoadEnd::Left);
         };
         let loaded = tokio::select! {
-            loaded = self.compare(copy, &turn, kind) => loaded,
+            loaded = self.compare_if_readable(copy, &turn, kind) => loaded,
             fenced = turn.beat() => Err(fenced),
             () = stop => Ok(LoadEnd::Left),
         };
@@ -78,26 +78,38 @@ impl CopyContext {
         }
     }
 
-    async fn compare(
+    /// Compares. A damaged snapshot does not end a job whose copy the events have kept right so far.
+    async fn compare_if_readable(
         &self,
         copy: &RegionalCopy,
         turn: &LoadTurn<'_>,
         kind: LoadKind,
     ) -> Result<LoadEnd, Fault> {
-        let (before, bytes_before) = (self.counters.report(0.0), self.progress.bytes_read());
-        // It stands for the state also if a damaged part makes the load use an earlier snapshot.
         let found = CurrentState::find(&self.connection, &self.store).await?;
-        let region = match self.region(found.clone()).await {
-            Ok(region) if region.reader.is_complete() => region,
-            Ok(_) => return Ok(LoadEnd::Unreadable(found.identity())),
-            // The events still keep such a copy right.
-            Err(fault) if fault.kind == FaultKind::Corrupt && kind == LoadKind::Routine => {
+        let is_precaution = matches!(kind, LoadKind::Events | LoadKind::Routine);
+        match self.compare(&found, copy, turn, kind).await {
+            Err(fault) if fault.kind == FaultKind::Corrupt && is_precaution => {
                 let cause = fault.one_line();
                 self.notices.give(Notice::NotCompared { cause });
-                return Ok(LoadEnd::Unreadable(found.identity()));
+                Ok(LoadEnd::Unreadable(found.identity()))
             }
-            Err(fault) => return Err(fault),
-        };
+            compared => compared,
+        }
+    }
+
+    /// `found` stands for the state, also if a damaged part makes the load use an earlier snapshot.
+    async fn compare(
+        &self,
+        found: &CurrentState,
+        copy: &RegionalCopy,
+        turn: &LoadTurn<'_>,
+        kind: LoadKind,
+    ) -> Result<LoadEnd, Fault> {
+        let (before, bytes_before) = (self.counters.report(0.0), self.progress.bytes_read());
+        let region = self.region(found.clone()).await?;
+        if !region.reader.is_complete() {
+            return Ok(LoadEnd::Unreadable(found.identity()));
+        }
         let (state, latest) = (region.reader.state.clone(), region.reader.latest);
         let followed = self.bookmarks(&state).await?;
         let depth = match (kind, followed.and_then(|it| position_in_tail(&it, &state))) {
@@ -132,8 +144,7 @@ impl CopyContext {
             (0, rows) => Some(CopyGap::UnknownRows(rows)),
             _ => Some(CopyGap::FailedFeatures),
         };
-        let (compared, last_record) =
-            (self.compared_with(&found).await?, self.last_record().await?);
+        let (compared, last_record) = (self.compared_with(found).await?, self.last_record().await?);
         let restamp = |stamp: &mut CopyStamp| {
             (stamp.basis, stamp.last_record) = (found.basis(), last_record);
             stamp.known_since_ms = Some(latest.as_millis());

@@ -53,6 +53,16 @@ pub(crate) struct ComparedWith {
     pub(crate) marks: bool,
 }
 
+impl ComparedWith {
+    /// Returns whether rows are likely to be wrong since then, and not merely unchecked: the table is
+    /// another one, or marked rows are no longer wanted.
+    pub(crate) fn is_contradicted_by(&self, now: &Self) -> bool {
+        // The part after the slash also changes when a column is widened.
+        let [table, table_now] = [self, now].map(|it| it.table.split('/').next());
+        (self.marks && !now.marks) || (!self.table.is_empty() && table != table_now)
+    }
+}
+
 impl CopyStamp {
     /// Reads the text of a status.
     pub(crate) fn of(text: &str) -> Self {

@@ -1,7 +1,8 @@
 //! What a sink does with a change. [`FeatureHistory::judge`] decides which of two states is newer.
 
 use geoclaim_common::{
-    order::{Arrival, FeatureHistory, Ruling},
+    Timestamp,
+    order::{Arrival, FeatureHistory, Ruling, is_forgotten},
     stream::LogPosition,
 };
 
@@ -86,6 +87,7 @@ pub(super) fn effect_of(
     last_change: Option<&LastChange>,
     is_recorded: bool,
 ) -> Effect {
+    let last_change = last_change.filter(|last| last.counts_at(change.position.timestamp));
     match (decide(change, last_change, is_recorded), &change.kind) {
         // `Renew` is a duplicate here: these sinks do not update the areas of a written state.
         (ApplyDecision::Duplicate | ApplyDecision::Renew, _) => Effect::Duplicate,
@@ -99,6 +101,13 @@ pub(super) fn effect_of(
 }
 
 impl LastChange {
+    /// Returns whether the change still counts for a record of this time. A sink that is never compared
+    /// with the state forgets a removal by itself.
+    pub(super) fn counts_at(&self, time: Option<Timestamp>) -> bool {
+        let both = self.position.timestamp.zip(time);
+        self.is_held || both.is_none_or(|(removed, now)| !is_forgotten(Some(removed), now))
+    }
+
     /// Decides on a change with the same event.
     fn repeated_by(&self, again: &Change) -> ApplyDecision {
         match (&again.kind, self.is_held) {
@@ -152,6 +161,17 @@ mod tests {
             near_areas: None,
             kind: ChangeKind::Leave,
         }
+    }
+
+    #[test]
+    fn a_sink_without_rows_forgets_the_version_of_a_removed_feature() {
+        let on_day = |day: i64, mut change: Change| {
+            change.position.timestamp = Some(Timestamp::from_millis(day * 86_400_000));
+            change
+        };
+        let removed = LastChange::after(&on_day(0, leave("a", Some(3), 0)), None);
+        let effect = |day| effect_of(&on_day(day, leave("b", Some(1), 1)), Some(&removed), false);
+        assert_eq!([35, 36].map(effect), [Effect::Stale, Effect::NotStored]);
     }
 
     #[test]

@@ -78,6 +78,7 @@ impl<'a> LedgerHeader<'a> {
     fn last_change(&self, before: Option<&LastChange>) -> LastChange {
         let timestamp = self.time.map(Timestamp::from_millis);
         let digest = |text: &Option<String>| text.as_ref().and_then(|digest| digest.parse().ok());
+        let before = before.filter(|last| last.counts_at(timestamp));
         let winner = Arrival::new(&self.event, self.version);
         LastChange {
             history: FeatureHistory::after(before.map(|it| &it.history), winner),
@@ -255,7 +256,8 @@ impl<'a> LedgerDraft<'a> {
             Err(why) => return (Effect::Rejected(why), None),
         };
         position.or_default();
-        let last_change = LastChange::after(change, replaced.as_ref());
+        let counts = |last: &&LastChange| last.counts_at(change.position.timestamp);
+        let last_change = LastChange::after(change, replaced.as_ref().filter(counts));
         self.ledger
             .features
             .set(feature, &change.feature_id, last_change);
