@@ -270,7 +270,7 @@ pub enum CopyGap {
     FailedFeatures,
     /// The sink has this number of rows from an earlier release, which the state does not know.
     UnknownRows(u64),
-    /// The topic has deleted records after a snapshot, but the store has none.
+    /// The topic must have snapshots, but the store has none.
     LostSnapshots,
     /// The consumer has missed deletions that the state no longer remembers.
     ForgottenDeletions,
@@ -287,7 +287,7 @@ impl fmt::Display for CopyGap {
             Self::ExpiredRecords => format!("the topic has deleted events that this copy has not read, and keeps no state; write a snapshot (geoclaim snapshot), then {COMPLETING}; or, as with a lifecycle rule on the bucket, publish all features again, and consume into a new sink"),
             Self::IncompleteState => format!("the topic was recreated, or has lost events that no snapshot has; {COMPLETING}"),
             Self::FailedFeatures => "features could not be applied, and the log has the reasons; repair their bodies or publish them corrected, and the next run applies them".to_owned(),
-            Self::LostSnapshots => format!("the topic has deleted events, and the store has no snapshot of it; check the address of the store; if the snapshots are lost, write one (geoclaim snapshot), then {COMPLETING}"),
+            Self::LostSnapshots => format!("the store has no snapshot of the topic, and its events alone are not enough; check the address of the store; if the snapshots are lost, write one (geoclaim snapshot), then {COMPLETING}"),
             Self::ForgottenDeletions => "the group has missed deletions that are more than 35 days old, and the topic has forgotten them; begin anew, with a new group and without the features that you have".to_owned(),
             Self::SharedGroup => Setting::Group.after("other consumers of the group write a part of the events to another sink; give each copy its own group"),
             Self::UnknownRows(rows) => format!("it has {rows} rows of an earlier release that the topic does not know; unless another topic fills this layer, remove them with a repair (geoclaim verify --repair)"),

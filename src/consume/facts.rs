@@ -205,6 +205,11 @@ async fn copy_facts(
         // A busy publisher must not keep a job from ending. The next run takes its snapshot.
         is_due: (is_outdated || is_unclean) && !(moment == Moment::End && loads.has_loaded),
         is_unsure: match moment {
+            // No comparison can follow. A copy that has read all events needs none.
+            _ if !(state.is_kept() && state.is_complete()) => {
+                let was_unsure = is_unclean || stamp.compared.snapshot == CopyStamp::UNSURE;
+                stamp.known_since_ms.is_some() && (is_unsure || was_unsure)
+            }
             Moment::End => is_unsure || loads.has_duplicates(&context.counters),
             // Each rebalance brings duplicates, and each load a rebalance.
             _ => is_unsure && !loads.is_calm(),

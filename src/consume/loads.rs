@@ -40,6 +40,8 @@ pub(super) struct LoadHistory {
     pub(super) has_changed: bool,
     /// Identity of a state that could not be read whole.
     pub(super) unreadable: Option<String>,
+    /// Whether the copy had seen snapshots of the topic when this job began.
+    pub(super) had_state: bool,
     /// The run that had not ended when this job began.
     pub(super) unclean_run: Option<String>,
     /// Whether the group has given records to another sink, and may still do so.
@@ -57,8 +59,10 @@ pub(super) struct LoadHistory {
 impl LoadHistory {
     /// Returns the history of a job whose copy begins with this status.
     pub(super) fn beginning_with(status: &CopyStatus) -> Self {
+        let stamp = CopyStamp::of(&status.basis);
         let mut loads = Self {
-            unclean_run: CopyStamp::of(&status.basis).open_run,
+            had_state: stamp.has_state,
+            unclean_run: stamp.open_run,
             ..Self::default()
         };
         if status.phase != CopyPhase::Current {

@@ -55,9 +55,10 @@ impl JobParts {
     /// the job asks the bucket for that once.
     pub(super) async fn kind_of(&self, state: &CurrentState) -> StateKind {
         let ask = || CurrentState::has_lifecycle(&self.job.connection);
-        if !(state.is_kept() || state.is_lost()) || *self.lifecycle.get_or_init(ask).await {
+        let is_lost = state.is_lost() || (!state.is_kept() && self.loads.lock().had_state);
+        if !(state.is_kept() || is_lost) || *self.lifecycle.get_or_init(ask).await {
             StateKind::Plain
-        } else if state.is_lost() {
+        } else if is_lost {
             StateKind::Lost
         } else if state.is_complete() && self.loads.lock().unreadable != Some(state.identity()) {
             StateKind::Complete

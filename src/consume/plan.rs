@@ -234,10 +234,18 @@ fn judge_copy(facts: &Facts, copy: CopyFacts, go_on: Step) -> NextStep {
         };
     }
     let wrong = |gap| go_on.with(Standing::Wrong(gap));
+    let doubt = |gap| NextStep {
+        lowers: Some(CopyPhase::Doubtful),
+        ..wrong(gap)
+    };
     let is_current = copy.phase == CopyPhase::Current && copy.has_basis;
     match (facts.state, copy.phase) {
         (StateKind::Plain, CopyPhase::Incomplete) => wrong(CopyGap::ExpiredRecords),
-        (StateKind::Lost, CopyPhase::Incomplete) => wrong(CopyGap::LostSnapshots),
+        (StateKind::Lost, CopyPhase::Incomplete | CopyPhase::Doubtful) => {
+            wrong(CopyGap::LostSnapshots)
+        }
+        (StateKind::Lost, _) if copy.is_unsure => doubt(CopyGap::LostSnapshots),
+        (StateKind::Incomplete, _) if copy.is_unsure => doubt(CopyGap::IncompleteState),
         (StateKind::Plain | StateKind::Lost, _) => go_on.with(Standing::Right),
         (StateKind::Incomplete, _) if is_current => go_on.with(Standing::Right),
         (StateKind::Incomplete, _) => wrong(CopyGap::IncompleteState),

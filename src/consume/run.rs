@@ -307,7 +307,7 @@ impl OpenConsume {
         loop {
             let look = async {
                 // Another member removes its note when it ends.
-                if start.kind.is_kept() {
+                if start.is_noted(parts) {
                     parts.open_run().await?;
                 }
                 let facts = start.later_facts(parts, &state, Some(&mut others)).await?;
@@ -365,7 +365,7 @@ impl OpenConsume {
         let status = &self.parts.status;
         let has_records = self.start.positions.values().any(|at| at.next < at.end);
         if has_records
-            && self.start.kind.is_kept()
+            && self.start.is_noted(&self.parts)
             && !self.outlive(self.parts.open_run().await).await?
         {
             return Ok(Some(Step::Restart));

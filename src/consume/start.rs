@@ -114,14 +114,16 @@ impl RunStart {
             },
             origin: copy.origin.clone(),
             compared: context.compared_with(state).await?,
+            has_state: self.kind.is_kept(),
             ..CopyStamp::default()
         };
         let mut status = copy.status(&first.to_string()).await?;
-        if CopyStamp::of(&status.basis).origin != copy.origin {
-            copy.restamp(|_| {}).await?;
+        let stamp = CopyStamp::of(&status.basis);
+        if stamp.origin != copy.origin || (first.has_state && !stamp.has_state) {
+            copy.restamp(|it| it.has_state |= first.has_state).await?;
             status = copy.status("").await?;
         }
-        match CopyStamp::of(&status.basis).last_record {
+        match stamp.last_record {
             Some(record) if self.kind.is_kept() && !context.has_record(state, record).await? => {
                 copy.lower(CopyPhase::Doubtful).await?;
                 copy.status("").await
@@ -134,6 +136,11 @@ impl RunStart {
     pub(super) fn next(&self) -> BTreeMap<i32, i64> {
         let positions = self.positions.iter();
         positions.map(|(id, at)| (*id, at.next)).collect()
+    }
+
+    /// Returns whether the copy notes its runs and its failures, for a comparison with the state.
+    pub(super) fn is_noted(&self, parts: &JobParts) -> bool {
+        self.kind.is_kept() || parts.loads.lock().had_state
     }
 
     /// Returns whether the topic has deleted records ahead of this run.

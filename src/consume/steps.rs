@@ -11,7 +11,7 @@ use super::{
     start::RunStart,
 };
 use crate::{
-    copy::{LoadEnd, LoadKind, RegionalCopy},
+    copy::{CopyStamp, LoadEnd, LoadKind, RegionalCopy},
     state::CurrentState,
     topics::blocking,
 };
@@ -193,7 +193,7 @@ impl JobParts {
 
     /// Notes in the copy that this job has ended cleanly, and after which record.
     pub(super) async fn close_run(&self, start: &RunStart) {
-        let Some(copy) = self.copy.as_ref().filter(|_| start.kind.is_kept()) else {
+        let Some(copy) = self.copy.as_ref().filter(|_| start.is_noted(self)) else {
             return;
         };
         let close = async {
@@ -203,7 +203,7 @@ impl JobParts {
                 stamp.open_run.take_if(|run| *run == self.run);
                 // The next run must compare the copy, whichever other job ends meanwhile.
                 if is_unsure {
-                    stamp.compared.snapshot = "unsure".to_owned();
+                    stamp.compared.snapshot = CopyStamp::UNSURE.to_owned();
                 }
                 stamp.last_record = last_record.or(stamp.last_record);
             });

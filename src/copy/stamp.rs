@@ -22,6 +22,8 @@ pub(crate) struct CopyStamp {
     /// Time of the last record at the last comparison, in milliseconds since 1970. Of earlier events, the
     /// copy knows only those of its own features. `None` if it has read all events.
     pub(crate) known_since_ms: Option<i64>,
+    /// Whether the copy has seen the topic with snapshots. A store without them is then wrong or lost.
+    pub(crate) has_state: bool,
     /// Job that has begun to write, and has not ended cleanly.
     pub(crate) open_run: Option<String>,
     /// Bookmark in a local topic, and the digest of the record before it.
@@ -64,6 +66,9 @@ impl ComparedWith {
 }
 
 impl CopyStamp {
+    /// Stands for the snapshot after a run that has left events unjudged.
+    pub(crate) const UNSURE: &str = "unsure";
+
     /// Reads the text of a status.
     pub(crate) fn of(text: &str) -> Self {
         let (basis, fields) = text.split_at(text.find('{').unwrap_or(text.len()));

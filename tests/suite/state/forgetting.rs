@@ -73,6 +73,8 @@ async fn the_bookkeeping_of_a_copy_does_not_grow_with_releases_of_new_ids() {
             let lines = (0..20).map(|n| (id(20 * round + n), Line::at(1)));
             let before = std::mem::replace(&mut release, Release(lines.collect()));
             site.data.publish(release.sources()).await.unwrap();
+            // Within one run, a record counts as no older than those before it.
+            copy.job().until_end().await.unwrap();
             site.delete_days_ago(40, before.0.keys());
             copy.assert_copies(&release).await;
             site.pass_weeks().await;

@@ -25,6 +25,22 @@ async fn a_new_copy_with_a_mistyped_store_fails_and_the_right_store_heals_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_body_that_a_mistyped_store_lacks_fails_each_run_until_the_store_is_right() {
+    for copy in SiteCopy::local() {
+        let (site, first) = (&copy.site, Release::of(20));
+        site.publish(&first).await;
+        copy.assert_copies(&first).await;
+        let second = first.edited([0]).with([0], |line| line.is_padded = true);
+        site.run(0, &format!("{PUBLISH} --inline-limit 2KiB"), &second.text());
+        let options = format!("-e --fresh-window 0s --store {}", site.other_store("typo"));
+        for _ in 0..2 {
+            site.run(1, &format!("{} {options}", copy.command()), "");
+        }
+        copy.assert_copies(&second).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_whole_publish_with_a_mistyped_store_fails_and_the_right_store_deletes() {
     let Some(site) = Site::kafka("store-mistyped-publish") else {
         return;

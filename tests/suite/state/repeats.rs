@@ -1,6 +1,6 @@
 //! A record that comes again changes neither the state, nor a copy, nor what a follower gets.
 
-use geoclaim::stream::StoredRecord;
+use geoclaim::{CopyGap, stream::StoredRecord};
 
 use crate::support::{
     copy::{Follower, SiteCopy},
@@ -52,6 +52,27 @@ async fn a_repeat_from_before_the_load_brings_no_deleted_feature_back() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_repeat_from_before_the_load_brings_no_feature_back_that_has_left() {
     assert_loaded_copy_ignores_a_repeat(MOVED).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_repeat_that_only_an_incomplete_state_could_judge_fails_each_run() {
+    for copy in SiteCopy::local() {
+        let site = &copy.site;
+        let (record, loaded) = publish_and_trim(site, DELETED).await;
+        copy.assert_copies(&loaded).await;
+        let release = loaded.edited(2..5);
+        site.publish(&release).await;
+        copy.assert_copies(&release).await;
+        site.expire();
+        copy.assert_copies(&release).await;
+        site.repeat(&record).await;
+        for _ in 0..2 {
+            let consumed = copy.job().until_end().await.unwrap();
+            assert_eq!(consumed.gap, Some(CopyGap::IncompleteState));
+        }
+        site.publish(&release).await;
+        copy.assert_copies(&release).await;
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -91,6 +91,16 @@ impl History {
         }
     }
 
+    /// Checks a run whose store has neither snapshots nor bodies. Any such run may be incomplete.
+    pub(super) async fn consume_without_snapshots(&mut self, job: ConsumeJob) {
+        self.note_reading();
+        let consumed = job.until_end().await.unwrap();
+        self.tell(format!("{:?} {:?}", consumed.gap, consumed.notices));
+        if consumed.is_complete() {
+            assert_eq!(self.site.rows(), self.oracle.rows());
+        }
+    }
+
     fn has_marked_rows(&self) -> bool {
         let query = "SELECT count(left_at) > 0 FROM features";
         let database = self.site.database();

@@ -79,7 +79,8 @@ impl History {
         }
         self.tell(format!("whole: {}", self.oracle.data.is_whole));
         if self.random.one_in(3) {
-            self.consume(false).await;
+            let job = self.job();
+            self.consume_without_snapshots(job).await;
         }
         self.snapshot().await;
         if self.random.one_in(2) {

@@ -1,5 +1,7 @@
 //! Step of a history in which one run has a wrong option. The next run must leave the copy right.
 
+use geoclaim::{Connection, ConsumeJob, LayerOwners};
+
 use super::{History, pick};
 use crate::support::release::{Line, Release};
 
@@ -54,31 +56,35 @@ impl History {
         assert!(consumed.is_complete(), "{consumed:?}");
     }
 
+    /// Fills the layer from another topic, too. The operator then removes its rows.
     async fn read_other_topic(&mut self, topic: String) {
-        let other = self.site.data.clone().topic(topic);
-        let towns = Release([("town".into(), Line::at(8))].into());
-        other
-            .publish(towns.sources())
-            .create_topic(1)
-            .await
-            .unwrap();
-        let right = std::mem::replace(&mut self.site.data, other);
-        let job = self.job();
-        self.site.data = right;
-        job.until_end().await.unwrap();
-        self.lose_copy();
+        let other = self.site.data.clone().topic(&topic);
+        let towns = Release(["town", "a"].map(|id| (id.into(), Line::at(8))).into());
+        let published = other.publish(towns.sources()).create_topic(1);
+        published.await.unwrap();
+        let before = self.has_layer("c.gpkg").then(|| self.site.rows());
+        self.job_with(other).until_end().await.unwrap();
+        let (before, after) = (before.unwrap_or_default(), self.site.rows());
+        assert!(after.contains_key("town"), "{after:?}");
+        assert!(before.iter().all(|(id, row)| after.get(id) == Some(row)));
+
+        let layer = LayerOwners::of(self.site.path("c.gpkg").to_str().unwrap());
+        let mut owners = layer.list().await.unwrap();
+        self.tell(format!("{owners:?}"));
+        owners.retain(|owner| owner.topic.as_ref() == Some(&topic));
+        layer.remove(&owners[0].id).await.unwrap();
     }
 
     async fn use_other_store(&mut self, name: String) {
         let other = self.site.data.clone().store(self.site.other_store(&name));
+        let job = self.job_with(other);
+        self.consume_without_snapshots(job).await;
+    }
+
+    fn job_with(&mut self, other: Connection) -> ConsumeJob {
         let right = std::mem::replace(&mut self.site.data, other);
         let job = self.job();
         self.site.data = right;
-        self.note_reading();
-        let consumed = job.until_end().await.unwrap();
-        self.tell(format!("{:?} {:?}", consumed.gap, consumed.notices));
-        if consumed.is_complete() {
-            assert_eq!(self.site.rows(), self.oracle.rows());
-        }
+        job
     }
 }

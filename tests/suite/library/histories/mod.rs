@@ -79,7 +79,7 @@ async fn check(seed: usize, steps: usize, site: Site) -> Option<[usize; 2]> {
     let mut history = History {
         oracle: Oracle::new(&mut random),
         editor: Editor {
-            top_version: (random.one_in(3) && steps::allows("Versions")).then_some(0),
+            top_version: random.one_in(3).then_some(0),
         },
         group: random.one_in(2).then(|| site.data.topic_name().into()),
         marks: random.one_in(4),

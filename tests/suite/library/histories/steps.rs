@@ -86,15 +86,6 @@ enum Step {
     KillAndRestore,
 }
 
-// TEMP
-pub(super) fn allows(name: &str) -> bool {
-    let new = "Versions Feed Repeat LoseStore GoOffline RestoreDirectory RestoreOverDirectory MoveDirectory WrongOption KillAndRestore";
-    let Ok(only) = std::env::var("ONLY") else {
-        return true;
-    };
-    !new.split(' ').any(|it| it == name) || only.split(',').any(|it| it == name)
-}
-
 impl History {
     async fn take(&mut self, step: Step) {
         self.story.push(format!("{step:?}"));
@@ -151,7 +142,7 @@ impl History {
     /// Takes `count` random steps, and then checks that the copy can be healed.
     pub(super) async fn run(&mut self, count: usize) {
         let steps = STEPS.iter().flat_map(|(step, times)| vec![*step; *times]);
-        let steps: Vec<Step> = steps.filter(|it| allows(&format!("{it:?}"))).collect();
+        let steps: Vec<Step> = steps.collect();
         self.take(Step::PublishAll).await;
         for _ in 0..count {
             let step = pick(&mut self.random, &steps);
