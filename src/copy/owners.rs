@@ -118,7 +118,8 @@ impl SoughtTopic {
     }
 
     fn has_id_of(&self, owner: &KnownOwner) -> bool {
-        self.is_local && owner.origin.id == self.origin.id
+        let has_bookmark = owner.topics().any(|(_, id)| id == self.origin.id);
+        self.is_local && (owner.origin.id == self.origin.id || has_bookmark)
     }
 
     /// Returns the dataset with the id of the topic, else that with its place, else a new one. Of
@@ -191,17 +192,19 @@ impl KnownOwner {
         if !is_alone || stored.bookmarks.iter().any(is_in_topic) {
             stored.bookmarks.retain(is_in_topic);
         }
-        let topics = stored
-            .bookmarks
-            .iter()
-            .filter_map(|(topic, _)| topic.rsplit_once('@'));
-        if let Some((name, id)) = topics.min().filter(|_| origin.topic.is_empty()) {
-            origin.topic = name.to_owned();
-            if origin.id.is_empty() {
-                origin.id = id.to_owned();
-            }
-        }
         Self { stored, origin }
+    }
+
+    /// Returns the names and ids of the topics of its bookmarks.
+    fn topics(&self) -> impl Iterator<Item = (&str, &str)> {
+        let bookmarks = self.stored.bookmarks.iter();
+        bookmarks.filter_map(|(topic, _)| topic.rsplit_once('@'))
+    }
+
+    /// Returns the name of its topic, if the layer has it.
+    fn topic(&self) -> Option<&str> {
+        let stamped = Some(&*self.origin.topic).filter(|topic| !topic.is_empty());
+        stamped.or(self.topics().min().map(|(name, _)| name))
     }
 
     pub(crate) fn key(&self) -> &OwnerKey {
@@ -233,12 +236,12 @@ impl LayerAddress<'_> {
         owners: Vec<KnownOwner>,
     ) -> Result<Vec<SinkOwner>, Fault> {
         let mut described = Vec::new();
-        for KnownOwner { stored, origin } in owners {
-            let id = stored.key.to_string();
+        for owner in owners {
+            let id = owner.key().to_string();
             described.push(SinkOwner {
-                rows: sink.rows_of(stored.key.clone()).await?,
-                consumer: stored.key.consumer,
-                topic: Some(origin.topic).filter(|topic| !topic.is_empty()),
+                rows: sink.rows_of(owner.key().clone()).await?,
+                consumer: owner.key().consumer.clone(),
+                topic: owner.topic().map(str::to_owned),
                 removal: self.removal(&id),
                 id,
             });

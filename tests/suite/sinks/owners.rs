@@ -284,6 +284,10 @@ async fn a_moved_directory_continues_and_a_recreated_one_keeps_its_rows(database
     layer.publish("--local moved", &second);
     layer.run(0, "consume --local moved");
     layer.assert_has(&[(&second, WEST)]);
+    // The bookmarks have the id of the topic, too.
+    let damage = "UPDATE geoclaim_copies SET basis = 'damaged text'";
+    layer.1.query(damage);
+    layer.run(0, "consume --local moved");
     assert_eq!(layer.owners(), ["features 4"]);
     fs::remove_dir_all(layer.0.path("moved")).unwrap();
     let third = second.without([4]);

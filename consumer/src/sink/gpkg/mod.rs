@@ -208,6 +208,7 @@ impl GeoPackageSink {
     ///
     /// # Errors
     /// Returns an error if the file cannot be read.
+    #[deprecated(note = "use `LayerOwners` of the crate geoclaim")]
     pub async fn other_consumer(&self) -> Result<Option<String>, Fault> {
         let consumer = Arc::clone(&self.settings.consumer);
         self.with(move |connection| ledger::other_consumer(connection, &consumer))
