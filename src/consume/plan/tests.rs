@@ -42,7 +42,7 @@ fn event_of(row: &str) -> Event {
         ("the log is whole and short", |f, c| (f.moment, c.place) = (Moment::Start, NOWHERE(false))),
         ("the log is long or trimmed", |f, c| (f.moment, c.place) = (Moment::Start, NOWHERE(true))),
         ("restored from a backup", |f, c| (f.moment, c.place) = (Moment::Start, CopyPlace::InLog)),
-        ("records that the copy has not read", |f, _| (f.moment, f.missed) = (Moment::Start, Missed::Records)),
+        ("The topic has deleted records", |f, _| (f.moment, f.missed) = (Moment::Start, Missed::Records)),
         ("shorter than the position", |f, c| (f.moment, c.place) = (Moment::Start, CopyPlace::Beyond)),
         ("Another consumer is loading", |_, c| c.phase = CopyPhase::Loading),
         ("a new snapshot", |_, c| c.is_due = true),

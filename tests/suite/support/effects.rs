@@ -97,6 +97,19 @@ impl TracedSink {
         }
     }
 
+    /// Returns the events that share a transaction with another event of their feature, and are not
+    /// in its row. PostGIS writes a row once for each batch, so a consumer that is far behind has some.
+    fn merged(&self) -> Vec<String> {
+        match self {
+            Self::Postgis(..) => self.column(
+                "SELECT a.event_id FROM geoclaim_ledger a JOIN geoclaim_ledger b USING (consumer, feature_id)
+                 WHERE a.event_id <> b.event_id AND a.xmin = b.xmin
+                   AND NOT EXISTS (SELECT FROM features f WHERE f.event_id = a.event_id)",
+            ),
+            Self::GeoPackage(_) | Self::Topic(..) => Vec::new(),
+        }
+    }
+
     pub fn column(&self, sql: &str) -> Vec<String> {
         match self {
             Self::Topic(..) => Vec::new(),
@@ -183,7 +196,9 @@ pub fn check(
     let effects = target.effects();
     let distinct: BTreeSet<String> = effects.iter().cloned().collect();
     assert_eq!(effects.len(), distinct.len(), "an effect happened twice");
-    let lost = expected.difference(&distinct).count();
+    let merged = BTreeSet::from_iter(target.merged());
+    let absent = expected.difference(&distinct);
+    let lost = absent.filter(|event| !merged.contains(*event)).count();
     let unwanted = distinct.difference(&expected).count();
     assert_eq!(
         (lost, unwanted),
