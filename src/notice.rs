@@ -286,7 +286,7 @@ impl fmt::Display for CopyGap {
         f.write_str(&match self {
             Self::ExpiredRecords => format!("the topic has deleted events that this copy has not read, and keeps no state; write a snapshot (geoclaim snapshot), then {COMPLETING}; or, as with a lifecycle rule on the bucket, publish all features again, and consume into a new sink"),
             Self::IncompleteState => format!("the topic was recreated, or has lost events that no snapshot has; {COMPLETING}"),
-            Self::FailedFeatures => "features could not be applied, and the log has the reasons; repair their bodies or publish them corrected, and the next run applies them".to_owned(),
+            Self::FailedFeatures => "features could not be applied, and the log has the reasons; repair their bodies, publish them corrected, or remove the owner that has their rows, and the next run applies them".to_owned(),
             Self::LostSnapshots => format!("the store has no snapshot of the topic, and its events alone are not enough; check the address of the store; if the snapshots are lost, write one (geoclaim snapshot), then {COMPLETING}"),
             Self::ForgottenDeletions => "the group has missed deletions that are more than 35 days old, and the topic has forgotten them; begin anew, with a new group and without the features that you have".to_owned(),
             Self::SharedGroup => Setting::Group.after("other consumers of the group write a part of the events to another sink; give each copy its own group"),
@@ -376,7 +376,7 @@ impl fmt::Display for Notice {
             Self::AreasKept { file, cause } => format!("cannot reload areas from {file}: {cause}; keeping the previous areas"),
             Self::OtherOwners { owners } => {
                 let each = owners.iter().map(|owner| format!("{owner} (to remove them: {})", owner.removal));
-                format!("the layer also has other owners: {}", Vec::from_iter(each).join("; "))
+                Setting::Layer.after(format!("the layer also has other owners: {}; if this run is the one that does not belong here, give it its own layer", Vec::from_iter(each).join("; ")))
             }
             Self::SharedGeoPackage { file, consumer } => Setting::Layer.after(format!("{file} also has features of the consumer {consumer}; consumers replace and delete the rows of each other, so give each one its own file or layer")),
             Self::WaitingForGroup { group, cause: Some(cause) } => format!("waiting for consumer group {group}: {cause}"),
@@ -397,7 +397,7 @@ impl fmt::Display for Notice {
             Self::NotCleaned { cause } => format!("the events are published, but old data stay in the directory: {cause}"),
             Self::HiddenChanges { features, example } => format!("copies ignore the changes of features whose version is not above the highest one ever published: {features}, such as {example:?}; raise the versions above it, or publish without versions"),
             Self::WaitingForPublisher => "waiting for another publisher of the whole dataset".to_owned(),
-            Self::WaitingForLoad => "waiting for another consumer that loads the state into the sink".to_owned(),
+            Self::WaitingForLoad => "waiting for another consumer that loads the state into the sink, or was killed in the last five seconds".to_owned(),
             Self::WaitingForTransaction { topic, records } => format!("waiting for an open transaction of another producer, which hides {records} records of topic {topic}"),
             Self::Loaded { applied, left, .. } => format!("compared the copy with the state of the topic: {applied} written, {left} removed"),
             Self::NotCompared { cause } => format!("the copy follows the events, but is not compared with the state: {cause}"),
