@@ -7,7 +7,7 @@ use geoclaim_consumer::{Bookmarks, sink::CopyStatus};
 
 use super::{
     parts::JobParts,
-    plan::{CopyFacts, CopyPlace, Facts, Missed, Moment, Reading, SinkFacts, StateKind},
+    plan::{CopyFacts, CopyPlace, Facts, Missed, Occasion, Reading, SinkFacts, StateKind},
     start::{RunStart, group_positions},
 };
 use crate::{
@@ -72,7 +72,7 @@ impl RunStart {
             sink = SinkFacts::Output { is_outdated };
         }
         Ok(Facts {
-            moment: Moment::Start,
+            moment: Occasion::Start,
             reading: parts.reading(),
             state: self.kind,
             missed: match missed.is_empty() {
@@ -125,7 +125,7 @@ impl RunStart {
         state: &CurrentState,
         others: Option<&mut OtherBookmarks>,
     ) -> Result<Facts, Fault> {
-        let moment = others.as_ref().map_or(Moment::End, |_| Moment::Running);
+        let moment = others.as_ref().map_or(Occasion::End, |_| Occasion::Running);
         let has_begun = parts.copy.is_some() && state.is_kept() && !self.state.is_kept();
         let is_output_old = self.watches_output(parts) && !state.has_basis(&self.state.basis());
         let mut facts = Facts {
@@ -135,7 +135,7 @@ impl RunStart {
             missed: Missed::Nothing,
             // The client would keep its offsets in a recreated topic.
             is_replaced: !state.span.has_id(&self.state.span.id)
-                || (moment == Moment::Running && (has_begun || is_output_old)),
+                || (moment == Occasion::Running && (has_begun || is_output_old)),
             sink: SinkFacts::Other,
         };
         let both = parts.copy.as_ref().zip(self.bookmarks.as_deref());
@@ -186,7 +186,7 @@ async fn copy_facts(
     state: &CurrentState,
     status: &CopyStatus,
     place: CopyPlace,
-    moment: Moment,
+    moment: Occasion,
 ) -> Result<CopyFacts, Fault> {
     let (stamp, context) = (CopyStamp::of(&status.basis), &parts.context);
     let compared = context.compared_with(state).await?;
@@ -203,14 +203,14 @@ async fn copy_facts(
         has_basis: (state.has_basis(&stamp.basis) || is_older)
             && !stamp.compared.is_contradicted_by(&compared),
         // A busy publisher must not keep a job from ending. The next run takes its snapshot.
-        is_due: (is_outdated || is_unclean) && !(moment == Moment::End && loads.has_loaded),
+        is_due: (is_outdated || is_unclean) && !(moment == Occasion::End && loads.has_loaded),
         is_unsure: match moment {
             // No comparison can follow. A copy that has read all events needs none.
             _ if !(state.is_kept() && state.is_complete()) => {
                 let was_unsure = is_unclean || stamp.compared.snapshot == CopyStamp::UNSURE;
                 stamp.known_since_ms.is_some() && (is_unsure || was_unsure)
             }
-            Moment::End => is_unsure || loads.has_duplicates(&context.counters),
+            Occasion::End => is_unsure || loads.has_duplicates(&context.counters),
             // Each rebalance brings duplicates, and each load a rebalance.
             _ => is_unsure && !loads.is_calm(),
         },

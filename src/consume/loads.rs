@@ -18,9 +18,9 @@ const PAUSES: (Duration, Duration) = (Duration::from_secs(60), Duration::from_se
 
 /// A pause that has begun.
 #[derive(Clone, Copy, Debug)]
-struct Rest(Stopwatch, Duration);
+struct LoadPause(Stopwatch, Duration);
 
-impl Rest {
+impl LoadPause {
     /// Begins the pause after another one, which is twice as long.
     fn after(before: Option<Self>) -> Self {
         let pause = before.map_or(Duration::ZERO, |rest| 2 * rest.1);
@@ -51,9 +51,9 @@ pub(super) struct LoadHistory {
     /// What the last load has left wrong.
     gap: Option<CopyGap>,
     /// Pause before a doubtful copy is loaded again.
-    retry: Option<Rest>,
+    retry: Option<LoadPause>,
     /// Pause before unsure events lead to a further comparison.
-    calm: Option<Rest>,
+    calm: Option<LoadPause>,
 }
 
 impl LoadHistory {
@@ -81,9 +81,9 @@ impl LoadHistory {
                 self.judged = (counters.unsure(), counters.get(Outcome::Duplicate));
                 self.has_changed |= has_changed;
                 let is_wrong = gap.is_some() || self.is_group_shared;
-                self.retry = is_wrong.then(|| Rest::after(self.retry));
+                self.retry = is_wrong.then(|| LoadPause::after(self.retry));
                 if kind == LoadKind::Events {
-                    self.calm = Some(Rest::after(self.calm.filter(|_| !has_changed)));
+                    self.calm = Some(LoadPause::after(self.calm.filter(|_| !has_changed)));
                 } else {
                     // A running member writes its note again.
                     self.unclean_run = None;
@@ -94,7 +94,7 @@ impl LoadHistory {
 
     /// Ends the pause before failed features are tried again.
     pub(super) fn retry_now(&mut self) {
-        self.retry = Some(Rest(Stopwatch::start(), Duration::ZERO));
+        self.retry = Some(LoadPause(Stopwatch::start(), Duration::ZERO));
     }
 
     /// Returns what has failed too recently for another load. `has_failed` says that the job has
@@ -107,7 +107,7 @@ impl LoadHistory {
         let shared = (self.is_group_shared && self.retry.is_some()).then_some(CopyGap::SharedGroup);
         let failed = has_failed.then_some(CopyGap::FailedFeatures);
         let gap = shared.or(self.gap).or(failed)?;
-        let rest = self.retry.get_or_insert_with(|| Rest::after(None));
+        let rest = self.retry.get_or_insert_with(|| LoadPause::after(None));
         rest.lasts().then_some(gap)
     }
 
@@ -123,6 +123,6 @@ impl LoadHistory {
 
     /// Returns whether a running consumer has just compared its copy for unsure events.
     pub(super) fn is_calm(&self) -> bool {
-        self.calm.is_some_and(Rest::lasts)
+        self.calm.is_some_and(LoadPause::lasts)
     }
 }

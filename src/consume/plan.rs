@@ -6,7 +6,7 @@ use crate::{CopyGap, copy::LoadKind};
 
 /// When the facts were read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Moment {
+pub(super) enum Occasion {
     /// Before the engine starts.
     Start,
     /// Beside an engine that waits for more records.
@@ -102,7 +102,7 @@ pub(super) enum Missed {
 /// All that the next step depends on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Facts {
-    pub(super) moment: Moment,
+    pub(super) moment: Occasion,
     pub(super) reading: Reading,
     pub(super) state: StateKind,
     pub(super) missed: Missed,
@@ -168,15 +168,15 @@ impl Step {
 /// Returns the next step.
 pub(super) fn next(facts: &Facts) -> NextStep {
     let go_on = match facts.moment {
-        Moment::Start | Moment::Running => Step::Follow,
-        Moment::End => Step::Done,
+        Occasion::Start | Occasion::Running => Step::Follow,
+        Occasion::End => Step::Done,
     };
     match (facts.sink, facts.moment) {
         _ if facts.is_replaced => Step::Restart.alone(),
         (SinkFacts::Copy(copy), _) if copy.phase == CopyPhase::Loading => Step::Wait.alone(),
-        (SinkFacts::Copy(copy), Moment::Start) => begin_copy(facts, copy),
+        (SinkFacts::Copy(copy), Occasion::Start) => begin_copy(facts, copy),
         (SinkFacts::Copy(copy), _) => judge_copy(facts, copy, go_on),
-        (_, Moment::Start) => begin_other(facts),
+        (_, Occasion::Start) => begin_other(facts),
         _ => go_on.alone(),
     }
 }
@@ -223,7 +223,7 @@ fn judge_copy(facts: &Facts, copy: CopyFacts, go_on: Step) -> NextStep {
         }
         _ => Step::Load(kind).with(standing),
     };
-    if copy.place == CopyPlace::Stranded && facts.moment == Moment::Running {
+    if copy.place == CopyPlace::Stranded && facts.moment == Occasion::Running {
         let step = match can_load && copy.resting.is_none() {
             true => Step::Load(LoadKind::Fill),
             false => go_on,

@@ -10,7 +10,7 @@ use super::{
 };
 
 /// Types that the rows of a table need, as far as they were read.
-pub(super) struct ColumnSurvey<'c> {
+pub(super) struct ValueSurvey<'c> {
     present: BTreeMap<&'c str, &'c AttributeColumn>,
     needed: AttributeColumns,
 }
@@ -24,7 +24,7 @@ pub(super) struct ColumnRepair {
     pub(super) replaces: Option<String>,
 }
 
-impl<'c> ColumnSurvey<'c> {
+impl<'c> ValueSurvey<'c> {
     pub(super) fn of(columns: &'c AttributeColumns) -> Self {
         Self {
             present: columns.iter().collect(),

@@ -1,7 +1,7 @@
 //! The table "What happened" of `docs/state.md`, row by row.
 
 use super::{
-    CopyFacts, CopyPlace, Facts, Missed, Moment, Reading, SinkFacts, Standing, StateKind, Step,
+    CopyFacts, CopyPlace, Facts, Missed, Occasion, Reading, SinkFacts, Standing, StateKind, Step,
     next,
 };
 use crate::{CopyGap, copy::LoadKind, sink::CopyPhase};
@@ -19,7 +19,7 @@ fn facts(event: Event) -> Facts {
         resting: None,
     };
     let mut facts = Facts {
-        moment: Moment::End,
+        moment: Occasion::End,
         reading: Reading::Onwards,
         state: StateKind::Complete,
         missed: Missed::Nothing,
@@ -39,11 +39,11 @@ fn event_of(row: &str) -> Event {
     const NOWHERE: fn(bool) -> CopyPlace = |needs_load| CopyPlace::Nowhere { needs_load };
     let events: [(&str, Event); 20] = [
         ("Nothing.", |_, _| {}),
-        ("the log is whole and short", |f, c| (f.moment, c.place) = (Moment::Start, NOWHERE(false))),
-        ("the log is long or trimmed", |f, c| (f.moment, c.place) = (Moment::Start, NOWHERE(true))),
-        ("restored from a backup", |f, c| (f.moment, c.place) = (Moment::Start, CopyPlace::InLog)),
-        ("The topic has deleted records", |f, _| (f.moment, f.missed) = (Moment::Start, Missed::Records)),
-        ("shorter than the position", |f, c| (f.moment, c.place) = (Moment::Start, CopyPlace::Beyond)),
+        ("the log is whole and short", |f, c| (f.moment, c.place) = (Occasion::Start, NOWHERE(false))),
+        ("the log is long or trimmed", |f, c| (f.moment, c.place) = (Occasion::Start, NOWHERE(true))),
+        ("restored from a backup", |f, c| (f.moment, c.place) = (Occasion::Start, CopyPlace::InLog)),
+        ("The topic has deleted records", |f, _| (f.moment, f.missed) = (Occasion::Start, Missed::Records)),
+        ("shorter than the position", |f, c| (f.moment, c.place) = (Occasion::Start, CopyPlace::Beyond)),
         ("Another consumer is loading", |_, c| c.phase = CopyPhase::Loading),
         ("a new snapshot", |_, c| c.is_due = true),
         ("could not judge alone", |_, c| c.is_unsure = true),
@@ -51,13 +51,13 @@ fn event_of(row: &str) -> Event {
         ("in an earlier run", |_, c| c.phase = CopyPhase::Doubtful),
         ("in this run", |_, c| (c.phase, c.resting) = (CopyPhase::Doubtful, Some(CopyGap::FailedFeatures))),
         ("leave their partitions unread", |_, c| c.place = CopyPlace::Stranded),
-        ("to another sink", |f, c| (f.moment, c.place) = (Moment::Running, CopyPlace::Stranded)),
+        ("to another sink", |f, c| (f.moment, c.place) = (Occasion::Running, CopyPlace::Stranded)),
         ("the state is incomplete", |f, c| (f.state, c.has_basis) = (StateKind::Incomplete, false)),
         ("the store has no snapshot", |f, c| (f.state, c.phase) = (StateKind::Lost, CopyPhase::Incomplete)),
         ("A plain topic", |f, c| (f.state, c.phase) = (StateKind::Plain, CopyPhase::Incomplete)),
-        ("A Kafka sink", |f, _| (f.moment, f.sink) = (Moment::Start, SinkFacts::Output { is_outdated: true })),
-        ("Another kind of sink", |f, _| (f.moment, f.sink, f.missed) = (Moment::Start, SinkFacts::Other, Missed::Records)),
-        ("has forgotten", |f, _| (f.moment, f.sink, f.missed) = (Moment::Start, SinkFacts::Changes, Missed::Deletions)),
+        ("A Kafka sink", |f, _| (f.moment, f.sink) = (Occasion::Start, SinkFacts::Output { is_outdated: true })),
+        ("Another kind of sink", |f, _| (f.moment, f.sink, f.missed) = (Occasion::Start, SinkFacts::Other, Missed::Records)),
+        ("has forgotten", |f, _| (f.moment, f.sink, f.missed) = (Occasion::Start, SinkFacts::Changes, Missed::Deletions)),
     ];
     let found = Vec::from_iter(events.iter().filter(|(words, _)| row.contains(words)));
     assert_eq!(found.len(), 1, "{row}");
@@ -99,7 +99,7 @@ fn the_consumer_does_what_the_manual_says() {
 #[test]
 fn a_copy_that_lacks_records_notes_that_before_it_moves_on() {
     let begin = |state, place| {
-        let mut facts = facts(|f, _| (f.moment, f.missed) = (Moment::Start, Missed::Records));
+        let mut facts = facts(|f, _| (f.moment, f.missed) = (Occasion::Start, Missed::Records));
         facts.state = state;
         if let SinkFacts::Copy(copy) = &mut facts.sink {
             copy.place = place;
@@ -121,8 +121,8 @@ fn a_copy_that_lacks_records_notes_that_before_it_moves_on() {
 #[test]
 fn a_running_consumer_reads_its_events_before_a_comparison() {
     let behind =
-        facts(|f, c| (f.moment, c.place, c.is_due) = (Moment::Running, CopyPlace::InLog, true));
+        facts(|f, c| (f.moment, c.place, c.is_due) = (Occasion::Running, CopyPlace::InLog, true));
     assert_eq!(next(&behind).step, Step::Follow);
-    let after = facts(|f, c| (f.moment, c.is_due) = (Moment::Running, true));
+    let after = facts(|f, c| (f.moment, c.is_due) = (Occasion::Running, true));
     assert_eq!(next(&after).step, Step::Load(LoadKind::Routine));
 }

@@ -13,7 +13,7 @@ use super::{
 use crate::sink::{
     ColumnFlaw, LayerCheck,
     attributes::quoted,
-    survey::{ColumnRepair, ColumnSurvey},
+    survey::{ColumnRepair, ValueSurvey},
 };
 
 /// Ends of the names of the triggers, in the versions 1.3 and 1.4 of the standard.
@@ -141,7 +141,7 @@ fn is_entry_of(entry: Edges, edges: Edges) -> bool {
 
 fn due_repairs(connection: LayerConnection<'_>) -> Result<Vec<ColumnRepair>> {
     let columns = table::load(connection)?;
-    let mut survey = ColumnSurvey::of(&columns);
+    let mut survey = ValueSurvey::of(&columns);
     let mut rows = connection.prepare_cached("SELECT properties FROM {features}")?;
     let mut rows = rows.query([])?;
     for count in 0_u64.. {

@@ -101,14 +101,14 @@ pub(super) fn clipped_to(change: &Change) -> Option<String> {
 }
 
 /// 128-bit hash of an id. Collisions are negligible for all events that a topic can contain.
-type EventHash = u128;
+type LedgerHash = u128;
 
-fn id(text: &str) -> EventHash {
+fn id(text: &str) -> LedgerHash {
     SipHasher13::new().hash(text.as_bytes()).as_u128()
 }
 
 /// Returns the hash of an event. Includes the feature, because two features can share an event id.
-fn event_id(event: &str, feature: EventHash) -> EventHash {
+fn event_id(event: &str, feature: LedgerHash) -> LedgerHash {
     id(event).rotate_left(1) ^ feature
 }
 
@@ -117,7 +117,7 @@ fn event_id(event: &str, feature: EventHash) -> EventHash {
 pub(super) struct Ledger {
     /// Partition and offset of each event's record. `None` if the broker did not report them; they
     /// are known once the record is read.
-    events: HashMap<EventHash, Option<(i32, i64)>, ByHash>,
+    events: HashMap<LedgerHash, Option<(i32, i64)>, ByHash>,
     /// First offset of each partition, as of the last read.
     starts: BTreeMap<i32, i64>,
     features: LedgerFeatures,
@@ -129,15 +129,15 @@ struct LedgerFeatures {
     /// Hash for the feature index, and last change, in the order in which features were first seen.
     list: Vec<(u64, LastChange)>,
     /// Index into `list` for each feature.
-    places: HashMap<EventHash, usize, ByHash>,
+    places: HashMap<LedgerHash, usize, ByHash>,
 }
 
 impl LedgerFeatures {
-    fn get(&self, feature: EventHash) -> Option<&LastChange> {
+    fn get(&self, feature: LedgerHash) -> Option<&LastChange> {
         self.places.get(&feature).map(|place| &self.list[*place].1)
     }
 
-    fn set(&mut self, feature: EventHash, feature_id: &str, last_change: LastChange) {
+    fn set(&mut self, feature: LedgerHash, feature_id: &str, last_change: LastChange) {
         let place = *self.places.entry(feature).or_insert(self.list.len());
         match self.list.get_mut(place) {
             Some((_, known)) => *known = last_change,
@@ -146,7 +146,7 @@ impl LedgerFeatures {
     }
 
     /// Undoes the latest call of [`Self::set`]. `replaced` is the feature's last change before it.
-    fn undo(&mut self, feature: EventHash, replaced: Option<LastChange>) {
+    fn undo(&mut self, feature: LedgerHash, replaced: Option<LastChange>) {
         match replaced {
             Some(replaced) => self.list[self.places[&feature]].1 = replaced,
             None => {
@@ -217,8 +217,8 @@ pub(super) struct LedgerDraft<'a> {
 
 /// Keys of a change in the ledger, and what the ledger had before.
 struct DraftEntry {
-    feature: EventHash,
-    event: EventHash,
+    feature: LedgerHash,
+    event: LedgerHash,
     was_recorded: bool,
     replaced: Option<LastChange>,
 }

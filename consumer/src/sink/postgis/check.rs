@@ -17,7 +17,7 @@ use crate::{
     sink::{
         Change, ColumnFlaw, LayerCheck,
         attributes::{AttributeColumns, AttributeType, attributes, quoted},
-        survey::{ColumnRepair, ColumnSurvey},
+        survey::{ColumnRepair, ValueSurvey},
         tables::LayerTables,
     },
 };
@@ -80,7 +80,7 @@ impl PostgisSink {
         let rows = tables.sql("SELECT properties::text FROM {features}");
         let rows = transaction.bind(&*rows, &[]).await?;
         let columns = columns::load(transaction, tables).await?;
-        let mut survey = ColumnSurvey::of(&columns);
+        let mut survey = ValueSurvey::of(&columns);
         for property in &*self.decimals.lock() {
             survey.add(Some(&serde_json::json!({ property: 0.5 }).to_string()));
         }
