@@ -132,6 +132,6 @@ def test_each_connection_sorts_in_its_own_spool(topic: geoclaim.Connection, parc
     other = geoclaim.connect(local="data", spool="scratch")
     assert len(other.read()) == 12
     Path("scratch").rmdir()
-    with pytest.raises(geoclaim.Error, match="temporary file in .*scratch"):
+    with pytest.raises(geoclaim.Error, match=r"temporary file in .*scratch"):
         other.read()
     assert len(topic.read()) == 12
