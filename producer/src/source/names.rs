@@ -8,7 +8,7 @@ use geoclaim_geometry::Bbox;
 /// Text between the path of a file and the name of one of its layers, as QGIS writes it.
 pub const LAYER_SEPARATOR: &str = "|layername=";
 
-/// Options for [`Source::files`].
+/// Options for `Source::files`.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct FileOptions {
