@@ -34,7 +34,9 @@ use rdkafka::{
     types::{RDKafkaApiKey, RDKafkaRespErr},
 };
 
-use crate::support::{ConsumerFixture, THEN, assert_adds_up, feature_ids, memory, published};
+use crate::support::{
+    ConsumerFixture, THEN, assert_adds_up, feature_ids, memory, published, site::wait_until,
+};
 
 const AREA: &str = "[0,0,40,40]";
 
@@ -397,25 +399,29 @@ async fn a_rebalance_in_the_middle_of_fetches_loses_nothing_and_applies_nothing_
     {
         sink.send(record).await.acknowledged().await.unwrap();
     }
-    let slow = Arc::new(FaultyStore::new(store, |op, _, _| {
+    let fetches = Arc::new(AtomicUsize::new(0));
+    let counter = Arc::clone(&fetches);
+    let slow = Arc::new(FaultyStore::new(store, move |op, _, _| {
         if op == Operation::Get {
+            counter.fetch_add(1, Ordering::SeqCst);
             Behaviour::Slow(Duration::from_millis(400))
         } else {
             Behaviour::Pass
         }
     }));
     let bench = ConsumerFixture::new();
-    let start = |wait: Duration| {
+    let start = || {
         let consumer = bench.consumer(AREA, Arc::clone(&slow) as _);
         let topic = KafkaTopic::new(settings.clone(), &topic)
             .group("rebalance")
             .until_end();
-        tokio::spawn(async move {
-            tokio::time::sleep(wait).await;
-            consumer.run(topic).await.unwrap()
-        })
+        tokio::spawn(async move { consumer.run(topic).await.unwrap() })
     };
-    let (first, second) = tokio::join!(start(Duration::ZERO), start(Duration::from_millis(1_500)));
+    let first = start();
+    wait_until("the first consumer fetches a body", || {
+        fetches.load(Ordering::SeqCst) > 0
+    });
+    let (first, second) = tokio::join!(first, start());
     let first = first.unwrap();
     let second = second.unwrap();
     assert_adds_up(&first);
