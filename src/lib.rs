@@ -1,4 +1,13 @@
-//! Sends changes of map features through Kafka, even if a feature is too large for a message.
+//! Keeps regional copies of a map dataset up to date, in a GeoPackage or in PostGIS.
+//!
+//! Each copy downloads only what lies near its areas, from a directory, a bucket, a web server or
+//! Kafka. There are two ways to feed the copies:
+//!
+//! - A *dataset* is for a whole table. `Connection::push` makes a release of it, and
+//!   `Connection::pull` keeps a copy that has the table's own columns. A dataset needs no topic,
+//!   and a copy can read it from any web server.
+//! - A *stream* is for changes that count at once. `Connection::publish` sends them to a topic,
+//!   even if a feature is too large for a Kafka message, and `Connection::consume` applies them.
 //!
 //! The GeoJSON of a feature is its *body*. For each change, a publisher sends a small envelope: the
 //! bounding box, and the body. If the body is large, it goes to an object store under its SHA-256,
@@ -6,8 +15,8 @@
 //! interest, fetches only the bodies that it needs, verifies them, and writes the changes to a
 //! [`sink`], such as a database.
 //!
-//! Start with a `Connection`: to Kafka and a store, or to a local directory. Its jobs publish, delete
-//! and consume with every guarantee of the program `geoclaim`, which calls them.
+//! Start with a `Connection`: to Kafka and a store, or to a local directory. Its jobs have every
+//! guarantee of the program `geoclaim`, which calls them. This example keeps a copy of a stream:
 //!
 //! ```
 //! # #[cfg(not(feature = "gpkg"))]
@@ -31,10 +40,6 @@
 //! # Ok(())
 //! # }
 //! ```
-//!
-//! That is a *stream*: each event counts at once. A whole table is better kept as a *dataset*:
-//! `Connection::push` makes a release of it, and `Connection::pull` keeps a copy that has the table's own
-//! columns. A dataset needs no topic, and a copy can read it from any web server.
 //!
 //! # What most programs need
 //!
