@@ -22,7 +22,7 @@ pub(super) struct TableSchema {
     pub(super) declared: Vec<Option<ColumnType>>,
     pub(super) binary: BinaryText,
     /// Place of each name in `properties`.
-    pub(super) places: HashMap<String, usize>,
+    pub(super) places: HashMap<String, usize, foldhash::fast::RandomState>,
     pub(super) has_changes: bool,
     /// Whether some properties have no column.
     pub(super) has_others: bool,

@@ -1,6 +1,6 @@
 //! Run of a pull: finds what differs, downloads it, and changes the table.
 
-use std::{collections::HashMap, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use geoclaim_common::{
     Fault, FaultKind,
@@ -54,13 +54,6 @@ struct PullPlan {
     release: Release,
     choice: crate::selection::TableChoice,
     shape: TableShape,
-}
-
-/// Features on their way to a table.
-struct Staging {
-    sorter: FeatureSorter,
-    /// Digests of the rows that the engine has not returned. At the end, they are outside the areas.
-    in_flight: HashMap<String, i64>,
 }
 
 impl PullJob {
@@ -290,17 +283,14 @@ impl PullJob {
 
     /// Downloads, verifies and clips the rows that the table needs. Also returns the bytes of their bodies.
     async fn stage(&self, plan: &Arc<PullPlan>, way: Way) -> Result<(SortedFeatures, u64), Fault> {
-        let new = || Staging {
-            sorter: FeatureSorter::new(RowOrder::Id, &self.settings.spool),
-            in_flight: HashMap::new(),
-        };
+        let new = || FeatureSorter::new(RowOrder::Id, &self.settings.spool);
         let (staging, areas) = (Arc::new(Mutex::new(new())), plan.note.areas());
         let mut reading = RowReading {
             store: Arc::clone(&plan.files.0.store),
             areas: areas.clone(),
             is_clipping: plan.note.clips(),
             choice: plan.choice.clone(),
-            passes_others: true,
+            is_for_copy: true,
             settings: self.settings.clone(),
             cache: None,
             progress: self.progress.clone(),
@@ -310,34 +300,19 @@ impl PullJob {
             (Duration::ZERO, plan.note.topic.clone());
         let (taking, sending, plan) =
             (Arc::clone(&staging), Arc::clone(&staging), Arc::clone(plan));
+        let salt = plan.note.salt();
         let take = move |features: Vec<RegionFeature>| {
-            let staging = &mut *taking.lock();
-            features.iter().try_for_each(|it| {
-                staging
-                    .sorter
-                    .push(it, staging.in_flight.remove(&it.id).unwrap_or(0))
-            })
+            let mut sorter = taking.lock();
+            features
+                .iter()
+                .try_for_each(|it| sorter.push(it, it.content.unwrap_or(0) ^ salt))
         };
         let produce = move |send: SendRow<'_>, worker: &Worker| {
-            let salt = plan.note.salt();
-            plan.each_needed(
-                &way,
-                areas.as_deref(),
-                worker,
-                &mut |row| match row.entry.content {
-                    Some(content) => {
-                        sending
-                            .lock()
-                            .in_flight
-                            .insert(row.entry.feature_id.clone(), content ^ salt);
-                        send(row)
-                    }
-                    None => sending
-                        .lock()
-                        .sorter
-                        .push(&absence(row.entry.feature_id), 0),
-                },
-            )
+            let mut visit = |row: FeatureRow| match row.entry.content {
+                Some(_) => send(row),
+                None => sending.lock().push(&absence(row.entry.feature_id), 0),
+            };
+            plan.each_needed(&way, areas.as_deref(), worker, &mut visit)
         };
         let report = reading.run(Arc::new(take), produce).await?;
         if let Some(first) = report.first_unreadable {
@@ -347,16 +322,8 @@ impl PullJob {
             );
             return Err(Fault::new(FaultKind::Corrupt, detail).about(crate::Setting::Resend));
         }
-        let Staging {
-            mut sorter,
-            in_flight,
-        } = std::mem::replace(&mut *staging.lock(), new());
-        let finish = move |_: &Worker| {
-            in_flight
-                .into_keys()
-                .try_for_each(|id| sorter.push(&absence(id), 0))?;
-            sorter.finish()
-        };
+        let sorter = std::mem::replace(&mut *staging.lock(), new());
+        let finish = move |_: &Worker| sorter.finish();
         Ok((
             Worker::run(&self.progress, finish).await?,
             report.bytes_fetched,

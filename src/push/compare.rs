@@ -1,5 +1,7 @@
 //! Compares an input with the features before it, and decides whether it may become a release.
 
+use std::sync::atomic::Ordering;
+
 use geoclaim_common::{Fault, FaultKind, Setting};
 
 use super::{Guards, input::Input};
@@ -92,6 +94,10 @@ impl InputComparison {
                 .map_or(Ok(()), |row| earlier.push(&row))?;
         }
         if let Some(id) = example {
+            repeated += input
+                .known
+                .as_ref()
+                .map_or(0, |it| it.uncounted.load(Ordering::Relaxed));
             let detail = format!(
                 "cannot push the input: {repeated} of its features have the id of another one, such as {id:?}; give each feature its own id"
             );

@@ -193,6 +193,7 @@ impl PushJob {
             known,
             is_for_base: rows == RowUse::Base,
             recognised_bytes: Default::default(),
+            offered_bytes: Default::default(),
         };
         let input = Input::read(measurer, sources, self.on_problem.as_ref(), worker);
         reader

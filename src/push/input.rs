@@ -111,7 +111,7 @@ impl Input {
             Ok::<_, Fault>(())
         };
         let mut measuring = OrderedWork::new(worker);
-        reader.read(sources, |batch| {
+        reader.read(sources, measurer.clone(), |batch| {
             worker.count_input(batch.bytes);
             if !facts
                 .last()

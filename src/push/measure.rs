@@ -6,16 +6,18 @@ use std::sync::{
 };
 
 use bytes::Bytes;
-use geoclaim_common::{Fault, envelope::Content};
+use geoclaim_common::{Digest, Fault, envelope::Content};
 use geoclaim_producer::{
     Problem,
-    publish::table::{InputBatch, MeasuredRow, SourceFacts, TableReader},
+    publish::table::{
+        InputBatch, MeasuredRow, RowDigest, RowMemory, SourceFacts, TableReader, cells_of,
+    },
     read::InputBody,
 };
 
 use super::{
     announce::verbatim,
-    recognize::{KnownRow, KnownRows, TextDigest, TextDigester},
+    recognize::{KnownRow, KnownRows, TextDigester, rules_of},
     survey::{RowSurvey, Surveyor},
 };
 use crate::state::{
@@ -35,6 +37,23 @@ pub(super) struct RowMeasurer {
     pub(super) is_for_base: bool,
     /// Size of the recognised texts so far.
     pub(super) recognised_bytes: AtomicUsize,
+    /// Size of those that a source has offered to leave out.
+    pub(super) offered_bytes: AtomicUsize,
+}
+
+impl RowMemory for RowMeasurer {
+    fn rules(&self) -> Digest {
+        rules_of(self.reader.settings())
+    }
+
+    fn spares(&self, digest: &RowDigest, bytes: usize) -> bool {
+        let offered = &self.offered_bytes;
+        self.known
+            .as_ref()
+            .is_some_and(|it| it.get(digest).is_some())
+            && (offered.load(Ordering::Relaxed) >= KEPT_BYTES
+                || offered.fetch_add(bytes, Ordering::Relaxed) >= KEPT_BYTES)
+    }
 }
 
 /// Rows of a batch.
@@ -57,7 +76,7 @@ pub(super) struct MeasuredBatch {
 #[allow(clippy::large_enum_variant, reason = "only one exists at a time")]
 enum InputRow<'k> {
     Known(&'k KnownRow),
-    New(MeasuredRow, Option<TextDigest>),
+    New(MeasuredRow, Option<RowDigest>),
 }
 
 fn verbatim_of(source: &SourceFacts) -> Vec<&str> {
@@ -72,11 +91,14 @@ impl RowMeasurer {
         let mut surveyor = Surveyor::new(&source, &settings.id_rule);
         let digester = TextDigester::new(&source, settings);
         let verbatim = verbatim_of(&source);
-        let rows = reader.accept(batch, |raw, crs| {
+        let rows = reader.accept(batch, |raw, crs, cells| {
             // A larger body is not inline, and gets no fingerprint.
             let is_small = raw.bytes.len() < settings.inline_limit_bytes;
-            let digest = is_small.then(|| digester.digest(raw, crs));
-            match digest.and_then(|it| self.known.as_ref()?.find(&it)) {
+            let digest = (is_small && cells.is_none()).then(|| digester.digest(raw, crs));
+            match cells
+                .or(digest)
+                .and_then(|it| self.known.as_ref()?.get(&it))
+            {
                 Some(known) => Ok(InputRow::Known(known)),
                 None => Ok(InputRow::New(reader.measure(raw, crs)?, digest)),
             }
@@ -86,11 +108,11 @@ impl RowMeasurer {
         for row in rows {
             let surveyed = row.and_then(|(row, input)| match row {
                 InputRow::Known(known) => {
-                    known.meet();
+                    self.known.iter().for_each(|all| all.meet(known));
                     result.recognised += 1;
                     recognised_bytes += input.raw.bytes.len() + size_of::<InputBody>();
                     let has_geometry = surveyor.add_known(known.traits, &input);
-                    if keeps {
+                    if keeps && !input.raw.bytes.is_empty() {
                         result.kept.push((Arc::clone(&source), input));
                     }
                     Ok(has_geometry)
@@ -99,7 +121,9 @@ impl RowMeasurer {
                     let traits = surveyor.add(&row, input.crs);
                     let traits = traits.map_err(|it| source.problem(input.raw.place, it))?;
                     let has_geometry = row.geometry_type.is_some();
-                    let fingerprint = digest.map(|digest| Fingerprint { digest, traits });
+                    let fingerprint = cells_of(&input)
+                        .or(digest)
+                        .map(|digest| Fingerprint { digest, traits });
                     self.add(row, fingerprint, &verbatim, &mut result);
                     Ok(has_geometry)
                 }
@@ -130,7 +154,7 @@ impl RowMeasurer {
             let source = &*rows[0].0;
             let (digester, verbatim) = (TextDigester::new(source, settings), verbatim_of(source));
             let mut surveyor = Surveyor::new(source, &settings.id_rule);
-            for (_, InputBody { raw, crs, .. }) in rows {
+            for (_, input @ InputBody { raw, crs, .. }) in rows {
                 let cannot = |why| {
                     Fault::malformed(format!("cannot push {}", source.problem(raw.place, why)))
                 };
@@ -139,7 +163,7 @@ impl RowMeasurer {
                     .measure(raw, *crs)
                     .map_err(|it| cannot(it.problem))?;
                 let traits = surveyor.add(&row, *crs).map_err(cannot)?;
-                let digest = digester.digest(raw, *crs);
+                let digest = cells_of(input).unwrap_or_else(|| digester.digest(raw, *crs));
                 self.add(
                     row,
                     Some(Fingerprint { digest, traits }),

@@ -96,7 +96,7 @@ impl PushJob {
             areas: None,
             is_clipping: false,
             choice: Default::default(),
-            passes_others: false,
+            is_for_copy: false,
             settings,
             cache: None,
             progress: job.progress(),

@@ -1,13 +1,17 @@
-//! Recognises the rows of an input that the release before has, by their text alone.
+//! Recognises the rows of an input that the release before has, by their cells or their text alone.
 //!
 //! Most rows of a nightly input are unchanged. A row whose [`Fingerprint`] is in the index is neither
 //! measured nor sorted: the index stands for it. Any other row takes the long way, which compares values.
 
-use std::sync::atomic::{AtomicU8, Ordering};
+use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
 
-use geoclaim_common::{Fault, digest::Digester};
+use geoclaim_common::{Digest, Fault, digest::Digester};
 use geoclaim_geometry::geojson::BodyCrs;
-use geoclaim_producer::{IdRule, PublishSettings, publish::table::SourceFacts, read::RawBody};
+use geoclaim_producer::{
+    IdRule, PublishSettings,
+    publish::table::{RowDigest, SourceFacts},
+    read::RawBody,
+};
 
 use crate::state::{
     FeatureRow, Fingerprint, RowSorter, SortedRows, Worker,
@@ -21,13 +25,17 @@ const MOST_ROWS: u64 = 12_000_000;
 /// needs a new number.
 const RULES: u32 = 1;
 
-/// Count from which a repeated row takes the long way, so that its counter cannot overflow.
-const MOST_MET: u8 = 128;
+/// Returns the digest of the settings that decide what row a text becomes.
+pub(super) fn rules_of(settings: &PublishSettings) -> Digest {
+    let rules = (
+        (RULES, env!("CARGO_PKG_VERSION")),
+        (&settings.id_rule, settings.measure),
+        (settings.inline_limit_bytes, settings.form),
+    );
+    Digest::of(format!("{rules:?}").as_bytes())
+}
 
-/// Digest of a text and of all else that decides its row.
-pub(super) type TextDigest = [u8; 12];
-
-/// Computes the digests for the rows of one source.
+/// Computes the digests for the rows of a source that gives none of their cells.
 pub(super) struct TextDigester {
     start: Digester,
     has_index: bool,
@@ -39,21 +47,19 @@ impl TextDigester {
         let columns = schema.iter().filter(|_| source.has_types);
         let columns = columns.flat_map(|it| &it.columns);
         let rules = (
-            (RULES, env!("CARGO_PKG_VERSION")),
-            (&settings.id_rule, settings.measure),
-            (settings.inline_limit_bytes, settings.form),
+            rules_of(settings),
             (schema.map(|it| &it.id_column), source.binary),
             Vec::from_iter(columns.map(|it| (&it.name, it.kind))),
         );
         let mut start = Digester::default();
-        start.update(geoclaim_common::Digest::of(format!("{rules:?}").as_bytes()).as_bytes());
+        start.update(Digest::of(format!("{rules:?}").as_bytes()).as_bytes());
         Self {
             start,
             has_index: settings.id_rule == IdRule::Index,
         }
     }
 
-    pub(super) fn digest(&self, raw: &RawBody, crs: BodyCrs) -> TextDigest {
+    pub(super) fn digest(&self, raw: &RawBody, crs: BodyCrs) -> RowDigest {
         let system = match crs {
             BodyCrs::Epsg(epsg) => u64::from(epsg.0),
             BodyCrs::Wgs84 => 1 << 16,
@@ -71,22 +77,18 @@ impl TextDigester {
 /// Place in a hash table with open addressing.
 #[derive(Default)]
 pub(super) struct KnownRow {
-    digest: TextDigest,
+    digest: RowDigest,
     /// See [`Fingerprint::traits`]; 0 for a free place.
     pub(super) traits: u8,
     /// How often the input has had the row.
     met: AtomicU8,
 }
 
-impl KnownRow {
-    pub(super) fn meet(&self) {
-        self.met.fetch_add(1, Ordering::Relaxed);
-    }
-}
-
 /// The rows of a release.
 pub(super) struct KnownRows {
     places: Vec<KnownRow>,
+    /// Repeats that the counters of the rows could not hold.
+    pub(super) uncounted: AtomicU64,
     /// All of them by their ids, without envelopes.
     pub(super) index: SortedRows,
 }
@@ -115,18 +117,26 @@ impl KnownRows {
         }
         Ok(Self {
             places,
+            uncounted: AtomicU64::new(0),
             index: index.finish()?,
         })
     }
 
-    fn get(&self, digest: &TextDigest) -> Option<&KnownRow> {
+    /// Returns the row with this digest.
+    pub(super) fn get(&self, digest: &RowDigest) -> Option<&KnownRow> {
         Some(&self.places[place_of(&self.places, digest)]).filter(|it| it.traits != 0)
     }
 
-    /// Returns the row with this text.
-    pub(super) fn find(&self, digest: &TextDigest) -> Option<&KnownRow> {
-        self.get(digest)
-            .filter(|it| it.met.load(Ordering::Relaxed) < MOST_MET)
+    /// Notes that the input has a row.
+    pub(super) fn meet(&self, row: &KnownRow) {
+        let count = |it: u8| it.checked_add(1);
+        if row
+            .met
+            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, count)
+            .is_err()
+        {
+            self.uncounted.fetch_add(1, Ordering::Relaxed);
+        }
     }
 
     /// Returns how often the input has had the text of a row of the release.
@@ -137,7 +147,7 @@ impl KnownRows {
 }
 
 /// Returns the place that has a digest, or else the free one for it. One place is always free.
-fn place_of(places: &[KnownRow], digest: &TextDigest) -> usize {
+fn place_of(places: &[KnownRow], digest: &RowDigest) -> usize {
     let number = u32::from_le_bytes([digest[0], digest[1], digest[2], digest[3]]);
     let mut at = ((u64::from(number) * places.len() as u64) >> 32) as usize;
     while places[at].traits != 0 && places[at].digest != *digest {

@@ -41,7 +41,7 @@ pub(super) struct RowSurvey {
 /// Adds the rows of one source to a survey.
 pub(super) struct Surveyor<'a> {
     source: &'a SourceFacts,
-    declared: HashMap<&'a str, ColumnType>,
+    declared: HashMap<&'a str, ColumnType, foldhash::fast::RandomState>,
     id_column: &'a str,
     /// Traits and system of the last row.
     last: Option<(u8, BodyCrs)>,

@@ -49,6 +49,8 @@ pub struct RegionFeature {
     pub(crate) has_number_id: bool,
     /// Box in WGS 84, if the geometry is in another system. Only a sorter needs it.
     pub(crate) place: Option<[f64; 4]>,
+    /// Digest of its row, if it is read for a copy.
+    pub(crate) content: Option<i64>,
 }
 
 impl RegionFeature {
@@ -92,6 +94,7 @@ impl RegionFeature {
             properties: state.properties().map(str::to_owned),
             wkb,
             bounds: bounds.flatten(),
+            content: None,
             place: system.and(state.extent.bbox).map(|it| it.to_array()),
             has_number_id: own == Some(id.as_bytes()) && id.parse::<f64>().is_ok(),
         })
@@ -105,6 +108,7 @@ impl RegionFeature {
             properties: None,
             wkb: None,
             bounds: None,
+            content: None,
             place: None,
             has_number_id: false,
         }

@@ -1,6 +1,6 @@
 //! End of the engine during a read: passes the features on, and counts those that cannot be read.
 
-use std::{fmt, sync::Arc};
+use std::{collections::HashMap, fmt, sync::Arc};
 
 use async_trait::async_trait;
 use geoclaim_common::{
@@ -38,7 +38,9 @@ pub(super) struct FeatureReceiver {
     pub(super) spool: Spool,
     pub(super) system: Option<geoclaim_geometry::geojson::Epsg>,
     pub(super) columns: Option<Arc<[String]>>,
-    pub(super) passes_others: bool,
+    pub(super) is_for_copy: bool,
+    /// For a copy, the digests of the rows that the engine has not returned.
+    pub(super) awaited: Arc<Mutex<HashMap<String, Option<i64>>>>,
     pub(super) report: Arc<Mutex<ReadReport>>,
 }
 
@@ -46,7 +48,11 @@ impl FeatureReceiver {
     fn pass(&self, mut features: Vec<RegionFeature>) -> Result<(), Fault> {
         let is_selected = |it: &RegionFeature| it.change == FeatureChange::Upsert;
         self.report.lock().features += features.iter().filter(|it| is_selected(it)).count() as u64;
-        features.retain(|it| self.passes_others || is_selected(it));
+        match self.is_for_copy {
+            true => (features.iter_mut().filter(|it| it.content.is_none()))
+                .for_each(|it| it.content = self.awaited.lock().remove(&it.id).flatten()),
+            false => features.retain(is_selected),
+        }
         if let Some(columns) = &self.columns {
             features.iter_mut().for_each(|it| it.keep_columns(columns));
         }
@@ -72,14 +78,27 @@ impl FeatureReceiver {
             for row in rows {
                 let change = StateRow::examine(&row.envelope, row.entry.position, &selection.areas);
                 match change.filter(|it| it.state().is_none_or(|it| selection.leaves_whole(it))) {
-                    Some(change) => features.push(self.feature_of(&change)?),
+                    Some(change) => features.push(RegionFeature {
+                        content: row.entry.content.filter(|_| self.is_for_copy),
+                        ..self.feature_of(&change)?
+                    }),
                     None => others.push(row),
                 }
             }
             self.pass(features)
         };
         pass().map_err(|fault| Fault::configuration(fault.detail))?;
+        if self.is_for_copy {
+            let digest = |row: &FeatureRow| (row.entry.feature_id.clone(), row.entry.content);
+            self.awaited.lock().extend(others.iter().map(digest));
+        }
         Ok(others)
+    }
+
+    /// Passes on the rows that the engine has discarded, as features that have left.
+    pub(super) fn pass_discarded(&self) -> Result<(), Fault> {
+        let mut ids = std::mem::take(&mut *self.awaited.lock()).into_keys();
+        ids.try_for_each(|id| (self.take)(vec![RegionFeature::bare(id, FeatureChange::Left)]))
     }
 
     /// Counts features that cannot be read. `id` and `fault` are those of the first.

@@ -20,6 +20,7 @@ use crate::{
     copy::{RowSender, apply_rows},
     selection::{Selection, TableChoice},
     state::{FeatureRow, OrderedWork, Worker},
+    topics::blocking,
 };
 
 /// Most rows of a batch, and the size of their envelopes at which it ends, in bytes.
@@ -33,8 +34,8 @@ pub(crate) struct RowReading {
     pub(crate) is_clipping: bool,
     /// Without a system, the features are in WGS 84.
     pub(crate) choice: TableChoice,
-    /// Whether a feature that is not selected is passed on as one that has left.
-    pub(crate) passes_others: bool,
+    /// Whether features get the digests of their rows, and one that is not selected is passed on as having left.
+    pub(crate) is_for_copy: bool,
     pub(crate) settings: ConsumeSettings,
     pub(crate) cache: Option<BodyCache>,
     pub(crate) progress: StateProgress,
@@ -77,7 +78,8 @@ impl RowReading {
             spool: settings.spool.clone(),
             system,
             columns: self.choice.columns.map(Arc::from),
-            passes_others: self.passes_others,
+            is_for_copy: self.is_for_copy,
+            awaited: Arc::default(),
             report: Arc::new(Mutex::new(ReadReport::default())),
         };
         let (outcome, counters) = (receiver.clone(), Arc::<ConsumeCounters>::default());
@@ -133,6 +135,7 @@ impl RowReading {
             outcome.leave_out(faults.count, &id, &fault);
         }
         let report = outcome.report.lock().clone();
+        blocking(move || outcome.pass_discarded()).await?;
         Ok(ReadReport {
             bytes_fetched: counters.report(0.0).bytes_fetched,
             ..report

@@ -119,7 +119,7 @@ impl ReadJob {
             areas: self.areas,
             is_clipping: self.is_clipping,
             choice: self.choice,
-            passes_others: false,
+            is_for_copy: false,
             settings: self.settings,
             cache: self.cache,
             progress: self.progress,

@@ -180,6 +180,7 @@ fn take(rows: &mut RecordCursor, large: &ScratchFile) -> io::Result<Option<(Regi
         wkb: value()?.map(|it| Bytes::from(it.into_owned())),
         bounds: value()?.map(|all| [0, 8, 16, 24].map(|at| (&all[at..]).get_f64())),
         has_number_id,
+        content: None,
         place: None,
     };
     rows.advance().map(|()| Some((feature, tag)))

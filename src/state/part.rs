@@ -6,7 +6,9 @@ use bytes::Bytes;
 use geoclaim_common::{Timestamp, stream::LogPosition};
 use parquet::{
     basic::{Compression, Encoding, ZstdLevel},
-    data_type::{ByteArray, ByteArrayType, DataType, DoubleType, FixedLenByteArrayType, Int64Type},
+    data_type::{
+        ByteArray, ByteArrayType, DataType, DoubleType, FixedLenByteArrayType, FloatType, Int64Type,
+    },
     errors::{ParquetError, Result},
     file::{
         properties::{EnabledStatistics, WriterProperties},
@@ -32,8 +34,13 @@ const ENTRY: &str = "
 /// Last column of the index. Earlier releases neither write nor read it.
 const VALUES: &str = "optional int64 value_digest;";
 
-/// Column after that in the parts of a release.
-const FINGERPRINT: &str = "optional fixed_len_byte_array(13) fingerprint;";
+/// Columns in the parts of a release. Its rows have no events and no places in a log.
+const OF_RELEASE: &str = "
+  optional binary feature_id (STRING); optional int64 content; optional int64 value_digest;
+  optional int64 sort_key; optional fixed_len_byte_array(13) fingerprint; optional binary envelope (STRING);
+  optional float xmin; optional float ymin; optional float xmax; optional float ymax;";
+
+const EDGES: [&str; 4] = ["xmin", "ymin", "xmax", "ymax"];
 
 /// Further columns of a [`FeatureRow`].
 const FEATURE: &str = "
@@ -109,6 +116,10 @@ impl PartRow for FeatureRow {
     }
 
     fn read(from: &mut ColumnReader<'_>) -> Result<Vec<Self>> {
+        let second = from.group.metadata().columns().get(1);
+        if second.is_some_and(|it| it.column_descr().name() == "content") {
+            return read_of_release(from);
+        }
         let entries = StateEntry::read_all(from)?;
         let mut envelopes = from.next::<ByteArrayType>()?;
         let mut edge = || from.next::<DoubleType>();
@@ -123,23 +134,47 @@ impl PartRow for FeatureRow {
             })
         };
         let rows: Option<Vec<_>> = entries.into_iter().map(row).collect();
-        let mut rows = rows.ok_or_else(unexpected)?;
-        from.values(rows.iter_mut().map(|row| &mut row.entry))?;
-        if from.has_next() {
-            let mut all = from.next::<FixedLenByteArrayType>()?;
-            for row in &mut rows {
-                row.entry.fingerprint = all.next().and_then(|it| Fingerprint::of_bytes(it.data()));
-            }
-        }
-        Ok(rows)
+        rows.ok_or_else(unexpected)
     }
 }
 
-/// Returns the part of a release with these rows. It has the columns of both other kinds.
+fn read_of_release(from: &mut ColumnReader<'_>) -> Result<Vec<FeatureRow>> {
+    let mut ids = from.next::<ByteArrayType>()?;
+    let mut number = || from.next::<Int64Type>();
+    let (mut contents, mut values, mut keys) = (number()?, number()?, number()?);
+    let mut fingerprints = from.next::<FixedLenByteArrayType>()?;
+    let mut envelopes = from.next::<ByteArrayType>()?;
+    let mut edge = || from.next::<FloatType>();
+    let mut edges = [edge()?, edge()?, edge()?, edge()?];
+    let mut row = || {
+        let mut entry = StateEntry::known_by(ids.next()?.as_utf8().ok()?, contents.next());
+        (entry.values, entry.sort_key, entry.position.offset) = (values.next(), keys.next()?, 0);
+        entry.fingerprint = fingerprints
+            .next()
+            .and_then(|it| Fingerprint::of_bytes(it.data()));
+        let [west, south, east, north] = edges.each_mut().map(Column::next);
+        Some(FeatureRow {
+            entry,
+            envelope: envelopes
+                .next()
+                .map_or(Bytes::new(), |it| Bytes::copy_from_slice(it.data())),
+            bbox: (|| Some([west?, south?, east?, north?].map(f64::from)))(),
+        })
+    };
+    let mut rows = Vec::with_capacity(from.rows.min(1 << 15));
+    for _ in 0..from.rows {
+        rows.push(row().ok_or_else(unexpected)?);
+    }
+    Ok(rows)
+}
+
+/// Returns the part of a release with these rows. Their boxes have single precision.
 pub(super) fn encode_of_release(rows: &[FeatureRow]) -> Result<Bytes> {
-    encode_columns(&[ENTRY, FEATURE, VALUES, FINGERPRINT], |to| {
-        FeatureRow::write(rows, to)?;
+    encode_columns(&[OF_RELEASE], |to| {
+        to.bytes(rows.iter().map(|row| row.entry.feature_id.as_bytes()))?;
+        to.next::<Int64Type>(rows.iter().map(|row| row.entry.content))?;
         to.next::<Int64Type>(rows.iter().map(|row| row.entry.values))?;
+        to.next::<Int64Type>(rows.iter().map(|row| Some(row.entry.sort_key)))?;
         let fingerprints = rows.iter().map(|row| row.entry.fingerprint);
         let all = fingerprints
             .clone()
@@ -147,7 +182,11 @@ pub(super) fn encode_of_release(rows: &[FeatureRow]) -> Result<Bytes> {
             .flat_map(Fingerprint::to_bytes);
         let mut all = Bytes::from_iter(all);
         let mut next = || ByteArray::from(all.split_to(Fingerprint::BYTES)).into();
-        to.next::<FixedLenByteArrayType>(fingerprints.map(|it| it.map(|_| next())))
+        to.next::<FixedLenByteArrayType>(fingerprints.map(|it| it.map(|_| next())))?;
+        let envelope = |row: &FeatureRow| row.has_envelope().then(|| row.envelope.clone().into());
+        to.next::<ByteArrayType>(rows.iter().map(envelope))?;
+        let edge = |at: usize| rows.iter().map(move |row| row.bbox.map(|it| it[at] as f32));
+        (0..4).try_for_each(|at| to.next::<FloatType>(edge(at)))
     })
 }
 
@@ -185,7 +224,11 @@ fn encode_columns(
         }
     }
     // With these statistics, other programs skip the parts outside a box.
-    for column in ["xmin", "ymin", "xmax", "ymax"] {
+    for column in EDGES {
+        if columns == [OF_RELEASE] {
+            properties =
+                properties.set_column_compression(column.into(), Compression::UNCOMPRESSED);
+        }
         properties = properties
             .set_column_statistics_enabled(column.into(), EnabledStatistics::Chunk)
             .set_column_encoding(column.into(), Encoding::BYTE_STREAM_SPLIT);
@@ -223,13 +266,17 @@ impl ColumnWriter<'_> {
     }
 
     fn next<T: DataType>(&mut self, values: impl Iterator<Item = Option<T::T>>) -> Result<()> {
-        let mut levels = Vec::new();
-        let values = values.inspect(|value| levels.push(i16::from(value.is_some())));
-        let values: Vec<_> = values.flatten().collect();
+        let rows = values.size_hint().0;
+        let (mut levels, mut present) = (Vec::with_capacity(rows), Vec::with_capacity(rows));
+        present.extend(
+            values
+                .inspect(|it| levels.push(i16::from(it.is_some())))
+                .flatten(),
+        );
         let mut column = self.0.next_column()?.ok_or_else(unexpected)?;
         column
             .typed::<T>()
-            .write_batch(&values, Some(&levels), None)?;
+            .write_batch(&present, Some(&levels), None)?;
         column.close()
     }
 

@@ -113,6 +113,10 @@ fn value<T: DeserializeOwned>(raw: &[u8], name: &str, expected: &str) -> Result<
 
 /// Returns a name that two members have.
 fn duplicate<'m>(members: &'m RawMembers<'_>) -> Option<&'m str> {
+    let repeats = |at: usize| members[..at].iter().any(|it| it.0 == members[at].0);
+    if members.len() <= 16 && !(0..members.len()).any(repeats) {
+        return None;
+    }
     let mut names: Vec<&str> = members.iter().map(|(name, _)| &**name).collect();
     names.sort_unstable();
     let mut pairs = names.windows(2);
@@ -135,8 +139,8 @@ fn read(value: &[u8], check: BodyCheck) -> Result<RawMembers<'_>, Fault> {
         let is_body = cursor.peek() == Some(b'{') && BODIES.contains(&&*name);
         if is_body && check == BodyCheck::Later {
             cursor.skip_object_unchecked().map_err(scanned)?;
-        } else {
-            // The cursor would reject half a surrogate pair, which other producers write into
+        } else if is_body || cursor.skip_value().is_err() {
+            // The cursor rejects half a surrogate pair, which other producers write into
             // members of their own.
             let mut rest = serde_json::Deserializer::from_slice(&value[start..]);
             let raw = <&RawValue>::deserialize(&mut rest);

@@ -46,6 +46,7 @@ impl SpoolBuffer {
     }
 
     /// Appends bytes. [`Self::finish`] reports an error of the file.
+    #[inline]
     pub fn push(&mut self, bytes: &[u8]) {
         self.memory.extend_from_slice(bytes);
         if self.memory.len() >= CHUNK_BYTES

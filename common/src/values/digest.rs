@@ -17,7 +17,7 @@ use std::io::Write as _;
 use geoclaim_geometry::geojson::Cursor;
 use serde_json::value::RawValue;
 
-use super::{PropertyValue, members};
+use super::{PropertyValue, members, members::valid_members};
 use crate::{Digest, digest::Digester};
 
 /// Depth below which values are compared as text. Each level reads its text once more.
@@ -85,7 +85,7 @@ impl<'a> CanonicalForm<'a> {
     fn digest(body: &[u8], has_place: bool, verbatim: Option<&'a [&'a str]>) -> (Digest, bool) {
         let mut form = Self {
             digester: Digester::default(),
-            piece: Vec::with_capacity(body.len().min(PIECE_BYTES)),
+            piece: Vec::with_capacity((2 * body.len()).min(PIECE_BYTES)),
             has_place,
             verbatim,
             has_exact: false,
@@ -117,6 +117,7 @@ impl<'a> CanonicalForm<'a> {
         }
     }
 
+    #[inline]
     fn put(&mut self, bytes: &[u8]) {
         self.piece.extend_from_slice(bytes);
         if self.piece.len() >= PIECE_BYTES {
@@ -145,7 +146,7 @@ impl<'a> CanonicalForm<'a> {
     }
 
     fn object(&mut self, json: &str, role: MemberRole, depth: usize) -> Option<()> {
-        let mut members = members(json)?;
+        let mut members = valid_members(json)?;
         // Of two members with one name, the last counts.
         members.reverse();
         members.sort_by(|a, b| a.0.cmp(&b.0));
@@ -158,19 +159,19 @@ impl<'a> CanonicalForm<'a> {
         let is_outermost = depth + 1 == DEPTH;
         for (name, value) in members
             .iter()
-            .filter(|(_, value)| is_exact || value.get() != "null")
+            .filter(|(_, value)| is_exact || *value != "null")
         {
             match (is_geojson, &**name) {
                 (true, "bbox" | "crs") => {}
                 (true, "id") if is_outermost => {}
                 (true, "geometry") if !self.has_place => {}
-                (true, "properties") if has_only_nulls(value.get()) => {}
-                (true, "coordinates") if value.get().starts_with('[') => {
-                    self.coordinates(value.get());
+                (true, "properties") if has_only_nulls(value) => {}
+                (true, "coordinates") if value.starts_with('[') => {
+                    self.coordinates(value);
                 }
                 _ => {
                     self.token(b':', name.as_bytes());
-                    self.value(value.get(), self.role_of(name, value.get(), role), depth);
+                    self.value(value, self.role_of(name, value, role), depth);
                 }
             }
         }
@@ -292,8 +293,10 @@ fn significant(number: &str) -> Option<(String, i64)> {
 fn has_only_nulls(object: &str) -> bool {
     // Most objects show at once that they have a value.
     let first = object
-        .split_once("\":")
-        .map(|(_, value)| value.trim_start());
+        .as_bytes()
+        .array_windows()
+        .position(|it| it == b"\":")
+        .map(|at| object[at + 2..].trim_start());
     let may_be_empty = first.is_none_or(|value| value.starts_with("null")) || object.contains('\\');
     may_be_empty && members(object).is_some_and(|all| all.iter().all(|it| it.1.get() == "null"))
 }

@@ -2,6 +2,7 @@
 
 use std::{borrow::Cow, fmt};
 
+use geoclaim_geometry::geojson::Cursor;
 use serde::{
     Deserialize, Deserializer as _,
     de::{MapAccess, Visitor},
@@ -16,6 +17,43 @@ pub fn members(text: &str) -> Option<MemberList<'_>> {
     let mut reader = serde_json::Deserializer::from_str(text);
     let members = reader.deserialize_map(MemberVisitor).ok()?;
     reader.end().ok().map(|()| members)
+}
+
+/// Does the same for a text that is valid JSON. It passes over objects and coordinates without checking them.
+pub(super) fn valid_members(text: &str) -> Option<Vec<(Cow<'_, str>, &str)>> {
+    let split = || {
+        let (mut cursor, mut all) = (Cursor::at(text.as_bytes(), 0), Vec::with_capacity(8));
+        cursor.open_object().ok()?;
+        while let Some(key) = cursor.next_key().ok()? {
+            let start = cursor.position();
+            match &text.as_bytes()[start..] {
+                [b'{', ..] => cursor.skip_object_unchecked().ok()?,
+                rest => match plain_list_length(rest) {
+                    Some(length) => cursor.move_to(start + length),
+                    None => cursor.skip_value().ok()?,
+                },
+            }
+            all.push((cursor.key_text(&key)?, text.get(start..cursor.position())?));
+        }
+        cursor.finish("object").ok().map(|()| all)
+    };
+    // The cursor refuses some valid JSON, such as half a surrogate pair.
+    split().or_else(|| {
+        Some(
+            members(text)?
+                .into_iter()
+                .map(|(name, it)| (name, it.get()))
+                .collect(),
+        )
+    })
+}
+
+/// Returns the length of the list with which the rest of an object begins, if it has no string and no object.
+fn plain_list_length(rest: &[u8]) -> Option<usize> {
+    let plain = &rest[..1 + memchr::memchr3(b'"', b'{', b'}', rest.strip_prefix(b"[")?)?];
+    let count = |bracket| memchr::memchr_iter(bracket, plain).count();
+    let last = memchr::memrchr(b']', plain)?;
+    (count(b'[') == count(b']')).then_some(last + 1)
 }
 
 struct MemberVisitor;
@@ -37,5 +75,35 @@ impl<'a> Visitor<'a> for MemberVisitor {
             members.push((name, value));
         }
         Ok(members)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn valid_json_is_split_as_serde_json_splits_it() {
+        let values = [
+            "1",
+            "1e999",
+            "null",
+            "[]",
+            "[[1],[2 ] ]",
+            r#"[[1],"]"]"#,
+            "[[],{}]",
+            r#""\ud800""#,
+            r#""]\"}""#,
+            r#"{"}":"\\","b":[{}]}"#,
+            r#"["ä"]"#,
+        ];
+        for (first, second) in values.iter().flat_map(|a| values.map(|b| (a, b))) {
+            let text = format!(r#"{{"a":{first} , "\u005d":{second} }}"#);
+            let expected = members(&text)
+                .unwrap()
+                .into_iter()
+                .map(|(name, it)| (name, it.get()));
+            assert_eq!(valid_members(&text), Some(expected.collect()), "{text}");
+        }
     }
 }

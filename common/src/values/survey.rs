@@ -2,6 +2,8 @@
 
 use std::collections::{HashMap, HashSet};
 
+use foldhash::fast::RandomState;
+
 use super::{TypedValue, ValueType, members, types::FittingTypes};
 use crate::schema::ColumnType;
 
@@ -12,9 +14,9 @@ const MAX_COLUMNS: usize = 1_000;
 #[derive(Clone, Debug, Default)]
 pub struct PropertySurvey {
     /// For each property, its latest place in a feature, which orders the columns, and its types.
-    properties: HashMap<String, (usize, FittingTypes)>,
+    properties: HashMap<String, (usize, FittingTypes), RandomState>,
     /// Properties with a decimal number that is not whole.
-    not_whole: HashSet<String>,
+    not_whole: HashSet<String, RandomState>,
     has_others: bool,
 }
 

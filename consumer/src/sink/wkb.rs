@@ -109,16 +109,20 @@ fn encode_in<const HEADER: usize>(
         ..ScanOptions::default()
     };
     let invalid = |why| io::Error::new(io::ErrorKind::InvalidData, why);
+    let text = match (state.members.kind, state.members.geometry.clone()) {
+        (GeoJsonType::Feature, Some(geometry)) => &state.body.bytes()[geometry],
+        _ => &state.body.bytes()[..],
+    };
     let scanned = match system {
         Some(epsg) if state.crs == BodyCrs::Epsg(epsg) => {
-            geojson::scan(state.body.bytes(), &options, &mut writer)
+            geojson::scan(text, &options, &mut writer)
         }
         _ => {
             writer.target = system
                 .map(Transform::from_epsg)
                 .transpose()
                 .map_err(invalid)?;
-            reproject::scan(state.body.bytes(), &options, &mut writer)
+            reproject::scan(text, &options, &mut writer)
         }
     };
     // The body was scanned before it became a state, so this scan cannot fail.
@@ -248,8 +252,10 @@ impl WkbWriter {
     }
 
     fn ordinates(&mut self, position: [f64; 3]) {
-        for ordinate in &position[..if self.has_z { 3 } else { 2 }] {
-            self.out.push(&ordinate.to_le_bytes());
+        let bytes = position.map(f64::to_le_bytes);
+        match self.has_z {
+            true => self.out.push(bytes.as_flattened()),
+            false => self.out.push(bytes[..2].as_flattened()),
         }
     }
 }

@@ -15,9 +15,9 @@ pub struct Cursor<'a> {
     first: bool,
 }
 
-/// The name of a member, as the range between its quotes.
+/// The name of a member, as the range between its quotes, and whether it has an escape.
 #[derive(Clone, Debug)]
-pub struct Key(Range<usize>);
+pub struct Key(Range<usize>, bool);
 
 impl<'a> Cursor<'a> {
     /// Creates a cursor at byte `at` of `bytes`.
@@ -50,6 +50,7 @@ impl<'a> Cursor<'a> {
     }
 
     /// Moves over white space.
+    #[inline]
     pub fn skip_whitespace(&mut self) {
         while let Some(b' ' | b'\n' | b'\r' | b'\t') = self.peek() {
             self.at += 1;
@@ -57,6 +58,7 @@ impl<'a> Cursor<'a> {
     }
 
     /// Creates an error that names what was expected and what is at the cursor.
+    #[cold]
     pub(super) fn expected(&self, what: &str) -> ScanError {
         let found = match self.peek() {
             None => "the end of the text".to_owned(),
@@ -73,6 +75,7 @@ impl<'a> Cursor<'a> {
     }
 
     /// Moves over `byte`. Returns an error that expects `what` if another byte is there.
+    #[inline]
     pub(super) fn take(&mut self, byte: u8, what: &str) -> ScanResult<()> {
         if self.peek() != Some(byte) {
             return Err(self.expected(what));
@@ -101,7 +104,7 @@ impl<'a> Cursor<'a> {
             self.take(b',', "',' or '}'")?;
             self.skip_whitespace();
         }
-        let key = Key(self.string()?);
+        let key = self.quoted()?;
         self.skip_whitespace();
         self.take(b':', "':'")?;
         self.skip_whitespace();
@@ -111,13 +114,27 @@ impl<'a> Cursor<'a> {
 
     /// Returns whether the name of a member is `name`, after decoding its escapes.
     pub fn key_is(&self, key: &Key, name: &str) -> bool {
-        self.key_text(key).as_deref() == Some(name)
+        *self.key_bytes(key) == *name.as_bytes()
+    }
+
+    /// Returns the bytes of [`Cursor::key_text`], without checking their UTF-8 once more.
+    #[inline]
+    pub(super) fn key_bytes(&self, key: &Key) -> std::borrow::Cow<'a, [u8]> {
+        match key.1 {
+            true => self
+                .key_text(key)
+                .unwrap_or_default()
+                .into_owned()
+                .into_bytes()
+                .into(),
+            false => self.bytes[key.0.clone()].into(),
+        }
     }
 
     /// Returns the name of a member, with decoded escapes.
     pub fn key_text(&self, key: &Key) -> Option<std::borrow::Cow<'a, str>> {
         let raw = &self.bytes[key.0.clone()];
-        if memchr::memchr(b'\\', raw).is_none() {
+        if !key.1 {
             return std::str::from_utf8(raw)
                 .ok()
                 .map(std::borrow::Cow::Borrowed);
@@ -178,9 +195,14 @@ impl<'a> Cursor<'a> {
     /// Moves over a string and returns the range between its quotes. This is the only place that
     /// checks UTF-8: outside strings, JSON has only ASCII characters.
     pub(super) fn string(&mut self) -> ScanResult<Range<usize>> {
+        self.quoted().map(|it| it.0)
+    }
+
+    #[inline(always)]
+    fn quoted(&mut self) -> ScanResult<Key> {
         self.take(b'"', "a string")?;
         let start = self.at;
-        let mut is_ascii = true;
+        let (mut is_ascii, mut has_escape) = (true, false);
         loop {
             let Some((plain, are_ascii)) = plain_length(&self.bytes[self.at..]) else {
                 return Err(ScanError::new(start - 1, "unterminated string"));
@@ -195,9 +217,12 @@ impl<'a> Cursor<'a> {
                         return Err(ScanError::new(start + error.valid_up_to(), "invalid UTF-8"));
                     }
                     self.at += 1;
-                    return Ok(text);
+                    return Ok(Key(text, has_escape));
                 }
-                b'\\' => self.escape()?,
+                b'\\' => {
+                    has_escape = true;
+                    self.escape()?;
+                }
                 _ => return Err(self.expected("a string without control characters")),
             }
         }

@@ -1,6 +1,6 @@
 //! Reads GeoJSON objects (RFC 7946) with a [`Cursor`], in one pass.
 
-use std::ops::Range;
+use std::{borrow::Cow, ops::Range};
 
 use super::{
     Cursor, GeoJsonType, GeometryType, MemberRanges, ScanError, ScanOptions, ScanResult, Visitor,
@@ -101,13 +101,15 @@ impl<V: Visitor> Scanner<'_, V> {
         self.cursor.open_object()?;
         while let Some(key) = self.cursor.next_key()? {
             let at = self.cursor.position();
-            let name = self.cursor.key_text(&key).unwrap_or_default();
-            let content = CONTENT.iter().position(|member| *member == name);
+            let name = self.cursor.key_bytes(&key);
+            let content = CONTENT
+                .iter()
+                .position(|member| member.as_bytes() == &*name);
             match (&*name, content) {
-                ("type", _) if kind.is_some() => {
+                (b"type", _) if kind.is_some() => {
                     return Err(ScanError::new(at, "duplicate member \"type\""));
                 }
-                ("type", _) => kind = Some(self.kind(role)?),
+                (b"type", _) => kind = Some(self.kind(role)?),
                 (_, Some(content)) => {
                     let counts = kind.map(|kind| content_of(kind) == content);
                     match seen[content].replace(at) {
@@ -123,15 +125,15 @@ impl<V: Visitor> Scanner<'_, V> {
                         _ => self.cursor.skip_value()?,
                     }
                 }
-                ("crs", _) => self.crs()?,
+                (b"crs", _) => self.crs()?,
                 _ => self.cursor.skip_value()?,
             }
             let value = Some(at..self.cursor.position())
                 .filter(|range| &self.body[range.clone()] != b"null");
             match &*name {
-                "id" => id = value,
-                "properties" => properties = value,
-                "geometry" => geometry = value,
+                b"id" => id = value,
+                b"properties" => properties = value,
+                b"geometry" => geometry = value,
                 _ => {}
             }
         }
@@ -181,7 +183,10 @@ impl<V: Visitor> Scanner<'_, V> {
         let at = self.cursor.position();
         let text = self.cursor.string()?;
         let quoted = &self.body[text.start - 1..text.end + 1];
-        let name = scalar_text(quoted).unwrap_or_default();
+        let name: Cow<'_, str> = match str::from_utf8(&self.body[text]) {
+            Ok(plain) if !plain.contains('\\') => plain.into(),
+            _ => scalar_text(quoted).unwrap_or_default().into(),
+        };
         let kind: GeoJsonType = name.parse().map_err(|()| {
             ScanError::new(
                 at,

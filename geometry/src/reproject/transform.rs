@@ -1,11 +1,13 @@
 //! Transforms positions from a reference system to WGS 84. Only this module uses `proj4rs`.
 
+use std::cell::RefCell;
+
 use proj4rs::{Proj, transform::transform};
 
 use crate::geojson::Epsg;
 
 /// A transformation from a reference system to longitude and latitude in WGS 84, in degrees.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Transform {
     source: Proj,
     target: Proj,
@@ -19,6 +21,21 @@ impl Transform {
     /// Returns an error if the system is unknown, cannot be converted back to longitude and
     /// latitude, or needs a grid file.
     pub fn from_epsg(epsg: Epsg) -> Result<Self, String> {
+        thread_local! {
+            /// The last two systems: that of a table, and that of its copy. Reading a definition costs more
+            /// than transforming a small feature.
+            static RECENT: RefCell<[Option<Transform>; 2]> = const { RefCell::new([None, None]) };
+        }
+        RECENT.with_borrow_mut(|recent| {
+            if let Some(known) = recent.iter().flatten().find(|it| it.epsg == epsg) {
+                return Ok(known.clone());
+            }
+            recent.swap(0, 1);
+            Ok(recent[0].insert(Self::of_definition(epsg)?).clone())
+        })
+    }
+
+    fn of_definition(epsg: Epsg) -> Result<Self, String> {
         let unknown = |error| format!("cannot transform {epsg} to WGS 84: {error}");
         let source = match super::table::find(epsg).and_then(|system| system.definition) {
             Some(definition) => Proj::from_proj_string(definition),

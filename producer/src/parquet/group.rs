@@ -2,7 +2,7 @@
 
 use std::{
     io,
-    sync::{Arc, mpsc},
+    sync::{Arc, OnceLock, mpsc},
     thread::JoinHandle,
 };
 
@@ -22,6 +22,7 @@ use parquet::{
 use serde_json::{Map, Value, value::RawValue};
 
 use super::{
+    cell_digests::CellDigester,
     flat_column::{FlatColumn, ParquetCell, ends_early},
     geometry_column::{GeometryColumn, crs_member},
     group_bytes::{GroupBytes, SharedFile},
@@ -30,7 +31,10 @@ use super::{
     values::{RowValues, is_json, type_of},
 };
 use crate::{
-    read::{InputNotes, NoteKind, UNREADABLE_ROW},
+    read::{
+        InputNotes, NoteKind, UNREADABLE_ROW,
+        cells::{CellRequest, RowDigest, tagged},
+    },
     table::TableCell,
     wkb::{self, AddedPositions, ConvertedGeometry},
 };
@@ -47,6 +51,10 @@ const TEXT_BYTES: usize = 256 << 10;
 /// Number of such texts by which a row group can be ahead of its reader.
 const TEXTS_AHEAD: usize = 48;
 
+/// Number of rows at the start of a row group that always become GeoJSON. They show whether the coordinates
+/// are plausible in their system.
+const SAMPLE_ROWS: usize = 16;
+
 /// What the row groups of a file share.
 pub(super) struct FileContext {
     pub(super) file: Arc<SharedFile>,
@@ -62,6 +70,8 @@ pub(super) struct FileContext {
     pub(super) keys: Map<String, Value>,
     pub(super) pandas: super::pandas::PandasMetadata,
     pub(super) notes: InputNotes,
+    /// Request for the digests of the rows, with what they share.
+    pub(super) cells: OnceLock<(CellRequest, String)>,
     /// Kinds of notes that count files, and have counted this one.
     pub(super) noted: Mutex<Vec<NoteKind>>,
 }
@@ -149,7 +159,9 @@ impl FileContext {
             .iter()
             .filter(|it| !it.is_geometry)
             .map(|it| it.name);
-        let mut properties = RowProperties::new(of_file.chain(names));
+        let names = Vec::from_iter(of_file.chain(names));
+        let mut properties = RowProperties::new(names.iter().copied());
+        let mut digester = (self.cells.get()).map(|it| CellDigester::new(&it.0, &it.1, &names));
         // In pieces, so that large rows are not ahead by more bytes than small ones.
         let pass_on = |text: &mut Vec<u8>| {
             let send = |piece: &[u8]| sender.send(piece.to_vec()).is_ok();
@@ -170,7 +182,25 @@ impl FileContext {
                 properties.add(&self.pandas.range_index(number).map(|(_, it)| it));
             }
             let nested = nested.next().ok_or_else(ends_early)??.into_columns();
-            self.convert(&mut columns, nested, &mut properties, text)
+            let (geometry, values) = self.take_row(&mut columns, nested, &mut properties)?;
+            let digest = match (&mut digester, &geometry, &values.problem) {
+                (Some(it), Field::Bytes(wkb), None) => it.digest(&properties, wkb.data()),
+                _ => None,
+            };
+            match digest {
+                Some((digest, true)) if row >= SAMPLE_ROWS => {
+                    self.note_values(&values);
+                    tagged(&digest, text, |to| to.push(b'0'));
+                    text.push(b'\n');
+                }
+                _ => self.convert(
+                    &geometry,
+                    (&properties, values),
+                    digest.map(|it| it.0),
+                    text,
+                ),
+            }
+            Ok(())
         };
         for (number, row) in (first_row..).zip(0..rows) {
             ended = convert(number, row, &mut text);
@@ -185,18 +215,14 @@ impl FileContext {
         ended
     }
 
-    /// Adds the line of a row, unless it is outside of the box.
-    ///
-    /// The line of a row that cannot be converted has only the cause. The publisher then rejects only
-    /// this feature.
-    fn convert(
+    /// Collects the properties of the next row. Returns its geometry, and what JSON could not carry.
+    fn take_row(
         &self,
         columns: &mut [GroupColumn<'_>],
         nested: Vec<(String, Field)>,
         properties: &mut RowProperties,
-        text: &mut Vec<u8>,
-    ) -> Result<()> {
-        let (mut geometry, mut values) = (Ok(None), RowValues::default());
+    ) -> Result<(Field, RowValues)> {
+        let (mut geometry, mut values) = (Field::Null, RowValues::default());
         let mut nested = nested.into_iter();
         for column in columns {
             let cell = match &mut column.flat {
@@ -205,10 +231,11 @@ impl FileContext {
             };
             match cell {
                 ParquetCell::Text(text) if column.is_geometry => {
-                    geometry = self.geometry(&Field::Str(text.to_owned()));
+                    geometry = Field::Str(text.to_owned());
                 }
-                ParquetCell::Other(field) if column.is_geometry => geometry = self.geometry(&field),
+                ParquetCell::Other(field) if column.is_geometry => geometry = field,
                 ParquetCell::Text(text) => properties.add(text),
+                ParquetCell::Other(Field::Null) => properties.add(&()),
                 // The numbers in a column of JSON can have any number of digits.
                 ParquetCell::Other(Field::Str(text)) if is_json(column.kind) => {
                     match serde_json::from_str::<&RawValue>(&text) {
@@ -227,24 +254,49 @@ impl FileContext {
                 );
             }
         }
+        Ok((geometry, values))
+    }
+
+    fn note_values(&self, values: &RowValues) {
+        if values.has_not_finite {
+            self.notes.add(NoteKind::NotFinite, "");
+        }
+    }
+
+    /// Adds the line of a row, unless it is outside of the box.
+    ///
+    /// The line of a row that cannot be converted has only the cause. The publisher then rejects only
+    /// this feature.
+    fn convert(
+        &self,
+        geometry: &Field,
+        (properties, mut values): (&RowProperties, RowValues),
+        digest: Option<RowDigest>,
+        text: &mut Vec<u8>,
+    ) {
         let is_near = |geometry: &Option<ConvertedGeometry>| {
             let bounds = geometry.as_ref().and_then(|geometry| geometry.bounds);
             self.within
                 .is_none_or(|within| bounds.is_some_and(|it| within.intersects(&it)))
         };
-        let geometry = match (geometry, values.problem) {
-            (Ok(geometry), _) if !is_near(&geometry) => return Ok(()),
+        let geometry = match (self.geometry(geometry), values.problem.take()) {
+            (Ok(geometry), _) if !is_near(&geometry) => return,
             (Ok(geometry), None) => geometry,
             (Err(problem), _) | (_, Some(problem)) => {
                 text.extend(format!("{UNREADABLE_ROW}{}}}\n", Value::from(problem)).bytes());
-                return Ok(());
+                return;
             }
         };
-        if values.has_not_finite {
-            self.notes.add(NoteKind::NotFinite, "");
+        self.note_values(&values);
+        // A row that is left out next time could not give its notes.
+        let has_notes = geometry
+            .as_ref()
+            .is_some_and(|it| it.lacks_height || it.has_measures);
+        match digest.filter(|_| !has_notes) {
+            Some(digest) => tagged(&digest, text, |to| self.write(geometry, properties, to)),
+            None => self.write(geometry, properties, text),
         }
-        self.write(geometry, properties, text);
-        Ok(())
+        text.push(b'\n');
     }
 
     /// Converts the value of the geometry column.
@@ -322,7 +374,7 @@ impl FileContext {
         );
         text.extend(br#","properties":"#);
         properties.write(text);
-        text.extend(b"}\n");
+        text.push(b'}');
     }
 }
 

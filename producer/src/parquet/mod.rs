@@ -6,6 +6,7 @@
 //! If only a box is wanted, row groups outside of it are not read, and features outside of it are
 //! left out. Several row groups are converted at the same time, and their features keep their order.
 
+mod cell_digests;
 mod flat_column;
 mod geoarrow;
 mod geometry_column;
@@ -40,7 +41,7 @@ use group_bytes::SharedFile;
 pub(crate) use remote::files_in_bucket;
 pub use remote::{RemoteFile, RemoteReader, remote_files};
 
-use crate::read::{InputNotes, NO_FEATURES, NoteKind};
+use crate::read::{InputNotes, NO_FEATURES, NoteKind, cells::CellRequest};
 
 /// First bytes of a Parquet file.
 pub const START: &[u8] = b"PAR1";
@@ -141,6 +142,7 @@ impl ParquetFeatures {
             path: path.to_owned(),
             keys: hive::keys(path, reading.text_keys),
             notes: notes.clone(),
+            cells: Default::default(),
             noted: Default::default(),
             file: Arc::new(SharedFile::new(file)),
             schema: Arc::new(SchemaDescriptor::new(Arc::new(schema))),
@@ -160,6 +162,20 @@ impl ParquetFeatures {
     /// Returns the name of the reference system; `None` for WGS 84.
     pub(crate) fn crs(&self) -> Option<&str> {
         self.context.column.crs()
+    }
+
+    /// Gives rows the digest of their cells, if these alone decide their lines. `table` is all else that does.
+    pub(crate) fn digest_cells(&self, request: CellRequest, table: &str) {
+        let FileContext {
+            column,
+            within,
+            crs_member,
+            cells,
+            ..
+        } = &*self.context;
+        if column.edges().is_none() && column.encoding().is_none() {
+            let _ = cells.set((request, format!("{table} {crs_member} {within:?}")));
+        }
     }
 
     pub(crate) fn geometry_column(&self) -> &str {

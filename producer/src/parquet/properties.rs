@@ -45,7 +45,12 @@ impl RowProperties {
         self.add_with(|to| drop(serde_json::to_writer(to, value)));
     }
 
-    fn value(&self, at: usize) -> &[u8] {
+    /// Returns the size of the values.
+    pub(super) fn bytes(&self) -> usize {
+        self.text.len()
+    }
+
+    pub(super) fn value(&self, at: usize) -> &[u8] {
         &self.text[self.values[at].clone()]
     }
 

@@ -7,7 +7,7 @@ use geoclaim_common::{
     Body, Envelope, Fault, Timestamp, envelope::Content, schema::Schema, values::BinaryText,
 };
 use geoclaim_geometry::{
-    geojson::{BodyCrs, GeoJsonType, member},
+    geojson::{BodyCrs, Cursor, GeoJsonType},
     reproject,
 };
 
@@ -16,8 +16,11 @@ use super::{
     missing_ids::MissingIds,
     prepare::{prepare_in, prepare_with_facts},
 };
+pub use crate::read::cells::{RowDigest, RowMemory};
 use crate::{
-    read::{InputBody, InputNotes, NoteKind, RawBody, ReadProblem, SourceLocation},
+    read::{
+        InputBody, InputNotes, NoteKind, RawBody, ReadProblem, SourceLocation, cells::CellRequest,
+    },
     source::InputRun,
 };
 
@@ -105,9 +108,14 @@ impl TableReader {
     pub fn read(
         &self,
         sources: Vec<Source>,
+        memory: Arc<dyn RowMemory>,
         mut visit: impl FnMut(InputBatch) -> Result<(), Fault>,
     ) -> Result<(), Fault> {
-        let run = InputRun::new(self.settings.id_rule.clone(), None);
+        let mut run = InputRun::new(self.settings.id_rule.clone(), None);
+        run.cells = Some(CellRequest {
+            memory,
+            choice: None,
+        });
         for source in sources {
             let (name, is_layer) = (source.name().to_owned(), source.is_layer());
             let source = source.in_own_crs().in_run(run.clone());
@@ -128,7 +136,10 @@ impl TableReader {
                 bytes += item.as_ref().map_or(0, |it| it.raw.bytes.len());
                 items.push(item);
                 if items.len() >= BATCH.0 || bytes >= BATCH.1 {
-                    let (source, items) = (Arc::clone(&source), std::mem::take(&mut items));
+                    let (source, items) = (
+                        Arc::clone(&source),
+                        std::mem::replace(&mut items, Vec::with_capacity(BATCH.0)),
+                    );
                     visit(InputBatch {
                         source,
                         bytes: std::mem::take(&mut bytes),
@@ -151,11 +162,12 @@ impl TableReader {
     }
 
     /// Passes each body of a batch to `measure`, as [`InputBody::accept`] does. Returns its results with the
-    /// bodies that it has accepted.
+    /// bodies that it has accepted. `measure` also gets the digest of the cells, if the source has one, and
+    /// no bytes for a row that the [`RowMemory`] has spared.
     pub fn accept<T>(
         &self,
         batch: InputBatch,
-        mut measure: impl FnMut(&RawBody, BodyCrs) -> Result<T, ReadProblem>,
+        mut measure: impl FnMut(&RawBody, BodyCrs, Option<RowDigest>) -> Result<T, ReadProblem>,
     ) -> impl Iterator<Item = Result<(T, InputBody), Problem>> {
         let problem = move |problem: ReadProblem, has_no_id| Problem {
             source: batch.source.name.clone(),
@@ -169,7 +181,12 @@ impl TableReader {
         };
         batch.items.into_iter().map(move |item| {
             let mut body = item.map_err(|it| problem(it, false))?;
-            match body.accept(&self.notes, &mut measure) {
+            let cells = body.cells;
+            let measured = match cells.is_some() && body.raw.bytes.is_empty() {
+                true => measure(&body.raw, body.crs, cells),
+                false => body.accept(&self.notes, |raw, crs| measure(raw, crs, cells)),
+            };
+            match measured {
                 Ok(measured) => Ok((measured, body)),
                 Err(it) => {
                     let ids = &self.missing_ids;
@@ -200,7 +217,7 @@ impl TableReader {
             _ => Some(0..body.len()),
         };
         Ok(MeasuredRow {
-            geometry_type: geometry.and_then(|at| member(&body, at, "type")),
+            geometry_type: geometry.and_then(|at| type_of(&body, at.start)),
             properties: members.properties,
             envelope,
             body,
@@ -246,6 +263,24 @@ impl TableReader {
     /// Returns the names of properties that would identify the features without an id, the best first.
     pub fn id_properties(&self) -> Vec<String> {
         self.missing_ids.suggestions(&self.settings.id_rule)
+    }
+}
+
+/// Returns the digest of the cells of an accepted body, unless it had to be corrected.
+pub fn cells_of(body: &InputBody) -> Option<RowDigest> {
+    body.cells
+}
+
+/// Returns the place of the type of a valid geometry. It has only one, mostly before its coordinates.
+fn type_of(body: &[u8], start: usize) -> Option<Range<usize>> {
+    let mut cursor = Cursor::at(body, start);
+    cursor.open_object().ok()?;
+    loop {
+        let (key, start) = (cursor.next_key().ok()??, cursor.position());
+        cursor.skip_value().ok()?;
+        if cursor.key_is(&key, "type") {
+            return Some(start..cursor.position());
+        }
     }
 }
 

@@ -6,6 +6,7 @@ use geoclaim_geometry::geojson::{BodyCrs, Mending, ScanError, check_crs, crs_nam
 
 use super::{
     ColumnChoice, InputNotes, RawBody, ReadProblem,
+    cells::RowDigest,
     crs::{CrsRule, name_of},
 };
 
@@ -16,6 +17,8 @@ pub struct InputBody {
     pub raw: RawBody,
     /// Reference system of the coordinates.
     pub crs: BodyCrs,
+    /// Digest of the cells of its row, unless the body is no longer what they give.
+    pub(crate) cells: Option<RowDigest>,
     rule: CrsRule,
     choice: Option<Arc<ColumnChoice>>,
 }
@@ -26,6 +29,7 @@ impl InputBody {
         Self {
             raw,
             crs,
+            cells: None,
             rule,
             choice,
         }
@@ -78,6 +82,7 @@ impl InputBody {
             Err(problem) if !problem.is_failure => problem,
             measured => return measured,
         };
+        self.cells = None;
         let mut mending = Mending::of(&self.raw.bytes);
         let crs = self.own_crs(&mut mending)?;
         match mending.apply(&self.raw.bytes) {

@@ -16,6 +16,7 @@
 mod accept;
 mod brackets;
 mod buffer;
+pub(crate) mod cells;
 mod collection;
 mod columns;
 mod context;

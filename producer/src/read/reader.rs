@@ -312,7 +312,9 @@ impl<R: io::Read> Reader<R> {
             Err(problem) => return self.skip(problem),
         };
         let leading = text.len() - text.trim_ascii_start().len();
-        let trimmed = text.slice(leading..leading + text.trim_ascii().len());
+        let (length, mut trimmed) = (text.trim_ascii().len(), text);
+        bytes::Buf::advance(&mut trimmed, leading);
+        trimmed.truncate(length);
         if trimmed.is_empty() {
             return;
         }

@@ -18,14 +18,17 @@ use crate::{
     identity::{IdRule, number_id},
     read::{
         ColumnChoice, CrsRule, DAMAGED, EventUnit, InputBody, InputNotes, NoteKind, RawBody,
-        ReadContext, ReadOptions, ReadProblem, Reader, SourceLocation, UNREADABLE_ROW, degrees,
-        first_unreadable_row, with_conversion,
+        ReadContext, ReadOptions, ReadProblem, Reader, SourceLocation, UNREADABLE_ROW, cells,
+        degrees, first_unreadable_row, with_conversion,
     },
     table::TableFacts,
 };
 
 /// Member that every GeoJSON object has.
 pub(super) static TYPE: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new("\"type\""));
+
+/// More than any line with the digest of its cells has, in bytes.
+const TAGGED_LINE_BYTES: u64 = 4 << 20;
 
 /// Iterator over the bodies and problems of a [`Source`].
 pub struct SourceBodies {
@@ -72,7 +75,7 @@ impl Source {
             strangers: 0,
             plausible: None,
         };
-        let opening = self.opening(
+        let mut opening = self.opening(
             notes.clone(),
             rule,
             options.max_bytes,
@@ -85,6 +88,15 @@ impl Source {
             }
             let choice = self.choice.map(|it| it.in_run(&self.run)).transpose();
             bodies.choice = choice.map_err(io::Error::other)?.map(Arc::new);
+            // Otherwise more than its cells decides what becomes of a row.
+            let is_alone = self.run.id_rule != IdRule::Index
+                && !self.is_beside_layers
+                && options.event_unit != EventUnit::Body
+                && options.max_bytes >= TAGGED_LINE_BYTES;
+            opening.run.cells.take_if(|_| !is_alone);
+            if let Some(request) = &mut opening.run.cells {
+                request.choice.clone_from(&bodies.choice);
+            }
             let opened = (self.open)(&opening)?;
             bodies.check_columns(&opened, self.is_file, &options)?;
             Ok(opened)
@@ -128,10 +140,17 @@ impl Iterator for SourceBodies {
             });
             return None;
         };
-        if let Some(table) = &self.table {
-            item = in_table(item, table);
+        let mut cells = None;
+        match &self.table {
+            Some(table) => {
+                cells = item
+                    .as_mut()
+                    .ok()
+                    .and_then(|it| cells::untag(&mut it.bytes));
+                item = in_table(item, table);
+            }
+            None => self.count_strangers(&item),
         }
-        self.count_strangers(&item);
         Some(item.and_then(|mut raw| {
             if self.run.id_rule == IdRule::Index {
                 raw.place.index = self.run.so_far().index_of(&self.name, raw.place.index);
@@ -141,7 +160,9 @@ impl Iterator for SourceBodies {
             }
             self.check_id(&raw)?;
             self.check_degrees(&raw, crs)?;
-            Ok(InputBody::new(raw, crs, self.rule).with_choice(self.choice.clone()))
+            let mut body = InputBody::new(raw, crs, self.rule).with_choice(self.choice.clone());
+            body.cells = cells;
+            Ok(body)
         }))
     }
 }
@@ -219,7 +240,7 @@ impl SourceBodies {
             .as_ref()
             .is_ok_and(|raw| TYPE.find(&raw.bytes).is_some());
         self.strangers = if is_object { 0 } else { self.strangers + 1 };
-        if self.strangers >= limits::STRANGERS_IN_A_ROW && self.table.is_none() {
+        if self.strangers >= limits::STRANGERS_IN_A_ROW {
             let problem = format!(
                 "cannot read the rest of the source: {} values in a row are no features; check that it is GeoJSON",
                 self.strangers

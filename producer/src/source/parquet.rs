@@ -97,6 +97,16 @@ impl Source {
                 is_numbered: false,
                 other_columns: vec![features.geometry_column().to_owned()],
             };
+            if let Some(request) = opening.run.cells.clone() {
+                let columns = table.schema.columns.iter().map(|it| (&it.name, it.kind));
+                let about = (
+                    table.crs,
+                    rule,
+                    &table.schema.id_column,
+                    Vec::from_iter(columns),
+                );
+                features.digest_cells(request, &format!("{about:?}"));
+            }
             Ok(OpenedText::of_table(features, table))
         })
     }

@@ -7,13 +7,14 @@ use std::{
 
 use parking_lot::{Mutex, MutexGuard};
 
-use crate::identity::IdRule;
+use crate::{identity::IdRule, read::cells::CellRequest};
 
 /// Run that reads a source. Clones share what its sources have had.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct InputRun {
     pub(super) id_rule: IdRule,
     pub(super) version_property: Option<String>,
+    pub(crate) cells: Option<CellRequest>,
     so_far: Arc<Mutex<EarlierSources>>,
 }
 
@@ -39,6 +40,7 @@ impl InputRun {
         Self {
             id_rule,
             version_property,
+            cells: None,
             so_far: Arc::default(),
         }
     }

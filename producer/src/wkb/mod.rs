@@ -172,6 +172,15 @@ impl io::Read for UnreadBytes<'_> {
         self.0.set(rest);
         read
     }
+
+    #[inline]
+    fn read_exact(&mut self, buffer: &mut [u8]) -> io::Result<()> {
+        let parts = self.0.get().split_at_checked(buffer.len());
+        let (taken, rest) = parts.ok_or(io::ErrorKind::UnexpectedEof)?;
+        buffer.copy_from_slice(taken);
+        self.0.set(rest);
+        Ok(())
+    }
 }
 
 #[cfg(test)]

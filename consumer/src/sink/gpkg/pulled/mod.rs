@@ -162,7 +162,7 @@ pub(in crate::sink) fn apply(
     change: &TableChange<'_>,
 ) -> Result<Option<TableDifferences>, Fault> {
     if change.scope == RowScope::Check {
-        return read(path, |file| compare(file, layer, change));
+        return read(path, |file| compare((path, file), layer, change));
     }
     if !path.exists() {
         return create_file(path, layer, change);
@@ -262,7 +262,7 @@ fn create_file(
 }
 
 fn compare(
-    file: &Connection,
+    (path, file): (&Path, &Connection),
     layer: &str,
     change: &TableChange<'_>,
 ) -> Result<Option<TableDifferences>, RowFailure> {
@@ -275,8 +275,23 @@ fn compare(
     let columns = create::column_flaws(connection, &layout, change.shape)?;
     let mut differences = TableDifferences::default();
     if columns.iter().all(|it| it.1.is_some()) && connection.has_table("geoclaim_rows")? {
-        differences = rows::apply(connection, &layout, change)?;
-        differences.index_flaw = check::index_flaw(connection, change.spool)?;
+        // The index must fit the table at any moment, so another transaction can check it meanwhile.
+        let check = |file: &Connection| {
+            Ok(check::index_flaw(
+                LayerConnection { file, tables },
+                change.spool,
+            )?)
+        };
+        let (rows, index) = std::thread::scope(|scope| {
+            let index = scope.spawn(|| read(path, check));
+            (rows::apply(connection, &layout, change), index.join())
+        });
+        differences = rows?;
+        // A writer that waits for this transaction can keep a second one out.
+        differences.index_flaw = match index {
+            Ok(Ok(flaw)) => flaw,
+            _ => check(file)?,
+        };
     } else {
         for row in (change.rows)() {
             differences.add(&row?.id, crate::sink::RowDifference::Different);

@@ -1,12 +1,12 @@
 //! Compares the rows of a table with those of a change, and writes what differs.
 
-use geoclaim_common::{Fault, schema::ColumnType, values::TypedValue};
+use geoclaim_common::{Fault, schema::ColumnType, sort::Sorter, values::TypedValue};
 use rusqlite::{
     CachedStatement, OptionalExtension as _, params,
     types::{ToSqlOutput, Value, ValueRef},
 };
 
-use super::super::{bounds, boxes::joined, connection::LayerConnection};
+use super::super::{bounds, boxes::joined, connection::LayerConnection, row::full};
 use crate::sink::{
     RowDifference,
     attributes::quoted,
@@ -175,6 +175,7 @@ pub(super) fn apply(
         is_whole,
         "INSERT OR REPLACE INTO temp.geoclaim_seen VALUES (?1, ?2)",
     )?;
+    let mut found = Sorter::new(change.spool);
     for row in (change.rows)() {
         let row = row?;
         let known: Option<i64> = find.query_row([&row.id], |it| it.get(0)).optional()?;
@@ -237,17 +238,52 @@ pub(super) fn apply(
             note.execute(params![row.id, number, digest])?;
         }
         if let Some((seen, number)) = seen.as_mut().zip(number) {
-            // Only a writer needs the ids.
-            seen.execute(params![number, writes.then_some(&row.id)])?;
+            if writes {
+                seen.execute(params![number, row.id])?;
+            } else if is_equal.is_some() {
+                found.push(&number.to_be_bytes(), |_| {}).map_err(full)?;
+            }
         }
     }
-    if is_whole {
+    if let Some(seen) = &mut seen
+        && (writes || has_others(connection, found, seen)?)
+    {
         remove_others(connection, writes, &mut differences)?;
     }
     if writes && differences.missing + differences.different > 0 {
         bounds::extend(connection, edges)?;
     }
     Ok(differences)
+}
+
+/// Returns whether the table has more rows than those with the keys that were `found`. Only then passes the
+/// keys to `seen`.
+fn has_others(
+    connection: LayerConnection<'_>,
+    found: Sorter,
+    seen: &mut CachedStatement<'_>,
+) -> rusqlite::Result<bool> {
+    let found = found.finish().map_err(full)?;
+    let each_once = |visit: &mut dyn FnMut(i64) -> rusqlite::Result<()>| {
+        let (mut keys, mut last) = (found.from(b"").map_err(full)?, None);
+        while let Some(key) = keys.record().and_then(|it| it.0.first_chunk().copied()) {
+            if last.replace(key) != Some(key) {
+                visit(i64::from_be_bytes(key))?;
+            }
+            keys.advance().map_err(full)?;
+        }
+        rusqlite::Result::<()>::Ok(())
+    };
+    let mut others: i64 =
+        connection.query_row("SELECT count(*) FROM {features}", [], |it| it.get(0))?;
+    each_once(&mut |_| {
+        others -= 1;
+        Ok(())
+    })?;
+    if others != 0 {
+        each_once(&mut |key| seen.execute([Some(key), None]).map(drop))?;
+    }
+    Ok(others != 0)
 }
 
 fn borrowed<'a>(value: &'a ToSqlOutput<'_>) -> ToSqlOutput<'a> {

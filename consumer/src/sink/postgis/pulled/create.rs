@@ -14,7 +14,10 @@ const COLUMNS: &str = "SELECT attname::text, format_type(atttypid, atttypmod) FR
   WHERE attrelid = to_regclass($1) AND attnum > 0 AND NOT attisdropped ORDER BY attnum";
 
 const BOOKKEEPING: &str = r#"CREATE TABLE IF NOT EXISTS {geoclaim_pull} (status text NOT NULL);
-  CREATE TABLE IF NOT EXISTS {geoclaim_rows} (id text COLLATE "C" PRIMARY KEY, digest bigint NOT NULL)"#;
+  CREATE TABLE IF NOT EXISTS {geoclaim_rows} (id text COLLATE "C" NOT NULL, digest bigint NOT NULL)"#;
+
+/// A new table gets this after its rows, which is faster.
+const KEY_OF_NOTES: &str = "ALTER TABLE {geoclaim_rows} ADD PRIMARY KEY (id)";
 
 /// Constraint that names the reference system of a column whose type cannot.
 const SYSTEM_CHECK: &str = "enforce_srid_geom";
@@ -130,6 +133,7 @@ pub(super) async fn fit(
     };
     if !has_table(transaction, &tables.table("geoclaim_rows")).await? {
         run(tables.sql(BOOKKEEPING).to_string()).await?;
+        run(tables.sql(KEY_OF_NOTES).to_string()).await?;
     }
     let old = TableLayout::of(before, Dialect::Postgres);
     let (present, earlier, wanted) = (
@@ -220,6 +224,12 @@ pub(super) async fn complete(
             "ALTER TABLE {table} ADD PRIMARY KEY ({})",
             quoted(&layout.key.0)
         ));
+    }
+    if primary_key(transaction, &tables.table("geoclaim_rows"))
+        .await?
+        .is_none()
+    {
+        steps.push(tables.sql(KEY_OF_NOTES).to_string());
     }
     if !has_spatial_index(transaction, tables, layout).await? {
         steps.push(format!("CREATE INDEX ON {table} USING gist ({geometry})"));
