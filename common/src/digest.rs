@@ -106,11 +106,13 @@ impl fmt::Debug for Digester {
 
 impl Digester {
     /// Adds the next piece.
+    #[inline]
     pub fn update(&mut self, piece: &[u8]) {
         self.0.update(piece);
     }
 
     /// Returns the digest of all pieces.
+    #[inline]
     pub fn finish(self) -> Digest {
         Digest(self.0.finalize().into())
     }

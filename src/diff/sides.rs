@@ -14,8 +14,8 @@ use serde_json::json;
 use super::TableDiff;
 use crate::{
     RegionFeature, RowOrder, StateProgress, TableBuilder,
-    read::{FeatureSorter, RowReading, SendRow},
-    state::{SortedRows, Worker},
+    read::{FeatureSorter, RowReading},
+    state::{RowTaker, SortedRows, Worker},
 };
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -53,10 +53,10 @@ impl Sides {
         let take = move |features: Vec<RegionFeature>| {
             features.iter().try_for_each(|it| sides.push(side, it))
         };
-        let produce = move |send: SendRow<'_>, worker: &Worker| {
+        let produce = move |taker: &mut dyn RowTaker, worker: &Worker| {
             worker.begin("features read");
             rows.all()?
-                .try_for_each(|row| send(worker.count().and(row)?))
+                .try_for_each(|row| taker.row(worker.count().and(row)?))
         };
         match Box::pin(reading.run(Arc::new(take), produce))
             .await?

@@ -5,6 +5,7 @@
 
 mod layers;
 mod note;
+mod plan;
 mod run;
 mod status;
 mod target;

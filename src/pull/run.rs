@@ -9,17 +9,21 @@ use geoclaim_common::{
 };
 use geoclaim_consumer::sink::{
     ColumnFlaw,
-    table::{RowScope, TableChange, TableDifferences, TablePlace, TableShape, TableStatus},
+    table::{RowScope, TableChange, TableDifferences},
 };
 use parking_lot::Mutex;
 
-use super::{PullJob, Pulled, ReleaseChoice, note::CopyNote};
+use super::{
+    PullJob, Pulled, ReleaseChoice,
+    note::CopyNote,
+    plan::{PullPlan, Way},
+};
 use crate::{
     FeatureChange, RegionFeature, Verified,
-    read::{FeatureSorter, RowOrder, RowReading, SendRow, SortedFeatures},
+    read::{FeatureSorter, RowOrder, RowReading, SortedFeatures},
     state::{
-        Delta, FeatureRow, RowSorter, StateEntry, Worker, difference,
-        release::{ChangeSet, Release, ReleaseFiles, check_name, no_dataset},
+        RowTaker, Worker,
+        release::{ReleaseFiles, check_name, no_dataset},
     },
 };
 
@@ -33,29 +37,6 @@ pub(super) struct PullOutcome {
     differences: TableDifferences,
 }
 
-/// Where the rows that a table needs are found.
-#[derive(Clone)]
-enum Way {
-    /// In the change sets after its release.
-    Changes(Vec<ChangeSet>),
-    /// In the region, by the digests that the table has.
-    Digests,
-    /// In the region, all of them.
-    All,
-}
-
-/// A layer with the release and the selection that it should have.
-struct PullPlan {
-    place: TablePlace,
-    layer: String,
-    status: Option<TableStatus>,
-    note: CopyNote,
-    files: ReleaseFiles,
-    release: Release,
-    choice: crate::selection::TableChoice,
-    shape: TableShape,
-}
-
 impl PullJob {
     /// Runs the job on its layer. With [`RowScope::Changes`], it does as little as makes the layer right.
     pub(super) async fn run(&self, scope: RowScope) -> Result<PullOutcome, Fault> {
@@ -63,7 +44,7 @@ impl PullJob {
         self.settings.validate()?;
         // A pull without news writes nothing, and other programs would lay such a log over the file.
         #[cfg(feature = "gpkg")]
-        if let TablePlace::GeoPackage(path) = self.place()?
+        if let geoclaim_consumer::sink::table::TablePlace::GeoPackage(path) = self.place()?
             && scope != RowScope::Check
         {
             let discard = move || {
@@ -307,12 +288,13 @@ impl PullJob {
                 .iter()
                 .try_for_each(|it| sorter.push(it, it.content.unwrap_or(0) ^ salt))
         };
-        let produce = move |send: SendRow<'_>, worker: &Worker| {
-            let mut visit = |row: FeatureRow| match row.entry.content {
-                Some(_) => send(row),
-                None => sending.lock().push(&absence(row.entry.feature_id), 0),
+        let produce = move |taker: &mut dyn RowTaker, worker: &Worker| {
+            let lose = |id| {
+                sending
+                    .lock()
+                    .push(&RegionFeature::bare(id, FeatureChange::Left), 0)
             };
-            plan.each_needed(&way, areas.as_deref(), worker, &mut visit)
+            plan.each_needed(&way, areas.as_ref(), worker, taker, lose)
         };
         let report = reading.run(Arc::new(take), produce).await?;
         if let Some(first) = report.first_unreadable {
@@ -363,65 +345,5 @@ impl PullJob {
             seconds: started.elapsed().as_secs_f64(),
             ..Verified::default()
         })
-    }
-}
-
-fn absence(id: String) -> RegionFeature {
-    RegionFeature::bare(id, FeatureChange::Left)
-}
-
-impl PullPlan {
-    /// Passes each row that the table may lack to `visit`, and a row without content for each that it must lose.
-    fn each_needed(
-        &self,
-        way: &Way,
-        areas: Option<&crate::AreaSet>,
-        worker: &Worker,
-        visit: SendRow<'_>,
-    ) -> Result<(), Fault> {
-        let found = match way {
-            Way::All => {
-                return self
-                    .files
-                    .each_in_region(&self.release, areas, worker, visit);
-            }
-            Way::Changes(sets) => {
-                let changes = self.files.changes(sets, areas, worker)?;
-                worker.begin("features read");
-                return changes
-                    .all()?
-                    .try_for_each(|row| visit(worker.count().and(row)?));
-            }
-            Way::Digests => self.files.region(&self.release, areas, worker)?,
-        };
-        worker.begin("features read");
-        let (mut held, salt) = (RowSorter::new(worker), self.note.salt());
-        let note =
-            |id: &str, digest: Option<i64>| FeatureRow::from(StateEntry::known_by(id, digest));
-        self.place.each_digest(&self.layer, &mut |id, digest| {
-            held.push(&note(id, Some(digest ^ salt)))
-        })?;
-        // With another selection, a feature that is unchanged can have left although its box still meets them.
-        let has_same_areas = self
-            .status
-            .as_ref()
-            .and_then(|it| CopyNote::of(it).ok())
-            .is_some_and(|it| it.has_selection_of(&self.note));
-        let is_right = |row: &FeatureRow, held: &FeatureRow| {
-            row.entry.content == held.entry.content
-                && (has_same_areas || (areas.is_none() && self.choice.filter.is_none()))
-        };
-        for delta in difference(
-            held.finish()?.all()?,
-            |it| &it.entry.feature_id,
-            found.present()?,
-        ) {
-            match worker.count().and(delta)? {
-                Delta::Wanted(row, Some(held)) if is_right(&row, &held) => {}
-                Delta::Wanted(row, _) => visit(row)?,
-                Delta::Unwanted(held) => visit(note(&held.entry.feature_id, None))?,
-            }
-        }
-        Ok(())
     }
 }

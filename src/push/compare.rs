@@ -30,7 +30,47 @@ pub(super) fn is_equal(earlier: &StateEntry, now: &StateEntry) -> bool {
 }
 
 impl InputComparison {
+    /// Compares the input with the index of a release. Only counts the rows that were recognised once, and
+    /// whose id no other row has.
+    pub(super) fn with_index(
+        index: &SortedRows,
+        input: &Input,
+        worker: &Worker,
+    ) -> Result<Self, Fault> {
+        let Some(known) = &input.known else {
+            return Self::of(index.all()?, input, true, worker);
+        };
+        let (mut rows, mut new, is_met_once) =
+            (index.from("")?, input.rows.from("")?, known.met_once());
+        let (mut compared, mut extent) = (ReleaseTally::default(), None);
+        let mut next = || {
+            while let Some(row) = rows.take()? {
+                let id = row.entry.feature_id.as_bytes();
+                new.skip_to(id)?;
+                if new.key() == Some(id) || !is_met_once(&row) {
+                    compared.add(&row);
+                    return Ok(Some(row));
+                }
+                extent = row.bbox.map(|bbox| joined(extent, bbox)).or(extent);
+                worker.count()?;
+            }
+            Ok(None)
+        };
+        let mut all = Self::of(
+            std::iter::from_fn(|| next().transpose()),
+            input,
+            true,
+            worker,
+        )?;
+        let unchanged = known.tally.without(compared);
+        all.tally.merge(unchanged);
+        all.existing += unchanged.features;
+        all.extent = extent.map(|it| joined(all.extent, it)).or(all.extent);
+        Ok(all)
+    }
+
     /// Both lists are in the order of the ids. `notes_rows` says that [`InputComparison::earlier`] is needed.
+    /// A recognised row is among those `before` only if its id repeats.
     pub(super) fn of(
         before: impl Iterator<Item = Result<FeatureRow, Fault>>,
         input: &Input,
@@ -59,14 +99,9 @@ impl InputComparison {
             let met = input.known.as_ref().zip(old.as_ref());
             let met = met.map_or(0, |(known, old)| known.times_met(old));
             if let Some(old) = old.as_ref().filter(|_| met > 0) {
-                existing += 1;
-                tally.add(old);
-                extent = old.bbox.map(|bbox| joined(extent, bbox)).or(extent);
-                if met > 1 || row.is_some() {
-                    repeated += met - u64::from(row.is_none());
-                    last.clone_from(&old.entry.feature_id);
-                    example.get_or_insert_with(|| last.clone());
-                }
+                repeated += met - u64::from(row.is_none());
+                last.clone_from(&old.entry.feature_id);
+                example.get_or_insert_with(|| last.clone());
                 continue;
             }
             existing += u64::from(old.is_some());

@@ -97,8 +97,12 @@ impl PushJob {
                 None => job.read(before.as_ref(), (known.clone(), rows), &notices, worker)?,
             };
             let of_release = before.as_ref().map(|before| match &known {
-                Some(known) => InputComparison::of(known.index.all()?, &input, true, worker),
-                None => InputComparison::of(files.index(before, worker)?, &input, true, worker),
+                Some(known) => InputComparison::with_index(&known.index, &input, worker),
+                None => InputComparison::with_index(
+                    &files.index(before, worker, |_| {})?,
+                    &input,
+                    worker,
+                ),
             });
             let (comparison, has_parent) = match (of_release, state) {
                 (Some(Err(fault)), _) if fault.kind == FaultKind::Corrupt && job.resends => {

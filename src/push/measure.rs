@@ -28,6 +28,9 @@ use crate::state::{
 /// Size of the recognised texts that stay in memory, in bytes. See [`RowMeasurer::measure_again`].
 const KEPT_BYTES: usize = 16 << 20;
 
+/// Room for the rows of a batch of small features, in bytes.
+const RESERVED_BYTES: usize = 640 << 10;
+
 /// What the batches of an input share.
 pub(super) struct RowMeasurer {
     pub(super) reader: Arc<TableReader>,
@@ -74,8 +77,8 @@ pub(super) struct MeasuredBatch {
 }
 
 #[allow(clippy::large_enum_variant, reason = "only one exists at a time")]
-enum InputRow<'k> {
-    Known(&'k KnownRow),
+enum InputRow {
+    Known(KnownRow),
     New(MeasuredRow, Option<RowDigest>),
 }
 
@@ -91,6 +94,12 @@ impl RowMeasurer {
         let mut surveyor = Surveyor::new(&source, &settings.id_rule);
         let digester = TextDigester::new(&source, settings);
         let verbatim = verbatim_of(&source);
+        if self.is_for_base {
+            result
+                .by_place
+                .reserve((2 * batch.bytes).min(RESERVED_BYTES));
+        }
+        result.by_id.reserve((2 * batch.bytes).min(RESERVED_BYTES));
         let rows = reader.accept(batch, |raw, crs, cells| {
             // A larger body is not inline, and gets no fingerprint.
             let is_small = raw.bytes.len() < settings.inline_limit_bytes;

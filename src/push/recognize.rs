@@ -12,10 +12,11 @@ use geoclaim_producer::{
     publish::table::{RowDigest, SourceFacts},
     read::RawBody,
 };
+use memmap2::MmapMut;
 
 use crate::state::{
-    FeatureRow, Fingerprint, RowSorter, SortedRows, Worker,
-    release::{Release, ReleaseFiles},
+    FeatureRow, Fingerprint, SortedRows, Worker,
+    release::{Release, ReleaseFiles, ReleaseTally},
 };
 
 /// Most rows that are recognised. They need 17.5 bytes each, so 200 MiB. Further rows take the long way.
@@ -74,23 +75,27 @@ impl TextDigester {
     }
 }
 
-/// Place in a hash table with open addressing.
-#[derive(Default)]
+/// Place in a hash table with open addressing: the bytes of a [`Fingerprint`], or zeros.
+type Slot = [u8; Fingerprint::BYTES];
+
+/// A row of the release.
+#[derive(Clone, Copy)]
 pub(super) struct KnownRow {
-    digest: RowDigest,
-    /// See [`Fingerprint::traits`]; 0 for a free place.
+    slot: usize,
+    /// See [`Fingerprint::traits`].
     pub(super) traits: u8,
-    /// How often the input has had the row.
-    met: AtomicU8,
 }
 
 /// The rows of a release.
 pub(super) struct KnownRows {
-    places: Vec<KnownRow>,
-    /// Repeats that the counters of the rows could not hold.
+    slots: MmapMut,
+    /// For each slot, how often the input has had its row.
+    met: Vec<AtomicU8>,
+    /// Repeats that these counters could not hold.
     pub(super) uncounted: AtomicU64,
     /// All of them by their ids, without envelopes.
     pub(super) index: SortedRows,
+    pub(super) tally: ReleaseTally,
 }
 
 impl KnownRows {
@@ -100,38 +105,43 @@ impl KnownRows {
         worker: &Worker,
     ) -> Result<Self, Fault> {
         let mut room = release.tally.features.min(MOST_ROWS) as usize;
-        let (mut places, mut index) = (Vec::new(), RowSorter::new(worker));
-        places.resize_with(room + room / 4 + 1, KnownRow::default);
-        let rows = files.index(release, worker)?;
-        worker.begin("features read from the index");
-        worker.count_to(release.tally.features);
-        for row in rows {
-            let row = worker.count().and(row)?;
-            index.push(&row)?;
-            if let Some(Fingerprint { digest, traits }) = row.entry.fingerprint
-                && room > 0
-            {
-                let at = place_of(&places, &digest);
-                (places[at].digest, places[at].traits, room) = (digest, traits, room - 1);
+        let count = room + room / 4 + 1;
+        let mut slots = MmapMut::map_anon(count * size_of::<Slot>()).map_err(|error| {
+            Fault::unavailable(format!("cannot read the index: {error}; free some memory"))
+        })?;
+        // Each lookup goes to another page, and with small ones it waits for the page tables.
+        #[cfg(target_os = "linux")]
+        let _ = slots.advise(memmap2::Advice::HugePage);
+        let (all, _) = slots.as_chunks_mut();
+        let index = files.index(release, worker, |fingerprints| {
+            for fingerprint in fingerprints.iter().take(room) {
+                all[slot_of(all, &fingerprint.digest)] = fingerprint.to_bytes();
+                room -= 1;
             }
-        }
+        })?;
         Ok(Self {
-            places,
+            slots,
+            met: std::iter::repeat_with(AtomicU8::default)
+                .take(count)
+                .collect(),
             uncounted: AtomicU64::new(0),
-            index: index.finish()?,
+            index,
+            tally: release.tally,
         })
     }
 
     /// Returns the row with this digest.
-    pub(super) fn get(&self, digest: &RowDigest) -> Option<&KnownRow> {
-        Some(&self.places[place_of(&self.places, digest)]).filter(|it| it.traits != 0)
+    pub(super) fn get(&self, digest: &RowDigest) -> Option<KnownRow> {
+        let (all, _) = self.slots.as_chunks();
+        let slot = slot_of(all, digest);
+        let [.., traits] = all[slot];
+        (traits != 0).then_some(KnownRow { slot, traits })
     }
 
     /// Notes that the input has a row.
-    pub(super) fn meet(&self, row: &KnownRow) {
+    pub(super) fn meet(&self, row: KnownRow) {
         let count = |it: u8| it.checked_add(1);
-        if row
-            .met
+        if self.met[row.slot]
             .fetch_update(Ordering::Relaxed, Ordering::Relaxed, count)
             .is_err()
         {
@@ -142,16 +152,38 @@ impl KnownRows {
     /// Returns how often the input has had the text of a row of the release.
     pub(super) fn times_met(&self, row: &FeatureRow) -> u64 {
         let known = row.entry.fingerprint.and_then(|it| self.get(&it.digest));
-        known.map_or(0, |it| it.met.load(Ordering::Relaxed).into())
+        known.map_or(0, |it| self.met[it.slot].load(Ordering::Relaxed).into())
+    }
+
+    /// Returns a test of whether the whole input has had a row of the release exactly once. For most rows,
+    /// it needs only a bit, which is in the processor's cache.
+    pub(super) fn met_once(&self) -> impl Fn(&FeatureRow) -> bool {
+        let all: &[Slot] = self.slots.as_chunks().0;
+        let lacks_some = self.tally.features > MOST_ROWS;
+        let mut doubts = vec![if lacks_some { u64::MAX } else { 0 }; all.len().div_ceil(64)];
+        for ([digest @ .., traits], met) in all.iter().zip(&self.met) {
+            let at = first_slot(all, digest);
+            doubts[at / 64] |=
+                u64::from(*traits != 0 && met.load(Ordering::Relaxed) != 1) << (at % 64);
+        }
+        move |row| {
+            let own = row.entry.fingerprint.filter(|it| it.traits != 0);
+            own.map(|it| first_slot(all, &it.digest))
+                .is_some_and(|at| doubts[at / 64] >> (at % 64) & 1 == 0 || self.times_met(row) == 1)
+        }
     }
 }
 
-/// Returns the place that has a digest, or else the free one for it. One place is always free.
-fn place_of(places: &[KnownRow], digest: &RowDigest) -> usize {
+fn first_slot(all: &[Slot], digest: &RowDigest) -> usize {
     let number = u32::from_le_bytes([digest[0], digest[1], digest[2], digest[3]]);
-    let mut at = ((u64::from(number) * places.len() as u64) >> 32) as usize;
-    while places[at].traits != 0 && places[at].digest != *digest {
-        at = if at + 1 == places.len() { 0 } else { at + 1 };
+    ((u64::from(number) * all.len() as u64) >> 32) as usize
+}
+
+/// Returns the slot that has a digest, or else the free one for it. One slot is always free.
+fn slot_of(all: &[Slot], digest: &RowDigest) -> usize {
+    let mut at = first_slot(all, digest);
+    while matches!(&all[at], [other @ .., 1..=255] if other != digest) {
+        at = if at + 1 == all.len() { 0 } else { at + 1 };
     }
     at
 }

@@ -111,13 +111,10 @@ impl<'a> Surveyor<'a> {
         let text =
             |at: &std::ops::Range<usize>| str::from_utf8(&row.body[at.clone()]).unwrap_or_default();
         let id = &row.envelope.feature_id;
-        let kind = row
-            .geometry_type
-            .clone()
-            .and_then(|at| scalar_text(&row.body[at]));
-        let kind = GEOMETRY_TYPES
-            .iter()
-            .position(|it| Some(*it) == kind.as_deref());
+        let kind = row.geometry_type.as_ref().and_then(|at| {
+            let find = |name: &str| GEOMETRY_TYPES.iter().position(|it| *it == name);
+            find(text(at).trim_matches('"')).or_else(|| find(&scalar_text(text(at).as_bytes())?))
+        });
         let is_whole = id
             .parse::<i64>()
             .is_ok_and(|it| it >= 0 && it.to_string() == *id);

@@ -4,7 +4,7 @@ use std::{borrow::Cow, io};
 
 use bytes::Bytes;
 use geoclaim_common::{Fault, Spool};
-use geoclaim_consumer::sink::{Change, ChangeKind, FeatureState};
+use geoclaim_consumer::sink::{Change, ChangeKind, FeatureState, PlainFeature};
 
 /// What has happened to a feature.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -53,6 +53,11 @@ pub struct RegionFeature {
     pub(crate) content: Option<i64>,
 }
 
+/// Returns whether the member `id` of a body has an id as a number.
+fn is_number(id: &str, member: Option<&[u8]>) -> bool {
+    member == Some(id.as_bytes()) && id.parse::<f64>().is_ok()
+}
+
 impl RegionFeature {
     /// Converts a change that a [sink](crate::sink::Sink) gets. A large geometry is kept in a file of the spool.
     ///
@@ -96,8 +101,18 @@ impl RegionFeature {
             bounds: bounds.flatten(),
             content: None,
             place: system.and(state.extent.bbox).map(|it| it.to_array()),
-            has_number_id: own == Some(id.as_bytes()) && id.parse::<f64>().is_ok(),
+            has_number_id: is_number(id, own),
         })
+    }
+
+    pub(super) fn of_plain(plain: PlainFeature<'_>) -> Self {
+        Self {
+            properties: plain.properties.map(str::to_owned),
+            wkb: Some(plain.wkb),
+            bounds: plain.bounds,
+            has_number_id: is_number(plain.id, plain.own_id.map(str::as_bytes)),
+            ..Self::bare(plain.id.to_owned(), FeatureChange::Upsert)
+        }
     }
 
     /// Returns a feature that has only its id.

@@ -26,7 +26,7 @@ pub(crate) use receiver::state_of;
 pub use sorted::RowOrder;
 pub use stream::FeatureStream;
 pub(crate) use {
-    rows::{RowReading, SendRow},
+    rows::RowReading,
     sorted::{FeatureSorter, SortedFeatures},
 };
 

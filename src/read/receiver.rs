@@ -13,7 +13,7 @@ use geoclaim_consumer::{
     ConsumeSettings, StateRow,
     areas::AreaSet,
     resolve::BodyBytes,
-    sink::{Change, Effect, FeatureState, Sink},
+    sink::{Change, Effect, FeatureState, PlainFeature, Sink},
 };
 use geoclaim_geometry::{
     extent::{MeasureOptions, measure},
@@ -21,10 +21,10 @@ use geoclaim_geometry::{
 };
 use parking_lot::Mutex;
 
-use super::{FeatureChange, ReadReport, RegionFeature};
+use super::{FeatureChange, ReadReport, RegionFeature, rows::BATCH};
 use crate::{
     selection::Selection,
-    state::{FeatureRow, Worker},
+    state::{FeatureRow, LazyRows, Worker},
     topics::blocking,
 };
 
@@ -67,27 +67,54 @@ impl FeatureReceiver {
         }
     }
 
+    /// Returns the feature of a row, unless that needs the engine.
+    fn examine(
+        &self,
+        row: &FeatureRow,
+        selection: &Selection,
+    ) -> Result<Option<RegionFeature>, Fault> {
+        let areas = &selection.areas;
+        if self.system.is_none()
+            && let Some(plain) = PlainFeature::of(&row.envelope, areas)
+        {
+            return Ok(Some(match areas.admits(plain.id, || plain.properties) {
+                true => RegionFeature::of_plain(plain),
+                false => RegionFeature::bare(plain.id.to_owned(), FeatureChange::Left),
+            }));
+        }
+        let change = StateRow::examine(&row.envelope, row.entry.position, areas);
+        let change = change.filter(|it| it.state().is_none_or(|it| selection.leaves_whole(it)));
+        change.map(|it| self.feature_of(&it)).transpose()
+    }
+
     /// Checks and passes on the rows that need neither a download nor clipping. Returns the others.
     pub(super) fn pass_inline(
         &self,
-        rows: Vec<FeatureRow>,
+        rows: LazyRows,
         selection: &Selection,
     ) -> Result<Vec<FeatureRow>, Fault> {
-        let (mut features, mut others) = (Vec::with_capacity(rows.len()), Vec::new());
-        let pass = || {
-            for row in rows {
-                let change = StateRow::examine(&row.envelope, row.entry.position, &selection.areas);
-                match change.filter(|it| it.state().is_none_or(|it| selection.leaves_whole(it))) {
-                    Some(change) => features.push(RegionFeature {
-                        content: row.entry.content.filter(|_| self.is_for_copy),
-                        ..self.feature_of(&change)?
-                    }),
-                    None => others.push(row),
+        let (mut features, mut bytes, mut others) = (Vec::with_capacity(BATCH.0), 0, Vec::new());
+        let lasting = |fault: Fault| Fault::configuration(fault.detail);
+        rows(&mut |row| {
+            bytes += row.envelope.len();
+            match self.examine(&row, selection).map_err(lasting)? {
+                Some(mut feature) => {
+                    feature.content = row.entry.content.filter(|_| self.is_for_copy);
+                    features.push(feature);
                 }
+                None => others.push(row),
             }
-            self.pass(features)
-        };
-        pass().map_err(|fault| Fault::configuration(fault.detail))?;
+            if features.len() < BATCH.0 && bytes < BATCH.1 {
+                return Ok(());
+            }
+            bytes = 0;
+            self.pass(std::mem::replace(
+                &mut features,
+                Vec::with_capacity(BATCH.0),
+            ))
+            .map_err(lasting)
+        })?;
+        self.pass(features).map_err(lasting)?;
         if self.is_for_copy {
             let digest = |row: &FeatureRow| (row.entry.feature_id.clone(), row.entry.content);
             self.awaited.lock().extend(others.iter().map(digest));

@@ -19,12 +19,12 @@ use crate::{
     StateProgress,
     copy::{RowSender, apply_rows},
     selection::{Selection, TableChoice},
-    state::{FeatureRow, OrderedWork, Worker},
+    state::{FeatureRow, LazyRows, OrderedWork, RowTaker, Worker},
     topics::blocking,
 };
 
 /// Most rows of a batch, and the size of their envelopes at which it ends, in bytes.
-const BATCH: (usize, usize) = (1_024, 512 << 10);
+pub(super) const BATCH: (usize, usize) = (1_024, 512 << 10);
 
 /// How rows become features.
 pub(crate) struct RowReading {
@@ -41,8 +41,53 @@ pub(crate) struct RowReading {
     pub(crate) progress: StateProgress,
 }
 
-/// Function that passes on a row.
-pub(crate) type SendRow<'a> = &'a mut dyn FnMut(FeatureRow) -> Result<(), Fault>;
+/// Lets other threads turn rows into features.
+struct RowExaminer<'w, F> {
+    shared: Arc<(FeatureReceiver, Selection)>,
+    examining: OrderedWork<'w, Result<Vec<FeatureRow>, Fault>>,
+    /// Takes the rows that need the engine.
+    send: F,
+    /// The next batch, and the size of its envelopes.
+    batch: (Vec<FeatureRow>, usize),
+}
+
+impl<F: FnMut(FeatureRow) -> Result<(), Fault>> RowExaminer<'_, F> {
+    fn end_batch(&mut self) -> Result<(), Fault> {
+        let (rows, _) = std::mem::replace(&mut self.batch, (Vec::with_capacity(BATCH.0), 0));
+        self.part(Box::new(|visit| rows.into_iter().try_for_each(visit)))
+    }
+
+    fn send_others(&mut self, waits_for_all: bool) -> Result<(), Fault> {
+        while let Some(others) = self.examining.take(waits_for_all)? {
+            others?.into_iter().try_for_each(&mut self.send)?;
+        }
+        Ok(())
+    }
+}
+
+impl<F: FnMut(FeatureRow) -> Result<(), Fault>> RowTaker for RowExaminer<'_, F> {
+    fn row(&mut self, row: FeatureRow) -> Result<(), Fault> {
+        let (rows, bytes) = &mut self.batch;
+        *bytes += row.envelope.len();
+        rows.push(row);
+        match rows.len() < BATCH.0 && *bytes < BATCH.1 {
+            true => Ok(()),
+            false => self.end_batch(),
+        }
+    }
+
+    fn part(&mut self, rows: LazyRows) -> Result<(), Fault> {
+        let shared = Arc::clone(&self.shared);
+        self.examining
+            .push(move || shared.0.pass_inline(rows, &shared.1));
+        self.send_others(false)
+    }
+
+    fn flush(&mut self) -> Result<(), Fault> {
+        self.end_batch()?;
+        self.send_others(true)
+    }
+}
 
 impl RowReading {
     /// Returns the same reading for other rows. The cache stays with this one.
@@ -64,7 +109,7 @@ impl RowReading {
     pub(crate) async fn run(
         self,
         take: Arc<TakeFeatures>,
-        produce: impl FnOnce(SendRow<'_>, &Worker) -> Result<(), Fault> + Send + 'static,
+        produce: impl FnOnce(&mut dyn RowTaker, &Worker) -> Result<(), Fault> + Send + 'static,
     ) -> Result<ReadReport, Fault> {
         let Self {
             store,
@@ -99,36 +144,20 @@ impl RowReading {
             .counters(Arc::clone(&counters));
         let engine = selection.applied_to(engine, Arc::new(receiver.clone()));
         let produce = move |sender: &mut RowSender, worker: &Worker| {
-            let mut send = |row: FeatureRow| match placeless(&row).filter(|_| areas.is_none()) {
+            let send = |row: FeatureRow| match placeless(&row).filter(|_| areas.is_none()) {
                 Some(envelope) => {
                     receiver.pass_placeless(envelope, (&store, &of_engine), &settings, worker)
                 }
                 None => sender.feature(row),
             };
-            let mut examining = OrderedWork::new(worker);
-            let mut examine = |rows: Vec<FeatureRow>, is_last: bool| {
-                let (receiver, selection) = (receiver.clone(), selection.clone());
-                examining.push(move || receiver.pass_inline(rows, &selection));
-                while let Some(others) = examining.take(is_last)? {
-                    others?.into_iter().try_for_each(&mut send)?;
-                }
-                Ok(())
+            let mut examiner = RowExaminer {
+                shared: Arc::new((receiver.clone(), selection)),
+                examining: OrderedWork::new(worker),
+                send,
+                batch: Default::default(),
             };
-            let (mut rows, mut bytes) = (Vec::new(), 0);
-            let mut add = |row: FeatureRow| {
-                bytes += row.envelope.len();
-                rows.push(row);
-                if rows.len() < BATCH.0 && bytes < BATCH.1 {
-                    return Ok(());
-                }
-                bytes = 0;
-                examine(
-                    std::mem::replace(&mut rows, Vec::with_capacity(BATCH.0)),
-                    false,
-                )
-            };
-            produce(&mut add, worker)?;
-            examine(rows, true)
+            produce(&mut examiner, worker)?;
+            examiner.flush()
         };
         let ((), faults) = apply_rows(engine, RowPurpose::Read, &self.progress, produce).await?;
         if let Some((id, fault)) = faults.first {

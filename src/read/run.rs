@@ -11,13 +11,11 @@ use geoclaim_common::{
 use geoclaim_consumer::sink::table::TableShape;
 
 use super::{
-    ReadJob, ReadReport, StateOrigin,
-    receiver::TakeFeatures,
-    rows::{RowReading, SendRow},
+    ReadJob, ReadReport, StateOrigin, receiver::TakeFeatures, rows::RowReading,
     stored::last_snapshot,
 };
 use crate::state::{
-    CurrentState, Manifest, Region, Snapshots, Worker, near_rows,
+    CurrentState, Manifest, Region, RowTaker, Snapshots, Worker, near_rows,
     release::{Release, ReleaseFiles, released},
     span,
 };
@@ -69,16 +67,20 @@ impl ReadJob {
             self.settings.retry.fresh_window = std::time::Duration::ZERO;
         }
         let areas = self.areas.clone();
-        let produce = move |send: SendRow<'_>, worker: &Worker| match rows {
+        let produce = move |taker: &mut dyn RowTaker, worker: &Worker| match rows {
             StateRows::Region(region) => {
                 worker.begin("features read");
-                region.each_row(worker, send)
+                region.each_row(worker, |row| taker.row(row))
             }
-            StateRows::Snapshot(snapshots, manifest) => {
-                near_rows(&snapshots, &manifest.parts, areas.as_deref(), worker, send)
-            }
+            StateRows::Snapshot(snapshots, manifest) => near_rows(
+                &snapshots,
+                &manifest.parts,
+                areas.as_deref(),
+                worker,
+                |row| taker.row(row),
+            ),
             StateRows::Release(files, release, _) => {
-                files.each_in_region(&release, areas.as_deref(), worker, send)
+                files.each_in_region(&release, areas.as_ref(), worker, taker)
             }
         };
         let (progress, reading) = (self.progress(), self.reading(store));

@@ -51,9 +51,9 @@ pub(crate) struct Fingerprint {
 }
 
 impl Fingerprint {
-    pub(super) const BYTES: usize = 13;
+    pub(crate) const BYTES: usize = 13;
 
-    pub(super) fn to_bytes(self) -> [u8; Self::BYTES] {
+    pub(crate) fn to_bytes(self) -> [u8; Self::BYTES] {
         let mut bytes = [self.traits; Self::BYTES];
         bytes[..self.digest.len()].copy_from_slice(&self.digest);
         bytes

@@ -47,7 +47,7 @@ pub(crate) use entry::{FeatureRow, Fingerprint, StateEntry, content_of};
 pub use job::{SnapshotJob, SnapshotReport};
 pub(crate) use known::{Encounter, KnownFeatures};
 pub(crate) use manifest::Manifest;
-pub(crate) use near::near_rows;
+pub(crate) use near::{LazyRows, RowTaker, near_rows};
 pub(crate) use reader::{EntryLookup, StateReader};
 pub(crate) use region::Region;
 pub(crate) use snapshots::{Snapshots, TRANSFERS};

@@ -6,6 +6,22 @@ use geoclaim_geometry::Bbox;
 
 use super::{FeatureRow, Snapshots, Worker, manifest::PartFile};
 
+/// Function that takes a row.
+pub(crate) type VisitRow<'a> = &'a mut dyn FnMut(FeatureRow) -> Result<(), Fault>;
+
+/// Rows that are not decoded yet. The thread that uses them calls this with its visitor.
+pub(crate) type LazyRows = Box<dyn FnOnce(VisitRow<'_>) -> Result<(), Fault> + Send>;
+
+/// Receiver of rows in any order.
+pub(crate) trait RowTaker {
+    fn row(&mut self, row: FeatureRow) -> Result<(), Fault>;
+
+    fn part(&mut self, rows: LazyRows) -> Result<(), Fault>;
+
+    /// Waits until all parts so far are decoded.
+    fn flush(&mut self) -> Result<(), Fault>;
+}
+
 /// Passes the features of some parts whose envelopes meet the areas to `visit`; without areas, all.
 pub(crate) fn near_rows(
     snapshots: &Snapshots,
@@ -30,28 +46,43 @@ pub(super) fn rows_by_box(
     worker: &Worker,
     mut visit: impl FnMut(FeatureRow) -> Result<(), Fault>,
 ) -> Result<(), Fault> {
-    let is_near = |[west, south, east, north]: [f64; 4]| {
-        let both = Bbox::new(west, south, east, north).ok().zip(areas);
-        both.is_none_or(|(bbox, areas)| areas.reach(&bbox) != AreaMatch::None)
-    };
-    let near = parts
-        .iter()
-        .filter(|part| part.bbox.map_or(areas.is_none(), is_near));
-    worker.begin("features read from the store");
-    worker.count_to(
-        near.clone()
-            .fold(0, |sum, part| part.rows.saturating_add(sum)),
-    );
-    for rows in snapshots.rows(near.cloned().collect(), worker) {
+    for rows in snapshots.rows(near_parts(parts, areas, worker), worker) {
         let rows: Vec<FeatureRow> = rows?;
         for row in rows {
             worker.count()?;
-            if row.bbox.is_none_or(is_near) {
+            if is_near(row.bbox, areas) {
                 visit(row)?;
             }
         }
     }
     Ok(())
+}
+
+/// Returns the parts that meet the areas, and begins the step that counts their rows.
+pub(super) fn near_parts(
+    parts: &[PartFile],
+    areas: Option<&AreaSet>,
+    worker: &Worker,
+) -> Vec<PartFile> {
+    let is_wanted =
+        |part: &&PartFile| (part.bbox.is_some() || areas.is_none()) && is_near(part.bbox, areas);
+    let near = Vec::from_iter(parts.iter().filter(is_wanted).cloned());
+    worker.begin("features read from the store");
+    worker.count_to(
+        near.iter()
+            .fold(0, |sum, part| part.rows.saturating_add(sum)),
+    );
+    near
+}
+
+/// Returns whether a box meets the areas, or is unknown.
+pub(super) fn is_near(edges: Option<[f64; 4]>, areas: Option<&AreaSet>) -> bool {
+    edges
+        .zip(areas)
+        .is_none_or(|([west, south, east, north], areas)| {
+            Bbox::new(west, south, east, north)
+                .map_or(true, |it| areas.reach(&it) != AreaMatch::None)
+        })
 }
 
 /// Returns whether a consumer must look at a row whose box is near. Only a claim check has a cover

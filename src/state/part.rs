@@ -116,14 +116,14 @@ impl PartRow for FeatureRow {
     }
 
     fn read(from: &mut ColumnReader<'_>) -> Result<Vec<Self>> {
-        let second = from.group.metadata().columns().get(1);
-        if second.is_some_and(|it| it.column_descr().name() == "content") {
-            return read_of_release(from);
+        if from.is_of_release() {
+            return read_of_release(from)?.collect();
         }
-        let entries = StateEntry::read_all(from)?;
+        let mut entries = StateEntry::read_all(from)?;
         let mut envelopes = from.next::<ByteArrayType>()?;
         let mut edge = || from.next::<DoubleType>();
         let mut edges = [edge()?, edge()?, edge()?, edge()?];
+        from.values(entries.iter_mut())?;
         let row = |entry| {
             let [west, south, east, north] = edges.each_mut().map(Column::next);
             Some(Self {
@@ -138,7 +138,9 @@ impl PartRow for FeatureRow {
     }
 }
 
-fn read_of_release(from: &mut ColumnReader<'_>) -> Result<Vec<FeatureRow>> {
+fn read_of_release(
+    from: &mut ColumnReader<'_>,
+) -> Result<impl Iterator<Item = Result<FeatureRow>> + use<>> {
     let mut ids = from.next::<ByteArrayType>()?;
     let mut number = || from.next::<Int64Type>();
     let (mut contents, mut values, mut keys) = (number()?, number()?, number()?);
@@ -146,7 +148,7 @@ fn read_of_release(from: &mut ColumnReader<'_>) -> Result<Vec<FeatureRow>> {
     let mut envelopes = from.next::<ByteArrayType>()?;
     let mut edge = || from.next::<FloatType>();
     let mut edges = [edge()?, edge()?, edge()?, edge()?];
-    let mut row = || {
+    let mut row = move || {
         let mut entry = StateEntry::known_by(ids.next()?.as_utf8().ok()?, contents.next());
         (entry.values, entry.sort_key, entry.position.offset) = (values.next(), keys.next()?, 0);
         entry.fingerprint = fingerprints
@@ -161,11 +163,7 @@ fn read_of_release(from: &mut ColumnReader<'_>) -> Result<Vec<FeatureRow>> {
             bbox: (|| Some([west?, south?, east?, north?].map(f64::from)))(),
         })
     };
-    let mut rows = Vec::with_capacity(from.rows.min(1 << 15));
-    for _ in 0..from.rows {
-        rows.push(row().ok_or_else(unexpected)?);
-    }
-    Ok(rows)
+    Ok(repeat_with(move || row().ok_or_else(unexpected)).take(from.rows))
 }
 
 /// Returns the part of a release with these rows. Their boxes have single precision.
@@ -243,6 +241,20 @@ fn encode_columns(
 
 /// Returns the rows of a file.
 pub(super) fn decode<R: PartRow>(file: Bytes) -> Result<Vec<R>> {
+    decode_with(file, R::read)
+}
+
+/// Does the same one by one, so that a row can end before the next begins.
+pub(super) fn decode_lazily(file: Bytes) -> Result<Box<dyn Iterator<Item = Result<FeatureRow>>>> {
+    decode_with(file, |from| match from.is_of_release() {
+        true => Ok(Box::new(read_of_release(from)?) as Box<dyn Iterator<Item = _>>),
+        false => Ok(Box::new(
+            <FeatureRow as PartRow>::read(from)?.into_iter().map(Ok),
+        )),
+    })
+}
+
+fn decode_with<T>(file: Bytes, read: impl FnOnce(&mut ColumnReader<'_>) -> Result<T>) -> Result<T> {
     let file = SerializedFileReader::new(file)?;
     if file.num_row_groups() != 1 {
         return Err(unexpected());
@@ -251,7 +263,7 @@ pub(super) fn decode<R: PartRow>(file: Bytes) -> Result<Vec<R>> {
     if group.metadata().num_rows() > MAX_ROWS || group.metadata().total_byte_size() > MAX_BYTES {
         return Err(ParquetError::General("it is larger than any part".into()));
     }
-    R::read(&mut ColumnReader {
+    read(&mut ColumnReader {
         rows: group.metadata().num_rows().try_into()?,
         group,
         next: 0,
@@ -312,6 +324,11 @@ pub(super) struct ColumnReader<'a> {
 }
 
 impl ColumnReader<'_> {
+    fn is_of_release(&self) -> bool {
+        let second = self.group.metadata().columns().get(1);
+        second.is_some_and(|it| it.column_descr().name() == "content")
+    }
+
     fn has_next(&self) -> bool {
         self.next < self.group.num_columns()
     }

@@ -14,6 +14,7 @@ use object_store::{Error, ObjectStore as _, ObjectStoreExt as _, PutMode, path::
 use super::{
     FeatureRow, Manifest, Worker,
     manifest::PartFile,
+    near::VisitRow,
     part::{self, PartRow},
 };
 use crate::topics::blocking;
@@ -43,6 +44,20 @@ pub(crate) struct SnapshotList {
     pub(crate) numbers: Vec<u64>,
     /// Folders of parts, with the number that they were written for.
     pub(crate) folders: Vec<(u64, Path)>,
+}
+
+/// A downloaded part whose digest is right.
+pub(super) struct VerifiedPart {
+    key: Path,
+    file: Bytes,
+}
+
+impl VerifiedPart {
+    pub(super) fn each_row(self, visit: VisitRow<'_>) -> Result<(), Fault> {
+        let cannot = |why| damaged(&self.key, &why);
+        let mut rows = part::decode_lazily(self.file).map_err(cannot)?;
+        rows.try_for_each(|row| visit(row.map_err(cannot)?))
+    }
 }
 
 impl Snapshots {
@@ -147,16 +162,33 @@ impl Snapshots {
         parts: Vec<PartFile>,
         worker: &'a Worker,
     ) -> impl Iterator<Item = Result<Vec<R>, Fault>> + use<'a, R> {
+        self.read_parts(parts, worker, |it| {
+            part::decode(it.file).map_err(|why| damaged(&it.key, &why))
+        })
+    }
+
+    /// Downloads and verifies parts, and passes them to `read` on other threads. The results keep their order.
+    pub(super) fn read_parts<'a, T, F>(
+        &self,
+        parts: Vec<PartFile>,
+        worker: &'a Worker,
+        read: F,
+    ) -> impl Iterator<Item = Result<T, Fault>> + use<'a, T, F>
+    where
+        T: Send + 'static,
+        F: FnOnce(VerifiedPart) -> Result<T, Fault> + Clone + Send + 'static,
+    {
         let snapshots = self.clone();
         let download = move |part: PartFile| {
             let (snapshots, progress) = (snapshots.clone(), worker.progress.clone());
+            let read = read.clone();
             // In a task, so that the download continues while this thread works.
             worker.runtime.spawn(async move {
                 let key = snapshots.key_of(&part)?;
                 let file = snapshots.read(&key, part.bytes.min(PART_BYTES)).await?;
                 progress.add_bytes(file.len() as u64);
                 blocking(move || match Digest::of(&file).to_string() == part.sha256 {
-                    true => part::decode(file).map_err(|why| damaged(&key, &why)),
+                    true => read(VerifiedPart { key, file }),
                     false => Err(damaged(&key, &"its digest is wrong")),
                 })
                 .await

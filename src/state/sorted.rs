@@ -25,8 +25,51 @@ impl RowBatch {
         self.push_as(row.entry.feature_id.as_bytes(), row);
     }
 
+    pub(crate) fn reserve(&mut self, bytes: usize) {
+        self.0.reserve(bytes);
+    }
+
     pub(super) fn push_as(&mut self, key: &[u8], row: &FeatureRow) {
         self.0.push(key, |to| row.write(to));
+    }
+}
+
+/// Rows of a part in one buffer, on their way to the thread that encodes them.
+#[derive(Default)]
+pub(super) struct PackedRows {
+    bytes: Vec<u8>,
+    lengths: Vec<usize>,
+}
+
+impl PackedRows {
+    pub(super) fn push(&mut self, row: &FeatureRow) {
+        let start = self.bytes.len();
+        row.write(&mut self.bytes);
+        self.lengths.push(self.bytes.len() - start);
+    }
+
+    pub(super) fn count(&self) -> u64 {
+        self.lengths.len() as u64
+    }
+
+    /// Returns the rows, and leaves room for about as many.
+    pub(super) fn take(&mut self) -> Self {
+        let next = Self {
+            bytes: Vec::with_capacity(self.bytes.len() * 9 / 8),
+            lengths: Vec::new(),
+        };
+        std::mem::replace(self, next)
+    }
+
+    /// Returns the rows, whose envelopes share the buffer.
+    pub(super) fn unpack(self) -> Result<Vec<FeatureRow>, Fault> {
+        let all = Bytes::from(self.bytes);
+        let (mut rest, mut rows) = (&all[..], Vec::with_capacity(self.lengths.len()));
+        for length in self.lengths {
+            let row = rest.split_off(..length).unwrap_or_default();
+            rows.push(FeatureRow::read(row, |it| all.slice_ref(it)).ok_or_else(damaged)?);
+        }
+        Ok(rows)
     }
 }
 
@@ -54,7 +97,7 @@ impl RowSorter {
     }
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct SortedRows(SortedRecords);
 
 impl SortedRows {
@@ -67,35 +110,36 @@ impl SortedRows {
     }
 
     /// Returns a cursor at the first key that is not below `key`.
-    pub(super) fn from(&self, key: &str) -> Result<RowCursor, Fault> {
+    pub(crate) fn from(&self, key: &str) -> Result<RowCursor, Fault> {
         self.0.from(key.as_bytes()).map(RowCursor).map_err(failed)
     }
 }
 
 #[derive(Debug)]
-pub(super) struct RowCursor(RecordCursor);
+pub(crate) struct RowCursor(RecordCursor);
 
 impl RowCursor {
     /// Returns the next key; `None` at the end.
-    pub(super) fn key(&self) -> Option<&[u8]> {
+    pub(crate) fn key(&self) -> Option<&[u8]> {
         self.0.record().map(|(key, _)| key)
     }
 
     /// Returns the row of the next key, if it has one.
     pub(super) fn row(&self) -> Result<Option<FeatureRow>, Fault> {
         let value = self.0.record().filter(|(_, value)| !value.is_empty());
-        let row = value.map(|(_, value)| FeatureRow::read(value).ok_or_else(damaged));
+        let row = value
+            .map(|(_, value)| FeatureRow::read(value, Bytes::copy_from_slice).ok_or_else(damaged));
         row.transpose()
     }
 
     /// Does the same, and moves past that key.
-    pub(super) fn take(&mut self) -> Result<Option<FeatureRow>, Fault> {
+    pub(crate) fn take(&mut self) -> Result<Option<FeatureRow>, Fault> {
         let row = self.row()?;
         self.0.advance().map_err(failed).map(|()| row)
     }
 
     /// Moves past the keys below `key`.
-    pub(super) fn skip_to(&mut self, key: &[u8]) -> Result<(), Fault> {
+    pub(crate) fn skip_to(&mut self, key: &[u8]) -> Result<(), Fault> {
         while self.key().is_some_and(|next| next < key) {
             self.0.advance().map_err(failed)?;
         }
@@ -165,6 +209,7 @@ impl StateEntry {
     }
 
     /// Takes the result of [`StateEntry::write`] from the start of some bytes.
+    #[inline]
     pub(super) fn read(from: &mut &[u8]) -> Option<Self> {
         let mut bytes = || {
             let length = from.try_get_u16_le().ok()?;
@@ -208,7 +253,8 @@ impl FeatureRow {
         to.put_slice(&self.envelope);
     }
 
-    fn read(mut from: &[u8]) -> Option<Self> {
+    #[inline]
+    fn read(mut from: &[u8], keep: impl FnOnce(&[u8]) -> Bytes) -> Option<Self> {
         let entry = StateEntry::read(&mut from)?;
         let has_bbox = from.try_get_u8().ok()? != 0;
         let mut edge = || from.try_get_f64_le().ok();
@@ -218,7 +264,11 @@ impl FeatureRow {
         };
         Some(Self {
             entry,
-            envelope: Bytes::copy_from_slice(from),
+            envelope: if from.is_empty() {
+                Bytes::new()
+            } else {
+                keep(from)
+            },
             bbox,
         })
     }

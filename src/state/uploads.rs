@@ -12,6 +12,7 @@ use super::{
     part,
     place::{class_of, enlarged},
     snapshots::TRANSFERS,
+    sorted::PackedRows,
 };
 use crate::topics::blocking;
 
@@ -53,7 +54,10 @@ pub(super) fn place_of(entry: &StateEntry) -> Vec<u8> {
 pub(super) struct PlaceCutter<'w> {
     files: PartUploads<'w>,
     most_bytes: u64,
-    rows: Vec<FeatureRow>,
+    rows: PackedRows,
+    /// What is known about these rows, and their class.
+    about: PartFile,
+    class: i64,
     /// Size of the envelopes in `rows`, and of all.
     bytes: (u64, u64),
 }
@@ -63,7 +67,9 @@ impl<'w> PlaceCutter<'w> {
         Self {
             files,
             most_bytes,
-            rows: Vec::new(),
+            rows: PackedRows::default(),
+            about: PartFile::default(),
+            class: 0,
             bytes: (0, 0),
         }
     }
@@ -73,13 +79,15 @@ impl<'w> PlaceCutter<'w> {
     }
 
     pub(super) fn push(&mut self, row: FeatureRow) -> Result<(), Fault> {
-        let class = self.rows.last().map(|last| class_of(last.entry.sort_key));
-        if self.bytes.0 >= self.most_bytes || class != Some(class_of(row.entry.sort_key)) {
+        let class = class_of(row.entry.sort_key);
+        if std::mem::replace(&mut self.class, class) != class || self.bytes.0 >= self.most_bytes {
             self.end_part()?;
         }
+        self.about.bbox = enlarged(self.about.bbox, row.entry.sort_key, row.bbox);
+        self.about.has_claims |= self.files.prefix.is_none() && row.has_claim();
         let bytes = row.weight();
         self.bytes = (self.bytes.0 + bytes, self.bytes.1 + bytes);
-        self.rows.push(row);
+        self.rows.push(&row);
         self.files.worker.count()
     }
 
@@ -90,20 +98,9 @@ impl<'w> PlaceCutter<'w> {
     }
 
     fn end_part(&mut self) -> Result<(), Fault> {
-        let rows = std::mem::take(&mut self.rows);
         self.bytes.0 = 0;
-        let enlarge = |part, row: &FeatureRow| enlarged(part, row.entry.sort_key, row.bbox);
-        let is_of_release = self.files.prefix.is_none();
-        let about = PartFile {
-            bbox: rows.iter().fold(None, enlarge),
-            has_claims: is_of_release && rows.iter().any(FeatureRow::has_claim),
-            ..PartFile::default()
-        };
-        match rows.is_empty() {
-            true => Ok(()),
-            false if is_of_release => self.files.put(about, rows, part::encode_of_release),
-            false => self.files.put(about, rows, part::encode),
-        }
+        self.files
+            .put_packed(std::mem::take(&mut self.about), self.rows.take())
     }
 }
 
@@ -128,11 +125,20 @@ impl<'w> PartUploads<'w> {
         }
     }
 
+    /// Starts the upload of a part with these rows, if there are any.
+    pub(super) fn put_packed(&mut self, about: PartFile, rows: PackedRows) -> Result<(), Fault> {
+        match self.prefix {
+            _ if rows.count() == 0 => Ok(()),
+            None => self.put(about, || rows.unpack(), part::encode_of_release),
+            Some(_) => self.put(about, || rows.unpack(), part::encode),
+        }
+    }
+
     /// Starts the upload of a part. `about` has what the caller knows about its rows.
     pub(super) fn put<R: Send + 'static>(
         &mut self,
         mut about: PartFile,
-        rows: Vec<R>,
+        rows: impl FnOnce() -> Result<Vec<R>, Fault> + Send + 'static,
         encode: fn(&[R]) -> parquet::errors::Result<Bytes>,
     ) -> Result<(), Fault> {
         self.wait_for(TRANSFERS - 1)?;
@@ -142,6 +148,7 @@ impl<'w> PartUploads<'w> {
             .as_ref()
             .map_or_else(String::new, |it| format!("{it}-{at:05}.parquet"));
         let encode = move || {
+            let rows = rows()?;
             let file = encode(&rows)
                 .map_err(|error| Fault::unavailable(format!("cannot write a part: {error}")))?;
             (about.rows, about.bytes) = (rows.len() as u64, file.len() as u64);

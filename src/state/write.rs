@@ -99,7 +99,11 @@ fn write_index(
     };
     let (mut verdicts, mut rows) = (RowSorter::new(worker), Vec::new());
     let mut end_part = |rows: Vec<StateEntry>| match rows.first() {
-        Some(first) => files.put(PartFile::of_index(&first.feature_id), rows, part::encode),
+        Some(first) => files.put(
+            PartFile::of_index(&first.feature_id),
+            || Ok(rows),
+            part::encode,
+        ),
         None => Ok(()),
     };
     let with_values = reader.entries_with_values(worker)?;

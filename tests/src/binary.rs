@@ -41,21 +41,32 @@ pub fn dies_at() -> &'static Path {
 /// # Panics
 /// If the build fails.
 pub fn example(name: &str) -> &'static Path {
-    static BUILT: OnceLock<BTreeMap<String, PathBuf>> = OnceLock::new();
-    &BUILT.get_or_init(build)[name]
+    static BUILT: [OnceLock<BTreeMap<String, PathBuf>>; 2] = [const { OnceLock::new() }; 2];
+    // A benchmark needs only the program, and optimising the others takes minutes.
+    let needs_all = cfg!(debug_assertions) || name != "geoclaim";
+    &BUILT[usize::from(needs_all)].get_or_init(|| build(needs_all))[name]
 }
 
 /// Builds the programs that the tests run, and the library of the Python module. Returns their paths by name.
-fn build() -> BTreeMap<String, PathBuf> {
+fn build(needs_all: bool) -> BTreeMap<String, PathBuf> {
     let mut cargo = Command::new(option_env!("CARGO").unwrap_or("cargo"));
     // With the whole workspace and an example, the dependencies have the features that they have in
     // `cargo test --workspace`, so nothing is built twice.
     cargo
         .args(["build", "--message-format=json-render-diagnostics"])
-        .args(["--workspace", "--lib", "--bin", "geoclaim"])
-        .args(["--example", "dies-at", "--example", "service"])
-        .args(["--example", "countries", "--example", "changes"])
+        .args(["--workspace", "--bin", "geoclaim", "--example", "dies-at"])
         .current_dir(components::workspace());
+    if needs_all {
+        cargo.args([
+            "--lib",
+            "--example",
+            "service",
+            "--example",
+            "countries",
+            "--example",
+            "changes",
+        ]);
+    }
     if !cfg!(debug_assertions) {
         cargo.arg("--release");
     }

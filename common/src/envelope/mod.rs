@@ -68,6 +68,7 @@ mod decode;
 mod encode;
 mod identity;
 mod members;
+mod plain;
 
 use std::collections::BTreeMap;
 
@@ -84,6 +85,8 @@ pub use cloud_event::EnvelopeForm;
 pub use cover::{Peek, peek, peek_body_bytes, peek_cover};
 pub use decode::check_id;
 pub use identity::{Identity, peek_identity};
+#[doc(hidden)]
+pub use plain::PlainEnvelope;
 
 /// Default coordinate reference system of a body.
 pub const DEFAULT_CRS: &str = "EPSG:4326";

@@ -70,6 +70,7 @@ pub struct RecordCursor {
 
 impl RecordCursor {
     /// Returns the key and the value of the record; `None` after the last one.
+    #[inline]
     pub fn record(&self) -> Option<(&[u8], &[u8])> {
         self.heads.peek().map(|head| head.record())
     }
@@ -104,6 +105,7 @@ struct RunHead {
 }
 
 impl RunHead {
+    #[inline]
     fn record(&self) -> (&[u8], &[u8]) {
         split(&self.buffer[self.record.start..])
     }

@@ -20,6 +20,9 @@ const RUN_BYTES: usize = 16 << 20;
 /// Distance between the keys of a run that stay in memory, in bytes.
 const MARK_BYTES: u64 = 256 << 10;
 
+/// Number of records whose headers are read before any is copied, so that their cache misses overlap.
+const GATHERED: usize = 32;
+
 /// A record begins with the lengths of its key and its value.
 const HEADER_BYTES: usize = 8;
 
@@ -53,6 +56,11 @@ pub struct SortBatch {
 }
 
 impl SortBatch {
+    /// Makes room for records of so many bytes.
+    pub fn reserve(&mut self, bytes: usize) {
+        self.records.reserve(bytes);
+    }
+
     /// Adds a record. `value` appends the value to its argument.
     pub fn push(&mut self, key: &[u8], value: impl FnOnce(&mut Vec<u8>)) {
         let at = self.records.len();
@@ -139,13 +147,21 @@ impl Sorter {
             a.0.cmp(&b.0).then_with(rest)
         });
         let mut marks: Vec<(Box<[u8]>, u64)> = Vec::new();
-        for (_, at) in self.waiting.order.drain(..) {
-            let end = file.end();
-            if marks.last().is_none_or(|mark| end - mark.1 >= MARK_BYTES) {
-                marks.push((key(at).into(), end));
+        let mut next = Vec::with_capacity(GATHERED);
+        for some in self.waiting.order.chunks(GATHERED) {
+            next.extend(
+                some.iter()
+                    .map(|&(_, at)| &records[at..at + length(&records[at..])]),
+            );
+            for record in next.drain(..) {
+                let end = file.end();
+                if marks.last().is_none_or(|mark| end - mark.1 >= MARK_BYTES) {
+                    marks.push((split(record).0.into(), end));
+                }
+                file.append(record)?;
             }
-            file.append(&records[at..at + length(&records[at..])])?;
         }
+        self.waiting.order.clear();
         if !marks.is_empty() {
             let end = file.end();
             self.runs.list.push(Run { marks, end });
@@ -156,26 +172,32 @@ impl Sorter {
 }
 
 /// Returns the first bytes of a key as numbers. They decide most comparisons.
+#[inline]
 fn prefix(key: &[u8]) -> [u64; 2] {
-    let mut start = [0; 16];
-    let length = key.len().min(start.len());
-    start[..length].copy_from_slice(&key[..length]);
+    let start = key.first_chunk().copied().unwrap_or_else(|| {
+        let mut start = [0; 16];
+        start[..key.len()].copy_from_slice(key);
+        start
+    });
     let number = u128::from_be_bytes(start);
     [(number >> 64) as u64, number as u64]
 }
 
+#[inline]
 fn lengths(record: &[u8]) -> [usize; 2] {
     let (numbers, _) = record.as_chunks();
     [0, 1].map(|at| u32::from_le_bytes(numbers[at]) as usize)
 }
 
 /// Returns the length of the record with this header.
+#[inline]
 fn length(record: &[u8]) -> usize {
     let [key, value] = lengths(record);
     HEADER_BYTES + key + value
 }
 
 /// Returns the key and the value of the first record.
+#[inline]
 fn split(records: &[u8]) -> (&[u8], &[u8]) {
     let [key, value] = lengths(records);
     records[HEADER_BYTES..][..key + value].split_at(key)

@@ -170,6 +170,14 @@ impl AreaSet {
         self.reach_of(|index| index.meets_cover(cover))
     }
 
+    /// Returns whether one selected polygon contains a whole box.
+    pub(crate) fn selects_all_of(&self, bbox: &Bbox) -> bool {
+        match &self.chosen {
+            Some(chosen) => chosen.index.contains(bbox),
+            None => self.all.contains(bbox),
+        }
+    }
+
     /// Returns whether at least one of these areas is selected.
     pub fn wants(&self, met: &[Arc<str>]) -> bool {
         self.chosen

@@ -34,6 +34,7 @@ pub mod object;
 mod order;
 #[cfg(any(feature = "gpkg", feature = "postgis"))]
 mod overrule;
+mod plain;
 #[cfg(feature = "postgis")]
 pub mod postgis;
 mod replica;
@@ -61,6 +62,8 @@ pub use change::{Change, ChangeKind, Effect, FeatureState, MatchedEnvelope, OnLe
 pub use check::{ColumnFlaw, LayerCheck};
 pub use emit::Emit;
 pub use lines::LineSink;
+#[doc(hidden)]
+pub use plain::PlainFeature;
 pub use replica::{CopyEntry, CopyPhase, CopyStatus, Replica, RowDifference};
 
 pub use crate::feature_index::Features;

@@ -8,7 +8,11 @@ use std::io;
 use bytes::Bytes;
 use geoclaim_common::{Spool, spool::SpoolBuffer};
 use geoclaim_geometry::{
-    geojson::{self, BodyCrs, Epsg, GeoJsonType, GeometryType, Position, ScanOptions, Visitor},
+    extent::{Extent, MeasureOptions, measure_beside},
+    geojson::{
+        self, BodyCrs, Epsg, GeoJsonType, GeometryType, MemberRanges, Position, ScanOptions,
+        Visitor,
+    },
     reproject::{self, Transform},
 };
 
@@ -135,13 +139,29 @@ fn encode_in<const HEADER: usize>(
     if is_collection {
         writer.end_geometry();
     }
-    let bounds = writer.bounds();
-    writer.out.replace(0, &header(bounds));
-    Ok(Some(Wkb {
-        bounds,
-        bytes: writer.out.finish()?,
-        flaw: writer.flaw,
-    }))
+    writer.out.replace(0, &header(writer.bounds()));
+    writer.finish().map(Some)
+}
+
+/// Measures a feature in WGS 84 and encodes its geometry, in one scan unless it has heights. Returns `None`
+/// if it is invalid or large.
+pub(super) fn measure_small(body: &[u8], vertex_count: u64) -> Option<(Extent, MemberRanges, Wkb)> {
+    let length = Some(body.len() as u64).filter(|it| *it < LARGE_BYTES / 8)?;
+    let in_memory = Spool {
+        directory: Default::default(),
+        from_bytes: u64::MAX,
+        max_bytes: 0,
+    };
+    let mut options = MeasureOptions::default();
+    options.scan.crs = BodyCrs::IgnoredMember;
+    let new = |has_z| WkbWriter::new(0, &in_memory, has_z, vertex_count.min(length / 6));
+    let mut writer = new(false);
+    let (extent, members) = measure_beside(body, &options, &mut writer).ok()?;
+    if extent.has_z {
+        writer = new(true);
+        reproject::scan(body, &options.scan, &mut writer).ok()?;
+    }
+    Some((extent, members, writer.finish().ok()?))
 }
 
 /// Geometry that is being written.
@@ -208,6 +228,14 @@ impl WkbWriter {
             bounds,
             flaw,
         }
+    }
+
+    fn finish(self) -> io::Result<Wkb> {
+        Ok(Wkb {
+            bounds: self.bounds(),
+            bytes: self.out.finish()?,
+            flaw: self.flaw,
+        })
     }
 
     fn bounds(&self) -> Option<[f64; 4]> {

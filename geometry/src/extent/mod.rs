@@ -87,7 +87,21 @@ pub struct MeasureOptions {
 /// # Errors
 /// Returns an error if [`reproject::scan`] rejects the body.
 pub fn measure(body: &[u8], options: &MeasureOptions) -> Result<(Extent, MemberRanges), ScanError> {
-    let measured = measure_with(body, options, &mut Nothing)?;
+    measure_beside(body, options, &mut Nothing)
+}
+
+/// Does the same, and passes the positions in WGS 84 to a visitor.
+///
+/// # Errors
+/// Returns the errors of [`measure`].
+#[doc(hidden)]
+#[inline]
+pub fn measure_beside(
+    body: &[u8],
+    options: &MeasureOptions,
+    other: &mut impl Visitor,
+) -> Result<(Extent, MemberRanges), ScanError> {
+    let measured = measure_with(body, options, other)?;
     Ok((measured.extent, measured.members))
 }
 

@@ -21,6 +21,7 @@ pub struct Key(Range<usize>, bool);
 
 impl<'a> Cursor<'a> {
     /// Creates a cursor at byte `at` of `bytes`.
+    #[inline]
     pub fn at(bytes: &'a [u8], at: usize) -> Self {
         Self {
             bytes,
@@ -30,6 +31,7 @@ impl<'a> Cursor<'a> {
     }
 
     /// Returns the byte offset.
+    #[inline]
     pub fn position(&self) -> usize {
         self.at
     }
@@ -40,11 +42,13 @@ impl<'a> Cursor<'a> {
     }
 
     /// Moves to a byte offset where a value begins.
+    #[inline]
     pub fn move_to(&mut self, at: usize) {
         self.at = at;
     }
 
     /// Returns the byte at the cursor, or `None` at the end.
+    #[inline]
     pub fn peek(&self) -> Option<u8> {
         self.bytes.get(self.at).copied()
     }
@@ -85,6 +89,7 @@ impl<'a> Cursor<'a> {
     }
 
     /// Moves into an object.
+    #[inline]
     pub fn open_object(&mut self) -> ScanResult<()> {
         self.take(b'{', "an object")?;
         self.first = true;
@@ -113,6 +118,7 @@ impl<'a> Cursor<'a> {
     }
 
     /// Returns whether the name of a member is `name`, after decoding its escapes.
+    #[inline]
     pub fn key_is(&self, key: &Key, name: &str) -> bool {
         *self.key_bytes(key) == *name.as_bytes()
     }
@@ -132,6 +138,7 @@ impl<'a> Cursor<'a> {
     }
 
     /// Returns the name of a member, with decoded escapes.
+    #[inline]
     pub fn key_text(&self, key: &Key) -> Option<std::borrow::Cow<'a, str>> {
         let raw = &self.bytes[key.0.clone()];
         if !key.1 {

@@ -84,7 +84,12 @@ impl std::error::Error for ScanError {}
 /// or a number as written. Returns `None` for any other value.
 pub fn scalar_text(raw: &[u8]) -> Option<String> {
     match raw.first()? {
-        b'"' => serde_json::from_slice(raw).ok(),
+        b'"' => match plain::plain_length(&raw[1..]) {
+            Some((length, _)) if raw[1 + length..] == *b"\"" => {
+                String::from_utf8(raw[1..=length].to_vec()).ok()
+            }
+            _ => serde_json::from_slice(raw).ok(),
+        },
         b'-' | b'0'..=b'9' => String::from_utf8(raw.to_vec()).ok(),
         _ => None,
     }

@@ -51,7 +51,7 @@ const TEXT_BYTES: usize = 256 << 10;
 /// Number of such texts by which a row group can be ahead of its reader.
 const TEXTS_AHEAD: usize = 48;
 
-/// Number of rows at the start of a row group that always become GeoJSON. They show whether the coordinates
+/// Number of known rows in each row group that still become GeoJSON. They show whether the coordinates
 /// are plausible in their system.
 const SAMPLE_ROWS: usize = 16;
 
@@ -169,7 +169,7 @@ impl FileContext {
             text.clear();
             is_read
         };
-        let (mut text, mut ended) = (Vec::new(), Ok(()));
+        let (mut text, mut ended, mut known) = (Vec::new(), Ok(()), 0);
         let rows = usize::try_from(group.num_rows())?;
         let mut convert = |number: i64, row: usize, text: &mut Vec<u8>| {
             if row.is_multiple_of(at_once) {
@@ -187,8 +187,9 @@ impl FileContext {
                 (Some(it), Field::Bytes(wkb), None) => it.digest(&properties, wkb.data()),
                 _ => None,
             };
+            known += usize::from(matches!(digest, Some((_, true))));
             match digest {
-                Some((digest, true)) if row >= SAMPLE_ROWS => {
+                Some((digest, true)) if known > SAMPLE_ROWS => {
                     self.note_values(&values);
                     tagged(&digest, text, |to| to.push(b'0'));
                     text.push(b'\n');
@@ -235,6 +236,9 @@ impl FileContext {
                 }
                 ParquetCell::Other(field) if column.is_geometry => geometry = field,
                 ParquetCell::Text(text) => properties.add(text),
+                ParquetCell::Other(Field::Bool(it)) => properties.add(&it),
+                ParquetCell::Other(Field::Int(it)) => properties.add(&it),
+                ParquetCell::Other(Field::Double(it)) if it.is_finite() => properties.add(&it),
                 ParquetCell::Other(Field::Null) => properties.add(&()),
                 // The numbers in a column of JSON can have any number of digits.
                 ParquetCell::Other(Field::Str(text)) if is_json(column.kind) => {

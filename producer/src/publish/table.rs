@@ -181,10 +181,11 @@ impl TableReader {
         };
         batch.items.into_iter().map(move |item| {
             let mut body = item.map_err(|it| problem(it, false))?;
-            let cells = body.cells;
+            // A corrected body is no longer what its cells give.
+            let mut cells = body.cells;
             let measured = match cells.is_some() && body.raw.bytes.is_empty() {
                 true => measure(&body.raw, body.crs, cells),
-                false => body.accept(&self.notes, |raw, crs| measure(raw, crs, cells)),
+                false => body.accept(&self.notes, |raw, crs| measure(raw, crs, cells.take())),
             };
             match measured {
                 Ok(measured) => Ok((measured, body)),

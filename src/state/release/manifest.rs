@@ -10,6 +10,9 @@ use super::super::{FeatureRow, digests::shortened};
 /// Version of the pointer, the manifest and its files.
 pub(super) const FORMAT: u32 = 1;
 
+/// Number of checksums. They are short enough for any reader of JSON.
+const CHECKSUMS: u64 = 1 << 53;
+
 /// Description of a release. Other files are named by their SHA-256.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Release {
@@ -163,9 +166,23 @@ impl ReleaseTally {
         digester.update(row.entry.feature_id.as_bytes());
         digester.update(&values);
         let number = i64::from_le_bytes(shortened(digester.finish()));
-        self.features += 1;
-        // Short enough for any reader of JSON.
-        self.checksum = self.checksum.wrapping_add(number.cast_unsigned()) % (1 << 53);
+        self.merge(Self {
+            features: 1,
+            checksum: number.cast_unsigned(),
+        });
+    }
+
+    pub(crate) fn merge(&mut self, other: Self) {
+        self.features += other.features;
+        self.checksum = self.checksum.wrapping_add(other.checksum) % CHECKSUMS;
+    }
+
+    /// Returns the tally of the features that remain without some of them.
+    pub(crate) fn without(self, some: Self) -> Self {
+        Self {
+            features: self.features - some.features,
+            checksum: self.checksum.wrapping_sub(some.checksum) % CHECKSUMS,
+        }
     }
 }
 

@@ -13,6 +13,7 @@
 
 mod announced;
 mod files;
+mod index;
 mod manifest;
 mod rows;
 mod write;

@@ -1,15 +1,16 @@
-//! Reads the rows of a release: those of a region, its changes, or its index.
+//! Reads the rows of a release: those of a region, or its changes.
 
-use std::collections::HashSet;
+use std::{collections::HashSet, sync::Arc};
 
 use geoclaim_common::{Fault, FaultKind, Setting};
 use geoclaim_consumer::areas::AreaSet;
+use parking_lot::Mutex;
 
 use super::{
     super::{
-        Delta, FeatureRow, Worker, difference,
+        FeatureRow, RowTaker, Worker,
         manifest::PartFile,
-        near::{near_rows, row_reaches, rows_by_box},
+        near::{is_near, near_parts, near_rows, row_reaches, rows_by_box},
         sorted::{RowSorter, SortedRows},
     },
     files::ReleaseFiles,
@@ -22,7 +23,7 @@ const IDS_IN_MEMORY: u64 = 1_000_000;
 /// Rows of several change sets by their ids. Each has the number of its set as its offset.
 #[derive(Debug)]
 pub(crate) struct FoldedRows {
-    rows: SortedRows,
+    pub(super) rows: SortedRows,
     /// What the present rows must add up to, if they are a whole release.
     tally: Option<ReleaseTally>,
 }
@@ -71,7 +72,7 @@ fn checked(
     })
 }
 
-fn check(tally: ReleaseTally, expected: ReleaseTally) -> Result<(), Fault> {
+pub(super) fn check(tally: ReleaseTally, expected: ReleaseTally) -> Result<(), Fault> {
     if tally == expected {
         return Ok(());
     }
@@ -102,45 +103,55 @@ impl ReleaseFiles {
         })
     }
 
-    /// Passes the same features to `visit`, in any order, which mostly saves sorting them.
+    /// Passes the same features to `taker`, in any order, which mostly saves sorting them.
     pub(crate) fn each_in_region(
         &self,
         release: &Release,
-        areas: Option<&AreaSet>,
+        shared_areas: Option<&Arc<AreaSet>>,
         worker: &Worker,
-        mut visit: impl FnMut(FeatureRow) -> Result<(), Fault>,
+        taker: &mut dyn RowTaker,
     ) -> Result<(), Fault> {
-        let sets = release.since_base();
+        let (sets, areas) = (release.since_base(), shared_areas.map(Arc::as_ref));
         if sets.iter().map(|it| it.rows).sum::<u64>() > IDS_IN_MEMORY {
             let region = self.region(release, areas, worker)?;
             worker.begin("features read");
             return region
                 .present()?
-                .try_for_each(|row| visit(worker.count().and(row)?));
+                .try_for_each(|row| taker.row(worker.count().and(row)?));
         }
         let (mut replaced, mut tally) = (HashSet::new(), ReleaseTally::default());
-        let mut pass = |row: FeatureRow| {
-            if row.entry.content.is_none() {
-                return Ok(());
-            }
-            if areas.is_none() {
-                tally.add(&row);
-            }
-            visit(row)
-        };
         let base = worker.wait(self.parts(&release.base.parts))?;
         for row in self.changes(sets, areas, worker)?.all()? {
             let row = row?;
             replaced.insert(row.entry.feature_id.clone());
-            pass(row)?;
-        }
-        near_rows(&self.0, &base, areas, worker, |row| {
-            match replaced.contains(&row.entry.feature_id) {
-                true => Ok(()),
-                false => pass(row),
+            if row.entry.content.is_some() {
+                tally.add(&row);
+                taker.row(row)?;
             }
-        })?;
-        areas.map_or_else(|| check(tally, release.tally), |_| Ok(()))
+        }
+        let shared = Arc::new((replaced, shared_areas.cloned(), Mutex::new(tally)));
+        let near = near_parts(&base, areas, worker);
+        for (about, part) in near.iter().zip(self.0.read_parts(near.clone(), worker, Ok)) {
+            let (part, shared) = (part?, Arc::clone(&shared));
+            worker.count_many(about.rows)?;
+            taker.part(Box::new(move |visit| {
+                let ((replaced, areas, sum), mut tally) = (&*shared, ReleaseTally::default());
+                part.each_row(&mut |row| {
+                    let is_wanted = row.entry.content.is_some()
+                        && is_near(row.bbox, areas.as_deref())
+                        && row_reaches(&row, areas.as_deref())
+                        && !replaced.contains(&row.entry.feature_id);
+                    if is_wanted && areas.is_none() {
+                        tally.add(&row);
+                    }
+                    if is_wanted { visit(row) } else { Ok(()) }
+                })?;
+                sum.lock().merge(tally);
+                Ok(())
+            }))?;
+        }
+        taker.flush()?;
+        areas.map_or_else(|| check(*shared.2.lock(), release.tally), |_| Ok(()))
     }
 
     /// Reads what some change sets do to the region of the areas.
@@ -150,8 +161,19 @@ impl ReleaseFiles {
         areas: Option<&AreaSet>,
         worker: &Worker,
     ) -> Result<FoldedRows, Fault> {
+        self.changes_as(sets, areas, worker, |row| row)
+    }
+
+    /// Does the same, and keeps only what `kept` leaves of each row.
+    pub(super) fn changes_as(
+        &self,
+        sets: &[ChangeSet],
+        areas: Option<&AreaSet>,
+        worker: &Worker,
+        kept: fn(FeatureRow) -> FeatureRow,
+    ) -> Result<FoldedRows, Fault> {
         let mut sorter = RowSorter::new(worker);
-        self.add_sets(sets, areas, worker, |row| sorter.push(&row))?;
+        self.add_sets(sets, areas, worker, |row| sorter.push(&kept(row)))?;
         Ok(FoldedRows {
             rows: sorter.finish()?,
             tally: None,
@@ -194,41 +216,5 @@ impl ReleaseFiles {
         rows_by_box(&self.0, &parts, None, worker, |row| {
             if row.has_claim() { visit(row) } else { Ok(()) }
         })
-    }
-
-    /// Returns all features without their envelopes, in the order of the ids.
-    pub(crate) fn index<'a>(
-        &self,
-        release: &Release,
-        worker: &'a Worker,
-    ) -> Result<impl Iterator<Item = Result<FeatureRow, Fault>> + use<'a>, Fault> {
-        let mut later = RowSorter::new(worker);
-        let bare = |row| FeatureRow {
-            envelope: Default::default(),
-            ..row
-        };
-        self.add_sets(release.since_base(), None, worker, |row| {
-            later.push(&bare(row))
-        })?;
-        let later = FoldedRows {
-            rows: later.finish()?,
-            tally: None,
-        };
-        let parts = self
-            .0
-            .rows::<FeatureRow>(worker.wait(self.parts(&release.base.index))?, worker);
-        let base = parts.flat_map(|rows| match rows {
-            Ok(rows) => Vec::from_iter(rows.into_iter().map(Ok)),
-            Err(fault) => vec![Err(fault)],
-        });
-        let merged = difference(base, |it| &it.entry.feature_id, later.all()?);
-        let last = |delta| {
-            let (Delta::Wanted(row, _) | Delta::Unwanted(row)) = delta;
-            row
-        };
-        Ok(checked(
-            merged.map(move |delta| delta.map(last)),
-            Some(release.tally),
-        ))
     }
 }

@@ -7,9 +7,8 @@ use super::{
         FeatureRow, StateEntry, Worker, content_of,
         digests::of_row,
         manifest::PartFile,
-        part,
         place::sort_key,
-        sorted::{RowBatch, RowSorter},
+        sorted::{PackedRows, RowBatch, RowSorter},
         uploads::{PartUploads, PlaceCutter, change_part_bytes, index_rows, part_bytes, place_of},
     },
     files::ReleaseFiles,
@@ -30,7 +29,7 @@ pub(crate) fn row_of(mut envelope: Envelope, body: &[u8], verbatim: &[&str]) -> 
     (entry.sort_key, entry.position.offset) = (sort_key(&envelope), 0);
     FeatureRow {
         entry,
-        envelope: envelope.encode().into(),
+        envelope: envelope.encode_for_part().into(),
         bbox: envelope.bbox.map(|it| widened(it.to_array())),
     }
 }
@@ -75,6 +74,10 @@ pub(crate) struct SetBatch {
 }
 
 impl SetBatch {
+    pub(crate) fn reserve(&mut self, bytes: usize) {
+        self.by_place.reserve(bytes);
+    }
+
     pub(crate) fn push(&mut self, row: &FeatureRow) {
         (self.rows, self.bytes) = (self.rows + 1, self.bytes + row.weight());
         self.by_place.push_as(&place_of(&row.entry), row);
@@ -156,7 +159,8 @@ fn put_list(
 pub(crate) struct BaseWriter<'w> {
     features: SetWriter,
     index: PartUploads<'w>,
-    waiting: Vec<FeatureRow>,
+    /// The next part of the index.
+    waiting: (PartFile, PackedRows),
     most_rows: u64,
 }
 
@@ -171,34 +175,30 @@ impl<'w> BaseWriter<'w> {
         Self {
             features: placed,
             index: PartUploads::new(&files.0, None, worker),
-            waiting: Vec::new(),
+            waiting: Default::default(),
             most_rows: index_rows(features),
         }
     }
 
-    pub(crate) fn push(&mut self, row: FeatureRow) -> Result<(), Fault> {
+    pub(crate) fn push(&mut self, mut row: FeatureRow) -> Result<(), Fault> {
         if row.has_envelope() {
             self.features.push(&row)?;
+            row.envelope.clear();
         }
-        self.waiting.push(FeatureRow {
-            envelope: Default::default(),
-            ..row
-        });
-        match (self.waiting.len() as u64) < self.most_rows {
+        let (about, rows) = &mut self.waiting;
+        if rows.count() == 0 {
+            *about = PartFile::of_index(&row.entry.feature_id);
+        }
+        rows.push(&row);
+        match rows.count() < self.most_rows {
             true => Ok(()),
             false => self.end_part(),
         }
     }
 
     fn end_part(&mut self) -> Result<(), Fault> {
-        let rows = std::mem::take(&mut self.waiting);
-        match rows
-            .first()
-            .map(|first| PartFile::of_index(&first.entry.feature_id))
-        {
-            Some(about) => self.index.put(about, rows, part::encode_of_release),
-            None => Ok(()),
-        }
+        let (about, rows) = &mut self.waiting;
+        self.index.put_packed(std::mem::take(about), rows.take())
     }
 
     /// Returns the base of the release with this number, and the bytes that are stored.

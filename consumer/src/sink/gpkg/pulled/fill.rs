@@ -43,6 +43,15 @@ struct ValueBlock {
 }
 
 impl ValueBlock {
+    /// Returns the values, and leaves room for about as many.
+    fn take(&mut self) -> Self {
+        let next = Self {
+            values: Vec::with_capacity(self.values.len()),
+            bytes: Vec::with_capacity(self.bytes.len().min(BLOCK.1) * 9 / 8),
+        };
+        std::mem::replace(self, next)
+    }
+
     fn push(&mut self, value: ValueRef<'_>) {
         let mut keep = |bytes: &[u8]| {
             self.bytes.extend_from_slice(bytes);
@@ -159,7 +168,7 @@ fn convert(
         if notes.values.len() >= 3 * BLOCK.0 || bytes >= BLOCK.1 {
             drop(values);
             drop(row);
-            send(std::mem::take(&mut block))?;
+            send(block.each_mut().map(ValueBlock::take))?;
             // Empty blocks fill the channel, so that a large row is in memory alone.
             if bytes >= 8 * BLOCK.1 {
                 (0..2).try_for_each(|_| send(Default::default()))?;

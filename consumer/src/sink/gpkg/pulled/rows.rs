@@ -43,12 +43,13 @@ pub(super) fn blob(row: &TableRow, shape: &TableShape) -> Option<Vec<u8>> {
     };
     blob.extend([b'G', b'P', 0, flags]);
     blob.extend(i32::from(shape.epsg).to_le_bytes());
-    blob.extend(
-        edges
-            .iter()
-            .flat_map(|[w, s, e, n]| [w, e, s, n])
-            .flat_map(|it| it.to_le_bytes()),
-    );
+    if let Some([west, south, east, north]) = edges {
+        blob.extend(
+            [west, east, south, north]
+                .map(f64::to_le_bytes)
+                .as_flattened(),
+        );
+    }
     blob.extend(&*wkb);
     Some(blob)
 }

@@ -1,0 +1,95 @@
+//! Reads the most frequent envelope without allocating memory: a canonical one with a feature in WGS 84.
+
+use geoclaim_geometry::{Bbox, geojson::Cursor};
+
+use super::{DEFAULT_CRS, check_id, cover};
+use crate::{Timestamp, limits};
+
+/// What [`Envelope::decode`](super::Envelope::decode) would find, if `body` is one object of JSON. The
+/// caller must check that.
+#[derive(Debug)]
+#[allow(missing_docs, reason = "`Envelope` has the same fields")]
+pub struct PlainEnvelope<'a> {
+    pub feature_id: &'a str,
+    pub bbox: Bbox,
+    pub vertex_count: u64,
+    pub body: &'a str,
+}
+
+impl<'a> PlainEnvelope<'a> {
+    /// Returns `None` for any other value, whether it is valid or not.
+    pub fn peek(value: &'a [u8]) -> Option<Self> {
+        let rest = &mut str::from_utf8(value).ok()?;
+        let cover = text(rest, "{\"cover\":\"");
+        *rest = rest.strip_prefix(if cover.is_some() { ',' } else { '{' })?;
+        let (west, south) = (number(rest, "\"bbox\":[")?, number(rest, ",")?);
+        let bbox = Bbox::new(west, south, number(rest, ",")?, number(rest, ",")?).ok()?;
+        let feature_id = text(rest, "],\"feature_id\":\"")?;
+        check_id("", feature_id, limits::FEATURE_ID_BYTES).ok()?;
+        check_id("", text(rest, ",\"event_id\":\"")?, limits::EVENT_ID_BYTES).ok()?;
+        let time = text(rest, ",\"occurred_at\":\"");
+        let is_plain = text(rest, ",\"crs\":\"")? == DEFAULT_CRS
+            && time.is_none_or(|it| Timestamp::parse_rfc3339(it).is_some())
+            && cover.is_none_or(|it| cover::decode(it) == Some((bbox, None)));
+        let (count, rest) = rest.strip_prefix(",\"vertex_count\":")?.split_once(',')?;
+        let body = rest.strip_prefix("\"geojson\":")?.strip_suffix('}')?;
+        (is_plain && !count.starts_with(['+', '0']) && body.starts_with('{')).then_some(Self {
+            feature_id,
+            bbox,
+            vertex_count: count.parse().ok()?,
+            body,
+        })
+    }
+}
+
+/// Takes a start and the rest of a string without escapes. Takes nothing if it returns `None`.
+#[inline]
+fn text<'a>(rest: &mut &'a str, start: &str) -> Option<&'a str> {
+    let after = rest.strip_prefix(start)?;
+    let end = after
+        .bytes()
+        .position(|it| matches!(it, b'"' | b'\\' | ..b' '))?;
+    *rest = after[end..].strip_prefix('"')?;
+    Some(&after[..end])
+}
+
+#[inline]
+fn number(rest: &mut &str, start: &str) -> Option<f64> {
+    let after = rest.strip_prefix(start)?;
+    let mut cursor = Cursor::at(after.as_bytes(), 0);
+    let number = cursor.number().ok()?;
+    *rest = &after[cursor.position()..];
+    Some(number)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Envelope;
+
+    #[test]
+    fn no_changed_byte_gives_another_result_than_the_decoder() {
+        let text = r#"{"bbox":[1,2.5,3,4],"feature_id":"ä","event_id":"e","vertex_count":12,
+            "occurred_at":"2024-05-01T12:00:00Z","geojson":{}}"#;
+        let envelope = Envelope::decode(text.as_bytes()).unwrap();
+        for value in [envelope.encode(), envelope.encode_for_part()] {
+            assert!(PlainEnvelope::peek(&value).is_some());
+            for (at, byte) in (0..value.len()).flat_map(|at| (0..=255).map(move |it| (at, it))) {
+                let mut value = value.clone();
+                value[at] = byte;
+                if let Some(plain) = PlainEnvelope::peek(&value).filter(|it| it.body == "{}") {
+                    let full = Envelope::decode(&value).unwrap();
+                    assert_eq!(
+                        (
+                            plain.feature_id,
+                            Some(plain.bbox),
+                            Some(plain.vertex_count),
+                            DEFAULT_CRS
+                        ),
+                        (&*full.feature_id, full.bbox, full.vertex_count, &*full.crs)
+                    );
+                }
+            }
+        }
+    }
+}
