@@ -11,6 +11,7 @@
 //!
 //! The consumers are separate processes, with the usual options. The test only reads their ledger.
 
+mod ahead;
 mod check;
 mod deletions;
 mod fleet;

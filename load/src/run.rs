@@ -26,6 +26,7 @@ use geoclaim_producer::{PublishSettings, Publisher, Source};
 use tokio::sync::mpsc;
 
 use crate::{
+    ahead::{EventsAhead, ahead},
     check::check,
     deletions::{Deletion, send_all},
     latency::{follow, summarize},
@@ -198,7 +199,7 @@ impl LoadTest {
         let deleting = tokio::spawn(send_all(writer, sent_deletions));
         let is_stopped = Arc::new(AtomicBool::new(false));
         let source = PacedEvents {
-            stream: EventStream::new(mix.clone(), run, Arc::clone(areas)),
+            stream: ahead(EventStream::new(mix.clone(), run, Arc::clone(areas))),
             settings: self.settings.clone(),
             clock: Stopwatch::start(),
             started,
@@ -274,7 +275,7 @@ impl LoadTest {
 
 /// Iterator that gives the publisher each event when it is due. Deletions go to a channel.
 struct PacedEvents {
-    stream: EventStream,
+    stream: EventsAhead,
     settings: LoadSettings,
     clock: Stopwatch,
     started: Timestamp,
