@@ -9,7 +9,7 @@ use bytes::Bytes;
 use geoclaim_common::{
     Envelope, Fault,
     clock::Stopwatch,
-    envelope::Content,
+    envelope::{Content, peek_body_bytes},
     stream::{Assignment, LogPosition, OutgoingRecord},
 };
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
@@ -31,6 +31,9 @@ const IN_FLIGHT_BYTES: usize = 16 << 20;
 
 /// Least size that a row counts with, in bytes. It limits the number of rows in flight to 20,000.
 const ROW_BYTES: usize = IN_FLIGHT_BYTES / 20_000;
+
+/// Size up to which writing an inline row takes longer than checking it, in bytes.
+const SMALL_BYTES: usize = 4 << 10;
 
 /// What the state of a topic says about a feature.
 #[derive(Debug)]
@@ -65,6 +68,18 @@ impl StateRow {
             near_areas: None,
         };
         Some(matched.into_change(position, kind))
+    }
+
+    /// Small rows share a lane, because a database takes them fastest in the order of their ids.
+    fn lane(&self) -> i32 {
+        match self {
+            Self::Present(_, value, at)
+                if value.len() > SMALL_BYTES || peek_body_bytes(value).is_some() =>
+            {
+                at.partition
+            }
+            _ => i32::MIN,
+        }
     }
 
     /// Returns the size of the row, in bytes.
@@ -112,7 +127,7 @@ impl Consumer {
                     Ok(permit) = take(row.bytes()) => permit,
                     fault = tasks.failed() => break 'rows fault,
                 };
-                tasks.pass(self.admit(row, purpose, permit, &assignment));
+                tasks.pass(row.lane(), self.admit(row, purpose, permit, &assignment));
             }
         };
         drop(batches);

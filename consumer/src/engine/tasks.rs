@@ -109,16 +109,16 @@ impl ConsumerTasks {
     /// After an abort, the record is dropped. Its offset does not advance, so it will be delivered
     /// again.
     pub(super) fn give(&mut self, record: IncomingRecord) {
-        self.pass(self.context.receive(record));
+        let waiting = self.context.receive(record);
+        self.pass(waiting.ticket.partition(), waiting);
     }
 
-    /// Does the same for a record or a row that has been accepted.
-    pub(super) fn pass(&mut self, waiting: InFlightRecord) {
-        let partition = waiting.ticket.partition();
+    /// Does the same for a record or a row that has been accepted. Those of one lane keep their order.
+    pub(super) fn pass(&mut self, lane: i32, waiting: InFlightRecord) {
         let Some(ready) = self.ready.as_ref().filter(|_| !self.is_aborted) else {
             return;
         };
-        let lane = self.lanes.entry(partition).or_insert_with(|| {
+        let lane = self.lanes.entry(lane).or_insert_with(|| {
             let (sender, records) = mpsc::unbounded_channel();
             self.tasks.spawn(partition::run(
                 Arc::clone(&self.context),
