@@ -100,6 +100,7 @@ impl RowMeasurer {
                 .reserve((2 * batch.bytes).min(RESERVED_BYTES));
         }
         result.by_id.reserve((2 * batch.bytes).min(RESERVED_BYTES));
+        self.known.iter().for_each(|it| it.preload(batch.cells()));
         let rows = reader.accept(batch, |raw, crs, cells| {
             // A larger body is not inline, and gets no fingerprint.
             let is_small = raw.bytes.len() < settings.inline_limit_bytes;

@@ -5,6 +5,7 @@
 //! brings the topic to the release, if there is one. `run.rs` takes these steps in the turn of the dataset.
 
 mod announce;
+mod bodies;
 mod compare;
 mod examine;
 mod input;

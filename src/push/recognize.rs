@@ -3,7 +3,10 @@
 //! Most rows of a nightly input are unchanged. A row whose [`Fingerprint`] is in the index is neither
 //! measured nor sorted: the index stands for it. Any other row takes the long way, which compares values.
 
-use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
+use std::{
+    hint::black_box,
+    sync::atomic::{AtomicU8, AtomicU64, Ordering},
+};
 
 use geoclaim_common::{Digest, Fault, digest::Digester};
 use geoclaim_geometry::geojson::BodyCrs;
@@ -128,6 +131,13 @@ impl KnownRows {
             index,
             tally: release.tally,
         })
+    }
+
+    /// Brings the slots of some rows into the processor's cache. Unlike lookups, these reads overlap.
+    pub(super) fn preload<'d>(&self, digests: impl Iterator<Item = &'d RowDigest>) {
+        let (all, _) = self.slots.as_chunks();
+        let touch = |at: usize| all[at][0] | self.met[at].load(Ordering::Relaxed);
+        black_box(digests.fold(0, |sum, it| sum ^ touch(first_slot(all, it))));
     }
 
     /// Returns the row with this digest.

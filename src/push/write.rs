@@ -2,14 +2,12 @@
 
 use std::sync::Arc;
 
-use geoclaim_common::{Envelope, Fault, envelope::Content};
-use geoclaim_producer::{
-    publish::table::TableReader,
-    put::{PutOutcome, Putter},
-};
+use geoclaim_common::Fault;
+use geoclaim_producer::{publish::table::TableReader, put::Putter};
 use tokio::task::JoinSet;
 
 use super::{
+    bodies::BodyUploads,
     compare::{InputComparison, is_equal},
     input::Input,
 };
@@ -33,7 +31,7 @@ pub(super) struct Stored {
 /// Writer of one release.
 pub(super) struct ReleaseWriter<'a> {
     pub(super) files: &'a ReleaseFiles,
-    pub(super) reader: &'a TableReader,
+    pub(super) reader: &'a Arc<TableReader>,
     pub(super) putter: Arc<Putter>,
     pub(super) input: &'a Input,
     /// See [`Input::placed`].
@@ -46,8 +44,32 @@ pub(super) struct ReleaseWriter<'a> {
     pub(super) worker: &'a Worker,
 }
 
-/// Bodies on their way to the store. Each upload returns the bytes that it has written.
-type Uploads = JoinSet<Result<u64, Fault>>;
+/// The lists that a release needs.
+struct RowLists<'w> {
+    base: Option<BaseWriter<'w>>,
+    set: Option<SetWriter>,
+    events: RowSorter,
+}
+
+/// Which lists get a row, apart from the base.
+#[derive(Clone, Copy)]
+struct RowRoles {
+    is_in_set: bool,
+    is_event: bool,
+}
+
+impl RowLists<'_> {
+    /// Adds a row with its final envelope, in any order.
+    fn push(&mut self, row: &FeatureRow, roles: RowRoles) -> Result<(), Fault> {
+        if let Some(set) = self.set.as_mut().filter(|_| roles.is_in_set) {
+            set.push(row)?;
+        }
+        if roles.is_event {
+            self.events.push(row)?;
+        }
+        self.base.iter_mut().try_for_each(|base| base.place(row))
+    }
+}
 
 impl ReleaseWriter<'_> {
     pub(super) fn write(mut self, comparison: &InputComparison) -> Result<Stored, Fault> {
@@ -65,50 +87,16 @@ impl ReleaseWriter<'_> {
                 && 4 * (changes + sets.iter().map(|it| it.rows).sum::<u64>()) <= features
         });
         let placed = self.placed.take().unwrap_or_else(|| SetWriter::new(worker));
-        let mut base = stays
+        let base = stays
             .is_none()
             .then(|| BaseWriter::new(self.files, features, placed, worker));
-        let rows = self.rows(base.is_some())?;
-        let mut set = parent.map(|_| SetWriter::new(worker));
-        let (mut events, mut uploads, mut bytes) = (RowSorter::new(worker), Uploads::new(), 0);
-        worker.begin("features prepared");
-        worker.count_to(if base.is_some() { features } else { 0 });
-        for delta in difference(comparison.earlier.all()?, |it| &it.entry.feature_id, rows) {
-            let (row, old) = match worker.count().and(delta)? {
-                Delta::Wanted(_, None) if base.is_none() => continue,
-                Delta::Wanted(row, old) => (Some(row), old),
-                Delta::Unwanted(old) => (None, Some(old)),
-            };
-            let is_change = match (&row, &old) {
-                (Some(row), Some(old)) => !is_equal(&old.entry, &row.entry),
-                (row, _) => row.is_none() || self.parent.is_none(),
-            };
-            // Other bytes for the same values wait for the next base, which has those of its input.
-            if !is_change && base.is_none() {
-                continue;
-            }
-            let row = row
-                .map(|row| self.with_stored_body(row, &mut uploads))
-                .transpose()?;
-            bytes += self.wait_for(&mut uploads, TRANSFERS - 1)?;
-            if let Some((set, old)) = set.as_mut().zip(old.as_ref()) {
-                row.iter().try_for_each(|row| set.push(row))?;
-                if old.entry.content.is_some()
-                    && row.as_ref().is_none_or(|row| row.bbox != old.bbox)
-                {
-                    set.push(&departure(old.clone()))?;
-                }
-            }
-            if is_change && self.has_topic {
-                row.as_ref()
-                    .or(old.map(departure).as_ref())
-                    .map_or(Ok(()), |it| events.push(it))?;
-            }
-            base.as_mut()
-                .zip(row)
-                .map_or(Ok(()), |(base, row)| base.push(row))?;
-        }
-        bytes += self.wait_for(&mut uploads, 0)?;
+        let mut lists = RowLists {
+            base,
+            set: parent.map(|_| SetWriter::new(worker)),
+            events: RowSorter::new(worker),
+        };
+        let mut bytes = self.distribute(comparison, &mut lists)?;
+        let RowLists { base, set, events } = lists;
         let mut changes = Vec::new();
         if let Some((set, parent)) = set.zip(parent) {
             let (set, set_bytes) = set.finish(self.files, parent, worker)?;
@@ -132,6 +120,73 @@ impl ReleaseWriter<'_> {
         })
     }
 
+    /// Adds the rows to their lists, and stores their bodies. Returns the bytes that it has written.
+    fn distribute(
+        &self,
+        comparison: &InputComparison,
+        lists: &mut RowLists<'_>,
+    ) -> Result<u64, Fault> {
+        let (worker, has_base) = (self.worker, lists.base.is_some());
+        let rows = self.rows(has_base)?;
+        let mut uploads = BodyUploads {
+            reader: Arc::clone(self.reader),
+            putter: Arc::clone(&self.putter),
+            overwritten: self.needs_base.then(|| self.files.0.store.clone()),
+            running: JoinSet::new(),
+            bytes: 0,
+        };
+        worker.begin("features prepared");
+        worker.count_to(if has_base {
+            comparison.tally.features
+        } else {
+            0
+        });
+        for delta in difference(comparison.earlier.all()?, |it| &it.entry.feature_id, rows) {
+            let (mut row, old) = match worker.count().and(delta)? {
+                Delta::Wanted(row, old) => (row, old),
+                Delta::Unwanted(old) => {
+                    let roles = RowRoles {
+                        is_in_set: true,
+                        is_event: self.has_topic,
+                    };
+                    lists.push(&departure(old), roles)?;
+                    continue;
+                }
+            };
+            let is_change = match &old {
+                Some(old) => !is_equal(&old.entry, &row.entry),
+                None => self.parent.is_none(),
+            };
+            // Other bytes for the same values wait for the next base, which has those of its input.
+            if !is_change && !has_base {
+                continue;
+            }
+            let roles = RowRoles {
+                is_in_set: old.is_some(),
+                is_event: is_change && self.has_topic,
+            };
+            if let Some(set) = &mut lists.set
+                && let Some(old) =
+                    old.filter(|it| it.entry.content.is_some() && it.bbox != row.bbox)
+            {
+                set.push(&departure(old))?;
+            }
+            lists
+                .base
+                .iter_mut()
+                .try_for_each(|base| base.index(&mut row))?;
+            if let Some(row) = uploads.start(row, roles, self.input, worker)? {
+                lists.push(&row, roles)?;
+            } else if let Some((row, roles)) = uploads.take(TRANSFERS - 1, worker)? {
+                lists.push(&row, roles)?;
+            }
+        }
+        while let Some((row, roles)) = uploads.take(0, worker)? {
+            lists.push(&row, roles)?;
+        }
+        Ok(uploads.bytes)
+    }
+
     /// Returns the rows of the input by their ids. If `all` are needed, the recognised ones come from the
     /// parts of the release before.
     fn rows(
@@ -151,61 +206,5 @@ impl ReleaseWriter<'_> {
         };
         let both = difference(held, |it| &it.entry.feature_id, self.input.rows.all()?);
         Ok(both.filter_map(move |delta| delta.map(&of_input).transpose()))
-    }
-
-    /// Starts to store the body of a row, unless it is inline. Returns the row with its final envelope.
-    fn with_stored_body(
-        &self,
-        mut row: FeatureRow,
-        uploads: &mut Uploads,
-    ) -> Result<FeatureRow, Fault> {
-        let Some(start) = std::mem::take(&mut row.entry.position.offset)
-            .unsigned_abs()
-            .checked_sub(1)
-        else {
-            return Ok(row);
-        };
-        let mut envelope = Envelope::decode(&row.envelope)?;
-        let Content::Claim(claim) = envelope.content else {
-            return Ok(row);
-        };
-        let body = self.reader.body_to_store(
-            &mut envelope,
-            self.input.body(start, claim.length, self.worker)?,
-        )?;
-        row.envelope = envelope.encode().into();
-        let (putter, store, overwrites) = (
-            Arc::clone(&self.putter),
-            self.files.0.store.clone(),
-            self.needs_base,
-        );
-        self.worker.start(uploads, async move {
-            let is_present = putter.put(&body).await?.put == PutOutcome::Present;
-            // A body of the right size can still be damaged.
-            if is_present && overwrites {
-                use object_store::ObjectStoreExt as _;
-                store
-                    .put(&body.claim().key(), body.stored().clone().into())
-                    .await?;
-            }
-            Ok(if is_present && !overwrites {
-                0
-            } else {
-                body.claim().stored_length()
-            })
-        });
-        Ok(row)
-    }
-
-    /// Waits until at most `most` uploads are unfinished. Returns the bytes that the others have written.
-    fn wait_for(&self, uploads: &mut Uploads, most: usize) -> Result<u64, Fault> {
-        let mut bytes = 0;
-        while uploads.len() > most {
-            bytes += self.worker.wait(async {
-                let ended = uploads.join_next().await.unwrap_or(Ok(Ok(0)));
-                ended.map_err(|error| Fault::unavailable(error.to_string()))?
-            })?;
-        }
-        Ok(bytes)
     }
 }

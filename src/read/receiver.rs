@@ -21,12 +21,15 @@ use geoclaim_geometry::{
 };
 use parking_lot::Mutex;
 
-use super::{FeatureChange, ReadReport, RegionFeature, rows::BATCH};
+use super::{FeatureChange, ReadReport, RegionFeature};
 use crate::{
     selection::Selection,
     state::{FeatureRow, LazyRows, Worker},
     topics::blocking,
 };
+
+/// Most rows of a batch, and the size of their envelopes at which it ends, in bytes.
+pub(super) const BATCH: (usize, usize) = (1_024, 512 << 10);
 
 /// Function that takes the next features. It may block.
 pub(crate) type TakeFeatures = dyn Fn(Vec<RegionFeature>) -> Result<(), Fault> + Send + Sync;

@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 
 use super::{
     ReadReport,
-    receiver::{FeatureReceiver, TakeFeatures},
+    receiver::{BATCH, FeatureReceiver, TakeFeatures},
 };
 use crate::{
     StateProgress,
@@ -22,9 +22,6 @@ use crate::{
     state::{FeatureRow, LazyRows, OrderedWork, RowTaker, Worker},
     topics::blocking,
 };
-
-/// Most rows of a batch, and the size of their envelopes at which it ends, in bytes.
-pub(super) const BATCH: (usize, usize) = (1_024, 512 << 10);
 
 /// How rows become features.
 pub(crate) struct RowReading {

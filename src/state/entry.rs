@@ -4,7 +4,7 @@ use std::sync::LazyLock;
 
 use bytes::Bytes;
 use geoclaim_common::{
-    Envelope,
+    Envelope, Fault,
     digest::Digester,
     envelope::{Content, check_id},
     limits,
@@ -73,6 +73,9 @@ pub(crate) struct FeatureRow {
     pub(crate) envelope: Bytes,
     pub(crate) bbox: Option<[f64; 4]>,
 }
+
+/// Function that takes a row.
+pub(crate) type VisitRow<'a> = &'a mut dyn FnMut(FeatureRow) -> Result<(), Fault>;
 
 impl FeatureRow {
     /// Returns the change that a record makes, with its envelope if `keeps` accepts that.

@@ -4,10 +4,7 @@ use geoclaim_common::{Envelope, Fault};
 use geoclaim_consumer::areas::{AreaMatch, AreaSet};
 use geoclaim_geometry::Bbox;
 
-use super::{FeatureRow, Snapshots, Worker, manifest::PartFile};
-
-/// Function that takes a row.
-pub(crate) type VisitRow<'a> = &'a mut dyn FnMut(FeatureRow) -> Result<(), Fault>;
+use super::{FeatureRow, Snapshots, Worker, entry::VisitRow, manifest::PartFile};
 
 /// Rows that are not decoded yet. The thread that uses them calls this with its visitor.
 pub(crate) type LazyRows = Box<dyn FnOnce(VisitRow<'_>) -> Result<(), Fault> + Send>;

@@ -13,8 +13,8 @@ use object_store::{Error, ObjectStore as _, ObjectStoreExt as _, PutMode, path::
 
 use super::{
     FeatureRow, Manifest, Worker,
+    entry::VisitRow,
     manifest::PartFile,
-    near::VisitRow,
     part::{self, PartRow},
 };
 use crate::topics::blocking;
@@ -53,6 +53,10 @@ pub(super) struct VerifiedPart {
 }
 
 impl VerifiedPart {
+    pub(super) fn bytes(&self) -> usize {
+        self.file.len()
+    }
+
     pub(super) fn each_row(self, visit: VisitRow<'_>) -> Result<(), Fault> {
         let cannot = |why| damaged(&self.key, &why);
         let mut rows = part::decode_lazily(self.file).map_err(cannot)?;

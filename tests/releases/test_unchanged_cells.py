@@ -80,3 +80,20 @@ def test_a_dropped_column_counts_again_when_it_is_chosen(table):
     assert not table.push()["is_new"]
     assert changes(table.push("--all-columns")) == (0, 300, 0)
     table.assert_arrives()
+
+
+def test_a_changed_row_cannot_take_the_id_of_one_that_is_left_out(table):
+    table.push()
+    table.rows.append(table.rows[250] | {"a": 2})
+    table.program.run("push", *table.line(), code=1).says("1 of its features", "p250")
+
+
+def test_the_extent_and_the_count_include_the_rows_that_are_left_out(table):
+    table.push()
+    for _ in range(2):
+        table.rows.pop()
+        table.rows[200]["a"] += 1
+        assert table.push()["features"] == len(table.rows)
+        [status] = table.program.run("status", *table.place.reading, "--report=json").reports
+        assert status["extent"] == pytest.approx([8, 0, 8, (len(table.rows) - 1) / 10], abs=1e-4)
+    table.assert_arrives()

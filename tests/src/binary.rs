@@ -43,7 +43,7 @@ pub fn dies_at() -> &'static Path {
 pub fn example(name: &str) -> &'static Path {
     static BUILT: [OnceLock<BTreeMap<String, PathBuf>>; 2] = [const { OnceLock::new() }; 2];
     // A benchmark needs only the program, and optimising the others takes minutes.
-    let needs_all = cfg!(debug_assertions) || name != "geoclaim";
+    let needs_all = cfg!(debug_assertions) || !matches!(name, "geoclaim" | "dies-at");
     &BUILT[usize::from(needs_all)].get_or_init(|| build(needs_all))[name]
 }
 

@@ -41,3 +41,36 @@ impl<'a> PlainFeature<'a> {
         })
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const VALUE: &str = concat!(
+        r#"{"bbox":[1,2,1,2],"feature_id":"a","event_id":"e","crs":"EPSG:4326","vertex_count":1,"#,
+        r#""geojson":{"type":"Feature","geometry":{"type":"Point","coordinates":[1,2,3]}}}"#
+    );
+
+    fn wkb(value: &str, area: &str) -> Option<Bytes> {
+        PlainFeature::of(value.as_bytes(), &area.parse().unwrap()).map(|it| it.wkb)
+    }
+
+    #[test]
+    fn only_a_body_in_an_area_that_agrees_with_its_envelope_is_plain() {
+        let point = [
+            &[1, 0xe9, 3, 0, 0],
+            [1.0, 2.0, 3.0].map(f64::to_le_bytes).as_flattened(),
+        ]
+        .concat();
+        assert_eq!(wkb(VALUE, "0,0,9,9").unwrap(), point);
+        assert_eq!(wkb(VALUE, "POLYGON((0 0,9 0,9 9,0 0))"), None);
+        for (from, to) in [
+            ("[1,2,3]", "[20,2,3]"),
+            ("count\":1", "count\":2"),
+            ("4326", "2056"),
+            ("}}}", r#"}},"deleted":true,"x":{}}"#),
+        ] {
+            assert_eq!(wkb(&VALUE.replace(from, to), "0,0,9,9"), None, "{to}");
+        }
+    }
+}

@@ -62,6 +62,16 @@ pub struct InputBatch {
     items: Vec<Result<InputBody, ReadProblem>>,
 }
 
+impl InputBatch {
+    /// Returns the digests of the cells of its rows, where the source has them.
+    pub fn cells(&self) -> impl Iterator<Item = &RowDigest> {
+        self.items
+            .iter()
+            .flatten()
+            .filter_map(|it| it.cells.as_ref())
+    }
+}
+
 /// A valid feature.
 #[derive(Debug)]
 pub struct MeasuredRow {

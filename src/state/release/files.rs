@@ -208,6 +208,7 @@ impl ReleaseFiles {
             .ok_or_else(|| {
                 let why = match number > newest {
                     true => format!("the latest one is {newest}"),
+                    false if oldest == newest => format!("the dataset keeps only {newest}"),
                     false => format!("the dataset keeps only {oldest} to {newest}"),
                 };
                 Fault::new(

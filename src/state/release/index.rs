@@ -22,6 +22,7 @@ struct IndexBatch {
 impl IndexBatch {
     fn of(part: VerifiedPart, later: &SortedRows) -> Result<Self, Fault> {
         let (mut batch, mut cursor) = (Self::default(), None);
+        batch.rows.reserve(2 * part.bytes());
         part.each_row(&mut |row| {
             let id = &row.entry.feature_id;
             let later = match &mut cursor {

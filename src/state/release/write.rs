@@ -155,7 +155,7 @@ fn put_list(
     Ok((worker.wait(files.put(text))?, bytes))
 }
 
-/// Collects all features in the order of their ids, and writes them as a base.
+/// Collects all features, and writes them as a base.
 pub(crate) struct BaseWriter<'w> {
     features: SetWriter,
     index: PartUploads<'w>,
@@ -165,7 +165,7 @@ pub(crate) struct BaseWriter<'w> {
 }
 
 impl<'w> BaseWriter<'w> {
-    /// `placed` has the rows that will be pushed without their envelopes.
+    /// `placed` has the rows that will come without their envelopes.
     pub(crate) fn new(
         files: &ReleaseFiles,
         features: u64,
@@ -180,16 +180,23 @@ impl<'w> BaseWriter<'w> {
         }
     }
 
-    pub(crate) fn push(&mut self, mut row: FeatureRow) -> Result<(), Fault> {
-        if row.has_envelope() {
-            self.features.push(&row)?;
-            row.envelope.clear();
+    /// Adds a row to the parts, in any order, unless it has no envelope.
+    pub(crate) fn place(&mut self, row: &FeatureRow) -> Result<(), Fault> {
+        match row.has_envelope() {
+            true => self.features.push(row),
+            false => Ok(()),
         }
+    }
+
+    /// Adds a row to the index, in the order of the ids. The row stays as it is.
+    pub(crate) fn index(&mut self, row: &mut FeatureRow) -> Result<(), Fault> {
         let (about, rows) = &mut self.waiting;
         if rows.count() == 0 {
             *about = PartFile::of_index(&row.entry.feature_id);
         }
-        rows.push(&row);
+        let envelope = std::mem::take(&mut row.envelope);
+        rows.push(row);
+        row.envelope = envelope;
         match rows.count() < self.most_rows {
             true => Ok(()),
             false => self.end_part(),
@@ -229,8 +236,8 @@ impl ReleaseFiles {
             BaseWriter::new(self, release.tally.features, SetWriter::new(worker), worker);
         for row in self.region(release, None, worker)?.present()? {
             let mut row = row?;
-            row.entry.position.offset = 0;
-            base.push(row)?;
+            base.index(&mut row)?;
+            base.place(&row)?;
         }
         let (set, _) = SetWriter::new(worker).finish(self, release, worker)?;
         Ok(Release {

@@ -1,5 +1,5 @@
 //! Sixteen regional consumers on one topic: `geoclaim load --regions`, with Kafka, SeaweedFS and
-//! GeoPackages. The first run finds the highest rate, and the second measures at half of it.
+//! GeoPackages. The first run finds the highest rate, and the others measure at half of it.
 
 use std::time::Duration;
 
@@ -39,6 +39,7 @@ pub(crate) fn print() {
         .into_iter()
         .fold(f64::MAX, f64::min);
     let half = run("fleet-half", &format!("{:.0}", highest / 2.0));
+    let small = run("fleet-small", &format!("{:.0} --large 0", highest / 2.0));
     let regions = half["regions"].as_array().unwrap();
     assert_eq!(regions.len(), REGIONS);
     let for_each_event = |name: &str| {
@@ -55,6 +56,10 @@ pub(crate) fn print() {
         (
             "the same for 99 % of the events, ms",
             number(&half, "p99_ms"),
+        ),
+        (
+            "the same in a run without large features, ms",
+            number(&small, "p99_ms"),
         ),
         ("GeoJSON of an event, kB", published * 1e3),
         (

@@ -142,7 +142,7 @@ async fn unsafe_settings_and_unreadable_topics_stop_a_sweep_before_it_deletes() 
         "{}",
         planned.stderr
     );
-    tokio::time::sleep(Duration::from_millis(3_100)).await;
+    tokio::time::sleep(Duration::from_millis(5_100)).await;
     let also = |end: &str| local.sweep(&["--delete", "--also-topic", &topic(end)]);
     refused(
         &local,

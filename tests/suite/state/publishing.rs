@@ -181,7 +181,7 @@ async fn a_long_local_feed_notices_another_publisher() {
     let open = site.data.publish(sources).open().await.unwrap();
     let status = open.status();
     let feed = tokio::spawn(open.run_until(std::future::pending()));
-    let send = |id: &str| input.send(Source::bytes("feed", Line::at(1).text(id)));
+    let send = |id: &str| input.send(Source::bytes("feed", Line::at(1).text(id))).ok();
     send("new").unwrap();
     wait_until("the feed runs", || status.now().report.published == 1);
     site.publish(&release.edited([0])).await;

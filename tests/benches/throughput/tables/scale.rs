@@ -3,7 +3,11 @@
 
 use std::fs;
 
-use crate::{buildings::input::REGION, figures::add, rounds::Rounds};
+use crate::{
+    buildings::input::REGION,
+    figures::add,
+    rounds::{Rounds, size_of},
+};
 
 pub(crate) fn print() {
     let [few, many] =
@@ -44,6 +48,10 @@ pub(crate) fn print() {
             add(
                 format!("download of that region after a night, for {name} buildings, kB"),
                 of_night,
+            );
+            add(
+                format!("size of the store for {name} buildings, MB"),
+                size_of(&folder.path().join("out/table")) / 1e6,
             );
             [&["push", "pull"], &names].map(|steps| bench.median(steps) / count as f64)
         });
