@@ -14,7 +14,7 @@ pub(crate) type EventsAhead = Box<dyn Iterator<Item = SyntheticEvent> + Send>;
 pub(crate) fn ahead(stream: EventStream) -> EventsAhead {
     let (sender, mut events) = mpsc::channel(AHEAD.0);
     let (budget, runtime) = (Budget::new(AHEAD.1), Handle::current());
-    std::thread::spawn(move || {
+    let thread = std::thread::spawn(move || {
         for event in stream {
             let bytes = match &event.kind {
                 EventKind::Broken(body) | EventKind::State { body, .. } => body.len(),
@@ -26,7 +26,9 @@ pub(crate) fn ahead(stream: EventStream) -> EventsAhead {
             }
         }
     });
-    Box::new(std::iter::from_fn(move || {
-        events.blocking_recv().map(|it| it.0)
+    let mut thread = Some(thread);
+    Box::new(std::iter::from_fn(move || match events.blocking_recv() {
+        Some((event, _share)) => Some(event),
+        None => std::panic::resume_unwind(thread.take()?.join().err()?),
     }))
 }

@@ -130,8 +130,7 @@ impl Sides {
                         differing
                             .iter()
                             .for_each(|name| *columns.entry(name.clone()).or_default() += 1);
-                        // No geometry and an empty one are the same.
-                        if feature.wkb != later.wkb && feature.bounds.or(later.bounds).is_some() {
+                        if feature.wkb != later.wkb {
                             geometry += 1;
                             differing.push("geometry".to_owned());
                         }

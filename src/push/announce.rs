@@ -58,11 +58,11 @@ pub(super) fn verbatim<'a>(columns: impl IntoIterator<Item = &'a SchemaColumn>) 
 fn has_row(entry: &StateEntry, envelope: &Envelope, verbatim: &[&str]) -> bool {
     // The digest of a stream is blind to some changes of a row, so there only the bytes can tell.
     let has_values = || match &envelope.content {
-        Content::Inline(inline) => {
-            let (_, has_exact) = Digest::of_row(&inline.bytes, envelope.bbox.is_some(), verbatim);
+        Content::Inline(inline) if envelope.bbox.is_some() => {
+            let (_, has_exact) = Digest::of_row(&inline.bytes, true, verbatim);
             !has_exact && entry.values == values_of(envelope)
         }
-        Content::Claim(_) | Content::Deleted => false,
+        _ => false,
     };
     entry.content == content_of(envelope) || has_values()
 }

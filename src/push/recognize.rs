@@ -27,7 +27,7 @@ const MOST_ROWS: u64 = 12_000_000;
 
 /// Version of the rules that turn a text into a row. A change in what is accepted, measured or digested
 /// needs a new number.
-const RULES: u32 = 1;
+const RULES: u32 = 2;
 
 /// Returns the digest of the settings that decide what row a text becomes.
 pub(super) fn rules_of(settings: &PublishSettings) -> Digest {

@@ -99,6 +99,17 @@ def test_own_columns_keep_their_definitions(dataset, file):
     assert file.query("SELECT count(size), count(twice) FROM parcels") == [(11, 11)]
 
 
+def test_an_empty_geometry_differs_from_none(dataset, copy):
+    empty = SimpleNamespace(__geo_interface__=shapely.Polygon().__geo_interface__)
+    for geom in [empty, None, empty]:
+        dataset.rows["p1"]["geom"] = geom
+        dataset.push()
+        dataset.pull(copy)
+        assert len(copy.query(f"SELECT 1 FROM {TOPIC} WHERE geom IS NULL")) == (geom is None)
+        [diff] = dataset.program.run("diff", *dataset.place.reading, "--report=json").reports
+        assert diff["changed"] == 1
+
+
 @pytest.mark.parametrize("shape", ["POINT (8 47)", "POINT Z (8 47 3)", "MULTILINESTRING Z ((8 47 3, 9 47 3))"])
 def test_empty_geometries_get_the_type_of_the_table(dataset, copy, shape):
     shapes = [shapely.from_wkt(it) for it in [shape, "POLYGON EMPTY", "POINT EMPTY", "GEOMETRYCOLLECTION EMPTY"]]
