@@ -327,7 +327,17 @@ impl RunningProcess {
         }
     }
 
+    /// Returns whether the child has yet to load its program. Linux can return from `spawn` while
+    /// the child still shares the memory of the tests, and then reports that memory as the child's.
+    fn is_starting(&self) -> bool {
+        fs::read_link(format!("/proc/{}/exe", self.pid()))
+            .is_ok_and(|program| std::env::current_exe().is_ok_and(|own| own == program))
+    }
+
     fn look(&mut self) {
+        if self.is_starting() {
+            return;
+        }
         let status = fs::read_to_string(format!("/proc/{}/status", self.pid())).unwrap_or_default();
         let anonymous = status
             .lines()
