@@ -12,6 +12,7 @@ use geoclaim_common::{
 use geoclaim_tests::{
     binary::{self, FinishedRun},
     components::{Postgres, require},
+    proxy::Proxy,
     sample::{large, lines, point},
 };
 use object_store::ObjectStoreExt as _;
@@ -343,30 +344,46 @@ async fn a_missing_body_makes_an_old_envelope_a_dead_letter_and_is_awaited_for_a
         "--report",
         "json",
     ];
-    let mut child = binary::start(&args, &place.env, Some(folder));
-    tokio::time::sleep(Duration::from_secs(6)).await;
+    let endpoint = real.store.endpoint();
+    let proxy = Proxy::before(endpoint.rsplit(':').next().unwrap().parse().unwrap()).unwrap();
+    let mut env = place.env.clone();
+    env.push((
+        "AWS_ENDPOINT".into(),
+        format!("http://127.0.0.1:{}", proxy.port()),
+    ));
+    let mut child = binary::start(&args, &env, Some(folder));
     let letters = format!("{}.dead-letters", place.name);
-    let mut reasons = Vec::new();
-    read_topic(
-        &KafkaSettings::new(real.kafka.bootstrap()),
-        &letters,
-        |record| {
-            let reason = record
-                .headers
-                .iter()
-                .find(|(name, _)| name == "geoclaim.reason")
-                .unwrap()
-                .1
-                .clone()
-                .unwrap();
-            reasons.push((
-                String::from_utf8_lossy(&record.key.unwrap()).into_owned(),
-                String::from_utf8_lossy(&reason).into_owned(),
-            ));
-            ControlFlow::Continue(())
-        },
-    )
-    .unwrap();
+    let read_reasons = || {
+        let mut reasons = Vec::new();
+        let read = read_topic(
+            &KafkaSettings::new(real.kafka.bootstrap()),
+            &letters,
+            |record| {
+                let reason = record
+                    .headers
+                    .iter()
+                    .find(|(name, _)| name == "geoclaim.reason")
+                    .unwrap()
+                    .1
+                    .clone()
+                    .unwrap();
+                reasons.push((
+                    String::from_utf8_lossy(&record.key.unwrap()).into_owned(),
+                    String::from_utf8_lossy(&reason).into_owned(),
+                ));
+                ControlFlow::Continue(())
+            },
+        );
+        read.map(|_| reasons)
+    };
+    child.wait_until("the old envelope must become a dead letter", || {
+        read_reasons().is_ok_and(|it| !it.is_empty())
+    });
+    let gets = proxy.gets();
+    child.wait_until("the consumer must keep asking for the fresh body", || {
+        proxy.gets() >= gets + 2
+    });
+    let reasons = read_reasons().unwrap();
     assert_eq!(
         reasons,
         [("old".to_owned(), "body_missing".to_owned())],

@@ -158,14 +158,17 @@ fn a_store_that_says_nothing_delays_a_publisher_and_loses_nothing() {
     let mut place = real.place("silent", 1);
     store.create_bucket(&place.name).unwrap();
     place.env.push(("AWS_ENDPOINT".into(), store.endpoint()));
-    let mut publisher = binary::start(&["publish", "-", "--report", "json"], &place.env, None);
+    let args = ["publish", "-", "--report", "json", "-vv"];
+    let mut publisher = binary::start(&args, &place.env, None);
     publisher.write(lines(&[large("a")]).as_bytes());
     publisher.wait_until("the first feature is published", || verified(&place) == 1);
     store.pause().unwrap();
+    let said = publisher.stderr().len();
     publisher.write(lines(&[large("b"), large("c")]).as_bytes());
     publisher.close_input();
-    // Longer than the timeout of one request.
-    thread::sleep(Duration::from_secs(33));
+    publisher.wait_until("a request must time out", || {
+        publisher.stderr()[said..].contains("operation failed; retrying")
+    });
     store.resume().unwrap();
     assert_published(&publisher.wait(), 3);
     assert_eq!(verified(&place), 3);

@@ -17,7 +17,7 @@ use geoclaim_tests::{
 };
 use object_store::path::Path;
 
-use crate::support::{Components, TopicAndBucket, files_below, make_old};
+use crate::support::{Components, TopicAndBucket, files_below, make_old, site::wait_until};
 
 /// Flags that scale the protocol times down. With a retention of one minute, the boundary is
 /// 81 s (60 + 2 + 19).
@@ -142,7 +142,9 @@ async fn unsafe_settings_and_unreadable_topics_stop_a_sweep_before_it_deletes() 
         "{}",
         planned.stderr
     );
-    tokio::time::sleep(Duration::from_millis(5_100)).await;
+    wait_until("the grace period is over", || {
+        local.sweep(&[]).report()["deletable"] == 1
+    });
     let also = |end: &str| local.sweep(&["--delete", "--also-topic", &topic(end)]);
     refused(
         &local,
@@ -311,7 +313,9 @@ async fn leftovers_are_listed_and_removed_when_they_are_old() {
         )
     };
     assert_eq!(janitor(&[]).report()["uploads"], 0);
-    tokio::time::sleep(Duration::from_millis(2_100)).await;
+    wait_until("the upload is a second old", || {
+        janitor(&["--older-than", "1s"]).report()["uploads"] != 0
+    });
     let run = janitor(&["--older-than", "1s", "--delete"]);
     assert_eq!(
         run.report()["uploads"],

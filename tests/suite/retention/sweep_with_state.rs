@@ -18,7 +18,7 @@ use super::{
     local_cleaning::{key_of, sized, stored},
     maintenance_cli::SCALED,
 };
-use crate::support::{files_below, make_old};
+use crate::support::{files_below, make_old, site::wait_until};
 
 const TWO_DAYS: Duration = Duration::from_secs(2 * 86_400);
 
@@ -182,7 +182,9 @@ async fn a_sweep_deletes_only_what_no_kept_snapshot_needs() {
     make_old(&stray[1], Duration::ZERO);
     assert_eq!(counts(&scene.sweep(&THOROUGH[1..]), names), [0, 0, 0, 1]);
     assert!(!scene.snapshot(1).is_empty());
-    tokio::time::sleep(Duration::from_secs(6)).await;
+    wait_until("the grace period is over", || {
+        scene.sweep(&THOROUGH[1..])["deletable"] == 1
+    });
     let report = scene.sweep(&THOROUGH);
     assert_eq!(counts(&report, names), [0, 1, 1, 1]);
     assert_eq!(report["deleted"], 1);
