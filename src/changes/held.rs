@@ -126,6 +126,7 @@ impl HeldFeatures {
         now: &CurrentState,
     ) -> Result<(), Fault> {
         self.note = Some(GroupNote::open(context, &self.group, now).await?);
+        self.note_offsets(context).await;
         self.topic_id.clone_from(&now.span.id);
         self.spool.clone_from(context.progress.spool());
         // Other members of the group can have passed on features since the last run.
@@ -133,6 +134,48 @@ impl HeldFeatures {
             Some(_) => self.refresh().await,
             None => Ok(()),
         }
+    }
+
+    /// Returns whether the topic deletes the offsets of an idle group, which then looks new. Kafka does.
+    fn can_expire(&self) -> bool {
+        #[cfg(feature = "kafka")]
+        return self.connection.place().kafka().is_some();
+        #[cfg(not(feature = "kafka"))]
+        false
+    }
+
+    /// Notes the offsets of the group in the store, where they do not expire.
+    pub(crate) async fn note_offsets(&mut self, context: &CopyContext) {
+        if !self.can_expire() {
+            return;
+        }
+        let noted = match (self.group_offsets().await, &mut self.note) {
+            (Ok(offsets), Some(note)) => note.keep(offsets, context).await,
+            (offsets, _) => offsets.map(drop),
+        };
+        if let Err(fault) = noted {
+            telemetry::minor_failure("note the offsets of the group", &fault);
+        }
+    }
+
+    /// For a group without offsets, returns whether the state has forgotten a deletion after those in its note.
+    pub(crate) fn lacks_forgotten(&self, now: &CurrentState) -> bool {
+        let note = self.note.as_ref().filter(|_| self.can_expire());
+        let mut forgotten = now.manifest.forgotten.iter();
+        note.is_some_and(|note| forgotten.any(|(id, end)| note.reached(*id) < *end))
+    }
+
+    async fn group_offsets(&self) -> Result<GroupOffsets, Fault> {
+        let (connection, group) = (self.connection.clone(), self.group.clone());
+        let read = move || {
+            connection
+                .place()
+                .positions(connection.topic_name(), &group)?()
+        };
+        let positions = blocking(read).await?.into_iter();
+        Ok(positions
+            .map(|(id, at)| (id, at.next - at.missed))
+            .collect())
     }
 
     /// Forgets the features whose removal the caller has committed.
@@ -159,14 +202,7 @@ impl HeldFeatures {
 
     /// Adds the features that the areas had at the committed offsets of the group.
     pub(super) async fn refresh(&mut self) -> Result<(), Fault> {
-        let (connection, group) = (self.connection.clone(), self.group.clone());
-        let read = move || {
-            connection
-                .place()
-                .positions(connection.topic_name(), &group)?()
-        };
-        let positions = blocking(read).await?.into_iter();
-        let offsets = GroupOffsets::from_iter(positions.map(|(id, at)| (id, at.next - at.missed)));
+        let offsets = self.group_offsets().await?;
         if self.offsets.as_ref() != Some(&offsets) {
             let (found, histories, state) = self.at(&offsets).await?;
             self.histories.merge(histories);

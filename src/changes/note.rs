@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use geoclaim_common::{Digest, Fault, FaultKind, Setting, retention::output_status, store};
-use object_store::ObjectStoreExt as _;
+use object_store::{ObjectStoreExt as _, path::Path};
 use serde::{Deserialize, Serialize};
 
 use crate::{Notice, copy::CopyContext, state::CurrentState};
@@ -25,6 +25,12 @@ pub(super) struct GroupNote {
     log: GroupOffsets,
     /// Offsets of the snapshot at that time.
     snapshot: GroupOffsets,
+    /// Offsets of the group when a run last began or ended. Only on Kafka, which deletes those of an idle group.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    committed: GroupOffsets,
+    /// Key of the note; `None` if the store does not have it.
+    #[serde(skip)]
+    key: Option<Path>,
     /// Whether this run has stored the note, so that no run came before it.
     #[serde(skip)]
     pub(super) is_first_run: bool,
@@ -47,6 +53,8 @@ impl GroupNote {
             clip,
             log: now.span.starts(),
             snapshot: now.manifest.offsets.clone(),
+            committed: GroupOffsets::new(),
+            key: None,
             is_first_run: false,
         };
         let stored = async {
@@ -69,8 +77,12 @@ impl GroupNote {
             Ok::<_, Fault>(stored)
         };
         match stored.await {
-            Ok(Some(stored)) => return stored.check(&new, now, group).map(|()| stored),
-            Ok(None) => new.is_first_run = true,
+            Ok(Some(stored)) => {
+                stored.check(&new, now, group)?;
+                let key = Some(key);
+                return Ok(Self { key, ..stored });
+            }
+            Ok(None) => (new.is_first_run, new.key) = (true, Some(key)),
             Err(fault) if fault.kind == FaultKind::Unavailable => return Err(fault),
             // The store may allow this client to read only.
             Err(fault) => {
@@ -79,6 +91,27 @@ impl GroupNote {
             }
         }
         Ok(new)
+    }
+
+    /// Stores the offsets of the group, unless it has none.
+    pub(super) async fn keep(
+        &mut self,
+        offsets: GroupOffsets,
+        context: &CopyContext,
+    ) -> Result<(), Fault> {
+        let is_news = offsets != self.committed && offsets.values().any(|next| *next > 0);
+        if let Some(key) = self.key.clone().filter(|_| is_news) {
+            self.committed = offsets;
+            let text = serde_json::json!(self).to_string();
+            context.store.put(&key, text.into()).await?;
+        }
+        Ok(())
+    }
+
+    /// Returns the offset of a partition before which the group needs no deletion.
+    pub(super) fn reached(&self, partition: i32) -> i64 {
+        let of = |offsets: &GroupOffsets| offsets.get(&partition).copied().unwrap_or(0);
+        of(&self.snapshot).max(of(&self.committed))
     }
 
     fn check(&self, new: &Self, now: &CurrentState, group: &str) -> Result<(), Fault> {

@@ -71,13 +71,18 @@ impl RunStart {
                 .await?;
             sink = SinkFacts::Output { is_outdated };
         }
+        let has_offsets = self.of_group.values().any(|at| at.next > at.missed);
+        let has_lost = match parts.job.held.as_ref().filter(|_| !has_offsets) {
+            Some(held) => held.lock().await.lacks_forgotten(&self.state),
+            None => can_lose && self.state.has_forgotten(&missed),
+        };
         Ok(Facts {
             moment: Occasion::Start,
             reading: parts.reading(),
             state: self.kind,
             missed: match missed.is_empty() {
                 true => Missed::Nothing,
-                false if can_lose && self.state.has_forgotten(&missed) => Missed::Deletions,
+                false if has_lost => Missed::Deletions,
                 false => Missed::Records,
             },
             is_replaced: false,

@@ -191,8 +191,13 @@ impl JobParts {
         open.await
     }
 
-    /// Notes in the copy that this job has ended cleanly, and after which record.
+    /// Notes that this job has ended cleanly, and after which record: in the copy, or for `changes` in the store.
     pub(super) async fn close_run(&self, start: &RunStart) {
+        if let Some(held) = &self.job.held {
+            let note = async { held.lock().await.note_offsets(&self.context).await };
+            // Without it, a later run can only report too many lost deletions.
+            drop(tokio::time::timeout(LAST_WRITE, note).await);
+        }
         let Some(copy) = self.copy.as_ref().filter(|_| start.is_noted(self)) else {
             return;
         };

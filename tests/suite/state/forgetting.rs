@@ -1,5 +1,7 @@
 //! Deleted features are forgotten after 35 days. Whoever has missed their deletion learns of that.
 
+use geoclaim::CopyGap;
+
 use crate::support::{
     copy::{Chain, Follower, SiteCopy},
     release::{Line, Release, id},
@@ -45,6 +47,46 @@ async fn a_follower_that_has_missed_forgotten_deletions_is_incomplete_until_it_h
         anew.assert_gets(&site, &release).await;
         anew.assert_gets(&site, &release).await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_follower_whose_offsets_have_expired_learns_of_forgotten_deletions() {
+    for days in [24, 64] {
+        let topic = format!("expired-changes-{days}");
+        let Some(site) = Site::kafka(&topic) else {
+            return;
+        };
+        let (mut follower, release) = miss_deletions(&site, days).await;
+        site.delete_group(&follower.group);
+        if days < 35 {
+            follower.assert_gets(&site, &release).await;
+            continue;
+        }
+        for _ in 0..2 {
+            let consumed = follower.follow(&site).await;
+            assert_eq!(consumed.gap, Some(CopyGap::ForgottenDeletions));
+        }
+        Follower::new(&site, "new")
+            .assert_gets(&site, &release)
+            .await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_follower_whose_offsets_have_expired_is_not_blamed_for_deletions_that_it_has_read() {
+    let Some(site) = Site::kafka("expired-changes-read") else {
+        return;
+    };
+    let (first, mut follower) = (Release::of(20), Follower::new(&site, "old"));
+    site.publish(&first).await;
+    follower.assert_gets(&site, &first).await;
+    site.delete_days_ago(64, (0..6).map(id));
+    follower.assert_gets(&site, &first.without(0..6)).await;
+    site.age_snapshots(64);
+    site.pass_weeks().await;
+    assert!(!site.manifest()["forgotten"].as_object().unwrap().is_empty());
+    site.delete_group(&follower.group);
+    follower.assert_gets(&site, &first.without(0..6)).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

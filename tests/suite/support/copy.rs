@@ -142,7 +142,7 @@ impl SiteCopy {
 
 /// A caller of `changes`, with the rows that it has derived from them.
 pub struct Follower {
-    group: String,
+    pub group: String,
     pub rows: Rows,
 }
 

@@ -284,6 +284,15 @@ impl Site {
         wait_until("the topic is deleted", || self.facts().is_none());
     }
 
+    /// Deletes the offsets of a group, as Kafka does when it has been idle for long.
+    pub fn delete_group(&self, group: &str) {
+        let admin = self.admin().unwrap();
+        wait_until("the group is empty, and deleted", || {
+            let deleted = block_on(admin.delete_groups(&[group], &AdminOptions::new()));
+            deleted.unwrap().remove(0).is_ok()
+        });
+    }
+
     fn admin(&self) -> Option<AdminClient<DefaultClientContext>> {
         let mut config = ClientConfig::new();
         config.set("bootstrap.servers", &self.data.place().kafka()?.brokers);
