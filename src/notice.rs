@@ -281,6 +281,18 @@ pub enum Notice {
         /// Error of the store.
         cause: String,
     },
+    /// A push has made the first release of a dataset.
+    #[non_exhaustive]
+    NewDataset {
+        /// Name of the dataset.
+        name: String,
+    },
+    /// The ids of a new dataset are numbers that the caller has not chosen, and that an export can give anew.
+    #[non_exhaustive]
+    NumberedIds {
+        /// Name that the numbers have in the source, such as `fid`.
+        key: Option<String>,
+    },
 }
 
 /// Why a sink lacks events that its consumer group has read.
@@ -380,6 +392,8 @@ impl Notice {
                 | Self::WaitingForGroup { .. }
                 | Self::JoinedGroup { .. }
                 | Self::CreatingTopic { .. }
+                | Self::NewDataset { .. }
+                | Self::NumberedIds { .. }
                 | Self::PlainTopic
                 | Self::WaitingForPublisher
                 | Self::WaitingForLoad
@@ -440,6 +454,11 @@ impl fmt::Display for Notice {
             Self::NotCleaned { cause } => format!("the events are published, but old data stay in the directory: {cause}"),
             Self::ForeignRecords { features } => format!("another writer has changed features in the topic of this dataset: {features}; they have the values of the release again; stop that writer"),
             Self::StaleSource { offered, held } => format!("the source offers release {offered}, but also has release {held} of the copy, which therefore stays; check its cache"),
+            Self::NewDataset { name } => format!("created the dataset {name}, which the store did not have"),
+            Self::NumberedIds { key } => {
+                let ids = key.as_ref().map_or_else(|| "numbers in no column".to_owned(), |it| format!("the numbers of the key {it:?}"));
+                Setting::IdRule.after(format!("the ids are {ids}; if the next export numbers its rows anew, each feature changes, so then take the ids from a column"))
+            }
             Self::EmptyLayer { layer, release } => format!("the layer {layer:?} is empty, because no feature of release {release} is selected; check its filter and its areas: a box is WEST,SOUTH,EAST,NORTH, in degrees"),
             Self::NotPulled { cause } => format!("the copy is not current, and the pull is repeated: {cause}"),
             Self::HiddenChanges { features, example } => format!("copies ignore the changes of features whose version is not above the highest one ever published: {features}, such as {example:?}; raise the versions above it, or publish without versions"),

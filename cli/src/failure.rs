@@ -65,6 +65,7 @@ fn option(setting: Setting) -> &'static str {
         Setting::SchemaChange => "--allow-schema-change",
         Setting::Release => "--release latest",
         Setting::Replace => "--replace",
+        Setting::NoBbox => "--no-bbox",
         other => other.name(),
     }
 }

@@ -138,6 +138,8 @@ settings! {
     Release = "release",
     /// Whether a copy may follow another dataset.
     Replace = "replace",
+    /// Whether a release takes the features outside the box of the release before.
+    NoBbox = "no_bbox",
 }
 
 /// Text before the first name.

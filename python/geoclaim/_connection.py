@@ -168,6 +168,7 @@ class Connection:
         columns: Iterable[str] | None = None,
         drop_columns: Iterable[str] = (),
         all_columns: bool = False,
+        no_bbox: bool = False,
         input_layer: str | None = None,
         sql: str | None = None,
         geometry_columns: Iterable[str] = (),
@@ -185,6 +186,7 @@ class Connection:
             allow_schema_change: Accept a release that loses a column, gives one another type, or has another reference system.
             resend: Make a release in any case, and write all its files anew.
             all_columns: Forget the `columns` and `drop_columns` of the release before.
+            no_bbox: Forget the box to which the command's `--bbox` has limited the release before.
 
         Raises:
             InputError: If a row is faulty, or the release exceeds a limit. Nothing is sent then.
@@ -206,6 +208,7 @@ class Connection:
             "max_change": None if max_change is None else str(max_change),
             "allow_schema_change": allow_schema_change,
             "all_columns": all_columns,
+            "no_bbox": no_bbox,
             "previews": False,
         }
         return self._run(self._topic.push(source, arguments, release), Pushed)
@@ -271,7 +274,7 @@ class Connection:
         return self._changes_of(self._topic.diff(_number_of(old), _number_of(new), chosen))
 
     def preview(
-        self, data: Data, *, id: str | None = None, input_layer: str | None = None, sql: str | None = None
+        self, data: Data, *, id: str | None = None, input_layer: str | None = None, sql: str | None = None, no_bbox: bool = False
     ) -> geopandas.GeoDataFrame:
         """Returns what a `push` of this table would change, as `diff` does. Writes nothing, and applies no guards."""
         source, id_name = data_of(data, None if id is None else str(id), is_whole=False, keeps_system=True)
@@ -284,7 +287,14 @@ class Connection:
             "dry_run": True,
         }
         options = _input_options(None, (), input_layer, sql, (), None, None)
-        release = {"message": "", "max_change": None, "allow_schema_change": False, "all_columns": False, "previews": True}
+        release = {
+            "message": "",
+            "max_change": None,
+            "allow_schema_change": False,
+            "all_columns": False,
+            "no_bbox": no_bbox,
+            "previews": True,
+        }
         return self._changes_of(self._topic.push(source, {**arguments, **options}, release))
 
     def _changes_of(self, job: _native.Job) -> geopandas.GeoDataFrame:

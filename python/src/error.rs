@@ -25,6 +25,7 @@ pub(crate) fn with_arguments(text: &str) -> String {
         Setting::SchemaChange => Some("allow_schema_change="),
         Setting::Release => Some("release="),
         Setting::Replace => Some("replace="),
+        Setting::NoBbox => Some("no_bbox="),
         Setting::Resend => Some("resend="),
         Setting::Group => Some("group="),
         Setting::Layer => Some("layer="),

@@ -19,6 +19,7 @@ pub(crate) struct ReleaseArguments {
     max_change: Option<String>,
     allow_schema_change: bool,
     all_columns: bool,
+    no_bbox: bool,
     /// Whether the result is the diff of the input.
     previews: bool,
 }
@@ -72,6 +73,7 @@ pub(crate) fn push(
                 PushJob::allow_schema_change as fn(_) -> _,
             ),
             (release.all_columns, PushJob::all_columns),
+            (release.no_bbox, PushJob::no_bbox),
             (arguments.resend, PushJob::resend),
             (arguments.dry_run, PushJob::dry_run),
         ] {

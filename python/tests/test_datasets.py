@@ -1,5 +1,9 @@
 """Push, pull, diff and rollback, with the frames as the oracle."""
 
+import subprocess
+import sys
+from pathlib import Path
+
 import geopandas
 import pytest
 from geopandas import GeoDataFrame
@@ -58,3 +62,15 @@ def test_an_export_names_its_system(dataset: geoclaim.Connection, parcels: GeoDa
 def test_an_unknown_column_is_named(dataset: geoclaim.Connection) -> None:
     with pytest.raises(geoclaim.ConfigurationError, match='no column "Owner"'):
         dataset.read(where="Owner = 'x'")
+
+
+def test_a_frame_gets_the_box_that_the_command_has_given(parcels: GeoDataFrame) -> None:
+    parcels.to_parquet("parcels.parquet")
+    command = ["push", "parcels.parquet", "--store=store", "--topic=boxed", "--id-property=parcel_id", "--bbox=7,45,10,47"]
+    subprocess.run([Path(sys.executable).with_name("geoclaim"), *command], check=True)
+    dataset, inside = geoclaim.connect(store="store", topic="boxed"), len(parcels.cx[7:10, 45:47])
+    assert dataset.push(parcels).features == inside < len(parcels)
+    with pytest.raises(geoclaim.InputError, match="no_bbox="):
+        dataset.push(parcels.to_crs(3857))
+    assert len(dataset.preview(parcels, no_bbox=True)) == len(parcels) - inside
+    assert dataset.push(parcels, no_bbox=True).features == len(parcels)

@@ -165,10 +165,15 @@ impl InputComparison {
         }
         if !guards.max_delete.allows(deleted, existing) {
             let limit = guards.max_delete;
-            causes.push((
-                format!("it lacks {deleted} of {existing} features, and the limit is {limit}"),
-                Setting::MaxDelete,
-            ));
+            let cause = match deleted == existing && added > 0 {
+                true => format!(
+                    "all its ids are new, as if they came from another column, so it lacks {deleted} of {existing} features, and the limit is {limit}"
+                ),
+                false => {
+                    format!("it lacks {deleted} of {existing} features, and the limit is {limit}")
+                }
+            };
+            causes.push((cause, Setting::MaxDelete));
         }
         if let Some(limit) = guards
             .max_change

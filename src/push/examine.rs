@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
-use geoclaim_common::{Fault, FaultKind, store::Store};
+use geoclaim_common::{Fault, FaultKind, Setting, store::Store};
 use geoclaim_consumer::sink::table::TableShape;
+use geoclaim_geometry::Bbox;
 use geoclaim_producer::{IdRule, publish::table::TableReader};
 
 use super::{
@@ -16,7 +17,7 @@ use super::{
     shape::{ShapeFacts, breaks},
 };
 use crate::{
-    Notice,
+    Notice, Source,
     notice::NoticeList,
     state::{
         CurrentState, Worker,
@@ -183,12 +184,12 @@ impl PushJob {
                 (rules.kept, rules.dropped) = (None, Vec::new())
             }
             None => {
-                let chosen = |it: crate::Source| {
-                    it.with_earlier_choice(rules.kept.clone(), rules.dropped.clone())
-                };
+                let chosen =
+                    |it: Source| it.with_earlier_choice(rules.kept.clone(), rules.dropped.clone());
                 sources = sources.into_iter().map(chosen).collect();
             }
         }
+        let sources = self.with_box(sources, &mut rules)?;
         let mut settings = self.settings.clone();
         settings.id_rule = id_rule;
         let reader = Arc::new(TableReader::new(settings));
@@ -206,5 +207,28 @@ impl PushJob {
             .into_iter()
             .for_each(|note| notices.give(Notice::Input(note)));
         Ok((reader, input?, rules))
+    }
+
+    /// Gives each source without a box that of the rules. A box that all sources then share enters the rules.
+    fn with_box(&self, sources: Vec<Source>, rules: &mut InputRules) -> Result<Vec<Source>, Fault> {
+        rules.bbox.take_if(|_| self.forgets_box);
+        let boxed = |source: Source| match rules.bbox.filter(|_| source.chosen_box().is_none()) {
+            Some([west, south, east, north]) => {
+                Bbox::new(west, south, east, north).map(|it| source.with_earlier_box(it))
+            }
+            None => Ok(source),
+        };
+        let sources: Result<Vec<_>, _> = sources.into_iter().map(boxed).collect();
+        let sources = sources.map_err(|error| {
+            let detail = format!(
+                "cannot read the box of the release before: {error}; give another box, or drop it"
+            );
+            Fault::malformed(detail).about(Setting::NoBbox)
+        })?;
+        let first = sources.first().and_then(Source::chosen_box);
+        if sources.iter().all(|it| it.chosen_box() == first) {
+            rules.bbox = first.map(Bbox::to_array);
+        }
+        Ok(sources)
     }
 }

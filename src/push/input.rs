@@ -111,8 +111,12 @@ impl Input {
             Ok::<_, Fault>(())
         };
         let mut measuring = OrderedWork::new(worker);
+        // The size of the files says nothing about the features in a box.
+        let is_whole = sources.iter().all(|it| it.chosen_box().is_none());
         reader.read(sources, measurer.clone(), |batch| {
-            worker.count_input(batch.bytes);
+            if is_whole {
+                worker.count_input(batch.bytes);
+            }
             if !facts
                 .last()
                 .is_some_and(|last| Arc::ptr_eq(last, &batch.source))

@@ -64,6 +64,7 @@ pub struct PushJob {
     message: String,
     guards: Guards,
     forgets_columns: bool,
+    forgets_box: bool,
     resends: bool,
     is_dry_run: bool,
     /// Number of the release that takes the place of the sources.
@@ -145,6 +146,7 @@ impl Connection {
                 allows_schema_change: false,
             },
             forgets_columns: false,
+            forgets_box: false,
             resends: false,
             is_dry_run: false,
             restored: None,
@@ -194,6 +196,13 @@ impl PushJob {
     /// Takes all columns. By default, sources that choose none have the choice of the release before.
     pub fn all_columns(mut self) -> Self {
         self.forgets_columns = true;
+        self
+    }
+
+    /// Takes the features of all places. By default, sources without a box of their own, as that of
+    /// [`Source::parquet`], have the box of the release before, and those that cannot have one are refused.
+    pub fn no_bbox(mut self) -> Self {
+        self.forgets_box = true;
         self
     }
 

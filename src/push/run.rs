@@ -9,7 +9,8 @@ use geoclaim_common::{
     retention::{bar_sweeps_without_releases, states},
     store::{self, Store},
 };
-use geoclaim_producer::{identity::new_run, put::Putter};
+use geoclaim_consumer::sink::table::TableKey;
+use geoclaim_producer::{IdRule, identity::new_run, put::Putter};
 
 use super::{
     PushJob, Pushed,
@@ -202,6 +203,7 @@ impl PushJob {
         if !pushed.is_new {
             return Ok(Pushed { sent, ..pushed });
         }
+        let is_table = candidate.input.sources.iter().any(|it| it.schema.is_some());
         bar_sweeps_without_releases(store).await?;
         if announcer.is_some() && files.announced().await?.is_none() {
             files.note_announced(&Announced::default()).await?;
@@ -261,6 +263,9 @@ impl PushJob {
         let release = files.commit(release).await?;
         #[cfg(feature = "gpkg")]
         drop(bodies);
+        if release.parent.is_none() {
+            self.introduce(&release, is_table, notices);
+        }
         if let Some(announcer) = announcer {
             let announced = announcer.announce(&release, Some(events)).await;
             let advice = format!(
@@ -271,6 +276,19 @@ impl PushJob {
         }
         (pushed.sent, pushed.bytes_stored) = (sent, bytes);
         Ok(pushed)
+    }
+
+    /// Tells of a first release, because a wrong name or a forgotten source of the ids is no error in it.
+    fn introduce(&self, release: &Release, is_table: bool, notices: &NoticeList) {
+        let name = self.connection.topic_name().to_owned();
+        notices.give(Notice::NewDataset { name });
+        let is_chosen = self.id_rule.is_some() || release.rules.id_rule() != IdRule::Member;
+        if let TableKey::Whole(key) = &release.schema.key
+            && is_table
+            && !is_chosen
+        {
+            notices.give(Notice::NumberedIds { key: key.clone() });
+        }
     }
 
     pub(super) fn report(&self, candidate: &ExaminedInput, before: Option<&Release>) -> Pushed {

@@ -3,6 +3,7 @@
 | Mark        | Variables                                                   |
 | ----------- | ----------------------------------------------------------- |
 | any         | TEST_PROGRAM                                                |
+| `nginx`     | no further ones; the test starts nginx itself               |
 | `postgis`   | TEST_POSTGRES, the URL of any database                      |
 | `s3`        | that, TEST_BUCKET, and AWS_ENDPOINT with the other AWS_*    |
 | `kafka`     | these, and TEST_BROKERS                                     |
@@ -21,7 +22,7 @@ from web import WebServer  # noqa: E402
 
 
 def pytest_configure(config):
-    for mark in ["postgis", "s3", "kafka", "countries"]:
+    for mark in ["postgis", "s3", "kafka", "countries", "nginx"]:
         config.addinivalue_line("markers", mark)
 
 

@@ -1,4 +1,4 @@
-"""nginx with a certificate of a new authority, before another server."""
+"""nginx with a certificate of a new authority."""
 
 import contextlib
 import os
@@ -19,7 +19,7 @@ http {{
     server {{
         listen 127.0.0.1:{port} ssl http2;
         ssl_certificate server.pem; ssl_certificate_key server.key;
-        location /data/ {{ limit_except GET {{ deny all; }} proxy_pass {upstream}/; proxy_buffering off; }}
+        {locations}
     }}
 }}
 """
@@ -42,16 +42,21 @@ def free_port():
     raise AssertionError("found no free port")
 
 
+def before(upstream):
+    """Returns the location that passes requests on to another server."""
+    return f"location /data/ {{ limit_except GET {{ deny all; }} proxy_pass {upstream}/; proxy_buffering off; }}"
+
+
 @contextlib.contextmanager
-def nginx(folder, upstream):
-    """Yields the URL under which it serves `upstream`. The certificate of the authority is `authority.pem` in the new folder."""
+def nginx(folder, locations):
+    """Yields the URL of `/data` in these locations. The certificate of the authority is `authority.pem` in the new folder."""
     folder.mkdir()
     certify(folder)
     program = shutil.which("nginx", path=f"{os.environ['PATH']}:/usr/sbin")
     # Another process can take the port first.
     for _ in range(5):
         port = free_port()
-        (folder / "nginx.conf").write_text(CONFIGURATION.format(port=port, upstream=upstream))
+        (folder / "nginx.conf").write_text(CONFIGURATION.format(port=port, locations=locations))
         with subprocess.Popen([program, "-p", folder, "-c", "nginx.conf", "-e", "error.log"]) as server:
             try:
                 # nginx writes this file when it listens.

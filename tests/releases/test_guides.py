@@ -1,19 +1,20 @@
-"""Runs the shell commands of the guides to datasets. Only the addresses of server and bucket are replaced."""
+"""Runs the commands of the guides to datasets. Only the addresses of server and bucket, and the folder of nginx, are replaced."""
 
 import json
 import re
 import ssl
 import subprocess
+import urllib.request
 from pathlib import Path
 
 import pyarrow
 import pyarrow.parquet
+import pytest
 import shapely
 
 from copies import GeoPackage
-from nginx import certify
+from nginx import nginx
 from program import PATIENCE, PROGRAM
-from web import WebServer
 
 ROOT = Path(__file__).resolve().parents[2]
 
@@ -36,15 +37,16 @@ def follow(program, page, address, replacement):
     return printed
 
 
+@pytest.mark.nginx
 def test_offices_get_their_names_back_after_a_bad_night(program):
-    certify(program.folder)
-    program.env["SSL_CERT_FILE"] = str(program.folder / "authority.pem")
-    tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-    tls.load_cert_chain("server.pem", "server.key")
-    server = WebServer(program.folder / "store")
-    server.socket = tls.wrap_socket(server.socket, server_side=True, do_handshake_on_connect=False)
-    with server:
-        printed = follow(program, "offices.md", "https://maps.example.org/data", server.url.replace("http:", "https:"))
+    [locations] = blocks("offices.md", "nginx")
+    program.env["SSL_CERT_FILE"] = str(program.folder / "nginx/authority.pem")
+    with nginx(program.folder / "nginx", locations.replace("/srv", str(program.folder))) as url:
+        printed = follow(program, "offices.md", "https://maps.example.org/data", url)
+        tls = ssl.create_default_context(cafile=program.env["SSL_CERT_FILE"])
+        client = urllib.request.build_opener(urllib.request.ProxyHandler({}), urllib.request.HTTPSHandler(context=tls))
+        with client.open(f"{url}/releases/countries/latest.json", timeout=PATIENCE) as pointer:
+            assert pointer.headers["Cache-Control"] == "no-cache"
 
     [diff] = blocks("offices.md", "text")
     assert diff in printed

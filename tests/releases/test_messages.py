@@ -14,7 +14,7 @@ import pytest
 from copies import GeoPackage
 from dataset import WEST, Dataset
 from places import TOPIC
-from program import PATIENCE, PROGRAM, Program
+from program import PATIENCE, PROGRAM, Program, tool
 from web import Request, WebServer
 
 
@@ -69,3 +69,23 @@ def test_a_pull_warns_once_if_its_area_misses_the_dataset(dataset: Dataset, copy
         assert "5 deleted" in smaller and "warning" not in smaller
     assert f'warning: the layer "{TOPIC}" is empty' in pull("--aoi=47,8,48,9")
     assert "warning" not in pull()
+
+
+def test_a_wrong_address_is_named_as_a_cause(dataset: Dataset, file: GeoPackage, web: WebServer) -> None:
+    run = dataset.program.run("pull", file, "--store", f"{web.url}/wrong", "--topic", dataset.place.topic, code=1)
+    run.says("the folder above releases/", "--store or --topic")
+
+
+def test_a_web_server_is_not_taken_for_another_kind_of_store(dataset: Dataset, file: GeoPackage, web: WebServer) -> None:
+    run = dataset.program.run
+    run("push", dataset.write(), "--store", web.url, "--topic=parcels", code=2).says("the directory or the bucket that it serves")
+    run("pull", file, "--store", web.url.replace("://", "://office:sesame@"), code=2).says("~/.netrc")
+
+
+def test_a_first_push_names_its_dataset_and_a_key_that_can_change(dataset: Dataset) -> None:
+    tool("ogr2ogr", "export.gpkg", dataset.write(), "-select", "name")
+    push = ["push", "export.gpkg", "--store=store"]
+    dataset.program.run(*push, "--topic=numbered").says("created the dataset numbered", 'the key "fid"', "--id-property")
+    assert dataset.program.run(*push, "--topic=numbered", "--resend").said == ""
+    assert "--id-property" not in dataset.program.run(*push, "--topic=named", "--id-property=name").says("created").said
+    dataset.program.run(*push, "--topic=numbered", "--id-property=name", code=1).says("all its ids are new", "--max-delete")

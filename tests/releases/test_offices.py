@@ -6,7 +6,7 @@ from datetime import datetime
 import pytest
 
 from copies import GeoPackage, PostGis, canonical
-from nginx import nginx
+from nginx import before, nginx
 from places import TOPIC, Bucket
 from program import Program, changes, tool
 
@@ -110,7 +110,7 @@ def test_each_office_has_what_ogr2ogr_gives_for_its_district(program, tmp_path):
     clear_borders(source)
     assert program.push(source, *bucket.writing, "--inline-limit=4KiB", "-m", "March survey")["release"] == 1
 
-    with nginx(tmp_path / "nginx", bucket.url) as url:
+    with nginx(tmp_path / "nginx", before(bucket.url)) as url:
         office.run("pull", copies[1], "--store", url, "--topic", TOPIC, code=1).says("certificate")
         office.env["SSL_CERT_FILE"] = str(tmp_path / "nginx/authority.pem")
         for district, copy in zip(DISTRICTS, copies, strict=True):

@@ -75,6 +75,14 @@ def test_only_a_repair_overwrites_an_own_column(dataset, copy):
     dataset.assert_in(copy)
 
 
+def test_verify_says_that_a_repair_drops_an_own_column(dataset, file):
+    dataset.pull(file)
+    add_note(file)
+    printed = dataset.program.run("verify", "--sink", file, code=1).printed
+    assert "the column note is not in the release; a repair drops it with its values" in printed
+    assert_noted(file)
+
+
 def test_own_columns_keep_their_definitions(dataset, file):
     dataset.pull(file)
     with file.connect() as database:

@@ -72,6 +72,8 @@ def test_a_password_comes_from_netrc_and_stays_out_of_the_copy(dataset, file, we
     dataset.program.run("pull", file, "--store", web.url, "--topic", TOPIC, code=2).says(".netrc")
     assert not any("Authorization" in it.headers for it in web.requests)
 
+    netrc.write_text("machine 127.0.0.1 login office password mistyped\n")
+    dataset.program.run("pull", file, "--store", web.url, "--topic", TOPIC, code=2).says("refuses the user or the password")
     netrc.write_text("machine 127.0.0.1 login office password sesame-42\n")
     pull(dataset, file, web)
     dataset.program.env["NETRC"] = str(netrc.rename("passwords"))

@@ -16,10 +16,13 @@ pub(crate) fn refuse_secrets(args: &[OsString]) -> Result<(), Failure> {
             )));
         }
         if has_password(text) {
-            return Err(Failure::misuse(
-                "cannot take a URL with a password from the command line, where other users can see it; set the password in \
-                 PGPASSWORD, or the URL of a sink in geoclaim.env",
-            ));
+            let advice = match text.contains("http://") || text.contains("https://") {
+                true => "write the password of a web server into ~/.netrc",
+                false => "set the password in PGPASSWORD, or the URL of a sink in geoclaim.env",
+            };
+            return Err(Failure::misuse(format!(
+                "cannot take a URL with a password from the command line, where other users can see it; {advice}"
+            )));
         }
     }
     Ok(())

@@ -36,7 +36,7 @@ const COMMANDS: [Brief; 25] = [
     ]),
     ("push", "Make a table the next release of a dataset", &[
         "files", "store: Directory or bucket of the dataset", "topic: Name of the dataset", "local", "brokers", "id_property",
-        "message: Text that describes the release", "max_delete: Refuse more deletions [default: 50%]",
+        "message: Text that describes the release", "max_delete: Refuse more deletions [default: 50%]", "max_change: Refuse more changes",
         "allow_schema_change: Accept a lost or retyped column", "dry_run: Only count the changes",
     ]),
     ("pull", "Make a copy equal to the latest release, in your areas", &[
@@ -52,6 +52,7 @@ const COMMANDS: [Brief; 25] = [
     ]),
     ("rollback", "Make an earlier release the latest again", &[
         "release: Number of that release", "store: Directory or bucket of the dataset", "topic: Name of the dataset", "local", "brokers",
+        "message: Text that describes the release",
     ]),
     ("publish", "Send the features of files, or only what has changed", &[
         "files", "local", "brokers", "topic", "store", "id_property", "crs",

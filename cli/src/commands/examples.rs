@@ -38,6 +38,7 @@ pub(super) const CONSUME: &str = "Examples:
   geoclaim consume --aoi areas.geojson --sink kafka:alps --from-start";
 
 pub(super) const VERIFY: &str = "Examples:
+  geoclaim verify --sink pulled.gpkg
   geoclaim verify --local data --aoi=5,45,11,48 --sink alps.gpkg
   geoclaim verify --aoi areas.geojson --sink postgres://me@db/gis --repair";
 
@@ -81,7 +82,7 @@ pub(super) const REDRIVE: &str = "Examples:
 
 pub(super) const SWEEP: &str = "Examples:
   geoclaim sweep
-  geoclaim sweep --delete";
+  geoclaim sweep --store store --delete";
 
 pub(super) const JANITOR: &str = "Examples:
   geoclaim janitor --store s3://bucket/prefix --delete";

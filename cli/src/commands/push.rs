@@ -21,9 +21,12 @@ use crate::{
 pub(crate) struct PushArgs {
     #[command(flatten)]
     input: InputArgs,
-    /// Read only the features in this box. For GeoParquet files
+    /// Read only the features in this box. For GeoParquet files. Later pushes remember it
     #[arg(long, value_name = "WEST,SOUTH,EAST,NORTH", value_parser = parse_box, allow_hyphen_values = true)]
     bbox: Option<Bbox>,
+    /// Take the features of all places. By default, --bbox of the release before still applies
+    #[arg(long, conflicts_with = "bbox")]
+    no_bbox: bool,
     /// Take all columns. By default, --columns and --drop-columns of the release before still apply
     #[arg(long, conflicts_with_all = ["columns", "drop_columns"])]
     all_columns: bool,
@@ -128,6 +131,7 @@ pub(crate) async fn run(args: PushArgs) -> Result<ExitCode, Failure> {
         .given(release.max_change, PushJob::max_change)
         .when(release.allow_schema_change, PushJob::allow_schema_change)
         .when(args.all_columns, PushJob::all_columns)
+        .when(args.no_bbox, PushJob::no_bbox)
         .when(release.resend, PushJob::resend)
         .when(release.dry_run, PushJob::dry_run)
         .given(

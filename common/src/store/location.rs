@@ -54,6 +54,10 @@ impl StoreLocation {
                 "cannot open store: a program has passed its own client, without a URL; name the store, or pass that client again",
             )
             .about(crate::Setting::Store)),
+            "http" | "https" => Err(Fault::configuration(
+                "cannot open store: a web server can only offer releases to readers; give the directory or the bucket that it serves",
+            )
+            .about(crate::Setting::Store)),
             other => {
                 let detail = format!(
                     "cannot open store: unknown scheme {other}; use file, s3, gs, az or memory"
@@ -103,7 +107,7 @@ fn local(path: &Path, creates: bool) -> Result<Store, Fault> {
         std::fs::create_dir_all(path).map_err(|error| wrong(&error))?;
     } else if !path.is_dir() {
         return Err(wrong(
-            &"it does not exist; use the directory of the publisher",
+            &"it does not exist; use the directory of the publisher, or a URL with its scheme",
         ));
     }
     LocalStore::new(path)

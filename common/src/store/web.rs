@@ -113,6 +113,14 @@ impl WebStore {
             200 | 206 => return Ok(answer),
             404 | 410 => (FaultKind::Missing, "check the address"),
             416 => (FaultKind::Truncated, "the file is too short; restore it"),
+            400 if url.scheme() == "http" => (
+                FaultKind::Unavailable,
+                "check the server, and whether its address begins with https://",
+            ),
+            401 if self.login.is_some() => (
+                FaultKind::Configuration,
+                "it refuses the user or the password; correct them in ~/.netrc, or in the file that NETRC names",
+            ),
             401 => (
                 FaultKind::Configuration,
                 "use HTTPS, and write the user and the password for this host into ~/.netrc",

@@ -54,6 +54,8 @@ pub(crate) struct ParquetReading<'a> {
     /// Path of the file, which can have further columns.
     pub(crate) path: &'a str,
     pub(crate) within: Option<Bbox>,
+    /// Box that applies without `within`, unless the coordinates are in another system.
+    pub(crate) within_if_possible: Option<Bbox>,
     /// Whether no other reference system is declared.
     pub(crate) is_in_wgs84: bool,
     /// Column that the user has named for the ids.
@@ -83,6 +85,7 @@ impl ParquetFeatures {
         let reading = ParquetReading {
             path: "",
             within,
+            within_if_possible: None,
             is_in_wgs84: true,
             id_column: None,
             text_keys: &BTreeSet::new(),
@@ -105,7 +108,9 @@ impl ParquetFeatures {
             .parse_and_finish(&file)
             .map_err(damaged)?;
         let column = GeometryColumn::find(&metadata)?;
-        if within.is_some() && (column.crs().is_some() || !reading.is_in_wgs84) {
+        let has_degrees = column.crs().is_none() && reading.is_in_wgs84;
+        let within = within.or(reading.within_if_possible.filter(|_| has_degrees));
+        if within.is_some() && !has_degrees {
             return Err(ParquetError::General(
                 "the coordinates are not in WGS 84, so a box cannot select features; leave it out"
                     .into(),
@@ -162,6 +167,11 @@ impl ParquetFeatures {
     /// Returns the name of the reference system; `None` for WGS 84.
     pub(crate) fn crs(&self) -> Option<&str> {
         self.context.column.crs()
+    }
+
+    /// Returns whether the features outside a box are left out.
+    pub(crate) fn is_boxed(&self) -> bool {
+        self.context.within.is_some()
     }
 
     /// Gives rows the digest of their cells, if these alone decide their lines. `table` is all else that does.

@@ -72,6 +72,7 @@ impl FileLayer {
         let table = TableFacts {
             crs,
             has_all_rows: true,
+            is_boxed: false,
             schema,
             has_types: true,
             is_numbered: matches!(rows.ids, RowIds::Key(_)),

@@ -24,7 +24,7 @@ mod zip;
 use std::{collections::BTreeSet, io, path::Path, sync::Arc};
 
 use bytes::Bytes;
-use geoclaim_common::{Fault, Spool, limits};
+use geoclaim_common::{Fault, Setting, Spool, limits};
 use geoclaim_geometry::{Bbox, geojson::BodyCrs};
 
 pub use crate::read::is_compressed;
@@ -57,6 +57,8 @@ pub struct Source {
     is_beside_layers: bool,
     purpose: Purpose,
     choice: Option<Box<ColumnChoice>>,
+    /// Box outside which it has no features.
+    within: Option<Bbox>,
     text_keys: Arc<BTreeSet<String>>,
     run: InputRun,
 }
@@ -83,6 +85,9 @@ struct Opening {
     max_bytes: u64,
     spool: Spool,
     purpose: Purpose,
+    /// Box outside which no features are wanted.
+    #[cfg_attr(not(feature = "parquet"), allow(dead_code))]
+    within: Option<Bbox>,
     /// Keys of its path that are text in other files of its dataset.
     #[cfg_attr(not(feature = "parquet"), allow(dead_code))]
     text_keys: Arc<BTreeSet<String>>,
@@ -213,6 +218,7 @@ impl Source {
             is_beside_layers: false,
             purpose: Purpose::Events,
             choice: None,
+            within: None,
             text_keys: Arc::default(),
             run: InputRun::default(),
         }
@@ -274,6 +280,34 @@ impl Source {
             is_checked,
         }));
         self
+    }
+
+    /// Returns the box outside which it has no features.
+    #[doc(hidden)]
+    pub fn chosen_box(&self) -> Option<Bbox> {
+        self.within
+    }
+
+    /// Repeats the [box](Self::chosen_box) of an earlier run. A source that cannot select by a box is then
+    /// refused, because it would add the features outside.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_earlier_box(self, within: Bbox) -> Self {
+        let open = self.open;
+        let open = move |opening: &Opening| {
+            let opened = open(opening)?;
+            match opened.table.as_ref().is_some_and(|it| it.is_boxed) {
+                true => Ok(opened),
+                false => Err(io::Error::other(Setting::NoBbox.after(format!(
+                    "the dataset takes only the features in the box {within}, and a box selects only from GeoParquet in WGS 84; to take all features of this input, drop the box"
+                )))),
+            }
+        };
+        Self {
+            open: Box::new(open),
+            within: Some(within),
+            ..self
+        }
     }
 
     /// Returns whether it is a layer of a GeoPackage, or of a format of GDAL.
@@ -346,6 +380,7 @@ impl Source {
             max_bytes,
             spool,
             purpose: self.purpose,
+            within: self.within,
             text_keys: Arc::clone(&self.text_keys),
             run: self.run.clone(),
         }

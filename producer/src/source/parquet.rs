@@ -67,11 +67,12 @@ impl Source {
         open: impl FnOnce() -> io::Result<F> + Send + 'static,
         within: Option<Bbox>,
     ) -> Self {
-        Self::opened_by(name, move |opening| {
+        let source = Self::opened_by(name, move |opening| {
             let rule = opening.rule;
             let reading = ParquetReading {
                 path: &opening.name,
                 within,
+                within_if_possible: opening.within,
                 is_in_wgs84: !matches!(rule.declared, BodyCrs::Epsg(_)),
                 id_column: match &opening.run.id_rule {
                     IdRule::Property(name) => Some(name),
@@ -91,7 +92,8 @@ impl Source {
             let crs = rule.choose(named).map_err(with_advice);
             let table = TableFacts {
                 crs: crs.map_err(io::Error::other)?,
-                has_all_rows: within.is_none(),
+                has_all_rows: !features.is_boxed(),
+                is_boxed: features.is_boxed(),
                 schema: features.schema(),
                 has_types: true,
                 is_numbered: false,
@@ -108,6 +110,7 @@ impl Source {
                 features.digest_cells(request, &format!("{about:?}"));
             }
             Ok(OpenedText::of_table(features, table))
-        })
+        });
+        Self { within, ..source }
     }
 }

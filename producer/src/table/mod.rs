@@ -22,6 +22,8 @@ pub(crate) struct TableFacts {
     pub(crate) crs: BodyCrs,
     /// Whether each row of the table is a line.
     pub(crate) has_all_rows: bool,
+    /// Whether the rows outside a box are left out.
+    pub(crate) is_boxed: bool,
     pub(crate) schema: Schema,
     /// Whether the table declares the types of its columns. Otherwise, its values show them.
     pub(crate) has_types: bool,

@@ -54,13 +54,17 @@ pub(crate) fn check_name(name: &str) -> Result<(), Fault> {
 pub(crate) fn no_dataset(url: &str, name: Option<&str>) -> Fault {
     let detail = match name {
         Some(name) => format!(
-            "cannot find the dataset {name} in {url}: it has no file {RELEASES}/{name}/latest.json; check the store and the name; a stream has no releases, so use consume for it, or push it"
+            "cannot find the dataset {name} in {url}: it has no file {RELEASES}/{name}/latest.json; check the name, and that the store is the folder above {RELEASES}/; if it is a stream, use consume"
         ),
         None => {
             format!("cannot choose a dataset in {url}: a web server has no list of them; name one")
         }
     };
-    Fault::new(FaultKind::Missing, detail).about(Setting::Topic)
+    let fault = Fault::new(FaultKind::Missing, detail);
+    match name {
+        Some(_) => fault.about(Setting::Store).about(Setting::Topic),
+        None => fault.about(Setting::Topic),
+    }
 }
 
 /// Returns the names of the datasets of a store, also of those without a release yet.

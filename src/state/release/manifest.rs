@@ -43,12 +43,15 @@ pub(crate) struct Release {
 }
 
 /// How the input is read, unless a later push says otherwise.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct InputRules {
     /// `member`, `index`, `content`, or `property:NAME`.
     id: String,
     pub(crate) kept: Option<Vec<String>>,
     pub(crate) dropped: Vec<String>,
+    /// Box outside which no features are taken.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) bbox: Option<[f64; 4]>,
 }
 
 /// Number of features, and a checksum of their ids and values that ignores their order.

@@ -10,7 +10,7 @@ use geoclaim_tests::{
 };
 
 /// Selects the tests that need no server.
-const UNMARKED: &str = "not postgis and not s3 and not kafka and not countries";
+const UNMARKED: &str = "not postgis and not s3 and not kafka and not countries and not nginx";
 
 /// Environment variables that name components.
 type Variables = Vec<(String, String)>;
@@ -70,9 +70,20 @@ fn postgis_is_a_copy_like_a_geopackage() {
     }
 }
 
+fn nginx() -> Option<()> {
+    installed("nginx", &["nginx", "/usr/sbin/nginx"], "-v")
+}
+
+#[test]
+fn the_guide_to_offices_works_with_its_configuration_of_nginx() {
+    if nginx().is_some() {
+        passes("nginx", Vec::new());
+    }
+}
+
 #[test]
 fn twelve_offices_pull_their_districts_through_nginx() {
-    if installed("nginx", &["nginx", "/usr/sbin/nginx"], "-v").is_none() {
+    if nginx().is_none() {
         return;
     }
     if let Some(variables) = postgis_and_bucket("releases-offices") {

@@ -231,7 +231,11 @@ fn describe(flaw: &ColumnFlaw) -> String {
     let name = &flaw.right_column;
     match (&**has, &**needs) {
         ("none", _) => return format!("the column {name} is missing"),
-        (_, "none") => return format!("the column {name} is not in the release"),
+        (_, "none") => {
+            return format!(
+                "the column {name} is not in the release; a repair drops it with its values"
+            );
+        }
         _ => {}
     }
     let faults = [

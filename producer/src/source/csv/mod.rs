@@ -112,6 +112,7 @@ pub(super) fn open(
     let table = TableFacts {
         crs: opening.rule.declared,
         has_all_rows: false,
+        is_boxed: false,
         schema,
         has_types: false,
         is_numbered: false,

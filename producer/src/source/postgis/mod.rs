@@ -119,6 +119,7 @@ fn open(database: Database, query: TableQuery, opening: &Opening) -> io::Result<
     let table = TableFacts {
         crs,
         has_all_rows: false,
+        is_boxed: false,
         schema: query.schema.clone(),
         has_types: true,
         is_numbered: false,
