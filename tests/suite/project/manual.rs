@@ -77,6 +77,31 @@ fn the_commands_of_the_guide_work() {
 }
 
 #[test]
+fn the_examples_of_the_pages_on_datasets_work() {
+    for (name, result) in [
+        ("datasets", "0 added, 1 changed, 72 unchanged, 1 deleted"),
+        ("selection", "countries has release 1"),
+        ("history", "countries has release 3"),
+    ] {
+        let text = run(&blocks(&page(&format!("docs/{name}.md")), "sh"), &[]);
+        assert!(text.contains(result), "{text}");
+    }
+}
+
+#[test]
+fn the_ratios_of_the_readme_are_those_of_the_benchmarks() {
+    let (readme, benchmarks) = (page("README.md"), page("docs/benchmarks.md"));
+    let section = readme.split("\n## ").find(|it| it.starts_with("Speed"));
+    let words = section.unwrap().split_whitespace();
+    let is_ratio = |word: &&str| word.len() == 4 && word.parse::<f64>().is_ok();
+    let ratios = Vec::from_iter(words.filter(is_ratio));
+    assert!(ratios.len() >= 6, "{ratios:?}");
+    for ratio in ratios {
+        assert!(benchmarks.contains(&format!("| {ratio} |")), "{ratio}");
+    }
+}
+
+#[test]
 fn the_reference_is_current() {
     let written = binary::run(&["reference"], &[], b"").stdout;
     assert!(
