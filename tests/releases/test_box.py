@@ -20,7 +20,7 @@ def write(name="towns.parquet", crs=4326, **more):
     if name.endswith(".parquet"):
         frame.to_parquet(name)
     else:
-        Path(name).write_text(frame.to_json())
+        Path(name).write_text(frame.set_index("id", drop=False).to_json())
     return name
 
 

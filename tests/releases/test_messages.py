@@ -86,6 +86,7 @@ def test_a_first_push_names_its_dataset_and_a_key_that_can_change(dataset: Datas
     tool("ogr2ogr", "export.gpkg", dataset.write(), "-select", "name")
     push = ["push", "export.gpkg", "--store=store"]
     dataset.program.run(*push, "--topic=numbered").says("created the dataset numbered", 'the key "fid"', "--id-property")
-    assert dataset.program.run(*push, "--topic=numbered", "--resend").said == ""
+    again = dataset.program.run(*push, "--topic=numbered", "--resend").says("release 2").said
+    assert "created" not in again and "--id-property" not in again
     assert "--id-property" not in dataset.program.run(*push, "--topic=named", "--id-property=name").says("created").said
     dataset.program.run(*push, "--topic=numbered", "--id-property=name", code=1).says("all its ids are new", "--max-delete")

@@ -78,8 +78,8 @@ def test_only_a_repair_overwrites_an_own_column(dataset, copy):
 def test_verify_says_that_a_repair_drops_an_own_column(dataset, file):
     dataset.pull(file)
     add_note(file)
-    printed = dataset.program.run("verify", "--sink", file, code=1).printed
-    assert "the column note is not in the release; a repair drops it with its values" in printed
+    run = dataset.program.run("verify", "--sink", file, code=1)
+    run.says("the column note is not in the release; a repair drops it with its values")
     assert_noted(file)
 
 
