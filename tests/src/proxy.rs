@@ -68,6 +68,7 @@ struct ProxyState {
     number: AtomicU64,
     cuts: AtomicU64,
     gets: AtomicU64,
+    heads: AtomicU64,
     refusals: AtomicU64,
     /// Time at which the line is free again, and the bytes that it has carried.
     line: Mutex<(Instant, u64)>,
@@ -99,6 +100,7 @@ impl Proxy {
             number: AtomicU64::new(0),
             cuts: AtomicU64::new(0),
             gets: AtomicU64::new(0),
+            heads: AtomicU64::new(0),
             refusals: AtomicU64::new(0),
             line: Mutex::new((Instant::now(), 0)),
         };
@@ -140,6 +142,11 @@ impl Proxy {
     /// Returns the number of HTTP GET requests so far.
     pub fn gets(&self) -> u64 {
         self.state.gets.load(Ordering::SeqCst)
+    }
+
+    /// Returns the number of HTTP HEAD requests so far.
+    pub fn heads(&self) -> u64 {
+        self.state.heads.load(Ordering::SeqCst)
     }
 
     /// Returns the number of bytes that [`ProxyMode::Line`] has forwarded.
@@ -216,6 +223,9 @@ impl ProxyState {
                 state
                     .gets
                     .fetch_add(u64::from(sent.starts_with(b"GET ")), Ordering::SeqCst);
+                state
+                    .heads
+                    .fetch_add(u64::from(sent.starts_with(b"HEAD ")), Ordering::SeqCst);
                 if let ProxyMode::CutAnswerTo(finds) | ProxyMode::HoldAnswerTo(finds) = state.mode()
                     && finds(sent)
                 {

@@ -379,9 +379,9 @@ async fn a_missing_body_makes_an_old_envelope_a_dead_letter_and_is_awaited_for_a
     child.wait_until("the old envelope must become a dead letter", || {
         read_reasons().is_ok_and(|it| !it.is_empty())
     });
-    let gets = proxy.gets();
+    let heads = proxy.heads();
     child.wait_until("the consumer must keep asking for the fresh body", || {
-        proxy.gets() >= gets + 2
+        proxy.heads() >= heads + 2
     });
     let reasons = read_reasons().unwrap();
     assert_eq!(
