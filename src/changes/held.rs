@@ -162,7 +162,7 @@ impl HeldFeatures {
     pub(crate) fn lacks_forgotten(&self, now: &CurrentState) -> bool {
         let note = self.note.as_ref().filter(|_| self.can_expire());
         let mut forgotten = now.manifest.forgotten.iter();
-        note.is_some_and(|note| forgotten.any(|(id, end)| note.reached(*id) < *end))
+        note.is_some_and(|note| forgotten.any(|(id, end)| note.is_before(*id, *end)))
     }
 
     async fn group_offsets(&self) -> Result<GroupOffsets, Fault> {

@@ -25,7 +25,7 @@ pub(super) struct GroupNote {
     log: GroupOffsets,
     /// Offsets of the snapshot at that time.
     snapshot: GroupOffsets,
-    /// Offsets of the group when a run last began or ended. Only on Kafka, which deletes those of an idle group.
+    /// Offsets of the group when a run last looked at them. Only on Kafka, which deletes those of an idle group.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     committed: GroupOffsets,
     /// Key of the note; `None` if the store does not have it.
@@ -101,17 +101,18 @@ impl GroupNote {
     ) -> Result<(), Fault> {
         let is_news = offsets != self.committed && offsets.values().any(|next| *next > 0);
         if let Some(key) = self.key.clone().filter(|_| is_news) {
+            let mut note = serde_json::json!(self);
+            note["committed"] = serde_json::json!(offsets);
+            context.store.put(&key, note.to_string().into()).await?;
             self.committed = offsets;
-            let text = serde_json::json!(self).to_string();
-            context.store.put(&key, text.into()).await?;
         }
         Ok(())
     }
 
-    /// Returns the offset of a partition before which the group needs no deletion.
-    pub(super) fn reached(&self, partition: i32) -> i64 {
-        let of = |offsets: &GroupOffsets| offsets.get(&partition).copied().unwrap_or(0);
-        of(&self.snapshot).max(of(&self.committed))
+    /// Returns whether the group is known to have stopped before this offset of a partition. A note without
+    /// offsets, as earlier releases wrote it, does not tell.
+    pub(super) fn is_before(&self, partition: i32, offset: i64) -> bool {
+        !self.committed.is_empty() && self.committed.get(&partition).copied().unwrap_or(0) < offset
     }
 
     fn check(&self, new: &Self, now: &CurrentState, group: &str) -> Result<(), Fault> {

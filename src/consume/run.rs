@@ -42,6 +42,9 @@ const RESTART_PAUSE: Duration = Duration::from_secs(1);
 /// Time between two looks of a running consumer at its topic.
 const LOOK_INTERVAL: Duration = Duration::from_secs(5);
 
+/// Time between two notes of the offsets of a running job of `changes`, which may be killed before its last one.
+const NOTING_INTERVAL: Duration = Duration::from_secs(30);
+
 /// Time between two prunings of the ledger.
 const PRUNING_INTERVAL: Duration = Duration::from_secs(3_600);
 
@@ -297,7 +300,7 @@ impl OpenConsume {
     async fn watch(&self) -> Step {
         let (parts, start) = (&self.parts, &self.start);
         let (mut state, mut others) = (start.state.clone(), OtherBookmarks::new());
-        let mut pruned = None::<Stopwatch>;
+        let (mut pruned, mut noted) = (None::<Stopwatch>, Stopwatch::start());
         loop {
             let look = async {
                 // Another member removes its note when it ends.
@@ -315,6 +318,10 @@ impl OpenConsume {
             if pruned.is_none_or(|since| since.elapsed() > PRUNING_INTERVAL) {
                 parts.prune_ledger(&state).await;
                 pruned = Some(Stopwatch::start());
+            }
+            if noted.elapsed() > NOTING_INTERVAL {
+                parts.note_offsets().await;
+                noted = Stopwatch::start();
             }
             tokio::time::sleep(LOOK_INTERVAL).await;
             match state.again().await {

@@ -226,7 +226,7 @@ impl PushJob {
             Fault::malformed(detail).about(Setting::NoBbox)
         })?;
         let first = sources.first().and_then(Source::chosen_box);
-        if sources.iter().all(|it| it.chosen_box() == first) {
+        if !sources.is_empty() && sources.iter().all(|it| it.chosen_box() == first) {
             rules.bbox = first.map(Bbox::to_array);
         }
         Ok(sources)

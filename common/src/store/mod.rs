@@ -157,7 +157,8 @@ mod tests {
 
     #[test]
     fn what_is_no_store_is_refused_with_a_hint() {
-        assert!(refused("https://example.org/bucket").contains("use file, s3, gs, az or memory"));
+        assert!(refused("ftp://example.org/bucket").contains("use file, s3, gs, az or memory"));
+        assert!(refused("https://example.org/bucket").contains("the bucket that it serves"));
         assert!(refused("s3://key:secret@bucket/").contains("set them in environment variables"));
         assert!(!refused("s3://key:secret@bucket/").contains("secret"));
         assert!(refused("file:///no/such/directory").contains("does not exist"));

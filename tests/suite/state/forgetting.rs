@@ -1,11 +1,15 @@
 //! Deleted features are forgotten after 35 days. Whoever has missed their deletion learns of that.
 
+use std::{fs, path::PathBuf};
+
 use geoclaim::CopyGap;
+use serde_json::{Value, json};
 
 use crate::support::{
     copy::{Chain, Follower, SiteCopy},
-    release::{Line, Release, id},
-    site::Site,
+    files_below,
+    release::{Line, Release, WEST, area, id},
+    site::{Site, wait_until},
 };
 
 #[tokio::test(flavor = "multi_thread")]
@@ -72,21 +76,61 @@ async fn a_follower_whose_offsets_have_expired_learns_of_forgotten_deletions() {
     }
 }
 
+/// Returns the file and the content of the note of the only group.
+fn note(site: &Site) -> Option<(PathBuf, Value)> {
+    let mut files = files_below(&site.directory.join("bodies")).into_iter();
+    files.find_map(|file| {
+        let note: Value = serde_json::from_slice(&fs::read(&file).ok()?).ok()?;
+        (note.get("areas").is_some() && note.get("log").is_some()).then_some((file, note))
+    })
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_follower_whose_offsets_have_expired_is_not_blamed_for_deletions_that_it_has_read() {
-    let Some(site) = Site::kafka("expired-changes-read") else {
+    for is_of_release in [false, true] {
+        let Some(site) = Site::kafka(&format!("expired-changes-read-{is_of_release}")) else {
+            return;
+        };
+        let (first, mut follower) = (Release::of(20), Follower::new(&site, "old"));
+        site.publish(&first).await;
+        follower.assert_gets(&site, &first).await;
+        site.delete_days_ago(64, (0..6).map(id));
+        follower.assert_gets(&site, &first.without(0..6)).await;
+        if is_of_release {
+            // The release wrote no offsets into the note.
+            let (file, mut note) = note(&site).unwrap();
+            note.as_object_mut().unwrap().remove("committed").unwrap();
+            fs::write(file, note.to_string()).unwrap();
+        }
+        site.age_snapshots(64);
+        site.pass_weeks().await;
+        assert!(!site.manifest()["forgotten"].as_object().unwrap().is_empty());
+        site.delete_group(&follower.group);
+        follower.assert_gets(&site, &first.without(0..6)).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_follower_without_an_end_notes_its_offsets_while_it_runs() {
+    let Some(site) = Site::kafka("running-changes") else {
         return;
     };
-    let (first, mut follower) = (Release::of(20), Follower::new(&site, "old"));
-    site.publish(&first).await;
-    follower.assert_gets(&site, &first).await;
-    site.delete_days_ago(64, (0..6).map(id));
-    follower.assert_gets(&site, &first.without(0..6)).await;
-    site.age_snapshots(64);
-    site.pass_weeks().await;
-    assert!(!site.manifest()["forgotten"].as_object().unwrap().is_empty());
-    site.delete_group(&follower.group);
-    follower.assert_gets(&site, &first.without(0..6)).await;
+    site.publish(&Release::of(20)).await;
+    let (job, mut batches) = site
+        .data
+        .changes("running-changes", area(WEST).parse().unwrap());
+    let job = tokio::spawn(job.into_future());
+    tokio::spawn(async move {
+        while let Some(batch) = batches.next_batch().await {
+            batch.commit();
+        }
+    });
+    let ends = json!(site.ends());
+    wait_until("the note has the end of the topic", || {
+        note(&site).is_some_and(|(_, note)| note["committed"] == ends)
+    });
+    assert!(!job.is_finished());
+    job.abort();
 }
 
 #[tokio::test(flavor = "multi_thread")]
