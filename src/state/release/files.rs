@@ -54,7 +54,7 @@ pub(crate) fn check_name(name: &str) -> Result<(), Fault> {
 pub(crate) fn no_dataset(url: &str, name: Option<&str>) -> Fault {
     let detail = match name {
         Some(name) => format!(
-            "cannot find the dataset {name} in {url}: it has no file {RELEASES}/{name}/latest.json; check the name, and that the store is the folder above {RELEASES}/; if it is a stream, use consume"
+            "cannot find the dataset {name} in {url}: it has no file {RELEASES}/{name}/latest.json; check the name, and that the store is the folder above {RELEASES}/; if it is a stream, use consume, or push it"
         ),
         None => {
             format!("cannot choose a dataset in {url}: a web server has no list of them; name one")
