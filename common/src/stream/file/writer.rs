@@ -1,6 +1,6 @@
 //! Writer that appends records to a topic in a file.
 
-use std::time::Duration;
+use std::{panic::AssertUnwindSafe, time::Duration};
 
 use async_trait::async_trait;
 use rusqlite::Connection;
@@ -40,7 +40,8 @@ pub struct FileWriter {
     jobs: mpsc::Sender<Job>,
     budget: Budget,
     /// Is dropped after `jobs`, whose end lets the thread end.
-    _thread: WriterThread,
+    /// Nothing else uses it, so a panic cannot show it in a broken state.
+    _thread: AssertUnwindSafe<WriterThread>,
 }
 
 /// Waits for the thread of a writer when it is dropped. A program that ended before that thread has
@@ -80,7 +81,7 @@ impl FileWriter {
             topic: topic.name.clone(),
             jobs,
             budget: Budget::new(WAITING_BYTES),
-            _thread: WriterThread(Some(thread)),
+            _thread: AssertUnwindSafe(WriterThread(Some(thread))),
         })
     }
 
