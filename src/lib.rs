@@ -205,3 +205,8 @@ pub type JobFuture<T> = std::pin::Pin<Box<dyn Future<Output = Result<T, Fault>> 
 #[cfg(all(doctest, feature = "gpkg"))]
 #[doc = include_str!("../README.md")]
 struct ReadmeExamples;
+
+/// Compiles those examples of the manual of the library that are whole.
+#[cfg(all(doctest, feature = "gpkg"))]
+#[doc = include_str!("../docs/library.md")]
+struct ManualExamples;
