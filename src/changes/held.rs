@@ -3,6 +3,7 @@
 use std::{
     collections::{BTreeSet, HashSet},
     sync::Arc,
+    time::Duration,
 };
 
 use geoclaim_common::{Fault, Spool, order::may_be_known, telemetry};
@@ -21,6 +22,9 @@ use crate::{
     state::{CurrentState, Region, StateReader, Worker},
     topics::blocking,
 };
+
+/// Time for which the first batch waits for its note.
+const NOTING_TIME: Duration = Duration::from_secs(5);
 
 /// Ids of some features; `None` for all.
 type FeatureIds = Option<HashSet<Box<str>>>;
@@ -41,6 +45,8 @@ pub(crate) struct HeldFeatures {
     pub(super) spool: Spool,
     /// `None` before the first run.
     note: Option<GroupNote>,
+    /// First offsets of the log at the start of the run, until its first batch.
+    unnoted_log: Option<GroupOffsets>,
     /// Offsets of the group at the last refresh.
     offsets: Option<GroupOffsets>,
     /// Number of refreshes that have read the state.
@@ -59,6 +65,7 @@ impl HeldFeatures {
             topic_id: String::new(),
             spool: Spool::default(),
             note: None,
+            unnoted_log: None,
             offsets: None,
             refreshes: 0,
         }
@@ -126,7 +133,8 @@ impl HeldFeatures {
         now: &CurrentState,
     ) -> Result<(), Fault> {
         self.note = Some(GroupNote::open(context, &self.group, now).await?);
-        self.note_offsets(context).await;
+        self.note_offsets().await;
+        self.unnoted_log = self.can_expire().then(|| now.span.starts());
         self.topic_id.clone_from(&now.span.id);
         self.spool.clone_from(context.progress.spool());
         // Other members of the group can have passed on features since the last run.
@@ -145,12 +153,12 @@ impl HeldFeatures {
     }
 
     /// Notes the offsets of the group in the store, where they do not expire.
-    pub(crate) async fn note_offsets(&mut self, context: &CopyContext) {
+    pub(crate) async fn note_offsets(&mut self) {
         if !self.can_expire() {
             return;
         }
         let noted = match (self.group_offsets().await, &mut self.note) {
-            (Ok(offsets), Some(note)) => note.keep(offsets, context).await,
+            (Ok(offsets), Some(note)) => note.keep(offsets).await,
             (offsets, _) => offsets.map(drop),
         };
         if let Err(fault) = noted {
@@ -158,11 +166,23 @@ impl HeldFeatures {
         }
     }
 
+    /// Notes in the store that the caller gets features. A run that is killed before the group has offsets
+    /// leaves no other trace of that.
+    pub(super) async fn note_batch(&mut self) {
+        let Some((log, note)) = self.unnoted_log.take().zip(self.note.as_mut()) else {
+            return;
+        };
+        let noted = tokio::time::timeout(NOTING_TIME, note.keep_first_batch(log)).await;
+        let late = |_| Err(Fault::unavailable("the store has not answered in time"));
+        if let Err(fault) = noted.unwrap_or_else(late) {
+            telemetry::minor_failure("note the first batch of the group", &fault);
+        }
+    }
+
     /// For a group without offsets, returns whether the state has forgotten a deletion after those in its note.
     pub(crate) fn lacks_forgotten(&self, now: &CurrentState) -> bool {
         let note = self.note.as_ref().filter(|_| self.can_expire());
-        let mut forgotten = now.manifest.forgotten.iter();
-        note.is_some_and(|note| forgotten.any(|(id, end)| note.is_before(*id, *end)))
+        note.is_some_and(|note| note.lacks_forgotten(now))
     }
 
     async fn group_offsets(&self) -> Result<GroupOffsets, Fault> {

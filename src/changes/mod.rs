@@ -132,6 +132,7 @@ impl Sink for BatchSink {
         if features.is_empty() {
             return Ok(effects);
         }
+        self.held.lock().await.note_batch().await;
         let removals = features
             .iter()
             .filter(|it| it.change != FeatureChange::Upsert);

@@ -1,9 +1,9 @@
 //! What the offsets of a group cannot say: its areas, its topic, and where its first run began.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, sync::Arc};
 
 use geoclaim_common::{Digest, Fault, FaultKind, Setting, retention::output_status, store};
-use object_store::{ObjectStoreExt as _, path::Path};
+use object_store::{ObjectStore, ObjectStoreExt as _, path::Path};
 use serde::{Deserialize, Serialize};
 
 use crate::{Notice, copy::CopyContext, state::CurrentState};
@@ -28,9 +28,12 @@ pub(super) struct GroupNote {
     /// Offsets of the group when a run last looked at them. Only on Kafka, which deletes those of an idle group.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     committed: GroupOffsets,
-    /// Key of the note; `None` if the store does not have it.
+    /// First offsets of the log when the group got a batch before it had any offsets. Only on Kafka.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    first_batch: GroupOffsets,
+    /// Store and key of the note; `None` if the store does not have it.
     #[serde(skip)]
-    key: Option<Path>,
+    place: Option<(Arc<dyn ObjectStore>, Path)>,
     /// Whether this run has stored the note, so that no run came before it.
     #[serde(skip)]
     pub(super) is_first_run: bool,
@@ -54,7 +57,8 @@ impl GroupNote {
             log: now.span.starts(),
             snapshot: now.manifest.offsets.clone(),
             committed: GroupOffsets::new(),
-            key: None,
+            first_batch: GroupOffsets::new(),
+            place: None,
             is_first_run: false,
         };
         let stored = async {
@@ -76,13 +80,13 @@ impl GroupNote {
             context.store.put(&key, text.to_string().into()).await?;
             Ok::<_, Fault>(stored)
         };
+        let place = Some((Arc::clone(&context.store), key.clone()));
         match stored.await {
             Ok(Some(stored)) => {
                 stored.check(&new, now, group)?;
-                let key = Some(key);
-                return Ok(Self { key, ..stored });
+                return Ok(Self { place, ..stored });
             }
-            Ok(None) => (new.is_first_run, new.key) = (true, Some(key)),
+            Ok(None) => (new.is_first_run, new.place) = (true, place),
             Err(fault) if fault.kind == FaultKind::Unavailable => return Err(fault),
             // The store may allow this client to read only.
             Err(fault) => {
@@ -94,25 +98,45 @@ impl GroupNote {
     }
 
     /// Stores the offsets of the group, unless it has none.
-    pub(super) async fn keep(
-        &mut self,
-        offsets: GroupOffsets,
-        context: &CopyContext,
-    ) -> Result<(), Fault> {
-        let is_news = offsets != self.committed && offsets.values().any(|next| *next > 0);
-        if let Some(key) = self.key.clone().filter(|_| is_news) {
-            let mut note = serde_json::json!(self);
-            note["committed"] = serde_json::json!(offsets);
-            context.store.put(&key, note.to_string().into()).await?;
+    pub(super) async fn keep(&mut self, offsets: GroupOffsets) -> Result<(), Fault> {
+        if offsets != self.committed && offsets.values().any(|next| *next > 0) {
+            self.store_with("committed", &offsets).await?;
             self.committed = offsets;
         }
         Ok(())
     }
 
-    /// Returns whether the group is known to have stopped before this offset of a partition. A note without
+    /// Stores where the log begins, unless the note already shows that the group has had features.
+    pub(super) async fn keep_first_batch(&mut self, log: GroupOffsets) -> Result<(), Fault> {
+        if self.committed.is_empty() && self.first_batch.is_empty() {
+            self.store_with("first_batch", &log).await?;
+            self.first_batch = log;
+        }
+        Ok(())
+    }
+
+    async fn store_with(&self, member: &str, offsets: &GroupOffsets) -> Result<(), Fault> {
+        if let Some((store, key)) = &self.place {
+            let mut note = serde_json::json!(self);
+            note[member] = serde_json::json!(offsets);
+            store.put(key, note.to_string().into()).await?;
+        }
+        Ok(())
+    }
+
+    /// Returns whether the group may have a feature whose deletion the state has forgotten. A note without
     /// offsets, as earlier releases wrote it, does not tell.
-    pub(super) fn is_before(&self, partition: i32, offset: i64) -> bool {
-        !self.committed.is_empty() && self.committed.get(&partition).copied().unwrap_or(0) < offset
+    pub(super) fn lacks_forgotten(&self, now: &CurrentState) -> bool {
+        let of = |offsets: &GroupOffsets, id: &i32| offsets.get(id).copied().unwrap_or(0);
+        let log = now.span.starts();
+        let is_missed = |(id, end): (&i32, &i64)| match self.committed.is_empty() {
+            false => of(&self.committed, id) < *end,
+            // The group reads again what the log still has.
+            true => {
+                !self.first_batch.is_empty() && of(&self.first_batch, id) < of(&log, id).min(*end)
+            }
+        };
+        now.manifest.forgotten.iter().any(is_missed)
     }
 
     fn check(&self, new: &Self, now: &CurrentState, group: &str) -> Result<(), Fault> {

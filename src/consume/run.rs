@@ -158,8 +158,18 @@ impl OpenConsume {
         self.run(control).await
     }
 
-    /// Takes steps until the job is done or stopped.
+    /// Runs the job, and notes its end.
     async fn run(mut self, control: &RunControl) -> Result<(), Fault> {
+        let ended = Box::pin(self.take_steps(control)).await;
+        // A run that fails has moved its group, too.
+        self.parts.note_offsets().await;
+        ended?;
+        self.parts.close_run(&self.start).await;
+        Ok(())
+    }
+
+    /// Takes steps until the job is done or stopped.
+    async fn take_steps(&mut self, control: &RunControl) -> Result<(), Fault> {
         let (mut step, mut losses, mut is_restarted) = (self.first, 0, false);
         while step != Step::Done {
             step = match step {
@@ -199,7 +209,6 @@ impl OpenConsume {
                 }
             };
         }
-        self.parts.close_run(&self.start).await;
         Ok(())
     }
 

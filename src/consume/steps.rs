@@ -194,15 +194,14 @@ impl JobParts {
     /// For `changes`, notes the offsets of the group in the store.
     pub(super) async fn note_offsets(&self) {
         if let Some(held) = &self.job.held {
-            let note = async { held.lock().await.note_offsets(&self.context).await };
+            let note = async { held.lock().await.note_offsets().await };
             // The sink waits for the lock meanwhile. With older offsets, a run can only report too many lost deletions.
             drop(tokio::time::timeout(LAST_WRITE, note).await);
         }
     }
 
-    /// Notes that this job has ended cleanly, and after which record: in the copy, or for `changes` in the store.
+    /// Notes in the copy that this job has ended cleanly, and after which record.
     pub(super) async fn close_run(&self, start: &RunStart) {
-        self.note_offsets().await;
         let Some(copy) = self.copy.as_ref().filter(|_| start.is_noted(self)) else {
             return;
         };

@@ -2,7 +2,7 @@
 
 use std::{fs, path::PathBuf};
 
-use geoclaim::CopyGap;
+use geoclaim::{CopyGap, FaultKind, NewFeature};
 use serde_json::{Value, json};
 
 use crate::support::{
@@ -76,6 +76,89 @@ async fn a_follower_whose_offsets_have_expired_learns_of_forgotten_deletions() {
     }
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_follower_whose_first_run_broke_off_learns_of_forgotten_deletions() {
+    for start in ["log", "snapshot", "log-before-snapshot"] {
+        let Some(site) = Site::kafka(&format!("broken-off-{start}")) else {
+            return;
+        };
+        let mut follower = Follower::new(&site, "old");
+        let delete = || site.delete_days_ago(64, (0..6).map(id));
+        site.publish(&Release::of(20)).await;
+        if start == "snapshot" {
+            site.snapshot_and_trim().await;
+        } else if start == "log-before-snapshot" {
+            delete();
+            site.data.snapshot().await.unwrap();
+            // The next snapshot forgets the deletions, although the log still has them.
+            site.delete_days_ago(1, ["unknown"]);
+            site.data.snapshot().await.unwrap();
+        }
+        let areas = area(WEST).parse().unwrap();
+        let (job, mut batches) = site.data.changes(&follower.group, areas);
+        let job = tokio::spawn(job.until_end().into_future());
+        // The caller can keep these features, although the group has no offsets for them.
+        let batch = batches.next_batch().await.unwrap();
+        job.abort();
+        assert!(job.await.unwrap_err().is_cancelled());
+        drop((batches, batch));
+        if start != "log-before-snapshot" {
+            delete();
+        }
+        site.age_snapshots(64);
+        site.pass_weeks().await;
+        let gap = follower.follow(&site).await.gap;
+        assert_eq!(gap, Some(CopyGap::ForgottenDeletions), "{start}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_follower_that_has_had_no_feature_is_not_blamed_for_forgotten_deletions() {
+    let Some(site) = Site::kafka("featureless-changes") else {
+        return;
+    };
+    let (first, mut follower) = (Release::of(20), Follower::new(&site, "old"));
+    let nothing = site.data.publish([NewFeature::source([])]);
+    nothing.create_topic(2).await.unwrap();
+    follower.assert_gets(&site, &Release::default()).await;
+    site.publish(&first).await;
+    site.delete_days_ago(64, (0..6).map(id));
+    site.pass_weeks().await;
+    assert!(!site.manifest()["forgotten"].as_object().unwrap().is_empty());
+    follower.assert_gets(&site, &first.without(0..6)).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_follower_whose_run_has_failed_is_not_blamed_for_deletions_that_it_has_read() {
+    let Some(site) = Site::kafka("failed-changes") else {
+        return;
+    };
+    let (first, mut follower) = (Release::of(20), Follower::new(&site, "old"));
+    site.publish(&first).await;
+    follower.assert_gets(&site, &first).await;
+    let gone = follower.rows.keys().next().unwrap().clone();
+    site.delete_days_ago(64, [&gone]);
+    let areas = area(WEST).parse().unwrap();
+    let (job, mut batches) = site.data.changes(&follower.group, areas);
+    let job = tokio::spawn(job.into_future());
+    let batch = batches.next_batch().await.unwrap();
+    assert_eq!(batch.features()[0].id, gone);
+    follower.rows.remove(&gone);
+    batch.commit();
+
+    let mut next = first.edited([8]);
+    next.0.remove(&gone);
+    site.publish(&next).await;
+    let batch = batches.next_batch().await.unwrap();
+    drop((batches, batch));
+    assert_eq!(job.await.unwrap().unwrap_err().kind, FaultKind::Fenced);
+    site.age_snapshots(64);
+    site.pass_weeks().await;
+    assert!(!site.manifest()["forgotten"].as_object().unwrap().is_empty());
+    site.delete_group(&follower.group);
+    follower.assert_gets(&site, &next).await;
+}
+
 /// Returns the file and the content of the note of the only group.
 fn note(site: &Site) -> Option<(PathBuf, Value)> {
     let mut files = files_below(&site.directory.join("bodies")).into_iter();
@@ -99,7 +182,9 @@ async fn a_follower_whose_offsets_have_expired_is_not_blamed_for_deletions_that_
         if is_of_release {
             // The release wrote no offsets into the note.
             let (file, mut note) = note(&site).unwrap();
-            note.as_object_mut().unwrap().remove("committed").unwrap();
+            for member in ["committed", "first_batch"] {
+                note.as_object_mut().unwrap().remove(member).unwrap();
+            }
             fs::write(file, note.to_string()).unwrap();
         }
         site.age_snapshots(64);
