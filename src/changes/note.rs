@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use geoclaim_common::{Digest, Fault, FaultKind, Setting, retention::output_status, store};
-use object_store::{ObjectStore, ObjectStoreExt as _, path::Path};
+use object_store::{ObjectStoreExt as _, path::Path};
 use serde::{Deserialize, Serialize};
 
 use crate::{Notice, copy::CopyContext, state::CurrentState};
@@ -33,7 +33,7 @@ pub(super) struct GroupNote {
     first_batch: GroupOffsets,
     /// Store and key of the note; `None` if the store does not have it.
     #[serde(skip)]
-    place: Option<(Arc<dyn ObjectStore>, Path)>,
+    place: Option<(store::Store, Path)>,
     /// Whether this run has stored the note, so that no run came before it.
     #[serde(skip)]
     pub(super) is_first_run: bool,
@@ -128,15 +128,14 @@ impl GroupNote {
     /// offsets, as earlier releases wrote it, does not tell.
     pub(super) fn lacks_forgotten(&self, now: &CurrentState) -> bool {
         let of = |offsets: &GroupOffsets, id: &i32| offsets.get(id).copied().unwrap_or(0);
+        let mut forgotten = now.manifest.forgotten.iter();
+        if !self.committed.is_empty() {
+            return forgotten.any(|(id, end)| of(&self.committed, id) < *end);
+        }
+        // The group reads again what the log still has.
         let log = now.span.starts();
-        let is_missed = |(id, end): (&i32, &i64)| match self.committed.is_empty() {
-            false => of(&self.committed, id) < *end,
-            // The group reads again what the log still has.
-            true => {
-                !self.first_batch.is_empty() && of(&self.first_batch, id) < of(&log, id).min(*end)
-            }
-        };
-        now.manifest.forgotten.iter().any(is_missed)
+        !self.first_batch.is_empty()
+            && forgotten.any(|(id, end)| of(&self.first_batch, id) < of(&log, id).min(*end))
     }
 
     fn check(&self, new: &Self, now: &CurrentState, group: &str) -> Result<(), Fault> {
