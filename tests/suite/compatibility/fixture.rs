@@ -11,7 +11,10 @@ use serde_json::Value;
 
 use crate::support::files_below;
 
-/// Commit of the latest release.
+/// Commit of the latest release. The tests in `tests/releases` continue its data.
+pub const LATEST_RELEASE: &str = "e1a5237";
+
+/// Commit of the first release whose topics have a state.
 pub const RELEASE: &str = "2e0710a";
 
 /// Commit of the last release whose topics were all plain.

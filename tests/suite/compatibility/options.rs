@@ -2,10 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use super::fixture::{EARLIER_RELEASE, Folder, PLAIN_RELEASE, RELEASE, assert_none_lost, recorded};
+use super::fixture::{
+    EARLIER_RELEASE, Folder, LATEST_RELEASE, PLAIN_RELEASE, RELEASE, assert_none_lost, recorded,
+};
 
 fn of_all_releases(list: &str) -> BTreeSet<String> {
-    let lists = [RELEASE, PLAIN_RELEASE, EARLIER_RELEASE].map(|release| recorded(release, list));
+    let releases = [LATEST_RELEASE, RELEASE, PLAIN_RELEASE, EARLIER_RELEASE];
+    let lists = releases.map(|release| recorded(release, list));
     lists.into_iter().flatten().collect()
 }
 

@@ -16,7 +16,7 @@ use geoclaim_tests::{
 use serde_json::Value;
 
 use super::{
-    fixture::{AREA, Folder, RELEASE, assert_none_lost, recorded},
+    fixture::{AREA, Folder, LATEST_RELEASE, assert_none_lost, recorded},
     rows,
 };
 
@@ -25,7 +25,7 @@ const PATIENCE: Duration = Duration::from_secs(120);
 
 /// Returns the lines of a list that begin with `prefix`, and are not among those `found`.
 fn lost(list: &str, prefix: &str, found: &[String]) -> Vec<String> {
-    let mut lines = recorded(RELEASE, list);
+    let mut lines = recorded(LATEST_RELEASE, list);
     lines.retain(|line| line.starts_with(prefix));
     assert!(!lines.is_empty(), "{list} has no line with {prefix}");
     lines.retain(|line| !found.contains(line));
@@ -57,7 +57,7 @@ fn add_members(value: &Value, path: &str, members: &mut BTreeSet<String>) {
 
 /// Runs the recorded commands of a place in their order, and checks the members that they print.
 fn check_reports(folder: &Folder, place: &str, topic: &str) {
-    let lines = recorded(RELEASE, "reports.txt");
+    let lines = recorded(LATEST_RELEASE, "reports.txt");
     let reports = lines.chunk_by(|_, next| next.starts_with(' '));
     let reports: Vec<_> = reports
         .filter_map(|lines| Some((lines[0].strip_prefix(place)?, &lines[1..])))
@@ -87,7 +87,7 @@ fn reports_with_kafka_have_all_members() {
     let Some(kafka) = require("kafka", Kafka::shared()) else {
         return;
     };
-    let topic = format!("reports-{RELEASE}");
+    let topic = format!("reports-{LATEST_RELEASE}");
     check_reports(&Folder::new().with_kafka(kafka, &topic), "kafka ", &topic);
 }
 
@@ -174,7 +174,7 @@ fn all_routes_answer() {
             Some(format!("{command} {path} {}", get(&address, path).0))
         };
         assert_none_lost_for_long(|| {
-            let routes = recorded(RELEASE, "routes.txt");
+            let routes = recorded(LATEST_RELEASE, "routes.txt");
             let found: Vec<String> = routes.iter().filter_map(answer).collect();
             lost("routes.txt", command, &found)
         });
@@ -198,7 +198,7 @@ fn a_consumer_serves_all_metrics() {
     let Some(kafka) = require("kafka", Kafka::shared()) else {
         return;
     };
-    let folder = Folder::new().with_kafka(kafka, &format!("metrics-{RELEASE}"));
+    let folder = Folder::new().with_kafka(kafka, &format!("metrics-{LATEST_RELEASE}"));
     folder.publish("first", "--create-topic --partitions 1");
     let server = folder.start(&format!(
         "consume {AREA} --sink gpkg:new.gpkg --metrics 127.0.0.1:0"

@@ -18,8 +18,8 @@ use geoclaim::contract::{
 use geoclaim::envelope::cloud_event::{self as _, CONTENT_TYPE as _, EnvelopeForm as _};
 use geoclaim::envelope::{
     self as _, Content as _, DEFAULT_CRS as _, Envelope as _, EnvelopeForm as _, Identity as _,
-    InlineBody as _, InlineMember as _, Peek as _, check_id as _, peek as _, peek_body_bytes as _,
-    peek_cover as _, peek_identity as _, record_bytes as _,
+    InlineBody as _, InlineMember as _, Peek as _, PlainEnvelope as _, check_id as _, peek as _,
+    peek_body_bytes as _, peek_cover as _, peek_identity as _, record_bytes as _,
 };
 use geoclaim::geometry::bbox::{self as _, Bbox as _, InvalidBbox as _};
 use geoclaim::geometry::chunks::{self as _, Chunk as _, Chunks as _, reduce as _};
@@ -60,6 +60,7 @@ use geoclaim::lease::{
     self as _, Intents as _, Lease as _, LeaseResult as _, Leases as _, PendingIntent as _,
     PostgresLeases as _, SqliteLeases as _, StoreLeases as _, batch as _, while_renewed as _,
 };
+use geoclaim::schema::{self as _, ColumnType as _, Schema as _, SchemaColumn as _};
 use geoclaim::sink::clipping::{self as _, ClippingSink as _};
 use geoclaim::sink::gpkg::rusqlite::{self as _};
 use geoclaim::sink::gpkg::{
@@ -80,22 +81,23 @@ use geoclaim::sink::side_effect::{
 };
 use geoclaim::sink::{
     self as _, Bookkeeping as _, Bookmark as _, BookmarkMove as _, Change as _, ChangeKind as _,
-    CopyEntry as _, CopyOptions as _, CopyPhase as _, CopyStatus as _, DEFAULT_LAYER as _,
-    Effect as _, Emit as _, FeatureState as _, Features as _, LineSink as _, MatchedEnvelope as _,
-    OnLeft as _, OutputOptions as _, Replica as _, RowDifference as _, Sink as _, SinkUrl as _,
-    open as _,
+    ColumnFlaw as _, CopyEntry as _, CopyOptions as _, CopyPhase as _, CopyStatus as _,
+    DEFAULT_LAYER as _, Effect as _, Emit as _, FeatureState as _, Features as _, LineSink as _,
+    MatchedEnvelope as _, OnLeft as _, OutputOptions as _, OwnerKey as _, PlainFeature as _,
+    Replica as _, RowDifference as _, Sink as _, SinkUrl as _, StoredOwner as _, open as _,
 };
 use geoclaim::store::layout::{
     self as _, BODIES as _, BOUNDARY as _, CLOCKS as _, DAMAGED as _, FEATURE_LISTS as _,
-    FOLDERS as _, JOBS as _, LEASES as _, RUNS as _, SELF_TESTS as _, STATE as _, SWEEP as _,
-    SWEEP_PLAN as _, TOPICS as _, folders as _,
+    FOLDERS as _, JOBS as _, LEASES as _, RELEASES as _, RUNS as _, SELF_TESTS as _, STATE as _,
+    SWEEP as _, SWEEP_PLAN as _, TOPICS as _, folders as _,
 };
 use geoclaim::store::{
     self as _, Bucket as _, DamagedBodies as _, InputBucket as _, LONGEST_URL as _, Lifecycle as _,
-    Store as _, StoreClock as _, Upload as _, check as _, check_access as _, check_creates as _,
-    check_updates as _, download as _, exists as _, fault_of as _, found as _, is_remote as _,
-    mark_damaged as _, open as _, open_existing as _, open_without_retries as _, read as _,
-    refuses_only as _, unmark_damaged as _, update as _,
+    Store as _, StoreClock as _, Traffic as _, Upload as _, check as _, check_access as _,
+    check_creates as _, check_updates as _, download as _, exists as _, fault_of as _, found as _,
+    is_remote as _, lasting_url as _, mark_damaged as _, open as _, open_existing as _,
+    open_source as _, open_without_retries as _, read as _, refuses_only as _, unmark_damaged as _,
+    update as _,
 };
 use geoclaim::stream::file::{self as _, FileTopic as _, FileWriter as _};
 use geoclaim::stream::{
@@ -115,17 +117,22 @@ use geoclaim::{
     self as _, AreaSet as _, BodyBytes as _, BodyCache as _, ChangeBatch as _, ChangeBatches as _,
     ChangeCounts as _, Clock as _, Compression as _, Connection as _, ConsumeJob as _,
     ConsumeReport as _, ConsumeSettings as _, ConsumeStatus as _, Consumed as _, Consumer as _,
-    ConsumerBuilder as _, Content as _, CopyGap as _, DeadLetters as _, DeleteLimit as _,
-    Envelope as _, EnvelopeForm as _, ExportFormat as _, ExportTable as _, Fault as _,
-    FaultKind as _, FeatureChange as _, FeatureStream as _, FileOptions as _, IdRule as _,
-    InputNote as _, JobFuture as _, NoteKind as _, Notice as _, Omissions as _, OpenAudit as _,
-    OpenConsume as _, OpenPublish as _, OpenSweep as _, Problem as _, ProblemKind as _,
-    PublishJob as _, PublishReport as _, PublishSettings as _, PublishStatus as _, Published as _,
-    Publisher as _, PublisherBuilder as _, ReadJob as _, ReadReport as _, Referrers as _,
-    RegionFeature as _, RowOrder as _, RunHistory as _, Setting as _, Shortfall as _,
-    SnapshotJob as _, SnapshotReport as _, Source as _, SourceTopic as _, Spool as _,
-    StateProgress as _, SweepStatus as _, Swept as _, TableBuilder as _, Timestamp as _,
+    ConsumerBuilder as _, Content as _, CopyGap as _, DatasetStatus as _, DeadLetters as _,
+    DecimalMark as _, DeleteLimit as _, DiffJob as _, Envelope as _, EnvelopeForm as _,
+    ExportFormat as _, ExportTable as _, Fault as _, FaultKind as _, FeatureChange as _,
+    FeatureFilter as _, FeatureStream as _, FeedReceipt as _, FeedSender as _, FileOptions as _,
+    GroupLag as _, IdRule as _, InputNote as _, JobFuture as _, KeepReleases as _,
+    LayerOwners as _, LayerStatus as _, NewFeature as _, NoteKind as _, Notice as _,
+    Omissions as _, OpenAudit as _, OpenConsume as _, OpenPublish as _, OpenSweep as _,
+    Problem as _, ProblemKind as _, PublishJob as _, PublishReport as _, PublishSettings as _,
+    PublishStatus as _, Published as _, Publisher as _, PublisherBuilder as _, PullJob as _,
+    Pulled as _, PushJob as _, PushPreview as _, Pushed as _, ReadJob as _, ReadReport as _,
+    Referrers as _, RegionFeature as _, ReleaseChoice as _, ReleaseSummary as _, ReleaseSweep as _,
+    RowOrder as _, RunHistory as _, SelectionHandle as _, Setting as _, Shortfall as _,
+    SinkOwner as _, SnapshotJob as _, SnapshotReport as _, Source as _, SourceTopic as _,
+    Spool as _, StateProgress as _, StoreStatus as _, SweepStatus as _, Swept as _,
+    SweptReleases as _, TableBuilder as _, TableDiff as _, TargetCrs as _, Timestamp as _,
     Verified as _, VerifyJob as _, async_trait as _, bytes as _, common as _, consumer as _,
-    geo_types as _, geometry as _, object_store as _, producer as _, read_areas as _,
-    reload_areas as _, serde_json as _, url as _,
+    geo_types as _, geojson as _, geometry as _, object_store as _, producer as _, read_areas as _,
+    read_areas_where as _, reload_areas as _, serde_json as _, url as _,
 };
