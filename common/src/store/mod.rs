@@ -8,6 +8,12 @@
 //! HTTP redirects are not followed, because they could send a request to a host that is not
 //! configured.
 
+// With web servers alone, the parts that the three clouds share are not used.
+#![cfg_attr(
+    not(any(feature = "aws", feature = "gcp", feature = "azure")),
+    allow(dead_code, unused_imports)
+)]
+
 mod bucket;
 mod busy;
 mod check;
