@@ -1,7 +1,8 @@
 """The parts of the record scripts that need Python. It must find the module `geoclaim` of the release.
 
-record.py follow GROUP [--clip]    lets a group of `changes` read input/areas.geojson to the end
+record.py follow GROUP [--clip]    lets a group of `changes` read input/areas.geojson to the end, and prints the tokens
 record.py topics TOPIC...          prints Kafka topics as JSON: id, records, and offsets of the groups
+record.py arrow FILE               publishes a GeoParquet file as an Arrow table, and prints the envelopes
 record.py signatures               prints the public names of the module
 """
 
@@ -11,6 +12,7 @@ import base64
 import inspect
 import json
 import os
+import subprocess
 import sys
 from collections.abc import Iterator
 from pathlib import Path
@@ -23,6 +25,7 @@ def follow(group: str, *options: str) -> None:
     areas = Path(__file__).parent / "input/areas.geojson"
     for batch in geoclaim.connect().changes(areas, group=group, until_end=True, clip="--clip" in options):
         batch.commit()
+        print(batch.token)
 
 
 def topics(*names: str) -> None:
@@ -59,6 +62,14 @@ def topics(*names: str) -> None:
         print(json.dumps(line))
 
 
+def arrow(path: str) -> None:
+    import pyarrow.parquet
+
+    table = pyarrow.parquet.read_table(path)
+    geoclaim.connect().publish(table.append_column("id", [list(range(len(table)))]))
+    subprocess.run([sys.executable, "-B", "-m", "geoclaim", "inspect", "--json"], check=True)
+
+
 def lines_of(name: str, item: Any) -> Iterator[str]:
     """Returns what a program can rely on. A further line, such as for a new optional argument, breaks no program."""
     yield name
@@ -88,4 +99,4 @@ def signatures() -> None:
 
 
 if __name__ == "__main__":
-    {"follow": follow, "topics": topics, "signatures": signatures}[sys.argv[1]](*sys.argv[2:])
+    {"follow": follow, "topics": topics, "arrow": arrow, "signatures": signatures}[sys.argv[1]](*sys.argv[2:])
