@@ -7,9 +7,9 @@ _list:
 demo *ARGS:
     cargo demo {{ARGS}}
 
-# Run the tests whose components are installed
+# Run the tests that need no server
 test *ARGS:
-    cargo test --workspace {{ARGS}}
+    tests/run --quick {{ARGS}}
 
 # Run all tests against the real components, which are installed first
 test-all *ARGS:
@@ -23,9 +23,9 @@ check:
     tests/checks/map-build
     tests/checks/dependencies
 
-# Run everything that a change must pass
-ci:
-    .ci/run
+# Run everything that a change must pass; with --release, also what a release must pass
+ci *ARGS:
+    .ci/run {{ARGS}}
 
 # Compare the public Rust API with the last release
 semver *ARGS:

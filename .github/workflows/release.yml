@@ -15,20 +15,19 @@ env:
 jobs:
   ci:
     uses: ./.github/workflows/ci.yml
+    with: { release: true }
 
   advisories:
     uses: ./.github/workflows/advisories.yml
 
   version:
     runs-on: ubuntu-24.04
-    timeout-minutes: 90
+    timeout-minutes: 10
     steps:
       - uses: actions/checkout@v6
         with: { fetch-depth: 0, persist-credentials: false }
       - if: github.event_name == 'push'
         run: packaging/release check "$GITHUB_REF_NAME"
-      - run: .ci/prepare
-      - run: tests/checks/semver
 
   # What is published is built without a cache.
   packages:

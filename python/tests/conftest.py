@@ -1,4 +1,4 @@
-"""Fixtures. `tests/suite/program/install.rs` installs the wheel, starts Kafka, S3 and PostGIS, and runs these tests."""
+"""Fixtures. `tests/run python::` installs the wheel, starts Kafka, S3 and PostGIS, and runs these tests."""
 
 from __future__ import annotations
 
@@ -11,6 +11,10 @@ import pytest
 import shapely
 
 import geoclaim
+
+
+def pytest_itemcollected(item: pytest.Item) -> None:
+    item.add_marker("kafka")
 
 
 @pytest.fixture(autouse=True)

@@ -53,10 +53,10 @@ def as_postgis(frame):
         create,
         "-c",
         r"\copy t FROM pstdin CSV",
-        os.environ["TEST_DATABASE"],
+        os.environ["TEST_POSTGRES"],
     ]
     subprocess.run(command, input=rows.encode(), check=True, capture_output=True)
-    return os.environ["TEST_DATABASE"]
+    return os.environ["TEST_POSTGRES"]
 
 
 def as_file(name, write):

@@ -62,6 +62,7 @@ def test_a_frame_comes_back_equal(place: dict[str, str], typed: geopandas.GeoDat
     assert topic.publish(read, id="key", delete_missing=True).unchanged == 3
 
 
+@pytest.mark.countries
 def test_canada_comes_back_equal_and_can_be_clipped(topic: geoclaim.Connection) -> None:
     with open(os.environ["TEST_COUNTRIES"], "rb") as lines:
         feature = json.loads(next(line for line in lines if b'"CAN"' in line[-30:]).rstrip(b",\n"))

@@ -1,4 +1,4 @@
-"""Fixtures. `tests/suite/input/tables.rs` runs these tests, with the program in TEST_PROGRAM."""
+"""Fixtures. `tests/run input::` runs these tests, with the program in TEST_PROGRAM."""
 
 import json
 import os

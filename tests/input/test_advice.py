@@ -16,6 +16,8 @@ import pyarrow.parquet
 import pytest
 import shapely
 
+pytestmark = pytest.mark.newest_gdal
+
 POINT = shapely.Point(8.5, 47.25)
 TOWN = {"id": 7, "name": "Zürich"}
 FRAME = geopandas.GeoDataFrame([TOWN], geometry=[POINT], crs=4326)
@@ -77,7 +79,7 @@ def follow(program, *options, file="t"):
     return made
 
 
-@pytest.mark.parametrize("name", FILES)
+@pytest.mark.parametrize("name", [pytest.param(it, marks=pytest.mark.program("7z")) if it == "7-Zip" else it for it in FILES])
 def test_the_converted_file_has_the_same_feature(program, name):
     FILES[name]()
     program.publish(follow(program), "--id-property", "id")

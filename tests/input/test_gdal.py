@@ -1,4 +1,4 @@
-"""GeoPackages, and the formats that GDAL reads. These tests run with each GDAL that the suite has."""
+"""GeoPackages, and the formats that GDAL reads. `.ci/run --release` repeats these tests with the GDAL of Debian."""
 
 import json
 import shutil
@@ -11,6 +11,8 @@ from pathlib import Path
 import geopandas
 import pytest
 import shapely
+
+pytestmark = pytest.mark.newest_gdal
 
 NAMES = ["Zürich", "Bern", "Chur"]
 POINTS = [shapely.Point(8.54, 47.37), shapely.Point(7.44, 46.95), shapely.Point(9.53, 46.85)]

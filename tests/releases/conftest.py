@@ -1,14 +1,4 @@
-"""Fixtures. `tests/suite/releases` starts the components that a test is marked with, and names them in variables.
-
-| Mark        | Variables                                                   |
-| ----------- | ----------------------------------------------------------- |
-| any         | TEST_PROGRAM                                                |
-| `nginx`     | no further ones; the test starts nginx itself               |
-| `postgis`   | TEST_POSTGRES, the URL of any database                      |
-| `s3`        | that, TEST_BUCKET, and AWS_ENDPOINT with the other AWS_*    |
-| `kafka`     | these, and TEST_BROKERS                                     |
-| `countries` | TEST_COUNTRIES                                              |
-"""
+"""Fixtures. `tests/run releases::` runs these tests. `tests/cases/plugin.py` explains their marks."""
 
 import pytest
 
@@ -21,9 +11,8 @@ from program import Program  # noqa: E402
 from web import WebServer  # noqa: E402
 
 
-def pytest_configure(config):
-    for mark in ["postgis", "s3", "kafka", "countries", "nginx"]:
-        config.addinivalue_line("markers", mark)
+def pytest_itemcollected(item):
+    item.add_marker(pytest.mark.program("ogr2ogr"))
 
 
 @pytest.fixture

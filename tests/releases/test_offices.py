@@ -102,6 +102,7 @@ def assert_equal_to_ogr2ogr(source, district, copy):
     copy.assert_indexed(TOPIC)
 
 
+@pytest.mark.nginx
 @pytest.mark.s3
 def test_each_office_has_what_ogr2ogr_gives_for_its_district(program, tmp_path):
     source, bucket, office = PostGis(), Bucket(program, has_topic=False), Program(tmp_path)

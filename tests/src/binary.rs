@@ -17,6 +17,12 @@ use crate::components;
 /// Maximum duration of one run.
 const PATIENCE: Duration = Duration::from_secs(600);
 
+/// Options of Cargo that select the packages and features with which `tests/run` has built these tests.
+const PACKAGES: &str = match cfg!(feature = "servers") {
+    true => "--workspace",
+    false => include_str!("../quick-options"),
+};
+
 /// Returns the path of the program `geoclaim`.
 ///
 /// # Panics
@@ -29,6 +35,7 @@ pub fn path() -> &'static Path {
 ///
 /// # Panics
 /// If the build fails.
+#[cfg(feature = "servers")]
 pub fn dies_at() -> &'static Path {
     example("dies-at")
 }
@@ -43,31 +50,32 @@ pub fn dies_at() -> &'static Path {
 pub fn example(name: &str) -> &'static Path {
     static BUILT: [OnceLock<BTreeMap<String, PathBuf>>; 2] = [const { OnceLock::new() }; 2];
     // A benchmark needs only the program, and optimising the others takes minutes.
-    let needs_all = cfg!(debug_assertions) || !matches!(name, "geoclaim" | "dies-at");
+    let needs_all = !is_release() || !matches!(name, "geoclaim" | "dies-at");
     &BUILT[usize::from(needs_all)].get_or_init(|| build(needs_all))[name]
 }
 
-/// Builds the programs that the tests run, and the library of the Python module. Returns their paths by name.
+/// Returns whether this program has the profile `release`, as a benchmark has.
+fn is_release() -> bool {
+    let own = std::env::current_exe().expect("the path of this program");
+    let profile = own.ancestors().nth(2);
+    profile.is_some_and(|folder| folder.ends_with("release"))
+}
+
+/// Builds the programs that the tests run. Returns their paths by name.
 fn build(needs_all: bool) -> BTreeMap<String, PathBuf> {
     let mut cargo = Command::new(option_env!("CARGO").unwrap_or("cargo"));
     // With the whole workspace and an example, the dependencies have the features that they have in
     // `cargo test --workspace`, so nothing is built twice.
     cargo
         .args(["build", "--message-format=json-render-diagnostics"])
-        .args(["--workspace", "--bin", "geoclaim", "--example", "dies-at"])
+        .args(PACKAGES.split_whitespace())
+        .args(["--bin", "geoclaim"])
         .current_dir(components::workspace());
-    if needs_all {
-        cargo.args([
-            "--lib",
-            "--example",
-            "service",
-            "--example",
-            "countries",
-            "--example",
-            "changes",
-        ]);
-    }
-    if !cfg!(debug_assertions) {
+    match needs_all {
+        true => cargo.arg("--examples"),
+        false => cargo.args(["--example", "dies-at"]),
+    };
+    if is_release() {
         cargo.arg("--release");
     }
     without_test_variables(&mut cargo);

@@ -1,19 +1,25 @@
 //! Integration tests, built as one binary.
 //!
-//! Tests with the embedded broker and a local or in-memory store need no installed components.
-//! Tests with Apache Kafka, SeaweedFS and PostgreSQL run where `tests/setup` could install them.
+//! A test that needs a server, a browser, or the client of Kafka or of a cloud is compiled only with
+//! the feature `servers`. It runs where `tests/setup` could install its components.
 
+// Helpers and imports that only tests with servers use are not marked.
+#![cfg_attr(not(feature = "servers"), allow(dead_code, unused_imports))]
+
+#[cfg(feature = "servers")]
 mod brokers;
 mod compatibility;
 mod consume;
 mod faults;
 mod geometry;
 mod input;
+#[cfg(feature = "servers")]
 mod interop;
 mod library;
 mod program;
 mod project;
 mod publish;
+#[cfg(feature = "servers")]
 mod releases;
 mod retention;
 mod security;

@@ -4,7 +4,10 @@
 //! repository contains no copy because of their licences (ODbL, GPL). Tests read them in place, and
 //! no file derived from them is committed.
 
-use std::path::PathBuf;
+use std::{
+    fs, io,
+    path::{Path, PathBuf},
+};
 
 use super::Unavailable;
 use super::cache;
@@ -54,6 +57,19 @@ pub fn world_geojson() -> Result<PathBuf, Unavailable> {
 }
 
 /// Returns a file of a data set, or the folder itself if `file` is empty.
+/// Writes the countries with these codes of ISO 3166-1 alpha-3 to `copy`, with one feature on each line.
+///
+/// # Errors
+///
+/// If `countries`, the path of [`countries`], cannot be read, or `copy` cannot be written.
+pub fn copy_countries(countries: &Path, codes: &[&str], copy: &Path) -> io::Result<()> {
+    let all = fs::read_to_string(countries)?;
+    let features = all.lines().map(|line| line.trim_end_matches(','));
+    let ends = Vec::from_iter(codes.iter().map(|code| format!(r#"{{"A3":"{code}"}}}}"#)));
+    let chosen = features.filter(|feature| ends.iter().any(|end| feature.ends_with(end)));
+    fs::write(copy, Vec::from_iter(chosen).join("\n"))
+}
+
 fn dataset(package: &str, file: &str) -> Result<PathBuf, Unavailable> {
     let folder = cache::installed(cache::dir().join("data").join(package), package)?;
     if file.is_empty() {

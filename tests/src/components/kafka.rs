@@ -55,6 +55,7 @@ impl Kafka {
     ///
     /// If Java or the jars are missing, or if the broker does not start. Later calls return the
     /// same result and do not try again.
+    #[cfg(feature = "servers")]
     pub fn shared() -> Result<&'static Self, Unavailable> {
         static SHARED: OnceLock<Result<Kafka, Unavailable>> = OnceLock::new();
         SHARED
@@ -75,6 +76,7 @@ impl Kafka {
     /// # Errors
     ///
     /// As [`Kafka::shared`].
+    #[cfg(feature = "servers")]
     pub fn start() -> Result<Self, Unavailable> {
         Self::start_with(&[QUICK_RETURN])
     }
@@ -84,6 +86,7 @@ impl Kafka {
     /// # Errors
     ///
     /// As [`Kafka::shared`].
+    #[cfg(feature = "servers")]
     pub fn start_with(settings: &[(&str, &str)]) -> Result<Self, Unavailable> {
         Self::start_with_listeners(&[], settings)
     }
@@ -93,6 +96,7 @@ impl Kafka {
     /// # Errors
     ///
     /// As [`Kafka::shared`].
+    #[cfg(feature = "servers")]
     pub fn start_with_listeners(
         listeners: &[Listener],
         settings: &[(&str, &str)],
@@ -157,6 +161,7 @@ impl Kafka {
     /// # Errors
     ///
     /// As [`Kafka::shared`].
+    #[cfg(feature = "servers")]
     pub fn start_cluster() -> Result<Vec<Self>, Unavailable> {
         Self::start_cluster_with(&[&REPLICATED[..]; 3])
     }
@@ -166,6 +171,7 @@ impl Kafka {
     /// # Errors
     ///
     /// As [`Kafka::shared`].
+    #[cfg(feature = "servers")]
     pub fn start_cluster_with(settings: &[&[(&str, &str)]]) -> Result<Vec<Self>, Unavailable> {
         let places = BrokerPlace::for_cluster(settings.len());
         let places = places.map_err(|error| Unavailable::because("kafka", &error))?;

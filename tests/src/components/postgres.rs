@@ -72,6 +72,7 @@ impl Postgres {
     /// # Errors
     /// If PostgreSQL or PostGIS is missing, or does not start. Later calls return the same result
     /// and do not try again.
+    #[cfg(feature = "servers")]
     pub fn shared() -> Result<&'static Self, Unavailable> {
         static SHARED: OnceLock<Result<Postgres, Unavailable>> = OnceLock::new();
         SHARED
@@ -84,6 +85,7 @@ impl Postgres {
     ///
     /// # Errors
     /// As [`Postgres::shared`].
+    #[cfg(feature = "servers")]
     pub fn start() -> Result<Self, Unavailable> {
         start_on_free_ports(|| Self::try_start(&[], ""))
     }
@@ -93,6 +95,7 @@ impl Postgres {
     ///
     /// # Errors
     /// As [`Postgres::shared`].
+    #[cfg(feature = "servers")]
     pub fn start_with_tls(root: &Path, server: &CertificateFiles) -> Result<Self, Unavailable> {
         let files = [
             ("root.crt", root),
@@ -106,6 +109,7 @@ impl Postgres {
     ///
     /// # Errors
     /// As [`Postgres::shared`].
+    #[cfg(feature = "servers")]
     pub fn start_with_logical_log() -> Result<Self, Unavailable> {
         start_on_free_ports(|| Self::try_start(&[], "wal_level = logical\n"))
     }

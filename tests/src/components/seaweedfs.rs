@@ -77,6 +77,7 @@ impl SeaweedFs {
     ///
     /// If the program is missing or does not start. Later calls return the same result and do not
     /// try again.
+    #[cfg(feature = "servers")]
     pub fn shared() -> Result<&'static Self, Unavailable> {
         static SHARED: OnceLock<Result<SeaweedFs, Unavailable>> = OnceLock::new();
         SHARED
@@ -90,6 +91,7 @@ impl SeaweedFs {
     /// # Errors
     ///
     /// As [`SeaweedFs::shared`].
+    #[cfg(feature = "servers")]
     pub fn start() -> Result<Self, Unavailable> {
         match std::env::var(STORE_VARIABLE).as_deref() {
             Ok("minio") => Self::start_with_accounts(true, &[]),
@@ -102,6 +104,7 @@ impl SeaweedFs {
     /// # Errors
     ///
     /// As [`SeaweedFs::shared`].
+    #[cfg(feature = "servers")]
     pub fn start_with_accounts(
         is_minio: bool,
         accounts: &[(&str, String)],
@@ -154,6 +157,7 @@ impl SeaweedFs {
     /// # Errors
     ///
     /// As [`SeaweedFs::shared`].
+    #[cfg(feature = "servers")]
     pub fn start_with_identities(identities: &str) -> Result<Self, Unavailable> {
         start_on_free_ports(|| Self::try_start(Some([identities, ""]), None))
     }
@@ -163,6 +167,7 @@ impl SeaweedFs {
     /// # Errors
     ///
     /// As [`SeaweedFs::shared`].
+    #[cfg(feature = "servers")]
     pub fn start_with_tls(server: &CertificateFiles) -> Result<Self, Unavailable> {
         start_on_free_ports(|| Self::try_start(None, Some(server)))
     }

@@ -4,7 +4,7 @@
 use std::{
     fs,
     sync::{
-        OnceLock,
+        Arc,
         atomic::{AtomicUsize, Ordering},
     },
 };
@@ -13,7 +13,7 @@ use geoclaim::kafka::{KafkaProperties, KafkaSettings, delete_records};
 use geoclaim_tests::{
     binary::FinishedRun,
     components::{
-        Kafka, Listener, Unavailable, ports, require,
+        Kafka, Listener, WhileUsed, ports, require,
         secure_kafka::{AccessRule, grant},
         workspace,
     },
@@ -32,8 +32,8 @@ use crate::{
 const USERS: usize = 64;
 
 /// Returns the broker, and its address for users. Its own address has all rights.
-fn broker() -> Option<&'static (Kafka, String)> {
-    static SHARED: OnceLock<Result<(Kafka, String), Unavailable>> = OnceLock::new();
+fn broker() -> Option<Arc<(Kafka, String)>> {
+    static SHARED: WhileUsed<(Kafka, String)> = WhileUsed::none();
     let start = || {
         let port = ports::free(1).unwrap()[0];
         let (name, protocol) = ("USERS", "SASL_PLAINTEXT");
@@ -59,10 +59,7 @@ fn broker() -> Option<&'static (Kafka, String)> {
         )?;
         Ok((kafka, format!("127.0.0.1:{port}")))
     };
-    require(
-        "kafka",
-        SHARED.get_or_init(start).as_ref().map_err(Clone::clone),
-    )
+    require("kafka", SHARED.get(start))
 }
 
 /// Returns the commands and the rights of each row of the table in the docs.
@@ -94,22 +91,30 @@ fn documented(command: &str) -> Vec<String> {
 /// Topics whose names begin with that of the site's topic, and users with rights for them.
 struct Tenant {
     site: Site,
-    kafka: &'static Kafka,
+    broker: Arc<(Kafka, String)>,
 }
 
 impl Tenant {
     /// `before` is put before the address of the broker.
     fn new(topic: &str, before: &str) -> Option<Self> {
-        let (kafka, address) = broker()?;
+        let broker = broker()?;
+        let (kafka, address) = &*broker;
         let mut site = Site::kafka(topic)?;
         set(&mut site, "GEOCLAIM_BROKERS", &format!("{before}{address}"));
-        let tenant = Self { site, kafka };
+        let tenant = Self {
+            site,
+            broker: Arc::clone(&broker),
+        };
         let source = tenant.named("SOURCE");
         kafka.create_topic(&source, 1, &[]).unwrap();
         write(&producer(kafka, &[]), &source, [point("sourced", 1.0, 1.0)]);
         let limit = [("max.message.bytes", "10000000")];
         kafka.create_topic(&tenant.named("OUT"), 1, &limit).unwrap();
         Some(tenant)
+    }
+
+    fn kafka(&self) -> &Kafka {
+        &self.broker.0
     }
 
     /// Replaces the names in capitals.
@@ -138,7 +143,7 @@ impl Tenant {
             }
         };
         let rules: Vec<_> = rights.iter().map(rule).collect();
-        grant(self.kafka, &user, &rules).unwrap();
+        grant(self.kafka(), &user, &rules).unwrap();
         let properties = format!(
             "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\nsasl.username={user}\nsasl.password=x"
         );
@@ -274,7 +279,7 @@ fn a_missing_right_is_named_with_the_words_of_the_broker() {
     let Some(mut tenant) = Tenant::new("lacking", "") else {
         return;
     };
-    tenant.kafka.create_topic("lacking", 1, &[]).unwrap();
+    tenant.kafka().create_topic("lacking", 1, &[]).unwrap();
     let input = point("a", 1.0, 1.0);
     tenant.be("publish", "").passes(0, "publish -", &input);
     let (from, from_row) = ("publish --from SOURCE -e", "publish --from SOURCE");

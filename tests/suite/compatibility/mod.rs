@@ -3,10 +3,12 @@
 
 mod changes;
 mod fixture;
+#[cfg(feature = "servers")]
 mod kafka;
 mod local;
 mod options;
 mod output;
+#[cfg(feature = "servers")]
 mod paths;
 mod records;
 mod rows;

@@ -77,11 +77,13 @@ fn check_reports(folder: &Folder, place: &str, topic: &str) {
     assert_none_lost(&lost);
 }
 
+#[cfg(feature = "servers")]
 #[test]
 fn reports_without_kafka_have_all_members() {
     check_reports(&Folder::new(), "local ", "");
 }
 
+#[cfg(feature = "servers")]
 #[test]
 fn reports_with_kafka_have_all_members() {
     let Some(kafka) = require("kafka", Kafka::shared()) else {
@@ -108,6 +110,7 @@ fn a_new_geopackage_has_all_columns() {
     assert_none_lost(&lost("columns.txt", "gpkg ", &found));
 }
 
+#[cfg(feature = "servers")]
 #[test]
 fn new_postgis_tables_have_all_columns() {
     let Some(postgres) = require("postgres", Postgres::shared()) else {
@@ -193,6 +196,7 @@ fn without_values(line: &str) -> String {
     }
 }
 
+#[cfg(feature = "servers")]
 #[test]
 fn a_consumer_serves_all_metrics() {
     let Some(kafka) = require("kafka", Kafka::shared()) else {

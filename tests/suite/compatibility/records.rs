@@ -1,5 +1,6 @@
 //! Tests that continue the records and the store of a release.
 
+#[cfg(feature = "servers")]
 use geoclaim::kafka::{KafkaSettings, KafkaTopic};
 use geoclaim_tests::components::{Kafka, require};
 
@@ -37,6 +38,7 @@ fn with_topic(kafka: &Kafka, topic: &str) -> Folder {
     Folder::of(PLAIN_RELEASE).with_kafka(kafka, topic)
 }
 
+#[cfg(feature = "servers")]
 #[tokio::test]
 async fn a_named_run_continues_its_history() {
     let Some(kafka) = require("kafka", Kafka::shared()) else {
@@ -57,6 +59,7 @@ async fn a_named_run_continues_its_history() {
     }
 }
 
+#[cfg(feature = "servers")]
 #[test]
 fn a_missing_feature_is_deleted_after_its_records_have_expired() {
     let Some(kafka) = require("kafka", Kafka::shared()) else {
@@ -69,6 +72,7 @@ fn a_missing_feature_is_deleted_after_its_records_have_expired() {
     assert_eq!(folder.report("inspect --feature road")["deleted"], 1);
 }
 
+#[cfg(feature = "servers")]
 #[tokio::test]
 async fn a_first_push_continues_a_plain_topic_and_its_copy() {
     let Some(kafka) = require("kafka", Kafka::shared()) else {

@@ -1,12 +1,19 @@
 //! Consumers: areas, replays, dead letters and limits.
 
+#[cfg(feature = "servers")]
 mod areas_reload;
+#[cfg(feature = "servers")]
 mod backfill_areas;
 mod exits;
+#[cfg(feature = "servers")]
 mod memory_budget;
 pub(crate) mod partial_bodies;
+#[cfg(feature = "servers")]
 mod plain_envelopes;
+#[cfg(feature = "servers")]
 mod record_cost;
+#[cfg(feature = "servers")]
 mod redrive;
 mod repeated_events;
+#[cfg(feature = "servers")]
 mod replay;

@@ -11,9 +11,10 @@ use std::{
 };
 
 use async_trait::async_trait;
+#[cfg(feature = "servers")]
+use geoclaim_common::kafka::{KafkaSettings, KafkaTopic, KafkaWriter, TransactionalWriter};
 use geoclaim_common::{
     Fault, FaultKind,
-    kafka::{KafkaSettings, KafkaTopic, KafkaWriter, TransactionalWriter},
     stream::{
         EnvelopeSource, EnvelopeWriter, IntoSource, MemorySource, OutgoingRecord,
         PartitionProgress, PassThroughPrefilter, PendingWrite, PolledSource, SourceItem,
@@ -29,6 +30,7 @@ use geoclaim_tests::{
     faulty::{Behaviour, FaultyStore, Operation},
     sample::{large, lines, point},
 };
+#[cfg(feature = "servers")]
 use rdkafka::{
     mocking::{MockCluster, MockCoordinator},
     types::{RDKafkaApiKey, RDKafkaRespErr},
@@ -49,6 +51,7 @@ fn record(n: usize) -> OutgoingRecord {
 }
 
 /// Reads a topic to its end. Returns the values of its records.
+#[cfg(feature = "servers")]
 async fn values(settings: &KafkaSettings, topic: &str) -> Vec<usize> {
     let topic = KafkaTopic::new(settings.clone(), topic)
         .group("check")
@@ -69,6 +72,7 @@ async fn values(settings: &KafkaSettings, topic: &str) -> Vec<usize> {
     values
 }
 
+#[cfg(feature = "servers")]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_producer_that_failed_for_good_is_made_anew_and_sends_the_rest_again_in_order() {
     let cluster = MockCluster::new(1).unwrap();
@@ -99,6 +103,7 @@ async fn a_producer_that_failed_for_good_is_made_anew_and_sends_the_rest_again_i
     assert!(first_seen.is_sorted(), "{first_seen:?}");
 }
 
+#[cfg(feature = "servers")]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_record_that_the_broker_does_not_accept_is_reported() {
     let cluster = MockCluster::new(1).unwrap();
@@ -133,6 +138,7 @@ async fn a_record_that_the_broker_does_not_accept_is_reported() {
 
 /// A transaction commits the offsets of the group. If the coordinator of the group is gone, the
 /// write must fail in time, and a later write must succeed with the new coordinator.
+#[cfg(feature = "servers")]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_transaction_ends_although_the_group_has_lost_its_coordinator() {
     let cluster = MockCluster::new(2).unwrap();
@@ -322,6 +328,7 @@ async fn take_all(
     records
 }
 
+#[cfg(feature = "servers")]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_partition_that_goes_away_while_paused_is_read_on_when_it_comes_back() {
     let Some(kafka) = require("kafka", Kafka::shared()) else {
@@ -380,6 +387,7 @@ async fn a_partition_that_goes_away_while_paused_is_read_on_when_it_comes_back()
 
 /// A second consumer joins while fetches of the first one stall. Every event must be applied
 /// exactly once.
+#[cfg(feature = "servers")]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_rebalance_in_the_middle_of_fetches_loses_nothing_and_applies_nothing_twice() {
     let Some(kafka) = require("kafka", Kafka::shared()) else {

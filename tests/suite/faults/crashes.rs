@@ -19,8 +19,11 @@ use geoclaim_tests::{
 
 use crate::{
     support::effects::{MEMBER, POSTGIS_TRIGGER, ProgressSnapshot, TracedSink, check, consume},
-    support::flow::{Flow, PARTITIONS, committed, envelopes, setting, wanted},
     support::{Components, TopicAndBucket},
+    support::{
+        flow::{Flow, PARTITIONS, committed, envelopes, wanted},
+        setting,
+    },
 };
 
 fn finish(target: &TracedSink, place: &TopicAndBucket) {

@@ -41,7 +41,7 @@ use rdkafka::{
 };
 
 use crate::{
-    support::flow::setting,
+    support::setting,
     support::{Components, assert_adds_up, s3},
 };
 

@@ -36,8 +36,11 @@ use tokio::sync::oneshot;
 
 use crate::{
     support::effects::{ProgressSnapshot, TracedSink, check},
-    support::flow::{Flow, PARTITIONS, committed, envelopes, setting},
     support::{Components, assert_adds_up, s3},
+    support::{
+        flow::{Flow, PARTITIONS, committed, envelopes},
+        setting,
+    },
 };
 
 /// Maximum stall of a body fetch, in milliseconds. Long enough that each rebalance meets stalled

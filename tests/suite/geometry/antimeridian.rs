@@ -11,7 +11,7 @@ use geoclaim_geometry::{
 };
 use geoclaim_tests::random::Random;
 
-use crate::{geometry::filter::seed, support::flow::setting};
+use crate::{geometry::filter::seed, support::setting};
 
 /// Point on the antimeridian or at a pole, with the coordinates that one document uses for it.
 #[derive(Clone, Copy, Debug)]

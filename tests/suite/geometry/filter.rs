@@ -16,7 +16,7 @@ use geoclaim_geometry::{
 };
 use geoclaim_tests::random::Random;
 
-use crate::support::flow::setting;
+use crate::support::setting;
 
 /// Results of the random cases.
 #[derive(Debug, Default)]
@@ -312,6 +312,7 @@ fn the_filter_never_says_no_where_brute_force_says_yes() {
     }
 }
 
+#[cfg(feature = "servers")]
 #[test]
 fn python_reads_the_cells_as_rust_does() {
     let mut random = Random::new(7);

@@ -5,9 +5,9 @@ mod limits;
 mod near_json;
 mod pages;
 mod parquet;
+#[cfg(feature = "servers")]
 mod postgis;
 mod systems;
-mod tables;
 mod typed;
 mod values;
 
@@ -114,7 +114,6 @@ fn script(site: &Site, name: &str, args: &[&str]) -> Option<String> {
     let mut python = Command::new(require("python", cache::python())?);
     binary::without_test_variables(&mut python);
     python
-        .arg("-B")
         .arg(workspace().join("tests").join(name))
         .arg(binary::path());
     let output = python

@@ -23,7 +23,6 @@ pub fn python(script: &str, args: &[&str], input: &[u8]) -> Option<String> {
     stdin.rewind().unwrap();
     let script = workspace().join("tests/interop").join(script);
     let output = Command::new(python)
-        .arg("-B")
         .arg(script)
         .args(args)
         .stdin(stdin)

@@ -98,14 +98,20 @@ async fn the_example_keeps_a_regional_copy_of_the_countries_from_compressed_bodi
         real.place("library", 1),
         postgres.create_database().unwrap(),
     );
+    // Six in the area, two beside it, and one whose body has a chunk table.
+    let codes = [
+        "AUT", "CHE", "DEU", "FRA", "ITA", "LIE", "CZE", "SVN", "RUS",
+    ];
+    let file = tempfile::NamedTempFile::with_suffix(".geojsonl").unwrap();
+    datasets::copy_countries(&countries, &codes, file.path()).unwrap();
     let run = Command::new(binary::example("countries"))
-        .arg(countries)
+        .arg(file.path())
         .envs(place.env)
         .env("POSTGIS", postgres.url(&database))
         .output()
         .unwrap();
     assert!(run.status.success(), "{run:?}");
-    assert!(run.stdout.starts_with(b"250 published\n"), "{run:?}");
+    assert!(run.stdout.starts_with(b"9 published\n"), "{run:?}");
     let query = "SELECT string_agg(feature_id, ',' ORDER BY feature_id) FROM features";
     assert_eq!(
         postgres.query(&database, query).unwrap().trim(),

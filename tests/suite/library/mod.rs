@@ -4,12 +4,14 @@
 mod consume;
 mod feed;
 mod histories;
+#[cfg(feature = "servers")]
 mod kafka;
 mod own_store;
 mod positions;
 mod publish;
 mod recovery;
 mod selection;
+#[cfg(feature = "servers")]
 mod service;
 mod typed;
 

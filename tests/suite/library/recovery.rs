@@ -2,11 +2,17 @@
 
 use std::{fs, path::Path};
 
-use geoclaim::{Connection, sink::OutputOptions};
+use geoclaim::Connection;
+#[cfg(feature = "servers")]
+use geoclaim::sink::OutputOptions;
 use geoclaim_tests::components::{Kafka, Postgres, require};
 
-use super::{copy, kafka::published, points, rows};
-use crate::{faults::broker_outages::delete_before, support::files_below};
+#[cfg(feature = "servers")]
+use super::kafka::published;
+use super::{copy, points, rows};
+#[cfg(feature = "servers")]
+use crate::faults::broker_outages::delete_before;
+use crate::support::files_below;
 
 async fn publish(data: &Connection, places: &[(&str, i32)]) {
     data.publish(points(places)).delete_missing().await.unwrap();
@@ -55,6 +61,7 @@ async fn a_consumer_with_other_areas_leaves_the_rows_of_the_first() {
     assert_eq!(rows(&file), ["a@1", "b@9"]);
 }
 
+#[cfg(feature = "servers")]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_table_has_only_the_features_of_a_recreated_directory() {
     let Some(postgres) = require("postgres", Postgres::shared()) else {
@@ -76,6 +83,7 @@ async fn a_table_has_only_the_features_of_a_recreated_directory() {
     assert_eq!(postgres.query(&database, query).unwrap().trim(), "a@3");
 }
 
+#[cfg(feature = "servers")]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_run_that_shares_its_group_with_another_sink_gets_all_partitions() {
     let Some((data, folder)) = published("shared-group").await else {
@@ -97,6 +105,7 @@ async fn a_run_that_shares_its_group_with_another_sink_gets_all_partitions() {
     assert_eq!(rows(&second).len(), 20);
 }
 
+#[cfg(feature = "servers")]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_kafka_sink_passes_other_areas_on_and_its_markers_are_no_missed_records() {
     let Some((data, folder)) = published("passed-on").await else {

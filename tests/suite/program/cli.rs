@@ -10,6 +10,7 @@ use geoclaim_tests::{
 
 use crate::support::Components;
 
+#[cfg(feature = "servers")]
 #[test]
 fn a_wrong_command_line_is_status_2_and_says_what_to_do() {
     let folder = tempfile::tempdir().unwrap();
@@ -191,6 +192,7 @@ fn a_plan_reports_invalid_features_and_counts_the_others() {
     }
 }
 
+#[cfg(feature = "servers")]
 #[test]
 fn a_topic_or_bucket_that_is_not_there_is_named() {
     let Some(real) = Components::get() else {
@@ -231,6 +233,7 @@ fn a_topic_or_bucket_that_is_not_there_is_named() {
     assert!(run.stderr.contains("--create-topic"), "{}", run.stderr);
 }
 
+#[cfg(feature = "servers")]
 #[test]
 fn a_repeated_run_has_one_effect_and_another_run_has_its_own() {
     let Some(real) = Components::get() else {
@@ -312,6 +315,7 @@ fn a_repeated_run_has_one_effect_and_another_run_has_its_own() {
     );
 }
 
+#[cfg(feature = "servers")]
 #[test]
 fn a_stream_of_features_comes_out_one_a_line() {
     let Some(real) = Components::get() else {
@@ -350,6 +354,7 @@ fn a_stream_of_features_comes_out_one_a_line() {
     );
 }
 
+#[cfg(feature = "servers")]
 #[test]
 fn a_publish_that_is_stopped_says_so_and_how_to_repeat_it() {
     let Some(real) = Components::get() else {
@@ -389,6 +394,7 @@ fn a_publish_that_is_stopped_says_so_and_how_to_repeat_it() {
     assert!(!report["run"].as_str().unwrap().is_empty());
 }
 
+#[cfg(feature = "servers")]
 #[test]
 fn sigterm_finishes_commits_and_leaves_and_nothing_is_lost() {
     let Some(real) = Components::get() else {
@@ -432,6 +438,7 @@ fn sigterm_finishes_commits_and_leaves_and_nothing_is_lost() {
     assert_eq!(count(&gpkg), 100);
 }
 
+#[cfg(feature = "servers")]
 #[test]
 fn a_killed_consumer_loses_nothing_and_applies_nothing_twice() {
     let Some(real) = Components::get() else {

@@ -5,6 +5,7 @@ use crate::support::site::Site;
 const FLEET: &str =
     "load --regions 3 --duration 2s --rate 60 --features 60 --large 10 --max-size 400KiB";
 
+#[cfg(feature = "servers")]
 #[test]
 fn each_region_of_a_fleet_verifies_and_reports_its_bytes() {
     let Some(site) = Site::kafka("fleet") else {

@@ -3,10 +3,12 @@
 mod cli;
 mod demo;
 mod fleet;
-mod install;
 pub(crate) mod local;
 mod local_changes;
+#[cfg(feature = "servers")]
 mod map;
 pub(crate) mod monitoring;
+#[cfg(feature = "servers")]
 mod traces;
+#[cfg(feature = "servers")]
 mod urls;

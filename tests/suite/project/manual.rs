@@ -32,6 +32,7 @@ fn run(commands: &[String], env: &[(String, String)]) -> String {
     text
 }
 
+#[cfg(feature = "servers")]
 #[test]
 fn the_commands_of_the_readme_work() {
     let Some(real) = Components::get() else {
@@ -39,7 +40,7 @@ fn the_commands_of_the_readme_work() {
     };
     let readme = page("README.md");
     let blocks = blocks(&readme, "sh");
-    // The first block would start this test again. The steps of CI run it.
+    // The first block would start this test again. The steps of `.ci/run --release` run it.
     let first = blocks[0].lines().filter_map(|line| line.split("  ").next());
     assert_eq!(Vec::from_iter(first), ["cargo demo", "tests/run"]);
     assert!(page("tests/checks/smallest-program").contains("\ncargo demo "));

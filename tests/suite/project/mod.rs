@@ -4,4 +4,5 @@ mod architecture;
 mod examples;
 mod imports;
 mod manual;
+#[cfg(feature = "servers")]
 mod services;

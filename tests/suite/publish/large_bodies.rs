@@ -28,7 +28,9 @@ use geoclaim_tests::{
 };
 use object_store::ObjectStore as _;
 
-use crate::support::{Components, ConsumerFixture, THEN, memory, publish_to, run_named, s3};
+#[cfg(feature = "servers")]
+use crate::support::s3;
+use crate::support::{Components, ConsumerFixture, THEN, memory, publish_to, run_named};
 
 const WORLD: &str = r#"{"type":"Feature","id":"w","geometry":{"type":"Polygon","coordinates":[[[-180,-90],[180,-90],[180,90],[-180,90],[-180,-90]]]}}"#;
 const SOME: &str = r#"{"type":"Feature","id":"s","geometry":{"type":"Polygon","coordinates":[[[1,1],[9,1],[9,9],[1,9],[1,1]]]}}"#;
@@ -210,6 +212,7 @@ async fn a_body_above_the_limit_or_above_what_its_sink_can_hold_is_set_aside_unf
     );
 }
 
+#[cfg(feature = "servers")]
 #[test]
 fn a_giant_goes_to_a_bucket_in_parts_and_comes_back_in_ranges() {
     let Some(real) = Components::get() else {

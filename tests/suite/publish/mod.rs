@@ -2,9 +2,13 @@
 
 mod compression;
 pub(crate) mod countries;
+#[cfg(feature = "servers")]
 mod envelope_forms;
 mod large_bodies;
+#[cfg(feature = "servers")]
 mod nightly;
 mod order;
+#[cfg(feature = "servers")]
 mod releases;
+#[cfg(feature = "servers")]
 pub(crate) mod republish;

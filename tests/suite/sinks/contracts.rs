@@ -2,10 +2,10 @@
 
 use std::{sync::Arc, time::Duration};
 
+#[cfg(feature = "servers")]
+use geoclaim_common::kafka::{EmbeddedBroker, KafkaSettings, KafkaTopic, KafkaWriter};
 use geoclaim_common::{
-    Fault,
-    kafka::{EmbeddedBroker, KafkaSettings, KafkaTopic, KafkaWriter},
-    store,
+    Fault, store,
     stream::{
         EnvelopeSource, EnvelopeWriter, FileTopic, IntoSource, OutgoingRecord,
         PassThroughPrefilter, PolledSource, ReplayFrom, SourceEnd, SourceItem, SourceSettings,
@@ -16,7 +16,9 @@ use geoclaim_tests::{
     contract,
 };
 
-use crate::support::{azure, bodies_in, gcs, memory};
+use crate::support::memory;
+#[cfg(feature = "servers")]
+use crate::support::{azure, bodies_in, gcs};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn stores_keep_their_contract() {
@@ -29,6 +31,7 @@ async fn stores_keep_their_contract() {
     .await;
 }
 
+#[cfg(feature = "servers")]
 #[tokio::test(flavor = "multi_thread")]
 async fn seaweedfs_keeps_the_contract_of_a_store() {
     let Some(weed) = require("seaweedfs", SeaweedFs::shared()) else {
@@ -38,6 +41,7 @@ async fn seaweedfs_keeps_the_contract_of_a_store() {
     contract::store(bodies_in(weed, "contract"), "seaweedfs").await;
 }
 
+#[cfg(feature = "servers")]
 #[tokio::test(flavor = "multi_thread")]
 async fn minio_keeps_the_contract_of_a_store() {
     let Some(minio) = require("minio", SeaweedFs::start_with_accounts(true, &[])) else {
@@ -47,6 +51,7 @@ async fn minio_keeps_the_contract_of_a_store() {
     contract::store(bodies_in(&minio, "contract"), "minio").await;
 }
 
+#[cfg(feature = "servers")]
 #[tokio::test(flavor = "multi_thread")]
 async fn azurite_keeps_the_contract_of_a_store() {
     let Some(store) = azure("contract") else {
@@ -55,6 +60,7 @@ async fn azurite_keeps_the_contract_of_a_store() {
     contract::store(store, "azurite").await;
 }
 
+#[cfg(feature = "servers")]
 #[tokio::test(flavor = "multi_thread")]
 async fn fake_gcs_server_where_puts_go_by_its_json_api_keeps_the_contract_of_a_store() {
     let Some(store) = gcs("contract") else { return };
@@ -163,6 +169,7 @@ async fn read(
     Ok(seen)
 }
 
+#[cfg(feature = "servers")]
 async fn kafka_contract(settings: KafkaSettings, topic: &str) -> Result<(), Fault> {
     let sink = KafkaWriter::open(&settings, topic, 1 << 20)?;
     let open = |source| {
@@ -230,6 +237,7 @@ fn a_file_that_is_no_topic_is_refused_and_stays_as_it_is() {
     assert_eq!(std::fs::read(&path).unwrap(), b"my notes");
 }
 
+#[cfg(feature = "servers")]
 #[tokio::test(flavor = "multi_thread")]
 async fn the_embedded_broker_keeps_the_contract_of_a_stream() {
     let broker = EmbeddedBroker::start().unwrap();
@@ -241,6 +249,7 @@ async fn the_embedded_broker_keeps_the_contract_of_a_stream() {
     kafka_contract(settings, "t").await.unwrap();
 }
 
+#[cfg(feature = "servers")]
 #[tokio::test(flavor = "multi_thread")]
 async fn apache_kafka_keeps_the_contract_of_a_stream() {
     let Some(kafka) = require("kafka", Kafka::shared()) else {

@@ -22,6 +22,7 @@ macro_rules! for_both {
                 super::$test(super::SinkDatabase::gpkg()).await;
             })*
         }
+        #[cfg(feature = "servers")]
         mod postgis {
             $(#[tokio::test(flavor = "multi_thread")]
             async fn $test() {
@@ -39,6 +40,15 @@ impl SinkDatabase {
         Self::GeoPackage(tempfile::tempdir().unwrap())
     }
 
+    /// Returns a new database of the same kind.
+    pub fn another(&self) -> Self {
+        match self {
+            Self::GeoPackage(_) => Self::gpkg(),
+            Self::Postgis(cluster, _) => Self::Postgis(cluster, cluster.create_database().unwrap()),
+        }
+    }
+
+    #[cfg(feature = "servers")]
     pub fn postgis() -> Option<Self> {
         let cluster = require("postgres", Postgres::shared())?;
         Some(Self::Postgis(cluster, cluster.create_database().unwrap()))

@@ -103,6 +103,7 @@ async fn removals_are_forgotten_after_their_time(database: SinkDatabase) {
     assert_eq!(database.query(ROWS), "held|1\nmarked|1\nold|9");
 }
 
+#[cfg(feature = "servers")]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_table_that_is_restored_alone_has_another_identity() {
     let Some(database) = SinkDatabase::postgis() else {
@@ -123,6 +124,7 @@ async fn a_table_that_is_restored_alone_has_another_identity() {
     }
 }
 
+#[cfg(feature = "servers")]
 #[tokio::test(flavor = "multi_thread")]
 async fn features_from_the_dump_of_another_cluster_are_listed_once() {
     let Some(database) = SinkDatabase::postgis() else {

@@ -94,6 +94,7 @@ async fn a_closed_geopackage_is_read_without_writing_to_its_folder() {
 }
 
 /// pg_tileserv and pg_featureserv serve the geometry columns whose type has an SRID, one for each table.
+#[cfg(feature = "servers")]
 #[tokio::test]
 async fn tile_servers_find_one_geometry_column_also_in_a_table_of_the_release() {
     let (Some(new), Some(old)) = (SinkDatabase::postgis(), SinkDatabase::postgis()) else {
@@ -112,6 +113,7 @@ async fn tile_servers_find_one_geometry_column_also_in_a_table_of_the_release() 
     assert_eq!(old.query(is_filled), "t|t|4326");
 }
 
+#[cfg(feature = "servers")]
 #[tokio::test]
 async fn an_upgrade_keeps_the_rows_of_a_materialized_view() {
     let Some(old) = SinkDatabase::postgis() else {
@@ -144,6 +146,7 @@ impl PostgisHook for LostSession {
     }
 }
 
+#[cfg(feature = "servers")]
 #[tokio::test]
 async fn a_lost_session_names_the_mode_that_a_pooler_needs() {
     let Some(database) = SinkDatabase::postgis() else {

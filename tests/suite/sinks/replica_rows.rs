@@ -301,10 +301,7 @@ fn recorded(line: &str) -> Change {
 async fn rows_of_the_releases_are_equal(database: SinkDatabase) {
     for release in ["af6bead", "65f2631"] {
         let folder = workspace().join("tests/compatibility").join(release);
-        let database = match database {
-            SinkDatabase::GeoPackage(_) => SinkDatabase::gpkg(),
-            SinkDatabase::Postgis(..) => SinkDatabase::postgis().unwrap(),
-        };
+        let database = database.another();
         if database.is_postgis() {
             database.query(&fs::read_to_string(folder.join("postgis.sql")).unwrap());
         } else {
@@ -320,6 +317,7 @@ async fn rows_of_the_releases_are_equal(database: SinkDatabase) {
     }
 }
 
+#[cfg(feature = "servers")]
 #[tokio::test(flavor = "multi_thread")]
 async fn postgis_compares_and_forgets_as_a_user_who_cannot_change_the_tables() {
     let Some(database) = SinkDatabase::postgis() else {

@@ -86,11 +86,7 @@ impl NightlyCopy {
 
     /// Returns a new copy of one night, which a verification finds equal.
     fn fresh(&self, properties: &[&str]) -> Self {
-        let database = match self.database.is_postgis() {
-            true => SinkDatabase::postgis().unwrap(),
-            false => SinkDatabase::gpkg(),
-        };
-        let fresh = Self::of(database, "");
+        let fresh = Self::of(self.database.another(), "");
         fresh.night(properties);
         fresh.run(0, "verify");
         fresh
@@ -134,7 +130,7 @@ async fn verify_changes_no_copy_of_an_earlier_release(database: SinkDatabase) {
     for (release, code, words) in [("65f2631", 1, "extra: "), ("af6bead", 2, "upgrade it with")] {
         let fixture = workspace().join("tests/compatibility").join(release);
         if copy.database.is_postgis() {
-            copy.database = SinkDatabase::postgis().unwrap();
+            copy.database = copy.database.another();
             copy.database
                 .query(&fs::read_to_string(fixture.join("postgis.sql")).unwrap());
         } else {
@@ -148,6 +144,7 @@ async fn verify_changes_no_copy_of_an_earlier_release(database: SinkDatabase) {
     }
 }
 
+#[cfg(feature = "servers")]
 #[test]
 fn a_role_that_may_only_select_verifies_a_table_in_any_schema() {
     let Some(database) = SinkDatabase::postgis() else {
@@ -321,6 +318,7 @@ async fn a_renamed_property_gets_its_name_back(database: SinkDatabase) {
     assert_eq!(copy.answers("name"), copy.fresh(&renamed).answers("name"));
 }
 
+#[cfg(feature = "servers")]
 #[test]
 fn a_column_that_the_rows_of_another_consumer_need_stays_wide() {
     let Some(database) = SinkDatabase::postgis() else {

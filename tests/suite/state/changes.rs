@@ -3,6 +3,7 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use geoclaim::{ChangeBatches, ConsumeJob, FaultKind, FeatureChange, PublishSettings};
+#[cfg(feature = "servers")]
 use rdkafka::{
     ClientConfig, Offset, TopicPartitionList,
     consumer::{BaseConsumer, CommitMode, Consumer as _},
@@ -50,10 +51,7 @@ async fn apply_batches(mut batches: ChangeBatches, rows: &mut Rows) -> Vec<Strin
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_later_run_learns_exactly_which_features_have_left_or_were_deleted() {
-    for site in [Site::local()]
-        .into_iter()
-        .chain(Site::kafka("changes-left"))
-    {
+    for site in Site::local_and_kafka("changes-left") {
         let (first, mut rows) = (Release::of(40), Rows::new());
         site.publish(&first).await;
         assert!(follow(&site, &mut rows).await.is_empty());
@@ -71,10 +69,7 @@ async fn a_later_run_learns_exactly_which_features_have_left_or_were_deleted() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_group_whose_events_were_deleted_still_gets_every_removal() {
-    for site in [Site::local()]
-        .into_iter()
-        .chain(Site::kafka("changes-trimmed"))
-    {
+    for site in Site::local_and_kafka("changes-trimmed") {
         let (first, mut rows) = (Release::of(40), Rows::new());
         site.publish(&first).await;
         site.snapshot_and_trim().await;
@@ -109,8 +104,7 @@ async fn a_batch_without_a_commit_comes_again_in_this_run_and_in_the_next() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_first_run_that_ends_early_loses_no_removal_when_the_snapshot_is_replaced() {
     for is_trimmed in [true, false] {
-        let kafka = Site::kafka(&format!("changes-first-{is_trimmed}"));
-        for site in [Site::local()].into_iter().chain(kafka) {
+        for site in Site::local_and_kafka(&format!("changes-first-{is_trimmed}")) {
             let first = Release::of(40);
             site.publish(&first).await;
             if is_trimmed {
@@ -170,10 +164,7 @@ async fn a_run_that_ends_after_the_missed_changes_loses_no_removal() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_job_that_a_trim_overtakes_gets_what_it_has_missed() {
-    for site in [Site::local()]
-        .into_iter()
-        .chain(Site::kafka("changes-overtaken"))
-    {
+    for site in Site::local_and_kafka("changes-overtaken") {
         let first = Release::of(40);
         site.publish(&first).await;
         site.snapshot_and_trim().await;
@@ -194,6 +185,7 @@ async fn a_job_that_a_trim_overtakes_gets_what_it_has_missed() {
     }
 }
 
+#[cfg(feature = "servers")]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_job_that_starts_before_the_state_gets_what_a_trim_deletes() {
     let Some(site) = Site::kafka("changes-plain") else {
@@ -213,6 +205,7 @@ async fn a_job_that_starts_before_the_state_gets_what_a_trim_deletes() {
     assert_eq!(rows, release.west());
 }
 
+#[cfg(feature = "servers")]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_group_beyond_the_end_of_the_topic_begins_anew() {
     let Some(site) = Site::kafka("changes-beyond") else {
@@ -248,10 +241,7 @@ async fn assert_refused(job: ConsumeJob, cause: &str) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_group_refuses_other_areas_and_other_clipping() {
-    for site in [Site::local()]
-        .into_iter()
-        .chain(Site::kafka("changes-areas"))
-    {
+    for site in Site::local_and_kafka("changes-areas") {
         site.publish(&Release::of(6)).await;
         // These areas are empty, so the group moves without a batch.
         let open = |areas: &str| {
@@ -271,6 +261,7 @@ async fn a_group_refuses_other_areas_and_other_clipping() {
     }
 }
 
+#[cfg(feature = "servers")]
 #[tokio::test(flavor = "multi_thread")]
 async fn after_a_topic_was_recreated_only_a_new_group_can_follow_it() {
     let Some(site) = Site::kafka("changes-recreated") else {

@@ -30,10 +30,7 @@ async fn the_run_after_a_kill_undoes_an_edit_by_hand() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_run_after_a_new_snapshot_undoes_an_edit_by_hand() {
-    for copy in SiteCopy::local()
-        .into_iter()
-        .chain(SiteCopy::kafka("compared-later"))
-    {
+    for copy in SiteCopy::local_and_kafka("compared-later") {
         let (site, first) = (&copy.site, Release::of(20));
         site.publish(&first).await;
         let second = first.edited([0]);
@@ -65,8 +62,7 @@ async fn a_running_consumer_undoes_an_edit_by_hand_after_a_new_snapshot() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_run_without_changes_reads_no_part_of_a_snapshot() {
     for is_loaded in [true, false] {
-        let kafka = SiteCopy::kafka(&format!("compared-never-{is_loaded}"));
-        for copy in SiteCopy::local().into_iter().chain(kafka) {
+        for copy in SiteCopy::local_and_kafka(&format!("compared-never-{is_loaded}")) {
             let (site, release) = (&copy.site, Release::of(20));
             site.publish(&release).await;
             if is_loaded {

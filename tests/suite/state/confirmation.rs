@@ -12,6 +12,7 @@ use crate::support::{
     site::{Site, wait_until},
 };
 
+#[cfg(feature = "servers")]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_whole_publish_fails_if_records_of_a_fast_clock_outlast_it() {
     let Some(site) = Site::kafka("confirmed-clock") else {
@@ -34,8 +35,7 @@ async fn a_whole_publish_fails_if_records_of_a_fast_clock_outlast_it() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_whole_publish_passes_beside_another_publisher() {
-    let sites = [Some(Site::local()), Site::kafka("confirmed-beside")];
-    for site in sites.into_iter().flatten() {
+    for site in Site::local_and_kafka("confirmed-beside") {
         let first = Release::of(12);
         site.publish(&first).await;
         let mut second = first.edited([0, 1, 2, 6, 7]).without([10]);

@@ -47,10 +47,7 @@ fn exported(site: &Site, file: &str) -> Vec<Value> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_region_is_the_snapshot_with_the_later_events_and_the_stored_bodies() {
-    for site in [Site::local()]
-        .into_iter()
-        .chain(Site::kafka("read-region"))
-    {
+    for site in Site::local_and_kafka("read-region") {
         let first = Release::of(2_000).with([0, 1, 2], |line| line.is_padded = true);
         publish(&site, &first).await;
         site.snapshot_and_trim().await;
@@ -120,6 +117,7 @@ async fn an_export_of_an_incomplete_state_says_so() {
     );
 }
 
+#[cfg(feature = "servers")]
 #[test]
 fn a_bucket_alone_gives_the_last_snapshot_and_its_time() {
     let Some(real) = Components::get() else {

@@ -7,6 +7,7 @@ use crate::support::{
     site::Site,
 };
 
+#[cfg(feature = "servers")]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_new_copy_with_a_mistyped_store_fails_and_the_right_store_heals_it() {
     for copy in SiteCopy::kafka("store-mistyped") {
@@ -40,6 +41,7 @@ async fn a_body_that_a_mistyped_store_lacks_fails_each_run_until_the_store_is_ri
     }
 }
 
+#[cfg(feature = "servers")]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_whole_publish_with_a_mistyped_store_fails_and_the_right_store_deletes() {
     let Some(site) = Site::kafka("store-mistyped-publish") else {
@@ -61,10 +63,7 @@ async fn a_whole_publish_with_a_mistyped_store_fails_and_the_right_store_deletes
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_snapshot_and_a_whole_publish_heal_a_copy_after_each_loss_of_the_store() {
-    for copy in SiteCopy::local()
-        .into_iter()
-        .chain(SiteCopy::kafka("store-lost"))
-    {
+    for copy in SiteCopy::local_and_kafka("store-lost") {
         let (site, mut release) = (&copy.site, Release::of(20));
         site.publish(&release).await;
         _ = copy.assert_copies(&release).await;
@@ -100,6 +99,7 @@ async fn a_copy_that_is_ahead_of_a_restored_directory_fails_while_the_store_is_w
     }
 }
 
+#[cfg(feature = "servers")]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_kafka_sink_completes_the_state_of_an_output_that_it_has_refilled() {
     let Some(chain) = Chain::new("output-recreated") else {

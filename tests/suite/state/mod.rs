@@ -10,13 +10,16 @@ pub(crate) mod export;
 mod forgetting;
 mod lost_stores;
 mod other_sinks;
+#[cfg(feature = "servers")]
 mod plain_topics;
 mod publishing;
 mod repeats;
 mod restores;
 mod snapshots;
+#[cfg(feature = "servers")]
 mod split_groups;
 mod spool;
+#[cfg(feature = "servers")]
 mod upgrades;
 mod verify;
 mod versions;

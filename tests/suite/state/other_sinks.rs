@@ -5,11 +5,13 @@ use std::{
     time::Duration,
 };
 
+#[cfg(feature = "servers")]
+use geoclaim::sink::OutputOptions;
 use geoclaim::{
     Fault, async_trait,
     lease::SqliteLeases,
     sink::{
-        Change, ChangeKind, Effect, OutputOptions, Sink,
+        Change, ChangeKind, Effect, Sink,
         side_effect::{SideEffect, SideEffectSink, SideEffectStatus},
     },
 };
@@ -82,8 +84,7 @@ async fn assert_gets_missed_changes_once(site: &Site, consume: impl AsyncFn() ->
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_sink_of_the_caller_gets_missed_changes_once() {
-    let sites = [Some(Site::local()), Site::kafka("state-own-sink")];
-    for site in sites.into_iter().flatten() {
+    for site in Site::local_and_kafka("state-own-sink") {
         let consume = async || {
             let journal = Journal::default();
             let job = site.data.consume_into(journal.clone()).group("own-sink");
@@ -133,8 +134,7 @@ async fn standard_output_gets_missed_changes_once() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_replay_shows_the_removal_of_features_from_before_its_start() {
-    let sites = [Some(Site::local()), Site::kafka("state-replayed")];
-    for site in sites.into_iter().flatten() {
+    for site in Site::local_and_kafka("state-replayed") {
         let first = Release::of(40);
         site.publish(&first).await;
         let published = SystemClock.now().as_millis();
@@ -166,6 +166,7 @@ async fn a_replay_shows_the_removal_of_features_from_before_its_start() {
     }
 }
 
+#[cfg(feature = "servers")]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_kafka_sink_passes_on_that_a_feature_left_after_both_topics_were_trimmed() {
     let (Some(world), Some(mut region)) = (Site::kafka("state-world"), Site::kafka("state-region"))

@@ -64,8 +64,7 @@ async fn a_partial_export_is_refused_above_the_limit_and_warned_of_without_one()
 
 #[tokio::test(flavor = "multi_thread")]
 async fn two_publishers_of_the_whole_dataset_do_not_mix() {
-    let sites = [Some(Site::local()), Site::kafka("state-turns")];
-    for site in sites.into_iter().flatten() {
+    for site in Site::local_and_kafka("state-turns") {
         let (first, second) = (Release::of(10), Release::of(8).edited(0..8));
         let (input, sources) = mpsc::channel();
         let job = site.data.publish(sources).create_topic(2).delete_missing();
@@ -158,6 +157,7 @@ async fn publishing_one_feature_reads_one_part_of_the_index() {
     assert_eq!(published.notices, []);
 }
 
+#[cfg(feature = "servers")]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_feed_sends_every_event_also_with_an_equal_body() {
     let Some(site) = Site::kafka("state-feed") else {
@@ -195,10 +195,10 @@ async fn a_long_local_feed_notices_another_publisher() {
     _ = site.assert_copies(&release).await;
 }
 
+#[cfg(feature = "servers")]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_dry_run_counts_the_changes_and_creates_and_stores_nothing() {
-    let sites = [Some(Site::local()), Site::kafka("state-dry-run")];
-    for site in sites.into_iter().flatten() {
+    for site in Site::local_and_kafka("state-dry-run") {
         let (first, stored) = (Release::of(10), || Source::bytes("large", large("l")));
         let dry = site.whole(&first).dry_run().await.unwrap();
         assert_eq!(counts(&dry), [10, 0, 0, 0]);

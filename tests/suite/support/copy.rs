@@ -2,10 +2,9 @@
 
 use std::process::Command;
 
-use geoclaim::{
-    AreaSet, ConsumeJob, Consumed, FeatureChange,
-    sink::{OnLeft, OutputOptions},
-};
+#[cfg(feature = "servers")]
+use geoclaim::sink::OutputOptions;
+use geoclaim::{AreaSet, ConsumeJob, Consumed, FeatureChange, sink::OnLeft};
 use geoclaim_tests::components::{Postgres, require};
 
 use super::{
@@ -21,20 +20,34 @@ pub struct SiteCopy {
 }
 
 impl SiteCopy {
-    /// Returns a copy in a GeoPackage and one in PostGIS, each with a local topic in the folder `data`.
+    /// Returns a copy in a GeoPackage and, with the feature `servers`, one in PostGIS. Each has a local
+    /// topic in the folder `data`.
     pub fn local() -> Vec<Self> {
         Self::both(|_| Some(Site::local_in("data")))
     }
 
+    /// Returns the copies of [`Self::local`] and, with the feature `servers`, those with Kafka topics.
+    #[cfg_attr(not(feature = "servers"), expect(unused_variables, unused_mut))]
+    pub fn local_and_kafka(topic: &str) -> Vec<Self> {
+        let mut copies = Self::local();
+        #[cfg(feature = "servers")]
+        copies.extend(Self::kafka(topic));
+        copies
+    }
+
     /// Returns the same with Kafka topics whose names begin with `topic`.
+    #[cfg(feature = "servers")]
     pub fn kafka(topic: &str) -> Vec<Self> {
         Self::both(|sink| Site::kafka(&format!("{topic}-{sink}")))
     }
 
     fn both(site: impl Fn(&str) -> Option<Site>) -> Vec<Self> {
-        let in_file = site("gpkg").map(Self::gpkg);
-        let in_database = site("postgis").and_then(Self::postgis);
-        in_file.into_iter().chain(in_database).collect()
+        let copies = [
+            site("gpkg").map(Self::gpkg),
+            #[cfg(feature = "servers")]
+            site("postgis").and_then(Self::postgis),
+        ];
+        copies.into_iter().flatten().collect()
     }
 
     pub fn gpkg(site: Site) -> Self {
@@ -43,6 +56,7 @@ impl SiteCopy {
     }
 
     /// Returns `None` without PostgreSQL.
+    #[cfg(feature = "servers")]
     pub fn postgis(site: Site) -> Option<Self> {
         let postgres = require("postgres", Postgres::shared())?;
         let database = Some((postgres, postgres.create_database().unwrap()));
@@ -186,6 +200,7 @@ pub struct Chain {
 
 impl Chain {
     /// Returns `None` without Kafka.
+    #[cfg(feature = "servers")]
     pub fn new(topic: &str) -> Option<Self> {
         let (input, name) = (Site::kafka(topic)?, format!("{topic}-out"));
         let mut output = Site::kafka(&name)?;
@@ -195,6 +210,7 @@ impl Chain {
     }
 
     /// Runs the sink, and checks that a copy of all of its output has a release.
+    #[cfg(feature = "servers")]
     pub async fn assert_passes_on(&self, release: &Release) {
         let (input, output) = (&self.input.data, &self.output);
         let mut options = OutputOptions::default();

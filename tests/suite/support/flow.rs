@@ -38,13 +38,6 @@ pub const STORED: usize = 20;
 /// One event in this many is sent twice.
 pub const TWICE: u64 = 20;
 
-pub fn setting(name: &str, usual: usize) -> usize {
-    std::env::var(name)
-        .ok()
-        .and_then(|text| text.parse().ok())
-        .unwrap_or(usual)
-}
-
 /// Task that writes records to a topic at a steady rate and waits for their acknowledgements.
 pub struct Flow {
     pub sent: Arc<AtomicUsize>,

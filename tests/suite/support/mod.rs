@@ -2,7 +2,9 @@
 
 pub(crate) mod copy;
 pub(crate) mod directory;
+#[cfg(feature = "servers")]
 pub(crate) mod effects;
+#[cfg(feature = "servers")]
 pub(crate) mod flow;
 pub(crate) mod records;
 pub(crate) mod release;
@@ -30,19 +32,28 @@ use geoclaim_consumer::{
     sink::{Sink, gpkg::GeoPackageSink},
 };
 use geoclaim_producer::{IdRule, PublishReport, PublishSettings, Publisher, Source};
+#[cfg(feature = "servers")]
+use geoclaim_tests::components::{
+    Azurite, FakeGcs,
+    azurite::{ACCOUNT, KEY},
+    fake_gcs::JsonPutConnector,
+};
 use geoclaim_tests::{
-    components::{
-        Azurite, FakeGcs, Kafka, SeaweedFs,
-        azurite::{ACCOUNT, KEY},
-        fake_gcs::JsonPutConnector,
-        install_crypto, ports, require,
-    },
+    components::{Kafka, SeaweedFs, install_crypto, ports, require},
     proxy::Proxy,
 };
 use object_store::ObjectStoreExt as _;
 
 /// Broker timestamp of every record in memory.
 pub const THEN: Timestamp = Timestamp::from_millis(1_700_000_000_000);
+
+/// Returns the number in an environment variable, with which a long run enlarges a test.
+pub fn setting(name: &str, usual: usize) -> usize {
+    std::env::var(name)
+        .ok()
+        .and_then(|text| text.parse().ok())
+        .unwrap_or(usual)
+}
 
 /// Returns an empty in-memory store.
 pub fn memory() -> Store {
@@ -222,6 +233,7 @@ pub struct Components {
 impl Components {
     /// Returns both components, or `None` if one is unavailable. `tests/run` prints the reason at
     /// the end.
+    #[cfg(feature = "servers")]
     pub fn get() -> Option<Self> {
         let kafka = require("kafka", Kafka::shared())?;
         let store = require("seaweedfs", SeaweedFs::shared())?;
@@ -251,11 +263,13 @@ impl Components {
 }
 
 /// Returns direct access to the bodies in a bucket, without the key prefix `bodies`.
+#[cfg(feature = "servers")]
 pub fn s3(real: &Components, bucket: &str) -> Store {
     bodies_in(real.store, bucket)
 }
 
 /// Returns direct access to the bodies in a bucket of this store, without the key prefix `bodies`.
+#[cfg(feature = "servers")]
 pub fn bodies_in(store: &SeaweedFs, bucket: &str) -> Store {
     Arc::new(object_store::prefix::PrefixStore::new(
         store.store(bucket),
@@ -264,6 +278,7 @@ pub fn bodies_in(store: &SeaweedFs, bucket: &str) -> Store {
 }
 
 /// Returns a new container of Azurite, or `None` if Azurite is unavailable.
+#[cfg(feature = "servers")]
 pub fn azure(name: &str) -> Option<Store> {
     let container = &format!("{name}-{}", std::process::id());
     let azurite = require("azurite", Azurite::shared())?;
@@ -280,6 +295,7 @@ pub fn azure(name: &str) -> Option<Store> {
 }
 
 /// Returns a new bucket of fake-gcs-server, or `None` if the server is unavailable.
+#[cfg(feature = "servers")]
 pub fn gcs(name: &str) -> Option<Store> {
     let bucket = &format!("{name}-{}", std::process::id());
     let server = require("fake-gcs-server", FakeGcs::shared())?;
@@ -356,6 +372,7 @@ pub struct TopicAndBucket {
 
 /// Starts a broker that its clients reach only through a proxy. Returns both, and the address of
 /// the proxy.
+#[cfg(feature = "servers")]
 pub fn kafka_behind_a_proxy() -> Option<(Kafka, Proxy, String)> {
     let port = ports::free(1).unwrap()[0];
     let address = format!("127.0.0.1:{port}");

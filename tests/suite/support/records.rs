@@ -9,6 +9,7 @@ use std::{
 
 use chrono::{DateTime, SecondsFormat, TimeDelta, Utc};
 use geoclaim::stream::{OutgoingRecord, StoredRecord};
+#[cfg(feature = "servers")]
 use rdkafka::{
     ClientConfig,
     producer::{BaseProducer, BaseRecord, Producer as _},
@@ -65,13 +66,13 @@ impl Site {
             records.push(record);
             ControlFlow::Continue(())
         };
-        match self.data.place().kafka() {
-            Some(kafka) => {
-                geoclaim::kafka::read_topic(kafka, self.data.topic_name(), keep).unwrap();
-                records.sort_by_key(|record| record.timestamp);
-            }
-            None => self.file_topic().read(keep).unwrap(),
+        #[cfg(feature = "servers")]
+        if let Some(kafka) = self.data.place().kafka() {
+            geoclaim::kafka::read_topic(kafka, self.data.topic_name(), keep).unwrap();
+            records.sort_by_key(|record| record.timestamp);
+            return records;
         }
+        self.file_topic().read(keep).unwrap();
         records
     }
 
@@ -111,21 +112,25 @@ impl Site {
     pub fn append_at(&self, time: DateTime<Utc>, envelopes: impl IntoIterator<Item = Value>) {
         let dated = |envelope| key_and_value(&occurred_at(envelope, time));
         let (records, time) = (envelopes.into_iter().map(dated), time.timestamp_millis());
-        let Some(kafka) = self.data.place().kafka() else {
-            let file = rusqlite::Connection::open(self.directory.join("features.topic")).unwrap();
-            let insert = "INSERT INTO geoclaim_records
-                SELECT max(record_offset) + 1, ?1, ?2, ?3, '[]' FROM geoclaim_records";
-            for (key, value) in records {
-                let row = (time, key.as_bytes(), value.as_bytes());
-                file.execute(insert, row).unwrap();
-            }
-            return;
-        };
+        #[cfg(feature = "servers")]
+        if let Some(kafka) = self.data.place().kafka() {
+            return self.produce_at(&kafka.brokers, time, records.collect());
+        }
+        let file = rusqlite::Connection::open(self.directory.join("features.topic")).unwrap();
+        let insert = "INSERT INTO geoclaim_records
+            SELECT max(record_offset) + 1, ?1, ?2, ?3, '[]' FROM geoclaim_records";
+        for (key, value) in records {
+            let row = (time, key.as_bytes(), value.as_bytes());
+            file.execute(insert, row).unwrap();
+        }
+    }
+
+    #[cfg(feature = "servers")]
+    fn produce_at(&self, brokers: &str, time: i64, records: Vec<(String, String)>) {
         let mut config = ClientConfig::new();
-        config.set("bootstrap.servers", &kafka.brokers);
+        config.set("bootstrap.servers", brokers);
         config.set("partitioner", "murmur2_random");
         let (producer, before): (BaseProducer, _) = (config.create().unwrap(), self.records());
-        let records = Vec::from_iter(records);
         for (key, value) in &records {
             let record = BaseRecord::to(self.data.topic_name()).timestamp(time);
             producer.send(record.key(key).payload(value)).unwrap();

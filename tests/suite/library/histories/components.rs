@@ -11,8 +11,8 @@ use geoclaim_tests::{
 use super::{oracle::Oracle, source::Editor};
 use crate::support::{
     Components,
-    flow::setting,
     release::{INLINE_BYTES, area, postgis_rows},
+    setting,
     site::{Site, wait_until},
 };
 

@@ -3,6 +3,7 @@
 //!
 //! `tests/long/copy-histories` runs more of them.
 
+#[cfg(feature = "servers")]
 mod components;
 mod consuming;
 mod losses;
@@ -19,7 +20,7 @@ use std::{future::poll_fn, panic::AssertUnwindSafe, pin::pin, task::Poll};
 use futures_util::{FutureExt as _, StreamExt as _, stream};
 use geoclaim_tests::random::Random;
 
-use crate::support::{directory::DirectoryArchive, flow::setting, site::Site};
+use crate::support::{directory::DirectoryArchive, setting, site::Site};
 use oracle::{DatasetTruth, Oracle};
 use source::Editor;
 
@@ -125,6 +126,7 @@ async fn a_copy_of_a_local_topic_equals_the_last_published_state() {
     assert!(complete >= count && (incomplete > 0 || count < 24));
 }
 
+#[cfg(feature = "servers")]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_copy_of_a_kafka_topic_equals_the_last_published_state() {
     if Site::kafka("history").is_none() {

@@ -107,6 +107,7 @@ impl History {
             Step::Trim => self.trim(),
             Step::Expire => self.expire().await,
             Step::Recreate => self.recreate().await,
+            #[cfg(feature = "servers")]
             Step::AddPartition if !is_local => self.site.add_partitions(1),
             Step::LoseBodies => self.lose_bodies(),
             // Only the store knows that a Kafka topic was recreated.

@@ -1,0 +1,1 @@
+"""Runs the cases of pytest as a part of `tests/run`."""

@@ -1,0 +1,77 @@
+"""Runs the cases of pytest for `tests/run`: python -m cases quick|all [ARGUMENTS of Rust's test harness]
+
+TEST_PROGRAM names the program. Each group of cases is one process of pytest, and all run at the same time.
+"""
+
+import os
+import site
+import subprocess
+import sys
+import tempfile
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+from .components import cache_folder
+from .filters import FOLDERS, ROOT, Filters
+
+SERVERS = "postgis or s3 or kafka or nginx"
+
+# The subject and the marks of each group.
+QUICK_GROUPS = [("releases", f"not ({SERVERS})"), ("input", f"not ({SERVERS})")]
+SERVER_GROUPS = [("releases", SERVERS), ("python", "")]
+
+
+def run(command: list[str | Path], variables: dict[str, str], folder: Path) -> subprocess.CompletedProcess[str]:
+    environment = os.environ | variables
+    return subprocess.run(command, env=environment, cwd=folder, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
+
+
+def install_wheel(folder: Path) -> Path:
+    """Packs the program into `dist`, and installs the wheel into a new environment. Returns its interpreter."""
+    maturin = {"MATURIN": str(cache_folder() / "venv/bin/maturin")}
+    pack: list[str | Path] = [ROOT / "packaging/build", "--program", os.environ["TEST_PROGRAM"], "--out", "dist"]
+    run(pack, maturin, folder).check_returncode()
+    run([sys.executable, "-m", "venv", "installed"], {}, folder).check_returncode()
+    wheels = (folder / "dist").glob("*.whl")
+    run(["installed/bin/pip", "install", "--no-index", "--disable-pip-version-check", *wheels], {}, folder).check_returncode()
+    return folder / "installed/bin/python"
+
+
+def run_group(subject: str, marks: str, arguments: list[str]) -> bool:
+    """Runs a group, and prints its output at once. Returns whether no case has failed."""
+    with tempfile.TemporaryDirectory(prefix="geoclaim-cases-") as name:
+        folder, python = Path(name), Path(sys.executable)
+        modules, variables = [str(ROOT / "tests")], {}
+        if subject == "python":
+            try:
+                python = install_wheel(folder)
+            except subprocess.CalledProcessError as error:
+                print(f"cannot install the wheel: {error}\n{error.output}", flush=True)
+                return False
+            # The new environment has only the wheel. pytest and the optional packages come from this one.
+            modules += site.getsitepackages()
+            variables = {"TEST_PACKAGES": str(folder / "dist"), "TEST_GDAL": str(cache_folder() / "gdal/bin/ogrinfo")}
+        options = ["-q", "--tb=short", "-p", "no:cacheprovider", "-p", "cases.plugin", "-o", "console_output_style=classic"]
+        options += ["--basetemp", str(folder / "cases"), "-m", marks, *(f"--filter={it}" for it in arguments)]
+        if Filters(arguments).shows_output:
+            options.append("--capture=no")
+        variables["PYTHONPATH"] = os.pathsep.join(modules)
+        ended = run([python, "-m", "pytest", *options, FOLDERS[subject]], variables, folder)
+    # Status 5 means that the filters choose no case.
+    if ended.returncode != 5:
+        print(ended.stdout, flush=True)
+    elif Filters(arguments).only_lists:
+        print("".join(line for line in ended.stdout.splitlines(keepends=True) if line.endswith(": test\n")), end="", flush=True)
+    return ended.returncode in (0, 5)
+
+
+def main(level: str, *arguments: str) -> int:
+    filters = Filters(list(arguments))
+    groups = QUICK_GROUPS + (SERVER_GROUPS if level == "all" else [])
+    with ThreadPoolExecutor(len(groups)) as threads:
+        runs = [threads.submit(run_group, *group, list(arguments)) for group in groups if filters.may_choose_in(group[0])]
+    return 0 if all(it.result() for it in runs) else 1
+
+
+if __name__ == "__main__":
+    sys.exit(main(*sys.argv[1:]))

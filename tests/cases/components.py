@@ -1,0 +1,51 @@
+"""Finds or starts what a case needs, at its first use."""
+
+import os
+import shutil
+import subprocess
+from functools import cache
+from pathlib import Path
+
+
+class UnavailableError(Exception):
+    """A component is missing. The message is `NAME: reason`."""
+
+
+def cache_folder() -> Path:
+    """Returns the folder into which `tests/setup` installs."""
+    return Path(os.environ["GEOCLAIM_CACHE"])
+
+
+def require_program(name: str) -> None:
+    if not shutil.which(name, path=f"{os.environ['PATH']}:/usr/sbin"):
+        raise UnavailableError(f"{name}: the program is not installed; run tests/setup as root")
+
+
+def with_newest_gdal() -> dict[str, str]:
+    """Returns a `PATH` that begins with the GDAL of conda-forge."""
+    programs = cache_folder() / "gdal/bin"
+    if not (programs / "ogr2ogr").exists():
+        raise UnavailableError(f"gdal: {programs} has no ogr2ogr; install micromamba, and run tests/setup")
+    return {"PATH": f"{programs}:{os.environ['PATH']}"}
+
+
+def variables_of(component: str) -> dict[str, str]:
+    """Returns the environment variables that name a component of `tests/examples/component.rs`."""
+    _, lines = start(component)
+    if lines[-1] != "ready":
+        raise UnavailableError(f"{component}: {' | '.join(lines)}")
+    return dict(line.split("=", 1) for line in lines[:-1])
+
+
+@cache
+def start(component: str) -> tuple["subprocess.Popen[str]", list[str]]:
+    """Returns the starter with its output. The cache keeps its input open, so the component runs until this process ends."""
+    program = Path(os.environ["TEST_PROGRAM"]).with_name("examples") / "component"
+    pipe = subprocess.PIPE
+    starter = subprocess.Popen([program, component], stdin=pipe, stdout=pipe, stderr=subprocess.STDOUT, text=True)
+    lines = []
+    for line in starter.stdout or []:
+        lines.append(line.rstrip("\n"))
+        if lines[-1] == "ready":
+            break
+    return starter, lines or ["its starter has ended without a word"]

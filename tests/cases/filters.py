@@ -1,0 +1,59 @@
+"""The arguments of Rust's test harness that choose tests, applied to the cases of pytest."""
+
+import argparse
+import re
+from pathlib import Path
+
+ROOT = Path(__file__).resolve().parents[2]
+
+# Each folder of cases, by the subject with which their names begin.
+FOLDERS = {"releases": ROOT / "tests/releases", "input": ROOT / "tests/input", "python": ROOT / "python/tests"}
+
+
+class Filters:
+    """Chooses cases by their names, such as `releases::test_guards::test_x[gpkg]`, or by their ids in pytest."""
+
+    def __init__(self, arguments: list[str]) -> None:
+        parser = argparse.ArgumentParser(add_help=False, allow_abbrev=False)
+        parser.add_argument("words", nargs="*")
+        parser.add_argument("--skip", action="append", default=[])
+        parser.add_argument("--exact", action="store_true")
+        parser.add_argument("--list", action="store_true")
+        parser.add_argument("--nocapture", "--no-capture", action="store_true")
+        # These concern only Rust. They are declared so that their values are not taken for filters.
+        parser.add_argument("--test-threads", "--color", "--format", "-Z")
+        given, _ = parser.parse_known_intermixed_args(arguments)
+        self.words: list[str] = given.words
+        self.skipped: list[str] = given.skip
+        self.is_exact: bool = given.exact
+        self.only_lists: bool = given.list
+        self.shows_output: bool = given.nocapture
+
+    def chooses(self, names: list[str]) -> bool:
+        """Returns whether the case with these names runs."""
+
+        def matches(word: str) -> bool:
+            return any(word == name if self.is_exact else word in name for name in names)
+
+        return (not self.words or any(map(matches, self.words))) and not any(map(matches, self.skipped))
+
+    def may_choose_in(self, subject: str) -> bool:
+        """Guesses from the sources, because collecting the cases of the Python module needs its wheel. May wrongly say yes."""
+        folder = FOLDERS[subject]
+        text = "".join(f"{subject} {file.relative_to(ROOT)} {file.read_text()}" for file in folder.glob("*.py"))
+        starts = [f"{subject}::", f"{folder.relative_to(ROOT)}/"]
+
+        def may_match(word: str) -> bool:
+            # The parameters in brackets can be computed.
+            name = word.partition("[")[0]
+            before, separator, _ = name.partition("::")
+            has_wrong_start = separator and "test_" not in name and not any(it.endswith(before + separator) for it in starts)
+            return not has_wrong_start and all(part in text for part in re.findall(r"[A-Za-z]\w*", name))
+
+        return not self.words or any(map(may_match, self.words))
+
+
+def name_of(file: Path, case: str) -> str:
+    """Returns the name of a case in the form that the tests in Rust have."""
+    (subject,) = (subject for subject, folder in FOLDERS.items() if folder == file.parent)
+    return f"{subject}::{file.stem}::{case}"

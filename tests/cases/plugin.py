@@ -1,0 +1,113 @@
+"""Plugin of pytest: chooses cases as `tests/run` asks, provides their components, and reports as Rust's test harness does.
+
+| Mark            | Gives                                                                                 |
+| --------------- | ------------------------------------------------------------------------------------- |
+| `postgis`       | TEST_POSTGRES, the URL of a database                                                  |
+| `s3`            | that, TEST_BUCKET, its URL in TEST_STORE, and AWS_ENDPOINT with other AWS_*           |
+| `kafka`         | these, and TEST_BROKERS                                                               |
+| `nginx`         | nothing; the case starts nginx itself                                                 |
+| `countries`     | TEST_COUNTRIES, the path of the 250 countries                                         |
+| `program(NAME)` | nothing; the case runs that program                                                   |
+| `newest_gdal`   | the GDAL of conda-forge first in PATH, unless GEOCLAIM_TEST_GDAL is `system`          |
+
+The first four marks name servers, so `tests/run --quick` leaves their cases out.
+"""
+
+import os
+import sys
+import time
+from collections.abc import Generator
+
+import pytest
+
+from .components import UnavailableError, require_program, variables_of, with_newest_gdal
+from .filters import ROOT, Filters, name_of
+
+COMPONENTS = {
+    "postgis": ["postgres"],
+    "s3": ["postgres", "seaweedfs"],
+    "kafka": ["postgres", "seaweedfs", "kafka"],
+    "countries": ["countries"],
+}
+
+
+def pytest_addoption(parser: pytest.Parser) -> None:
+    parser.addoption("--filter", action="append", default=[], help="an argument of Rust's test harness")
+
+
+def pytest_configure(config: pytest.Config) -> None:
+    for mark in [*COMPONENTS, "nginx", "program", "newest_gdal"]:
+        config.addinivalue_line("markers", mark)
+
+
+@pytest.hookimpl(trylast=True)
+def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
+    filters = Filters(config.getoption("--filter"))
+    items[:] = [it for it in items if filters.chooses([name_of(it.path, it.name), f"{it.path.relative_to(ROOT)}::{it.name}"])]
+    if filters.only_lists:
+        print("".join(f"{name_of(it.path, it.name)}: test\n" for it in items), end="")
+        items.clear()
+
+
+def variables_for(item: pytest.Item) -> dict[str, str]:
+    """Returns the environment variables of a case, and starts its servers."""
+    variables = {}
+    for mark in item.iter_markers():
+        for component in COMPONENTS.get(mark.name, []):
+            variables.update(variables_of(component))
+        if mark.name == "nginx":
+            require_program("nginx")
+        if mark.name == "program":
+            require_program(*mark.args)
+        if mark.name == "newest_gdal" and os.environ.get("GEOCLAIM_TEST_GDAL") != "system":
+            variables.update(with_newest_gdal())
+    return variables
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_runtest_setup(item: pytest.Item) -> None:
+    try:
+        variables = variables_for(item)
+    except UnavailableError as reason:
+        with open(os.environ["GEOCLAIM_UNAVAILABLE_LOG"], "a") as log:
+            log.write(f"{reason}\n")
+        pytest.skip(str(reason))
+    os.environ.update(variables)
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_protocol(item: pytest.Item) -> Generator[None, object, object]:
+    """Restores the environment after a case, and prints its line."""
+    environment, start, used = dict(os.environ), time.monotonic(), processor_seconds()
+    item.stash[REPORTS] = []
+    try:
+        return (yield)
+    finally:
+        os.environ.clear()
+        os.environ.update(environment)
+        reports = item.stash[REPORTS]
+        result = "FAILED" if any(it.failed for it in reports) else "ignored" if any(it.skipped for it in reports) else "ok"
+        times = f"(processor {processor_seconds() - used:.2f}s) <{time.monotonic() - start:.3f}s>"
+        print(f"test {name_of(item.path, item.name)} ... {result} {times}", file=sys.__stdout__, flush=True)
+
+
+REPORTS = pytest.StashKey[list[pytest.TestReport]]()
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, pytest.TestReport, pytest.TestReport]:
+    report = yield
+    item.stash[REPORTS].append(report)
+    return report
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_report_teststatus() -> Generator[None, tuple[str, str, str], tuple[str, str, str]]:
+    """Leaves out the dot that pytest prints for each case."""
+    category, _, word = yield
+    return category, "", word
+
+
+def processor_seconds() -> float:
+    """Returns the time of this process, and of its children that have ended. Servers do not count."""
+    return sum(os.times()[:4])
