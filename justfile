@@ -11,7 +11,7 @@ demo *ARGS:
 test *ARGS:
     tests/run --quick {{ARGS}}
 
-# Run all tests against the real components, which are installed first
+# Run the tests against the real components, which are installed first
 test-all *ARGS:
     tests/run {{ARGS}}
 

@@ -14,7 +14,8 @@ import geoclaim
 
 
 def pytest_itemcollected(item: pytest.Item) -> None:
-    item.add_marker("kafka")
+    if item.path.name != "test_packages.py":
+        item.add_marker("kafka")
 
 
 @pytest.fixture(autouse=True)

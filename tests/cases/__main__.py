@@ -11,14 +11,14 @@ import tempfile
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from .components import cache_folder
+from .components import cache_folder, note_unavailable
 from .filters import FOLDERS, ROOT, Filters
 
 SERVERS = "postgis or s3 or kafka or nginx"
 
 # The subject and the marks of each group.
 QUICK_GROUPS = [("releases", f"not ({SERVERS})"), ("input", f"not ({SERVERS})")]
-SERVER_GROUPS = [("releases", SERVERS), ("python", "")]
+SERVER_GROUPS = [("releases", SERVERS), ("input", SERVERS), ("python", "")]
 
 
 def run(command: list[str | Path], variables: dict[str, str], folder: Path) -> subprocess.CompletedProcess[str]:
@@ -43,6 +43,9 @@ def run_group(subject: str, marks: str, arguments: list[str]) -> bool:
         folder, python = Path(name), Path(sys.executable)
         modules, variables = [str(ROOT / "tests")], {}
         if subject == "python":
+            if not (cache_folder() / "venv/bin/maturin").exists():
+                note_unavailable("maturin: it is not installed, so the wheel is not tested; run tests/setup")
+                return True
             try:
                 python = install_wheel(folder)
             except subprocess.CalledProcessError as error:
@@ -68,8 +71,9 @@ def run_group(subject: str, marks: str, arguments: list[str]) -> bool:
 def main(level: str, *arguments: str) -> int:
     filters = Filters(list(arguments))
     groups = QUICK_GROUPS + (SERVER_GROUPS if level == "all" else [])
+    groups = [group for group in groups if group[0] != "python" or filters.may_choose_in("python")]
     with ThreadPoolExecutor(len(groups)) as threads:
-        runs = [threads.submit(run_group, *group, list(arguments)) for group in groups if filters.may_choose_in(group[0])]
+        runs = [threads.submit(run_group, *group, list(arguments)) for group in groups]
     return 0 if all(it.result() for it in runs) else 1
 
 

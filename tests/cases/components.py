@@ -16,16 +16,23 @@ def cache_folder() -> Path:
     return Path(os.environ["GEOCLAIM_CACHE"])
 
 
+def note_unavailable(reason: str) -> None:
+    """Adds a line to what `tests/run` lists at its end."""
+    with open(os.environ["GEOCLAIM_UNAVAILABLE_LOG"], "a") as log:
+        log.write(f"{reason}\n")
+
+
 def require_program(name: str) -> None:
     if not shutil.which(name, path=f"{os.environ['PATH']}:/usr/sbin"):
         raise UnavailableError(f"{name}: the program is not installed; run tests/setup as root")
 
 
 def with_newest_gdal() -> dict[str, str]:
-    """Returns a `PATH` that begins with the GDAL of conda-forge."""
+    """Returns a `PATH` that begins with the GDAL of conda-forge. Without it, that of the system stands in."""
     programs = cache_folder() / "gdal/bin"
     if not (programs / "ogr2ogr").exists():
-        raise UnavailableError(f"gdal: {programs} has no ogr2ogr; install micromamba, and run tests/setup")
+        note_unavailable(f"newest GDAL: {programs} has no ogr2ogr; install micromamba, and run tests/setup")
+        require_program("ogr2ogr")
     return {"PATH": f"{programs}:{os.environ['PATH']}"}
 
 

@@ -41,7 +41,7 @@ class Filters:
         """Guesses from the sources, because collecting the cases of the Python module needs its wheel. May wrongly say yes."""
         folder = FOLDERS[subject]
         text = "".join(f"{subject} {file.relative_to(ROOT)} {file.read_text()}" for file in folder.glob("*.py"))
-        starts = [f"{subject}::", f"{folder.relative_to(ROOT)}/"]
+        starts = [f"{subject}::", *(f"{name}::" for file in folder.glob("*.py") for name in [file.stem, file.name])]
 
         def may_match(word: str) -> bool:
             # The parameters in brackets can be computed.

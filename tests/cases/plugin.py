@@ -20,7 +20,7 @@ from collections.abc import Generator
 
 import pytest
 
-from .components import UnavailableError, require_program, variables_of, with_newest_gdal
+from .components import UnavailableError, note_unavailable, require_program, variables_of, with_newest_gdal
 from .filters import ROOT, Filters, name_of
 
 COMPONENTS = {
@@ -69,8 +69,7 @@ def pytest_runtest_setup(item: pytest.Item) -> None:
     try:
         variables = variables_for(item)
     except UnavailableError as reason:
-        with open(os.environ["GEOCLAIM_UNAVAILABLE_LOG"], "a") as log:
-            log.write(f"{reason}\n")
+        note_unavailable(str(reason))
         pytest.skip(str(reason))
     os.environ.update(variables)
 

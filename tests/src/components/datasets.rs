@@ -56,7 +56,6 @@ pub fn world_geojson() -> Result<PathBuf, Unavailable> {
     dataset("world-geojson-3.5.3", "")
 }
 
-/// Returns a file of a data set, or the folder itself if `file` is empty.
 /// Writes the countries with these codes of ISO 3166-1 alpha-3 to `copy`, with one feature on each line.
 ///
 /// # Errors
@@ -70,6 +69,7 @@ pub fn copy_countries(countries: &Path, codes: &[&str], copy: &Path) -> io::Resu
     fs::write(copy, Vec::from_iter(chosen).join("\n"))
 }
 
+/// Returns a file of a data set, or the folder itself if `file` is empty.
 fn dataset(package: &str, file: &str) -> Result<PathBuf, Unavailable> {
     let folder = cache::installed(cache::dir().join("data").join(package), package)?;
     if file.is_empty() {

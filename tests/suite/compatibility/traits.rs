@@ -1,4 +1,4 @@
-//! Auto traits that types had in the release. `tests/checks/semver` checks all of them, but not in CI.
+//! Auto traits that types had in the release. `tests/checks/semver` checks all of them, but only in `.ci/run --release`.
 
 use std::panic::catch_unwind;
 
