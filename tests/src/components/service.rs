@@ -12,8 +12,8 @@ use super::folder::Folder;
 use super::ports;
 use super::process::{Process, Signal};
 
-/// Maximum wait for a component to start. Long, because the machine may be busy compiling.
-const START_DEADLINE: Duration = Duration::from_secs(90);
+/// Maximum wait for a component to start. Long, because a dozen brokers can start at once on two busy cores.
+const START_DEADLINE: Duration = Duration::from_secs(300);
 const POLL_INTERVAL: Duration = Duration::from_millis(25);
 const LOG_LINES_SHOWN: usize = 6;
 
