@@ -50,11 +50,12 @@ fn read_chosen(path: &Path, filter: Option<&FeatureFilter>) -> Result<Vec<Area>,
         // An area has the id of its property `id` or `name`, and not the number of its row.
         let mut options = FileOptions::default();
         options.as_areas = true;
-        for source in Source::files(path, &options)? {
+        let for_areas = |fault: Fault| Fault::new(fault.kind, with_advice_for_areas(&fault.detail));
+        for source in Source::files(path, &options).map_err(for_areas)? {
             let read = source
                 .open()
                 .and_then(|mut opened| opened.read_to_end(&mut text));
-            read.map_err(|error| cannot(&error))?;
+            read.map_err(|error| cannot(&with_advice_for_areas(&error.to_string())))?;
             if let Some(problem) = geoclaim_producer::read::first_unreadable_row(&text) {
                 return Err(cannot(&with_advice_for_areas(&problem)));
             }
@@ -67,15 +68,18 @@ fn read_chosen(path: &Path, filter: Option<&FeatureFilter>) -> Result<Vec<Area>,
 /// Replaces the advice to change a setting that only a publisher has.
 fn with_advice_for_areas(problem: &str) -> String {
     let (sentence, settings) = Setting::split(problem);
-    match sentence
-        .rsplit_once(';')
-        .filter(|_| settings.contains(&Setting::IgnoreCrs))
-    {
-        Some((cause, _)) => {
-            format!("{cause}; correct the file with ogr2ogr -a_srs EPSG:4326 FILE.gpkg FILE")
+    let advice = match settings.first() {
+        _ if settings.contains(&Setting::IgnoreCrs) => {
+            "correct the file with ogr2ogr -a_srs EPSG:4326 FILE.gpkg FILE"
         }
-        None => sentence.to_owned(),
-    }
+        Some(Setting::InputEncoding) => {
+            "save it as UTF-8, or convert it with iconv -f CP1252 -t UTF-8"
+        }
+        Some(Setting::GeometryColumns) => "keep one column wkt, or the two columns lon and lat",
+        _ => return sentence.to_owned(),
+    };
+    let cause = sentence.rsplit_once(';').map_or(sentence, |it| it.0);
+    format!("{cause}; {advice}")
 }
 
 /// Returns whether a file begins like WKT or a box. Its commas would make it look like CSV.

@@ -138,7 +138,7 @@ pub use {
     changes::{ChangeBatch, ChangeBatches},
     connection::Connection,
     consume::{ConsumeJob, ConsumeStatus, Consumed, OpenConsume, Verified, VerifyJob},
-    maintenance::{KeepReleases, LayerOwners, ReleaseSweep, SweptReleases},
+    maintenance::{KeepReleases, LayerOwners, ReleaseSweep, SweptDataset, SweptReleases},
     publish::{
         ChangeCounts, Compression, DeleteLimit, FeedReceipt, FeedSender, OpenPublish, PublishJob,
         PublishStatus, Published,

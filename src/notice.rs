@@ -275,7 +275,7 @@ pub enum Notice {
         /// Error of the store.
         cause: String,
     },
-    /// A job that follows changes cannot note its group in the store.
+    /// A job whose sink cannot be compared cannot note its group in the store.
     #[non_exhaustive]
     UnnotedGroup {
         /// Error of the store.
@@ -292,6 +292,30 @@ pub enum Notice {
     NumberedIds {
         /// Name that the numbers have in the source, such as `fid`.
         key: Option<String>,
+    },
+    /// A GeoPackage is right, but only together with its write-ahead log. A copy of the file alone is not.
+    #[non_exhaustive]
+    LogRemains {
+        /// Path of the file.
+        file: String,
+        /// Why the log remains, and what to do.
+        cause: String,
+    },
+    /// A pull has a name of a dataset for one run, and leaves the other layers of the copy as they are.
+    #[non_exhaustive]
+    OtherLayers {
+        /// Layer that it pulls.
+        layer: String,
+        /// Layers that it does not update.
+        others: Vec<String>,
+    },
+    /// A pull must change the definition of a table, and waits for the transactions that use it.
+    #[non_exhaustive]
+    WaitingForLock {
+        /// Name of the layer.
+        layer: String,
+        /// Sessions of these transactions.
+        holders: String,
     },
 }
 
@@ -397,6 +421,7 @@ impl Notice {
                 | Self::PlainTopic
                 | Self::WaitingForPublisher
                 | Self::WaitingForLoad
+                | Self::WaitingForLock { .. }
                 | Self::WaitingForTransaction { .. }
                 | Self::Loaded { .. }
         )
@@ -453,12 +478,15 @@ impl fmt::Display for Notice {
             Self::NoSnapshot { cause } => format!("a snapshot is due, but was not written: {cause}"),
             Self::NotCleaned { cause } => format!("the events are published, but old data stay in the directory: {cause}"),
             Self::ForeignRecords { features } => format!("another writer has changed features in the topic of this dataset: {features}; they have the values of the release again; stop that writer"),
-            Self::StaleSource { offered, held } => format!("the source offers release {offered}, but also has release {held} of the copy, which therefore stays; check its cache"),
+            Self::StaleSource { offered, held } => format!("the source offers release {offered}, which is older than release {held} of the copy, so the copy stays; check its cache"),
             Self::NewDataset { name } => format!("created the dataset {name}, which the store did not have"),
             Self::NumberedIds { key } => {
                 let ids = key.as_ref().map_or_else(|| "numbers in no column".to_owned(), |it| format!("the numbers of the key {it:?}"));
                 Setting::IdRule.after(format!("the ids are {ids}; if the next export numbers its rows anew, each feature changes, so then take the ids from a column"))
             }
+            Self::LogRemains { file, cause } => format!("{file} is not whole without its log {file}-wal, so do not copy it alone: {cause}, and run the command again"),
+            Self::OtherLayers { layer, others } => format!("pulling only the layer {layer:?}, whose dataset GEOCLAIM_TOPIC or a settings file names; not updated: {}; without that setting, each layer follows its own source", others.join(", ")),
+            Self::WaitingForLock { layer, holders } => format!("waiting to change the table {layer:?}, which {holders} uses in an open transaction; readers go on meanwhile"),
             Self::EmptyLayer { layer, release } => format!("the layer {layer:?} is empty, because no feature of release {release} is selected; check its filter and its areas: a box is WEST,SOUTH,EAST,NORTH, in degrees"),
             Self::NotPulled { cause } => format!("the copy is not current, and the pull is repeated: {cause}"),
             Self::HiddenChanges { features, example } => format!("copies ignore the changes of features whose version is not above the highest one ever published: {features}, such as {example:?}; raise the versions above it, or publish without versions"),
@@ -470,7 +498,7 @@ impl fmt::Display for Notice {
             Self::IncompleteCopy { cause } => format!("the copy is not complete: {cause}"),
             Self::ForgetfulOutput => "the output topic has deleted records, so the consumer does not know its features, and passes on a deletion for every event outside the areas; let the output topic keep a complete state (geoclaim snapshot)".to_owned(),
             Self::UnwatchedOutput { cause } => format!("cannot note the areas of the output topic in the store: {cause}; allow this consumer to write to the folder topics/, or replay the topic after each change of the areas"),
-            Self::UnnotedGroup { cause } => format!("cannot note the group in the store: {cause}; allow this client to write to the folder topics/, or use a new group after other areas, a recreated topic or an unfinished first run"),
+            Self::UnnotedGroup { cause } => format!("cannot note the group in the store: {cause}; allow this client to write to the folder topics/, or use a new group after other areas, a recreated topic, an unfinished first run or a pause of a week"),
             Self::LocalStore { directory } => format!("large features go to the local directory {directory}; consumers on other machines need access to it"),
         })
     }

@@ -66,6 +66,8 @@ fn option(setting: Setting) -> &'static str {
         Setting::Release => "--release latest",
         Setting::Replace => "--replace",
         Setting::NoBbox => "--no-bbox",
+        Setting::AllColumns => "--all-columns",
+        Setting::RowSecurity => "--accept-row-security",
         other => other.name(),
     }
 }

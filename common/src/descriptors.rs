@@ -20,14 +20,25 @@ use std::{
         unix::fs::MetadataExt as _,
     },
     path::{Path, PathBuf},
-    sync::{Mutex, MutexGuard, Once, PoisonError},
+    sync::{LazyLock, Mutex, MutexGuard, Once, PoisonError},
 };
 
-/// Whether the system has locks of open file descriptions, with the numbers and layouts that are used here.
-pub(crate) const IS_SUPPORTED: bool = cfg!(all(
-    target_os = "linux",
-    any(target_arch = "x86_64", target_arch = "aarch64")
-));
+/// Returns whether the system has locks of open file descriptions, with the numbers and layouts that are used
+/// here. WSL 1 and some sandboxes refuse them.
+pub(crate) fn is_supported() -> bool {
+    const IS_KNOWN: bool = cfg!(all(
+        target_os = "linux",
+        any(target_arch = "x86_64", target_arch = "aarch64")
+    ));
+    static IS_SUPPORTED: LazyLock<bool> = LazyLock::new(|| {
+        let is_refused = |file: File| {
+            let asked = lock_all(&file, F_OFD_GETLK, libc::F_RDLCK as _);
+            asked.is_err_and(|it| it.kind() == io::ErrorKind::InvalidInput)
+        };
+        IS_KNOWN && !File::open("/dev/null").is_ok_and(is_refused)
+    });
+    *IS_SUPPORTED
+}
 
 pub(crate) const F_OFD_GETLK: c_int = 36;
 pub(crate) const F_OFD_SETLK: c_int = 37;
@@ -81,7 +92,7 @@ impl Descriptors {
 
     /// Ends the locks of a descriptor, and closes it as soon as that ends no others.
     pub(crate) fn close(&mut self, file: File) {
-        if !IS_SUPPORTED {
+        if !is_supported() {
             return;
         }
         let _ = lock_all(&file, F_OFD_SETLK, libc::F_UNLCK as _);

@@ -104,3 +104,6 @@ pub const ERROR_TEXT_BYTES: usize = 256;
 /// Maximum size of the headers that a dead letter adds to its record, in bytes. They are a feature
 /// id, an event id, a topic name and an error text, each twice, and the header names.
 pub const LETTER_HEADER_BYTES: usize = 4_096;
+
+/// Maximum number of cells in a row of a CSV file.
+pub const CSV_CELLS: usize = 65_536;

@@ -140,6 +140,10 @@ settings! {
     Replace = "replace",
     /// Whether a release takes the features outside the box of the release before.
     NoBbox = "no_bbox",
+    /// Whether a release takes all columns again.
+    AllColumns = "all_columns",
+    /// Whether the rows that row-level security shows count as the whole table.
+    RowSecurity = "accept_row_security",
 }
 
 /// Text before the first name.

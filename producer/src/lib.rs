@@ -35,6 +35,7 @@ pub mod history;
 pub mod identity;
 #[cfg(feature = "parquet")]
 pub mod parquet;
+mod path_columns;
 pub mod publish;
 pub mod put;
 pub mod read;

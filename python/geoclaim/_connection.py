@@ -174,10 +174,12 @@ class Connection:
         geometry_columns: Iterable[str] = (),
         input_encoding: str | None = None,
         decimal_mark: Literal["point", "comma"] | None = None,
+        accept_row_security: bool = False,
     ) -> Pushed:
         """Makes a whole table the next release of the dataset: all of it, or nothing.
 
-        The dataset remembers `id`, `columns` and `drop_columns`. The other arguments are those of `publish`.
+        The dataset remembers `id`, `columns`, `drop_columns` and `accept_row_security`. The other arguments are those
+        of `publish`.
 
         Args:
             message: Text that describes the release.
@@ -201,6 +203,7 @@ class Connection:
             "partitions": partitions if create_topic else None,
             "resend": resend,
             "dry_run": dry_run,
+            "accept_row_security": accept_row_security,
             **_input_options(columns, drop_columns, input_layer, sql, geometry_columns, input_encoding, decimal_mark),
         }
         release = {
@@ -285,6 +288,7 @@ class Connection:
             "partitions": None,
             "resend": False,
             "dry_run": True,
+            "accept_row_security": False,
         }
         options = _input_options(None, (), input_layer, sql, (), None, None)
         release = {
@@ -330,6 +334,7 @@ class Connection:
         geometry_columns: Iterable[str] = (),
         input_encoding: str | None = None,
         decimal_mark: Literal["point", "comma"] | None = None,
+        accept_row_security: bool = False,
     ) -> Published:
         """Publishes features. With a local topic or `delete_missing`, only changes are sent.
 
@@ -351,6 +356,7 @@ class Connection:
                 the geometries.
             input_encoding: Encoding of CSV, GeoJSON or a Shapefile, such as `"windows-1252"`.
             decimal_mark: Decimal mark of the numbers in a CSV file. With it, separators of thousands are read too.
+            accept_row_security: Take the rows that row-level security shows to the role as the whole table.
 
         Raises:
             InputError: If a row cannot be published, or missing features may not be deleted.
@@ -365,6 +371,7 @@ class Connection:
             "partitions": partitions if create_topic else None,
             "resend": resend,
             "dry_run": dry_run,
+            "accept_row_security": accept_row_security,
             **_input_options(columns, drop_columns, input_layer, sql, geometry_columns, input_encoding, decimal_mark),
         }
         return self._run(self._topic.publish(source, arguments), Published)

@@ -23,6 +23,8 @@ pub(crate) fn with_arguments(text: &str) -> String {
         Setting::MaxDelete => Some("max_delete="),
         Setting::MaxChange => Some("max_change="),
         Setting::SchemaChange => Some("allow_schema_change="),
+        Setting::AllColumns => Some("all_columns="),
+        Setting::RowSecurity => Some("accept_row_security="),
         Setting::Release => Some("release="),
         Setting::Replace => Some("replace="),
         Setting::NoBbox => Some("no_bbox="),

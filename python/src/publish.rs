@@ -30,6 +30,7 @@ pub(crate) struct PublishArguments {
     pub(crate) partitions: Option<usize>,
     pub(crate) resend: bool,
     pub(crate) dry_run: bool,
+    pub(crate) accept_row_security: bool,
     columns: Option<Vec<String>>,
     drop_columns: Vec<String>,
     input_layer: Option<String>,
@@ -182,6 +183,9 @@ pub(crate) fn start(
             .fold(job, PublishJob::create_topic);
         if arguments.delete_missing {
             job = job.delete_missing();
+        }
+        if arguments.accept_row_security {
+            job = job.accept_row_security();
         }
         if arguments.resend {
             job = job.resend();

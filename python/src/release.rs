@@ -74,6 +74,7 @@ pub(crate) fn push(
             ),
             (release.all_columns, PushJob::all_columns),
             (release.no_bbox, PushJob::no_bbox),
+            (arguments.accept_row_security, PushJob::accept_row_security),
             (arguments.resend, PushJob::resend),
             (arguments.dry_run, PushJob::dry_run),
         ] {

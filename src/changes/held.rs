@@ -3,7 +3,6 @@
 use std::{
     collections::{BTreeSet, HashSet},
     sync::Arc,
-    time::Duration,
 };
 
 use geoclaim_common::{Fault, Spool, order::may_be_known, telemetry};
@@ -12,19 +11,12 @@ use geoclaim_consumer::{
     sink::{Change, Effect, Features},
 };
 
-use super::{
-    histories::Histories,
-    note::{GroupNote, GroupOffsets},
-};
+use super::{histories::Histories, note::GroupOffsets, trail::GroupTrail};
 use crate::{
     Connection, StateProgress,
     copy::CopyContext,
     state::{CurrentState, Region, StateReader, Worker},
-    topics::blocking,
 };
-
-/// Time for which the first batch waits for its note.
-const NOTING_TIME: Duration = Duration::from_secs(5);
 
 /// Ids of some features; `None` for all.
 type FeatureIds = Option<HashSet<Box<str>>>;
@@ -33,7 +25,6 @@ type FeatureIds = Option<HashSet<Box<str>>>;
 #[derive(Debug)]
 pub(crate) struct HeldFeatures {
     connection: Connection,
-    group: String,
     areas: Arc<AreaSet>,
     /// `None` if the topic has lost events, so that the group may have any feature.
     ids: FeatureIds,
@@ -43,10 +34,7 @@ pub(crate) struct HeldFeatures {
     pub(super) topic_id: String,
     /// Place of the temporary files of the job.
     pub(super) spool: Spool,
-    /// `None` before the first run.
-    note: Option<GroupNote>,
-    /// First offsets of the log at the start of the run, until its first batch.
-    unnoted_log: Option<GroupOffsets>,
+    pub(crate) trail: GroupTrail,
     /// Offsets of the group at the last refresh.
     offsets: Option<GroupOffsets>,
     /// Number of refreshes that have read the state.
@@ -56,16 +44,14 @@ pub(crate) struct HeldFeatures {
 impl HeldFeatures {
     pub(super) fn new(connection: Connection, group: &str, areas: Arc<AreaSet>) -> Self {
         Self {
+            trail: GroupTrail::new(connection.clone(), group),
             connection,
-            group: group.to_owned(),
             areas,
             ids: Some(HashSet::new()),
             histories: Histories::default(),
             state: None,
             topic_id: String::new(),
             spool: Spool::default(),
-            note: None,
-            unnoted_log: None,
             offsets: None,
             refreshes: 0,
         }
@@ -132,9 +118,7 @@ impl HeldFeatures {
         context: &CopyContext,
         now: &CurrentState,
     ) -> Result<(), Fault> {
-        self.note = Some(GroupNote::open(context, &self.group, now).await?);
-        self.note_offsets().await;
-        self.unnoted_log = self.can_expire().then(|| now.span.starts());
+        self.trail.begin_changes(context, now).await?;
         self.topic_id.clone_from(&now.span.id);
         self.spool.clone_from(context.progress.spool());
         // Other members of the group can have passed on features since the last run.
@@ -142,60 +126,6 @@ impl HeldFeatures {
             Some(_) => self.refresh().await,
             None => Ok(()),
         }
-    }
-
-    /// Returns whether the topic deletes the offsets of an idle group, which then looks new. Kafka does.
-    fn can_expire(&self) -> bool {
-        #[cfg(feature = "kafka")]
-        return self.connection.place().kafka().is_some();
-        #[cfg(not(feature = "kafka"))]
-        false
-    }
-
-    /// Notes the offsets of the group in the store, where they do not expire.
-    pub(crate) async fn note_offsets(&mut self) {
-        if !self.can_expire() {
-            return;
-        }
-        let noted = match (self.group_offsets().await, &mut self.note) {
-            (Ok(offsets), Some(note)) => note.keep(offsets).await,
-            (offsets, _) => offsets.map(drop),
-        };
-        if let Err(fault) = noted {
-            telemetry::minor_failure("note the offsets of the group", &fault);
-        }
-    }
-
-    /// Notes in the store that the caller gets features. A run that is killed before the group has offsets
-    /// leaves no other trace of that.
-    pub(super) async fn note_batch(&mut self) {
-        let Some((log, note)) = self.unnoted_log.take().zip(self.note.as_mut()) else {
-            return;
-        };
-        let noted = tokio::time::timeout(NOTING_TIME, note.keep_first_batch(log)).await;
-        let late = |_| Err(Fault::unavailable("the store has not answered in time"));
-        if let Err(fault) = noted.unwrap_or_else(late) {
-            telemetry::minor_failure("note the first batch of the group", &fault);
-        }
-    }
-
-    /// For a group without offsets, returns whether the state has forgotten a deletion after those in its note.
-    pub(crate) fn lacks_forgotten(&self, now: &CurrentState) -> bool {
-        let note = self.note.as_ref().filter(|_| self.can_expire());
-        note.is_some_and(|note| note.lacks_forgotten(now))
-    }
-
-    async fn group_offsets(&self) -> Result<GroupOffsets, Fault> {
-        let (connection, group) = (self.connection.clone(), self.group.clone());
-        let read = move || {
-            connection
-                .place()
-                .positions(connection.topic_name(), &group)?()
-        };
-        let positions = blocking(read).await?.into_iter();
-        Ok(positions
-            .map(|(id, at)| (id, at.next - at.missed))
-            .collect())
     }
 
     /// Forgets the features whose removal the caller has committed.
@@ -222,7 +152,7 @@ impl HeldFeatures {
 
     /// Adds the features that the areas had at the committed offsets of the group.
     pub(super) async fn refresh(&mut self) -> Result<(), Fault> {
-        let offsets = self.group_offsets().await?;
+        let offsets = self.trail.group_offsets().await?;
         if self.offsets.as_ref() != Some(&offsets) {
             let (found, histories, state) = self.at(&offsets).await?;
             self.histories.merge(histories);
@@ -245,7 +175,7 @@ impl HeldFeatures {
         let store = self.connection.readable_store().await?;
         let now = CurrentState::find(&self.connection, &store).await?;
         let progress = StateProgress::default().in_spool(&self.spool);
-        let note = self.note.as_ref();
+        let note = self.trail.note.as_ref();
         let is_new = offsets.values().all(|next| *next == 0);
         let is_first_run = note.is_some_and(|note| note.is_first_run);
         let earlier = match is_new {
@@ -270,6 +200,10 @@ impl HeldFeatures {
             // The reader takes a later state if the wanted one was deleted meanwhile.
             false => (Some(&state.span) != wanted.as_ref()).then(|| offsets.clone()),
         };
+        // The state no longer has such a feature, although the log can still have its deletion.
+        let has_forgotten = doubtful_from
+            .as_ref()
+            .is_some_and(|offsets| state.has_forgotten_since(offsets));
         Worker::run(&progress, move |worker| {
             let (mut ids, mut histories) = (HashSet::new(), Histories::default());
             region.each_row(worker, |row| {
@@ -287,7 +221,8 @@ impl HeldFeatures {
                     }
                 }
             }
-            Ok((is_complete.then_some(ids), histories, Some(region.reader)))
+            let ids = (is_complete && !has_forgotten).then_some(ids);
+            Ok((ids, histories, Some(region.reader)))
         })
         .await
     }

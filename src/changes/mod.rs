@@ -6,6 +6,7 @@ mod held;
 mod histories;
 mod note;
 mod token;
+mod trail;
 
 use std::{collections::HashMap, sync::Arc};
 
@@ -20,6 +21,7 @@ use tokio::sync::{Mutex, mpsc, oneshot};
 use crate::{Connection, ConsumeJob, FeatureChange, RegionFeature, topics::blocking};
 pub(crate) use held::HeldFeatures;
 pub(crate) use token::check_token;
+pub(crate) use trail::GroupTrail;
 
 /// Changes of a region: the last one of each feature. The next batch comes after the
 /// [commit](Self::commit) of this one. A batch that is dropped without it comes again.
@@ -132,7 +134,7 @@ impl Sink for BatchSink {
         if features.is_empty() {
             return Ok(effects);
         }
-        self.held.lock().await.note_batch().await;
+        self.held.lock().await.trail.note_batch().await;
         let removals = features
             .iter()
             .filter(|it| it.change != FeatureChange::Upsert);

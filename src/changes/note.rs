@@ -1,4 +1,4 @@
-//! What the offsets of a group cannot say: its areas, its topic, and where its first run began.
+//! What the offsets of a group cannot say: its areas, its topic, where its first run began, and what it has missed.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use crate::{Notice, copy::CopyContext, state::CurrentState};
 
 /// Offset of the next record in each partition.
-pub(super) type GroupOffsets = BTreeMap<i32, i64>;
+pub(crate) type GroupOffsets = BTreeMap<i32, i64>;
 
 /// Maximum size of a note, in bytes.
 const NOTE_BYTES: u64 = 1 << 20;
@@ -31,6 +31,9 @@ pub(super) struct GroupNote {
     /// First offsets of the log when the group got a batch before it had any offsets. Only on Kafka.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     first_batch: GroupOffsets,
+    /// Whether the group has moved past deletions that its sink has not got.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) has_missed_deletions: bool,
     /// Store and key of the note; `None` if the store does not have it.
     #[serde(skip)]
     place: Option<(store::Store, Path)>,
@@ -39,18 +42,16 @@ pub(super) struct GroupNote {
     pub(super) is_first_run: bool,
 }
 
+fn key_of(group: &str, now: &CurrentState) -> Path {
+    // The folder outlives the recreation of a Kafka topic, and keeps local directories apart.
+    let names = format!("{}\n{group}", now.snapshots.folder);
+    output_status(Digest::of(names.as_bytes()))
+}
+
 impl GroupNote {
-    /// Reads the note of a group, or stores its first one. Refuses a job that does not fit the note.
-    pub(super) async fn open(
-        context: &CopyContext,
-        group: &str,
-        now: &CurrentState,
-    ) -> Result<Self, Fault> {
-        // The folder outlives the recreation of a Kafka topic, and keeps local directories apart.
-        let names = format!("{}\n{group}", now.snapshots.folder);
-        let key = output_status(Digest::of(names.as_bytes()));
+    fn new(context: &CopyContext, now: &CurrentState) -> Self {
         let (areas, clip) = context.selection.shape();
-        let mut new = Self {
+        Self {
             topic_id: now.span.id.clone(),
             areas,
             clip,
@@ -58,12 +59,45 @@ impl GroupNote {
             snapshot: now.manifest.offsets.clone(),
             committed: GroupOffsets::new(),
             first_batch: GroupOffsets::new(),
+            has_missed_deletions: false,
             place: None,
             is_first_run: false,
+        }
+    }
+
+    async fn read(store: &store::Store, key: &Path) -> Result<Option<Self>, Fault> {
+        let text = store::read(store, key, NOTE_BYTES).await?;
+        Ok(text.and_then(|text| serde_json::from_slice(&text).ok()))
+    }
+
+    /// Reads the note of a group whose sink may have any areas. A new one is stored only when it has something to say.
+    pub(super) async fn of_sink(
+        context: &CopyContext,
+        group: &str,
+        now: &CurrentState,
+    ) -> Result<Self, Fault> {
+        let key = key_of(group, now);
+        let stored = match Self::read(&context.store, &key).await {
+            // Without the right to list, a bucket refuses the request for a missing file.
+            Err(fault) if fault.kind != FaultKind::Unavailable => None,
+            stored => stored?.filter(|it| now.span.has_id(&it.topic_id)),
         };
+        Ok(Self {
+            place: Some((Arc::clone(&context.store), key)),
+            ..stored.unwrap_or_else(|| Self::new(context, now))
+        })
+    }
+
+    /// Reads the note of a group of `changes`, or stores its first one. Refuses a job that does not fit the note.
+    pub(super) async fn open(
+        context: &CopyContext,
+        group: &str,
+        now: &CurrentState,
+    ) -> Result<Self, Fault> {
+        let key = key_of(group, now);
+        let mut new = Self::new(context, now);
         let stored = async {
-            let text = store::read(&context.store, &key, NOTE_BYTES).await?;
-            let mut stored = text.and_then(|text| serde_json::from_slice::<Self>(&text).ok());
+            let mut stored = Self::read(&context.store, &key).await?;
             // After an upgrade of the brokers, the longer id also tells a recreated topic.
             let is_upgraded = |note: &&mut Self| {
                 now.span.has_id(&note.topic_id) && note.topic_id.len() < new.topic_id.len()
@@ -115,10 +149,28 @@ impl GroupNote {
         Ok(())
     }
 
-    async fn store_with(&self, member: &str, offsets: &GroupOffsets) -> Result<(), Fault> {
+    pub(super) async fn keep_loss(&mut self) -> Result<(), Fault> {
+        self.store_with("has_missed_deletions", &true).await?;
+        self.has_missed_deletions = true;
+        Ok(())
+    }
+
+    /// Returns the last offsets of the group, or else those of its first batch.
+    pub(super) fn offsets(&self) -> Option<&GroupOffsets> {
+        [&self.committed, &self.first_batch]
+            .into_iter()
+            .find(|it| !it.is_empty())
+    }
+
+    async fn store_with(&self, member: &str, value: &(impl Serialize + Sync)) -> Result<(), Fault> {
         if let Some((store, key)) = &self.place {
             let mut note = serde_json::json!(self);
-            note[member] = serde_json::json!(offsets);
+            // Another member of the group can have noted a loss meanwhile.
+            let stored = Self::read(store, key).await.ok().flatten();
+            if stored.is_some_and(|it| it.has_missed_deletions && it.topic_id == self.topic_id) {
+                note["has_missed_deletions"] = true.into();
+            }
+            note[member] = serde_json::json!(value);
             store.put(key, note.to_string().into()).await?;
         }
         Ok(())
@@ -128,10 +180,10 @@ impl GroupNote {
     /// offsets, as earlier releases wrote it, does not tell.
     pub(super) fn lacks_forgotten(&self, now: &CurrentState) -> bool {
         let of = |offsets: &GroupOffsets, id: &i32| offsets.get(id).copied().unwrap_or(0);
-        let mut forgotten = now.manifest.forgotten.iter();
         if !self.committed.is_empty() {
-            return forgotten.any(|(id, end)| of(&self.committed, id) < *end);
+            return now.has_forgotten_since(&self.committed);
         }
+        let mut forgotten = now.manifest.forgotten.iter();
         // The group reads again what the log still has.
         let log = now.span.starts();
         !self.first_batch.is_empty()

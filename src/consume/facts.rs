@@ -13,6 +13,7 @@ use super::{
 use crate::{
     Shortfall,
     copy::{CopyStamp, position_in_tail, records_behind},
+    sink::SinkUrl,
     state::{CurrentState, span},
 };
 
@@ -71,10 +72,12 @@ impl RunStart {
                 .await?;
             sink = SinkFacts::Output { is_outdated };
         }
-        let has_offsets = self.of_group.values().any(|at| at.next > at.missed);
-        let has_lost = match parts.job.held.as_ref().filter(|_| !has_offsets) {
-            Some(held) => held.lock().await.lacks_forgotten(&self.state),
-            None => can_lose && self.state.has_forgotten(&missed),
+        let looks_new = !self.has_offsets() && self.bookmarks.is_none();
+        let has_lost = match (&parts.job.held, &parts.trail) {
+            (Some(held), _) if looks_new => held.lock().await.trail.lacks_forgotten(&self.state),
+            (_, Some(trail)) if looks_new => trail.lock().await.lacks_forgotten(&self.state),
+            _ if matches!(parts.job.url, Some(SinkUrl::Objects(_))) => false,
+            _ => can_lose && self.state.has_forgotten(&missed),
         };
         Ok(Facts {
             moment: Occasion::Start,

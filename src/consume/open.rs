@@ -16,6 +16,7 @@ use super::{
 };
 use crate::{
     Notice,
+    changes::GroupTrail,
     copy::CopyContext,
     notice::NoticeList,
     selection::Selection,
@@ -28,6 +29,22 @@ use crate::{
 const REPLAY_LINGER: Duration = Duration::from_secs(2);
 
 impl ConsumeJob {
+    /// Returns whether a sink that is no copy goes on from where its group is, and keeps what it is not told to remove.
+    fn can_miss_deletions(&self) -> bool {
+        let is_exempt = match &self.url {
+            // Clipped copies are never deleted.
+            Some(SinkUrl::Objects(_)) => true,
+            Some(SinkUrl::StandardOutput) => {
+                self.group.is_none() && self.connection.place().is_local()
+            }
+            // The consumer reads such a topic back.
+            #[cfg(feature = "kafka")]
+            Some(SinkUrl::Topic(_)) => self.emits_envelopes(),
+            _ => false,
+        };
+        !is_exempt && self.held.is_none() && self.replay.is_none()
+    }
+
     /// Checks the settings, and opens the topics, the store and the sink. Applies nothing yet.
     ///
     /// # Errors
@@ -83,8 +100,12 @@ impl ConsumeJob {
             membership: input.kafka.as_ref().map(|topic| topic.input().membership),
         };
         let copy = context.open_copy(&status.name, &state.span.id, self.layer_address(), true);
+        let copy = copy.await?.map(|open| open.copy);
+        let needs_trail = copy.is_none() && self.can_miss_deletions();
         let parts = JobParts {
-            copy: copy.await?.map(|open| open.copy),
+            copy,
+            trail: needs_trail
+                .then(|| GroupTrail::new(self.connection.clone(), &status.group).into()),
             #[cfg(feature = "kafka")]
             output: match &self.url {
                 Some(SinkUrl::Topic(topic)) => Some(crate::copy::Output::new(

@@ -12,6 +12,7 @@ use super::{
     status::ConsumeStatus,
 };
 use crate::{
+    changes::GroupTrail,
     copy::{CopyContext, RegionalCopy},
     state::CurrentState,
 };
@@ -28,6 +29,8 @@ pub(super) struct JobParts {
     /// `None` if the sink is no topic.
     #[cfg(feature = "kafka")]
     pub(super) output: Option<crate::copy::Output>,
+    /// `None` if the sink needs no note of its group, or keeps that itself.
+    pub(super) trail: Option<tokio::sync::Mutex<GroupTrail>>,
     pub(super) status: ConsumeStatus,
     pub(super) loads: Mutex<LoadHistory>,
     /// Whether the bucket has a lifecycle rule.

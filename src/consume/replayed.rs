@@ -1,4 +1,4 @@
-//! Finds the features that the areas had where a replay begins, so that lines can show their removal.
+//! Finds the features that the areas had where a run begins, so that lines can show their removal.
 
 use std::collections::BTreeMap;
 
@@ -25,8 +25,17 @@ pub(super) async fn held_before(
     }
     let (connection, group, from) = (context.connection.clone(), group.to_owned(), from.clone());
     let offsets = blocking(move || first_offsets(&connection, &group, &from)).await?;
+    held_at(context, now, &offsets).await
+}
+
+/// Returns the features near the areas before these offsets, or else a result that stands for all features.
+pub(super) async fn held_at(
+    context: &CopyContext,
+    now: &CurrentState,
+    offsets: &BTreeMap<i32, i64>,
+) -> Result<Features, Fault> {
     let unknown = Features::default().partial();
-    let Some(earlier) = now.before(&offsets).await? else {
+    let Some(earlier) = now.before(offsets).await? else {
         return Ok(unknown);
     };
     let wanted = earlier.span.clone();

@@ -42,7 +42,7 @@ const RESTART_PAUSE: Duration = Duration::from_secs(1);
 /// Time between two looks of a running consumer at its topic.
 const LOOK_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Time between two notes of the offsets of a running job of `changes`, which may be killed before its last one.
+/// Time between two notes of the offsets of a running job, which may be killed before its last one.
 const NOTING_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Time between two prunings of the ledger.
@@ -80,6 +80,7 @@ impl RunControl {
 /// Plans the first step of a run, and says what the sink lacks.
 async fn prepare(parts: &JobParts, start: RunStart) -> Result<(RunStart, Step), Fault> {
     let step = parts.decide(&start.facts(parts).await?).await?;
+    let step = parts.note_start(step).await;
     if matches!(step, Step::Follow | Step::PassMissed) {
         start.give_notices(parts).await?;
     }
@@ -114,6 +115,8 @@ impl OpenConsume {
     pub async fn run_until(self, shutdown: impl Future<Output = ()>) -> Result<Consumed, Fault> {
         let (job, status) = (&self.parts.job, self.status());
         let (sink, has_end) = (Arc::clone(&self.parts.context.sink), self.parts.has_end());
+        #[cfg(feature = "gpkg")]
+        let url = job.url.clone();
         let control = RunControl {
             is_stopped: watch::Sender::new(false),
             selection: LiveSelection::of(job),
@@ -131,7 +134,17 @@ impl OpenConsume {
         };
         status.copy.gauges.withdraw();
         let closed = sink.close().await;
-        ended.and(closed).map(|()| Consumed {
+        ended.and(closed)?;
+        #[cfg(feature = "gpkg")]
+        let log = match url.filter(|_| has_end) {
+            Some(url) => url.remaining_log().await,
+            None => None,
+        };
+        #[cfg(not(feature = "gpkg"))]
+        let log = None;
+        let needs_log = log.map(|notice| status.notices.give(notice)).is_some();
+        Ok(Consumed {
+            needs_log,
             interrupted: has_end && control.is_stopped(),
             ..status.now()
         })

@@ -65,6 +65,10 @@ impl RunStart {
             positions: Positions::new(),
             of_group: Positions::new(),
         };
+        if let Some(trail) = parts.trail.as_ref().filter(|_| start.kind.is_kept()) {
+            let mut trail = trail.lock().await;
+            trail.begin_sink(&parts.context, &start.state).await?;
+        }
         if let Some(copy) = &parts.copy {
             let status = start.status_of(copy, parts).await?;
             copy.bind(&status)?;
@@ -95,6 +99,12 @@ impl RunStart {
                 let next = bookmarks.next(*partition, at.next - at.missed);
                 (at.next, at.missed) = (next.clamp(at.start, at.end), (at.start - next).max(0));
             }
+        }
+        if job.url == Some(SinkUrl::StandardOutput)
+            && let Some(offsets) = start.earlier_offsets(parts).await
+        {
+            let held = super::replayed::held_at(&parts.context, &start.state, &offsets).await?;
+            parts.context.sink.assume_held(held);
         }
         // Other sinks without bookmarks would forget their features in a restart.
         if job.held.is_some() && job.replay.is_none() {
@@ -137,6 +147,26 @@ impl RunStart {
                 copy.status("").await
             }
             _ => Ok(status),
+        }
+    }
+
+    /// Returns whether the group has offsets of its own.
+    pub(super) fn has_offsets(&self) -> bool {
+        self.of_group.values().any(|at| at.next > at.missed)
+    }
+
+    /// Returns the offsets that earlier runs have reached, also if Kafka has deleted them. Returns `None` for a
+    /// new group, and for a sink without a note of its group.
+    pub(super) async fn earlier_offsets(&self, parts: &JobParts) -> Option<BTreeMap<i32, i64>> {
+        let trail = parts.trail.as_ref().filter(|_| self.kind.is_kept())?;
+        match self.has_offsets() {
+            true => Some(
+                self.of_group
+                    .iter()
+                    .map(|(id, at)| (*id, at.next - at.missed))
+                    .collect(),
+            ),
+            false => trail.lock().await.noted_offsets().cloned(),
         }
     }
 

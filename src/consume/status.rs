@@ -32,6 +32,8 @@ pub struct Consumed {
     pub interrupted: bool,
     /// Why the copy may differ from the published state, if the job knows that it may.
     pub gap: Option<CopyGap>,
+    /// Whether a GeoPackage is whole only together with the file `NAME-wal`, after a job that has an end.
+    pub needs_log: bool,
     /// Notices of the job, in order. Only the first hundred are kept.
     pub notices: Vec<Notice>,
 }
@@ -118,6 +120,7 @@ impl ConsumeStatus {
             report: self.counters.report(self.started.elapsed().as_secs_f64()),
             omissions: self.counters.omissions(),
             interrupted: false,
+            needs_log: false,
             gap: *self.copy.gap.lock(),
             notices: self.notices.all(),
         }

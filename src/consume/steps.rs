@@ -11,6 +11,7 @@ use super::{
     start::RunStart,
 };
 use crate::{
+    CopyGap,
     copy::{CopyStamp, LoadEnd, LoadKind, RegionalCopy},
     state::CurrentState,
     topics::blocking,
@@ -128,6 +129,7 @@ impl JobParts {
             }
         }
         let is_complete = start.kind == StateKind::Complete;
+        let has_past = start.earlier_offsets(self).await.is_some() && start.bookmarks.is_none();
         #[cfg(feature = "kafka")]
         let written = match start.output(self) {
             Some(output) if is_complete && start.state.has_forgotten(&missed) => {
@@ -148,7 +150,7 @@ impl JobParts {
             };
             let next = self.job.held.as_ref().map(|_| start.next());
             self.context
-                .apply_missed(state, missed, next, written)
+                .apply_missed(state, missed, next, written, has_past)
                 .await?;
         }
         match &start.bookmarks {
@@ -191,13 +193,36 @@ impl JobParts {
         open.await
     }
 
-    /// For `changes`, notes the offsets of the group in the store.
-    pub(super) async fn note_offsets(&self) {
-        if let Some(held) = &self.job.held {
-            let note = async { held.lock().await.note_offsets().await };
-            // The sink waits for the lock meanwhile. With older offsets, a run can only report too many lost deletions.
-            drop(tokio::time::timeout(LAST_WRITE, note).await);
+    /// Keeps in the note of the group what later runs must know of this one, and shows what earlier runs have
+    /// missed. Returns the step to take.
+    pub(super) async fn note_start(&self, step: Step) -> Step {
+        let Some(trail) = &self.trail else {
+            return step;
+        };
+        let mut trail = trail.lock().await;
+        let lost = Some(CopyGap::ForgottenDeletions);
+        if self.status.now().gap == lost && !trail.note_loss().await {
+            // The group stays where it is, so that each run says so.
+            return Step::Done;
         }
+        if trail.has_loss() {
+            self.status.show(lost, false);
+        }
+        trail.note_batch().await;
+        step
+    }
+
+    /// Notes the offsets of the group in the store, unless the sink is a copy.
+    pub(super) async fn note_offsets(&self) {
+        let note = async {
+            match (&self.job.held, &self.trail) {
+                (Some(held), _) => held.lock().await.trail.note_offsets().await,
+                (_, Some(trail)) => trail.lock().await.note_offsets().await,
+                _ => {}
+            }
+        };
+        // The sink can wait for the lock meanwhile. With older offsets, a run can only report too many lost deletions.
+        drop(tokio::time::timeout(LAST_WRITE, note).await);
     }
 
     /// Notes in the copy that this job has ended cleanly, and after which record.

@@ -44,6 +44,12 @@ pub struct Verified {
     /// For a pulled layer, the release that it was compared with. `behind` then counts releases.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub release: Option<u64>,
+    /// For a pulled layer, its name.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub layer: Option<String>,
+    /// Columns that the user has added to a pulled layer. They are no difference, and a repair keeps them.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub own_columns: Vec<String>,
     /// Features in the areas whose rows are right.
     pub equal: u64,
     /// Features in the areas without a row.

@@ -8,7 +8,7 @@ use geoclaim_common::{
     schema::{ColumnType, SchemaColumn},
 };
 use geoclaim_consumer::sink::table::{
-    RowScope, TableChange, TableHeights, TableKey, TablePlace, TableShape,
+    IdOrigin, RowScope, TableChange, TableHeights, TableKey, TablePlace, TableShape,
 };
 
 use super::{RowOrder, columns::TableSchema};
@@ -86,9 +86,12 @@ impl ReadJob {
                 expected: None,
                 note: None,
                 shape: &shape,
+                ids_before: &IdOrigin::default(),
+                ids: &IdOrigin::default(),
                 scope: RowScope::Whole,
                 rows: &|| Box::new(table.rows.table_rows().map(|row| worker.count().and(row))),
                 spool: worker.spool(),
+                on_wait: &|_| Ok(()),
             };
             let stem = path.file_stem().unwrap_or_default().to_string_lossy();
             let place = TablePlace::GeoPackage(draft.clone());
@@ -97,7 +100,7 @@ impl ReadJob {
             } else {
                 geoclaim_consumer::sink::DEFAULT_LAYER
             };
-            place.apply(layer, &change)?;
+            place.write(|transaction| transaction.apply(layer, &change))?;
             // SQLite would lay the log of an older file over the new one.
             let _ = std::fs::remove_file(geoclaim_common::sqlite::log_of(&path));
             std::fs::rename(draft, &path).map_err(cannot)?;

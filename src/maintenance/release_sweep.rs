@@ -116,12 +116,15 @@ impl ReleaseSweep {
                 false => KeptReleases::find(files, KeepReleases::Count(u64::MAX)).await?,
             };
             needed.extend(kept.claims(&self.progress).await?);
+            if is_own && !kept.kept.is_empty() {
+                swept.datasets.push(kept.summary(name, self.rule));
+            }
             // Any sweep removes what a failed first push has left.
             all.extend((is_own || kept.kept.is_empty()).then_some(kept));
         }
+        swept.releases_kept = swept.datasets.iter().map(|it| it.releases_kept).sum();
+        swept.releases_deleted = swept.datasets.iter().map(|it| it.releases_deleted).sum();
         for kept in all {
-            swept.releases_kept += kept.kept.len() as u64;
-            swept.releases_deleted += kept.obsolete.len() as u64;
             swept.bytes_deleted += kept.remove_others(self.deletes).await?;
         }
         let mut bodies: Vec<_> = store.list(Some(&Path::from(BODIES))).try_collect().await?;

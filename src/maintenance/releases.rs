@@ -55,6 +55,22 @@ pub struct SweptReleases {
     pub bodies_deleted: Option<u64>,
     /// Size of all of these, in bytes.
     pub bytes_deleted: u64,
+    /// The datasets whose releases were looked at.
+    pub datasets: Vec<SweptDataset>,
+}
+
+/// What a sweep does to one dataset.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct SweptDataset {
+    /// Name of the dataset.
+    pub topic: String,
+    /// Number of releases that stay.
+    pub releases_kept: u64,
+    /// Number of old releases.
+    pub releases_deleted: u64,
+    /// Number of the release that the sweep makes with the same features, so that no file has an older value.
+    pub new_release: Option<u64>,
 }
 
 /// The releases of one dataset, the newest first.
@@ -63,6 +79,8 @@ pub(super) struct KeptReleases {
     files: ReleaseFiles,
     pub(super) kept: Vec<Release>,
     pub(super) obsolete: Vec<Release>,
+    /// Number of the release that the sweep has made.
+    new_release: Option<u64>,
 }
 
 impl KeptReleases {
@@ -88,7 +106,24 @@ impl KeptReleases {
             files,
             kept,
             obsolete,
+            new_release: None,
         })
+    }
+
+    /// Returns whether a sweep with this rule makes one more release.
+    fn needs_new(rule: KeepReleases, latest: &Release) -> bool {
+        matches!(rule, KeepReleases::Count(..=1)) && !latest.since_base().is_empty()
+    }
+
+    /// Returns what a sweep does to the dataset. One that only plans has not made its new release.
+    pub(super) fn summary(&self, topic: String, rule: KeepReleases) -> SweptDataset {
+        let planned = self.kept.first().filter(|it| Self::needs_new(rule, it));
+        SweptDataset {
+            topic,
+            releases_kept: self.kept.len() as u64,
+            releases_deleted: self.obsolete.len() as u64 + u64::from(planned.is_some()),
+            new_release: self.new_release.or(planned.map(|it| it.number + 1)),
+        }
     }
 
     /// Does the same for a sweep that has the turn and deletes. Finishes the work of a killed push first.
@@ -101,9 +136,9 @@ impl KeptReleases {
             Some(_) => files.recovered().await?,
             None => None,
         };
-        if let Some(latest) = latest
-            .filter(|it| matches!(rule, KeepReleases::Count(..=1)) && !it.since_base().is_empty())
-        {
+        let latest = latest.filter(|it| Self::needs_new(rule, it));
+        let new_release = latest.as_ref().map(|it| it.number + 1);
+        if let Some(latest) = latest {
             let own = files.clone();
             let next = Worker::run(progress, move |worker| own.compacted(&latest, worker)).await?;
             files
@@ -113,7 +148,10 @@ impl KeptReleases {
                 })
                 .await?;
         }
-        Self::find(files, rule).await
+        Ok(Self {
+            new_release,
+            ..Self::find(files, rule).await?
+        })
     }
 
     #[cfg(feature = "gpkg")]

@@ -81,6 +81,7 @@ pub struct PublishJob {
     new_partitions: Option<usize>,
     deleted: Vec<String>,
     deletes_missing: bool,
+    accepts_row_security: bool,
     delete_limit: Option<DeleteLimit>,
     resends: bool,
     is_dry_run: bool,
@@ -120,6 +121,7 @@ impl PublishJob {
             new_partitions: None,
             deleted: Vec::new(),
             deletes_missing: false,
+            accepts_row_security: false,
             delete_limit: None,
             resends: false,
             is_dry_run: false,
@@ -170,6 +172,13 @@ impl PublishJob {
     /// jobs of one topic wait for each other.
     pub fn delete_missing(mut self) -> Self {
         self.deletes_missing = true;
+        self
+    }
+
+    /// Lets [`delete_missing`](Self::delete_missing) delete the rows that row-level security hides from the
+    /// role. By default, such a table is refused.
+    pub fn accept_row_security(mut self) -> Self {
+        self.accepts_row_security = true;
         self
     }
 

@@ -82,6 +82,11 @@ impl PublishJob {
         let gate = (uses_state && has_sources)
             .then(|| Arc::new(ChangeGate::new(mode, progress.clone(), notices.clone())));
         let work = match self.input {
+            JobInput::Sources(sources) if self.deletes_missing && !self.accepts_row_security => {
+                PublishWork::Sources(super::SourceList::new(
+                    sources.map(crate::Source::with_all_rows),
+                ))
+            }
             JobInput::Sources(sources) => PublishWork::Sources(sources),
             JobInput::Feed(events) => PublishWork::Feed(events),
             JobInput::Nothing => PublishWork::Sources(SourceList::new(std::iter::empty())),

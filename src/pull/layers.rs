@@ -46,6 +46,20 @@ impl PullJob {
         }
     }
 
+    /// Gives a notice if the copy has other pulled layers than these.
+    async fn warn_of_others(&self, layers: &[&str]) {
+        // The pull itself reports a copy that cannot be read.
+        let all = self.statuses(None).await.unwrap_or_default().into_iter();
+        let others = Vec::from_iter(
+            all.map(|it| it.layer)
+                .filter(|it| !layers.iter().any(|layer| it.eq_ignore_ascii_case(layer))),
+        );
+        if !others.is_empty() {
+            let layer = layers.join(", ");
+            (self.on_notice)(&crate::Notice::OtherLayers { layer, others });
+        }
+    }
+
     /// Returns a job for each pulled layer of the copy that fits the layer and the dataset of this one.
     ///
     /// # Errors
@@ -84,6 +98,10 @@ impl PullJob {
         if self.layer.is_none() && (self.store.is_none() || self.topic.is_none()) {
             let jobs = self.for_pulled_layers().await?;
             if !jobs.is_empty() {
+                if self.keeps_topic && self.topic.is_some() {
+                    let layers = Vec::from_iter(jobs.iter().filter_map(|it| it.layer.as_deref()));
+                    self.warn_of_others(&layers).await;
+                }
                 return Ok(jobs);
             }
         }
@@ -95,7 +113,10 @@ impl PullJob {
             } else {
                 topic.clone()
             };
-            self = self.topic(topic).layer(layer);
+            if self.keeps_topic {
+                self.warn_of_others(&[&layer]).await;
+            }
+            (self.topic, self.layer) = (Some(topic), Some(layer));
         }
         Ok(vec![self])
     }
@@ -139,7 +160,8 @@ impl PullJob {
             0 => Err(no_dataset(url, Some(crate::Connection::LOCAL_TOPIC))),
             1 => Ok(names.remove(0)),
             _ => Err(Fault::configuration(format!(
-                "cannot choose a dataset in {url}: it has {}; name one",
+                "cannot choose a dataset in {}: it has {}; name one",
+                geoclaim_common::store::without_token(url),
                 names.join(", ")
             ))
             .about(Setting::Topic)),

@@ -46,6 +46,9 @@ pub struct PullJob {
     memory: Option<Store>,
     selection: Option<SelectionHandle>,
     topic: Option<String>,
+    /// Whether an existing layer keeps the store that it has, and the name of its dataset.
+    keeps_store: bool,
+    keeps_topic: bool,
     /// `Some(None)` for all features.
     areas: Option<Option<Arc<AreaSet>>>,
     filter: Option<Option<crate::FeatureFilter>>,
@@ -89,6 +92,8 @@ pub struct Pulled {
     pub changed: u64,
     /// Rows that were deleted.
     pub deleted: u64,
+    /// Whether a GeoPackage is whole only together with the file `NAME-wal`. A [`Notice::LogRemains`] says why.
+    pub needs_log: bool,
     /// All bytes that were downloaded.
     pub bytes_downloaded: u64,
     /// The part of them that belongs to large bodies.
@@ -124,6 +129,8 @@ impl PullJob {
             memory: None,
             selection: None,
             topic: None,
+            keeps_store: false,
+            keeps_topic: false,
             areas: None,
             filter: None,
             columns: None,
@@ -137,16 +144,36 @@ impl PullJob {
         }
     }
 
-    /// Sets the address of the dataset: a directory, a bucket, or the folder of one on a web server.
+    /// Sets the address of the dataset: a directory, a bucket, or the folder of one on a web server. The query
+    /// of a web address is sent with each request, and is not stored.
     pub fn store(mut self, url: impl Into<String>) -> Self {
         (self.store, self.memory) = (Some(url.into()), None);
+        self.keeps_store = false;
         self
+    }
+
+    /// Reads from another [store](Self::store) in this job only. A new layer remembers it all the same.
+    pub fn store_once(self, url: impl Into<String>) -> Self {
+        Self {
+            keeps_store: true,
+            ..self.store(url)
+        }
     }
 
     /// Sets the name of the dataset. Default for a new layer: the only one in the store.
     pub fn topic(mut self, name: impl Into<String>) -> Self {
         self.topic = Some(name.into());
+        self.keeps_topic = false;
         self
+    }
+
+    /// Uses another [name](Self::topic) in this job only. A new layer remembers it all the same. If the
+    /// copy has other layers, which the job then leaves alone, it gives a [`Notice::OtherLayers`].
+    pub fn topic_once(self, name: impl Into<String>) -> Self {
+        Self {
+            keeps_topic: true,
+            ..self.topic(name)
+        }
     }
 
     /// Sets the layer of a GeoPackage, or the `[SCHEMA.]TABLE` of PostGIS. Default: the name of the dataset.
@@ -240,7 +267,7 @@ impl PullJob {
         Box::pin(self.verified(false)).await
     }
 
-    /// Pulls, undoes all edits by hand, and then [verifies](Self::verify).
+    /// Pulls, undoes all edits by hand apart from added columns, and then [verifies](Self::verify).
     ///
     /// # Errors
     /// Returns the errors of a pull.

@@ -3,10 +3,13 @@
 use std::sync::Arc;
 
 use geo_types::{LineString, Polygon};
-use geoclaim_common::{Fault, store::lasting_url};
+use geoclaim_common::{
+    Fault, Setting,
+    store::{has_token, lasting_url},
+};
 use geoclaim_consumer::{
     areas::{Area, AreaSet},
-    sink::table::TableStatus,
+    sink::table::{IdOrigin, TableStatus},
 };
 use serde::{Deserialize, Serialize};
 
@@ -22,11 +25,17 @@ type StoredArea = (String, Vec<Vec<Vec<[f64; 2]>>>);
 pub(super) struct CopyNote {
     format: u32,
     pub(super) store: String,
+    /// Whether the address had a query, which the note lacks.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    needs_token: bool,
     pub(super) topic: String,
     pub(super) dataset: String,
     /// Number and digest of its release.
     pub(super) number: u64,
     pub(super) release: String,
+    /// Rule for the ids of that release. Earlier versions have not noted it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) id_rule: Option<String>,
     pub(super) is_pinned: bool,
     /// `None` for all features.
     areas: Option<Vec<StoredArea>>,
@@ -57,6 +66,32 @@ impl CopyNote {
 
     pub(super) fn set_store(&mut self, url: &str) {
         self.store = lasting_url(url);
+        self.needs_token = has_token(url);
+    }
+
+    /// Adds advice to the error of a request to `url`, if that lacks the token of the source.
+    pub(super) fn advise(&self, url: &str, fault: Fault) -> Fault {
+        if !self.needs_token || url != self.store {
+            return fault;
+        }
+        let cause = Setting::split(&fault.detail)
+            .0
+            .split(';')
+            .next()
+            .unwrap_or_default();
+        let detail = format!(
+            "{cause}; the address had a token, which a copy does not store; give the whole address again"
+        );
+        Fault::new(fault.kind, detail).about(Setting::Store)
+    }
+
+    /// Returns where the ids come from. `assumed` stands for a rule that is not noted.
+    pub(super) fn ids(&self, assumed: &str) -> IdOrigin {
+        let rule = self.id_rule.as_deref().unwrap_or(assumed);
+        IdOrigin {
+            rule: format!("{} {rule}", self.dataset),
+            property: rule.strip_prefix("property:").map(str::to_owned),
+        }
     }
 
     pub(super) fn set_areas(&mut self, areas: Option<&AreaSet>) {
@@ -98,6 +133,20 @@ impl CopyNote {
     /// Returns the ids of the areas; `None` for all features.
     pub(super) fn area_ids(&self) -> Option<Vec<String>> {
         Some(self.areas.as_ref()?.iter().map(|it| it.0.clone()).collect())
+    }
+
+    /// Returns the box around the areas: west, south, east and north.
+    pub(super) fn extent(&self) -> Option<[f64; 4]> {
+        let polygons = self.areas.iter().flatten().flat_map(|it| &it.1);
+        let boxes = polygons.flatten().flatten().map(|&[x, y]| [x, y, x, y]);
+        boxes.reduce(|a, b| {
+            [
+                a[0].min(b[0]),
+                a[1].min(b[1]),
+                a[2].max(b[2]),
+                a[3].max(b[3]),
+            ]
+        })
     }
 
     pub(super) fn clips(&self) -> bool {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use geoclaim_common::Fault;
-use geoclaim_consumer::sink::table::{TablePlace, TableShape, TableStatus};
+use geoclaim_consumer::sink::table::{IdOrigin, TablePlace, TableShape, TableStatus};
 
 use super::note::CopyNote;
 use crate::state::{
@@ -28,6 +28,9 @@ pub(super) struct PullPlan {
     pub(super) layer: String,
     pub(super) status: Option<TableStatus>,
     pub(super) note: CopyNote,
+    /// Where the ids of the layer have come from, and where those of the release do.
+    pub(super) ids_before: IdOrigin,
+    pub(super) ids: IdOrigin,
     pub(super) files: ReleaseFiles,
     pub(super) release: Release,
     pub(super) choice: crate::selection::TableChoice,

@@ -9,7 +9,7 @@ use geoclaim_common::{
 };
 use geoclaim_consumer::sink::{
     ColumnFlaw,
-    table::{RowScope, TableChange, TableDifferences},
+    table::{IdOrigin, RowScope, TableChange, TableDifferences, TableRows},
 };
 use parking_lot::Mutex;
 
@@ -19,11 +19,11 @@ use super::{
     plan::{PullPlan, Way},
 };
 use crate::{
-    FeatureChange, RegionFeature, Verified,
+    FeatureChange, Notice, RegionFeature, Verified,
     read::{FeatureSorter, RowOrder, RowReading, SortedFeatures},
     state::{
         RowTaker, Worker,
-        release::{ReleaseFiles, check_name, no_dataset},
+        release::{Release, ReleaseFiles, check_name, no_dataset},
     },
 };
 
@@ -35,6 +35,22 @@ const ATTEMPTS: usize = 10;
 pub(super) struct PullOutcome {
     pub(super) pulled: Pulled,
     differences: TableDifferences,
+}
+
+/// Returns where the ids of a layer come from. A note of an earlier version does not say, but its release does.
+async fn ids_of(
+    held: Option<&CopyNote>,
+    files: &ReleaseFiles,
+    wanted: &Release,
+) -> Result<IdOrigin, Fault> {
+    let Some(held) = held else {
+        return Ok(IdOrigin::default());
+    };
+    let mut own = None;
+    if held.id_rule.is_none() && held.release != wanted.digest {
+        own = files.release_if_kept(&held.release).await?;
+    }
+    Ok(held.ids(&own.as_ref().unwrap_or(wanted).rules.id))
 }
 
 impl PullJob {
@@ -59,6 +75,13 @@ impl PullJob {
         }
         for _ in 0..ATTEMPTS {
             if let Some(mut outcome) = Box::pin(self.attempt(scope, &mut traffic)).await? {
+                #[cfg(feature = "gpkg")]
+                if scope != RowScope::Check
+                    && let Some(notice) = self.copy.remaining_log().await
+                {
+                    outcome.pulled.needs_log = true;
+                    (self.on_notice)(&notice);
+                }
                 outcome.pulled.bytes_downloaded = traffic.iter().map(|it| it.bytes()).sum();
                 outcome.pulled.requests = traffic.iter().map(|it| it.requests()).sum();
                 outcome.pulled.seconds = started.elapsed().as_secs_f64();
@@ -86,17 +109,26 @@ impl PullJob {
             ));
         }
         let mut note = self.wanted(held.clone()).await?;
-        let (store, traffic) = open_source(&note.store, self.memory.clone())?;
+        let url = self.store.clone().unwrap_or_else(|| note.store.clone());
+        let topic = self.topic.clone().unwrap_or_else(|| note.topic.clone());
+        check_name(&topic)?;
+        let (store, traffic) = open_source(&url, self.memory.clone())?;
         all_traffic.push(Arc::clone(&traffic));
-        let files = ReleaseFiles::of(&store, &note.topic);
-        let offered = files
-            .pointer()
-            .await?
-            .ok_or_else(|| no_dataset(&note.store, Some(&note.topic)))?;
+        let files = ReleaseFiles::of(&store, &topic);
+        let offered = files.pointer().await;
+        let offered = offered.and_then(|it| it.ok_or_else(|| no_dataset(&url, Some(&topic))));
+        let offered = offered.map_err(|fault| note.advise(&url, fault))?;
+        // The source that the layer has does not have this dataset.
+        if note.dataset != offered.dataset && self.store.is_some() {
+            note.set_store(&url);
+        }
+        if note.dataset != offered.dataset {
+            note.topic.clone_from(&topic);
+        }
         let (mut pulled, watched) = (
             Pulled {
                 layer,
-                topic: note.topic.clone(),
+                topic,
                 ..Pulled::default()
             },
             files.clone(),
@@ -128,6 +160,8 @@ impl PullJob {
                 })?,
                 None => files.release(&note.release).await?,
             };
+            note.id_rule = Some(release.rules.id.clone());
+            let ids_before = ids_of(held.as_ref(), &files, &release).await?;
             let chosen = note.choice.of_dataset(&release.schema, note.clips());
             let (choice, shape) = chosen.map_err(|fault| {
                 match held.as_ref().is_some_and(|it| it.choice == note.choice) {
@@ -142,6 +176,8 @@ impl PullJob {
                 place: self.place()?,
                 layer: pulled.layer.clone(),
                 status,
+                ids: note.ids(""),
+                ids_before,
                 note,
                 files,
                 release,
@@ -172,14 +208,17 @@ impl PullJob {
 
     /// Returns the note with the source and the selection of this job.
     async fn wanted(&self, held: Option<CopyNote>) -> Result<CopyNote, Fault> {
+        let is_new = held.is_none();
         let mut note = match held {
             Some(held) => held,
             None => CopyNote::new(self.topic_of_new_layer().await?),
         };
-        self.store.iter().for_each(|url| note.set_store(url));
-        self.topic
-            .iter()
-            .for_each(|name| note.topic.clone_from(name));
+        if let Some(url) = self.store.as_ref().filter(|_| is_new || !self.keeps_store) {
+            note.set_store(url);
+        }
+        if let Some(name) = self.topic.as_ref().filter(|_| !self.keeps_topic) {
+            note.topic.clone_from(name);
+        }
         self.areas
             .iter()
             .for_each(|areas| note.set_areas(areas.as_deref()));
@@ -194,7 +233,7 @@ impl PullJob {
             let detail = "cannot clip the features: it is not compiled in; build geoclaim with the feature objects";
             return Err(Fault::configuration(detail).about(crate::Setting::CargoFeatures));
         }
-        check_name(&note.topic).map(|()| note)
+        Ok(note)
     }
 
     async fn carry_out(
@@ -204,10 +243,9 @@ impl PullJob {
         scope: RowScope,
         mut pulled: Pulled,
     ) -> Result<Option<PullOutcome>, Fault> {
-        let continues = plan
-            .status
-            .as_ref()
-            .is_some_and(|it| it.is_intact && it.shape == plan.shape);
+        let continues = plan.status.as_ref().is_some_and(|it| {
+            it.is_intact && it.shape == plan.shape && plan.ids == plan.ids_before
+        });
         let sets = held
             .filter(|it| it.has_selection_of(&plan.note))
             .and_then(|it| plan.release.since(&it.release));
@@ -229,22 +267,43 @@ impl PullJob {
             }
             (staged, _) => staged?,
         };
+        let on_notice = Arc::clone(&self.on_notice);
         let applied = Worker::run(&self.progress, move |worker| {
-            worker.begin(if scope == RowScope::Check {
-                "rows compared"
-            } else {
-                "rows written"
-            });
-            worker.count_to(rows.count);
+            let step = match scope {
+                RowScope::Check => "rows compared",
+                _ => "rows written",
+            };
+            let told = Mutex::new(String::new());
+            let on_wait = |holders: &str| {
+                if std::mem::replace(&mut *told.lock(), holders.to_owned()) != holders {
+                    let (layer, holders) = (plan.layer.clone(), holders.to_owned());
+                    on_notice(&Notice::WaitingForLock { layer, holders });
+                }
+                worker.count_many(0)
+            };
+            // The rows are read several times, and the count begins anew each time.
+            let counted = || -> TableRows<'_> {
+                worker.begin(step);
+                worker.count_to(rows.count);
+                Box::new(rows.table_rows().map(|row| worker.count().and(row)))
+            };
             let change = TableChange {
                 expected: plan.status.as_ref().map(|it| &*it.note),
                 note: Some(&plan.note.text()),
                 shape: &plan.shape,
+                ids_before: &plan.ids_before,
+                ids: &plan.ids,
                 scope,
-                rows: &|| Box::new(rows.table_rows().map(|row| worker.count().and(row))),
+                rows: &counted,
                 spool: worker.spool(),
+                on_wait: &on_wait,
             };
-            plan.place.apply(&plan.layer, &change)
+            match scope {
+                RowScope::Check => plan.place.compare(&plan.layer, &change),
+                _ => plan
+                    .place
+                    .write(|transaction| transaction.apply(&plan.layer, &change)),
+            }
         });
         Ok(applied.await?.map(|differences| {
             (pulled.added, pulled.changed, pulled.deleted) = (
@@ -299,7 +358,7 @@ impl PullJob {
         let report = reading.run(Arc::new(take), produce).await?;
         if let Some(first) = report.first_unreadable {
             let detail = format!(
-                "cannot read {} of the features, such as {first}; check that the server gives their bodies, or let the publisher push all features again",
+                "cannot read {} of the features, such as {first}; check that the server gives their bodies (IIS needs a MIME type for .zst), or let the publisher push all features again",
                 report.unreadable
             );
             return Err(Fault::new(FaultKind::Corrupt, detail).about(crate::Setting::Resend));
@@ -315,7 +374,7 @@ impl PullJob {
     pub(super) async fn verified(self, repairs: bool) -> Result<Verified, Fault> {
         let (started, job) = (Stopwatch::start(), self.of_one_layer().await?);
         let repair = if repairs {
-            job.run(RowScope::Repair).await?.pulled
+            job.run(RowScope::Whole).await?.pulled
         } else {
             Pulled::default()
         };
@@ -333,6 +392,8 @@ impl PullJob {
                     .saturating_sub(pulled.release_before.unwrap_or(0)),
             ),
             release: Some(pulled.release),
+            layer: Some(pulled.layer),
+            own_columns: differences.own_columns,
             equal: differences.equal,
             missing: differences.missing,
             extra: differences.extra,

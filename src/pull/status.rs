@@ -1,6 +1,9 @@
 //! What the pulled layers of a copy hold, and how far behind they are.
 
-use geoclaim_common::{Fault, FaultKind, FeatureFilter, store::open_source};
+use geoclaim_common::{
+    Fault, FaultKind, FeatureFilter,
+    store::{open_source, without_token},
+};
 use serde::Serialize;
 
 use super::{PullJob, note::CopyNote};
@@ -28,6 +31,8 @@ pub struct LayerStatus {
     pub problem: Option<String>,
     /// Ids of its areas; `None` if it has all features.
     pub areas: Option<Vec<String>>,
+    /// Box around its areas: west, south, east and north in degrees.
+    pub extent: Option<[f64; 4]>,
     /// Whether its features are clipped to the areas.
     pub clip: bool,
     /// Its filter.
@@ -59,6 +64,7 @@ impl PullJob {
                 problem: latest.as_ref().err().map(|it| it.detail.clone()),
                 latest: latest.ok(),
                 areas: note.area_ids(),
+                extent: note.extent(),
                 clip: note.clips(),
                 crs: format!("EPSG:{}", status.shape.epsg),
                 store: note.store,
@@ -73,10 +79,20 @@ impl PullJob {
     }
 
     async fn latest(&self, note: &CopyNote) -> Result<u64, Fault> {
-        let (store, _) = open_source(&note.store, self.memory.clone())?;
-        let pointer = ReleaseFiles::of(&store, &note.topic).pointer().await?;
-        let pointer = pointer.ok_or_else(|| no_dataset(&note.store, Some(&note.topic)))?;
-        let is_unknown = pointer.number == note.number && pointer.sha256 != note.release;
+        let (url, topic) = (
+            self.store
+                .as_ref()
+                .filter(|it| without_token(it) == note.store)
+                .unwrap_or(&note.store),
+            &note.topic,
+        );
+        let files = ReleaseFiles::of(&open_source(url, self.memory.clone())?.0, topic);
+        let pointer = files.pointer().await;
+        let pointer = pointer.and_then(|it| it.ok_or_else(|| no_dataset(url, Some(topic))));
+        let pointer = pointer.map_err(|fault| note.advise(url, fault))?;
+        let is_unknown = pointer.number <= note.number
+            && pointer.sha256 != note.release
+            && !files.is_stale(&pointer, &note.release).await?;
         match pointer.dataset != note.dataset || is_unknown {
             true => Err(Fault::new(
                 FaultKind::Mismatch,

@@ -38,17 +38,17 @@ impl PullJob {
             (None, Some(held)) if held.is_pinned => Ok(None),
             // Either a cache has an old pointer, or the store was restored.
             (None, Some(held)) if offered.number <= held.number => {
-                match files.release_if_kept(&held.release).await? {
-                    Some(_) => {
+                match files.is_stale(offered, &held.release).await? {
+                    true => {
                         (self.on_notice)(&Notice::StaleSource {
                             offered: offered.number,
                             held: held.number,
                         });
                         Ok(None)
                     }
-                    None => {
+                    false => {
                         let detail = format!(
-                            "cannot pull into the layer {layer:?}: it has release {}, which the source does not know, and the source offers release {}; if the store was restored, ask for the latest release",
+                            "cannot pull into the layer {layer:?}: it has release {}, and the source offers a release {} that is none of its ancestors; if the store was restored, ask for the latest release",
                             held.number, offered.number
                         );
                         Err(Fault::new(FaultKind::Mismatch, detail).about(Setting::Release))

@@ -14,7 +14,7 @@ use super::{
     input::Input,
     measure::RowMeasurer,
     recognize::KnownRows,
-    shape::{ShapeFacts, breaks},
+    shape::{ShapeFacts, breaks, renamed_secret},
 };
 use crate::{
     Notice, Source,
@@ -147,8 +147,9 @@ impl PushJob {
                 None => facts.shape()?,
             };
             let breaks = earlier.map(|it| breaks(it, &shape)).unwrap_or_default();
+            let leak = earlier.and_then(|it| renamed_secret(it, &shape, &input.gone_columns));
             Ok(ExaminedInput {
-                refusal: comparison.check(job.guards, breaks).err(),
+                refusal: leak.or_else(|| comparison.check(job.guards, breaks).err()),
                 body_bytes: restored.map_or(input.bodies.end(), |it| it.body_bytes),
                 reader,
                 input,
@@ -189,6 +190,10 @@ impl PushJob {
                 sources = sources.into_iter().map(chosen).collect();
             }
         }
+        rules.accepts_row_security |= self.accepts_row_security;
+        if !rules.accepts_row_security {
+            sources = sources.into_iter().map(Source::with_all_rows).collect();
+        }
         let sources = self.with_box(sources, &mut rules)?;
         let mut settings = self.settings.clone();
         settings.id_rule = id_rule;
@@ -202,8 +207,7 @@ impl PushJob {
         };
         let input = Input::read(measurer, sources, self.on_problem.as_ref(), worker);
         reader
-            .notes
-            .all()
+            .input_notes()
             .into_iter()
             .for_each(|note| notices.give(Notice::Input(note)));
         Ok((reader, input?, rules))

@@ -37,6 +37,8 @@ pub(super) struct Input {
     pub(super) sources: Vec<Arc<SourceFacts>>,
     pub(super) survey: RowSurvey,
     pub(super) features: u64,
+    /// Columns that the release before has dropped, and that a source lacks.
+    pub(super) gone_columns: Vec<String>,
 }
 
 impl Input {
@@ -60,6 +62,7 @@ impl Input {
             sources: Vec::new(),
             survey: RowSurvey::default(),
             features: release.tally.features,
+            gone_columns: Vec::new(),
         })
     }
 
@@ -113,7 +116,7 @@ impl Input {
         let mut measuring = OrderedWork::new(worker);
         // The size of the files says nothing about the features in a box.
         let is_whole = sources.iter().all(|it| it.chosen_box().is_none());
-        reader.read(sources, measurer.clone(), |batch| {
+        let gone_columns = reader.read(sources, measurer.clone(), |batch| {
             if is_whole {
                 worker.count_input(batch.bytes);
             }
@@ -154,18 +157,24 @@ impl Input {
             sources: facts,
             survey,
             features: good,
+            gone_columns,
         })
     }
 }
 
 fn refusal(reader: &TableReader, first: &Problem, faulty: u64, all: u64) -> Fault {
     let detail = match (first.kind, reader.id_properties().first()) {
+        (ProblemKind::NoId, Some(name)) if faulty == 1 => Setting::IdRule.after(format!(
+            "cannot push {}: it has no id; take the ids from a property, such as {name:?}",
+            first.at()
+        )),
         (ProblemKind::NoId, Some(name)) => Setting::IdRule.after(format!(
             "cannot push {faulty} of {all} features: they have no id, such as {}; take the ids from a property, such as {name:?}",
             first.at()
         )),
         // A source that cannot be opened has no place.
         _ if first.place == Default::default() => format!("cannot push {}: {}", first.source, first.problem),
+        _ if faulty == 1 => format!("cannot push the input: a feature is faulty: {first}"),
         _ => format!("cannot push the input: {faulty} of {all} features are faulty, such as {first}"),
     };
     let kind = if first.kind == ProblemKind::Failed {

@@ -129,7 +129,8 @@ impl RowMeasurer {
                 }
                 InputRow::New(row, digest) => {
                     let traits = surveyor.add(&row, input.crs);
-                    let traits = traits.map_err(|it| source.problem(input.raw.place, it))?;
+                    let traits =
+                        traits.map_err(|it| source.problem(input.raw.place, input.with_id(it)))?;
                     let has_geometry = row.geometry_type.is_some();
                     let fingerprint = cells_of(&input)
                         .or(digest)

@@ -65,6 +65,7 @@ pub struct PushJob {
     guards: Guards,
     forgets_columns: bool,
     forgets_box: bool,
+    accepts_row_security: bool,
     resends: bool,
     is_dry_run: bool,
     /// Number of the release that takes the place of the sources.
@@ -147,6 +148,7 @@ impl Connection {
             },
             forgets_columns: false,
             forgets_box: false,
+            accepts_row_security: false,
             resends: false,
             is_dry_run: false,
             restored: None,
@@ -190,6 +192,13 @@ impl PushJob {
     /// Accepts a release that loses a column, gives one another type, or has another reference system.
     pub fn allow_schema_change(mut self) -> Self {
         self.guards.allows_schema_change = true;
+        self
+    }
+
+    /// Takes the rows that row-level security shows to the role as the whole table. By default, such a table is
+    /// refused. The dataset remembers this.
+    pub fn accept_row_security(mut self) -> Self {
+        self.accepts_row_security = true;
         self
     }
 

@@ -305,7 +305,7 @@ impl PushJob {
             changed: counts.changed,
             deleted: counts.deleted,
             unchanged: tally.features - counts.added - counts.changed,
-            input_notes: candidate.reader.notes.all(),
+            input_notes: candidate.reader.input_notes(),
             ..Pushed::default()
         }
     }

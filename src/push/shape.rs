@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use geoclaim_common::{
-    Fault, Setting,
+    Fault, FaultKind, Setting,
     schema::{ColumnType, SchemaColumn},
     values::ValueType,
 };
@@ -249,6 +249,28 @@ impl ShapeFacts<'_> {
             },
         )
     }
+}
+
+/// Returns the refusal if a dropped column is `gone` and a new one has appeared, which can be the same one.
+pub(super) fn renamed_secret(
+    before: &TableShape,
+    now: &TableShape,
+    gone: &[String],
+) -> Option<Fault> {
+    let names = now.columns.iter().map(|it| &it.name);
+    let new =
+        Vec::from_iter(names.filter(|name| before.columns.iter().all(|it| it.name != **name)));
+    if gone.is_empty() || new.is_empty() {
+        return None;
+    }
+    let detail = format!(
+        "cannot push the input: the dataset leaves out the columns {gone:?}, which are gone, and {new:?} are new and could have their values; nothing was sent; name all columns to leave out again, or take all"
+    );
+    Some(
+        Fault::new(FaultKind::Rejected, detail)
+            .about(Setting::DropColumns)
+            .about(Setting::AllColumns),
+    )
 }
 
 /// Describes what a shape loses of the one before.

@@ -58,7 +58,9 @@ impl From<&str> for SinkUrl {
         let Some((scheme, rest)) = text.split_once(':') else {
             return match text {
                 "stdout" | "-" => Self::StandardOutput,
-                _ if text.ends_with(".gpkg") => Self::GeoPackage(text.to_owned()),
+                _ if text.to_ascii_lowercase().ends_with(".gpkg") => {
+                    Self::GeoPackage(text.to_owned())
+                }
                 _ => Self::Unknown,
             };
         };
@@ -73,7 +75,9 @@ impl From<&str> for SinkUrl {
             "file" | "s3" | "gs" | "az" if is_url => Self::Objects(format!("{scheme}:{rest}")),
             "kafka" if !name.is_empty() => Self::Topic(name.to_owned()),
             "stdout" if rest.is_empty() => Self::StandardOutput,
-            _ if text.ends_with(".gpkg") && !is_url => Self::GeoPackage(text.to_owned()),
+            _ if text.to_ascii_lowercase().ends_with(".gpkg") && !is_url => {
+                Self::GeoPackage(text.to_owned())
+            }
             _ => Self::Unknown,
         }
     }
@@ -124,6 +128,20 @@ impl SinkUrl {
     /// one with this detail.
     pub(super) fn refusal(&self, detail: &str) -> Fault {
         self.check().err().unwrap_or_else(|| wrong(detail))
+    }
+
+    /// Merges the log of a GeoPackage that a job has closed. Returns the notice if the file needs it still.
+    #[cfg(feature = "gpkg")]
+    pub(crate) async fn remaining_log(&self) -> Option<crate::Notice> {
+        let Self::GeoPackage(file) = self else {
+            return None;
+        };
+        let path = std::path::PathBuf::from(file);
+        let merge = move || Ok(geoclaim_common::sqlite::make_whole(&path).err());
+        let cause = crate::topics::blocking(merge).await;
+        let cause = cause.unwrap_or_else(|fault| Some(fault.detail))?;
+        let file = file.clone();
+        Some(crate::Notice::LogRemains { file, cause })
     }
 
     /// Returns whether the sink stores features and a ledger.

@@ -1,11 +1,15 @@
 //! Files of the snapshots of one topic.
 
-use std::fmt::Display;
+use std::{
+    fmt::Display,
+    sync::atomic::{AtomicBool, Ordering::Relaxed},
+};
 
 use bytes::Bytes;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use geoclaim_common::{
     Digest, Fault, FaultKind, Setting,
+    fault::{RetrySettings, pause},
     retention::bar_old_sweeps,
     store::{self, Store, layout::STATE},
 };
@@ -24,6 +28,9 @@ pub(super) const MANIFEST_BYTES: u64 = 64 << 20;
 
 /// Maximum size of a part, in bytes.
 const PART_BYTES: u64 = 128 << 20;
+
+/// Number of attempts to create a manifest while the store reports a conflict.
+const CONFLICTS: u32 = 6;
 
 /// Number of parts that are transferred at the same time.
 pub(crate) const TRANSFERS: usize = 4;
@@ -126,15 +133,27 @@ impl Snapshots {
         let text = manifest.encode().map(Bytes::from);
         let text =
             text.map_err(|error| Fault::unavailable(format!("cannot write {key}: {error}")))?;
-        let create = PutMode::Create.into();
-        match self.store.put_opts(&key, text.clone().into(), create).await {
-            Ok(_) => Ok(true),
-            // A repeated request finds the manifest of its first attempt.
-            Err(Error::AlreadyExists { .. } | Error::Precondition { .. }) => {
-                Ok(store::read(&self.store, &key, MANIFEST_BYTES).await? == Some(text))
+        self.create(&key, text).await
+    }
+
+    /// Writes a manifest on the condition that its key is free. Returns `false` if another one has it.
+    pub(super) async fn create(&self, key: &Path, text: Bytes) -> Result<bool, Fault> {
+        for failures in 1..=CONFLICTS {
+            let create = PutMode::Create.into();
+            match self.store.put_opts(key, text.clone().into(), create).await {
+                Err(Error::AlreadyExists { .. } | Error::Precondition { .. }) => {}
+                created => return Ok(created.map(|_| true)?),
             }
-            Err(error) => Err(error.into()),
+            match store::read(&self.store, key, MANIFEST_BYTES).await? {
+                // A repeated request finds the manifest of its first attempt.
+                Some(found) => return Ok(found == text),
+                // S3 refuses a request while another one for the key is under way.
+                None => tokio::time::sleep(pause(failures, &RetrySettings::default())).await,
+            }
         }
+        Err(Fault::unavailable(format!(
+            "cannot write {key}: the store keeps reporting a conflict with another request; try again"
+        )))
     }
 
     pub(super) async fn put(&self, key: &Path, file: Bytes) -> Result<(), Fault> {
@@ -152,9 +171,18 @@ impl Snapshots {
     }
 
     pub(super) async fn read(&self, key: &Path, max_bytes: u64) -> Result<Bytes, Fault> {
-        match store::read(&self.store, key, max_bytes).await {
+        self.read_whole(key, max_bytes, |_| true).await
+    }
+
+    async fn read_whole(
+        &self,
+        key: &Path,
+        max_bytes: u64,
+        is_whole: impl Fn(&[u8]) -> bool,
+    ) -> Result<Bytes, Fault> {
+        match store::read_whole(&self.store, key, max_bytes, is_whole).await {
             Ok(Some(bytes)) => Ok(bytes),
-            Ok(None) => Err(damaged(key, &"it is missing")),
+            Ok(None) => Err(missing(key)),
             Err(fault) if fault.kind == FaultKind::TooLarge => Err(damaged(key, &"it is too long")),
             Err(fault) => Err(fault),
         }
@@ -189,13 +217,19 @@ impl Snapshots {
             // In a task, so that the download continues while this thread works.
             worker.runtime.spawn(async move {
                 let key = snapshots.key_of(&part)?;
-                let file = snapshots.read(&key, part.bytes.min(PART_BYTES)).await?;
+                let is_right = AtomicBool::new(false);
+                let is_whole = |file: &[u8]| {
+                    is_right.store(Digest::of(file).to_string() == part.sha256, Relaxed);
+                    is_right.load(Relaxed)
+                };
+                let file = snapshots
+                    .read_whole(&key, part.bytes.min(PART_BYTES), is_whole)
+                    .await?;
                 progress.add_bytes(file.len() as u64);
-                blocking(move || match Digest::of(&file).to_string() == part.sha256 {
-                    true => read(VerifiedPart { key, file }),
+                match is_right.into_inner() {
+                    true => blocking(move || read(VerifiedPart { key, file })).await,
                     false => Err(damaged(&key, &"its digest is wrong")),
-                })
-                .await
+                }
             })
         };
         let mut files = stream::iter(parts).map(download).buffered(TRANSFERS);
@@ -221,6 +255,16 @@ impl Snapshots {
         }
         Ok(())
     }
+}
+
+pub(super) fn missing(key: &Path) -> Fault {
+    if key.as_ref().starts_with(STATE) {
+        return damaged(key, &"it is missing");
+    }
+    let detail = format!(
+        "cannot read {key}: it is missing; if a web server has the file, give it MIME types for .json, .parquet and .zst, as IIS needs them; otherwise restore the file, or let the publisher push all features again"
+    );
+    Fault::new(FaultKind::Corrupt, detail).about(Setting::Resend)
 }
 
 pub(super) fn damaged(key: &Path, why: &dyn Display) -> Fault {

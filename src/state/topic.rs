@@ -361,6 +361,12 @@ impl CurrentState {
         forgotten.any(|(id, end)| ranges.get(id).is_some_and(|range| range.start < *end))
     }
 
+    /// Returns whether the state has forgotten a deletion at one of these offsets, or after it.
+    pub(crate) fn has_forgotten_since(&self, offsets: &BTreeMap<i32, i64>) -> bool {
+        let mut forgotten = self.manifest.forgotten.iter();
+        forgotten.any(|(id, end)| offsets.get(id).copied().unwrap_or(0) < *end)
+    }
+
     /// Returns whether a rule of the bucket deletes bodies, which a state needs for good.
     pub(crate) async fn has_lifecycle(connection: &Connection) -> bool {
         // Opening the store reports a wrong URL.

@@ -2,7 +2,7 @@
 
 import pytest
 
-pytest.register_assert_rewrite("choices", "copies", "dataset", "follower", "history", "mishaps")
+pytest.register_assert_rewrite("annotations", "choices", "copies", "dataset", "follower", "history", "mishaps")
 
 from copies import GeoPackage, PostGis  # noqa: E402
 from dataset import Dataset  # noqa: E402

@@ -178,7 +178,7 @@ class History:
         held, keys = follower.holding, follower.keys()
         goes_back = self.is_ahead(follower) and not goal.is_pinned
         if goes_back:
-            if self.place.has_manifest(held.release.digest):
+            if self.place.descends(held.release.digest, self.offered().digest):
                 self.program.run(*follower.arguments(replace(held, address=goal.address)))
                 follower.assert_holds(held)
                 return

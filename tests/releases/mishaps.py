@@ -121,7 +121,7 @@ def play(seed, folder):
     Mishaps(seed, Program(folder)).play(steps)
 
 
-def main(count, first):
+def main(count, first, play=play):
     failed = []
     for seed in range(first, first + count):
         with tempfile.TemporaryDirectory() as folder:

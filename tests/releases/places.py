@@ -31,6 +31,13 @@ class Place:
     def has_manifest(self, digest):
         return self.read(f"files/{digest}.json") is not None
 
+    def descends(self, digest, ancestor):
+        """Returns whether the manifests of the store lead from one release back to another."""
+        while digest and digest != ancestor:
+            manifest = self.read(f"files/{digest}.json")
+            digest = manifest and json.loads(manifest)["parent"]
+        return digest == ancestor
+
 
 class Directory(Place):
     has_topic = False

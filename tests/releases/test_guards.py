@@ -141,3 +141,31 @@ def test_a_dataset_with_a_topic_has_no_other_writers(program):
     program.run("push", dataset.write(), "--store", dataset.place.store, "--topic", TOPIC, code=1).says("topic")
     assert dataset.place.files() == before
     assert dataset.push()["sent"] == 1
+
+
+@pytest.mark.parametrize("name", ["owner_name", "OWNER"])
+@pytest.mark.parametrize("ending", ["geojsonl", "csv"])
+def test_a_dropped_column_is_not_published_under_another_name(dataset, file, name, ending):
+    def write(**values):
+        dataset.rows = {
+            key: {"name": row["name"], "size": row["size"], "geom": row["geom"]} | values for key, row in dataset.rows.items()
+        }
+        if ending == "geojsonl":
+            return dataset.write()
+        (dataset.program.folder / "parcels.csv").unlink(missing_ok=True)
+        tool("ogr2ogr", "parcels.csv", dataset.write(), "-lco", "GEOMETRY=AS_WKT")
+        return "parcels.csv"
+
+    def push(path, *options):
+        return dataset.program.push(path, *dataset.place.writing, *options)
+
+    push(write(owner="Secret"), "--drop-columns=owner")
+    # Each of the two changes is harmless alone.
+    push(write())
+    push(write(owner="Secret", colour="red"))
+    renamed = write(colour="red", **{name: "Secret"})
+    dataset.refuses("--allow-schema-change", file=renamed).says('"owner"', f'"{name}"', "--drop-columns")
+    push(renamed, "--drop-columns", name)
+    dataset.pull(file)
+    assert b"Secret" not in file.path.read_bytes()
+    push(renamed, "--all-columns")

@@ -64,23 +64,27 @@ def test_own_values_stay_when_whole_ids_become_texts(dataset, copy):
     assert copy.read(TOPIC).values("note") == {str(it): f"on Parcel {it}" for it in range(9)} | {"new": None}
 
 
-def test_only_a_repair_overwrites_an_own_column(dataset, copy):
+def test_neither_a_pull_nor_a_repair_overwrites_an_own_column(dataset, copy):
     dataset.pull(copy)
     add_note(copy)
     before = copy.read(TOPIC)
     set_column(dataset, "Note" if isinstance(copy, GeoPackage) else "note", "theirs")
-    dataset.program.run("pull", copy, code=1).says('the column "note"', "rename or drop")
-    assert copy.read(TOPIC) == before
-    dataset.program.run("verify", "--sink", copy, "--repair")
+    for command in [["pull"], ["verify", "--repair"]]:
+        dataset.program.run(*command, copy, code=1).says('the column "note"', "rename or drop")
+        assert copy.read(TOPIC) == before
+    copy.execute("ALTER TABLE parcels DROP COLUMN note")
+    dataset.program.pull(copy)
     dataset.assert_in(copy)
 
 
-def test_verify_says_that_a_repair_drops_an_own_column(dataset, file):
-    dataset.pull(file)
-    add_note(file)
-    run = dataset.program.run("verify", "--sink", file, code=1)
-    run.says("the column note is not in the release; a repair drops it with its values")
-    assert_noted(file)
+def test_verify_only_mentions_an_own_column_and_a_repair_keeps_it(dataset, copy):
+    dataset.pull(copy)
+    add_note(copy)
+    dataset.program.run("verify", "--sink", copy).says("columns of your own", "note")
+    copy.execute("ALTER TABLE parcels DROP COLUMN size")
+    [report] = dataset.program.run("verify", "--sink", copy, "--repair", "--report=json").reports
+    assert report["own_columns"] == ["note"]
+    assert_noted(copy)
 
 
 def test_own_columns_keep_their_definitions(dataset, file):

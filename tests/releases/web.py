@@ -1,11 +1,12 @@
 """A static web server on the loopback address, with the habits of real ones."""
 
 import gzip
+import http.client
 import http.server
 import re
 import threading
 from dataclasses import dataclass, field
-from urllib.parse import unquote, urlsplit
+from urllib.parse import quote, unquote, urlsplit
 
 LOGIN_PAGE = b"<!DOCTYPE html><html><title>Sign in</title><form><input name=password></form></html>"
 
@@ -15,6 +16,10 @@ class Answer:
     status: int
     body: bytes = b""
     headers: dict = field(default_factory=dict)
+    # What tells the end of the body: its "length", "chunks", or the "close" of the connection.
+    framing: str = "length"
+    # Whether the connection ends after half of the body.
+    is_cut: bool = False
 
 
 @dataclass
@@ -22,6 +27,8 @@ class Request:
     method: str
     path: str
     headers: dict
+    query: str
+    body: bytes
     # Bytes of the body of the answer.
     sent: int = 0
 
@@ -31,18 +38,23 @@ class Handler(http.server.BaseHTTPRequestHandler):
     disable_nagle_algorithm = True
 
     def respond(self):
-        request = Request(self.command, unquote(urlsplit(self.path).path), self.headers)
+        url, content = urlsplit(self.path), self.rfile.read(int(self.headers.get("Content-Length", 0)))
+        request = Request(self.command, unquote(url.path), self.headers, url.query, content)
         answer = self.server.intercept(request) or self.server.serve(request)
         body = b"" if self.command == "HEAD" else answer.body
         request.sent = len(body)
         self.server.requests.append(request)
         self.send_response(answer.status)
-        for name, value in ({"Content-Length": len(answer.body)} | answer.headers).items():
+        framing = {"length": {"Content-Length": len(answer.body)}, "chunks": {"Transfer-Encoding": "chunked"}, "close": {}}
+        for name, value in (framing[answer.framing] | answer.headers).items():
             self.send_header(name, value)
         self.end_headers()
-        self.wfile.write(body)
+        if answer.framing == "chunks":
+            body = b"%x\r\n%b\r\n0\r\n\r\n" % (len(body), body)
+        self.wfile.write(body[: len(body) // 2] if answer.is_cut else body)
+        self.close_connection |= answer.is_cut or answer.framing == "close"
 
-    do_GET = do_HEAD = respond  # noqa: N815
+    do_GET = do_HEAD = do_PUT = do_POST = do_DELETE = do_CONNECT = respond  # noqa: N815
 
     def log_message(self, *_):
         pass
@@ -58,7 +70,8 @@ class WebServer(http.server.ThreadingHTTPServer):
         self.folder, self.requests = folder, []
         self.intercept = lambda request: None
         self.knows_ranges, self.compresses, self.status_of_missing = True, False, 404
-        self.url = f"http://127.0.0.1:{self.server_port}/data"
+        self.origin = f"http://127.0.0.1:{self.server_port}"
+        self.url = f"{self.origin}/data"
 
     def __enter__(self):
         threading.Thread(target=self.serve_forever, args=[0.01], daemon=True).start()
@@ -90,3 +103,23 @@ class WebServer(http.server.ThreadingHTTPServer):
     def take_requests(self):
         requests, self.requests = self.requests, []
         return requests
+
+
+class Proxy(WebServer):
+    """Stands before a server. `disturb` gets each request and a function that forwards it, and returns the answer."""
+
+    def __init__(self, upstream, disturb):
+        super().__init__(None)
+        self.upstream = urlsplit(upstream).netloc
+        self.intercept = lambda request: disturb(request, lambda: self.forward(request))
+
+    def forward(self, request):
+        connection = http.client.HTTPConnection(self.upstream)
+        target = quote(request.path) + f"?{request.query}" * bool(request.query)
+        connection.request(request.method, target, request.body, dict(request.headers))
+        answer = connection.getresponse()
+        framing = {"transfer-encoding", "connection"} | ({"content-length"} if request.method != "HEAD" else set())
+        headers = {name: value for name, value in answer.getheaders() if name.lower() not in framing}
+        forwarded = Answer(answer.status, answer.read(), headers)
+        connection.close()
+        return forwarded

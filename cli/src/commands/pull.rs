@@ -11,9 +11,10 @@ use geoclaim::{
 
 use crate::{
     args::{Given as _, ReportArgs, SpoolArgs, areas::SelectionArgs, time},
-    failure::Failure,
+    failure::{Failure, status},
     monitoring::MonitoringArgs,
     output::{self, progress::ProgressLine},
+    settings_file::env::is_typed,
     signals,
 };
 
@@ -59,6 +60,9 @@ pub(crate) struct PullArgs {
     /// Let the layer follow another dataset than so far
     #[arg(long)]
     replace: bool,
+    /// Exit with 1 if a GeoPackage is not whole without its write-ahead log, as while another program reads it
+    #[arg(long, conflicts_with = "follow")]
+    require_whole_file: bool,
     /// Keep running, and pull each new release
     #[arg(long)]
     follow: bool,
@@ -79,33 +83,50 @@ pub(crate) struct PullArgs {
     report: ReportArgs,
 }
 
+/// Returns the job for a copy. Only a source on the command line replaces the one that the copy has.
+pub(super) fn of_source(copy: SinkUrl, store: Option<String>, topic: Option<&str>) -> PullJob {
+    let job = PullJob::of_copy(copy);
+    // The variable takes the place of the store in a directory.
+    let is_of_directory = is_typed("--local") && std::env::var_os("GEOCLAIM_STORE").is_none();
+    let job = match is_typed("--store") || is_of_directory {
+        true => job.given(store, PullJob::store),
+        false => job.given(store, PullJob::store_once),
+    };
+    match is_typed("--topic") {
+        true => job.given(topic, PullJob::topic),
+        false => job.given(topic, PullJob::topic_once),
+    }
+}
+
 fn job(args: &PullArgs) -> Result<PullJob, Failure> {
     let of_directory = args
         .local
         .as_ref()
         .map(|it| LocalDirectory::new(it).store());
-    Ok(PullJob::of_copy(args.copy.clone())
-        .given(args.store.clone().or(of_directory), PullJob::store)
-        .given(args.topic.as_ref(), PullJob::topic)
-        .given(args.layer.as_ref(), PullJob::layer)
-        .given(args.selection.filters.of_features()?, PullJob::filter)
-        .given(args.selection.areas()?, PullJob::areas)
-        .given(args.selection.columns.as_ref(), PullJob::columns)
-        .given(args.to_crs, PullJob::to_crs)
-        .when(args.all, PullJob::everything)
-        .given(
-            (args.clip || args.no_clip).then_some(!args.no_clip),
-            PullJob::clip,
-        )
-        .given(args.release, PullJob::release)
-        .when(args.replace, PullJob::replace)
-        .on_notice(output::notice)
-        .settings(ConsumeSettings {
-            budget_bytes: args.memory_budget.as_u64(),
-            body_bytes: args.max_body.as_u64(),
-            spool: args.spool.spool()?,
-            ..ConsumeSettings::default()
-        }))
+    Ok(of_source(
+        args.copy.clone(),
+        args.store.clone().or(of_directory),
+        args.topic.as_deref(),
+    )
+    .given(args.layer.as_ref(), PullJob::layer)
+    .given(args.selection.filters.of_features()?, PullJob::filter)
+    .given(args.selection.areas()?, PullJob::areas)
+    .given(args.selection.columns.as_ref(), PullJob::columns)
+    .given(args.to_crs, PullJob::to_crs)
+    .when(args.all, PullJob::everything)
+    .given(
+        (args.clip || args.no_clip).then_some(!args.no_clip),
+        PullJob::clip,
+    )
+    .given(args.release, PullJob::release)
+    .when(args.replace, PullJob::replace)
+    .on_notice(output::notice)
+    .settings(ConsumeSettings {
+        budget_bytes: args.memory_budget.as_u64(),
+        body_bytes: args.max_body.as_u64(),
+        spool: args.spool.spool()?,
+        ..ConsumeSettings::default()
+    }))
 }
 
 pub(crate) async fn run(args: PullArgs) -> Result<ExitCode, Failure> {
@@ -124,18 +145,21 @@ pub(crate) async fn run(args: PullArgs) -> Result<ExitCode, Failure> {
         };
     }
     let each_layer = async {
-        let mut failure = None;
+        let (mut failure, mut needs_log) = (None, false);
         // One layer that fails does not hold back the others.
         for job in job.for_each_layer().await? {
             match ProgressLine::of_state(job.progress(), job).await {
-                Ok(pulled) => print(&pulled, &args)?,
+                Ok(pulled) => {
+                    needs_log = pulled.needs_log;
+                    print(&pulled, &args)?;
+                }
                 Err(fault) => failure
                     .replace(Failure::from(fault))
                     .iter()
                     .for_each(|it| output::error(&it.message)),
             }
         }
-        failure.map_or(Ok(ExitCode::SUCCESS), Err)
+        failure.map_or(Ok(status(needs_log && args.require_whole_file)), Err)
     };
     tokio::select! {
         ended = each_layer => ended,

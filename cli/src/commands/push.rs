@@ -64,6 +64,9 @@ struct ReleaseArgs {
     /// Accept a release that loses a column, gives one another type, or has another reference system
     #[arg(long)]
     allow_schema_change: bool,
+    /// Take the rows that row-level security shows to the role as the whole table. Later pushes remember it
+    #[arg(long)]
+    accept_row_security: bool,
     /// Make a release in any case, and write all its files anew. That mends a damaged store
     #[arg(long)]
     resend: bool,
@@ -130,6 +133,7 @@ pub(crate) async fn run(args: PushArgs) -> Result<ExitCode, Failure> {
         .max_delete(release.max_delete)
         .given(release.max_change, PushJob::max_change)
         .when(release.allow_schema_change, PushJob::allow_schema_change)
+        .when(release.accept_row_security, PushJob::accept_row_security)
         .when(args.all_columns, PushJob::all_columns)
         .when(args.no_bbox, PushJob::no_bbox)
         .when(release.resend, PushJob::resend)

@@ -9,16 +9,19 @@ use serde_json::json;
 use crate::{
     args::{ConnectionArgs, Given as _, ReportArgs},
     failure::Failure,
-    output::{self, printable},
+    output::{self, one_line},
 };
 
 #[derive(Debug, Args)]
 pub(crate) struct StatusArgs {
     /// Describe the pulled layers of this copy, instead of a store: FILE.gpkg or postgres://USER@HOST/DATABASE
-    #[arg(long, value_name = "COPY")]
+    #[arg(value_name = "COPY", group = "copies")]
+    copy: Option<SinkUrl>,
+    /// The copy, as an option
+    #[arg(long, value_name = "COPY", group = "copies")]
     sink: Option<SinkUrl>,
-    /// With --sink, describe only this layer
-    #[arg(long, value_name = "NAME", requires = "sink")]
+    /// Describe only this layer of the copy
+    #[arg(long, value_name = "NAME", requires = "copies")]
     layer: Option<String>,
     #[command(flatten)]
     connection: ConnectionArgs,
@@ -28,8 +31,9 @@ pub(crate) struct StatusArgs {
 
 pub(crate) async fn run(args: StatusArgs) -> Result<ExitCode, Failure> {
     let is_json = args.report.is_json();
-    if let Some(copy) = args.sink {
+    if let Some(copy) = args.copy.or(args.sink) {
         let layers = PullJob::of_copy(copy)
+            .given(args.connection.optional_store(), PullJob::store_once)
             .given(args.layer, PullJob::layer)
             .status()
             .await?;
@@ -63,14 +67,14 @@ fn print_store(store: &StoreStatus) {
     store
         .streams
         .iter()
-        .for_each(|name| output::line(&format!("{}: a stream", output::strong(printable(name)))));
+        .for_each(|name| output::line(&format!("{}: a stream", output::strong(one_line(name)))));
     if store.datasets.is_empty() && store.streams.is_empty() {
         output::line("the store has no datasets");
     }
 }
 
 fn print_heading(dataset: &DatasetStatus) {
-    let name = output::strong(printable(&dataset.topic));
+    let name = output::strong(one_line(&dataset.topic));
     let Some(latest) = dataset.releases.first() else {
         return output::line(&format!("{name}: a stream, which has no releases"));
     };
@@ -85,7 +89,7 @@ fn print_heading(dataset: &DatasetStatus) {
 fn print_dataset(dataset: &DatasetStatus) {
     print_heading(dataset);
     if let Some(crs) = &dataset.crs {
-        let kind = printable(dataset.geometry_type.as_deref().unwrap_or("any type"));
+        let kind = one_line(dataset.geometry_type.as_deref().unwrap_or("any type"));
         let extent = dataset
             .extent
             .map(|it| format!(", within {}", it.map(|edge| format!("{edge:.4}")).join(",")));
@@ -97,7 +101,7 @@ fn print_dataset(dataset: &DatasetStatus) {
         dataset
             .columns
             .iter()
-            .for_each(|it| output::line(&format!("  {}: {}", printable(&it.name), it.kind)));
+            .for_each(|it| output::line(&format!("  {}: {}", one_line(&it.name), it.kind)));
         output::line("releases:");
     }
     for it in &dataset.releases {
@@ -110,7 +114,7 @@ fn print_dataset(dataset: &DatasetStatus) {
                 "  {}  {}  {changes}  {}",
                 it.number,
                 it.time,
-                printable(&it.message)
+                one_line(&it.message)
             )
             .trim_end(),
         );
@@ -118,7 +122,7 @@ fn print_dataset(dataset: &DatasetStatus) {
     for it in &dataset.groups {
         output::line(&format!(
             "the group {} is {} behind",
-            printable(&it.group),
+            one_line(&it.group),
             output::counted(it.lag, "event", "events")
         ));
     }
@@ -133,13 +137,23 @@ fn print_layer(layer: &LayerStatus) {
     let pinned = if layer.is_pinned { ", pinned" } else { "" };
     output::line(&format!(
         "{}: release {}{standing}{pinned}",
-        output::strong(printable(&layer.layer)),
+        output::strong(one_line(&layer.layer)),
         layer.release
     ));
     let areas = layer.areas.as_ref().map(|ids| match ids.len() {
         0..=10 => ids.join(", "),
         count => format!("{} and {} more", ids[..10].join(", "), count - 10),
     });
+    let extent = layer
+        .extent
+        .map(|it| it.map(|edge| (edge * 1e4).round() / 1e4));
+    let areas = areas
+        .zip(extent)
+        .map(|(ids, [west, south, east, north])| match &*ids {
+            // The id of an area that was typed.
+            "aoi" => format!("within {west},{south},{east},{north}"),
+            _ => format!("{ids}, within {west},{south},{east},{north}"),
+        });
     for (name, value) in [
         (
             "source",
@@ -159,6 +173,6 @@ fn print_layer(layer: &LayerStatus) {
     ] {
         value
             .iter()
-            .for_each(|value| output::line(&format!("  {name}: {}", printable(value))));
+            .for_each(|value| output::line(&format!("  {name}: {}", one_line(value))));
     }
 }

@@ -169,6 +169,17 @@ async fn sweep_releases(args: &SweepArgs, store: String) -> Result<ExitCode, Fai
     if args.report.is_json() {
         return output::json(&swept).map(|()| ExitCode::SUCCESS);
     }
+    for dataset in swept.datasets.iter().filter(|it| it.releases_deleted > 0) {
+        let old = output::counted(dataset.releases_deleted, "old release", "old releases");
+        let new = dataset
+            .new_release
+            .map(|it| format!("; the new release {it} has the same features, and no older values"));
+        output::line(&format!(
+            "{}: {old}{}",
+            output::one_line(&dataset.topic),
+            new.unwrap_or_default()
+        ));
+    }
     let releases = output::counted(swept.releases_deleted, "old release", "old releases");
     let bodies = swept
         .bodies_deleted

@@ -63,6 +63,8 @@ pub(crate) fn notice(notice: &Notice) {
         | Notice::StaleSource { .. }
         | Notice::NotPulled { .. }
         | Notice::EmptyLayer { .. }
+        | Notice::LogRemains { .. }
+        | Notice::OtherLayers { .. }
         | Notice::OtherOwners { .. }
         | Notice::MissingPages { .. } => warning(&printable(&text)),
         _ => note(&printable(&text)),
@@ -221,6 +223,11 @@ pub(crate) fn shell_word(path: &Path) -> String {
         true => text,
         false => format!("'{}'", text.replace('\'', r"'\''")),
     }
+}
+
+/// Makes a name or a message [`printable`] within a line, so that it cannot look like another one.
+pub(crate) fn one_line(text: &str) -> String {
+    printable(text).replace('\n', "\\n")
 }
 
 /// Escapes control characters and bidirectional overrides. A hostile record can contain them.

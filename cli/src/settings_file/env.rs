@@ -101,6 +101,11 @@ fn named(args: impl Iterator<Item = OsString>) -> Option<PathBuf> {
     named.or_else(|| env::var_os(VARIABLE)).map(PathBuf::from)
 }
 
+/// Returns whether the command line has an option, and not only the environment or a settings file.
+pub(crate) fn is_typed(name: &str) -> bool {
+    option(crate::invocation::arguments(), name).is_some()
+}
+
 /// Returns the value of an option, before the options are parsed. The first argument is the
 /// program.
 pub(super) fn option(args: impl Iterator<Item = OsString>, name: &str) -> Option<OsString> {

@@ -48,6 +48,20 @@ pub const FIND_POSTGIS: &str =
   FROM pg_extension JOIN pg_namespace ON pg_namespace.oid = extnamespace
   WHERE extname = 'postgis' AND nspname <> ALL (current_schemas(true))";
 
+/// Does what [`FIND_POSTGIS`] does, until the transaction ends.
+#[doc(hidden)]
+pub const FIND_POSTGIS_LOCALLY: &str =
+    "SELECT set_config('search_path', concat_ws(', ', nullif(current_setting('search_path'), ''), quote_ident(nspname)), true)
+  FROM pg_extension JOIN pg_namespace ON pg_namespace.oid = extnamespace
+  WHERE extname = 'postgis' AND nspname <> ALL (current_schemas(true))";
+
+/// Settings of a transaction that reads or writes a whole table. As for `pg_dump`, the time limits of the role
+/// do not apply. PostgreSQL has the last of them from version 17 on.
+const WHOLE_TABLE: &str = "SET LOCAL statement_timeout = 0; SET LOCAL lock_timeout = 0;
+  SET LOCAL idle_in_transaction_session_timeout = 0; SET LOCAL client_min_messages = warning;
+  SET LOCAL standard_conforming_strings = on;
+  SELECT set_config('transaction_timeout', '0', true) WHERE current_setting('transaction_timeout', true) IS NOT NULL";
+
 /// Settings of a connection to a database.
 #[derive(Clone)]
 pub struct Database {
@@ -56,7 +70,7 @@ pub struct Database {
 }
 
 impl Database {
-    /// Parses a URL. Adds timeouts, the application name, the password from `PGPASSWORD`, and the
+    /// Parses a URL. Adds timeouts, the application name, `PGPASSWORD`, `PGOPTIONS`, and the
     /// TLS settings, unless the URL sets them.
     pub fn parse(url: &str) -> Result<Self, Fault> {
         let (tls, url) = TlsParameters::take_from(url);
@@ -70,6 +84,10 @@ impl Database {
         let password = std::env::var_os("PGPASSWORD").filter(|password| !password.is_empty());
         if let (None, Some(password)) = (config.get_password(), password) {
             config.password(password.as_encoded_bytes());
+        }
+        let options = std::env::var("PGOPTIONS").ok().filter(|it| !it.is_empty());
+        if let (None, Some(options)) = (config.get_options(), options) {
+            config.options(options);
         }
         if config.get_connect_timeout().is_none() {
             config.connect_timeout(CONNECT);
@@ -95,6 +113,21 @@ impl Database {
 
     /// Connects, and applies the session settings.
     pub async fn connect(&self) -> Result<Client, Fault> {
+        self.connect_with(SESSION).await
+    }
+
+    /// Connects, and begins a transaction for a whole table, in which PostGIS is found. `mode` follows
+    /// `ISOLATION LEVEL`, and `settings` has statements with `SET LOCAL`. No setting outlasts the
+    /// transaction, so a pooler can give the connection to another client.
+    #[doc(hidden)]
+    pub async fn begin(&self, mode: &str, settings: &str) -> Result<Client, Fault> {
+        let begin = format!(
+            "BEGIN ISOLATION LEVEL {mode}; {WHOLE_TABLE}; {settings}; {FIND_POSTGIS_LOCALLY}"
+        );
+        self.connect_with(&begin).await
+    }
+
+    async fn connect_with(&self, statements: &str) -> Result<Client, Fault> {
         let connect = self.config.get_connect_timeout().copied();
         let servers = self.config.get_hosts().len().max(1);
         let most =
@@ -119,7 +152,7 @@ impl Database {
                 telemetry::minor_failure("keep the connection to PostgreSQL", &error);
             }
         });
-        let started = client.batch_execute(SESSION).await;
+        let started = client.batch_execute(statements).await;
         started.map_err(refusal::refused)?;
         Ok(client)
     }

@@ -318,6 +318,44 @@ pub fn merge_log(connection: &Connection) -> rusqlite::Result<bool> {
     is_busy.map(|is_busy: bool| !is_busy)
 }
 
+/// Merges the log that a writer has left beside a file, and waits a little for readers of older data.
+///
+/// # Errors
+/// Returns the cause and the remedy if the file is not whole without its log.
+#[doc(hidden)]
+pub fn make_whole(path: &Path) -> Result<(), String> {
+    if std::fs::metadata(log_of(path)).map_or(true, |log| log.len() == 0) {
+        return Ok(());
+    }
+    let merge = || {
+        let connection = connect(path, OpenFlags::SQLITE_OPEN_READ_WRITE)?;
+        connection.busy_timeout(BUSY)?;
+        connection.execute_batch("PRAGMA schema_version")?;
+        let started = Stopwatch::start();
+        loop {
+            // A reader of the latest data keeps the log from being emptied, but not from being merged.
+            let (is_busy, frames, merged): (bool, i64, i64) =
+                connection.query_row("PRAGMA wal_checkpoint(PASSIVE)", [], |row| row.try_into())?;
+            if !is_busy && frames == merged {
+                let _ = merge_log(&connection).and_then(|_| end_logging(&connection));
+                return Ok(true);
+            }
+            if started.elapsed() > BUSY {
+                return Ok::<_, rusqlite::Error>(false);
+            }
+            std::thread::sleep(Duration::from_millis(50));
+        }
+    };
+    match merge() {
+        Ok(true) => Ok(()),
+        Ok(false) => Err("another program still reads older data; let it finish".to_owned()),
+        Err(error) => Err(match advice_for(&error) {
+            "" => format!("{error}; check the permissions of both files"),
+            advice => format!("{error}{advice}"),
+        }),
+    }
+}
+
 /// Returns the number of a file in its file system; `None` if the file does not exist.
 pub fn file_number(path: &Path) -> Option<u64> {
     std::fs::metadata(path).ok().map(|metadata| metadata.ino())

@@ -4,7 +4,8 @@
 //! or Python, does not see them, and any close of the file ends them. A lock of an open file
 //! description has neither flaw, and conflicts with the POSIX locks of all programs.
 //!
-//! Only the files of [`connect`] and their shared memory are affected.
+//! The functions are replaced for all connections of the process, but only the files of [`connect`] and their
+//! shared memory get other locks. Without all five functions, or without such locks, SQLite keeps its own.
 #![allow(
     unsafe_code,
     reason = "rusqlite cannot replace the system calls of SQLite"
@@ -28,7 +29,7 @@ use std::{
 
 use rusqlite::{Connection, OpenFlags, ffi};
 
-use crate::descriptors::{Descriptors, F_OFD_GETLK, F_OFD_SETLK, IS_SUPPORTED, LentDescriptor};
+use crate::descriptors::{Descriptors, F_OFD_GETLK, F_OFD_SETLK, LentDescriptor, is_supported};
 
 const F_OFD_SETLKW: c_int = 38;
 const MADV_DONTFORK: c_int = 10;
@@ -43,7 +44,7 @@ thread_local! {
 /// Returns an error if the file cannot be opened.
 pub fn connect(path: impl AsRef<Path>, flags: OpenFlags) -> rusqlite::Result<Connection> {
     static REPLACED: Once = Once::new();
-    if IS_SUPPORTED {
+    if is_supported() {
         REPLACED.call_once(replace_calls);
     }
     IS_CONNECTING.set(true);
@@ -86,9 +87,13 @@ fn replace_calls() {
     unsafe {
         let vfs = ffi::sqlite3_vfs_find(c"unix".as_ptr());
         if let Some(replace) = vfs.as_ref().and_then(|vfs| vfs.xSetSystemCall) {
-            for (name, call) in calls {
-                let call = mem::transmute::<*const (), ffi::sqlite3_syscall_ptr>(call);
-                replace(vfs, name.as_ptr(), call);
+            let are_replaced = calls.iter().all(|(name, call)| {
+                let call = mem::transmute::<*const (), ffi::sqlite3_syscall_ptr>(*call);
+                replace(vfs, name.as_ptr(), call) == ffi::SQLITE_OK
+            });
+            // `open` comes last, so the others have had no effect yet. Without a function, SQLite takes its own.
+            for (name, _) in calls.iter().filter(|_| !are_replaced) {
+                replace(vfs, name.as_ptr(), None);
             }
         }
     }

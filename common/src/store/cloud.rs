@@ -40,21 +40,34 @@ pub(super) fn s3_builder(url: &Url, retries: Retries) -> Result<AmazonS3Builder,
 /// Opens a bucket of Google Cloud Storage.
 #[cfg(feature = "gcp")]
 pub(super) fn google(url: &Url, retries: Retries) -> Result<GoogleCloudStorage, Fault> {
+    built(google_builder(url, retries)?.build())
+}
+
+#[cfg(feature = "gcp")]
+pub(super) fn google_builder(
+    url: &Url,
+    retries: Retries,
+) -> Result<GoogleCloudStorageBuilder, Fault> {
     http::check_endpoints()?;
     let builder = GoogleCloudStorageBuilder::from_env()
         .with_url(bucket_url(url))
         .with_retry(retries.into());
-    built(builder.with_http_connector(http::NoRedirects).build())
+    Ok(builder.with_http_connector(http::NoRedirects))
 }
 
 /// Opens a container of Azure Blob Storage.
 #[cfg(feature = "azure")]
 pub(super) fn azure(url: &Url, retries: Retries) -> Result<MicrosoftAzure, Fault> {
+    built(azure_builder(url, retries)?.build())
+}
+
+#[cfg(feature = "azure")]
+pub(super) fn azure_builder(url: &Url, retries: Retries) -> Result<MicrosoftAzureBuilder, Fault> {
     http::check_endpoints()?;
     let builder = MicrosoftAzureBuilder::from_env()
         .with_url(bucket_url(url))
         .with_retry(retries.into());
-    built(builder.with_http_connector(http::NoRedirects).build())
+    Ok(builder.with_http_connector(http::NoRedirects))
 }
 
 pub(super) fn built<S>(built: object_store::Result<S>) -> Result<S, Fault> {

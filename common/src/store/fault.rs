@@ -77,7 +77,7 @@ const WRONG_REGION: [&str; 5] = [
 pub(super) const NO_KEY: &str = "the account cannot use the KMS key";
 
 /// Causes that a user can remove, by words in the error text.
-const CAUSES: [(&str, &str); 18] = [
+const CAUSES: [(&str, &str); 22] = [
     (
         "169.254.169.254/latest/api",
         "there are no credentials for S3; set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY",
@@ -135,8 +135,24 @@ const CAUSES: [(&str, &str); 18] = [
         "the certificate of the server is that of an authority; sign a certificate for the server with it",
     ),
     (
+        "certificate expired",
+        "the certificate of the server has expired; renew it, or check the clock of this machine",
+    ),
+    (
+        "certificate not valid yet",
+        "the certificate of the server is not valid yet; check the clock of this machine",
+    ),
+    (
+        "certificate not valid for name",
+        "the certificate of the server is for another host; correct the address",
+    ),
+    (
         "invalid peer certificate",
-        "the certificate of the server has expired, or is for another host; renew it, or correct the endpoint",
+        "the certificate of the server is invalid; check it with openssl s_client",
+    ),
+    (
+        "proxy authorization required",
+        "the proxy refuses the user or the password; correct them in HTTPS_PROXY, as in http://USER:PASSWORD@HOST:PORT",
     ),
     ("(Connect)", UNREACHABLE),
     (
@@ -148,6 +164,20 @@ const CAUSES: [(&str, &str); 18] = [
 
 const UNREACHABLE: &str =
     "the server cannot be reached; check the endpoint, and that the server runs";
+
+/// Returns the variables that name a proxy. Their values can have a password.
+fn proxy_variables() -> Vec<&'static str> {
+    let all = [
+        "HTTPS_PROXY",
+        "https_proxy",
+        "HTTP_PROXY",
+        "http_proxy",
+        "ALL_PROXY",
+        "all_proxy",
+    ];
+    let is_set = |name: &&str| std::env::var_os(name).is_some_and(|it| !it.is_empty());
+    all.into_iter().filter(is_set).collect()
+}
 
 /// Replaces the text of a known cause by its explanation, with the words of the server. Removes
 /// query strings from other texts.
@@ -166,6 +196,12 @@ pub(super) fn explained(text: &str) -> String {
     }
     match (CAUSES.iter().find(|(code, _)| says(&[code])), words) {
         (Some((code, cause)), Some(_)) => cause.replace(&format!(" ({code})"), &in_brackets),
+        (Some((_, UNREACHABLE)), None) if !proxy_variables().is_empty() => {
+            let variable = proxy_variables().join(" or ");
+            format!(
+                "{UNREACHABLE}; unless NO_PROXY has its host, also check the proxy in {variable}"
+            )
+        }
         (Some((_, cause)), None) => (*cause).to_owned(),
         (None, Some(words)) => {
             let request = text.split('<').next().unwrap_or_default();

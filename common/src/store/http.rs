@@ -9,7 +9,7 @@ use object_store::client::{
 };
 
 use super::{pace::SILENCE, upload};
-use crate::{Fault, tls};
+use crate::{Fault, fault::with_sources, tls};
 
 /// Connector for clients that do not follow redirects or decompress responses. The received bytes
 /// are therefore the stored ones.
@@ -83,10 +83,10 @@ impl HttpService for StoreClients {
 const AUTHORITIES: &str = "AWS_CA_BUNDLE";
 
 /// Reads certificate authorities that the system does not know.
-fn authorities(file: &Path) -> Result<Vec<reqwest::Certificate>, Fault> {
+fn authorities(variable: &str, file: &Path) -> Result<Vec<reqwest::Certificate>, Fault> {
     let cannot = |why: &dyn std::fmt::Display| {
         Fault::configuration(format!(
-            "cannot read {AUTHORITIES}={}: {why}; name a PEM file with certificates",
+            "cannot read {variable}={}: {why}; name a PEM file with certificates",
             file.display()
         ))
     };
@@ -102,11 +102,29 @@ pub(super) fn client(https_only: bool) -> Result<reqwest::Client, Fault> {
     built(builder(https_only)?.read_timeout(SILENCE))
 }
 
+/// Creates such a client for a web server. Without TLS, it needs no certificate authorities.
+pub(super) fn web_client(uses_tls: bool) -> Result<reqwest::Client, Fault> {
+    if uses_tls {
+        return check_system_file().and_then(|()| client(false));
+    }
+    // A proxy can have TLS all the same.
+    client(false).or_else(|_| built(builder(false)?.tls_certs_only([]).read_timeout(SILENCE)))
+}
+
+/// Checks the file that replaces the authorities of the system. The TLS library ignores a wrong one.
+fn check_system_file() -> Result<(), Fault> {
+    const VARIABLE: &str = "SSL_CERT_FILE";
+    match std::env::var_os(VARIABLE).filter(|file| !file.is_empty()) {
+        Some(file) => authorities(VARIABLE, Path::new(&file)).map(drop),
+        None => Ok(()),
+    }
+}
+
 fn builder(https_only: bool) -> Result<reqwest::ClientBuilder, Fault> {
     tls::install_provider();
     let mut builder = reqwest::Client::builder();
     if let Some(file) = std::env::var_os(AUTHORITIES).filter(|file| !file.is_empty()) {
-        builder = builder.tls_certs_merge(authorities(Path::new(&file))?);
+        builder = builder.tls_certs_merge(authorities(AUTHORITIES, Path::new(&file))?);
     }
     Ok(builder
         .redirect(reqwest::redirect::Policy::none())
@@ -117,9 +135,13 @@ fn builder(https_only: bool) -> Result<reqwest::ClientBuilder, Fault> {
 }
 
 fn built(builder: reqwest::ClientBuilder) -> Result<reqwest::Client, Fault> {
-    builder
-        .build()
-        .map_err(|error| Fault::configuration(format!("cannot create HTTP client: {error}")))
+    builder.build().or_else(|error| {
+        check_system_file()?;
+        let cause = with_sources(&error);
+        Err(Fault::configuration(format!(
+            "cannot create HTTP client: {cause}; install the certificate authorities of the system, or name a PEM file in SSL_CERT_FILE"
+        )))
+    })
 }
 
 /// Returns whether an endpoint is plain HTTP on the local machine. Only there, TLS is not required.

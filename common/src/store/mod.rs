@@ -37,6 +37,7 @@ mod netrc;
 pub(crate) mod pace;
 #[cfg(feature = "aws")]
 mod profile;
+mod public;
 mod read;
 #[cfg(feature = "cloud")]
 mod resume;
@@ -78,7 +79,8 @@ pub use staging::staging_files;
 pub use update::update;
 #[doc(hidden)]
 pub use {
-    source::{lasting_url, open_source},
+    read::read_whole,
+    source::{has_token, lasting_url, open_source, without_token},
     traffic::Traffic,
 };
 

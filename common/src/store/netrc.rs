@@ -11,33 +11,45 @@ pub(super) fn login(host: &str) -> Option<(String, String)> {
 
 /// The entry `default` does not count: a copy from a stranger can name any host.
 fn find(text: &str, host: &str) -> Option<(String, String)> {
-    let lines = text
-        .lines()
-        .filter(|line| !line.trim_start().starts_with('#'));
-    let mut words = lines.flat_map(words_of);
+    let mut rest = text;
     let (mut is_host, mut user, mut password) = (false, None, None);
-    while let Some(word) = words.next() {
-        match word {
+    while let Some(word) = next_word(&mut rest) {
+        match &*word {
             "machine" | "default" if is_host => break,
-            "machine" => is_host = words.next()?.eq_ignore_ascii_case(host),
-            "login" => user = words.next().filter(|_| is_host),
-            "password" => password = words.next().filter(|_| is_host),
+            "machine" => is_host = next_word(&mut rest)?.eq_ignore_ascii_case(host),
+            "login" => user = next_word(&mut rest).filter(|_| is_host),
+            "password" => password = next_word(&mut rest).filter(|_| is_host),
+            // A password can begin with this sign too.
+            _ if word.starts_with('#') => rest = rest.split_once('\n').map_or("", |it| it.1),
             _ => {}
         }
     }
-    Some((user?.to_owned(), password?.to_owned()))
+    user.zip(password)
 }
 
-fn words_of(mut line: &str) -> impl Iterator<Item = &str> {
-    std::iter::from_fn(move || {
-        let rest = Some(line.trim_start()).filter(|it| !it.is_empty())?;
-        let quoted = rest.strip_prefix('"').and_then(|it| it.split_once('"'));
+/// Takes the next word. Within quotes, it can have spaces and the escapes of curl.
+fn next_word(rest: &mut &str) -> Option<String> {
+    let text = Some(rest.trim_start()).filter(|it| !it.is_empty())?;
+    let Some(quoted) = text.strip_prefix('"') else {
         let word;
-        (word, line) = quoted
-            .or(rest.split_once(char::is_whitespace))
-            .unwrap_or((rest, ""));
-        Some(word)
-    })
+        (word, *rest) = text.split_at(text.find(char::is_whitespace).unwrap_or(text.len()));
+        return Some(word.to_owned());
+    };
+    let (mut word, mut letters) = (String::new(), quoted.chars());
+    loop {
+        word.push(match letters.next()? {
+            '"' => break,
+            '\\' => match letters.next()? {
+                'n' => '\n',
+                'r' => '\r',
+                't' => '\t',
+                other => other,
+            },
+            other => other,
+        });
+    }
+    *rest = letters.as_str();
+    Some(word)
 }
 
 #[cfg(test)]
@@ -50,5 +62,16 @@ mod tests {
         assert_eq!(found("A.test").as_deref(), Some("ann:one two"));
         assert_eq!(found("b.test").as_deref(), Some("bo:2"));
         assert_eq!(found("c.test"), None);
+    }
+
+    #[test]
+    fn escapes_and_comments_are_those_of_curl() {
+        let found = |text| super::find(text, "a.test").map(|it| it.1);
+        let escaped = r#"machine a.test login ann password "a\"b\\" # login bo password 2"#;
+        assert_eq!(found(escaped).as_deref(), Some(r#"a"b\"#));
+        assert_eq!(
+            found("machine a.test login ann password #1").as_deref(),
+            Some("#1")
+        );
     }
 }

@@ -1,5 +1,7 @@
 //! Access to objects that may not exist.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use futures_util::StreamExt as _;
 use object_store::{GetResult, ObjectStoreExt as _, path::Path};
@@ -8,7 +10,21 @@ use super::{
     Store,
     pace::{DownloadPace, SILENCE},
 };
-use crate::{Fault, FaultKind};
+use crate::{
+    Fault, FaultKind,
+    clock::Stopwatch,
+    fault::{RetrySettings, pause},
+    telemetry,
+};
+
+/// Time for which a reader repeats requests that fail, while the server is there.
+pub(super) const PATIENCE: Duration = Duration::from_secs(60);
+
+/// Words of the error for an answer that ends early.
+pub(super) const BROKEN: &str = "the answer has broken off";
+
+/// Number of downloads of a file that keeps arriving with wrong bytes.
+const DOWNLOADS: u32 = 10;
 
 /// Converts the result of a store request: a missing object becomes `None`.
 ///
@@ -39,6 +55,45 @@ pub async fn read(store: &Store, path: &Path, max_bytes: u64) -> Result<Option<B
     match found(store.get(path).await)? {
         Some(found) => collect(found, path, max_bytes).await.map(Some),
         None => Ok(None),
+    }
+}
+
+/// Reads an object like [`read`], and fetches it again if its answer breaks off. An answer without a length can
+/// end early without an error, so `is_whole` judges its bytes. The last attempt is returned in any case.
+///
+/// # Errors
+/// Returns the errors of [`read`].
+#[doc(hidden)]
+pub async fn read_whole(
+    store: &Store,
+    path: &Path,
+    max_bytes: u64,
+    is_whole: impl Fn(&[u8]) -> bool,
+) -> Result<Option<Bytes>, Fault> {
+    let (started, mut failures, mut wrong) = (Stopwatch::start(), 0, 0);
+    loop {
+        let read = match found(store.get(path).await) {
+            Ok(None) => return Ok(None),
+            Ok(Some(found)) => collect(found, path, max_bytes).await,
+            // The store has collected and unpacked the answer itself.
+            Err(fault) if fault.detail.contains(BROKEN) || fault.kind == FaultKind::Corrupt => {
+                Err(fault)
+            }
+            Err(fault) => return Err(fault),
+        };
+        match read {
+            Err(fault) if fault.kind == FaultKind::Unavailable => {
+                failures += 1;
+                if failures > 2 && started.elapsed() > PATIENCE {
+                    return Err(fault);
+                }
+                telemetry::minor_failure("download without a break", &fault);
+                tokio::time::sleep(pause(failures.min(4), &RetrySettings::default())).await;
+            }
+            Ok(bytes) if !is_whole(&bytes) && wrong < DOWNLOADS => wrong += 1,
+            Err(fault) if fault.kind == FaultKind::Corrupt && wrong < DOWNLOADS => wrong += 1,
+            read => return read.map(Some),
+        }
     }
 }
 

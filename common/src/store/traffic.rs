@@ -1,6 +1,7 @@
 //! Counts what a reader downloads, and notices a source that has stopped answering.
 
 use std::{
+    collections::HashMap,
     fmt,
     sync::{
         Arc,
@@ -18,10 +19,11 @@ use object_store::{
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
-use super::{Store, fault_of};
-use crate::{Fault, FaultKind};
+use super::{Store, fault_of, public::PublicFirst, read::PATIENCE};
+use crate::{Fault, FaultKind, clock::Stopwatch};
 
-/// Number of failed requests for one object after which a source counts as gone.
+/// Number of failed requests for one object after which a source counts as gone, if they have lasted for
+/// [`PATIENCE`]. One that has lasted so long is enough.
 const FAILURES: usize = 5;
 
 /// Requests to a source, and the bytes of its answers.
@@ -29,7 +31,8 @@ const FAILURES: usize = 5;
 pub struct Traffic {
     requests: AtomicU64,
     bytes: AtomicU64,
-    failed: Mutex<Vec<Path>>,
+    /// For each object, the number of its failures and the time since the first.
+    failed: Mutex<HashMap<Path, (usize, Stopwatch)>>,
     outage: watch::Sender<Option<Fault>>,
 }
 
@@ -63,15 +66,21 @@ impl Traffic {
         self.bytes.fetch_add(bytes, Relaxed);
     }
 
-    fn add_failure(&self, path: &Path, error: &Error) {
+    fn add_failure(&self, path: &Path, error: &Error, is_long: bool) {
         let fault = fault_of(error);
         if fault.kind != FaultKind::Unavailable {
             return;
         }
         let mut failed = self.failed.lock();
-        failed.push(path.clone());
-        if failed.iter().filter(|it| *it == path).count() >= FAILURES {
-            let detail = format!("cannot read {path}: {}", fault.detail);
+        let (count, since) = failed
+            .entry(path.clone())
+            .or_insert_with(|| (0, Stopwatch::start()));
+        *count += 1;
+        if is_long || (*count >= FAILURES && since.elapsed() > PATIENCE) {
+            let detail = match fault.detail.starts_with("cannot read") {
+                true => fault.detail,
+                false => format!("cannot read {path}: {}", fault.detail),
+            };
             self.outage.send_replace(Some(Fault::unavailable(detail)));
         }
     }
@@ -80,7 +89,7 @@ impl Traffic {
 /// Store that can only be read, and reports to a [`Traffic`].
 #[derive(Debug)]
 pub(super) struct WatchedStore {
-    pub(super) store: Store,
+    pub(super) store: PublicFirst,
     pub(super) traffic: Arc<Traffic>,
     /// `false` if the store counts its requests and bytes itself.
     pub(super) counts: bool,
@@ -93,7 +102,7 @@ pub(super) fn unsupported() -> Error {
 
 impl fmt::Display for WatchedStore {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}", self.store)
+        write!(f, "{}", self.store.usual)
     }
 }
 
@@ -104,15 +113,21 @@ impl ObjectStore for WatchedStore {
         if counts {
             traffic.add_request();
         }
-        let got = self.store.get_opts(path, options).await;
-        let mut got = got.inspect_err(|error| traffic.add_failure(path, error))?;
+        let started = Stopwatch::start();
+        let get = |store: Store| {
+            let options = options.clone();
+            async move { store.get_opts(path, options).await }
+        };
+        let got = self.store.send(get).await;
+        let mut got = got
+            .inspect_err(|error| traffic.add_failure(path, error, started.elapsed() > PATIENCE))?;
         got.payload = match got.payload {
             GetResultPayload::Stream(pieces) => {
                 let path = path.clone();
                 let watch = move |piece: &Result<bytes::Bytes>| match piece {
                     Ok(piece) if counts => traffic.add_bytes(piece.len() as u64),
                     Ok(_) => {}
-                    Err(error) => traffic.add_failure(&path, error),
+                    Err(error) => traffic.add_failure(&path, error, false),
                 };
                 GetResultPayload::Stream(pieces.inspect(watch).boxed())
             }
@@ -144,11 +159,12 @@ impl ObjectStore for WatchedStore {
     }
 
     fn list(&self, folder: Option<&Path>) -> BoxStream<'static, Result<ObjectMeta>> {
-        self.store.list(folder)
+        self.store.chosen().list(folder)
     }
 
     async fn list_with_delimiter(&self, folder: Option<&Path>) -> Result<ListResult> {
-        self.store.list_with_delimiter(folder).await
+        let list = |store: Store| async move { store.list_with_delimiter(folder).await };
+        self.store.send(list).await
     }
 
     async fn copy_opts(&self, _: &Path, _: &Path, _: CopyOptions) -> Result<()> {

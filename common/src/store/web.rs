@@ -3,7 +3,15 @@
 //! The HTTP store of `object_store` needs a length in each answer, and a server that honours `Range`.
 //! This one also takes whole, compressed and chunked answers.
 
-use std::{fmt, io::Read as _, ops::Range, sync::Arc};
+use std::{
+    fmt,
+    io::Read as _,
+    ops::Range,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+};
 
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -19,21 +27,26 @@ use url::Url;
 use super::{
     Store,
     fault::explained,
+    read::{BROKEN, PATIENCE},
     traffic::{Traffic, unsupported},
 };
 use crate::{
     Fault, FaultKind,
+    clock::Stopwatch,
     fault::{RetrySettings, pause, with_sources},
     limits,
 };
 
-/// Number of times that a request is repeated while the server fails.
+/// Number of times that a request is repeated while the server has never answered.
 const RETRIES: u32 = 3;
 
 type Pieces = BoxStream<'static, Result<Bytes>>;
 
 struct WebStore {
     folder: Url,
+    /// Query of the address, such as a shared access signature of Azure. No message has it.
+    token: Option<String>,
+    has_answered: AtomicBool,
     client: reqwest::Client,
     login: Option<(String, String)>,
     traffic: Arc<Traffic>,
@@ -42,19 +55,23 @@ struct WebStore {
 pub(super) fn open(url: &str, traffic: Arc<Traffic>) -> Result<Store, Fault> {
     let cannot =
         |why: &dyn fmt::Display| Fault::configuration(format!("cannot open store URL: {why}"));
-    let folder = Url::parse(url).map_err(|error| cannot(&error))?;
-    if !folder.username().is_empty() || folder.password().is_some() || folder.query().is_some() {
+    let mut folder = Url::parse(url).map_err(|error| cannot(&error))?;
+    if !folder.username().is_empty() || folder.password().is_some() {
         return Err(cannot(
-            &"it contains credentials or a query; write the password into ~/.netrc",
+            &"it contains credentials; write the password into ~/.netrc",
         ));
     }
+    let token = folder.query().map(str::to_owned);
+    folder.set_query(None);
     let host = folder.host_str().unwrap_or_default();
     let is_private =
         folder.scheme() == "https" || matches!(host, "localhost" | "127.0.0.1" | "[::1]");
     Ok(super::resume::resuming(WebStore {
         login: super::netrc::login(host).filter(|_| is_private),
-        client: super::http::client(false)?,
+        client: super::http::web_client(folder.scheme() == "https")?,
+        has_answered: AtomicBool::new(false),
         folder,
+        token,
         traffic,
     }))
 }
@@ -67,10 +84,21 @@ fn failed(kind: FaultKind, detail: String) -> Error {
     }
 }
 
-fn broken(error: &reqwest::Error) -> Error {
-    let cause = explained(&with_sources(error)).replace("AWS_CA_BUNDLE", "SSL_CERT_FILE");
-    let url = error.url().map(|url| format!("cannot read {url}: "));
-    failed(FaultKind::Unavailable, url.unwrap_or_default() + &cause)
+/// Converts the error of a request, or of its answer.
+fn broken(url: &Url, error: reqwest::Error, has_answered: bool) -> Error {
+    let has_begun = !error.is_connect() && !error.is_timeout();
+    let cause = with_sources(&error.without_url());
+    let cause = match (has_begun, has_answered) {
+        (true, true) => format!("{BROKEN}; check the network, the server and any proxy before it"),
+        (true, false) => {
+            format!("{cause}; check the port, and whether the address begins with https://")
+        }
+        (false, _) => explained(&cause).replace("AWS_CA_BUNDLE", "SSL_CERT_FILE"),
+    };
+    failed(
+        FaultKind::Unavailable,
+        format!("cannot read {url}: {cause}"),
+    )
 }
 
 fn header_of(answer: &Response, name: header::HeaderName) -> Option<&str> {
@@ -78,14 +106,20 @@ fn header_of(answer: &Response, name: header::HeaderName) -> Option<&str> {
 }
 
 impl WebStore {
-    /// Returns an answer with the status 200 or 206.
-    async fn ask(&self, path: &Path, options: &GetOptions) -> Result<Response> {
+    fn url_of(&self, path: &Path) -> Url {
         let mut url = self.folder.clone();
         if let Ok(mut segments) = url.path_segments_mut() {
             segments.pop_if_empty().extend(path.parts());
         }
-        let mut failures = 0;
-        let answer = loop {
+        url
+    }
+
+    /// Sends a request until the server gives an answer that is no passing failure.
+    async fn send(&self, path: &Path, options: &GetOptions) -> reqwest::Result<Response> {
+        let mut url = self.url_of(path);
+        url.set_query(self.token.as_deref());
+        let (started, mut failures) = (Stopwatch::start(), 0);
+        loop {
             let mut request = self
                 .client
                 .get(url.clone())
@@ -101,13 +135,31 @@ impl WebStore {
                 request = request.header(header::CACHE_CONTROL, "no-cache");
             }
             self.traffic.add_request();
-            match request.send().await {
-                Ok(answer) if !is_busy(answer.status()) => break answer,
-                answer if failures == RETRIES => break answer.map_err(|error| broken(&error))?,
-                _ => failures += 1,
+            let answer = request.send().await;
+            if answer.is_ok() {
+                self.has_answered.store(true, Relaxed);
             }
-            tokio::time::sleep(pause(failures, &RetrySettings::default())).await;
-        };
+            let is_final = match &answer {
+                Ok(answer) if !is_busy(answer.status()) => true,
+                // The address is probably wrong.
+                Err(_) if failures == RETRIES && !self.has_answered.load(Relaxed) => true,
+                _ => started.elapsed() > PATIENCE,
+            };
+            if is_final {
+                return answer;
+            }
+            failures += 1;
+            tokio::time::sleep(pause(failures.min(6), &RetrySettings::default())).await;
+        }
+    }
+
+    /// Returns an answer with the status 200 or 206.
+    async fn ask(&self, path: &Path, options: &GetOptions) -> Result<Response> {
+        let url = self.url_of(path);
+        let answer = self
+            .send(path, options)
+            .await
+            .map_err(|error| broken(&url, error, self.has_answered.load(Relaxed)))?;
         let status = answer.status();
         let (kind, advice) = match status.as_u16() {
             200 | 206 => return Ok(answer),
@@ -116,6 +168,14 @@ impl WebStore {
             400 if url.scheme() == "http" => (
                 FaultKind::Unavailable,
                 "check the server, and whether its address begins with https://",
+            ),
+            401 | 403 if self.token.is_some() => (
+                FaultKind::Configuration,
+                "check that the token in the address has not expired, and that it covers the whole folder",
+            ),
+            407 => (
+                FaultKind::Configuration,
+                "the proxy refuses the user or the password; correct them in HTTP_PROXY, as in http://USER:PASSWORD@HOST:PORT",
             ),
             401 if self.login.is_some() => (
                 FaultKind::Configuration,
@@ -147,7 +207,21 @@ impl WebStore {
 }
 
 fn is_busy(status: StatusCode) -> bool {
-    status.is_server_error() || status == StatusCode::TOO_MANY_REQUESTS
+    matches!(status.as_u16(), 408 | 429 | 500 | 502..=504 | 506..)
+}
+
+/// Returns the encoding of an answer. Some S3 servers also name that of the upload, which they have undone.
+fn encoding_of(answer: &Response) -> String {
+    let all = header_of(answer, header::CONTENT_ENCODING)
+        .unwrap_or_default()
+        .to_lowercase();
+    let applied = all.split(',').map(str::trim);
+    let applied =
+        Vec::from_iter(applied.filter(|it| !matches!(*it, "" | "identity" | "aws-chunked")));
+    match applied.is_empty() {
+        true => "identity".to_owned(),
+        false => applied.join(", "),
+    }
 }
 
 /// Reads `bytes FIRST-LAST/SIZE`.
@@ -220,16 +294,17 @@ impl ObjectStore for WebStore {
     async fn get_opts(&self, path: &Path, options: GetOptions) -> Result<GetResult> {
         let answer = self.ask(path, &options).await?;
         let e_tag = header_of(&answer, header::ETAG).map(str::to_owned);
-        let encoding = header_of(&answer, header::CONTENT_ENCODING)
-            .unwrap_or("identity")
-            .to_lowercase();
+        let encoding = encoding_of(&answer);
         let part = header_of(&answer, header::CONTENT_RANGE).and_then(content_range);
         let (is_part, length) = (
             answer.status() == StatusCode::PARTIAL_CONTENT,
             answer.content_length(),
         );
         let traffic = Arc::clone(&self.traffic);
-        let pieces = answer.bytes_stream().map_err(|error| broken(&error));
+        let url = self.url_of(path);
+        let pieces = answer
+            .bytes_stream()
+            .map_err(move |error| broken(&url, error, true));
         let mut pieces = pieces
             .inspect_ok(move |it| traffic.add_bytes(it.len() as u64))
             .boxed();

@@ -245,6 +245,12 @@ pub fn minor_failure(what: &'static str, error: &impl Display) {
     tracing::debug!(what, %error, "minor operation failed");
 }
 
+/// Logs that a file of areas has a feature without a geometry.
+#[doc(hidden)]
+pub fn empty_area(area: &str) {
+    tracing::warn!(area, "the area has no geometry, and is left out");
+}
+
 /// Logs that a database has refused to add or change the column of a property.
 pub fn column_refused(property: &str, detail: &str) {
     tracing::warn!(

@@ -5,11 +5,44 @@ use std::collections::BTreeSet;
 use percent_encoding::percent_decode_str;
 use serde_json::{Map, Value};
 
+use crate::{
+    path_columns::PathColumns,
+    read::{InputNotes, NoteKind},
+};
+
 /// Values that Hive, Spark and DuckDB write for null.
 const NULL: [&str; 2] = ["__HIVE_DEFAULT_PARTITION__", "NULL"];
 
+/// Returns what the folders of a dataset with these files stand for.
+pub(crate) fn of_dataset(paths: &[&str]) -> PathColumns {
+    let folders = |path: &str| Vec::from_iter(path.rsplit('/').skip(1).map(str::to_owned));
+    let is_dated = |folder: &String| {
+        let value = folder.split_once('=').unwrap_or_default().1;
+        value.contains(|it: char| it.is_ascii_digit())
+            && paths.iter().all(|path| folders(path).contains(folder))
+    };
+    PathColumns {
+        are_ignored: false,
+        texts: text_keys(paths.iter().copied()).into(),
+        shared: paths
+            .first()
+            .and_then(|path| folders(path).into_iter().find(is_dated)),
+    }
+}
+
+/// Returns the properties that the path of a file gives.
+pub(super) fn columns(path: &str, rule: &PathColumns, notes: &InputNotes) -> Map<String, Value> {
+    if rule.are_ignored {
+        return Map::new();
+    }
+    if let Some(folder) = &rule.shared {
+        notes.add(NoteKind::SharedFolder, folder);
+    }
+    keys(path, &rule.texts)
+}
+
 /// Returns the keys that are text in one of the paths, and so in all.
-pub(crate) fn text_keys<'a>(paths: impl Iterator<Item = &'a str>) -> BTreeSet<String> {
+fn text_keys<'a>(paths: impl Iterator<Item = &'a str>) -> BTreeSet<String> {
     let keys = paths.flat_map(|path| keys(path, &BTreeSet::new()));
     keys.filter(|(_, value)| value.is_string())
         .map(|(name, _)| name)
@@ -17,7 +50,7 @@ pub(crate) fn text_keys<'a>(paths: impl Iterator<Item = &'a str>) -> BTreeSet<St
 }
 
 /// Returns the value of each `NAME=value` among the folders of a path. Those of `text_keys` are no numbers.
-pub(super) fn keys(path: &str, text_keys: &BTreeSet<String>) -> Map<String, Value> {
+fn keys(path: &str, text_keys: &BTreeSet<String>) -> Map<String, Value> {
     let folders = path.rsplit_once('/').map_or("", |(folders, _)| folders);
     let pairs = folders
         .split('/')

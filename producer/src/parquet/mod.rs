@@ -22,7 +22,7 @@ mod values;
 mod variant;
 
 use std::{
-    collections::{BTreeSet, VecDeque},
+    collections::VecDeque,
     io::{self, Read},
     sync::Arc,
 };
@@ -61,7 +61,7 @@ pub(crate) struct ParquetReading<'a> {
     /// Column that the user has named for the ids.
     pub(crate) id_column: Option<&'a str>,
     /// Keys of the path that are text in other files of the dataset.
-    pub(crate) text_keys: &'a BTreeSet<String>,
+    pub(crate) path_columns: &'a crate::path_columns::PathColumns,
     pub(crate) notes: &'a InputNotes,
 }
 
@@ -88,7 +88,7 @@ impl ParquetFeatures {
             within_if_possible: None,
             is_in_wgs84: true,
             id_column: None,
-            text_keys: &BTreeSet::new(),
+            path_columns: &Default::default(),
             notes: &InputNotes::default(),
         };
         Self::at_path(file, &reading)
@@ -145,7 +145,7 @@ impl ParquetFeatures {
             pandas,
             crs_member: geometry_column::crs_member(column.crs()),
             path: path.to_owned(),
-            keys: hive::keys(path, reading.text_keys),
+            keys: hive::columns(path, reading.path_columns, notes),
             notes: notes.clone(),
             cells: Default::default(),
             noted: Default::default(),

@@ -13,7 +13,7 @@ use super::{
     Publisher,
     event::{PreparedEvent, UnpublishedEvent},
     input::{BATCH, InputItem},
-    prepare::prepare_in,
+    prepare::prepare_with_facts,
     report::add,
 };
 use crate::read::{InputBody, NoteKind};
@@ -82,7 +82,9 @@ impl Publisher {
         let now = self.clock.now();
         let measure = || {
             body.accept(&self.notes, |raw, crs| {
-                prepare_in(crs, raw, now, &self.settings)
+                let (record, members, _) = prepare_with_facts(crs, raw, now, &self.settings)?;
+                super::other_members::note_other_members(&raw.bytes, &members, &self.notes);
+                Ok(record)
             })
         };
         let record = trace::step(&span, "measure").in_scope(measure);

@@ -19,6 +19,7 @@ mod gate;
 mod input;
 mod measure;
 mod missing_ids;
+mod other_members;
 mod prepare;
 mod report;
 mod settings;

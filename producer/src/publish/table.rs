@@ -14,12 +14,14 @@ use geoclaim_geometry::{
 use super::{
     Problem, ProblemKind, PublishSettings, Source,
     missing_ids::MissingIds,
+    other_members::note_other_members,
     prepare::{prepare_in, prepare_with_facts},
 };
 pub use crate::read::cells::{RowDigest, RowMemory};
 use crate::{
     read::{
-        InputBody, InputNotes, NoteKind, RawBody, ReadProblem, SourceLocation, cells::CellRequest,
+        InputBody, InputNote, InputNotes, NoteKind, RawBody, ReadProblem, SourceLocation,
+        cells::CellRequest,
     },
     source::InputRun,
 };
@@ -111,7 +113,15 @@ impl TableReader {
         }
     }
 
+    /// Returns what was changed or left out so far. Both kinds of copy get the bytes of a binary column.
+    pub fn input_notes(&self) -> Vec<InputNote> {
+        let mut all = self.notes.all();
+        all.retain(|it| it.kind != NoteKind::BinaryColumn);
+        all
+    }
+
     /// Passes at least one batch of each source to `visit`, with the source's own coordinates. Blocks.
+    /// Returns the columns that an [earlier choice](Source::with_earlier_choice) drops, and that a source lacks.
     ///
     /// # Errors
     /// Returns the first error of `visit`.
@@ -120,7 +130,7 @@ impl TableReader {
         sources: Vec<Source>,
         memory: Arc<dyn RowMemory>,
         mut visit: impl FnMut(InputBatch) -> Result<(), Fault>,
-    ) -> Result<(), Fault> {
+    ) -> Result<Vec<String>, Fault> {
         let mut run = InputRun::new(self.settings.id_rule.clone(), None);
         run.cells = Some(CellRequest {
             memory,
@@ -163,7 +173,7 @@ impl TableReader {
                 items,
             })?;
         }
-        Ok(())
+        Ok(run.gone_columns())
     }
 
     /// Returns the settings.
@@ -222,6 +232,7 @@ impl TableReader {
             prepare_with_facts(crs, raw, Timestamp::from_millis(0), &self.measuring)?;
         let (mut envelope, body) = (record.envelope, raw.bytes.clone());
         envelope.occurred_at = None;
+        note_other_members(&body, &members, &self.notes);
         let geometry = match members.kind {
             _ if envelope.bbox.is_none() => None,
             GeoJsonType::Feature => members.geometry,

@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
-use geoclaim_geometry::geojson::{BodyCrs, Mending, ScanError, check_crs, crs_name};
+use geoclaim_geometry::geojson::{
+    BodyCrs, Mending, ScanError, check_crs, crs_name, member, scalar_text,
+};
 
 use super::{
     ColumnChoice, InputNotes, RawBody, ReadProblem,
@@ -74,6 +76,29 @@ impl InputBody {
     /// # Errors
     /// Returns the last problem of `measure`, or that of a `crs` member.
     pub fn accept<T>(
+        &mut self,
+        notes: &InputNotes,
+        measure: impl FnMut(&RawBody, BodyCrs) -> Result<T, ReadProblem>,
+    ) -> Result<T, ReadProblem> {
+        self.measure_mended(notes, measure)
+            .map_err(|problem| ReadProblem {
+                problem: self.with_id(problem.problem),
+                ..problem
+            })
+    }
+
+    /// Names the id in a problem of a row that has no number, such as one of a database.
+    #[doc(hidden)]
+    pub fn with_id(&self, problem: String) -> String {
+        let (body, place) = (&self.raw.bytes, self.raw.place);
+        let id = member(body, 0..body.len(), "id").filter(|_| place.line == 0 && place.offset == 0);
+        match id.and_then(|at| scalar_text(&body[at])) {
+            Some(id) => format!("id {id:.80}: {problem}"),
+            None => problem,
+        }
+    }
+
+    fn measure_mended<T>(
         &mut self,
         notes: &InputNotes,
         mut measure: impl FnMut(&RawBody, BodyCrs) -> Result<T, ReadProblem>,

@@ -46,6 +46,12 @@ pub enum NoteKind {
     PrefixedIds,
     /// Pipes in which no feature has had a column that is chosen or dropped.
     UnknownColumn,
+    /// Rows of CSV files that were skipped as a title or as tags, although they are as wide as the table.
+    SkippedRows,
+    /// Features with a member beside their id, their geometry and their properties.
+    OtherMembers,
+    /// Datasets whose files all lie in one folder `NAME=value`, which became a property.
+    SharedFolder,
 }
 
 impl From<Flaw> for NoteKind {
@@ -93,7 +99,9 @@ impl fmt::Display for InputNote {
             NoteKind::Curves => format!("the curved edges in {first} are replaced by short straight ones"),
             NoteKind::BinaryColumn => format!("binary values are published as text: {first}"),
             NoteKind::RowNumbers => Setting::IdRule.after(format!("{first} has no column \"id\" with a different value in each row, so its features are identified by their position, and a new row changes all after it; take the id from a property")),
-            NoteKind::Choice | NoteKind::UnknownColumn => first,
+            NoteKind::Choice | NoteKind::UnknownColumn | NoteKind::SkippedRows => first,
+            NoteKind::OtherMembers => format!("{features} with members beside the properties, such as {detail}; tables and exports leave them out, so move them into \"properties\" to keep them"),
+            NoteKind::SharedFolder => Setting::DropColumns.after(format!("the folder {detail} gives all features a property; if the next delivery has another value there, each feature changes, so then leave that property out")),
             NoteKind::NumbersAsText => Setting::DecimalMark.after(format!("{first}, and stays text; if these are numbers, name their decimal mark")),
             NoteKind::MissingValueMarks => format!("{first}; leave a cell empty if its value is missing"),
             NoteKind::PrefixedIds => Setting::IdRule.after(format!("the ids of {first}, because an earlier input has the same numbers; for ids that do not depend on the other inputs, take them from a property")),

@@ -44,7 +44,7 @@ pub struct SourceBodies {
     is_beside_layers: bool,
     table: Option<TableFacts>,
     choice: Option<Arc<ColumnChoice>>,
-    /// Chosen columns that no feature of a pipe has had so far.
+    /// Chosen columns that no feature has had so far.
     unseen: Option<UnseenColumns>,
     /// Number of items since the last one that can be GeoJSON.
     strangers: u64,
@@ -94,6 +94,7 @@ impl Source {
                 && options.event_unit != EventUnit::Body
                 && options.max_bytes >= TAGGED_LINE_BYTES;
             opening.run.cells.take_if(|_| !is_alone);
+            opening.choice.clone_from(&bodies.choice);
             if let Some(request) = &mut opening.run.cells {
                 request.choice.clone_from(&bodies.choice);
             }
@@ -133,6 +134,9 @@ impl Iterator for SourceBodies {
         };
         let crs = self.table.as_ref().map_or(reader.crs(), |table| table.crs);
         let Some(mut item) = item else {
+            if self.choice.as_ref().is_some_and(|it| it.is_checked) {
+                self.unseen.take().iter().for_each(UnseenColumns::note_gone);
+            }
             let unseen = self.unseen.take().and_then(|unseen| unseen.problem());
             unseen.into_iter().for_each(|it| {
                 self.notes
@@ -184,9 +188,20 @@ impl SourceBodies {
         is_file: bool,
         options: &ReadOptions,
     ) -> io::Result<()> {
-        let Some(choice) = self.choice.as_ref().filter(|it| !it.is_checked) else {
+        let Some(choice) = &self.choice else {
             return Ok(());
         };
+        if choice.is_checked {
+            let mut dropped = UnseenColumns::of_dropped(choice, &self.run);
+            match &opened.table {
+                Some(table) => {
+                    table.property_names().for_each(|name| dropped.see(name));
+                    dropped.note_gone();
+                }
+                None => self.unseen = Some(dropped),
+            }
+            return Ok(());
+        }
         if options.event_unit == EventUnit::Body {
             let problem =
                 "a whole document keeps its bytes; publish its features, or all their columns";
@@ -200,7 +215,7 @@ impl SourceBodies {
                     .other_columns
                     .iter()
                     .filter(|it| choice.kept.as_ref().is_some_and(|kept| kept.contains(it)));
-                let all = table.schema.columns.iter().map(|it| &it.name).chain(others);
+                let all = table.property_names().chain(others);
                 all.for_each(|name| unseen.see(name));
             }
             (None, Some(reopen)) => {

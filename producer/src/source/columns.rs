@@ -54,6 +54,23 @@ impl UnseenColumns {
         }
     }
 
+    /// Looks in one source for the columns that an earlier run has dropped.
+    pub(super) fn of_dropped(choice: &ColumnChoice, run: &InputRun) -> Self {
+        Self {
+            names: choice.dropped.clone(),
+            others: Vec::new(),
+            setting: Setting::DropColumns,
+            run: run.clone(),
+        }
+    }
+
+    /// Notes in the run that the source lacks the unseen columns, unless it has had no columns at all.
+    pub(super) fn note_gone(&self) {
+        if !self.others.is_empty() {
+            self.run.add_gone_columns(&self.names);
+        }
+    }
+
     pub(super) fn is_empty(&self) -> bool {
         self.names.is_empty()
     }

@@ -37,12 +37,18 @@ pub(super) fn all(path: &Path, options: &FileOptions) -> Result<Vec<Source>, Fau
     }
     let mut sources = Vec::new();
     for path in named {
+        let is_listed = is_pattern || path.is_dir();
         let files = match path.is_dir() && !is_geodatabase(&path) {
             true => files_of_dataset(&path).map_err(|cause| cannot(&path, cause))?,
             false => vec![path],
         };
         for file in files {
-            sources.push(single(&file, options).map_err(|cause| cannot(&file, cause))?);
+            let source = single(&file, options).map_err(|cause| cannot(&file, cause))?;
+            sources.push(if is_listed {
+                source.of_listing()
+            } else {
+                source
+            });
         }
     }
     Ok(sources)

@@ -77,6 +77,7 @@ impl FileLayer {
             has_types: true,
             is_numbered: matches!(rows.ids, RowIds::Key(_)),
             other_columns: vec![rows.table.geometry.clone(), rows.table.key_name.clone()],
+            unreadable_columns: Vec::new(),
         };
         Ok(OpenedText::of_table(rows.start(opening, folder)?, table))
     }

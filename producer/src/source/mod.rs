@@ -21,7 +21,7 @@ mod size;
 mod text;
 mod zip;
 
-use std::{collections::BTreeSet, io, path::Path, sync::Arc};
+use std::{io, path::Path, sync::Arc};
 
 use bytes::Bytes;
 use geoclaim_common::{Fault, Setting, Spool, limits};
@@ -30,6 +30,7 @@ use geoclaim_geometry::{Bbox, geojson::BodyCrs};
 pub use crate::read::is_compressed;
 use crate::{
     identity::IdRule,
+    path_columns::PathColumns,
     read::{ColumnChoice, CrsRule, InputNotes, Reopen},
     table::TableFacts,
 };
@@ -59,7 +60,11 @@ pub struct Source {
     choice: Option<Box<ColumnChoice>>,
     /// Box outside which it has no features.
     within: Option<Bbox>,
-    text_keys: Arc<BTreeSet<String>>,
+    /// Whether a user has named its file, and no folder or pattern.
+    is_named: bool,
+    path_columns: PathColumns,
+    /// Whether a row that it lacks counts as deleted.
+    needs_all_rows: bool,
     run: InputRun,
 }
 
@@ -88,9 +93,13 @@ struct Opening {
     /// Box outside which no features are wanted.
     #[cfg_attr(not(feature = "parquet"), allow(dead_code))]
     within: Option<Bbox>,
-    /// Keys of its path that are text in other files of its dataset.
     #[cfg_attr(not(feature = "parquet"), allow(dead_code))]
-    text_keys: Arc<BTreeSet<String>>,
+    path_columns: PathColumns,
+    #[cfg_attr(not(feature = "postgis"), allow(dead_code))]
+    needs_all_rows: bool,
+    /// Properties that are wanted.
+    #[cfg_attr(not(feature = "postgis"), allow(dead_code))]
+    choice: Option<Arc<ColumnChoice>>,
     run: InputRun,
 }
 
@@ -152,15 +161,18 @@ impl Source {
     #[doc(hidden)]
     pub fn of_one_dataset(sources: Vec<Self>) -> Vec<Self> {
         #[cfg(feature = "parquet")]
-        let keys = Arc::new(crate::parquet::hive::text_keys(
-            sources.iter().map(Self::name),
-        ));
+        let mut keys =
+            crate::parquet::hive::of_dataset(&Vec::from_iter(sources.iter().map(Self::name)));
         #[cfg(not(feature = "parquet"))]
-        let keys = Arc::default();
+        let mut keys = PathColumns::default();
+        keys.are_ignored = matches!(&sources[..], [only] if only.is_named);
         let has_layers = sources.len() > 1 && sources.iter().any(|it| it.is_layer);
         let with_keys = |source: Self| Self {
             is_beside_layers: has_layers,
-            text_keys: Arc::clone(&keys),
+            path_columns: PathColumns {
+                shared: keys.shared.take(),
+                ..keys.clone()
+            },
             ..source
         };
         sources.into_iter().map(with_keys).collect()
@@ -219,7 +231,9 @@ impl Source {
             purpose: Purpose::Events,
             choice: None,
             within: None,
-            text_keys: Arc::default(),
+            is_named: true,
+            path_columns: PathColumns::default(),
+            needs_all_rows: false,
             run: InputRun::default(),
         }
     }
@@ -279,6 +293,21 @@ impl Source {
             dropped,
             is_checked,
         }));
+        self
+    }
+
+    /// Declares that a row that the source lacks counts as deleted. A table is then refused if row-level
+    /// security can hide rows.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_all_rows(mut self) -> Self {
+        self.needs_all_rows = true;
+        self
+    }
+
+    /// Declares that it is one of the files that a folder or a pattern has.
+    fn of_listing(mut self) -> Self {
+        self.is_named = false;
         self
     }
 
@@ -381,7 +410,9 @@ impl Source {
             spool,
             purpose: self.purpose,
             within: self.within,
-            text_keys: Arc::clone(&self.text_keys),
+            path_columns: self.path_columns.clone(),
+            needs_all_rows: self.needs_all_rows,
+            choice: self.choice.as_deref().cloned().map(Arc::new),
             run: self.run.clone(),
         }
     }

@@ -49,8 +49,14 @@ impl Source {
     /// Returns the errors of the store, and an error if no file matches.
     pub async fn remote_files(pattern: &str, options: &FileOptions) -> Result<Vec<Self>, Fault> {
         let files = files_in_bucket(pattern, &options.bucket).await?;
+        let is_listed = pattern.contains('*') || pattern.ends_with('/');
         let source = |file: RemoteFile| {
-            Self::of_parquet(file.name().to_owned(), move || Ok(file), options.within)
+            let source = Self::of_parquet(file.name().to_owned(), move || Ok(file), options.within);
+            if is_listed {
+                source.of_listing()
+            } else {
+                source
+            }
         };
         Ok(Self::of_one_dataset(
             files.into_iter().map(source).collect(),
@@ -78,7 +84,7 @@ impl Source {
                     IdRule::Property(name) => Some(name),
                     _ => None,
                 },
-                text_keys: &opening.text_keys,
+                path_columns: &opening.path_columns,
                 notes: &opening.notes,
             };
             let features = ParquetFeatures::at_path(open()?, &reading);
@@ -98,6 +104,7 @@ impl Source {
                 has_types: true,
                 is_numbered: false,
                 other_columns: vec![features.geometry_column().to_owned()],
+                unreadable_columns: Vec::new(),
             };
             if let Some(request) = opening.run.cells.clone() {
                 let columns = table.schema.columns.iter().map(|it| (&it.name, it.kind));

@@ -33,6 +33,8 @@ pub(super) struct EarlierSources {
     pub(super) broken: Option<String>,
     /// Chosen columns that a source has had.
     pub(super) columns: BTreeSet<String>,
+    /// Columns that an earlier run has dropped, and that a source lacks.
+    gone_columns: BTreeSet<String>,
 }
 
 impl InputRun {
@@ -43,6 +45,14 @@ impl InputRun {
             cells: None,
             so_far: Arc::default(),
         }
+    }
+
+    pub(super) fn add_gone_columns(&self, names: &[String]) {
+        self.so_far().gone_columns.extend(names.iter().cloned());
+    }
+
+    pub(crate) fn gone_columns(&self) -> Vec<String> {
+        self.so_far().gone_columns.iter().cloned().collect()
     }
 
     pub(super) fn so_far(&self) -> MutexGuard<'_, EarlierSources> {

@@ -31,6 +31,16 @@ pub(crate) struct TableFacts {
     pub(crate) is_numbered: bool,
     /// Columns that are no properties: those of the geometry, and a primary key.
     pub(crate) other_columns: Vec<String>,
+    /// Columns that the schema lacks, because the user may not read them.
+    pub(crate) unreadable_columns: Vec<String>,
+}
+
+impl TableFacts {
+    /// Returns the names of all columns that can be dropped.
+    pub(crate) fn property_names(&self) -> impl Iterator<Item = &String> {
+        let readable = self.schema.columns.iter().map(|it| &it.name);
+        readable.chain(&self.unreadable_columns)
+    }
 }
 
 /// Returns the name in a schema for the type with this number in WKB; `None` if it allows several.

@@ -20,7 +20,7 @@ use geozero::{
 pub(crate) use geodesic::GeodesicEdges;
 #[cfg(feature = "postgis")]
 pub(crate) use text::hexadecimal_bytes;
-pub(crate) use text::{GEOMETRY_TYPES, is_text, of_text};
+pub(crate) use text::{GEOMETRY_TYPES, is_geojson, is_text, of_text};
 use writer::Writer;
 
 /// Flags of PostGIS in the type of a geometry: Z, M and SRID.

@@ -1,6 +1,9 @@
-//! Converts geometries that are written as text to WKB: WKT, the EWKT of PostGIS, and hexadecimal WKB.
+//! Converts geometries that are written as text to WKB: WKT, the EWKT of PostGIS, hexadecimal WKB, and GeoJSON.
+
+use std::borrow::Cow;
 
 use geoclaim_common::limits;
+use serde_json::Value;
 use wkt::{
     Wkt,
     types::{Coord, Dimension, LineString, Point, Polygon},
@@ -47,6 +50,81 @@ pub(crate) fn is_text(text: &str) -> bool {
         || of_hexadecimal(text).is_some_and(|it| super::to_geojson(&it).is_ok())
 }
 
+/// Returns whether a text looks like a geometry of GeoJSON.
+pub(crate) fn is_geojson(text: &str) -> bool {
+    text.trim_start().starts_with('{')
+        && ["\"coordinates\"", "\"geometries\""]
+            .iter()
+            .any(|it| text.contains(it))
+}
+
+fn wkt_of_geojson(geometry: &Value) -> Option<String> {
+    /// Returns the numbers of a position, or a list in parentheses.
+    fn list(value: &Value) -> Option<String> {
+        let items = value.as_array()?;
+        if items.first().is_some_and(Value::is_number) {
+            let numbers = items.iter().map(|it| Some(it.as_number()?.to_string()));
+            return Some(numbers.collect::<Option<Vec<_>>>()?.join(" "));
+        }
+        Some(joined(&items.iter().map(list).collect::<Option<Vec<_>>>()?))
+    }
+    fn joined(items: &[String]) -> String {
+        match items.is_empty() {
+            true => "EMPTY".to_owned(),
+            false => format!("({})", items.join(",")),
+        }
+    }
+    let kind = geometry["type"]
+        .as_str()
+        .filter(|_| geometry["crs"].is_null())?;
+    let content = match kind {
+        "Feature" => return wkt_of_geojson(&geometry["geometry"]),
+        "GeometryCollection" => {
+            let parts = geometry["geometries"]
+                .as_array()?
+                .iter()
+                .map(wkt_of_geojson);
+            joined(&parts.collect::<Option<Vec<_>>>()?)
+        }
+        "Point" if geometry["coordinates"][0].is_number() => {
+            joined(&[list(&geometry["coordinates"])?])
+        }
+        _ => list(&geometry["coordinates"])?,
+    };
+    GEOMETRY_TYPES
+        .contains(&kind)
+        .then(|| format!("{kind} {content}"))
+}
+
+/// Adds `Z` or `ZM` after each type of a WKT that has more than two numbers in a position and does not say so.
+fn with_dimensions(text: &str) -> Cow<'_, str> {
+    let mut positions = text.split(['(', ')', ',']);
+    let first = positions.find(|it| it.contains(|it: char| it.is_ascii_digit()));
+    let tag = match first.map(|it| it.split_whitespace().count()) {
+        Some(3) => " Z",
+        Some(4) => " ZM",
+        _ => return text.into(),
+    };
+    let is_type = |word: &str| {
+        GEOMETRY_TYPES
+            .iter()
+            .any(|it| it.eq_ignore_ascii_case(word))
+    };
+    let mut tagged = String::with_capacity(text.len() + tag.len());
+    for piece in text.split_inclusive(|it: char| !it.is_ascii_alphabetic()) {
+        let word = piece.trim_end_matches(|it: char| !it.is_ascii_alphabetic());
+        if !is_type(word) && word.ends_with(['Z', 'z', 'M', 'm']) {
+            return text.into();
+        }
+        tagged.extend([
+            word,
+            if is_type(word) { tag } else { "" },
+            &piece[word.len()..],
+        ]);
+    }
+    tagged.into()
+}
+
 fn split_srid(text: &str) -> (Option<u32>, &str) {
     let split = || {
         let (start, rest) = text.split_once(';')?;
@@ -81,6 +159,11 @@ pub(crate) fn of_text(text: &str) -> Result<Vec<u8>, String> {
     if let Some(bytes) = of_hexadecimal(text) {
         return Ok(bytes);
     }
+    if text.starts_with('{') {
+        let geometry = serde_json::from_str(text).ok();
+        let wkt = geometry.as_ref().and_then(wkt_of_geojson);
+        return of_text(&wkt.ok_or("the geometry is no valid GeoJSON without a member \"crs\"")?);
+    }
     let (srid, text) = split_srid(text);
     let mut depth = 0_usize;
     for (at, bracket) in text.match_indices(['(', ')']) {
@@ -96,7 +179,7 @@ pub(crate) fn of_text(text: &str) -> Result<Vec<u8>, String> {
             return Err("text follows the WKT".to_owned());
         }
     }
-    let geometry: Wkt = text.parse().map_err(|cause| {
+    let geometry: Wkt = with_dimensions(text).parse().map_err(|cause| {
         let upper = text.to_ascii_uppercase();
         match CURVES.iter().any(|name| upper.contains(name)) {
             true => "GeoJSON has no such geometry as a curve".to_owned(),

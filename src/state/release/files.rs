@@ -8,14 +8,16 @@ use geoclaim_common::{
     Digest, Fault, FaultKind, Setting,
     store::{self, Store, layout::RELEASES},
 };
-use object_store::{Error, ObjectStore as _, ObjectStoreExt as _, PutMode, path::Path};
+use object_store::{
+    Attribute, Attributes, Error, ObjectStore as _, ObjectStoreExt as _, path::Path,
+};
 use serde::{Deserialize, Serialize};
 
 use super::{
     super::{
         Snapshots,
         manifest::PartFile,
-        snapshots::{MANIFEST_BYTES, damaged},
+        snapshots::{MANIFEST_BYTES, damaged, missing},
     },
     manifest::{self, Release},
 };
@@ -52,6 +54,7 @@ pub(crate) fn check_name(name: &str) -> Result<(), Fault> {
 
 /// Returns the error for a store that has no release of a dataset, or of which no name is known.
 pub(crate) fn no_dataset(url: &str, name: Option<&str>) -> Fault {
+    let url = store::without_token(url);
     let detail = match name {
         Some(name) => format!(
             "cannot find the dataset {name} in {url}: it has no file {RELEASES}/{name}/latest.json; check the name, and that the store is the folder above {RELEASES}/; if it is a stream, use consume, or push it"
@@ -93,10 +96,6 @@ pub(crate) async fn released(store: &Store) -> Result<BTreeSet<String>, Fault> {
     Ok(names)
 }
 
-fn missing(key: &Path) -> Fault {
-    damaged(key, &"it is missing")
-}
-
 impl ReleaseFiles {
     pub(crate) fn of(store: &Store, name: &str) -> Self {
         Self(Snapshots {
@@ -119,7 +118,8 @@ impl ReleaseFiles {
 
     pub(crate) async fn pointer(&self) -> Result<Option<ReleasePointer>, Fault> {
         let key = self.pointer_key();
-        match store::read(&self.0.store, &key, NOTE_BYTES).await {
+        let is_whole = |text: &[u8]| text.trim_ascii_end().ends_with(b"}");
+        match store::read_whole(&self.0.store, &key, NOTE_BYTES, is_whole).await {
             Err(fault) if fault.kind == FaultKind::TooLarge => {
                 Err(damaged(&key, &"it is too long"))
             }
@@ -132,10 +132,9 @@ impl ReleaseFiles {
     /// Reads and verifies a manifest or a list. The text is `None` if the file is missing.
     async fn verified(&self, digest: &str) -> Result<(Path, Option<Bytes>), Fault> {
         let key = self.0.by_digest(digest, "json")?;
-        match store::read(&self.0.store, &key, MANIFEST_BYTES).await {
-            Ok(Some(text)) if Digest::of(&text).to_string() != digest => {
-                Err(damaged(&key, &"its digest is wrong"))
-            }
+        let is_whole = |text: &[u8]| Digest::of(text).to_string() == digest;
+        match store::read_whole(&self.0.store, &key, MANIFEST_BYTES, is_whole).await {
+            Ok(Some(text)) if !is_whole(&text) => Err(damaged(&key, &"its digest is wrong")),
             Err(fault) if fault.kind == FaultKind::TooLarge => {
                 Err(damaged(&key, &"it is too long"))
             }
@@ -200,6 +199,28 @@ impl ReleaseFiles {
             all.push(release);
         }
         Ok(all)
+    }
+
+    /// Returns whether a pointer names a release from which the one with this digest descends. A cache can have
+    /// such a pointer. Any other one is that of a store that was restored.
+    pub(crate) async fn is_stale(
+        &self,
+        pointer: &ReleasePointer,
+        digest: &str,
+    ) -> Result<bool, Fault> {
+        let Some(later) = self
+            .release_if_kept(digest)
+            .await?
+            .filter(|it| it.number > pointer.number)
+        else {
+            return Ok(false);
+        };
+        let history = self.history(later, pointer.number + 1).await?;
+        match history.last().filter(|it| it.number == pointer.number + 1) {
+            Some(child) => Ok(child.parent.as_ref() == Some(&pointer.sha256)),
+            // A sweep has deleted the releases between them, and so all their ancestors.
+            None => Ok(self.release_if_kept(&pointer.sha256).await?.is_none()),
+        }
     }
 
     /// Returns the kept release with a number.
@@ -307,22 +328,12 @@ impl ReleaseFiles {
     /// Commits a release whose files are stored, and moves the pointer to it.
     pub(crate) async fn commit(&self, mut release: Release) -> Result<Release, Fault> {
         let (key, text) = (self.0.key(release.number), manifest::encode(&release));
-        let created = self
-            .0
-            .store
-            .put_opts(&key, text.clone().into(), PutMode::Create.into());
-        match created.await {
-            // A repeated request finds the file of its first attempt.
-            Err(Error::AlreadyExists { .. } | Error::Precondition { .. })
-                if self.0.read(&key, MANIFEST_BYTES).await? == text => {}
-            Err(Error::AlreadyExists { .. } | Error::Precondition { .. }) => {
-                let detail = format!(
-                    "cannot write release {}: another push was faster; push again",
-                    release.number
-                );
-                return Err(Fault::new(FaultKind::Fenced, detail));
-            }
-            created => drop(created?),
+        if !self.0.create(&key, text.clone().into()).await? {
+            let detail = format!(
+                "cannot write release {}: another push was faster; push again",
+                release.number
+            );
+            return Err(Fault::new(FaultKind::Fenced, detail));
         }
         release.digest = Digest::of(&text).to_string();
         self.offer(&release, text).await.map(|()| release)
@@ -341,7 +352,21 @@ impl ReleaseFiles {
         if store::exists(&self.0.store, &later).await? {
             return Ok(());
         }
-        self.0.put(&key, pointer.into()).await
+        let pointer = Bytes::from(pointer);
+        // A content delivery network keeps a file without this header for up to a day.
+        let uncached = Attributes::from_iter([(Attribute::CacheControl, "no-cache")]);
+        match self
+            .0
+            .store
+            .put_opts(&key, pointer.clone().into(), uncached.into())
+            .await
+        {
+            // A directory has no headers.
+            Err(Error::NotImplemented { .. } | Error::NotSupported { .. }) => {
+                self.0.put(&key, pointer).await
+            }
+            written => Ok(written.map(drop)?),
+        }
     }
 
     /// Returns the keys of all files that some releases need, the newest first, and their parts. The

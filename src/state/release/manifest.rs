@@ -46,12 +46,15 @@ pub(crate) struct Release {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct InputRules {
     /// `member`, `index`, `content`, or `property:NAME`.
-    id: String,
+    pub(crate) id: String,
     pub(crate) kept: Option<Vec<String>>,
     pub(crate) dropped: Vec<String>,
     /// Box outside which no features are taken.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) bbox: Option<[f64; 4]>,
+    /// Whether the rows that row-level security shows count as the whole table.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) accepts_row_security: bool,
 }
 
 /// Number of features, and a checksum of their ids and values that ignores their order.

@@ -9,6 +9,7 @@ mod damage;
 pub(crate) mod export;
 mod forgetting;
 mod lost_stores;
+mod missed_deletions;
 mod other_sinks;
 #[cfg(feature = "servers")]
 mod plain_topics;

@@ -118,14 +118,18 @@ async fn standard_output_gets_missed_changes_once() {
     let ids = |group: &str| {
         let line = format!("consume -e --aoi=0,0,10,2 --sink stdout: {group}");
         let lines = site.run(0, &line, "").lines();
-        let id = |line: &serde_json::Value| line["id"].as_str().unwrap().to_owned();
+        let id = |line: &serde_json::Value| match line["geoclaim"].as_str() {
+            Some(removal) => format!("{}:{removal}", line["id"].as_str().unwrap()),
+            None => line["id"].as_str().unwrap().to_owned(),
+        };
         lines.iter().map(id).collect::<Vec<_>>().join(" ")
     };
     site.publish(&first).await;
     assert_eq!(ids("--group lines"), "f00000 f00002 f00004");
     site.publish(&first.edited([2, 5]).moved([1])).await;
     site.snapshot_and_trim().await;
-    assert_eq!(ids("--group lines"), "f00001 f00002");
+    // The state at the offsets of the group is gone, so f00005 can have been in the area.
+    assert_eq!(ids("--group lines"), "f00001 f00002 f00005:left");
     assert_eq!(ids("--group lines"), "");
     for _ in 0..2 {
         assert_eq!(ids(""), "f00000 f00001 f00002 f00004");

@@ -25,9 +25,9 @@ async fn verify_says_how_far_behind_a_copy_is_and_exits_with_0_only_if_it_is_equ
     site.publish(&second).await;
     let behind = site.run(1, VERIFY, "").stderr;
     for line in [
-        "1 missing: f00003",
-        "1 extra: f00004",
-        "1 different: f00000",
+        "1 missing: id f00003",
+        "1 extra: id f00004",
+        "1 different: id f00000",
         "4 events behind",
     ] {
         assert!(behind.contains(line), "{behind}");

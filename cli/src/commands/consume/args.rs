@@ -53,6 +53,10 @@ pub(crate) struct ConsumeArgs {
     /// Stop at the end of the topic. By default, the consumer waits for more events
     #[arg(short = 'e', long, visible_alias = "exit-at-end")]
     pub(super) until_end: bool,
+    /// With --until-end, exit with 1 if a GeoPackage is not whole without its write-ahead log, as while another
+    /// program reads it
+    #[arg(long)]
+    pub(super) require_whole_file: bool,
     /// Store only the part of each feature that lies in the areas. Of large compressed features,
     /// only that part is downloaded
     #[arg(long, env = "GEOCLAIM_CLIP")]

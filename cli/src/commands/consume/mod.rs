@@ -62,7 +62,8 @@ pub(crate) async fn run(args: ConsumeArgs) -> Result<ExitCode, Failure> {
         });
     }
     let is_different = compared.as_ref().is_some_and(|result| !result.is_same());
-    let is_bad = is_different || !consumed.is_complete();
+    let is_bad =
+        is_different || !consumed.is_complete() || (consumed.needs_log && args.require_whole_file);
     consumed.report.seconds = output::seconds_waited();
     if args.report.is_json() {
         output::json(&ConsumeOutput {
@@ -77,6 +78,7 @@ pub(crate) async fn run(args: ConsumeArgs) -> Result<ExitCode, Failure> {
             omissions: consumed.omissions,
             incomplete: consumed.gap.is_some(),
             interrupted: consumed.interrupted,
+            needs_log: consumed.needs_log,
             compared,
         })?;
     } else {

@@ -20,6 +20,8 @@ pub(super) struct ConsumeOutput {
     pub(super) interrupted: bool,
     /// Whether the copy may differ from the published state.
     pub(super) incomplete: bool,
+    /// Whether a GeoPackage is whole only together with its write-ahead log.
+    pub(super) needs_log: bool,
     /// Why the result can be smaller than expected.
     pub(super) notices: Vec<&'static str>,
     /// Other owners that had rows in the layer at the start.

@@ -5,7 +5,7 @@ use std::process::ExitCode;
 use clap::{Arg, Args};
 use geoclaim::{
     PullJob, Verified, VerifyJob,
-    sink::{ColumnFlaw, RowDifference},
+    sink::{ColumnFlaw, RowDifference, SinkUrl},
 };
 use serde::Serialize;
 
@@ -14,6 +14,7 @@ use crate::{
     args::Given as _,
     failure::{Failure, status},
     output::{self, progress::ProgressLine},
+    settings_file::env::is_typed,
 };
 
 /// Number of ids that are printed for each kind of difference.
@@ -21,6 +22,9 @@ const PRINTED: usize = 10;
 
 #[derive(Debug, Args)]
 pub(crate) struct VerifyArgs {
+    /// Copy to verify, instead of --sink: FILE.gpkg or postgres://USER@HOST/DATABASE
+    #[arg(value_name = "COPY")]
+    copy: Option<SinkUrl>,
     /// Make the copy equal first. A running consumer pauses meanwhile
     #[arg(long)]
     repair: bool,
@@ -34,6 +38,7 @@ pub(crate) fn without_effect(option: Arg) -> Arg {
     let headings = ["Replay", "Clipped copies", "Another topic"];
     let names = [
         "until_end",
+        "require_whole_file",
         "status",
         "metrics",
         "ledger_retention",
@@ -57,7 +62,20 @@ struct VerifyOutput<'a> {
     verified: &'a Verified,
 }
 
-pub(crate) async fn run(VerifyArgs { repair, consume }: VerifyArgs) -> Result<ExitCode, Failure> {
+pub(crate) async fn run(args: VerifyArgs) -> Result<ExitCode, Failure> {
+    let VerifyArgs {
+        copy,
+        repair,
+        mut consume,
+    } = args;
+    if let Some(copy) = copy {
+        if is_typed("--sink") {
+            return Err(Failure::misuse(
+                "cannot verify two copies: both COPY and --sink are given; leave out one",
+            ));
+        }
+        consume.sink = copy;
+    }
     if consume.replay.is_given() {
         return Err(Failure::misuse(
             "cannot verify a replay: a verification compares with the current state; leave out --from-start, --from and --from-offsets",
@@ -103,14 +121,16 @@ async fn pulled_layers(args: &ConsumeArgs) -> Result<Vec<PullJob>, Failure> {
     let default = aoi
         .filter(|_| !args.connection.is_empty())
         .map(|_| geoclaim::consumer::sink::DEFAULT_LAYER);
-    let job = PullJob::of_copy(args.sink.clone())
-        .given(args.connection.optional_store(), PullJob::store)
-        .given(topic, PullJob::topic)
-        .given(args.layer.as_deref().or(default), PullJob::layer)
-        .given(args.filters.of_features()?, PullJob::filter)
-        .when(args.clip, |job| job.clip(true))
-        .settings(args.settings()?)
-        .on_notice(output::notice);
+    let job = crate::commands::pull::of_source(
+        args.sink.clone(),
+        args.connection.optional_store(),
+        topic,
+    )
+    .given(args.layer.as_deref().or(default), PullJob::layer)
+    .given(args.filters.of_features()?, PullJob::filter)
+    .when(args.clip, |job| job.clip(true))
+    .settings(args.settings()?)
+    .on_notice(output::notice);
     let jobs = match job.for_pulled_layers().await {
         // The verification of a consumer reports what is wrong with its sink.
         Err(_) if aoi.is_some() => Vec::new(),
@@ -141,14 +161,18 @@ fn report(mut verified: Verified, consume: &ConsumeArgs, repair: bool) -> Result
 
 fn print(verified: &Verified, repair: bool) {
     let features = |count| output::counted(count, "feature", "features");
+    let copy = match &verified.layer {
+        Some(layer) => format!("the layer {}", output::one_line(layer)),
+        None => "the copy".to_owned(),
+    };
     output::line(&match verified.is_equal() {
         true => format!(
-            "the copy is {}: {}",
+            "{copy} is {}: {}",
             output::strong("equal"),
             features(verified.equal)
         ),
         false => format!(
-            "the copy is {}; {} right",
+            "{copy} is {}; {} right",
             output::strong("not equal"),
             features(verified.equal)
         ),
@@ -164,11 +188,12 @@ fn print(verified: &Verified, repair: bool) {
             .filter(|(_, found)| **found == kind);
         let mut ids: Vec<String> = ids
             .take(PRINTED)
-            .map(|(id, _)| output::printable(id))
+            .map(|(id, _)| output::one_line(id))
             .collect();
         ids.extend((count > ids.len() as u64).then(|| "…".to_owned()));
         if count > 0 {
-            output::line(&format!("{count} {name}: {}", ids.join(", ")));
+            let label = if count == 1 { "id" } else { "ids" };
+            output::line(&format!("{count} {name}: {label} {}", ids.join(", ")));
         }
     }
     for (count, what) in [
@@ -191,6 +216,12 @@ fn print(verified: &Verified, repair: bool) {
     }
     for flaw in &verified.column_flaws {
         output::line(&output::printable(&describe(flaw)));
+    }
+    if !verified.own_columns.is_empty() {
+        let names = output::one_line(&verified.own_columns.join(", "));
+        output::line(&format!(
+            "columns of your own, which are not compared: {names}"
+        ));
     }
     if let Some(release) = verified.release {
         let advice = match verified.behind {
@@ -232,9 +263,7 @@ fn describe(flaw: &ColumnFlaw) -> String {
     match (&**has, &**needs) {
         ("none", _) => return format!("the column {name} is missing"),
         (_, "none") => {
-            return format!(
-                "the column {name} is not in the release; a repair drops it with its values"
-            );
+            return format!("the column {name} is no longer in the release");
         }
         _ => {}
     }

@@ -111,6 +111,9 @@ struct DeletionArgs {
     /// share such as 10% [default: no limit, and a warning above 50%]
     #[arg(long, value_name = "N|N%", requires = "delete_missing")]
     max_delete: Option<DeleteLimit>,
+    /// With --delete-missing, also delete the rows that row-level security hides from the role
+    #[arg(long, requires = "delete_missing")]
+    accept_row_security: bool,
 }
 
 pub(super) fn parse_box(text: &str) -> Result<Bbox, String> {
@@ -188,6 +191,7 @@ fn job_of_files(args: &PublishArgs) -> Result<(PublishJob, Option<InputSize>), F
         delete,
         delete_missing,
         max_delete,
+        accept_row_security,
     } = &args.deletions;
     let has_files = !args.input.files.is_empty();
     if *delete_missing && !has_files {
@@ -203,6 +207,7 @@ fn job_of_files(args: &PublishArgs) -> Result<(PublishJob, Option<InputSize>), F
     let job = args.connection.connect()?.publish(sources).delete(delete);
     let job = job
         .when(*delete_missing, PublishJob::delete_missing)
+        .when(*accept_row_security, PublishJob::accept_row_security)
         .given(*max_delete, PublishJob::max_delete)
         .on_problem(print_problems());
     Ok((job, size))

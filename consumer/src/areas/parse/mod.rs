@@ -4,7 +4,7 @@ mod typed;
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use geoclaim_common::{Fault, FeatureFilter, limits};
+use geoclaim_common::{Fault, FeatureFilter, limits, telemetry};
 use geoclaim_geometry::{
     Bbox,
     geojson::{BodyCrs, Mending, crs_name, member, scalar_text},
@@ -50,7 +50,7 @@ const TRANSFORM: &str =
 /// A `crs` member names the reference system of its object. Default: WGS 84.
 ///
 /// A feature without a geometry but with a `bbox` is a box. If `west` is greater than `east`, the
-/// box crosses the antimeridian.
+/// box crosses the antimeridian. A feature with neither is left out, with a warning.
 ///
 /// A feature with the property `radius_m` or `buffer_m` includes everything within this distance,
 /// in metres. Points and lines need one of these properties.
@@ -248,7 +248,11 @@ fn take(text: &str, nesting: Nesting<'_>, found: &mut Vec<Area>) -> Result<(), A
                 None => area,
             }
         }
-        (Some("Feature") | None, None, None) => {
+        (Some("Feature"), None, None) => {
+            telemetry::empty_area(&id);
+            return Ok(());
+        }
+        (None, None, None) => {
             return Err(wrong(&id, "the area has neither a geometry nor a bbox"));
         }
         (Some(_), _, _) => geometry_area(&id, text, nesting, None)?,

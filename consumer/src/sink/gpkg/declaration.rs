@@ -66,7 +66,7 @@ fn type_at(sql: &str, number: u16, kind: &str) -> Option<usize> {
 }
 
 /// Returns the length of the word, quoted text, comment or single character at the start of SQL.
-fn token_bytes(sql: &str) -> usize {
+pub(super) fn token_bytes(sql: &str) -> usize {
     let ends = [
         ("\"", "\""),
         ("'", "'"),

@@ -49,8 +49,29 @@ const TRIGGERS: [(&str, &str, &str); 6] = [
     ),
 ];
 
-/// Triggers that later versions of the standard have instead of some of these.
-const LATER_TRIGGERS: [&str; 3] = ["update5", "update6", "update7"];
+/// Triggers that version 1.4 of the standard has instead of `update1` and `update3`.
+const LATER_TRIGGERS: [(&str, &str, &str); 3] = [
+    (
+        "update5",
+        "UPDATE OF fid ON LAYER WHEN OLD.fid != NEW.fid AND (PLACED)",
+        "DELETE FROM RTREE WHERE id = OLD.fid; ENTER",
+    ),
+    (
+        "update6",
+        "UPDATE OF geom ON LAYER WHEN OLD.fid = NEW.fid AND (PLACED) AND (OLD.geom NOT NULL AND NOT ST_IsEmpty(OLD.geom))",
+        "UPDATE RTREE SET minx = ST_MinX(NEW.geom), maxx = ST_MaxX(NEW.geom), miny = ST_MinY(NEW.geom), maxy = ST_MaxY(NEW.geom) WHERE id = NEW.fid",
+    ),
+    (
+        "update7",
+        "UPDATE OF geom ON LAYER WHEN OLD.fid = NEW.fid AND (PLACED) AND (OLD.geom IS NULL OR ST_IsEmpty(OLD.geom))",
+        "ENTER",
+    ),
+];
+
+const REPLACED_TRIGGERS: [&str; 2] = ["update1", "update3"];
+
+/// Value of `user_version` in a file of version 1.4.
+const LATER_VERSION: i64 = 10_400;
 
 const PLACED: &str = "NEW.geom NOT NULL AND NOT ST_IsEmpty(NEW.geom)";
 
@@ -93,7 +114,7 @@ pub(super) fn exists(connection: LayerConnection<'_>) -> Result<bool> {
 /// Removes the index, or what is left of it.
 pub(super) fn remove(transaction: LayerConnection<'_>) -> Result<()> {
     let (file, name) = (transaction.file, name(transaction));
-    for end in TRIGGERS.map(|(end, ..)| end).iter().chain(&LATER_TRIGGERS) {
+    for (end, ..) in TRIGGERS.iter().chain(&LATER_TRIGGERS) {
         let trigger = quoted(&format!("{name}_{end}"));
         file.execute_batch(&format!("DROP TRIGGER IF EXISTS {trigger}"))?;
     }
@@ -188,6 +209,7 @@ pub(super) fn create_of(
     for trigger in TRIGGERS {
         create_trigger(transaction, trigger)?;
     }
+    fit_to_version(transaction)?;
     file.execute(REGISTER, [tables.name(), tables.geometry()])
         .map(drop)
 }
@@ -223,7 +245,25 @@ pub(super) fn migrate(transaction: LayerConnection<'_>) -> Result<()> {
     {
         create_trigger(transaction, update3)?;
     }
-    Ok(())
+    fit_to_version(transaction)
+}
+
+/// Gives a file of version 1.4 the triggers of that version.
+fn fit_to_version(transaction: LayerConnection<'_>) -> Result<()> {
+    let (file, name) = (transaction.file, name(transaction));
+    let version: i64 = file.pragma_query_value(None, "user_version", |row| row.get(0))?;
+    let mut earlier =
+        transaction.prepare_cached("SELECT 1 FROM sqlite_schema WHERE name = ?1 || '_update1'")?;
+    if version < LATER_VERSION || !earlier.exists([&name])? {
+        return Ok(());
+    }
+    for end in REPLACED_TRIGGERS {
+        let trigger = quoted(&format!("{name}_{end}"));
+        file.execute_batch(&format!("DROP TRIGGER IF EXISTS {trigger}"))?;
+    }
+    LATER_TRIGGERS
+        .into_iter()
+        .try_for_each(|it| create_trigger(transaction, it))
 }
 
 /// Fills an empty index with full nodes.

@@ -6,11 +6,33 @@ use bytes::Bytes;
 use geoclaim_common::{Fault, Spool};
 use serde::{Deserialize, Serialize};
 
-use super::shape::TableShape;
+use super::shape::{TableKey, TableShape};
 use crate::sink::RowDifference;
 
 /// Number of features of each kind that a comparison names.
-pub(in crate::sink) const EXAMPLES: usize = 100;
+const EXAMPLES: u64 = 100;
+
+/// A column with the type that it has, and the one that it needs. Either can be absent.
+pub type ColumnDifference = (String, Option<String>, Option<String>);
+
+/// Where the ids of a table come from.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct IdOrigin {
+    /// Text that differs between datasets, and between their rules for ids.
+    pub rule: String,
+    /// Property that the rule names.
+    pub property: Option<String>,
+}
+
+impl IdOrigin {
+    pub(super) fn column<'a>(&'a self, shape: &'a TableShape) -> Option<&'a str> {
+        self.property.as_deref().or(match &shape.key {
+            TableKey::Column(name) => Some(name),
+            TableKey::Whole(name) => name.as_deref(),
+            TableKey::Text => None,
+        })
+    }
+}
 
 /// What a table says about itself.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -53,8 +75,6 @@ pub enum RowScope {
     Changes,
     /// All other rows go.
     Whole,
-    /// The same, and columns that were added by hand go, too.
-    Repair,
     /// The table is only compared with all rows.
     Check,
 }
@@ -67,12 +87,18 @@ pub struct TableChange<'a> {
     pub note: Option<&'a str>,
     /// Shape that the table must have.
     pub shape: &'a TableShape,
+    /// Where the ids of the table come from.
+    pub ids_before: &'a IdOrigin,
+    /// Where the ids of the rows come from.
+    pub ids: &'a IdOrigin,
     /// What the rows stand for.
     pub scope: RowScope,
     /// Returns the rows, each time it is called.
     pub rows: &'a (dyn Fn() -> TableRows<'a> + Sync),
     /// Place for temporary files.
     pub spool: &'a Spool,
+    /// Is told again and again who keeps the table locked. An error ends the wait.
+    pub on_wait: &'a (dyn Fn(&str) -> Result<(), Fault> + Sync),
 }
 
 /// How a table has differed from the rows of a change.
@@ -86,16 +112,18 @@ pub struct TableDifferences {
     pub different: u64,
     /// Rows that it must not have.
     pub extra: u64,
-    /// Some of their ids. Only a check has them, and the two fields below.
+    /// Some of their ids. Only a check has them, and the fields below.
     pub examples: BTreeMap<String, RowDifference>,
-    /// Columns with the type that they have and the one that they need. Either can be absent.
-    pub columns: Vec<(String, Option<String>, Option<String>)>,
+    /// Columns of the source that are wrong.
+    pub columns: Vec<ColumnDifference>,
+    /// Columns that the user has added.
+    pub own_columns: Vec<String>,
     /// What is wrong with the spatial index.
     pub index_flaw: Option<String>,
 }
 
 impl TableDifferences {
-    pub(in crate::sink) fn count_of(&mut self, difference: RowDifference) -> &mut u64 {
+    fn count_of(&mut self, difference: RowDifference) -> &mut u64 {
         match difference {
             RowDifference::Missing => &mut self.missing,
             RowDifference::Extra => &mut self.extra,
@@ -106,35 +134,18 @@ impl TableDifferences {
     pub(in crate::sink) fn add(&mut self, id: &str, difference: RowDifference) {
         let count = self.count_of(difference);
         *count += 1;
-        if *count <= EXAMPLES as u64 {
+        if *count <= EXAMPLES {
             self.examples.insert(id.to_owned(), difference);
         }
     }
 }
 
-/// Compares the names and types of columns, for [`TableDifferences::columns`].
-pub(in crate::sink) fn column_flaws(
-    present: &[(String, String)],
-    wanted: &[(String, String)],
-) -> Vec<(String, Option<String>, Option<String>)> {
-    let type_in = |columns: &[(String, String)], name: &str| {
-        columns
-            .iter()
-            .find(|it| it.0 == name)
-            .map(|it| it.1.clone())
-    };
-    let added = present.iter().filter(|it| type_in(wanted, &it.0).is_none());
-    let all = wanted
-        .iter()
-        .chain(added)
-        .map(|(name, _)| (name.clone(), type_in(present, name), type_in(wanted, name)));
-    all.filter(|(_, has, needs)| has != needs).collect()
-}
-
 impl TableChange<'_> {
     /// Returns whether the change was made for a table with this status.
     pub(in crate::sink) fn fits(&self, status: Option<&TableStatus>) -> bool {
-        let continues = |it: &TableStatus| it.is_intact && it.shape == *self.shape;
+        let continues = |it: &TableStatus| {
+            it.is_intact && it.shape == *self.shape && self.ids_before == self.ids
+        };
         status.map(|it| &*it.note) == self.expected
             && (self.scope != RowScope::Changes || status.is_some_and(continues))
     }

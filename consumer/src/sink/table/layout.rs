@@ -9,7 +9,7 @@ use geoclaim_common::{
 };
 
 use super::{
-    change::{RowScope, TableChange, TableRow},
+    change::TableRow,
     shape::{TableKey, TableShape},
 };
 
@@ -44,7 +44,9 @@ pub(in crate::sink) struct TableLayout {
     /// Name of the geometry column. It needs no quotes.
     pub(in crate::sink) geometry: String,
     /// Index of the column with the ids.
-    id: Option<usize>,
+    id: usize,
+    /// Whether that is no column of the source.
+    is_id_added: bool,
     /// Index of the column of each property.
     places: HashMap<String, usize, foldhash::fast::RandomState>,
     binary: BinaryText,
@@ -109,25 +111,12 @@ impl Dialect {
     }
 }
 
-impl TableChange<'_> {
-    /// Refuses to overwrite a column of the user: one that is `present` and `wanted`, but that the
-    /// `earlier` shape has not had.
-    pub(in crate::sink) fn spare_own_columns(
-        &self,
-        layer: &str,
-        dialect: Dialect,
-        [present, earlier, wanted]: [&[(String, String)]; 3],
-    ) -> Result<(), Fault> {
-        let mut names = present.iter().map(|it| &it.0);
-        match names.find(|name| dialect.has(wanted, name) && !dialect.has(earlier, name)) {
-            Some(name) if self.scope != RowScope::Repair => {
-                let detail = format!(
-                    "cannot change the columns of the layer {layer:?}: it now needs the name of the column {name:?}, which was added by hand; rename or drop that column, and pull again"
-                );
-                Err(Fault::new(FaultKind::Rejected, detail))
-            }
-            _ => Ok(()),
-        }
+impl TableColumn {
+    pub(in crate::sink) fn is_whole(&self) -> bool {
+        matches!(
+            self.kind,
+            ColumnType::Int16 | ColumnType::Int32 | ColumnType::Int64
+        )
     }
 }
 
@@ -160,10 +149,7 @@ impl TableLayout {
         let first = usize::from(added.is_some());
         columns.splice(0..0, added);
         let at = own.unwrap_or(0);
-        let is_whole = matches!(
-            columns[at].kind,
-            ColumnType::Int16 | ColumnType::Int32 | ColumnType::Int64
-        );
+        let is_whole = columns[at].is_whole();
         // Programs do not show the key of a GeoPackage among its fields, so a column stays a field.
         let key = match !is_sqlite
             || (is_whole && (own.is_none() || columns[at].name.eq_ignore_ascii_case("fid")))
@@ -182,17 +168,27 @@ impl TableLayout {
                 .map(|it| it.name.clone())
                 .zip(first..)
                 .collect(),
-            id: own.is_none().then_some(0),
+            id: at,
+            is_id_added: own.is_none(),
             binary: shape.binary,
             columns,
             key,
         }
     }
 
-    /// Returns the name of the column with the ids, unless that is a column of the source.
-    #[cfg(feature = "postgis")]
-    pub(in crate::sink) fn added_id(&self) -> Option<&str> {
-        self.id.map(|at| &*self.columns[at].name)
+    pub(in crate::sink) fn id_column(&self) -> &TableColumn {
+        &self.columns[self.id]
+    }
+
+    /// Returns the index of the column of a property.
+    pub(in crate::sink) fn place_of(&self, property: &str) -> Option<usize> {
+        self.places.get(property).copied()
+    }
+
+    /// Returns whether the column with this name has a property.
+    pub(in crate::sink) fn is_of_source(&self, name: &str) -> bool {
+        let mut all = self.columns.iter().skip(usize::from(self.is_id_added));
+        all.any(|it| it.name == name)
     }
 
     /// Returns the value of a row for each column.
@@ -221,7 +217,8 @@ impl TableLayout {
                 values[at] = (json != "null").then(typed).transpose()?;
             }
         }
-        if let Some(at) = self.id {
+        if self.is_id_added {
+            let at = self.id;
             values[at] = Some(match self.columns[at].kind {
                 ColumnType::Text => TypedValue::Text((&row.id).into()),
                 _ => TypedValue::Whole(row.id.parse().map_err(|_| unfit(&self.columns[at]))?),

@@ -1,18 +1,38 @@
-//! A table that has the columns of its source and nothing else, in a GeoPackage or in PostGIS.
+//! A table that has the columns of its source, in a GeoPackage or in PostGIS.
 //!
-//! It changes in one transaction, together with two tables of bookkeeping: `…_pull` has a note of the
+//! It changes in a transaction of the caller, together with two tables of bookkeeping: `…_pull` has a note of the
 //! caller, and `…_rows` the id and the digest of each row. All functions block.
+//!
+//! What a user adds to the table is safe, by the same steps in both kinds of database:
+//!
+//! 1. If the ids come from another place than before, `succession.rs` finds the feature of each row.
+//! 2. The rows that go are deleted, while the table has its old columns and the user's triggers.
+//! 3. The columns change, as `columns.rs` says. Tables that refer to a row follow its key.
+//! 4. The other rows are written. A unique index of the user must hold at the end, and not in between.
+//!
+//! A step that would lose something of the user fails, and with it the transaction.
+
+// Without a database, only the types are used.
+#![cfg_attr(not(any(feature = "gpkg", feature = "postgis")), allow(dead_code))]
 
 mod change;
+mod columns;
 mod layout;
 mod place;
 mod shape;
+mod succession;
 
-pub use change::{RowScope, TableChange, TableDifferences, TableRow, TableRows, TableStatus};
-pub use place::TablePlace;
+pub use change::{
+    ColumnDifference, IdOrigin, RowScope, TableChange, TableDifferences, TableRow, TableRows,
+    TableStatus,
+};
+#[cfg(feature = "postgis")]
+pub(super) use columns::renamed;
+pub use place::{TablePlace, TableTransaction};
 pub use shape::{GEOMETRY_TYPES, TableHeights, TableKey, TableShape};
 #[cfg(any(feature = "gpkg", feature = "postgis"))]
 pub(super) use {
-    change::{EXAMPLES, column_flaws},
+    columns::{ColumnList, TableColumns, blocked},
     layout::{Dialect, TableLayout},
+    succession::{Succession, Successors},
 };

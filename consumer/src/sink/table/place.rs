@@ -60,28 +60,92 @@ impl TablePlace {
         }
     }
 
-    /// Applies a change wholly or not at all. Returns `None` if another writer has changed the layer
-    /// since the change was made.
+    /// Compares a layer with all its rows. Returns `None` if a writer has changed the layer since the
+    /// change was made.
     ///
     /// # Errors
-    /// Returns an error if the layer is somebody else's, or refuses the change.
+    /// Returns an error if the place cannot be read.
     #[cfg_attr(
         not(any(feature = "gpkg", feature = "postgis")),
         allow(unused_variables)
     )]
-    pub fn apply(
+    pub fn compare(
         &self,
         layer: &str,
         change: &TableChange<'_>,
     ) -> Result<Option<TableDifferences>, Fault> {
         match self {
             #[cfg(feature = "gpkg")]
-            Self::GeoPackage(file) => crate::sink::gpkg::pulled::apply(file, layer, change),
+            Self::GeoPackage(file) => crate::sink::gpkg::pulled::compare(file, layer, change),
             #[cfg(feature = "postgis")]
-            Self::Postgis(url) => wait(crate::sink::postgis::pulled::apply(url, layer, change)),
+            Self::Postgis(url) => wait(crate::sink::postgis::pulled::compare(url, layer, change)),
             #[allow(unreachable_patterns)]
             _ => Err(not_compiled()),
         }
+    }
+
+    /// Runs `work` in one transaction, and commits that if it returns a value. The result is also `None`
+    /// if another writer has created the file meanwhile.
+    ///
+    /// # Errors
+    /// Returns an error if the place cannot be written, and the errors of `work`.
+    #[cfg_attr(
+        not(any(feature = "gpkg", feature = "postgis")),
+        allow(unused_variables)
+    )]
+    pub fn write<T>(
+        &self,
+        work: impl FnOnce(&TableTransaction<'_>) -> Result<Option<T>, Fault>,
+    ) -> Result<Option<T>, Fault> {
+        match self {
+            #[cfg(feature = "gpkg")]
+            Self::GeoPackage(path) => crate::sink::gpkg::pulled::in_transaction(path, |file| {
+                work(&TableTransaction(&|layer, change| {
+                    crate::sink::gpkg::pulled::apply(path, file, layer, change)
+                }))
+            }),
+            #[cfg(feature = "postgis")]
+            Self::Postgis(url) => {
+                use crate::sink::postgis::pulled::{Session, apply};
+                let session = wait(Session::begin(url))?;
+                let done = work(&TableTransaction(&|layer, change| {
+                    wait(apply(&session, layer, change))
+                }))?;
+                if done.is_some() {
+                    wait(session.commit())?;
+                }
+                Ok(done)
+            }
+            #[allow(unreachable_patterns)]
+            _ => Err(not_compiled()),
+        }
+    }
+}
+
+type ApplyChange<'a> =
+    dyn Fn(&str, &TableChange<'_>) -> Result<Option<TableDifferences>, Fault> + 'a;
+
+/// Transaction that changes layers of one place.
+pub struct TableTransaction<'a>(&'a ApplyChange<'a>);
+
+impl TableTransaction<'_> {
+    /// Applies a change. Returns `None` if another writer has changed the layer since the change was made.
+    ///
+    /// # Errors
+    /// Returns an error if the layer is somebody else's, or refuses the change. The transaction must then
+    /// not be committed.
+    pub fn apply(
+        &self,
+        layer: &str,
+        change: &TableChange<'_>,
+    ) -> Result<Option<TableDifferences>, Fault> {
+        (self.0)(layer, change)
+    }
+}
+
+impl std::fmt::Debug for TableTransaction<'_> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("TableTransaction")
     }
 }
 

@@ -2,9 +2,9 @@
 
 use geoclaim_common::Setting;
 
-use super::numbers::coordinate;
+use super::numbers::{coordinate, is_coordinate, is_missing};
 use crate::{
-    source::names::shell_word,
+    source::{DecimalMark, names::shell_word},
     wkb::{self, ConvertedGeometry},
 };
 
@@ -26,6 +26,9 @@ const WORDS: [&str; 2] = ["lon lng long longitude", "lat latitude"];
 /// Names of a column with WKT, for a file whose first rows have none.
 const WKT_NAMES: &str = "wkt geom geometry thegeom wkbgeometry";
 
+/// Parts of names that are usual for a column with geometries.
+const USUAL_PARTS: [&str; 5] = ["geo", "wkt", "wkb", "shape", "location"];
+
 /// Start of the command that makes curves straight. It leaves the other values as they are written.
 const TO_LINEAR: &str =
     "ogr2ogr -nlt CONVERT_TO_LINEAR -lco GEOMETRY=AS_WKT -oo KEEP_GEOM_COLUMNS=NO";
@@ -34,7 +37,7 @@ const TO_LINEAR: &str =
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum GeometryPlace {
     Point([usize; 2]),
-    /// WKT, or WKB in hexadecimal.
+    /// WKT, WKB in hexadecimal, or GeoJSON.
     Text(usize),
 }
 
@@ -75,7 +78,7 @@ impl GeometryPlace {
         let is_in = |names: &str, name: &str| names.split(' ').any(|it| it == name);
         let first_value = |at: usize| {
             let mut values = below.iter().filter_map(|cells| cells.get(at));
-            values.find(|it| !it.trim().is_empty())
+            values.find(|it| !is_missing(it) && !it.starts_with('#'))
         };
         let texts = all(&|at, name| {
             let has_wkt = match first_value(at) {
@@ -90,8 +93,7 @@ impl GeometryPlace {
         let rest = |at: usize, axis: usize| {
             let mut words = words(&header[at]);
             words.remove(words.iter().position(|word| is_in(WORDS[axis], word))?);
-            let has_number =
-                first_value(at).map_or(below.is_empty(), |it| coordinate(it).is_some());
+            let has_number = first_value(at).map_or(below.is_empty(), |it| is_coordinate(it));
             has_number.then_some(words)
         };
         let rests = [0, 1].map(|axis| Vec::from_iter((0..header.len()).map(|at| rest(at, axis))));
@@ -104,7 +106,15 @@ impl GeometryPlace {
             .find(|[x, y]| !x.is_empty() && !y.is_empty() && x != y);
         let names = |columns: &[usize]| Vec::from_iter(columns.iter().map(|at| header[*at].trim()));
         let several = match (&texts[..], pair.map(|[x, y]| (&x[..], &y[..]))) {
-            ([], None) => return Ok(None),
+            // Beside other geometries, GeoJSON is a property.
+            ([], None) => match all(&|at, name| {
+                first_value(at).is_some_and(|it| wkb::is_geojson(it)) && !wkb::is_geojson(name)
+            })[..]
+            {
+                [] => return Ok(None),
+                [only] => return Ok(Some((Self::Text(only), None))),
+                ref several => names(several),
+            },
             ([], Some((&[x], &[y]))) => return Ok(Some((Self::Point([x, y]), None))),
             ([], Some((x, y))) => names(&[x, y].concat()),
             (&[text], pair) => {
@@ -121,6 +131,26 @@ impl GeometryPlace {
         Err(Setting::GeometryColumns.after(format!(
             "several columns can have the geometry: {several:?}; name the right ones"
         )))
+    }
+
+    /// Returns whether a row is the header for sure, because the geometry has a usual name in it.
+    pub(super) fn is_named_in(&self, row: &[String]) -> bool {
+        let is_usual = |name: &String| {
+            let name = name.to_lowercase();
+            !name.starts_with('#')
+                && name.len() < 40
+                && USUAL_PARTS.iter().any(|it| name.contains(it))
+        };
+        match self {
+            Self::Point(_) => false,
+            Self::Text(at) => row.get(*at).is_some_and(is_usual),
+        }
+    }
+
+    /// Returns whether a row has words where the geometry belongs, as a row of units has.
+    pub(super) fn has_words(&self, cells: &[&str]) -> bool {
+        let is_word = |text: &str| !text.contains(|it: char| it.is_ascii_digit() || it == '(');
+        self.columns().iter().all(|at| is_word(cells[*at]))
     }
 
     fn columns(&self) -> &[usize] {
@@ -142,36 +172,29 @@ impl GeometryPlace {
     /// Returns whether the cells of the geometry look right, or are empty.
     pub(super) fn is_plausible(&self, cells: &[impl AsRef<str>]) -> bool {
         let fits = |text: &str| match self {
-            _ if text.trim().is_empty() => true,
-            Self::Point(_) => coordinate(text).is_some(),
-            Self::Text(_) => wkb::is_text(text),
+            _ if is_missing(text) => true,
+            Self::Point(_) => is_coordinate(text),
+            Self::Text(_) => wkb::is_text(text) || wkb::is_geojson(text),
         };
         let mut own = self.columns().iter().map(|at| cells.get(*at));
         own.all(|cell| cell.is_some_and(|it| fits(it.as_ref())))
     }
 
-    /// Returns the geometry of a row; `None` if its cells are empty.
+    /// Returns the geometry of a row; `None` if its cells are [missing](is_missing). `mark` is that of the coordinates.
     pub(super) fn geometry(
         &self,
         cells: &[&str],
         names: &[String],
+        mark: Option<DecimalMark>,
     ) -> Result<Option<ConvertedGeometry>, String> {
-        if self.columns().iter().all(|at| cells[*at].trim().is_empty()) {
+        if self.columns().iter().all(|at| is_missing(cells[*at])) {
             return Ok(None);
         }
         let bytes = match *self {
             Self::Text(at) => wkb::of_text(cells[at].trim()),
-            Self::Point(columns) => {
-                columns
-                    .iter()
-                    .try_fold(vec![1, 1, 0, 0, 0], |mut point, at| {
-                        let text = String::from_iter(cells[*at].chars().take(40));
-                        let (number, _) = coordinate(cells[*at]).ok_or_else(|| {
-                            format!("the coordinate {text:?} is no decimal number")
-                        })?;
-                        point.extend(number.to_le_bytes());
-                        Ok(point)
-                    })
+            Self::Point([x, y]) => {
+                let [x, y] = [coordinate(cells[x], mark)?, coordinate(cells[y], mark)?];
+                Ok([&[1, 1, 0, 0, 0][..], &x.to_le_bytes(), &y.to_le_bytes()].concat())
             }
         };
         let converted = bytes.and_then(|bytes| wkb::to_geojson_as_gdal(&bytes, None));

@@ -34,6 +34,8 @@ pub(in crate::source) struct CsvLayout {
     pub(super) place: GeometryPlace,
     /// What had to be chosen.
     pub(super) choice: Option<String>,
+    /// First cells of a row above the header that is as wide as the table, and so can be a part of it.
+    pub(super) wide_title: Option<String>,
 }
 
 /// Rows at the start of a file, if it had this separator.
@@ -110,7 +112,7 @@ impl CsvSample {
     /// Returns the layout whose header is the first row that names the geometry, above values that fit.
     fn layout(&self, named: &[String]) -> Result<Option<CsvLayout>, String> {
         let mut unconfirmed = None;
-        for (index, (start, header)) in self.rows.iter().enumerate() {
+        for (index, (_, header)) in self.rows.iter().enumerate() {
             let below = Vec::from_iter(self.rows[index + 1..].iter().map(|(_, cells)| &cells[..]));
             let found = GeometryPlace::find(header, &below, named);
             // A title can mention longitude and latitude, but is narrower than the rows below it.
@@ -121,6 +123,16 @@ impl CsvSample {
                 _ => continue,
             };
             let is_confirmed = mostly(&below, |cells| place.is_plausible(cells));
+            let is_wide = |at: &usize| filled(&self.rows[*at].1) >= filled(header);
+            let mut index = index;
+            // Without a name to go by, a row whose geometry is broken looks like the header of those below it.
+            if named.is_empty() && matches!(place, GeometryPlace::Text(_)) {
+                let wide = Vec::from_iter((0..=index).rev().take_while(is_wide));
+                let by_name = wide.iter().find(|at| place.is_named_in(&self.rows[**at].1));
+                index = by_name.or(wide.last()).copied().unwrap_or(index);
+            }
+            let wide_title = (0..index).find(is_wide).filter(|_| filled(header) > 1);
+            let (start, header) = &self.rows[index];
             let (names, unnamed) = names_of(header);
             let layout = CsvLayout {
                 separator: self.separator,
@@ -130,6 +142,7 @@ impl CsvSample {
                 unnamed,
                 place,
                 choice,
+                wide_title: wide_title.map(|at| format!("{:.60}", self.rows[at].1.join(", "))),
             };
             if is_header && is_confirmed {
                 return Ok(Some(layout));

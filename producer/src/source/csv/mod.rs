@@ -36,6 +36,18 @@ pub(super) fn open(
     let (name, notes, max_bytes) = (&opening.name, &opening.notes, opening.max_bytes);
     let mut survey = TypeSurvey::new(&layout);
     let mut records = CsvRecords::new(reopen()?, &layout, max_bytes)?;
+    if let Some(cells) = &layout.wide_title {
+        let detail = format!(
+            "a row above the header of {name} is skipped as a title: {cells:?}; if it has data, move it below the header"
+        );
+        notes.add(NoteKind::SkippedRows, detail);
+    }
+    if let Some(line) = records.tags {
+        notes.add(
+            NoteKind::SkippedRows,
+            format!("line {line} of {name} has tags instead of values, and is skipped"),
+        );
+    }
     while let Some(row) = records.next()? {
         // A row that is rejected must not change the type of a column.
         if let Some(cells) = row.ok().filter(|cells| layout.place.is_plausible(cells)) {
@@ -43,6 +55,7 @@ pub(super) fn open(
         }
     }
     let types = survey.types(options.decimal_mark);
+    let mark = survey.coordinates.mark(options.decimal_mark);
     let mut columns = Vec::new();
     for (at, (column, kind)) in layout.names.iter().zip(types).enumerate() {
         if let CellType::Ambiguous(example) = &kind {
@@ -82,9 +95,16 @@ pub(super) fn open(
         .filter(|(_, at)| layout.place.has(*at));
     let other_columns = of_geometry.map(|(name, _)| name.clone()).collect();
     let write = move |to: &mut FeatureWriter<'_>| {
+        let mut is_first = true;
         while let Some(row) = records.next()? {
+            let is_below_header = std::mem::take(&mut is_first);
             let written = row.and_then(|cells| {
-                let geometry = layout.place.geometry(&cells, &layout.names)?;
+                let geometry = match layout.place.geometry(&cells, &layout.names, mark) {
+                    Err(problem) if is_below_header && layout.place.has_words(&cells) => {
+                        Err(problem + ", or remove this row if it has units or descriptions")
+                    }
+                    geometry => geometry,
+                }?;
                 let geometry = geometry.map(|it| it.with_own_system(is_declared));
                 let mut member = TableCell::Null;
                 for (index, (at, _, kind)) in columns.iter().enumerate() {
@@ -117,6 +137,7 @@ pub(super) fn open(
         has_types: false,
         is_numbered: false,
         other_columns,
+        unreadable_columns: Vec::new(),
     };
     Ok(OpenedText::of_table(lines, table))
 }

@@ -1,6 +1,13 @@
 //! Reads numbers as people write them.
 
+use geoclaim_common::Setting;
+
 use crate::source::DecimalMark;
+
+pub(super) const MARKS: [DecimalMark; 2] = [DecimalMark::Point, DecimalMark::Comma];
+
+/// What programs write for a missing value, in upper case.
+const MISSING: [&str; 7] = ["NA", "N/A", "NAN", "NULL", "NONE", "-", "\\N"];
 
 /// Signs that separate thousands, besides the point or comma that is no decimal mark.
 const GROUP_SIGNS: [char; 6] = ['\'', '\u{2019}', ' ', '\u{a0}', '\u{202f}', '\u{2009}'];
@@ -62,16 +69,79 @@ pub(super) fn number(text: &str, mark: DecimalMark) -> Option<WrittenNumber> {
     fits.then_some(WrittenNumber { json, is_grouped })
 }
 
-/// Reads a coordinate, which has no code, and either mark. Also returns that mark, if it has one.
-pub(super) fn coordinate(text: &str) -> Option<(f64, Option<DecimalMark>)> {
+/// Returns whether a cell is empty, or has what programs write for a missing value.
+pub(super) fn is_missing(text: &str) -> bool {
+    let text = text.trim();
+    // The errors of spreadsheets, such as `#N/A`.
+    let is_error = text.starts_with('#') && !text.contains(char::is_lowercase);
+    text.is_empty() || is_error || MISSING.iter().any(|it| text.eq_ignore_ascii_case(it))
+}
+
+/// Reads a coordinate, which has no code, with each of the [`MARKS`].
+pub(super) fn readings(text: &str) -> [Option<f64>; 2] {
     let text = text.trim().trim_end_matches('°').replace('\u{2212}', "-");
     let plain = |text: &str| text.parse::<f64>().ok().filter(|it| it.is_finite());
-    if let Some(number) = plain(&text) {
-        return Some((number, text.contains('.').then_some(DecimalMark::Point)));
+    let grouped = |mark| plain(&number(&text, mark)?.json);
+    let with_point = plain(&text);
+    if with_point.is_some() && !text.contains('.') {
+        return [with_point; 2];
     }
-    let with_comma = plain(&text.replace(',', ".")).map(|it| (it, Some(DecimalMark::Comma)));
-    let grouped = |mark| Some((plain(&number(&text, mark)?.json)?, None));
-    with_comma.or_else(|| grouped(DecimalMark::Point).or_else(|| grouped(DecimalMark::Comma)))
+    let with_comma = (!text.contains('.'))
+        .then(|| plain(&text.replace(',', ".")))
+        .flatten();
+    [
+        with_point.or_else(|| grouped(DecimalMark::Point)),
+        with_comma.or_else(|| grouped(DecimalMark::Comma)),
+    ]
+}
+
+pub(super) fn is_coordinate(text: &str) -> bool {
+    readings(text) != [None; 2]
+}
+
+/// Reads a coordinate. `mark` decides a text such as `465.123`, which is a number with either mark.
+pub(super) fn coordinate(text: &str, mark: Option<DecimalMark>) -> Result<f64, String> {
+    let shown = || String::from_iter(text.chars().take(40));
+    match (readings(text), mark) {
+        ([None, None], _) => Err(format!("the coordinate {:?} is no decimal number; correct this geometry", shown())),
+        ([Some(only), None] | [None, Some(only)], _) => Ok(only),
+        ([Some(point), Some(comma)], _) if point == comma => Ok(point),
+        ([Some(number), _], Some(DecimalMark::Point)) | ([_, Some(number)], Some(DecimalMark::Comma)) => Ok(number),
+        (_, None) => Err(Setting::DecimalMark.after(format!(
+            "the coordinate {:?} can be read in two ways, and the others have both decimal marks; name the right one",
+            shown()
+        ))),
+    }
+}
+
+/// What the coordinates of a file show of its decimal mark. Both columns have the same.
+#[derive(Debug, Default)]
+pub(super) struct CoordinateMarks {
+    /// For each of the [`MARKS`], whether a coordinate is a number only with it.
+    is_needed: [bool; 2],
+    /// For each, whether it is the only sign of a coordinate that is a number with either.
+    is_written: [bool; 2],
+}
+
+impl CoordinateMarks {
+    pub(super) fn add(&mut self, text: &str) {
+        match readings(text) {
+            [Some(_), None] => self.is_needed[0] = true,
+            [None, Some(_)] => self.is_needed[1] = true,
+            [point, comma] if point != comma => {
+                self.is_written[usize::from(text.contains(','))] = true
+            }
+            _ => {}
+        }
+    }
+
+    /// Returns the mark; `None` if the coordinates have none, or both. Those that need a mark overrule the
+    /// `declared` one, which can be meant for the other columns.
+    pub(super) fn mark(&self, declared: Option<DecimalMark>) -> Option<DecimalMark> {
+        let only = |shown: [bool; 2]| (shown[0] != shown[1]).then(|| MARKS[usize::from(shown[1])]);
+        let written = only(self.is_written).filter(|_| self.is_needed == [false; 2]);
+        only(self.is_needed).or(declared).or(written)
+    }
 }
 
 #[cfg(test)]

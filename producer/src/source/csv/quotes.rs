@@ -1,4 +1,9 @@
 //! Follows the quotes of a file. The parser accepts any, and would let a stray one swallow rows.
+//! It also holds all cells of a row before it returns any, and its lines are wrong after CRLF and empty lines.
+
+use std::collections::VecDeque;
+
+use geoclaim_common::limits::CSV_CELLS;
 
 /// Place in the text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -18,6 +23,11 @@ pub(super) struct QuoteCheck {
     line: u64,
     /// Line of the last opening quote.
     opened: u64,
+    /// Number of cells of the present row; 0 between rows.
+    cells: usize,
+    last: u8,
+    /// Line on which each row begins, until the reader takes it.
+    pub(super) starts: VecDeque<u64>,
 }
 
 impl QuoteCheck {
@@ -27,6 +37,9 @@ impl QuoteCheck {
             state: QuoteState::StartOfValue,
             line,
             opened: line,
+            cells: 0,
+            last: 0,
+            starts: VecDeque::new(),
         }
     }
 
@@ -34,6 +47,9 @@ impl QuoteCheck {
     pub(super) fn follow(&mut self, bytes: &[u8]) -> Result<(), String> {
         use QuoteState::{AfterQuote, Quoted, StartOfValue, Unquoted};
         for byte in bytes {
+            if self.state != Quoted {
+                self.count_cells(*byte)?;
+            }
             self.state = match (self.state, *byte) {
                 (Quoted, b'"') => AfterQuote,
                 (Quoted, _) | (AfterQuote, b'"') => Quoted,
@@ -47,12 +63,33 @@ impl QuoteCheck {
                 }
                 _ => Unquoted,
             };
-            self.line += u64::from(*byte == b'\n');
+            self.line += u64::from(*byte == b'\r' || (*byte == b'\n' && self.last != b'\r'));
+            self.last = *byte;
         }
         match bytes.is_empty() && self.state == Quoted {
             true => Err(self.problem()),
             false => Ok(()),
         }
+    }
+
+    /// Follows a byte outside quotes.
+    fn count_cells(&mut self, byte: u8) -> Result<(), String> {
+        if matches!(byte, b'\n' | b'\r') {
+            self.cells = 0;
+            return Ok(());
+        }
+        if self.cells == 0 {
+            self.starts.push_back(self.line);
+            self.cells = 1;
+        }
+        self.cells += usize::from(byte == self.separator);
+        if self.cells > CSV_CELLS {
+            let line = self.line;
+            return Err(format!(
+                "line {line} has more than {CSV_CELLS} cells; remove its surplus separators"
+            ));
+        }
+        Ok(())
     }
 
     fn problem(&self) -> String {

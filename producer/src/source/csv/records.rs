@@ -16,8 +16,12 @@ pub(super) struct CsvRecords {
     /// The row that was returned last, and the one after it, which has no cells at the end.
     record: csv::ByteRecord,
     ahead: csv::ByteRecord,
+    /// Lines on which these two begin.
+    lines: [u64; 2],
     layout: CsvLayout,
     max_bytes: u64,
+    /// Line of a row of tags below the header, which is skipped.
+    pub(super) tags: Option<u64>,
 }
 
 /// Text that fails at a stray quote, and after some more bytes.
@@ -64,17 +68,27 @@ impl CsvRecords {
             reader: reader(text, layout.separator),
             record: csv::ByteRecord::new(),
             ahead: csv::ByteRecord::new(),
+            lines: [0; 2],
+            tags: None,
             layout: layout.clone(),
             max_bytes,
         };
         // The header, and the first row.
         records.advance()?;
-        records.advance().map(|()| records)
+        records.advance()?;
+        // The Humanitarian Exchange Language has such a row.
+        let is_tag = |cell: &[u8]| matches!(cell.trim_ascii(), [] | [b'#', b'a'..=b'z', ..]);
+        if !records.ahead.is_empty() && records.ahead.iter().all(is_tag) {
+            records.tags = Some(records.lines[1]);
+            records.advance()?;
+        }
+        Ok(records)
     }
 
     /// Moves to the next row that is not empty.
     fn advance(&mut self) -> io::Result<()> {
         std::mem::swap(&mut self.record, &mut self.ahead);
+        self.lines[0] = self.lines[1];
         self.reader.get_mut().allowed = self.max_bytes.saturating_add(BUFFER_BYTES as u64);
         loop {
             let has_row =
@@ -84,6 +98,7 @@ impl CsvRecords {
                         csv::ErrorKind::Io(error) => error,
                         _ => io::Error::other(crate::read::DAMAGED),
                     })?;
+            self.lines[1] = self.reader.get_mut().quotes.starts.pop_front().unwrap_or(0);
             // DOS ends a file with this byte.
             let is_empty = self
                 .ahead
@@ -98,8 +113,7 @@ impl CsvRecords {
 
     /// Returns the line on which the last row begins.
     pub(super) fn line(&self) -> u64 {
-        let below = self.record.position().map_or(1, csv::Position::line);
-        self.layout.start.1 + below - 1
+        self.lines[0]
     }
 
     /// Returns the cells of the next row, one for each column, or why it is no row of the table.

@@ -3,14 +3,9 @@
 use super::{
     CsvLayout,
     geometry::GeometryPlace,
-    numbers::{coordinate, number},
+    numbers::{CoordinateMarks, MARKS, is_missing, number},
 };
 use crate::{source::DecimalMark, table::TableCell};
-
-const MARKS: [DecimalMark; 2] = [DecimalMark::Point, DecimalMark::Comma];
-
-/// What programs write for a missing number, in upper case. The errors of spreadsheets begin with `#`.
-const MISSING: [&str; 7] = ["NA", "N/A", "NAN", "NULL", "NONE", "-", "\\N"];
 
 /// How the cells of a column are read.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -63,8 +58,7 @@ pub(super) struct TypeSurvey {
     columns: Vec<ColumnReadings>,
     place: GeometryPlace,
     separator: u8,
-    /// Decimal mark of the first coordinate that has one.
-    of_coordinates: Option<DecimalMark>,
+    pub(super) coordinates: CoordinateMarks,
 }
 
 impl TypeSurvey {
@@ -81,7 +75,7 @@ impl TypeSurvey {
             columns: vec![anything; layout.names.len()],
             place: layout.place,
             separator: layout.separator,
-            of_coordinates: None,
+            coordinates: CoordinateMarks::default(),
         }
     }
 
@@ -89,7 +83,9 @@ impl TypeSurvey {
         for (at, (column, text)) in self.columns.iter_mut().zip(cells).enumerate() {
             let text = text.trim();
             if self.place.has(at) {
-                self.of_coordinates = self.of_coordinates.or_else(|| coordinate(text)?.1);
+                if matches!(self.place, GeometryPlace::Point(_)) {
+                    self.coordinates.add(text);
+                }
             } else if !text.is_empty() {
                 column.add(text);
             }
@@ -105,7 +101,10 @@ impl TypeSurvey {
         };
         let of_values = (shows(0) != shows(1)).then(|| MARKS[usize::from(shows(1))]);
         let usual = (self.separator == b',').then_some(DecimalMark::Point);
-        let mark = declared.or(self.of_coordinates).or(usual).or(of_values);
+        let mark = declared
+            .or(self.coordinates.mark(None))
+            .or(usual)
+            .or(of_values);
         let type_of = |it: &ColumnReadings| {
             let fits = |mark: &DecimalMark| {
                 it.is_number[*mark as usize]
@@ -131,7 +130,7 @@ impl TypeSurvey {
 
 impl ColumnReadings {
     fn add(&mut self, text: &str) {
-        if text.starts_with('#') || MISSING.iter().any(|it| text.eq_ignore_ascii_case(it)) {
+        if text.starts_with('#') || is_missing(text) {
             self.marker.get_or_insert_with(|| text.to_owned());
             return;
         }

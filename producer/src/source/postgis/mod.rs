@@ -12,7 +12,7 @@ use std::{io, pin::pin};
 use futures_util::TryStreamExt as _;
 use geoclaim_common::{
     Fault, FaultKind, Setting,
-    postgres::{Database, FIND_POSTGIS, fault_of},
+    postgres::{Database, fault_of},
 };
 use geoclaim_geometry::{geojson::BodyCrs, reproject};
 use tokio_postgres::{
@@ -28,10 +28,13 @@ use crate::{
 };
 use query::TableQuery;
 
-/// The server writes values in the same way whatever its settings are, and waits for a slow publisher.
-const BEGIN: &str = "SET default_transaction_read_only = on; SET idle_in_transaction_session_timeout = 0;
-  SET TimeZone = 'UTC'; SET DateStyle = 'ISO'; SET IntervalStyle = 'iso_8601'; SET extra_float_digits = 3;
-  SET bytea_output = 'hex'; BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY";
+/// The server writes values in the same way whatever its settings are.
+const SETTINGS: &str =
+    "SET LOCAL TimeZone = 'UTC'; SET LOCAL DateStyle = 'ISO'; SET LOCAL IntervalStyle = 'iso_8601';
+  SET LOCAL extra_float_digits = 3; SET LOCAL bytea_output = 'hex'; SET LOCAL row_security = on";
+
+/// As for `pg_dump`, a query then fails if a policy could hide rows.
+const WITHOUT_POLICIES: &str = "SET LOCAL row_security = off";
 
 /// Returns the source of a database, after it has found the table there.
 pub(super) fn source(name: &DatabaseName, options: &FileOptions) -> Result<Source, Fault> {
@@ -63,11 +66,17 @@ pub(super) fn source(name: &DatabaseName, options: &FileOptions) -> Result<Sourc
                     .to_owned(),
                 None,
             ),
-            (None, layer) => relations::chosen(&client, layer)
-                .await
-                .map(|(sql, name)| (sql, Some(name)))?,
+            (None, layer) => {
+                let table = relations::chosen(&client, layer).await?;
+                (table.sql.clone(), Some(table))
+            }
         };
-        Ok((TableQuery::of(&client, sql, named).await?, table))
+        let mut query = TableQuery::of(&client, sql, named).await?;
+        let name = table.map(|table| {
+            query.unreadable = table.unreadable;
+            table.name
+        });
+        Ok((query, name))
     });
     let (query, table) = described.map_err(cannot)?;
     let shown = table.map_or(name.shown.clone(), |table| {
@@ -93,15 +102,27 @@ fn blocking<T: Send>(work: impl AsyncFnOnce() -> Result<T, Fault> + Send) -> Res
 }
 
 async fn begin(database: &Database) -> Result<Client, Fault> {
-    let client = database.connect().await?;
-    // In one batch, the query would begin the transaction.
-    for statements in [FIND_POSTGIS, BEGIN] {
-        client.batch_execute(statements).await.map_err(fault_of)?;
+    database.begin("REPEATABLE READ READ ONLY", SETTINGS).await
+}
+
+/// Refuses to leave out rows or columns that are wanted.
+fn check_rights(query: &TableQuery, opening: &Opening) -> Result<(), String> {
+    if let Some(cause) = query.policy.as_ref().filter(|_| opening.needs_all_rows) {
+        return Err(Setting::RowSecurity.after(format!(
+            "row-level security can hide rows from this role, and all copies would lose them ({cause}); use a role with BYPASSRLS, or accept the visible rows as the whole table"
+        )));
     }
-    Ok(client)
+    let is_wanted = |name: &&String| opening.choice.as_ref().is_none_or(|it| it.has(name));
+    match query.unreadable.iter().find(is_wanted) {
+        Some(name) => Err(Setting::DropColumns.after(Setting::Columns.after(format!(
+            "the role may not read the column {name:?}; grant SELECT on it, or leave it out"
+        )))),
+        None => Ok(()),
+    }
 }
 
 fn open(database: Database, query: TableQuery, opening: &Opening) -> io::Result<OpenedText> {
+    check_rights(&query, opening).map_err(io::Error::other)?;
     let rule = opening.rule;
     let code = query.schema.crs.as_deref().filter(|_| !rule.ignores_names);
     let is_refused = code.is_some_and(|code| reproject::named(code).is_err());
@@ -124,6 +145,7 @@ fn open(database: Database, query: TableQuery, opening: &Opening) -> io::Result<
         has_types: true,
         is_numbered: false,
         other_columns: vec![query.geometry_column().to_owned()],
+        unreadable_columns: query.unreadable.clone(),
     };
     if opening.purpose == Purpose::Schema {
         return Ok(OpenedText::of_table(io::empty(), table));
@@ -131,6 +153,7 @@ fn open(database: Database, query: TableQuery, opening: &Opening) -> io::Result<
     let mut rows = DatabaseRows {
         edges: GeodesicEdges::named("spherical").filter(|_| query.is_geography),
         is_plausible: !is_transformed,
+        needs_all_rows: opening.needs_all_rows,
         query,
         rule,
     };
@@ -149,6 +172,7 @@ struct DatabaseRows {
     rule: CrsRule,
     /// Whether the coordinates need no check here that they are no degrees.
     is_plausible: bool,
+    needs_all_rows: bool,
 }
 
 impl DatabaseRows {
@@ -159,6 +183,12 @@ impl DatabaseRows {
         to: &mut FeatureWriter<'_>,
     ) -> Result<(), Fault> {
         let client = begin(database).await?;
+        if self.needs_all_rows {
+            client
+                .batch_execute(WITHOUT_POLICIES)
+                .await
+                .map_err(fault_of)?;
+        }
         // From here on, the table is locked against changes of its columns.
         if !self.query.is_current(&client).await? {
             return Err(Fault::unavailable(

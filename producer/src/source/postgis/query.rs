@@ -7,7 +7,7 @@ use geoclaim_common::{
     postgres::fault_of,
     schema::{ColumnType, Schema, SchemaColumn},
 };
-use tokio_postgres::{Client, Column, Row, types::Type};
+use tokio_postgres::{Client, Column, Row, error::SqlState, types::Type};
 
 use super::cells::{DatabaseType, base_of};
 use crate::{
@@ -37,6 +37,10 @@ pub(super) struct TableQuery {
     /// Indices of the properties that make up the id.
     key: Vec<usize>,
     pub(super) schema: Schema,
+    /// Columns of its table that the role may not read.
+    pub(super) unreadable: Vec<String>,
+    /// Words of the server, if a policy of row-level security applies.
+    pub(super) policy: Option<String>,
 }
 
 fn is_spatial(kind: &Type) -> bool {
@@ -111,17 +115,27 @@ impl TableQuery {
             properties,
             key,
             schema,
+            unreadable: Vec::new(),
+            policy: None,
         };
         query
             .describe_geometries(client, columns[geometry].type_modifier())
             .await?;
         // A missing right shows only when a statement runs.
         let trial = format!("{} LIMIT 0", query.statement(false));
-        client
-            .query(&trial, &[])
-            .await
-            .map_err(refused)
-            .map(|_| query)
+        client.query(&trial, &[]).await.map_err(refused)?;
+        // This comes last, because its error ends the transaction.
+        let unfiltered = format!("{}; {trial}", super::WITHOUT_POLICIES);
+        if let Err(error) = client.batch_execute(&unfiltered).await {
+            match error
+                .as_db_error()
+                .filter(|it| *it.code() == SqlState::INSUFFICIENT_PRIVILEGE)
+            {
+                Some(refusal) => query.policy = Some(refusal.message().to_owned()),
+                None => return Err(refused(error)),
+            }
+        }
+        Ok(query)
     }
 
     /// Takes the type and the reference system from the modifier of a column, as in `geometry(Point, 2056)`.

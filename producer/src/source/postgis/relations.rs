@@ -3,6 +3,8 @@
 use geoclaim_common::{Fault, Setting, postgres::fault_of};
 use tokio_postgres::Client;
 
+use crate::table::quoted;
+
 /// Maximum number of tables that an error lists.
 const LISTED: usize = 30;
 
@@ -32,8 +34,49 @@ impl Relation {
     }
 }
 
-/// Returns the query for all rows of the relation with a name, or of the only one, and its whole name.
-pub(super) async fn chosen(client: &Client, name: Option<&str>) -> Result<(String, String), Fault> {
+/// Columns of a relation, and whether the role may read each.
+const COLUMNS: &str = "SELECT attname::text, has_column_privilege(attrelid, attnum, 'SELECT') FROM pg_attribute
+  WHERE attrelid = (SELECT c.oid FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace WHERE (nspname, relname) = ($1::text, $2::text))
+    AND attnum > 0 AND NOT attisdropped ORDER BY attnum";
+
+/// A table or a view that is read.
+pub(super) struct ChosenTable {
+    /// Its name, with that of its schema.
+    pub(super) name: String,
+    /// Query for all its rows, with the columns that the role may read.
+    pub(super) sql: String,
+    /// Its other columns.
+    pub(super) unreadable: Vec<String>,
+}
+
+impl ChosenTable {
+    async fn of(client: &Client, relation: &Relation) -> Result<Self, Fault> {
+        let columns = client
+            .query(COLUMNS, &[&relation.schema, &relation.table])
+            .await
+            .map_err(fault_of)?;
+        let those = |is_readable: bool| {
+            let all = columns
+                .iter()
+                .filter(|row| row.get::<_, bool>(1) == is_readable);
+            Vec::from_iter(all.map(|row| row.get::<_, String>(0)))
+        };
+        let (readable, unreadable) = (those(true), those(false));
+        // Without any right, the server names the cause.
+        let list = match readable.is_empty() || unreadable.is_empty() {
+            true => "*".to_owned(),
+            false => Vec::from_iter(readable.iter().map(|it| quoted(it))).join(", "),
+        };
+        Ok(Self {
+            name: relation.name(),
+            sql: format!("SELECT {list} FROM {}", relation.in_sql),
+            unreadable,
+        })
+    }
+}
+
+/// Returns the relation with a name, or the only one.
+pub(super) async fn chosen(client: &Client, name: Option<&str>) -> Result<ChosenTable, Fault> {
     let rows = client.query(RELATIONS, &[]).await.map_err(fault_of)?;
     let relation = |row: &tokio_postgres::Row| Relation {
         schema: row.get(0),
@@ -62,7 +105,7 @@ pub(super) async fn chosen(client: &Client, name: Option<&str>) -> Result<(Strin
     };
     let list = |all: &[&Relation]| Vec::from_iter(all.iter().take(LISTED).map(|it| it.name()));
     let problem = match (&found[..], name) {
-        ([only], _) => return Ok((format!("SELECT * FROM {}", only.in_sql), only.name())),
+        ([only], _) => return ChosenTable::of(client, only).await,
         ([], _) if offered.is_empty() => {
             let problem = "it has no table with geometries that this user may read; check the database, and grant SELECT";
             return Err(Fault::configuration(problem));

@@ -1,67 +1,99 @@
-//! Definitions of the columns of a table, as they were written. Only its statement has all of them.
+//! Definitions of the columns and constraints of a table, as they were written. Only its statement has all of them.
 
 use rusqlite::Result;
 
-use super::super::connection::LayerConnection;
-use crate::sink::attributes::quoted;
+use super::super::{connection::LayerConnection, declaration::token_bytes};
 
 /// A column of an existing table.
 pub(super) struct ColumnDefinition {
     pub(super) name: String,
-    /// Its name and type, with its default, its constraints and its expression.
-    pub(super) sql: String,
+    pub(super) kind: String,
+    /// All after its type: its default, its constraints and its expression.
+    pub(super) constraints: String,
     pub(super) is_generated: bool,
 }
 
-/// Returns the columns of the layer, in their order. None of them is declared as the key.
-pub(super) fn of(connection: LayerConnection<'_>) -> Result<Vec<ColumnDefinition>> {
+/// An existing table, without its primary key.
+pub(super) struct TableDefinition {
+    pub(super) columns: Vec<ColumnDefinition>,
+    /// Constraints that follow the columns.
+    pub(super) constraints: Vec<String>,
+}
+
+impl TableDefinition {
+    /// Replaces a text in all constraints and expressions.
+    pub(super) fn replace(&mut self, from: &str, to: &str) {
+        let of_columns = self.columns.iter_mut().map(|it| &mut it.constraints);
+        for sql in of_columns.chain(&mut self.constraints) {
+            *sql = sql.replace(from, to);
+        }
+    }
+}
+
+pub(super) fn of(connection: LayerConnection<'_>) -> Result<TableDefinition> {
     const STATEMENT: &str = "SELECT sql FROM sqlite_schema WHERE type = 'table' AND name = {features_name} COLLATE NOCASE";
     const COLUMNS: &str =
         "SELECT name, type, pk > 0, hidden > 0 FROM pragma_table_xinfo({features_name})";
     let statement: String = connection.query_row(STATEMENT, [], |row| row.get(0))?;
     let mut written = items(&statement).into_iter();
     let mut all = connection.prepare_cached(COLUMNS)?;
-    all.query_map([], |row| {
+    let columns = all.query_map([], |row| {
         let (name, kind, is_key, is_generated): (String, String, bool, bool) = row.try_into()?;
-        let sql = match written.next() {
-            Some(sql) if !is_key => sql.to_owned(),
-            _ => format!("{} {kind}", quoted(&name)),
+        let constraints = match written.next() {
+            Some(sql) if !is_key => format!(" {}", after_type(sql, &kind)),
+            _ => String::new(),
         };
         Ok(ColumnDefinition {
             name,
-            sql,
+            kind,
+            constraints,
             is_generated,
         })
-    })?
-    .collect()
+    })?;
+    let columns = columns.collect::<Result<_>>()?;
+    let is_key = |sql: &&str| tokens(sql).any(|(_, it)| it.eq_ignore_ascii_case("PRIMARY"));
+    Ok(TableDefinition {
+        columns,
+        constraints: written
+            .filter(|it| !is_key(it))
+            .map(str::to_owned)
+            .collect(),
+    })
+}
+
+/// Returns the words, texts and signs of SQL with their starts, without spaces and comments.
+fn tokens(sql: &str) -> impl Iterator<Item = (usize, &str)> {
+    let mut at = 0;
+    let all = std::iter::from_fn(move || {
+        let start = at;
+        let rest = sql.get(start..).filter(|it| !it.is_empty())?;
+        let mut length = token_bytes(rest);
+        // A quote that is doubled belongs to the name.
+        while rest.starts_with(['"', '\'', '`']) && rest[length..].starts_with(&rest[..1]) {
+            length += token_bytes(&rest[length..]);
+        }
+        at += length;
+        Some((start, &rest[..length]))
+    });
+    all.filter(|(_, it)| !(it.trim().is_empty() || it.starts_with("--") || it.starts_with("/*")))
+}
+
+/// Returns what the definition of a column has after its name and its type.
+fn after_type<'a>(sql: &'a str, kind: &str) -> &'a str {
+    let next = tokens(sql).nth(1 + tokens(kind).count());
+    next.map_or("", |(start, _)| &sql[start..])
 }
 
 /// Splits what a `CREATE TABLE` has in parentheses at its commas.
 fn items(statement: &str) -> Vec<&str> {
-    /// Beginning and end of texts, names and comments.
-    const OPAQUE: [(&str, &str); 6] = [
-        ("'", "'"),
-        ("\"", "\""),
-        ("`", "`"),
-        ("[", "]"),
-        ("--", "\n"),
-        ("/*", "*/"),
-    ];
-    let (mut found, mut depth, mut start, mut at) = (Vec::new(), 0, 0, 0);
-    while let Some(next) = statement[at..].chars().next() {
-        let rest = &statement[at..];
-        if let Some((open, close)) = OPAQUE.iter().find(|it| rest.starts_with(it.0)) {
-            let inner = rest[open.len()..].find(close);
-            at += inner.map_or(rest.len(), |inner| open.len() + inner + close.len());
-            continue;
-        }
-        if depth == 1 && matches!(next, ',' | ')') {
+    let (mut found, mut depth, mut start) = (Vec::new(), 0, 0);
+    for (at, token) in tokens(statement) {
+        if depth == 1 && matches!(token, "," | ")") {
             found.push(statement[start..at].trim_start());
         }
-        depth += i32::from(next == '(') - i32::from(next == ')');
-        at += next.len_utf8();
-        if depth == 1 && matches!(next, ',' | '(') {
-            start = at;
+        depth += i32::from(token == "(") - i32::from(token == ")");
+        if depth == 1 && matches!(token, "," | "(") {
+            start = at + 1;
         }
     }
     found

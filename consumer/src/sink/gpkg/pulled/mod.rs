@@ -3,7 +3,11 @@
 mod create;
 mod definitions;
 mod fill;
+mod referrers;
+mod removal;
+mod reshape;
 mod rows;
+mod update;
 
 use std::{
     fs::{self, File},
@@ -55,8 +59,7 @@ fn read<T>(
     let cannot = |why| Fault::configuration(format!("cannot open {}: {why}", path.display()));
     let file = sqlite::open_unchanged(path).map_err(cannot)?;
     let read = || {
-        file.execute_batch("PRAGMA cache_size = -32000")?;
-        functions::register(&file)?;
+        prepare(&file)?;
         let _transaction = file.unchecked_transaction()?;
         work(&file)
     };
@@ -116,8 +119,7 @@ fn status(connection: LayerConnection<'_>) -> Result<Option<TableStatus>, RowFai
         };
     }
     let mut status = stored_status(file, &tables.table("geoclaim_pull"))?;
-    let layout = TableLayout::of(&status.shape, Dialect::Sqlite);
-    let flaws = create::column_flaws(connection, &layout, &status.shape)?;
+    let flaws = create::columns(connection, &status.shape, &status.shape)?.flaws();
     let is_same_table = identity(connection)? == status.identity;
     // Another table that has taken the name lacks the mark and the columns.
     if connection.has_table("features")?
@@ -126,7 +128,7 @@ fn status(connection: LayerConnection<'_>) -> Result<Option<TableStatus>, RowFai
     {
         return Err(tables.taken().into());
     }
-    status.is_intact = is_same_table && flaws.iter().all(|it| it.2.is_none());
+    status.is_intact = is_same_table && flaws.is_empty();
     Ok(Some(status))
 }
 
@@ -156,16 +158,13 @@ pub(in crate::sink) fn each_digest(
     })
 }
 
-pub(in crate::sink) fn apply(
+/// Runs `work` in a transaction, and commits that if it returns a value.
+pub(in crate::sink) fn in_transaction<T>(
     path: &Path,
-    layer: &str,
-    change: &TableChange<'_>,
-) -> Result<Option<TableDifferences>, Fault> {
-    if change.scope == RowScope::Check {
-        return read(path, |file| compare((path, file), layer, change));
-    }
+    work: impl FnOnce(&Connection) -> Result<Option<T>, Fault>,
+) -> Result<Option<T>, Fault> {
     if !path.exists() {
-        return create_file(path, layer, change);
+        return create_file(path, work);
     }
     let file = sqlite::open(
         path,
@@ -174,14 +173,14 @@ pub(in crate::sink) fn apply(
     )?;
     let written = || {
         let transaction = sqlite::begin(&file)?;
-        let differences = write(&file, layer, change)?;
-        if differences.is_some() {
+        let done = work(&file)?;
+        if done.is_some() {
             transaction.commit()?;
         }
-        Ok::<_, RowFailure>(differences)
+        Ok::<_, RowFailure>(done)
     };
     let written = written();
-    // The change is durable in any case.
+    // The change is durable in any case. The caller finds a log that remains with `sqlite::make_whole`.
     let _ = sqlite::merge_log(&file).and_then(|_| end_logging(&file));
     written.map_err(|failure| failure.in_file(path))
 }
@@ -193,11 +192,10 @@ fn prepare(file: &Connection) -> rusqlite::Result<()> {
 }
 
 /// Writes a new file under another name, so that it appears whole.
-fn create_file(
+fn create_file<T>(
     path: &Path,
-    layer: &str,
-    change: &TableChange<'_>,
-) -> Result<Option<TableDifferences>, Fault> {
+    work: impl FnOnce(&Connection) -> Result<Option<T>, Fault>,
+) -> Result<Option<T>, Fault> {
     let cannot = |error: io::Error| {
         let detail = format!(
             "cannot create {}: {error}; check its directory",
@@ -231,9 +229,9 @@ fn create_file(
         )?;
         prepare(&file)?;
         let transaction = file.unchecked_transaction()?;
-        let differences = write(&file, layer, change)?;
+        let done = work(&file)?;
         transaction.commit()?;
-        Ok::<_, RowFailure>(differences)
+        Ok::<_, RowFailure>(done)
     };
     let publish = || {
         opened.sync_all()?;
@@ -251,7 +249,7 @@ fn create_file(
             .map_err(|failure| failure.in_file(path))?
             .filter(|_| !path.exists())
         {
-            Some(differences) => publish().map(|()| Some(differences)).map_err(cannot),
+            Some(done) => publish().map(|()| Some(done)).map_err(cannot),
             None => Ok(None),
         }
     });
@@ -261,20 +259,30 @@ fn create_file(
     created
 }
 
-fn compare(
-    (path, file): (&Path, &Connection),
+pub(in crate::sink) fn compare(
+    path: &Path,
+    layer: &str,
+    change: &TableChange<'_>,
+) -> Result<Option<TableDifferences>, Fault> {
+    read(path, |file| compare_in(path, file, layer, change))
+}
+
+fn compare_in(
+    path: &Path,
+    file: &Connection,
     layer: &str,
     change: &TableChange<'_>,
 ) -> Result<Option<TableDifferences>, RowFailure> {
     let layout = TableLayout::of(change.shape, Dialect::Sqlite);
     let tables = &tables_of(file, layer)?.with_columns(&layout.key.0, &layout.geometry);
     let connection = LayerConnection { file, tables };
-    if !change.fits(status(connection)?.as_ref()) {
+    let Some(status) = status(connection)?.filter(|it| change.fits(Some(it))) else {
         return Ok(None);
-    }
-    let columns = create::column_flaws(connection, &layout, change.shape)?;
+    };
+    let columns = create::columns(connection, &status.shape, change.shape)?;
+    let flaws = columns.flaws();
     let mut differences = TableDifferences::default();
-    if columns.iter().all(|it| it.1.is_some()) && connection.has_table("geoclaim_rows")? {
+    if flaws.iter().all(|it| it.1.is_some()) && connection.has_table("geoclaim_rows")? {
         // The index must fit the table at any moment, so another transaction can check it meanwhile.
         let check = |file: &Connection| {
             Ok(check::index_flaw(
@@ -284,7 +292,7 @@ fn compare(
         };
         let (rows, index) = std::thread::scope(|scope| {
             let index = scope.spawn(|| read(path, check));
-            (rows::apply(connection, &layout, change), index.join())
+            (rows::compare(connection, &layout, change), index.join())
         });
         differences = rows?;
         // A writer that waits for this transaction can keep a second one out.
@@ -298,12 +306,26 @@ fn compare(
         }
     }
     Ok(Some(TableDifferences {
-        columns,
+        columns: flaws,
+        own_columns: columns.own(),
         ..differences
     }))
 }
 
-/// Makes the change within a transaction.
+/// Makes a change within the transaction of [`in_transaction`].
+pub(in crate::sink) fn apply(
+    path: &Path,
+    file: &Connection,
+    layer: &str,
+    change: &TableChange<'_>,
+) -> Result<Option<TableDifferences>, Fault> {
+    let written = write(file, layer, change).map_err(|failure| match failure.is_constraint() {
+        true => failure.breaking(layer, "constraint or trigger that you have added"),
+        false => failure,
+    });
+    written.map_err(|failure| failure.in_file(path))
+}
+
 fn write(
     file: &Connection,
     layer: &str,
@@ -317,25 +339,29 @@ fn write(
         return Ok(None);
     }
     let is_new = !connection.has_table("features")?;
-    let mut kept = None;
-    if change.scope != RowScope::Changes {
-        kept = create::fit(
-            connection,
-            &layout,
-            change,
-            status.as_ref().map(|it| &it.shape),
-        )?;
-        if index::exists(connection)? && check::index_flaw(connection, change.spool)?.is_some() {
-            index::remove(connection)?;
+    if change.scope == RowScope::Whole {
+        create::complete_file(connection)?;
+    }
+    let differences = match status.filter(|_| !is_new) {
+        Some(_) if change.scope == RowScope::Changes => {
+            update::with_changes(connection, &layout, change)?
         }
-    }
-    let differences = match is_new {
-        true => fill::fill(connection, &layout, change)?,
-        false => rows::apply(connection, &layout, change)?,
+        Some(status) => {
+            let differences = update::with_all(connection, &layout, change, &status)?;
+            create::describe(connection, &layout, change.shape)?;
+            create::mark(connection)?;
+            differences
+        }
+        None => {
+            create::table(connection, change.shape)?;
+            create::describe(connection, &layout, change.shape)?;
+            if change.note.is_some() {
+                create::bookkeeping(connection)?;
+                create::mark(connection)?;
+            }
+            fill::fill(connection, &layout, change)?
+        }
     };
-    if let Some(kept) = kept {
-        kept.restore(connection)?;
-    }
     if !index::exists(connection)? {
         index::create(connection, change.spool)?;
     }

@@ -1,9 +1,9 @@
 //! Compares the rows of a table with those of a change, and writes what differs.
 
-use geoclaim_common::{Fault, schema::ColumnType, sort::Sorter, values::TypedValue};
+use geoclaim_common::{Fault, FaultKind, schema::ColumnType, sort::Sorter, values::TypedValue};
 use rusqlite::{
-    CachedStatement, OptionalExtension as _, params,
-    types::{ToSqlOutput, Value, ValueRef},
+    CachedStatement, ErrorCode, OptionalExtension as _, Params, ffi, params,
+    types::{ToSqlOutput, ValueRef},
 };
 
 use super::super::{bounds, boxes::joined, connection::LayerConnection, row::full};
@@ -29,6 +29,59 @@ impl From<Fault> for RowFailure {
     fn from(fault: Fault) -> Self {
         Self::Fault(fault)
     }
+}
+
+impl RowFailure {
+    fn code(&self) -> Option<&ffi::Error> {
+        match self {
+            Self::Sqlite(rusqlite::Error::SqliteFailure(code, _))
+            | Self::Sqlite(rusqlite::Error::SqlInputError { error: code, .. }) => Some(code),
+            _ => None,
+        }
+    }
+
+    /// Returns whether two rows have the same value in a unique column.
+    pub(super) fn is_duplicate(&self) -> bool {
+        self.code()
+            .is_some_and(|it| it.extended_code == ffi::SQLITE_CONSTRAINT_UNIQUE)
+    }
+
+    /// Returns whether a constraint or a trigger refuses a row.
+    pub(super) fn is_constraint(&self) -> bool {
+        self.code()
+            .is_some_and(|it| it.code == ErrorCode::ConstraintViolation)
+    }
+
+    /// Returns whether a statement is wrong, and not the file.
+    pub(super) fn is_of_statement(&self) -> bool {
+        self.code().is_some_and(|it| it.code == ErrorCode::Unknown)
+    }
+
+    /// Returns the error for rows that break something of the user.
+    pub(super) fn breaking(self, layer: &str, object: &str) -> Self {
+        let Self::Sqlite(error) = self else {
+            return self;
+        };
+        let detail = format!(
+            "cannot write the layer {layer:?}: its rows break the {object} ({error}); drop or change it, and pull again"
+        );
+        Fault::new(FaultKind::Rejected, detail).into()
+    }
+}
+
+/// Returns the highest key that the table has given out.
+pub(super) fn last_key(connection: LayerConnection<'_>) -> rusqlite::Result<Option<i64>> {
+    const LAST: &str = "SELECT seq FROM sqlite_sequence WHERE name = {features_name}";
+    if !connection.file.table_exists(None, "sqlite_sequence")? {
+        return Ok(None);
+    }
+    connection.query_row(LAST, [], |row| row.get(0)).optional()
+}
+
+/// Returns the geometry after the header of a GeoPackage.
+pub(super) fn wkb_of(blob: &[u8]) -> Option<&[u8]> {
+    let box_bytes = [0, 32, 48, 48, 64].get(usize::from(blob.get(3)? >> 1 & 7))?;
+    blob.get(8 + box_bytes..)
 }
 
 /// Returns a geometry with the header of a GeoPackage. That of a point has no box.
@@ -131,128 +184,135 @@ impl<'c> PulledStatements<'c> {
     }
 }
 
-/// Applies or only compares the rows.
-pub(super) fn apply(
+/// A row of a change, with the values for [`PulledStatements`].
+struct BoundRow<'a> {
+    /// `None` if the table has no key for its id.
+    key: Option<i64>,
+    geometry: Option<Vec<u8>>,
+    values: Vec<Option<TypedValue<'a>>>,
+}
+
+impl<'a> BoundRow<'a> {
+    fn of(
+        row: &'a TableRow,
+        layout: &TableLayout,
+        shape: &TableShape,
+        find: &mut CachedStatement<'_>,
+    ) -> Result<Self, RowFailure> {
+        let mut values = stored_values(layout, row)?;
+        let key = match layout.key.1.map(|at| values.remove(at)) {
+            Some(Some(TypedValue::Whole(own))) => Some(own),
+            _ => find.query_row([&row.id], |it| it.get(0)).optional()?,
+        };
+        Ok(Self {
+            key,
+            geometry: blob(row, shape),
+            values,
+        })
+    }
+
+    fn params(&self) -> impl Params {
+        let key = self.key.map_or(ValueRef::Null, ValueRef::Integer);
+        let all = [key, self.geometry.as_deref().into()].into_iter();
+        let all = all.chain(self.values.iter().map(sql_value));
+        rusqlite::params_from_iter(all.map(ToSqlOutput::Borrowed))
+    }
+
+    /// Returns whether the table has the same row, and the same geometry; `None` if it lacks the row.
+    fn compare(
+        &self,
+        statements: &mut PulledStatements<'_>,
+    ) -> rusqlite::Result<Option<(bool, bool)>> {
+        if self.key.is_none() {
+            return Ok(None);
+        }
+        let compared = statements
+            .compare
+            .query_row(self.params(), |it| it.try_into());
+        compared.optional()
+    }
+}
+
+const FIND: &str = "SELECT CAST(key AS INTEGER) FROM {geoclaim_rows} WHERE id = ?1";
+
+/// Inserts and updates the rows that have a digest.
+pub(super) fn write(
     connection: LayerConnection<'_>,
     layout: &TableLayout,
     change: &TableChange<'_>,
 ) -> Result<TableDifferences, RowFailure> {
-    let (file, table, key) = (
-        connection.file,
-        connection.features(),
-        connection.tables.key(),
-    );
-    let (writes, is_whole) = (
-        change.scope != RowScope::Check,
-        change.scope != RowScope::Changes,
-    );
-    if is_whole {
-        file.execute_batch("CREATE TEMP TABLE geoclaim_seen (key INTEGER PRIMARY KEY, id TEXT)")?;
-    }
     // After a restore of the table alone, SQLite would give out keys that the notes have for other rows.
-    let mut last_key = None;
-    if is_whole && writes && layout.key.1.is_none() {
-        let notes = connection.tables.table("geoclaim_rows");
-        let last = format!(
-            "SELECT max(coalesce(max(CAST(key AS INTEGER)), 0), (SELECT coalesce(max({key}), 0) FROM {table})) FROM {notes}"
-        );
-        last_key = Some(file.query_row(&last, [], |row| row.get::<_, i64>(0))?);
+    const RESERVE: &str = "UPDATE sqlite_sequence SET seq = max(seq, (SELECT coalesce(max(CAST(key AS INTEGER)), 0) FROM {geoclaim_rows}))
+      WHERE name = {features_name}";
+    if change.scope == RowScope::Whole && last_key(connection)?.is_some() {
+        connection.execute(RESERVE, [])?;
     }
     let mut statements = PulledStatements::new(connection, layout)?;
+    let mut find = connection.prepare_cached(FIND)?;
+    let mut note =
+        connection.prepare_cached("INSERT OR REPLACE INTO {geoclaim_rows} VALUES (?1, ?2, ?3)")?;
     let (mut differences, mut edges) = (TableDifferences::default(), None);
-    let delete = format!("DELETE FROM {table} WHERE {key} = ?1");
-    let prepare = |is_needed: bool, sql| {
-        is_needed
-            .then(|| connection.prepare_cached(sql))
-            .transpose()
-    };
-    let mut find = connection
-        .prepare_cached("SELECT CAST(key AS INTEGER) FROM {geoclaim_rows} WHERE id = ?1")?;
-    let mut note = prepare(
-        writes,
-        "INSERT OR REPLACE INTO {geoclaim_rows} VALUES (?1, ?2, ?3)",
-    )?;
-    let mut seen = prepare(
-        is_whole,
-        "INSERT OR REPLACE INTO temp.geoclaim_seen VALUES (?1, ?2)",
-    )?;
-    let mut found = Sorter::new(change.spool);
     for row in (change.rows)() {
         let row = row?;
-        let known: Option<i64> = find.query_row([&row.id], |it| it.get(0)).optional()?;
-        let Some(digest) = row.digest else {
-            if let Some(known) = known.filter(|_| !is_whole) {
-                differences.extra += file.prepare_cached(&delete)?.execute([known])? as u64;
-                connection
-                    .prepare_cached("DELETE FROM {geoclaim_rows} WHERE id = ?1")?
-                    .execute([&row.id])?;
+        let Some(digest) = row.digest else { continue };
+        let mut bound = BoundRow::of(&row, layout, change.shape, &mut find)?;
+        match bound.compare(&mut statements)? {
+            Some((true, _)) => differences.equal += 1,
+            Some((false, has_same_geometry)) => {
+                let of_values = statements.update_values.as_mut();
+                let update = of_values.filter(|_| has_same_geometry);
+                update
+                    .unwrap_or(&mut statements.update)
+                    .execute(bound.params())?;
+                differences.different += 1;
             }
+            None => {
+                let key = statements.insert.insert(bound.params())?;
+                bound.key = Some(key);
+                differences.missing += 1;
+            }
+        }
+        if let Some([west, south, east, north]) = row.bounds {
+            edges = Some(joined(edges, [west, east, south, north]));
+        }
+        note.execute(params![row.id, bound.key, digest])?;
+    }
+    if differences.missing + differences.different > 0 {
+        bounds::extend(connection, edges)?;
+    }
+    Ok(differences)
+}
+
+/// Compares the table with all its rows.
+pub(super) fn compare(
+    connection: LayerConnection<'_>,
+    layout: &TableLayout,
+    change: &TableChange<'_>,
+) -> Result<TableDifferences, RowFailure> {
+    let mut statements = PulledStatements::new(connection, layout)?;
+    let mut find = connection.prepare_cached(FIND)?;
+    let (mut differences, mut found) = (TableDifferences::default(), Sorter::new(change.spool));
+    for row in (change.rows)() {
+        let row = row?;
+        if row.digest.is_none() {
+            continue;
+        }
+        let bound = BoundRow::of(&row, layout, change.shape, &mut find)?;
+        let Some(((is_equal, _), key)) = bound.compare(&mut statements)?.zip(bound.key) else {
+            differences.add(&row.id, RowDifference::Missing);
             continue;
         };
-        let mut values = stored_values(layout, &row)?;
-        let mut number = match layout.key.1.map(|at| values.remove(at)) {
-            Some(Some(TypedValue::Whole(own))) => Some(own),
-            _ => known.or_else(|| {
-                last_key = last_key?.checked_add(1);
-                last_key
-            }),
-        };
-        let first = [number.into(), blob(&row, change.shape).into()]
-            .map(|it: Value| ToSqlOutput::Owned(it));
-        let bound = || {
-            rusqlite::params_from_iter(
-                first
-                    .iter()
-                    .map(borrowed)
-                    .chain(values.iter().map(sql_value).map(ToSqlOutput::Borrowed)),
-            )
-        };
-        let compared: Option<(bool, bool)> = match number.is_none() {
-            true => None,
-            false => statements
-                .compare
-                .query_row(bound(), |it| it.try_into())
-                .optional()?,
-        };
-        let (is_equal, has_same_geometry) = compared.unzip();
         match is_equal {
-            Some(true) => differences.equal += 1,
-            Some(false) => differences.add(&row.id, RowDifference::Different),
-            None => differences.add(&row.id, RowDifference::Missing),
+            true => differences.equal += 1,
+            false => differences.add(&row.id, RowDifference::Different),
         }
-        if writes && is_equal.is_none() {
-            number = Some(statements.insert.insert(bound())?);
-        } else if writes && is_equal == Some(false) {
-            let of_values = statements
-                .update_values
-                .as_mut()
-                .filter(|_| has_same_geometry == Some(true));
-            of_values
-                .unwrap_or(&mut statements.update)
-                .execute(bound())?;
-        }
-        edges = row
-            .bounds
-            .map(|[w, s, e, n]| joined(edges, [w, e, s, n]))
-            .or(edges);
-        if let Some(note) = &mut note {
-            note.execute(params![row.id, number, digest])?;
-        }
-        if let Some((seen, number)) = seen.as_mut().zip(number) {
-            if writes {
-                seen.execute(params![number, row.id])?;
-            } else if is_equal.is_some() {
-                found.push(&number.to_be_bytes(), |_| {}).map_err(full)?;
-            }
-        }
+        found.push(&key.to_be_bytes(), |_| {}).map_err(full)?;
     }
-    if let Some(seen) = &mut seen
-        && (writes || has_others(connection, found, seen)?)
-    {
-        remove_others(connection, writes, &mut differences)?;
-    }
-    if writes && differences.missing + differences.different > 0 {
-        bounds::extend(connection, edges)?;
+    let file = connection.file;
+    file.execute_batch("CREATE TEMP TABLE geoclaim_seen (key INTEGER PRIMARY KEY)")?;
+    let mut seen = file.prepare_cached("INSERT INTO temp.geoclaim_seen VALUES (?1)")?;
+    if has_others(connection, found, &mut seen)? {
+        count_others(connection, &mut differences)?;
     }
     Ok(differences)
 }
@@ -282,44 +342,22 @@ fn has_others(
         Ok(())
     })?;
     if others != 0 {
-        each_once(&mut |key| seen.execute([Some(key), None]).map(drop))?;
+        each_once(&mut |key| seen.execute([key]).map(drop))?;
     }
     Ok(others != 0)
 }
 
-fn borrowed<'a>(value: &'a ToSqlOutput<'_>) -> ToSqlOutput<'a> {
-    match value {
-        ToSqlOutput::Owned(value) => ToSqlOutput::Borrowed(value.into()),
-        _ => ToSqlOutput::Borrowed(ValueRef::Null),
-    }
-}
-
-/// Counts the rows that the change has not had, and deletes them if it `writes`.
-fn remove_others(
+/// Counts the rows that the change has not had.
+fn count_others(
     connection: LayerConnection<'_>,
-    writes: bool,
     differences: &mut TableDifferences,
 ) -> Result<(), RowFailure> {
-    let (file, table, key) = (
-        connection.file,
-        connection.features(),
+    let (file, table) = (connection.file, connection.features());
+    let (key, notes) = (
         connection.tables.key(),
-    );
-    let (notes, is_other) = (
         connection.tables.table("geoclaim_rows"),
-        format!("layer.{key} NOT IN (SELECT key FROM temp.geoclaim_seen)"),
     );
-    if writes {
-        differences.extra += file.execute(
-            &format!("DELETE FROM {table} AS layer WHERE {is_other}"),
-            [],
-        )? as u64;
-        file.execute(
-            &format!("DELETE FROM {notes} WHERE id NOT IN (SELECT id FROM temp.geoclaim_seen)"),
-            [],
-        )?;
-        return Ok(());
-    }
+    let is_other = format!("layer.{key} NOT IN (SELECT key FROM temp.geoclaim_seen)");
     let others = format!(
         "SELECT CAST(coalesce(min(notes.id), layer.{key}) AS TEXT) FROM {table} AS layer
          LEFT JOIN {notes} AS notes ON notes.key = layer.{key} WHERE {is_other} GROUP BY layer.{key}"

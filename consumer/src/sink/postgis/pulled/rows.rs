@@ -1,142 +1,49 @@
-//! Sends the rows of a change with `COPY`, compares them with the table, and writes what differs.
+//! Sends the rows of a change, compares them with the table, and writes what differs.
+//!
+//! A new table is filled with `COPY`. For an existing one, the rows are parameters of statements. A temporary
+//! table would need a further right, and a server that is no standby.
 
 use std::{io::Write as _, pin::pin};
 
 use bytes::Bytes;
 use futures_util::SinkExt as _;
-use geoclaim_common::{Fault, FaultKind, schema::ColumnType, values::TypedValue};
-use tokio_postgres::Transaction;
+use geoclaim_common::Fault;
+use tokio_postgres::{Row, types::ToSql};
 
-use crate::{
-    postgres::fault_of,
-    sink::{
-        RowDifference,
-        attributes::quoted,
-        table::{
-            EXAMPLES, RowScope, TableChange, TableDifferences, TableLayout, TableRow, TableShape,
-        },
-        tables::LayerTables,
-    },
+use super::{
+    session::{Session, failed},
+    values,
+};
+use crate::sink::{
+    RowDifference,
+    attributes::quoted,
+    table::{TableChange, TableDifferences, TableLayout, TableRow},
+    tables::LayerTables,
 };
 
-/// Number of bytes that are sent at once.
+/// Number of bytes that `COPY` sends at once.
 const PIECE_BYTES: usize = 256 << 10;
 
-/// Flag in the type of a geometry that says that its reference system follows.
-const HAS_SYSTEM: u32 = 0x2000_0000;
+/// Size from which rows are sent as one statement, in bytes.
+const BATCH_BYTES: usize = 4 << 20;
 
-/// Converts an error. One that is no outage is a refusal of the database, and no wrong setting.
-pub(super) fn failed(error: tokio_postgres::Error) -> Fault {
-    match fault_of(error) {
-        fault if fault.kind == FaultKind::Unavailable => fault,
-        fault => Fault::new(FaultKind::Rejected, fault.detail),
-    }
-}
+/// What a value needs in memory beside its text, in bytes.
+const VALUE_BYTES: usize = 8;
 
-fn write_text(text: &str, to: &mut Vec<u8>) {
-    for byte in text.bytes() {
-        match byte {
-            b'\\' => to.extend(br"\\"),
-            b'\n' => to.extend(br"\n"),
-            b'\r' => to.extend(br"\r"),
-            b'\t' => to.extend(br"\t"),
-            byte => to.push(byte),
-        }
-    }
-}
-
-fn write_hexadecimal(bytes: &[u8], to: &mut Vec<u8>) {
-    let digit = |nibble: u8| b"0123456789abcdef"[usize::from(nibble)];
-    to.reserve(2 * bytes.len());
-    to.extend(
-        bytes
-            .iter()
-            .flat_map(|byte| [digit(byte >> 4), digit(byte & 15)]),
-    );
-}
-
-/// Returns whether a text has the character NUL. JSON escapes it, and also the backslash.
-fn has_nul(text: &str, kind: ColumnType) -> bool {
-    text.contains('\0')
-        || (kind == ColumnType::Json && text.split(r"\\").any(|it| it.contains(r"\u0000")))
-}
-
-/// Appends the columns and the geometry of a row, in the text format of `COPY`.
-fn write_values(
-    row: &TableRow,
-    layout: &TableLayout,
-    shape: &TableShape,
-    to: &mut Vec<u8>,
-) -> Result<(), Fault> {
-    let values = match row.digest {
-        Some(_) => layout.values(row)?,
-        None => vec![None; layout.columns.len()],
-    };
-    for (value, column) in values.iter().zip(&layout.columns) {
-        match value {
-            None => to.extend(br"\N"),
-            Some(TypedValue::Boolean(it)) => to.push(if *it { b't' } else { b'f' }),
-            Some(TypedValue::Whole(it)) => drop(write!(to, "{it}")),
-            Some(TypedValue::Real(it)) => drop(write!(to, "{it:e}")),
-            Some(TypedValue::Text(text)) if has_nul(text, column.kind) => {
-                let (id, name) = (&row.id, &column.name);
-                let detail = format!(
-                    "cannot write the feature {id:?}: PostgreSQL cannot store the character NUL in its column {name:?}; remove it from the source"
-                );
-                return Err(Fault::new(FaultKind::Rejected, detail));
-            }
-            Some(TypedValue::Number(text) | TypedValue::Text(text)) => write_text(text, to),
-            Some(TypedValue::Bytes(bytes)) => {
-                to.extend(br"\\x");
-                write_hexadecimal(bytes, to);
-            }
-        }
-        to.push(b'\t');
-    }
-    let wkb = (row.wkb.as_deref()).map(|wkb| shape.fitted(wkb, row.bounds.is_none()));
-    match wkb.as_deref().and_then(<[u8]>::split_first_chunk::<5>) {
-        Some(([order, code @ ..], rest)) => {
-            let code = u32::from_le_bytes(*code) | HAS_SYSTEM;
-            write_hexadecimal(
-                &[
-                    &[*order][..],
-                    &code.to_le_bytes(),
-                    &u32::from(shape.epsg).to_le_bytes(),
-                ]
-                .concat(),
-                to,
-            );
-            write_hexadecimal(rest, to);
-        }
-        None => to.extend(br"\N"),
-    }
-    Ok(())
-}
-
-fn write_note(row: &TableRow, to: &mut Vec<u8>) {
-    write_text(&row.id, to);
-    match row.digest {
-        Some(digest) => drop(write!(to, "\t{digest}")),
-        None => to.extend(b"\t\\N"),
-    }
-}
-
-/// Copies a line for each row. Returns the number of features that are present.
+/// Copies a line for each row that has a digest. Returns their number.
 async fn copy(
-    transaction: &Transaction<'_>,
+    session: &Session,
     target: &str,
     change: &TableChange<'_>,
-    write: impl Fn(&TableRow, &mut Vec<u8>) -> Result<(), Fault>,
+    write: impl Fn(&TableRow, i64, &mut Vec<u8>) -> Result<(), Fault>,
 ) -> Result<u64, Fault> {
-    let sink = transaction
-        .copy_in::<_, Bytes>(&format!("COPY {target} FROM STDIN"))
-        .await;
-    let (mut sink, mut piece, mut present) = (pin!(sink.map_err(failed)?), Vec::new(), 0);
+    let statement = format!("COPY {target} FROM STDIN");
+    let sink = session.0.copy_in::<_, Bytes>(&statement).await;
+    let (mut sink, mut piece) = (pin!(sink.map_err(failed)?), Vec::new());
     for row in (change.rows)() {
         let row = row?;
-        if row.digest.is_some() || change.scope == RowScope::Changes {
-            present += u64::from(row.digest.is_some());
-            write(&row, &mut piece)?;
+        if let Some(digest) = row.digest {
+            write(&row, digest, &mut piece)?;
             piece.push(b'\n');
         }
         if piece.len() >= PIECE_BYTES {
@@ -146,7 +53,7 @@ async fn copy(
         }
     }
     sink.send(piece.into()).await.map_err(failed)?;
-    sink.finish().await.map(|_| present).map_err(failed)
+    sink.finish().await.map_err(failed)
 }
 
 fn names(layout: &TableLayout) -> Vec<String> {
@@ -160,7 +67,7 @@ fn names(layout: &TableLayout) -> Vec<String> {
 
 /// Fills an empty table.
 pub(super) async fn fill(
-    transaction: &Transaction<'_>,
+    session: &Session,
     tables: &LayerTables,
     layout: &TableLayout,
     change: &TableChange<'_>,
@@ -170,128 +77,173 @@ pub(super) async fn fill(
         tables.table("features"),
         names(layout).join(", ")
     );
-    let missing = copy(transaction, &target, change, |row, to| {
-        write_values(row, layout, change.shape, to)
-    })
-    .await?;
-    let note = |row: &TableRow, to: &mut Vec<u8>| {
-        write_note(row, to);
+    let feature =
+        |row: &TableRow, _, to: &mut Vec<u8>| values::write_row(row, layout, change.shape, to);
+    let missing = copy(session, &target, change, feature).await?;
+    let note = |row: &TableRow, digest, to: &mut Vec<u8>| {
+        values::write_text(&row.id, to);
+        drop(write!(to, "\t{digest}"));
         Ok(())
     };
-    copy(transaction, &tables.table("geoclaim_rows"), change, note).await?;
+    copy(session, &tables.table("geoclaim_rows"), change, note).await?;
     Ok(TableDifferences {
         missing,
         ..TableDifferences::default()
     })
 }
 
-/// Stages the rows, and applies or only compares them.
-pub(super) async fn apply(
-    transaction: &Transaction<'_>,
+/// Some rows, as an array for each column.
+#[derive(Default)]
+struct RowBatch {
+    ids: Vec<String>,
+    digests: Vec<i64>,
+    columns: Vec<Vec<Option<String>>>,
+    geometries: Vec<Option<Vec<u8>>>,
+    bytes: usize,
+}
+
+impl RowBatch {
+    fn add(
+        &mut self,
+        row: &TableRow,
+        digest: i64,
+        layout: &TableLayout,
+        change: &TableChange<'_>,
+    ) -> Result<(), Fault> {
+        self.columns.resize(layout.columns.len(), Vec::new());
+        for (column, value) in self.columns.iter_mut().zip(values::values(row, layout)?) {
+            let text = value.map(|it| values::text(it).into_owned());
+            self.bytes += VALUE_BYTES + text.as_ref().map_or(0, String::len);
+            column.push(text);
+        }
+        let geometry = values::ewkb(row, change.shape);
+        self.bytes += row.id.len() + geometry.as_ref().map_or(0, Vec::len);
+        self.geometries.push(geometry);
+        self.ids.push(row.id.clone());
+        self.digests.push(digest);
+        Ok(())
+    }
+
+    async fn send(&self, session: &Session, statement: &str) -> Result<Vec<Row>, Fault> {
+        let mut arrays: Vec<&(dyn ToSql + Sync)> = vec![&self.ids, &self.digests, &self.geometries];
+        arrays.extend(self.columns.iter().map(|it| it as &(dyn ToSql + Sync)));
+        session.query(statement, &arrays).await
+    }
+}
+
+/// Runs a statement for each batch of the rows that have a digest. It finds them in `geoclaim_staged`, with the columns
+/// `id`, `digest`, and `c0` to the geometry. Returns the number of rows.
+async fn in_batches(
+    session: &Session,
+    layout: &TableLayout,
+    change: &TableChange<'_>,
+    statement: &str,
+    mut take: impl FnMut(Row),
+) -> Result<u64, Fault> {
+    let each =
+        |item: &dyn Fn(usize) -> String| String::from_iter((0..layout.columns.len()).map(item));
+    let statement = format!(
+        "WITH geoclaim_staged AS MATERIALIZED (SELECT id, digest{}, shape::geometry AS c{}
+           FROM ROWS FROM (unnest($1::text[]), unnest($2::bigint[]), unnest($3::bytea[]){}) AS sent (id, digest, shape{}))
+         {statement}",
+        each(&|at| format!(", c{at}::{}", layout.columns[at].declared)),
+        layout.columns.len(),
+        each(&|at| format!(", unnest(${}::text[])", at + 4)),
+        each(&|at| format!(", c{at}")),
+    );
+    let (mut rows, mut count) = ((change.rows)(), 0);
+    loop {
+        let mut batch = RowBatch::default();
+        while batch.bytes < BATCH_BYTES
+            && let Some(row) = rows.next().transpose()?
+        {
+            if let Some(digest) = row.digest {
+                batch.add(&row, digest, layout, change)?;
+            }
+        }
+        if batch.ids.is_empty() {
+            return Ok(count);
+        }
+        count += batch.ids.len() as u64;
+        batch
+            .send(session, &statement)
+            .await?
+            .into_iter()
+            .for_each(&mut take);
+    }
+}
+
+/// Parts of a statement about a row `held` of the table, and a row `staged`.
+struct RowConditions {
+    is_pair: String,
+    differs: String,
+}
+
+impl RowConditions {
+    fn of(layout: &TableLayout) -> Self {
+        let (names, key) = (names(layout), layout.key.1.unwrap_or(0));
+        // As text, because the equality of some types ignores differences.
+        let held = names.iter().map(|name| format!("held.{name}::text"));
+        let staged = (0..names.len()).map(|at| format!("staged.c{at}::text"));
+        Self {
+            is_pair: format!("held.{} = staged.c{key}", names[key]),
+            differs: format!(
+                "ROW({}) IS DISTINCT FROM ROW({})",
+                Vec::from_iter(held).join(", "),
+                Vec::from_iter(staged).join(", ")
+            ),
+        }
+    }
+}
+
+/// Inserts and updates the rows that have a digest.
+pub(super) async fn write(
+    session: &Session,
     tables: &LayerTables,
     layout: &TableLayout,
     change: &TableChange<'_>,
 ) -> Result<TableDifferences, Fault> {
-    let run = async |sql: String| transaction.execute(&sql, &[]).await.map_err(failed);
-    let kinds = layout
-        .columns
-        .iter()
-        .map(|it| it.declared)
-        .chain(["geometry"]);
-    let staged = String::from_iter(
-        kinds
-            .enumerate()
-            .map(|(at, kind)| format!(", c{at} {kind}")),
-    );
-    run(format!("CREATE TEMPORARY TABLE geoclaim_staged (id text COLLATE \"C\", digest bigint{staged}) ON COMMIT DROP")).await?;
-    let write = |row: &TableRow, to: &mut Vec<u8>| {
-        write_note(row, to);
-        to.push(b'\t');
-        write_values(row, layout, change.shape, to)
-    };
-    let present = copy(transaction, "pg_temp.geoclaim_staged", change, write).await?;
-    let (names, at) = (names(layout), layout.key.1.unwrap_or(0));
-    run(format!(
-        "ANALYZE pg_temp.geoclaim_staged (id, digest, c{at})"
-    ))
-    .await?;
-
     let (table, notes) = (tables.table("features"), tables.table("geoclaim_rows"));
-    let (key, staged) = (
-        format!("held.{}", names[at]),
-        "pg_temp.geoclaim_staged AS staged",
+    let RowConditions { is_pair, differs } = RowConditions::of(layout);
+    let names = names(layout);
+    let values = Vec::from_iter((0..names.len()).map(|at| format!("staged.c{at}"))).join(", ");
+    let names = names.join(", ");
+    let statement = format!(
+        ", geoclaim_changed AS (UPDATE {table} AS held SET ({names}) = ROW({values}) FROM geoclaim_staged AS staged WHERE {is_pair} AND {differs} RETURNING 1),
+         geoclaim_added AS (INSERT INTO {table} ({names}) SELECT {values} FROM geoclaim_staged AS staged
+           WHERE NOT EXISTS (SELECT FROM {table} AS held WHERE {is_pair}) RETURNING 1),
+         geoclaim_noted AS (INSERT INTO {notes} AS notes SELECT id, digest FROM geoclaim_staged AS staged
+           ON CONFLICT (id) DO UPDATE SET digest = excluded.digest WHERE notes.digest <> excluded.digest)
+         SELECT (SELECT count(*) FROM geoclaim_changed), (SELECT count(*) FROM geoclaim_added)"
     );
-    let is_pair = format!("{key} = staged.c{at}");
-    let list =
-        |item: &dyn Fn(usize) -> String| Vec::from_iter((0..names.len()).map(item)).join(", ");
-    // As text, because the equality of some types ignores differences.
-    let differs = format!(
-        "{is_pair} AND ROW({}) IS DISTINCT FROM ROW({})",
-        list(&|at| format!("held.{}::text", names[at])),
-        list(&|at| format!("staged.c{at}::text"))
-    );
-    let is_missing = format!(
-        "staged.digest IS NOT NULL AND NOT EXISTS (SELECT FROM {table} AS held WHERE {is_pair})"
-    );
-    let is_extra = format!("NOT EXISTS (SELECT FROM {staged} WHERE {is_pair})");
     let mut differences = TableDifferences::default();
-    if change.scope == RowScope::Check {
-        for (kind, id, rows) in [
-            (
-                RowDifference::Missing,
-                "staged.id",
-                format!("{staged} WHERE {is_missing}"),
-            ),
-            (
-                RowDifference::Different,
-                "staged.id",
-                format!("{table} AS held, {staged} WHERE {differs}"),
-            ),
-            (
-                RowDifference::Extra,
-                &key,
-                format!("{table} AS held WHERE {is_extra}"),
-            ),
-        ] {
-            let found = format!(
-                "SELECT coalesce({id}::text, ''), count(*) OVER () FROM {rows} LIMIT {EXAMPLES}"
-            );
-            let found = transaction.query(&found, &[]).await.map_err(failed)?;
-            differences
-                .examples
-                .extend(found.iter().map(|row| (row.get(0), kind)));
-            *differences.count_of(kind) = found
-                .first()
-                .map_or(0, |row| row.get::<_, i64>(1).unsigned_abs());
-        }
-    } else {
-        let (values, names) = (list(&|at| format!("staged.c{at}")), names.join(", "));
-        if change.scope == RowScope::Changes {
-            // Only an id in the notes is sure to have the type of the key.
-            let gone = format!(
-                "DELETE FROM {notes} AS notes USING {staged} WHERE notes.id = staged.id AND staged.digest IS NULL RETURNING notes.id"
-            );
-            let kind = layout.columns[at].declared;
-            differences.extra = run(format!("WITH gone AS ({gone}) DELETE FROM {table} AS held USING gone WHERE {key} = gone.id::{kind}")).await?;
-        } else {
-            differences.extra =
-                run(format!("DELETE FROM {table} AS held WHERE {is_extra}")).await?;
-            run(format!("DELETE FROM {notes} AS notes WHERE NOT EXISTS (SELECT FROM {staged} WHERE notes.id = staged.id)")).await?;
-        }
-        differences.different = run(format!(
-            "UPDATE {table} AS held SET ({names}) = ROW({values}) FROM {staged} WHERE {differs}"
-        ))
-        .await?;
-        differences.missing = run(format!(
-            "INSERT INTO {table} ({names}) SELECT {values} FROM {staged} WHERE {is_missing}"
-        ))
-        .await?;
-        run(format!(
-            "INSERT INTO {notes} AS notes SELECT id, digest FROM {staged} WHERE digest IS NOT NULL
-             ON CONFLICT (id) DO UPDATE SET digest = excluded.digest WHERE notes.digest <> excluded.digest"
-        ))
-        .await?;
-    }
-    differences.equal = present.saturating_sub(differences.missing + differences.different);
+    let count = |row: Row| {
+        differences.different += row.get::<_, i64>(0).unsigned_abs();
+        differences.missing += row.get::<_, i64>(1).unsigned_abs();
+    };
+    let all = in_batches(session, layout, change, &statement, count).await?;
+    differences.equal = all.saturating_sub(differences.missing + differences.different);
+    Ok(differences)
+}
+
+/// Finds the rows that the table lacks, or has with other values.
+pub(super) async fn compare(
+    session: &Session,
+    tables: &LayerTables,
+    layout: &TableLayout,
+    change: &TableChange<'_>,
+) -> Result<TableDifferences, Fault> {
+    let RowConditions { is_pair, differs } = RowConditions::of(layout);
+    let statement = format!(
+        "SELECT staged.id, held.ctid IS NULL FROM geoclaim_staged AS staged LEFT JOIN {} AS held ON {is_pair} WHERE {differs}",
+        tables.table("features")
+    );
+    let mut differences = TableDifferences::default();
+    let add = |row: Row| match row.get(1) {
+        true => differences.add(row.get(0), RowDifference::Missing),
+        false => differences.add(row.get(0), RowDifference::Different),
+    };
+    let all = in_batches(session, layout, change, &statement, add).await?;
+    differences.equal = all.saturating_sub(differences.missing + differences.different);
     Ok(differences)
 }

@@ -1,0 +1,140 @@
+//! Reads a bucket without credentials if it is public. A search for the role of the machine takes long where
+//! there is none, and then fails.
+
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+
+use object_store::Result;
+
+use super::{Store, fault_of, location::StoreLocation};
+use crate::FaultKind;
+
+/// Start of the error of a client that has found no credentials.
+const NO_CREDENTIALS: &str = "there are no credentials";
+
+/// Client of a store, and for a bucket perhaps one that does not sign.
+#[derive(Debug)]
+pub(super) struct PublicFirst {
+    pub(super) usual: Store,
+    public: Option<Store>,
+    has_public_worked: AtomicBool,
+    needs_credentials: AtomicBool,
+}
+
+impl PublicFirst {
+    pub(super) fn new(usual: Store, location: Option<&StoreLocation>) -> Self {
+        Self {
+            usual,
+            public: location.and_then(unsigned),
+            has_public_worked: AtomicBool::new(false),
+            needs_credentials: AtomicBool::new(false),
+        }
+    }
+
+    fn public(&self) -> Option<&Store> {
+        self.public
+            .as_ref()
+            .filter(|_| !self.needs_credentials.load(Relaxed))
+    }
+
+    /// Returns the client that has worked so far.
+    pub(super) fn chosen(&self) -> &Store {
+        let public = self
+            .public()
+            .filter(|_| self.has_public_worked.load(Relaxed));
+        public.unwrap_or(&self.usual)
+    }
+
+    /// Sends a request without credentials, and if that is refused, with them.
+    pub(super) async fn send<T, F: Future<Output = Result<T>>>(
+        &self,
+        request: impl Fn(Store) -> F,
+    ) -> Result<T> {
+        let Some(public) = self.public() else {
+            return request(self.usual.clone()).await;
+        };
+        let refusal = match request(public.clone()).await {
+            Ok(answer) => {
+                self.has_public_worked.store(true, Relaxed);
+                return Ok(answer);
+            }
+            Err(error) => error,
+        };
+        // Azure answers a stranger as if the file were missing, so at first any error can be a refusal.
+        let (kind, has_worked) = (
+            fault_of(&refusal).kind,
+            self.has_public_worked.load(Relaxed),
+        );
+        if has_worked && kind != FaultKind::Configuration {
+            return Err(refusal);
+        }
+        match request(self.usual.clone()).await {
+            Err(error) if fault_of(&error).detail.starts_with(NO_CREDENTIALS) => {
+                Err(if has_worked || kind == FaultKind::Missing {
+                    refusal
+                } else {
+                    error
+                })
+            }
+            answer => {
+                self.needs_credentials.store(true, Relaxed);
+                answer
+            }
+        }
+    }
+}
+
+/// Returns a client that does not sign, unless the environment has keys for this cloud.
+#[allow(unused_variables, reason = "without the feature of a cloud")]
+fn unsigned(location: &StoreLocation) -> Option<Store> {
+    let lacks = |starts: &[&str]| {
+        let mut names = std::env::vars_os().map(|(name, _)| name);
+        !names.any(|name| {
+            starts
+                .iter()
+                .any(|it| name.to_string_lossy().starts_with(it))
+        })
+    };
+    match location {
+        #[cfg(feature = "aws")]
+        StoreLocation::S3(url)
+            if lacks(&[
+                "AWS_ACCESS_KEY_ID",
+                "AWS_PROFILE",
+                "AWS_WEB_IDENTITY",
+                "AWS_CONTAINER",
+            ]) =>
+        {
+            let builder = super::cloud::s3_builder(url, super::Retries::UpToThree).ok()?;
+            Some(super::cloud::prefixed(
+                builder.with_skip_signature(true).build().ok()?,
+                url,
+            ))
+        }
+        #[cfg(feature = "gcp")]
+        StoreLocation::Google(url)
+            if lacks(&["GOOGLE_APPLICATION_CREDENTIALS", "GOOGLE_SERVICE_ACCOUNT"]) =>
+        {
+            let builder = super::cloud::google_builder(url, super::Retries::UpToThree).ok()?;
+            Some(super::cloud::prefixed(
+                builder.with_skip_signature(true).build().ok()?,
+                url,
+            ))
+        }
+        #[cfg(feature = "azure")]
+        StoreLocation::Azure(url)
+            if lacks(&[
+                "AZURE_STORAGE_ACCOUNT_KEY",
+                "AZURE_STORAGE_ACCESS_KEY",
+                "AZURE_STORAGE_SAS",
+                "AZURE_CLIENT_ID",
+            ]) =>
+        {
+            let builder = super::cloud::azure_builder(url, super::Retries::UpToThree).ok()?;
+            Some(super::cloud::prefixed(
+                builder.with_skip_signature(true).build().ok()?,
+                url,
+            ))
+        }
+        _ => None,
+    }
+}

@@ -1,0 +1,145 @@
+//! The transaction of a pull, and its locks.
+
+use std::time::Duration;
+
+use geoclaim_common::{
+    Fault, FaultKind,
+    clock::Stopwatch,
+    postgres::{Database, fault_of},
+};
+use tokio_postgres::{Client, Row, error::SqlState, types::ToSql};
+
+use crate::sink::table::TableChange;
+
+/// Values are sent as text, with their times in UTC. A writer that holds a row for long ends the pull.
+const SETTINGS: &str =
+    "SET LOCAL timezone = 'UTC'; SET LOCAL extra_float_digits = 3; SET LOCAL jit = off;
+  SET LOCAL lock_timeout = '10min'; SET LOCAL synchronous_commit = on";
+
+/// One attempt to lock tables. Autovacuum gives way after one second.
+const ATTEMPT: &str = "SAVEPOINT geoclaim_lock; SET LOCAL lock_timeout = '1200ms'";
+
+/// Time between two attempts, in which readers can begin.
+const PAUSE: Duration = Duration::from_secs(1);
+
+/// Time after which the attempts end.
+const PATIENCE: Duration = Duration::from_secs(600);
+
+/// Other sessions that have locked one of the tables.
+const HOLDERS: &str = "SELECT string_agg(DISTINCT concat('the session ', pid, ' of ' || usename, ' (' || nullif(application_name, '') || ')'), ', ')
+  FROM pg_locks LEFT JOIN pg_stat_activity USING (pid)
+  WHERE granted AND pid <> pg_backend_pid() AND relation = ANY ($1::text[]::regclass[])
+    AND database = (SELECT oid FROM pg_database WHERE datname = current_database())";
+
+/// Converts an error. One that is no outage is a refusal of the database, and no wrong setting.
+pub(super) fn failed(error: tokio_postgres::Error) -> Fault {
+    match fault_of(error) {
+        fault if fault.kind == FaultKind::Unavailable => fault,
+        fault => Fault::new(FaultKind::Rejected, fault.detail),
+    }
+}
+
+/// Returns whether a fault of [`failed`] has this code.
+pub(super) fn has_code(fault: &Fault, code: &SqlState) -> bool {
+    fault.detail.ends_with(&format!("[{}]", code.code()))
+}
+
+/// Connection with one open transaction. Without a commit, it changes nothing.
+pub(in crate::sink) struct Session(pub(super) Client);
+
+impl Session {
+    pub(in crate::sink) async fn begin(url: &str) -> Result<Self, Fault> {
+        let database = Database::parse(url)?;
+        Ok(Self(database.begin("READ COMMITTED", SETTINGS).await?))
+    }
+
+    pub(in crate::sink) async fn commit(self) -> Result<(), Fault> {
+        self.run("COMMIT").await
+    }
+
+    /// Ends a transaction that has only read, so that a pooler can keep its connection.
+    pub(super) async fn end<T>(self, result: T) -> Result<T, Fault> {
+        self.run("ROLLBACK").await.map(|()| result)
+    }
+
+    pub(super) async fn run(&self, sql: &str) -> Result<(), Fault> {
+        self.0.batch_execute(sql).await.map_err(failed)
+    }
+
+    pub(super) async fn query(
+        &self,
+        sql: &str,
+        values: &[&(dyn ToSql + Sync)],
+    ) -> Result<Vec<Row>, Fault> {
+        self.0.query(sql, values).await.map_err(failed)
+    }
+
+    pub(super) async fn has_row(
+        &self,
+        sql: &str,
+        values: &[&(dyn ToSql + Sync)],
+    ) -> Result<bool, Fault> {
+        Ok(!self.query(sql, values).await?.is_empty())
+    }
+
+    /// Returns the first column of a result.
+    pub(super) async fn texts(
+        &self,
+        sql: &str,
+        values: &[&(dyn ToSql + Sync)],
+    ) -> Result<Vec<String>, Fault> {
+        let rows = self.query(sql, values).await?;
+        Ok(rows.iter().map(|row| row.get(0)).collect())
+    }
+
+    /// Returns whether the server runs a query without an error. The transaction goes on in any case.
+    pub(super) async fn accepts(&self, sql: &str) -> Result<bool, Fault> {
+        match self
+            .run(&format!(
+                "SAVEPOINT geoclaim_trial; {sql}; RELEASE geoclaim_trial"
+            ))
+            .await
+        {
+            Err(fault) if fault.kind != FaultKind::Unavailable => {
+                self.run("ROLLBACK TO geoclaim_trial; RELEASE geoclaim_trial")
+                    .await?;
+                Ok(false)
+            }
+            done => done.map(|()| true),
+        }
+    }
+
+    /// Locks tables for a change of their definitions. New readers queue behind a request for that lock, so
+    /// each request is short.
+    pub(super) async fn lock(
+        &self,
+        tables: &[String],
+        change: &TableChange<'_>,
+    ) -> Result<(), Fault> {
+        let names = tables.join(", ");
+        let attempt = format!(
+            "{ATTEMPT}; LOCK {names}; RELEASE geoclaim_lock; SET LOCAL lock_timeout = '10min'"
+        );
+        let started = Stopwatch::start();
+        loop {
+            match self.run(&attempt).await {
+                Err(fault) if has_code(&fault, &SqlState::LOCK_NOT_AVAILABLE) => {}
+                done => return done,
+            }
+            self.run(
+                "ROLLBACK TO geoclaim_lock; RELEASE geoclaim_lock; SELECT pg_stat_clear_snapshot()",
+            )
+            .await?;
+            let holders = self.query(HOLDERS, &[&tables]).await?;
+            let holders: Option<String> = holders.first().and_then(|row| row.get(0));
+            let holders = holders.unwrap_or_else(|| "another session".to_owned());
+            if started.elapsed() > PATIENCE {
+                return Err(Fault::unavailable(format!(
+                    "cannot change the table {names}: {holders} has used it for ten minutes; end that transaction, and pull again"
+                )));
+            }
+            (change.on_wait)(&holders)?;
+            tokio::time::sleep(PAUSE).await;
+        }
+    }
+}

@@ -1,0 +1,108 @@
+//! Changes an existing table, by the [steps](crate::sink::table) that keep what the user has added.
+
+use geoclaim_common::Fault;
+use tokio_postgres::error::SqlState;
+
+use super::{
+    create, removal,
+    reshape::Reshaping,
+    rows,
+    session::{Session, has_code},
+};
+use crate::sink::{
+    table::{Dialect, Succession, TableChange, TableDifferences, TableLayout, TableShape},
+    tables::LayerTables,
+};
+
+/// Statements that drop and create each index that compares rows with each other, unless a foreign key needs it.
+const UNIQUE_INDEXES: &str = "SELECT
+    coalesce('ALTER TABLE ' || conrelid::regclass || ' DROP CONSTRAINT ' || quote_ident(conname), 'DROP INDEX ' || indexrelid::regclass),
+    coalesce('ALTER TABLE ' || conrelid::regclass || ' ADD CONSTRAINT ' || quote_ident(conname) || ' ' || pg_get_constraintdef(own.oid),
+      pg_get_indexdef(indexrelid))
+  FROM pg_index LEFT JOIN pg_constraint AS own ON conindid = indexrelid AND contype IN ('u', 'x')
+  WHERE indrelid = to_regclass($1) AND (indisunique OR indisexclusion) AND NOT indisprimary AND NOT indisreplident
+    AND indexrelid NOT IN (SELECT conindid FROM pg_constraint WHERE contype = 'f')";
+
+/// Applies some rows to an intact table that keeps its shape.
+pub(super) async fn with_changes(
+    session: &Session,
+    tables: &LayerTables,
+    layout: &TableLayout,
+    change: &TableChange<'_>,
+) -> Result<TableDifferences, Fault> {
+    let extra = removal::remove_listed(session, tables, layout, change).await?;
+    let written = write_rows(session, tables, layout, change).await?;
+    Ok(TableDifferences { extra, ..written })
+}
+
+/// Gives a table that had the shape `before` another one, and all its rows.
+pub(super) async fn with_all(
+    session: &Session,
+    tables: &LayerTables,
+    layout: &TableLayout,
+    change: &TableChange<'_>,
+    before: &TableShape,
+) -> Result<TableDifferences, Fault> {
+    let old = &TableLayout::of(before, Dialect::Postgres);
+    let columns = &create::columns(session, tables, before, change.shape).await?;
+    columns.spare_own(tables.name())?;
+    create::restore_bookkeeping(session, tables).await?;
+    let succession = Succession::of(change, (before, old), layout, columns);
+    let successors = removal::successors(session, tables, (old, columns), succession).await?;
+    let mut moved = successors.clone().unwrap_or_default();
+    moved.retain(|old, new| old != new);
+    let reshaping = Reshaping {
+        session,
+        tables,
+        change,
+        before,
+        old,
+        layout,
+        columns,
+        moved,
+    };
+    reshaping.lock().await?;
+    let id = removal::held_id(old, columns);
+    let extra = removal::remove_others(session, tables, &id, change, successors.as_ref()).await?;
+    let later = reshaping.apply().await?;
+    let written = write_rows(session, tables, layout, change).await?;
+    for step in later {
+        let table = tables.table("features");
+        session.run(&format!("ALTER TABLE {table} {step}")).await?;
+    }
+    Ok(TableDifferences { extra, ..written })
+}
+
+/// Writes the rows. If two of them have the same value meanwhile, begins again without the unique indexes.
+async fn write_rows(
+    session: &Session,
+    tables: &LayerTables,
+    layout: &TableLayout,
+    change: &TableChange<'_>,
+) -> Result<TableDifferences, Fault> {
+    session.run("SAVEPOINT geoclaim_rows").await?;
+    let conflicts = [SqlState::UNIQUE_VIOLATION, SqlState::EXCLUSION_VIOLATION];
+    let written = match rows::write(session, tables, layout, change).await {
+        Err(fault) if conflicts.iter().any(|it| has_code(&fault, it)) => {
+            session.run("ROLLBACK TO geoclaim_rows").await?;
+            let table = tables.table("features");
+            let indexes = session.query(UNIQUE_INDEXES, &[&table]).await?;
+            if indexes.is_empty() {
+                return Err(fault);
+            }
+            session.lock(&[table], change).await?;
+            session.run("SET CONSTRAINTS ALL IMMEDIATE").await?;
+            for index in &indexes {
+                session.run(index.get(0)).await?;
+            }
+            let written = rows::write(session, tables, layout, change).await?;
+            for index in &indexes {
+                session.run(index.get(1)).await?;
+            }
+            written
+        }
+        written => written?,
+    };
+    session.run("RELEASE geoclaim_rows").await?;
+    Ok(written)
+}

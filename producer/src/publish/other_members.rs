@@ -1,0 +1,45 @@
+//! Finds the members of a feature that no table has a place for, such as `assets` of a STAC item.
+
+use geoclaim_common::values::members;
+use geoclaim_geometry::geojson::{GeoJsonType, MemberRanges};
+
+use crate::read::{InputNotes, NoteKind};
+
+/// Members that a table has, or that say nothing more. GeoServer adds the last one to each feature.
+const USUAL: [&str; 7] = [
+    "type",
+    "id",
+    "geometry",
+    "properties",
+    "bbox",
+    "crs",
+    "geometry_name",
+];
+
+/// Counts a valid body in the notes if it is a feature with another member.
+pub(super) fn note_other_members(body: &[u8], found: &MemberRanges, notes: &InputNotes) {
+    if found.kind != GeoJsonType::Feature {
+        return;
+    }
+    let mut values = [&found.id, &found.properties, &found.geometry].map(Clone::clone);
+    values.sort_unstable_by_key(|at| at.as_ref().map(|it| it.start));
+    let values = values.iter().flatten();
+    let starts = [0].into_iter().chain(values.clone().map(|it| it.end));
+    let ends = values.clone().map(|it| it.start).chain([body.len()]);
+    let between = starts.zip(ends).map(|(start, end)| &body[start..end]);
+    // Most features have only these members and `type`, and are not parsed again.
+    let colons = between.clone().flatten().filter(|it| **it == b':').count();
+    if colons <= values.count() + 1 {
+        return;
+    }
+    let outline = Vec::from_iter(between).join(&b'0');
+    let outline = String::from_utf8_lossy(&outline);
+    let all = members(outline.trim_start_matches('\u{feff}')).unwrap_or_default();
+    let others = all
+        .iter()
+        .filter(|(name, value)| !USUAL.contains(&&**name) && value.get() != "null");
+    let names = Vec::from_iter(others.take(10).map(|(name, _)| format!("{name:.40?}")));
+    if !names.is_empty() {
+        notes.add(NoteKind::OtherMembers, names.join(", "));
+    }
+}
