@@ -48,7 +48,7 @@ impl PullJob {
                     }
                     false => {
                         let detail = format!(
-                            "cannot pull into the layer {layer:?}: it has release {}, and the source offers a release {} that is none of its ancestors; if the store was restored, ask for the latest release",
+                            "cannot pull into the layer {layer:?}: it has a release {} that does not follow from release {} of the source; if the store was restored, or the last pull was from another one, ask for the latest release",
                             held.number, offered.number
                         );
                         Err(Fault::new(FaultKind::Mismatch, detail).about(Setting::Release))

@@ -144,6 +144,11 @@ impl Input {
                 "cannot push the input: {cause}; name all pages in one command"
             )));
         }
+        // In a pipe, that shows only now. A dropped column can be there under another name.
+        let mut notes = reader.notes.all().into_iter();
+        if let Some(note) = notes.find(|it| it.kind == crate::NoteKind::UnknownColumn) {
+            return Err(Fault::malformed(format!("cannot push {note}")));
+        }
         // With so many changes, a new base is due.
         if kept.len() as u64 == recognised && 4 * recognised < 3 * good {
             sorter.append(&measurer.measure_again(&kept)?)?;

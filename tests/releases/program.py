@@ -31,12 +31,12 @@ def wait_until(condition, pause=0.05):
 class Run:
     """A running command. Its output goes to files, so that it never waits for a reader."""
 
-    def __init__(self, args, folder, env, files):
+    def __init__(self, args, folder, env, files, stdin=subprocess.DEVNULL):
         self.args = list(map(str, args))
         self.files = files
         out, err = files
         self.process = subprocess.Popen(
-            [PROGRAM, *self.args], cwd=folder, env=env, stdin=subprocess.DEVNULL, stdout=out, stderr=err
+            [PROGRAM, *self.args], cwd=folder, env=env, stdin=stdin, stdout=out, stderr=err
         )
 
     def has_ended(self):
@@ -78,9 +78,9 @@ class Program:
         self.env = {"PATH": os.environ["PATH"], "HOME": str(folder), "TMPDIR": str(folder)}
 
     @contextlib.contextmanager
-    def start(self, *args):
+    def start(self, *args, stdin=subprocess.DEVNULL):
         with tempfile.TemporaryFile() as out, tempfile.TemporaryFile() as err:
-            run = Run(args, self.folder, self.env, (out, err))
+            run = Run(args, self.folder, self.env, (out, err), stdin)
             try:
                 yield run
             finally:

@@ -199,3 +199,17 @@ def test_no_setting_reaches_the_next_client_of_a_pooler(program, source):
                 program.run(*command)
                 assert settings() == before, command
     assert source.query("SELECT name FROM copied WHERE id = 1") == [("Night 1",)]
+
+
+def test_a_policy_in_the_copy_hides_no_deletion(program, source):
+    copy = PostGis()
+    copy.execute("CREATE EXTENSION IF NOT EXISTS postgis")
+    url = role_in(copy, "GRANT CREATE ON SCHEMA public TO ROLE")
+    program.push(source.url, "--input-layer=parcels", *PLACE)
+    program.run("pull", url, *PLACE)
+    copy.execute("""ALTER TABLE parcels ENABLE ROW LEVEL SECURITY, FORCE ROW LEVEL SECURITY;
+        CREATE POLICY some_rows ON parcels USING (id > 1)""")
+    source.execute("DELETE FROM parcels WHERE id = 1")
+    program.push(source.url, "--input-layer=parcels", *PLACE)
+    for command in ["pull", "verify"]:
+        program.run(command, url, code=1).says("row-level security")

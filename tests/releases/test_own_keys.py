@@ -295,3 +295,24 @@ def test_a_decimal_key_is_no_new_key_in_each_pull(source, copy):
     source.rows["Parcel 13"]["geom"] = shapely.Point(0.5, 0.5)
     source.push()
     assert changes(source.program.pull(copy, "--aoi=0,0,1,1")) == (1, 0, 12)
+
+
+def test_a_reference_moves_to_the_new_key_if_the_old_column_stays(program, copy):
+    push_points(program, [(0, 1, {"a": 1, "p": "x"}), (0, 2, {"a": 2, "p": "y"})], "--id-property=a")
+    program.pull(copy, *PLACE)
+    key = "fid" if isinstance(copy, GeoPackage) else "a"
+    copy.execute("CREATE TABLE photos (parcel bigint REFERENCES parcels)")
+    copy.execute(f"INSERT INTO photos SELECT {key} FROM parcels WHERE p = 'x'")
+    for x, y in [(1, 2), (3, 1), (3, 3)]:
+        push_points(program, [(0, 1, {"a": x, "p": "x"}), (0, 2, {"a": y, "p": "y"})], "--id-property=p")
+        program.pull(copy)
+        key = "fid" if isinstance(copy, GeoPackage) else "p"
+        assert copy.query(f"SELECT p FROM photos JOIN parcels ON parcel = {key}") == [("x",)]
+
+
+def test_rows_without_values_of_the_user_follow_their_features_too(program, copy):
+    rows = [(0, it, {"a": it, "p": f"p{it}"}) for it in range(1, 4)]
+    push_points(program, rows, "--id-property=a")
+    program.pull(copy, *PLACE)
+    push_points(program, rows, "--id-property=p")
+    assert changes(program.pull(copy)) == (0, 0, 0)

@@ -50,6 +50,10 @@ pub(in crate::sink) struct Succession<'a, 'c> {
 }
 
 impl<'a, 'c> Succession<'a, 'c> {
+    /// Most rows that are paired although none has a value of the user. A trigger or an undeclared reference can
+    /// still depend on them, but each needs memory.
+    pub(in crate::sink) const MOST_PLAIN_ROWS: u64 = 1_000_000;
+
     /// Returns `None` if the ids mean what they meant.
     pub(in crate::sink) fn of(
         change: &'a TableChange<'c>,

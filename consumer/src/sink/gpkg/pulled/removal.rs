@@ -69,7 +69,7 @@ pub(super) fn note_rows_again(
     ))
 }
 
-/// Pairs the rows with their features; `None` if no row has a value of the user.
+/// Pairs the rows with their features; `None` if they are many, and none has a value of the user.
 pub(super) fn successors(
     connection: LayerConnection<'_>,
     layout: &TableLayout,
@@ -89,7 +89,9 @@ pub(super) fn successors(
     conditions.extend(working.map(|it| it.condition()));
     let has_values = conditions.join(" OR ");
     let any = format!("SELECT 1 FROM {table} AS layer WHERE {has_values}");
-    if !file.prepare(&any)?.exists([])? {
+    let most = Succession::MOST_PLAIN_ROWS;
+    let many = format!("SELECT 1 FROM {table} LIMIT 1 OFFSET {most}");
+    if file.prepare(&many)?.exists([])? && !file.prepare(&any)?.exists([])? {
         return Ok(None);
     }
     let compared = succession.columns();

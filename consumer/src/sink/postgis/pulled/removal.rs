@@ -196,7 +196,8 @@ pub(super) async fn remove_others(
     remove(tables.table("features"), id, &staying).await
 }
 
-/// Pairs the rows with their features; `None` if the ids mean what they meant, or no row has a value of the user.
+/// Pairs the rows with their features; `None` if the ids mean what they meant, or if they are many, and none
+/// has a value of the user.
 pub(super) async fn successors(
     session: &Session,
     tables: &LayerTables,
@@ -212,7 +213,10 @@ pub(super) async fn successors(
     uses.push("false".to_owned());
     let has_values = uses.join(" OR ");
     let any = format!("SELECT FROM {table} AS held WHERE {has_values} LIMIT 1");
-    if !session.has_row(&any, &[]).await? {
+    let most = Succession::MOST_PLAIN_ROWS;
+    let many = format!("SELECT FROM {table} LIMIT 1 OFFSET {most}");
+    let needs_values = !has_key || session.has_row(&many, &[]).await?;
+    if needs_values && !session.has_row(&any, &[]).await? {
         return Ok(None);
     }
     let Some(mut succession) = succession.filter(|_| has_key) else {

@@ -16,10 +16,10 @@ use crate::sink::{
     tables::LayerTables,
 };
 
-/// Foreign keys to the column `$2`: the table, the name, the column with its type, and the definition, both as
-/// it is and for the column `$3`.
+/// Foreign keys to the column `$2`: the table, the name, the column with its type, and the definition for
+/// the column `$3`.
 const REFERRERS: &str = "SELECT conrelid::regclass::text, conname::text, child.attname::text,
-    format_type(child.atttypid, child.atttypmod), pg_get_constraintdef(pg_constraint.oid),
+    format_type(child.atttypid, child.atttypmod),
     replace(pg_get_constraintdef(pg_constraint.oid), format('REFERENCES %s(%I)', confrelid::regclass, $2::text),
       format('REFERENCES %s(%I)', confrelid::regclass, $3::text))
   FROM pg_constraint JOIN pg_attribute AS child ON (child.attrelid, child.attnum) = (conrelid, conkey[1])
@@ -153,16 +153,9 @@ impl Reshaping<'_, '_> {
             session
                 .run(&format!("ALTER TABLE {child} DROP CONSTRAINT {constraint}"))
                 .await?;
-            // A column that stays keeps its referrers, but it can get another type.
-            let staying = self
-                .layout
-                .columns
-                .iter()
-                .find(|it| stays && it.name == from);
-            let kind = staying.map_or(kind, |it| it.declared);
             let fits =
                 has == kind || (is_whole(has) && (is_whole(kind) || kind.starts_with("numeric")));
-            let has_other_ids = !stays && !self.moved.is_empty();
+            let has_other_ids = !self.moved.is_empty();
             if has_other_ids
                 && let Some(other) = session.texts(ONWARD, &[&child, &column]).await?.first()
             {
@@ -170,10 +163,7 @@ impl Reshaping<'_, '_> {
                 return Err(blocked(self.tables.name(), &object));
             }
             if has_other_ids || !fits {
-                let value = match stays {
-                    true => id_text(column, has),
-                    false => self.new_id(column, has),
-                };
+                let value = self.new_id(column, has);
                 let column = quoted(column);
                 session
                     .run(&format!(
@@ -181,7 +171,7 @@ impl Reshaping<'_, '_> {
                     ))
                     .await?;
             }
-            let definition: &str = row.get(if stays { 4 } else { 5 });
+            let definition: &str = row.get(4);
             references.push(format!(
                 "ALTER TABLE {child} ADD CONSTRAINT {constraint} {definition}"
             ));
@@ -193,12 +183,6 @@ impl Reshaping<'_, '_> {
         if stays {
             self.alter(&format!("ALTER {} DROP NOT NULL", quoted(from)))
                 .await?;
-            if !references.is_empty() {
-                references.insert(
-                    0,
-                    format!("ALTER TABLE {table} ADD UNIQUE ({})", quoted(from)),
-                );
-            }
         }
         if type_of(&key.name).is_none() {
             self.alter(&format!("ADD {name} {kind}")).await?;

@@ -11,9 +11,10 @@ use tokio_postgres::{Client, Row, error::SqlState, types::ToSql};
 
 use crate::sink::table::TableChange;
 
-/// Values are sent as text, with their times in UTC. A writer that holds a row for long ends the pull.
+/// Values are sent as text, with their times in UTC. A writer that holds a row for long ends the pull, and so
+/// does a policy that could hide a row.
 const SETTINGS: &str =
-    "SET LOCAL timezone = 'UTC'; SET LOCAL extra_float_digits = 3; SET LOCAL jit = off;
+    "SET LOCAL timezone = 'UTC'; SET LOCAL extra_float_digits = 3; SET LOCAL jit = off; SET LOCAL row_security = off;
   SET LOCAL lock_timeout = '10min'; SET LOCAL synchronous_commit = on";
 
 /// One attempt to lock tables. Autovacuum gives way after one second.
