@@ -174,7 +174,7 @@ def test_a_dropped_column_is_not_published_under_another_name(dataset, file, nam
 def test_a_pipe_that_lacks_the_dropped_column_makes_no_release(program):
     feature = '{"type":"Feature","id":1,"properties":{"Owner":"Secret"},"geometry":{"type":"Point","coordinates":[8,47]}}'
     (program.folder / "t.geojson").write_text(feature)
-    with open(program.folder / "t.geojson") as pipe:
-        with program.start("push", "-", "--store=store", "--topic=parcels", "--drop-columns=owner", stdin=pipe) as run:
-            run.end(1).says('no column "owner"')
+    push = ["push", "-", "--store=store", "--topic=parcels", "--drop-columns=owner"]
+    with open(program.folder / "t.geojson") as pipe, program.start(*push, stdin=pipe) as run:
+        run.end(1).says('no column "owner"')
     assert not list(program.folder.glob("store/**/latest.json"))
