@@ -293,6 +293,22 @@ pub enum Notice {
         /// Name that the numbers have in the source, such as `fid`.
         key: Option<String>,
     },
+    /// A dataset has got its first release of a format that earlier versions of geoclaim cannot read.
+    #[non_exhaustive]
+    Upgraded {
+        /// Name of the dataset.
+        name: String,
+        /// Number of that release.
+        release: u64,
+    },
+    /// A destination cannot hold some values of a column as they are.
+    #[non_exhaustive]
+    ValuesChanged {
+        /// The destination, such as `the topic`.
+        place: String,
+        /// The column, and what becomes of its values.
+        loss: String,
+    },
     /// A GeoPackage is right, but only together with its write-ahead log. A copy of the file alone is not.
     #[non_exhaustive]
     LogRemains {
@@ -405,6 +421,21 @@ impl Notice {
         }
     }
 
+    #[cfg(any(feature = "kafka", feature = "gpkg"))]
+    pub(crate) fn upgraded(name: &str, release: u64) -> Self {
+        let name = name.to_owned();
+        Self::Upgraded { name, release }
+    }
+
+    /// Returns a notice for each of the losses of a destination.
+    #[doc(hidden)]
+    pub fn of_losses(place: &str, losses: Vec<String>) -> impl Iterator<Item = Self> {
+        losses.into_iter().map(move |loss| Self::ValuesChanged {
+            place: place.to_owned(),
+            loss,
+        })
+    }
+
     /// Returns whether a person should act. Other notices only say what the job does.
     pub fn is_warning(&self) -> bool {
         !matches!(
@@ -480,6 +511,8 @@ impl fmt::Display for Notice {
             Self::ForeignRecords { features } => format!("another writer has changed features in the topic of this dataset: {features}; they have the values of the release again; stop that writer"),
             Self::StaleSource { offered, held } => format!("the source offers release {offered}, which is older than release {held} of the copy, so the copy stays; check its cache"),
             Self::NewDataset { name } => format!("created the dataset {name}, which the store did not have"),
+            Self::Upgraded { name, release } => format!("release {release} of {name} has format 2, which earlier versions of geoclaim cannot read; upgrade each program that pulls, consumes or sweeps it"),
+            Self::ValuesChanged { place, loss } => format!("{place} differs from its source: {loss}"),
             Self::NumberedIds { key } => {
                 let ids = key.as_ref().map_or_else(|| "numbers in no column".to_owned(), |it| format!("the numbers of the key {it:?}"));
                 Setting::IdRule.after(format!("the ids are {ids}; if the next export numbers its rows anew, each feature changes, so then take the ids from a column"))

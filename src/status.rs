@@ -128,23 +128,24 @@ impl DatasetStatus {
         };
         let latest = files.release(&pointer.sha256).await?;
         let lists = latest
+            .table
             .since_base()
             .iter()
             .map(|it| &it.parts)
-            .chain([&latest.base.parts]);
+            .chain([&latest.table.base.parts]);
         let parts =
             futures_util::future::try_join_all(Vec::from_iter(lists.map(|it| files.parts(it))));
         let (parts, history) = tokio::try_join!(parts, files.history(latest.clone(), first))?;
         Ok(Some(Self {
             topic: name.to_owned(),
             release: Some(latest.number),
-            features: Some(latest.tally.features),
-            extent: latest.extent,
-            crs: Some(format!("EPSG:{}", latest.schema.epsg)),
-            geometry_type: latest.schema.geometry_type,
-            columns: latest.schema.columns,
+            features: Some(latest.table.tally.features),
+            extent: latest.table.extent,
+            crs: Some(format!("EPSG:{}", latest.table.schema.epsg)),
+            geometry_type: latest.table.schema.geometry_type,
+            columns: latest.table.schema.columns,
             bytes: parts.iter().flatten().map(|it| it.bytes).sum(),
-            body_bytes: latest.body_bytes,
+            body_bytes: latest.table.body_bytes,
             releases: history.into_iter().map(summary).collect(),
             groups: Vec::new(),
         }))
@@ -156,10 +157,10 @@ fn summary(release: Release) -> ReleaseSummary {
         number: release.number,
         time: Timestamp::from_millis(release.written_ms).to_rfc3339(),
         message: release.message,
-        features: release.tally.features,
-        added: release.counts.added,
-        changed: release.counts.changed,
-        deleted: release.counts.deleted,
+        features: release.table.tally.features,
+        added: release.table.counts.added,
+        changed: release.table.counts.changed,
+        deleted: release.table.counts.deleted,
     }
 }
 

@@ -59,6 +59,7 @@ fn option(setting: Setting) -> &'static str {
         Setting::GeometryColumns => "--geometry-columns",
         Setting::InputEncoding => "--input-encoding",
         Setting::DecimalMark => "--decimal-mark",
+        Setting::TextColumns => "--text-columns",
         Setting::Columns => "--columns",
         Setting::DropColumns => "--drop-columns",
         Setting::MaxChange => "--max-change",

@@ -4,7 +4,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::values::ValueType;
+use crate::table::{CellType, Column, Precision, TimeKind};
 
 /// Schema of a source.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -31,13 +31,54 @@ pub struct SchemaColumn {
     /// Type of its values.
     #[serde(rename = "type")]
     pub kind: ColumnType,
+    /// The exact type, if `kind` does not say all.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    exact: Option<CellType>,
 }
 
 impl SchemaColumn {
     /// Creates a column.
     pub fn new(name: impl Into<String>, kind: ColumnType) -> Self {
         let name = name.into();
-        Self { name, kind }
+        Self {
+            name,
+            kind,
+            exact: None,
+        }
+    }
+
+    /// Creates a column with an exact type.
+    #[doc(hidden)]
+    pub fn of(Column { name, kind: exact }: Column) -> Self {
+        let kind = ColumnType::of(&exact);
+        let exact = Some(exact).filter(|it| *it != kind.usual());
+        Self { name, kind, exact }
+    }
+
+    /// Returns the column with its exact type.
+    #[doc(hidden)]
+    pub fn typed(&self) -> Column {
+        let kind = self.exact.clone().unwrap_or_else(|| self.kind.usual());
+        Column::new(&self.name, kind)
+    }
+
+    /// Returns the name of its type for people. It says more than [`Self::kind`] if that does not say all.
+    pub fn type_name(&self) -> String {
+        self.exact
+            .as_ref()
+            .map_or_else(|| self.kind.to_string(), ToString::to_string)
+    }
+
+    /// Returns the column with a type that holds each value of its kind.
+    #[doc(hidden)]
+    pub fn loosely_typed(&self) -> Column {
+        let kind = match self.kind {
+            ColumnType::Time => CellType::TimeText(TimeKind::Time),
+            ColumnType::Timestamp => CellType::TimeText(TimeKind::Timestamp),
+            ColumnType::LocalTimestamp => CellType::TimeText(TimeKind::LocalTimestamp),
+            other => other.usual(),
+        };
+        Column::new(&self.name, kind)
     }
 }
 
@@ -83,21 +124,54 @@ pub enum ColumnType {
 }
 
 impl ColumnType {
-    /// Returns the type of a column whose values have this inferred type, or are all null.
+    /// Returns the type that a copy has for an exact one.
     #[doc(hidden)]
-    pub fn inferred(kind: Option<ValueType>) -> Self {
-        match kind {
-            None => Self::Null,
-            Some(ValueType::Boolean) => Self::Boolean,
-            Some(ValueType::Integer) => Self::Int64,
-            Some(ValueType::Unsigned) => Self::Uint64,
-            Some(ValueType::Real) => Self::Float64,
-            Some(ValueType::Date) => Self::Date,
-            Some(ValueType::Time) => Self::Time,
-            Some(ValueType::Moment { is_utc: true, .. }) => Self::Timestamp,
-            Some(ValueType::Moment { .. }) => Self::LocalTimestamp,
-            Some(ValueType::Text) => Self::Text,
-            Some(ValueType::Json) => Self::Json,
+    pub fn of(exact: &CellType) -> Self {
+        match exact {
+            CellType::Null => Self::Null,
+            CellType::Boolean => Self::Boolean,
+            CellType::Int8 | CellType::Uint8 | CellType::Int16 => Self::Int16,
+            CellType::Uint16 | CellType::Int32 => Self::Int32,
+            CellType::Uint32 | CellType::Int64 => Self::Int64,
+            CellType::Uint64 => Self::Uint64,
+            CellType::Float16 | CellType::Float32 => Self::Float32,
+            CellType::Float64 => Self::Float64,
+            CellType::Decimal { .. } | CellType::Numeric => Self::Decimal,
+            CellType::Text => Self::Text,
+            CellType::Uuid => Self::Uuid,
+            CellType::Binary | CellType::FixedBinary(_) => Self::Binary,
+            CellType::Date => Self::Date,
+            CellType::Time(_) | CellType::TimeText(TimeKind::Time) => Self::Time,
+            CellType::Timestamp { zone: None, .. }
+            | CellType::TimeText(TimeKind::LocalTimestamp) => Self::LocalTimestamp,
+            CellType::Timestamp { .. } | CellType::TimeText(TimeKind::Timestamp) => Self::Timestamp,
+            CellType::Json | CellType::List(_) | CellType::Struct(_) | CellType::Map(_) => {
+                Self::Json
+            }
+        }
+    }
+
+    /// Returns the exact type of a column that names none.
+    #[doc(hidden)]
+    pub fn usual(self) -> CellType {
+        match self {
+            Self::Null => CellType::Null,
+            Self::Boolean => CellType::Boolean,
+            Self::Int16 => CellType::Int16,
+            Self::Int32 => CellType::Int32,
+            Self::Int64 => CellType::Int64,
+            Self::Uint64 => CellType::Uint64,
+            Self::Float32 => CellType::Float32,
+            Self::Float64 => CellType::Float64,
+            Self::Decimal => CellType::Numeric,
+            Self::Text => CellType::Text,
+            Self::Uuid => CellType::Uuid,
+            Self::Binary => CellType::Binary,
+            Self::Date => CellType::Date,
+            Self::Time => CellType::Time(Precision::Micros),
+            Self::Timestamp => CellType::timestamp(Precision::Micros, true),
+            Self::LocalTimestamp => CellType::timestamp(Precision::Micros, false),
+            Self::Json => CellType::Json,
         }
     }
 }

@@ -144,6 +144,8 @@ settings! {
     AllColumns = "all_columns",
     /// Whether the rows that row-level security shows count as the whole table.
     RowSecurity = "accept_row_security",
+    /// Columns of a CSV file that stay text.
+    TextColumns = "FileOptions::text_columns",
 }
 
 /// Text before the first name.

@@ -94,6 +94,7 @@ def _input_options(
     geometry_columns: Iterable[str],
     input_encoding: str | None,
     decimal_mark: str | None,
+    text_columns: Iterable[str],
 ) -> dict[str, object]:
     return {
         "columns": _chosen(columns),
@@ -103,6 +104,7 @@ def _input_options(
         "geometry_columns": _names_of(geometry_columns),
         "input_encoding": input_encoding,
         "decimal_mark": decimal_mark,
+        "text_columns": _names_of(text_columns),
     }
 
 
@@ -174,6 +176,7 @@ class Connection:
         geometry_columns: Iterable[str] = (),
         input_encoding: str | None = None,
         decimal_mark: Literal["point", "comma"] | None = None,
+        text_columns: Iterable[str] = (),
         accept_row_security: bool = False,
     ) -> Pushed:
         """Makes a whole table the next release of the dataset: all of it, or nothing.
@@ -204,7 +207,9 @@ class Connection:
             "resend": resend,
             "dry_run": dry_run,
             "accept_row_security": accept_row_security,
-            **_input_options(columns, drop_columns, input_layer, sql, geometry_columns, input_encoding, decimal_mark),
+            **_input_options(
+                columns, drop_columns, input_layer, sql, geometry_columns, input_encoding, decimal_mark, text_columns
+            ),
         }
         release = {
             "message": message,
@@ -290,7 +295,7 @@ class Connection:
             "dry_run": True,
             "accept_row_security": False,
         }
-        options = _input_options(None, (), input_layer, sql, (), None, None)
+        options = _input_options(None, (), input_layer, sql, (), None, None, ())
         release = {
             "message": "",
             "max_change": None,
@@ -334,6 +339,7 @@ class Connection:
         geometry_columns: Iterable[str] = (),
         input_encoding: str | None = None,
         decimal_mark: Literal["point", "comma"] | None = None,
+        text_columns: Iterable[str] = (),
         accept_row_security: bool = False,
     ) -> Published:
         """Publishes features. With a local topic or `delete_missing`, only changes are sent.
@@ -356,6 +362,7 @@ class Connection:
                 the geometries.
             input_encoding: Encoding of CSV, GeoJSON or a Shapefile, such as `"windows-1252"`.
             decimal_mark: Decimal mark of the numbers in a CSV file. With it, separators of thousands are read too.
+            text_columns: Columns of a CSV file that stay text although they look like numbers.
             accept_row_security: Take the rows that row-level security shows to the role as the whole table.
 
         Raises:
@@ -372,7 +379,9 @@ class Connection:
             "resend": resend,
             "dry_run": dry_run,
             "accept_row_security": accept_row_security,
-            **_input_options(columns, drop_columns, input_layer, sql, geometry_columns, input_encoding, decimal_mark),
+            **_input_options(
+                columns, drop_columns, input_layer, sql, geometry_columns, input_encoding, decimal_mark, text_columns
+            ),
         }
         return self._run(self._topic.publish(source, arguments), Published)
 

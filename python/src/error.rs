@@ -39,6 +39,7 @@ pub(crate) fn with_arguments(text: &str) -> String {
         Setting::GeometryColumns => Some("geometry_columns="),
         Setting::InputEncoding => Some("input_encoding="),
         Setting::DecimalMark => Some("decimal_mark="),
+        Setting::TextColumns => Some("text_columns="),
         _ => None,
     };
     let arguments: Vec<&str> = settings.into_iter().filter_map(argument).collect();

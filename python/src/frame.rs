@@ -54,7 +54,6 @@ pub(crate) fn write(
         Field::clone(field).with_data_type(without_seconds(column).data_type().clone())
     });
     let schema = Arc::new(Schema::new(Vec::from_iter(fields)));
-    let options = options.with_skip_arrow_metadata(true);
     let mut writer = ArrowWriter::try_new_with_options(file, Arc::clone(&schema), options)?;
     for batch in batches {
         let columns = batch?.columns().iter().map(without_seconds).collect();

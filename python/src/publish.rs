@@ -38,6 +38,7 @@ pub(crate) struct PublishArguments {
     geometry_columns: Vec<String>,
     input_encoding: Option<String>,
     decimal_mark: Option<String>,
+    text_columns: Vec<String>,
 }
 
 impl PublishArguments {
@@ -45,6 +46,7 @@ impl PublishArguments {
         let mut options = FileOptions::default();
         (options.layer, options.sql) = (self.input_layer.clone(), self.sql.clone());
         options.geometry_columns.clone_from(&self.geometry_columns);
+        options.text_columns.clone_from(&self.text_columns);
         options.encoding.clone_from(&self.input_encoding);
         options.decimal_mark = match self.decimal_mark.as_deref() {
             None => None,

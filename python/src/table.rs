@@ -3,12 +3,11 @@
 use std::{collections::HashMap, sync::Arc};
 
 use arrow_array::{RecordBatch, RecordBatchIterator, ffi_stream::FFI_ArrowArrayStream};
-use arrow_schema::{ArrowError, DataType, Field, Schema};
+use arrow_schema::{ArrowError, Field, Schema};
 use geoclaim::{ExportFormat, ExportTable, Fault, RegionFeature, bytes::Bytes};
 use parking_lot::Mutex;
 use parquet::{
     arrow::{ProjectionMask, arrow_reader::ParquetRecordBatchReaderBuilder},
-    basic::LogicalType,
     errors::ParquetError,
 };
 use pyo3::{prelude::*, pybacked::PyBackedBytes, types::PyCapsule};
@@ -52,22 +51,18 @@ impl PythonTable {
     fn stream(&self) -> Result<FFI_ArrowArrayStream, ParquetError> {
         let file = ParquetRecordBatchReaderBuilder::try_new(self.parquet.clone())?;
         let count = file.schema().fields().len() - 1;
-        let columns = file.parquet_schema().columns().iter();
-        let fields = file.schema().fields().iter().zip(columns).take(count);
-        let fields = fields.enumerate().map(|(at, (field, column))| {
-            let extension = match (field.data_type(), column.logical_type_ref()) {
-                (DataType::Binary, _) if at + 1 == count => Some(("geoarrow.wkb", WGS_84)),
-                (_, Some(LogicalType::Json)) => Some(("arrow.json", "")),
-                _ => None,
-            };
-            let pairs = extension.into_iter();
-            let pairs =
-                pairs.flat_map(|(name, more)| [(EXTENSION, name), (EXTENSION_METADATA, more)]);
-            let metadata: HashMap<_, _> =
-                pairs.map(|(a, b)| (a.to_owned(), b.to_owned())).collect();
-            Field::clone(field).with_metadata(metadata)
-        });
-        let schema = Arc::new(Schema::new(Vec::from_iter(fields)));
+        let mut fields = Vec::from_iter(
+            file.schema().fields()[..count]
+                .iter()
+                .map(|it| Field::clone(it)),
+        );
+        if let Some(geometry) = fields.last_mut() {
+            let marks = [(EXTENSION, "geoarrow.wkb"), (EXTENSION_METADATA, WGS_84)];
+            geometry.set_metadata(HashMap::from(
+                marks.map(|(key, value)| (key.to_owned(), value.to_owned())),
+            ));
+        }
+        let schema = Arc::new(Schema::new(fields));
         let wanted = ProjectionMask::roots(file.parquet_schema(), 0..count);
         // The values of a column in one batch must stay below 2 GiB.
         let groups = file.metadata().row_groups().iter();

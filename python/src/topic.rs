@@ -419,6 +419,9 @@ impl PythonTopic {
 }
 
 fn of_read(report: &ReadReport) -> PyResult<JobOutcome> {
+    for notice in geoclaim::Notice::of_losses("the result", report.losses.clone()) {
+        tracing::warn!("{notice}");
+    }
     outcome(
         report,
         report

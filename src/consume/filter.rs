@@ -52,7 +52,10 @@ impl FilterGuard {
             return Ok(None);
         };
         let release = self.files.release(&pointer.sha256).await?;
-        Ok(Some((filter_for(filter, &release.schema)?, pointer.sha256)))
+        Ok(Some((
+            filter_for(filter, &release.table.schema)?,
+            pointer.sha256,
+        )))
     }
 }
 

@@ -1,26 +1,21 @@
 //! Job that compares two releases.
 //!
-//! The digests of their rows say which features can differ. Only those are read, by the code of an export.
-//! `sides.rs` then compares their values.
+//! The digests of their rows say which features can differ. `sides.rs` reads only those, by the code of an export,
+//! and `changes.rs` compares their values.
 
+mod changes;
 mod sides;
 
 use std::{collections::BTreeMap, path::Path};
 
 use geoclaim_common::{Fault, FaultKind};
-use geoclaim_consumer::sink::table::TableShape;
 use serde::Serialize;
 
 use crate::{
     ExportFormat, ExportTable, JobFuture, ReadJob, StateProgress,
     export::{draft_of, persist},
-    read::RowReading,
-    state::{
-        Delta, RowSorter, Worker, difference,
-        release::{Release, ReleaseFiles},
-    },
 };
-pub(crate) use sides::{Sides, TableSide};
+pub(crate) use sides::{TableSide, compare};
 
 /// Job that compares two kept releases of a dataset. Made by [`ReadJob::diff`].
 #[derive(Debug)]
@@ -92,80 +87,13 @@ impl DiffJob {
             })?),
             (None, None) => None,
         };
+        let old = old.map(|it| TableSide::of(&files, &it, &reading));
+        let new = TableSide::of(&files, &new, &reading);
         tokio::select! {
-            diff = Box::pin(compare(files, old, new, reading)) => diff,
+            diff = Box::pin(compare(old, new, reading)) => diff,
             outage = traffic.outage() => Err(outage),
         }
     }
-}
-
-async fn compare(
-    files: ReleaseFiles,
-    old: Option<Release>,
-    new: Release,
-    mut reading: RowReading,
-) -> Result<TableDiff, Fault> {
-    let mut both = new.schema.clone();
-    let of_old = old.iter().flat_map(|it| &it.schema.columns);
-    both.columns.extend(
-        of_old
-            .filter(|it| new.schema.columns.iter().all(|now| now.name != it.name))
-            .cloned(),
-    );
-    reading.choice = reading.choice.of_dataset(&both, false)?.0;
-    reading.choice.epsg = None;
-    let chosen = |release: &Release| {
-        let mut shape: TableShape = release.schema.clone();
-        shape.columns.retain(|it| {
-            reading
-                .choice
-                .columns
-                .as_ref()
-                .is_none_or(|names| names.contains(&it.name))
-        });
-        (release.number, shape)
-    };
-    let (from, to, areas) = (
-        old.as_ref().map(chosen),
-        chosen(&new),
-        reading.areas.clone(),
-    );
-    let differing = move |worker: &Worker| {
-        let rows_of =
-            |release: &Release| files.region(release, areas.as_deref(), worker)?.present();
-        let (earlier, later) = (old.as_ref().map(rows_of).transpose()?, rows_of(&new)?);
-        let (mut old, mut new) = (RowSorter::new(worker), RowSorter::new(worker));
-        worker.begin("features compared");
-        for delta in difference(
-            earlier.into_iter().flatten(),
-            |it| &it.entry.feature_id,
-            later,
-        ) {
-            match worker.count().and(delta)? {
-                Delta::Wanted(row, Some(held)) if row.entry.values == held.entry.values => {}
-                Delta::Wanted(row, held) => {
-                    new.push(&row)?;
-                    held.iter().try_for_each(|it| old.push(it))?;
-                }
-                Delta::Unwanted(held) => old.push(&held)?,
-            }
-        }
-        Ok((old.finish()?, new.finish()?))
-    };
-    let (progress, sides) = (
-        reading.progress.clone(),
-        Sides::new(&reading.settings.spool),
-    );
-    let (old, new) = Worker::run(&progress, differing).await?;
-    sides.read(TableSide::Old, old, reading.again()).await?;
-    sides.read(TableSide::New, new, reading).await?;
-    sides
-        .compare(
-            from.as_ref().map(|it| (it.0, &it.1)),
-            (Some(to.0), &to.1),
-            &progress,
-        )
-        .await
 }
 
 impl IntoFuture for DiffJob {

@@ -1,256 +1,165 @@
-//! Collects the old and the new features of a diff, and compares their values.
+//! Finds the rows in which two tables can differ, and reads them.
+#![warn(clippy::too_many_lines, clippy::match_bool)]
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::sync::Arc;
 
 use geoclaim_common::{
-    Fault, FaultKind, Spool,
-    schema::ColumnType,
-    values::{BinaryText, TypedValue, members},
+    Fault, FaultKind,
+    table::{BatchCursor, RowSort, Rows, SortedBatches, by_id},
 };
 use geoclaim_consumer::sink::table::TableShape;
 use parking_lot::Mutex;
-use serde_json::json;
 
-use super::TableDiff;
+use super::{
+    TableDiff,
+    changes::{self, ReadSide},
+};
 use crate::{
-    RegionFeature, RowOrder, StateProgress, TableBuilder,
-    read::{FeatureSorter, RowReading},
-    state::{RowTaker, SortedRows, Worker},
+    read::{RowOrigin, RowReading},
+    selection::TableChoice,
+    state::{
+        Worker,
+        release::{BatchTaker, LazyBatches, Release, ReleaseFiles, ReleasedTable},
+    },
 };
 
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum TableSide {
-    Old,
-    New,
+/// Function that returns the rows of a table in the order of the ids.
+type ReadRows = Box<dyn Fn(&Worker) -> Result<LazyBatches, Fault> + Send>;
+
+/// One of the tables of a diff.
+pub(crate) struct TableSide {
+    /// Number of its release; `None` for an input.
+    pub(crate) number: Option<u64>,
+    pub(crate) table: ReleasedTable,
+    pub(crate) rows: ReadRows,
 }
 
-/// Features that can differ, in temporary files.
-#[derive(Clone)]
-pub(crate) struct Sides(Arc<Mutex<FeatureSorter>>);
-
-impl Sides {
-    pub(crate) fn new(spool: &Spool) -> Self {
-        Self(Arc::new(Mutex::new(FeatureSorter::new(
-            RowOrder::Id,
-            spool,
-        ))))
+impl TableSide {
+    pub(crate) fn of(files: &ReleaseFiles, release: &Release, reading: &RowReading) -> Self {
+        let files = files.clone();
+        let table = release.table.clone();
+        let areas = reading.areas.clone();
+        Self {
+            number: Some(release.number),
+            table: table.clone(),
+            rows: Box::new(move |worker| files.region(&table, areas.as_ref(), worker)),
+        }
     }
 
-    pub(crate) fn push(&self, side: TableSide, feature: &RegionFeature) -> Result<(), Fault> {
-        self.0
-            .lock()
-            .push_ranked(feature, side as i64, Some(side as u8))
+    /// Returns the rows whose digests the other side lacks.
+    fn candidates(&self, other: Option<&Self>, worker: &Worker) -> Result<SortedBatches, Fault> {
+        // Each format has its own digests.
+        let other = other.filter(|it| it.table.is_format_1 == self.table.is_format_1);
+        let others = other.map(|it| (it.rows)(worker)).transpose()?;
+        let mut others = BatchCursor::new(others.into_iter().flatten().map(|rows| rows?()))?;
+        let own = (self.rows)(worker)?;
+        worker.begin("features compared");
+        let mut differing = RowSort::new(by_id, worker.spool());
+        for rows in own {
+            let rows = rows?()?;
+            worker.count_many(rows.len() as u64)?;
+            let mut picks = Vec::new();
+            for row in 0..rows.len() {
+                let found = others.seek(rows.id(row))?;
+                picks.extend(
+                    found
+                        .is_none_or(|it| it.digest != rows.digest(row))
+                        .then_some(row as u32),
+                );
+            }
+            differing.push(rows.take(&picks)?)?;
+        }
+        differing.finish()
     }
+}
 
-    /// Adds the features of some rows.
-    pub(crate) async fn read(
-        &self,
-        side: TableSide,
-        rows: SortedRows,
-        reading: RowReading,
-    ) -> Result<(), Fault> {
-        let sides = self.clone();
-        let take = move |features: Vec<RegionFeature>| {
-            features.iter().try_for_each(|it| sides.push(side, it))
+/// Compares two tables. The areas and the choice of the reading apply to both.
+pub(crate) async fn compare(
+    old: Option<TableSide>,
+    new: TableSide,
+    reading: RowReading,
+) -> Result<TableDiff, Fault> {
+    let progress = reading.progress.clone();
+    let find = move |worker: &Worker| {
+        let of_new = new.candidates(old.as_ref(), worker)?;
+        let of_old = old
+            .as_ref()
+            .map(|it| it.candidates(Some(&new), worker))
+            .transpose()?;
+        let side = |it: TableSide, rows| ReadSide {
+            number: it.number,
+            table: it.table,
+            rows,
         };
-        let produce = move |taker: &mut dyn RowTaker, worker: &Worker| {
+        Ok((
+            old.zip(of_old).map(|(it, rows)| side(it, rows)),
+            side(new, of_new),
+        ))
+    };
+    let (old, new) = Worker::run(&progress, find).await?;
+    let old_shape = old.as_ref().map(|it| it.table.upgraded().schema);
+    let old = match old {
+        Some(old) => {
+            Some(Box::pin(old.read(Some(&new.table.upgraded().schema), reading.again())).await?)
+        }
+        None => None,
+    };
+    let new = Box::pin(new.read(old_shape.as_ref(), reading)).await?;
+    Worker::run(&progress, move |worker| {
+        changes::between(old.as_ref(), &new, worker)
+    })
+    .await
+}
+
+impl ReadSide {
+    /// Selects the rows. A column that only the `other` side has is null in them.
+    async fn read(
+        mut self,
+        other: Option<&TableShape>,
+        mut reading: RowReading,
+    ) -> Result<Self, Fault> {
+        let mut origin = RowOrigin::of(&self.table);
+        let own = &self.table.schema.columns;
+        let others = other.iter().flat_map(|it| &it.columns);
+        origin.shape.columns.extend(
+            others
+                .filter(|it| own.iter().all(|own| own.name != it.name))
+                .cloned(),
+        );
+        let (choice, _) = reading.choice.of_dataset(&origin.shape, false)?;
+        let is_chosen = |name: &String| {
+            choice
+                .columns
+                .as_ref()
+                .is_none_or(|names| names.contains(name))
+        };
+        self.table.schema.columns.retain(|it| is_chosen(&it.name));
+        reading.choice = TableChoice {
+            epsg: None,
+            ..choice
+        };
+        let progress = reading.progress.clone();
+        let sorter = Arc::new(Mutex::new(RowSort::new(by_id, progress.spool())));
+        let shared = Arc::clone(&sorter);
+        let take = move |rows: Rows| shared.lock().push(rows);
+        let candidates = self.rows;
+        let produce = move |taker: &mut dyn BatchTaker, worker: &Worker| {
             worker.begin("features read");
-            rows.all()?
-                .try_for_each(|row| taker.row(worker.count().and(row)?))
+            candidates.all().try_for_each(|rows| {
+                worker.count_many(rows.as_ref().map_or(0, |it| it.len() as u64))?;
+                taker.take(Box::new(|| rows))
+            })
         };
-        match Box::pin(reading.run(Arc::new(take), produce))
+        if let Some(first) = reading
+            .run_table(origin, Arc::new(take), produce)
             .await?
             .first_unreadable
         {
-            Some(first) => Err(Fault::new(
-                FaultKind::Corrupt,
-                format!("cannot compare the feature {first}; check that the store gives its body"),
-            )),
-            None => Ok(()),
+            let detail =
+                format!("cannot compare the feature {first}; check that the store gives its body");
+            return Err(Fault::new(FaultKind::Corrupt, detail));
         }
+        self.rows = Worker::run(&progress, move |_| sorter.lock().finish()).await?;
+        Ok(self)
     }
-
-    /// Compares the features of two tables, each with its number and its shape.
-    pub(crate) async fn compare(
-        self,
-        old: Option<(u64, &TableShape)>,
-        (to, new): (Option<u64>, &TableShape),
-        progress: &StateProgress,
-    ) -> Result<TableDiff, Fault> {
-        let columns = Vec::from_iter(old.iter().flat_map(|it| &it.1.columns).chain(&new.columns));
-        let names = ["change", "side", "changed"].map(|name| {
-            let mut name = name.to_owned();
-            while columns.iter().any(|it| it.name.eq_ignore_ascii_case(&name)) {
-                name.insert(0, '_');
-            }
-            name
-        });
-        let (from, schema_changes) = (
-            old.map(|it| it.0),
-            old.map(|it| schema_changes(it.1, new)).unwrap_or_default(),
-        );
-        let is_time = |kind| {
-            matches!(
-                kind,
-                ColumnType::Time | ColumnType::Timestamp | ColumnType::LocalTimestamp
-            )
-        };
-        let times = BTreeMap::from_iter(
-            new.columns
-                .iter()
-                .filter(|it| is_time(it.kind))
-                .map(|it| (it.name.clone(), it.kind)),
-        );
-        Worker::run(progress, move |worker| {
-            let sorter = std::mem::replace(
-                &mut *self.0.lock(),
-                FeatureSorter::new(RowOrder::Id, worker.spool()),
-            );
-            let (mut table, mut features) = (
-                TableBuilder::in_spool(RowOrder::Id, worker.spool()),
-                sorter.finish()?.all().peekable(),
-            );
-            let (mut added, mut changed, mut deleted, mut geometry, mut columns) =
-                (0, 0, 0, 0, BTreeMap::new());
-            let mut add = |feature, change: &str, side, differing: &[String]| {
-                table.push_ranked(
-                    &labelled(feature, &names, change, side, differing),
-                    side as u8,
-                )
-            };
-            worker.begin("changes compared");
-            while let Some((feature, side)) = features.next().transpose()? {
-                worker.count()?;
-                match features
-                    .next_if(|it| it.as_ref().is_ok_and(|it| it.0.id == feature.id))
-                    .transpose()?
-                {
-                    Some((later, _)) => {
-                        let mut differing = differing_columns(&feature, &later, &times);
-                        differing
-                            .iter()
-                            .for_each(|name| *columns.entry(name.clone()).or_default() += 1);
-                        if feature.wkb != later.wkb {
-                            geometry += 1;
-                            differing.push("geometry".to_owned());
-                        }
-                        if !differing.is_empty() {
-                            changed += 1;
-                            add(feature, "changed", TableSide::Old, &differing)?;
-                            add(later, "changed", TableSide::New, &differing)?;
-                        }
-                    }
-                    None if side == TableSide::Old as i64 => {
-                        deleted += 1;
-                        add(feature, "deleted", TableSide::Old, &[])?;
-                    }
-                    None => {
-                        added += 1;
-                        add(feature, "added", TableSide::New, &[])?;
-                    }
-                }
-            }
-            Ok(TableDiff {
-                from,
-                to,
-                added,
-                changed,
-                deleted,
-                geometry,
-                columns,
-                schema_changes,
-                table: table.finish()?,
-            })
-        })
-        .await
-    }
-}
-
-/// Returns the columns with other values, by their names. A null is the same as no value, and `1.0` the same as `1`.
-/// So are two spellings of a time, in the columns `times`.
-fn differing_columns(
-    old: &RegionFeature,
-    new: &RegionFeature,
-    times: &BTreeMap<String, ColumnType>,
-) -> Vec<String> {
-    let mut pairs = BTreeMap::<_, [Option<&str>; 2]>::new();
-    for (at, feature) in [old, new].into_iter().enumerate() {
-        for (name, value) in feature
-            .properties
-            .as_deref()
-            .and_then(members)
-            .unwrap_or_default()
-        {
-            pairs.entry(name).or_default()[at] = Some(value.get()).filter(|it| *it != "null");
-        }
-    }
-    pairs.retain(|name, [old, new]| {
-        let typed = |json, kind| TypedValue::of(json, kind, BinaryText::default());
-        let form = |json| {
-            times
-                .get(&**name)
-                .and_then(|kind| typed(json, *kind))
-                .or_else(|| typed(json, ColumnType::Json))
-        };
-        old != new && old.and_then(form) != new.and_then(form)
-    });
-    pairs.into_keys().map(String::from).collect()
-}
-
-/// Puts the kind of the change before the properties of a feature.
-fn labelled(
-    mut feature: RegionFeature,
-    names: &[String; 3],
-    change: &str,
-    side: TableSide,
-    differing: &[String],
-) -> RegionFeature {
-    let values = [
-        json!(change),
-        json!(if side == TableSide::Old { "old" } else { "new" }),
-        json!(differing),
-    ];
-    let labels = names
-        .iter()
-        .zip(values)
-        .map(|(name, value)| format!("\"{name}\":{value}"));
-    let own = feature
-        .properties
-        .as_deref()
-        .and_then(|it| it.trim().strip_prefix('{')?.strip_suffix('}'));
-    let all =
-        Vec::from_iter(labels.chain(own.filter(|it| !it.trim().is_empty()).map(str::to_owned)));
-    feature.properties = Some(format!("{{{}}}", all.join(",")));
-    feature
-}
-
-fn schema_changes(old: &TableShape, new: &TableShape) -> Vec<String> {
-    let kind_in = |shape: &TableShape, name: &str| {
-        shape
-            .columns
-            .iter()
-            .find(|it| it.name == name)
-            .map(|it| it.kind)
-    };
-    let added = new
-        .columns
-        .iter()
-        .filter(|it| kind_in(old, &it.name).is_none());
-    let of_columns = old.columns.iter().chain(added).filter_map(|column| {
-        let name = &column.name;
-        match (kind_in(old, name), kind_in(new, name)) {
-            (Some(was), Some(is)) => {
-                (was != is).then(|| format!("the column {name:?} was {was}, and is {is}"))
-            }
-            (Some(_), None) => Some(format!("the column {name:?} is gone")),
-            (None, _) => Some(format!("the column {name:?} is new")),
-        }
-    });
-    let of_system = (old.epsg != new.epsg).then(|| {
-        format!(
-            "the coordinates were in EPSG:{}, and are in EPSG:{}",
-            old.epsg, new.epsg
-        )
-    });
-    of_columns.chain(of_system).collect()
 }

@@ -1,28 +1,34 @@
-//! Finds the columns that some features need, and the description of their geometries.
+//! Finds the columns that some rows need in a file, and the description of their geometries.
+#![warn(clippy::too_many_lines, clippy::match_bool)]
 
-use std::collections::{BTreeSet, HashMap};
-
-use geoclaim_common::values::{self, MemberList, PropertySurvey, ValueType};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use geoclaim_common::{
-    schema::{ColumnType, SchemaColumn},
-    values::BinaryText,
+    table::{
+        CellType, Column, Losses, Precision, Rows, TimeKind,
+        arrow_array::{ArrayRef, cast::AsArray as _},
+        cast, wkb,
+    },
+    values::PropertySurvey,
 };
-use geoclaim_consumer::sink::table::{GEOMETRY_TYPES, TableShape};
+use geoclaim_consumer::sink::table::GEOMETRY_TYPES;
 
-use crate::RegionFeature;
+use crate::read::PropertyForm;
+
+/// Most digits of a decimal that all readers of Parquet take, and that the format has.
+const DIGITS: (i64, i64) = (38, 76);
 
 /// Columns of a table.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug)]
 pub(super) struct TableSchema {
-    pub(super) rows: u64,
-    /// Names and types of the properties.
-    pub(super) properties: Vec<(String, ValueType)>,
-    /// For each property, the type of its dataset where Parquet has a closer one than its values show.
-    pub(super) declared: Vec<Option<ColumnType>>,
-    pub(super) binary: BinaryText,
-    /// Place of each name in `properties`.
-    pub(super) places: HashMap<String, usize, foldhash::fast::RandomState>,
+    pub(super) form: PropertyForm,
+    /// The properties, with their types in Parquet.
+    pub(super) columns: Arc<[Column]>,
+    /// The columns for which Parquet has no type.
+    pub(super) losses: Losses,
     pub(super) has_changes: bool,
     /// Whether some properties have no column.
     pub(super) has_others: bool,
@@ -33,52 +39,134 @@ pub(super) struct TableSchema {
     pub(super) bounds: Option<[f64; 4]>,
 }
 
-impl TableSchema {
-    /// Returns the name of a column that is no property. A property keeps its name, so this one gets
-    /// underscores before it if necessary.
-    pub(super) fn own_name(&self, name: &str) -> String {
-        let is_taken = |name: &str| self.places.keys().any(|it| it.eq_ignore_ascii_case(name));
-        let mut name = name.to_owned();
-        while is_taken(&name) {
-            name.insert(0, '_');
-        }
-        name
+/// What the values need in a column that Arrow has as text, although they are numbers or times.
+#[derive(Clone, Copy, Debug, Default)]
+struct ValueNeeds {
+    /// Most digits before the point, and after it.
+    digits: (i64, i64),
+    /// Whether one does not fit the narrow type, and the wide one: microseconds and nanoseconds for a time.
+    exceeds: (bool, bool),
+}
+
+/// What the rows so far need.
+#[derive(Debug, Default)]
+pub(super) struct ColumnSurvey {
+    /// Properties of untyped rows.
+    properties: PropertySurvey,
+    /// By the index of the column.
+    needs: BTreeMap<usize, ValueNeeds>,
+    /// Numbers of the geometry types in WKB, and whether they have heights.
+    geometry_types: BTreeSet<(usize, bool)>,
+    bounds: Option<[f64; 4]>,
+}
+
+fn time_type(kind: TimeKind, unit: Precision) -> CellType {
+    match kind {
+        TimeKind::Time => CellType::Time(unit),
+        _ => CellType::timestamp(unit, kind == TimeKind::Timestamp),
     }
 }
 
-/// What the features so far need.
-#[derive(Debug, Default)]
-pub(super) struct ColumnSurvey {
-    pub(super) has_changes: bool,
-    schema: TableSchema,
-    properties: PropertySurvey,
-    /// Numbers of the geometry types in ISO WKB.
-    geometry_types: BTreeSet<u32>,
+impl ValueNeeds {
+    fn of(array: &ArrayRef, kind: &CellType) -> Option<Self> {
+        let mut needs = Self::default();
+        match kind {
+            CellType::Numeric => array
+                .as_string::<i32>()
+                .iter()
+                .flatten()
+                .for_each(|it| needs.add_number(it)),
+            CellType::TimeText(time) => {
+                let exceeds = |unit| cast(array, kind, &time_type(*time, unit)).is_err();
+                needs.exceeds = (exceeds(Precision::Micros), exceeds(Precision::Nanos));
+            }
+            _ => return None,
+        }
+        Some(needs)
+    }
+
+    fn add_number(&mut self, number: &str) {
+        let (digits, exponent) = number.split_once(['e', 'E']).unwrap_or((number, "0"));
+        let (whole, fraction) = digits.split_once('.').unwrap_or((digits, ""));
+        let whole = whole.trim_start_matches(['-', '+', '0']);
+        let exponent = exponent
+            .parse::<i32>()
+            .ok()
+            .filter(|_| whole.bytes().all(|it| it.is_ascii_digit()));
+        let shift = exponent.map_or(0, i64::from);
+        self.merge(Self {
+            digits: (whole.len() as i64 + shift, fraction.len() as i64 - shift),
+            exceeds: (exponent.is_none(), exponent.is_none()),
+        });
+    }
+
+    fn merge(&mut self, other: Self) {
+        self.digits = (
+            self.digits.0.max(other.digits.0),
+            self.digits.1.max(other.digits.1),
+        );
+        self.exceeds = (
+            self.exceeds.0 | other.exceeds.0,
+            self.exceeds.1 | other.exceeds.1,
+        );
+    }
+
+    /// Returns the type for a column in Parquet, or what it loses as text.
+    fn closest(self, kind: &CellType) -> Result<CellType, &'static str> {
+        let (whole, scale) = self.digits;
+        match (kind, self.exceeds) {
+            (CellType::Null, _) => Ok(CellType::Text),
+            (CellType::Numeric, (exceeds, _)) => {
+                let precision = if whole + scale <= DIGITS.0 {
+                    DIGITS.0
+                } else {
+                    whole + scale
+                };
+                let decimal = CellType::decimal(precision, scale)
+                    .filter(|_| !exceeds && precision <= DIGITS.1);
+                decimal.ok_or("the numbers are texts, because no decimal of Parquet holds them all")
+            }
+            (CellType::TimeText(time), (false, _)) => Ok(time_type(*time, Precision::Micros)),
+            (CellType::TimeText(time), (_, false)) => Ok(time_type(*time, Precision::Nanos)),
+            (CellType::TimeText(_), _) => {
+                Err("the times are texts, because no type of Parquet holds them all")
+            }
+            _ => Ok(kind.clone()),
+        }
+    }
 }
 
 impl ColumnSurvey {
-    pub(super) fn add(&mut self, feature: &RegionFeature) {
-        self.schema.rows += 1;
-        let code = feature
-            .wkb
-            .as_ref()
-            .and_then(|wkb| wkb.get(1..)?.first_chunk());
-        self.geometry_types
-            .extend(code.map(|it| u32::from_le_bytes(*it)));
-        self.enlarge(feature.bounds);
-        self.properties.add(properties_of(feature));
+    pub(super) fn of(rows: &Rows, form: PropertyForm) -> Self {
+        let mut survey = Self::default();
+        for geometry in rows.geometries.iter().flatten() {
+            survey.geometry_types.extend(wkb::type_of(geometry));
+            survey.enlarge(wkb::bounds(geometry).flatten());
+        }
+        if matches!(form, PropertyForm::Text) {
+            let texts = rows.cells[0].as_string::<i32>().iter();
+            texts.for_each(|it| survey.properties.add(it.unwrap_or("{}")));
+        }
+        for (at, (array, column)) in rows.cells.iter().zip(rows.columns.iter()).enumerate() {
+            survey
+                .needs
+                .extend(ValueNeeds::of(array, &column.kind).map(|it| (at, it)));
+        }
+        survey
     }
 
     pub(super) fn merge(&mut self, other: Self) {
-        self.schema.rows += other.schema.rows;
         self.geometry_types.extend(other.geometry_types);
-        self.enlarge(other.schema.bounds);
+        self.enlarge(other.bounds);
         self.properties.merge(other.properties);
+        for (at, needs) in other.needs {
+            self.needs.entry(at).or_default().merge(needs);
+        }
     }
 
     fn enlarge(&mut self, bounds: Option<[f64; 4]>) {
         if let Some(new) = bounds {
-            let all = self.schema.bounds.get_or_insert(new);
+            let all = self.bounds.get_or_insert(new);
             *all = [
                 all[0].min(new[0]),
                 all[1].min(new[1]),
@@ -88,81 +176,39 @@ impl ColumnSurvey {
         }
     }
 
-    pub(super) fn finish(self, shape: Option<&TableShape>) -> TableSchema {
+    /// Returns the schema for rows in WGS 84. Typed ones have these columns.
+    pub(super) fn finish(self, form: PropertyForm, columns: &[Column]) -> TableSchema {
         let has_others = self.properties.has_others();
-        let mut sorted = self.properties.clone().columns();
-        let mut declared = vec![None; sorted.len()];
-        if let Some(shape) = shape {
-            let column = |it: &SchemaColumn| {
-                let found = sorted
-                    .iter()
-                    .find(|found| found.0 == it.name)
-                    .and_then(|found| found.1);
-                let kind = value_types(it.kind)
-                    .iter()
-                    .find(|kind| self.properties.fits(&it.name, **kind));
-                (it.name.clone(), kind.copied().or(found))
-            };
-            sorted = shape.columns.iter().map(column).collect();
-            declared = shape
-                .columns
-                .iter()
-                .map(|it| Some(it.kind).filter(|it| OWN_TYPES.contains(it)))
-                .collect();
+        let mut columns = match form {
+            PropertyForm::Text => self.properties.columns(),
+            PropertyForm::Cells(_) => columns.to_vec(),
+        };
+        let mut losses = Losses::default();
+        for (at, column) in columns.iter_mut().enumerate() {
+            let closest = self
+                .needs
+                .get(&at)
+                .copied()
+                .unwrap_or_default()
+                .closest(&column.kind);
+            column.kind = closest.unwrap_or_else(|loss| {
+                losses.add(&column.name, loss);
+                CellType::Text
+            });
         }
-        let name = |code: u32| {
-            let name = GEOMETRY_TYPES.get((code as usize % 1_000).checked_sub(1)?)?;
-            Some(format!("{name}{}", if code > 1_000 { " Z" } else { "" }))
+        let name = |(number, has_heights): (usize, bool)| {
+            let name = GEOMETRY_TYPES.get(number.checked_sub(1)?)?;
+            Some(format!("{name}{}", if has_heights { " Z" } else { "" }))
         };
         TableSchema {
-            places: sorted.iter().map(|it| it.0.clone()).zip(0..).collect(),
-            properties: Vec::from_iter(
-                sorted
-                    .into_iter()
-                    .map(|(name, it)| (name, it.unwrap_or(ValueType::Text))),
-            ),
-            declared,
-            binary: shape.map(|it| it.binary).unwrap_or_default(),
-            has_changes: self.has_changes,
+            form,
+            columns: columns.into(),
+            losses,
+            has_changes: false,
             has_others,
             geometry_types: self.geometry_types.into_iter().filter_map(name).collect(),
-            ..self.schema
+            epsg: None,
+            bounds: self.bounds,
         }
     }
-}
-
-/// Types of a dataset that no inferred type stands for.
-const OWN_TYPES: [ColumnType; 5] = [
-    ColumnType::Int16,
-    ColumnType::Int32,
-    ColumnType::Int64,
-    ColumnType::Float32,
-    ColumnType::Binary,
-];
-
-/// Returns the types that a column of a dataset gets, if its values fit them.
-fn value_types(kind: ColumnType) -> &'static [ValueType] {
-    const fn moment(is_utc: bool, has_nanos: bool) -> ValueType {
-        ValueType::Moment { is_utc, has_nanos }
-    }
-    match kind {
-        ColumnType::Boolean => &[ValueType::Boolean],
-        ColumnType::Uint64 => &[ValueType::Unsigned],
-        ColumnType::Float64 | ColumnType::Decimal => &[ValueType::Real],
-        ColumnType::Date => &[ValueType::Date],
-        ColumnType::Time => &[ValueType::Time],
-        ColumnType::Timestamp => const { &[moment(true, false), moment(true, true)] },
-        ColumnType::LocalTimestamp => const { &[moment(false, false), moment(false, true)] },
-        ColumnType::Json => &[ValueType::Json],
-        _ => &[ValueType::Text],
-    }
-}
-
-fn properties_of(feature: &RegionFeature) -> &str {
-    feature.properties.as_deref().unwrap_or("{}")
-}
-
-/// Returns the properties of a feature; `None` if they are no object, or a name is no valid text.
-pub(super) fn members(feature: &RegionFeature) -> Option<MemberList<'_>> {
-    values::members(properties_of(feature))
 }

@@ -5,10 +5,11 @@ use std::path::PathBuf;
 use geoclaim_common::{
     Fault,
     clock::Stopwatch,
-    schema::{ColumnType, SchemaColumn},
+    schema::SchemaColumn,
+    table::{Destination, Rows},
 };
 use geoclaim_consumer::sink::table::{
-    IdOrigin, RowScope, TableChange, TableHeights, TableKey, TablePlace, TableShape,
+    IdOrigin, RowScope, TableChange, TableHeights, TableKey, TablePlace, TableRow, TableShape,
 };
 
 use super::{RowOrder, columns::TableSchema};
@@ -21,8 +22,6 @@ fn shape_of(schema: &TableSchema) -> Result<TableShape, Fault> {
             "cannot export to a GeoPackage: some properties cannot be columns; export to .parquet or .geojson",
         ));
     }
-    let column =
-        |(name, kind): &(String, _)| SchemaColumn::new(name, ColumnType::inferred(Some(*kind)));
     let (mut types, all) = (
         schema
             .geometry_types
@@ -32,7 +31,12 @@ fn shape_of(schema: &TableSchema) -> Result<TableShape, Fault> {
     );
     let first = types.next();
     Ok(TableShape {
-        columns: schema.properties.iter().map(column).collect(),
+        columns: schema
+            .columns
+            .iter()
+            .cloned()
+            .map(SchemaColumn::of)
+            .collect(),
         key: TableKey::Text,
         geometry_type: first
             .filter(|first| types.all(|it| it == *first))
@@ -78,6 +82,16 @@ impl ReadJob {
         Worker::run(&progress, move |worker| {
             worker.begin("features written");
             worker.count_to(table.len());
+            let is_typed = shape.is_some();
+            let batch = |rows: Result<Rows, Fault>| {
+                let rows = rows?;
+                worker.count_many(rows.len() as u64)?;
+                if is_typed {
+                    Ok(rows)
+                } else {
+                    table.schema.conformed(&rows)
+                }
+            };
             let (draft, shape) = (
                 folder.path().join("export.gpkg"),
                 shape.map_or_else(|| shape_of(&table.schema), Ok)?,
@@ -89,7 +103,7 @@ impl ReadJob {
                 ids_before: &IdOrigin::default(),
                 ids: &IdOrigin::default(),
                 scope: RowScope::Whole,
-                rows: &|| Box::new(table.rows.table_rows().map(|row| worker.count().and(row))),
+                rows: &|| TableRow::all(table.rows.all().map(batch), 0),
                 spool: worker.spool(),
                 on_wait: &|_| Ok(()),
             };
@@ -105,6 +119,7 @@ impl ReadJob {
             let _ = std::fs::remove_file(geoclaim_common::sqlite::log_of(&path));
             std::fs::rename(draft, &path).map_err(cannot)?;
             Ok(ReadReport {
+                losses: table.losses_in(Destination::GeoPackage)?.sentences(),
                 seconds: started.elapsed().as_secs_f64(),
                 ..report
             })

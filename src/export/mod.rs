@@ -1,7 +1,7 @@
 //! Writes features as GeoParquet or GeoJSON.
 //!
-//! The types of the columns are known only after the last feature. So a [`TableBuilder`] first sorts
-//! all features in temporary files, and the resulting [`ExportTable`] writes them.
+//! The rows are first sorted in temporary files, and the resulting [`ExportTable`] writes them. Those of a dataset
+//! have their types. Those of a stream get them then, because these are known only after the last feature.
 
 mod columns;
 #[cfg(feature = "gpkg")]
@@ -17,13 +17,18 @@ use std::{
     sync::Arc,
 };
 
-use geoclaim_common::{Fault, clock::Stopwatch};
+use geoclaim_common::{
+    Fault,
+    clock::Stopwatch,
+    table::{Destination, Losses},
+};
 use geoclaim_consumer::sink::table::TableShape;
-use parking_lot::Mutex;
 
-pub use crate::read::RowOrder;
-use crate::{ReadJob, ReadReport, state::Worker, topics::blocking};
-pub use table::{ExportTable, TableBuilder};
+use crate::{
+    ReadJob, ReadReport, RegionFeature, read::PropertyForm, state::Worker, topics::blocking,
+};
+pub(crate) use table::TableSorter;
+pub use table::{ExportTable, RowOrder, TableBuilder};
 
 /// Format of an export.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -97,7 +102,9 @@ impl ReadJob {
         Worker::run(&progress, move |worker| {
             worker.begin("features written");
             worker.count_to(table.len());
-            table.write_counting(format, &mut out, &|| worker.count())?;
+            report.losses = table
+                .write_counting(format, &mut out, &|rows| worker.count_many(rows))?
+                .sentences();
             report.seconds = started.elapsed().as_secs_f64();
             Ok((out, table, report))
         })
@@ -112,25 +119,29 @@ impl ReadJob {
         order: RowOrder,
         default: Option<crate::TargetCrs>,
     ) -> Result<(ExportTable, ReadReport, Option<TableShape>), Fault> {
-        let builder = Arc::new(Mutex::new(TableBuilder::in_spool(
-            order,
-            self.progress().spool(),
-        )));
-        let shared = Arc::clone(&builder);
-        let take = move |features: Vec<_>| TableBuilder::push_shared(&shared, &features);
+        let progress = self.progress();
         let crs = self.crs.or(default);
-        let (report, shape) = self.run_as_table(Arc::new(take), crs).await?;
+        let opened = self.opened(crs).await?;
+        let form = opened
+            .table
+            .as_ref()
+            .map_or(PropertyForm::Text, PropertyForm::of);
+        let columns = opened
+            .table
+            .as_ref()
+            .map(|it| it.columns())
+            .unwrap_or_default();
+        let shape = opened.table.as_ref().map(|it| it.schema.clone());
+        let sorter = Arc::new(TableSorter::new(order, form, columns, progress.spool()));
+        let shared = Arc::clone(&sorter);
+        let report = opened.rows(Arc::new(move |rows| shared.push(rows))).await?;
+        let mut table = blocking(move || sorter.finish()).await?;
         let epsg = shape
             .as_ref()
             .map(|it| it.epsg)
             .or(crs.and_then(crate::TargetCrs::code));
-        let builder = std::mem::replace(&mut *builder.lock(), TableBuilder::new(order));
-        blocking(move || {
-            let mut table = builder.finish_as(shape.as_ref())?;
-            table.schema.epsg = epsg.filter(|it| *it != 4326);
-            Ok((table, report, shape))
-        })
-        .await
+        table.schema.epsg = epsg.filter(|it| *it != 4326);
+        Ok((table, report, shape))
     }
 }
 
@@ -140,18 +151,37 @@ impl ExportTable {
     /// # Errors
     /// Returns an error if `out` cannot be written, or a temporary file cannot be read.
     pub fn write(&self, format: ExportFormat, out: impl Write + Send) -> Result<(), Fault> {
-        self.write_counting(format, out, &|| Ok(()))
+        self.write_counting(format, out, &|_| Ok(())).map(drop)
     }
 
-    /// Does the same, and calls `count` before each feature.
+    /// Returns a sentence for each column with values that a format cannot hold as they are.
+    ///
+    /// # Errors
+    /// Returns an error if a temporary file cannot be read.
+    pub fn losses(&self, format: ExportFormat) -> Result<Vec<String>, Fault> {
+        let losses = match format {
+            ExportFormat::GeoParquet => self.schema.losses.clone(),
+            _ => self.losses_in(Destination::GeoJson)?,
+        };
+        Ok(losses.sentences())
+    }
+
+    fn losses_in(&self, destination: Destination) -> Result<Losses, Fault> {
+        let mut losses = Losses::default();
+        for rows in self.rows.all() {
+            losses.merge(Losses::of(&rows?, destination));
+        }
+        Ok(losses)
+    }
+
+    /// Writes all features, and tells `count` the number of each batch. Returns what the format has lost.
     fn write_counting(
         &self,
         format: ExportFormat,
         out: impl Write + Send,
-        count: &dyn Fn() -> Result<(), Fault>,
-    ) -> Result<(), Fault> {
+        count: &dyn Fn(u64) -> Result<(), Fault>,
+    ) -> Result<Losses, Fault> {
         let mut out = BufWriter::with_capacity(256 << 10, out);
-        let features = self.features().map(|feature| count().and(feature));
         // RFC 7946 has no such member, but GDAL writes and reads it.
         let crs = self.schema.epsg.map(|code| {
             format!(
@@ -164,8 +194,9 @@ impl ExportTable {
         );
         let [start, between, end] = match format {
             ExportFormat::GeoParquet => {
-                geoparquet::write(&self.schema, features, &mut out)?;
-                return out.flush().map_err(unwritten);
+                geoparquet::write(&self.schema, &self.rows, &mut out, count)?;
+                out.flush().map_err(unwritten)?;
+                return Ok(self.schema.losses.clone());
             }
             ExportFormat::GeoJson => [&*collection, ",\n", "\n]}\n"],
             ExportFormat::GeoJsonLines if crs.is_some() => {
@@ -176,14 +207,21 @@ impl ExportTable {
             ExportFormat::GeoJsonLines => ["", "\n", if self.is_empty() { "" } else { "\n" }],
         };
         let mut text = start;
-        for feature in features {
-            out.write_all(text.as_bytes()).map_err(unwritten)?;
-            feature?.write_geojson(&mut out).map_err(unwritten)?;
-            text = between;
+        let mut losses = Losses::default();
+        for rows in self.rows.all() {
+            let rows = rows?;
+            count(rows.len() as u64)?;
+            losses.merge(Losses::of(&rows, Destination::GeoJson));
+            for row in 0..rows.len() {
+                out.write_all(text.as_bytes()).map_err(unwritten)?;
+                let feature = RegionFeature::of_row(&rows, row, self.schema.form);
+                feature.write_geojson(&mut out).map_err(unwritten)?;
+                text = between;
+            }
         }
         let start = if self.is_empty() { start } else { "" };
         let ended = write!(out, "{start}{end}").and_then(|()| out.flush());
-        ended.map_err(unwritten)
+        ended.map(|()| losses).map_err(unwritten)
     }
 }
 

@@ -1,20 +1,93 @@
-//! Features in temporary files, sorted, with the columns that their properties need.
+//! Rows in temporary files, sorted, with the columns that their values need.
+#![warn(clippy::too_many_lines, clippy::match_bool)]
 
-use geoclaim_common::{Fault, Spool};
-use geoclaim_consumer::sink::table::TableShape;
+use std::sync::Arc;
+
+use geoclaim_common::{
+    Fault, Spool,
+    table::{CellType, Column, RowKey, RowSort, Rows, SortedBatches, by_number},
+};
+use geoclaim_geometry::hilbert;
 use parking_lot::Mutex;
 
 use super::columns::{ColumnSurvey, TableSchema};
 use crate::{
     RegionFeature,
-    read::{FeatureSorter, RowOrder, SortedFeatures},
+    read::PropertyForm,
+    state::release::{edges_of, typed},
 };
+
+/// Most features that wait for the others of their batch, and their size in bytes.
+const BATCH: (usize, usize) = (1_024, 512 << 10);
+
+/// Order of the rows of a table.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum RowOrder {
+    /// By id: whole numbers by their value, then texts.
+    Id,
+    /// Along a Hilbert curve, so that a reader of a box can skip most row groups.
+    Place,
+}
+
+fn along_curve(rows: &Rows, row: usize) -> u128 {
+    let place = edges_of(rows, row).map_or(u64::MAX, hilbert::place);
+    u128::from(place) << 64 | by_number(rows, row).min(u64::MAX.into())
+}
+
+/// Collects the batches of an [`ExportTable`], from any thread.
+#[derive(Debug)]
+pub(crate) struct TableSorter {
+    form: PropertyForm,
+    columns: Arc<[Column]>,
+    collected: Mutex<(RowSort, ColumnSurvey)>,
+}
+
+impl TableSorter {
+    /// Creates a sorter for rows of this form. Typed ones have these columns.
+    pub(crate) fn new(
+        order: RowOrder,
+        form: PropertyForm,
+        columns: Arc<[Column]>,
+        spool: &Spool,
+    ) -> Self {
+        let key: RowKey = match order {
+            RowOrder::Id => by_number,
+            RowOrder::Place => along_curve,
+        };
+        let collected = Mutex::new((RowSort::new(key, spool), ColumnSurvey::default()));
+        Self {
+            form,
+            columns,
+            collected,
+        }
+    }
+
+    /// Adds rows. Of two with one id, the lower rank comes first.
+    pub(crate) fn push(&self, rows: Rows) -> Result<(), Fault> {
+        let survey = ColumnSurvey::of(&rows, self.form);
+        let mut collected = self.collected.lock();
+        collected.1.merge(survey);
+        collected.0.push(rows)
+    }
+
+    /// Returns the table. The sorter cannot be used after that.
+    pub(crate) fn finish(&self) -> Result<ExportTable, Fault> {
+        let mut collected = self.collected.lock();
+        Ok(ExportTable {
+            rows: collected.0.finish()?,
+            schema: std::mem::take(&mut collected.1).finish(self.form, &self.columns),
+        })
+    }
+}
 
 /// Collects the features of an [`ExportTable`].
 #[derive(Debug)]
 pub struct TableBuilder {
-    rows: FeatureSorter,
-    survey: ColumnSurvey,
+    sorter: TableSorter,
+    has_changes: bool,
+    /// The next batch, and its size.
+    waiting: (Vec<RegionFeature>, usize),
 }
 
 impl TableBuilder {
@@ -26,15 +99,16 @@ impl TableBuilder {
     /// Does the same, with the temporary files in a spool.
     pub fn in_spool(order: RowOrder, spool: &Spool) -> Self {
         Self {
-            rows: FeatureSorter::new(order, spool),
-            survey: ColumnSurvey::default(),
+            sorter: TableSorter::new(order, PropertyForm::Text, Arc::default(), spool),
+            has_changes: false,
+            waiting: Default::default(),
         }
     }
 
     /// Adds the column `change`, with the [name](crate::FeatureChange::name) of each change.
     #[must_use]
     pub fn with_changes(mut self) -> Self {
-        self.survey.has_changes = true;
+        self.has_changes = true;
         self
     }
 
@@ -43,56 +117,44 @@ impl TableBuilder {
     /// # Errors
     /// Returns an error if a temporary file cannot be written.
     pub fn push(&mut self, feature: &RegionFeature) -> Result<(), Fault> {
-        self.survey.add(feature);
-        self.rows.push(feature, 0)
+        let (features, bytes) = &mut self.waiting;
+        features.push(feature.clone());
+        *bytes += feature.wkb.as_ref().map_or(0, |it| it.len());
+        *bytes += feature.properties.as_ref().map_or(0, String::len);
+        if features.len() < BATCH.0 && *bytes < BATCH.1 {
+            return Ok(());
+        }
+        self.flush()
     }
 
-    /// Adds features to a builder that threads share. They look at the values before they take their turn.
-    pub(super) fn push_shared(
-        builder: &Mutex<Self>,
-        features: &[RegionFeature],
-    ) -> Result<(), Fault> {
-        let mut survey = ColumnSurvey::default();
-        features.iter().for_each(|it| survey.add(it));
-        let mut builder = builder.lock();
-        builder.survey.merge(survey);
-        features.iter().try_for_each(|it| builder.rows.push(it, 0))
-    }
-
-    /// Adds a feature whose id can come again. The lower rank then comes first.
-    pub(crate) fn push_ranked(&mut self, feature: &RegionFeature, rank: u8) -> Result<(), Fault> {
-        self.survey.add(feature);
-        self.rows.push_ranked(feature, 0, Some(rank))
+    fn flush(&mut self) -> Result<(), Fault> {
+        let (features, _) = std::mem::take(&mut self.waiting);
+        self.sorter.push(RegionFeature::rows_of(&features))
     }
 
     /// Returns the table.
     ///
     /// # Errors
     /// Returns an error if a temporary file cannot be written.
-    pub fn finish(self) -> Result<ExportTable, Fault> {
-        self.finish_as(None)
-    }
-
-    /// Does the same with the columns of a dataset, if the features are of one.
-    pub(super) fn finish_as(self, shape: Option<&TableShape>) -> Result<ExportTable, Fault> {
-        Ok(ExportTable {
-            rows: self.rows.finish()?,
-            schema: self.survey.finish(shape),
-        })
+    pub fn finish(mut self) -> Result<ExportTable, Fault> {
+        self.flush()?;
+        let mut table = self.sorter.finish()?;
+        table.schema.has_changes = self.has_changes;
+        Ok(table)
     }
 }
 
 /// Sorted features, which can be [written](Self::write) several times. Their temporary files end with the table.
 #[derive(Clone, Debug)]
 pub struct ExportTable {
-    pub(super) rows: SortedFeatures,
+    pub(super) rows: SortedBatches,
     pub(super) schema: TableSchema,
 }
 
 impl ExportTable {
     /// Returns the number of features.
     pub fn len(&self) -> u64 {
-        self.schema.rows
+        self.rows.rows
     }
 
     /// Returns whether there are no features.
@@ -102,8 +164,35 @@ impl ExportTable {
 
     /// Returns the features in their order. An error is one of a temporary file.
     pub fn features(&self) -> impl Iterator<Item = Result<RegionFeature, Fault>> + Send + use<> {
-        self.rows
-            .all()
-            .map(|tagged| tagged.map(|(feature, _)| feature))
+        let form = self.schema.form;
+        self.rows.all().flat_map(move |batch| {
+            let fault = batch.as_ref().err().cloned();
+            let each = move |rows: Rows| {
+                (0..rows.len()).map(move |row| Ok(RegionFeature::of_row(&rows, row, form)))
+            };
+            batch.into_iter().flat_map(each).chain(fault.map(Err))
+        })
+    }
+}
+
+impl TableSchema {
+    /// Returns rows with the types of the file.
+    pub(super) fn conformed(&self, rows: &Rows) -> Result<Rows, Fault> {
+        if matches!(self.form, PropertyForm::Text) {
+            return Ok(typed(rows, &self.columns, Default::default()).0);
+        }
+        // A text keeps its characters, also that of a time.
+        let mut own = rows.columns.to_vec();
+        for (column, wanted) in own.iter_mut().zip(self.columns.iter()) {
+            if wanted.kind == CellType::Text && column.kind != CellType::Null {
+                column.kind = CellType::Text;
+            }
+        }
+        let rows = Rows {
+            columns: own.into(),
+            ..rows.clone()
+        };
+        rows.conformed(&self.columns)
+            .map_err(|(_, unfit)| super::unwritten(format!("no column holds {}", unfit.value)))
     }
 }

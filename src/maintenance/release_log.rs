@@ -23,6 +23,7 @@ pub(super) struct ReleaseLog {
     pub(super) files: ReleaseFiles,
     pub(super) rule: KeepReleases,
     pub(super) deletes: bool,
+    pub(super) notices: crate::notice::NoticeList,
     pub(super) runtime: Handle,
     pub(super) counters: Arc<StateCounters>,
     pub(super) plan: Mutex<Option<KeptReleases>>,
@@ -48,9 +49,12 @@ impl ReferenceLog for ReleaseLog {
     ) -> Result<(), Fault> {
         let (files, progress) = (self.files.clone(), &self.counters.progress);
         let kept = match self.deletes {
-            true => self
-                .runtime
-                .block_on(KeptReleases::prepare(files, self.rule, progress))?,
+            true => self.runtime.block_on(KeptReleases::prepare(
+                files,
+                self.rule,
+                progress,
+                &self.notices,
+            ))?,
             false => self
                 .runtime
                 .block_on(KeptReleases::find(files, self.rule))?,

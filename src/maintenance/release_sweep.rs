@@ -110,7 +110,8 @@ impl ReleaseSweep {
             );
             let kept = match is_own {
                 true if self.deletes => {
-                    KeptReleases::prepare(files, self.rule, &self.progress).await?
+                    let notices = crate::notice::NoticeList::new(self.connection.notice_handler());
+                    KeptReleases::prepare(files, self.rule, &self.progress, &notices).await?
                 }
                 true => KeptReleases::find(files, self.rule).await?,
                 false => KeptReleases::find(files, KeepReleases::Count(u64::MAX)).await?,

@@ -112,7 +112,7 @@ impl KeptReleases {
 
     /// Returns whether a sweep with this rule makes one more release.
     fn needs_new(rule: KeepReleases, latest: &Release) -> bool {
-        matches!(rule, KeepReleases::Count(..=1)) && !latest.since_base().is_empty()
+        matches!(rule, KeepReleases::Count(..=1)) && !latest.table.since_base().is_empty()
     }
 
     /// Returns what a sweep does to the dataset. One that only plans has not made its new release.
@@ -131,6 +131,7 @@ impl KeptReleases {
         files: ReleaseFiles,
         rule: KeepReleases,
         progress: &StateProgress,
+        notices: &NoticeList,
     ) -> Result<Self, Fault> {
         let latest = match files.committed().await? {
             Some(_) => files.recovered().await?,
@@ -139,6 +140,11 @@ impl KeptReleases {
         let latest = latest.filter(|it| Self::needs_new(rule, it));
         let new_release = latest.as_ref().map(|it| it.number + 1);
         if let Some(latest) = latest {
+            let name = files.0.folder.filename().unwrap_or_default();
+            let upgrade = latest
+                .table
+                .is_format_1
+                .then(|| crate::Notice::upgraded(name, latest.number + 1));
             let own = files.clone();
             let next = Worker::run(progress, move |worker| own.compacted(&latest, worker)).await?;
             files
@@ -147,6 +153,7 @@ impl KeptReleases {
                     ..next
                 })
                 .await?;
+            upgrade.into_iter().for_each(|it| notices.give(it));
         }
         Ok(Self {
             new_release,
@@ -178,22 +185,22 @@ impl KeptReleases {
         &self,
         progress: &StateProgress,
     ) -> Result<Vec<(Digest, bytes::Bytes)>, Fault> {
-        let (_, mut parts) = self.files.keys_of(&self.kept).await?;
-        parts.retain(|part| part.has_claims);
-        let files = self.files.clone();
+        let (_, parts) = self.files.keys_of(&self.kept).await?;
+        let (files, kept) = (self.files.clone(), self.kept.clone());
         Worker::run(progress, move |worker| {
             worker.begin("features of releases read");
             let (mut known, mut found) = (HashSet::new(), Vec::new());
-            files.each_claim(parts, worker, |row| {
-                if let Content::Claim(claim) = Envelope::decode(&row.envelope)?.content {
-                    found.extend(
-                        known
-                            .insert(claim.digest)
-                            .then_some((claim.digest, row.envelope)),
-                    );
-                }
-                Ok(())
-            })?;
+            for (release, mut parts) in kept.iter().zip(parts) {
+                parts.retain(|part| part.has_claims);
+                files.each_claim(&release.table, parts, worker, |envelope| {
+                    if let Content::Claim(claim) = Envelope::decode(envelope)?.content
+                        && known.insert(claim.digest)
+                    {
+                        found.push((claim.digest, bytes::Bytes::copy_from_slice(envelope)));
+                    }
+                    Ok(())
+                })?;
+            }
             Ok(found)
         })
         .await

@@ -242,6 +242,7 @@ impl OpenSweep {
                     KeepReleases::Count(u64::MAX)
                 },
                 deletes: self.sweep.settings.delete,
+                notices: crate::notice::NoticeList::new(self.connection.notice_handler()),
                 runtime: Handle::current(),
                 counters: Arc::clone(&self.status.states),
                 plan: Default::default(),

@@ -94,6 +94,9 @@ pub struct Pulled {
     pub deleted: u64,
     /// Whether a GeoPackage is whole only together with the file `NAME-wal`. A [`Notice::LogRemains`] says why.
     pub needs_log: bool,
+    /// For each column with values that the copy cannot hold as they are, what becomes of them in the written rows.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub losses: Vec<String>,
     /// All bytes that were downloaded.
     pub bytes_downloaded: u64,
     /// The part of them that belongs to large bodies.

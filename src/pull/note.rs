@@ -5,6 +5,7 @@ use std::sync::Arc;
 use geo_types::{LineString, Polygon};
 use geoclaim_common::{
     Fault, Setting,
+    schema::SchemaColumn,
     store::{has_token, lasting_url},
 };
 use geoclaim_consumer::{
@@ -17,6 +18,9 @@ use crate::state::number_of;
 
 /// Version of the note.
 const FORMAT: u32 = 1;
+
+/// Version of the rules by which a filter selects rows. Before version 1, it did not know the types of the columns.
+const FILTER_RULES: u32 = 1;
 
 /// Id of an area, and the rings of each of its polygons.
 type StoredArea = (String, Vec<Vec<Vec<[f64; 2]>>>);
@@ -40,6 +44,12 @@ pub(super) struct CopyNote {
     /// `None` for all features.
     areas: Option<Vec<StoredArea>>,
     pub(super) is_clipping: bool,
+    /// Version of the rules for the filter, if there is one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    filter_rules: Option<u32>,
+    /// Number that stands for the columns to which that filter was bound.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    filter_types: Option<i64>,
     #[serde(flatten)]
     pub(super) choice: crate::selection::TableChoice,
 }
@@ -149,6 +159,17 @@ impl CopyNote {
         })
     }
 
+    /// Notes that the filter follows the present rules. A layer that has followed others then compares all rows.
+    pub(super) fn note_filter_rules(&mut self) {
+        self.filter_rules = self.choice.filter.as_ref().map(|_| FILTER_RULES);
+    }
+
+    /// Notes the columns of the release. With other types, a filter can select other rows among the same ones.
+    pub(super) fn note_filter_types(&mut self, columns: &[SchemaColumn]) {
+        let digest = || number_of(&serde_json::to_vec(columns).unwrap_or_default());
+        self.filter_types = self.choice.filter.as_ref().map(|_| digest());
+    }
+
     pub(super) fn clips(&self) -> bool {
         self.is_clipping && self.areas.is_some()
     }
@@ -156,6 +177,7 @@ impl CopyNote {
     pub(super) fn has_selection_of(&self, other: &Self) -> bool {
         self.areas == other.areas
             && self.choice.filter == other.choice.filter
+            && (self.filter_rules, self.filter_types) == (other.filter_rules, other.filter_types)
             && self.clips() == other.clips()
     }
 

@@ -2,14 +2,24 @@
 
 use std::sync::Arc;
 
-use geoclaim_common::Fault;
-use geoclaim_consumer::sink::table::{IdOrigin, TablePlace, TableShape, TableStatus};
+use geoclaim_common::{
+    Fault,
+    table::{BatchCursor, HeadBuilder, RowHead, RowSort, SortedBatches, by_id},
+};
+use geoclaim_consumer::sink::table::{IdOrigin, TablePlace, TableRow, TableShape, TableStatus};
 
 use super::note::CopyNote;
-use crate::state::{
-    Delta, FeatureRow, RowSorter, RowTaker, StateEntry, Worker, difference,
-    release::{ChangeSet, Release, ReleaseFiles},
+use crate::{
+    AreaSet,
+    read::{FindHeld, RowOrigin},
+    state::{
+        Worker,
+        release::{BatchTaker, ChangeSet, Release, ReleaseFiles, digest_of_number},
+    },
 };
+
+/// Number of the digests of a table that are sorted at once.
+const BATCH_ROWS: usize = 8_192;
 
 /// Where the rows that a table needs are found.
 #[derive(Clone)]
@@ -38,60 +48,121 @@ pub(super) struct PullPlan {
 }
 
 impl PullPlan {
-    /// Passes each row that the table may lack to `taker`, and the id of each that it must lose to `lose`.
+    /// Returns where the rows of a way come from.
+    pub(super) fn origin(self: &Arc<Self>, way: &Way) -> RowOrigin {
+        let mut origin = RowOrigin::of(&self.release.table);
+        if let (Way::Changes(_), Some(status)) = (way, self.status.clone()) {
+            let plan = Arc::clone(self);
+            let find: Box<FindHeld> =
+                Box::new(move |id| plan.place.geometry(&plan.layer, &status, id));
+            origin.held = Some(find);
+        }
+        origin
+    }
+
+    /// Passes each row that the table may lack to `taker`, and one without a digest for each that it must lose.
     pub(super) fn each_needed(
         &self,
         way: &Way,
-        shared_areas: Option<&Arc<crate::AreaSet>>,
+        areas: Option<&Arc<AreaSet>>,
         worker: &Worker,
-        taker: &mut dyn RowTaker,
-        lose: impl Fn(String) -> Result<(), Fault>,
+        taker: &mut dyn BatchTaker,
     ) -> Result<(), Fault> {
-        let areas = shared_areas.map(Arc::as_ref);
-        let found = match way {
-            Way::All => {
-                return self
-                    .files
-                    .each_in_region(&self.release, shared_areas, worker, taker);
-            }
-            Way::Changes(sets) => {
-                let changes = self.files.changes(sets, areas, worker)?;
-                worker.begin("features read");
-                return changes
-                    .all()?
-                    .try_for_each(|row| match worker.count().and(row)? {
-                        row if row.entry.content.is_some() => taker.row(row),
-                        row => lose(row.entry.feature_id),
-                    });
-            }
-            Way::Digests => self.files.region(&self.release, areas, worker)?,
-        };
-        worker.begin("features read");
-        let (mut held, salt) = (RowSorter::new(worker), self.note.salt());
-        self.place.each_digest(&self.layer, &mut |id, digest| {
-            held.push(&StateEntry::known_by(id, Some(digest ^ salt)).into())
-        })?;
-        // With another selection, a feature that is unchanged can have left although its box still meets them.
-        let has_same_areas = self
-            .status
-            .as_ref()
-            .and_then(|it| CopyNote::of(it).ok())
-            .is_some_and(|it| it.has_selection_of(&self.note));
-        let is_right = |row: &FeatureRow, held: &FeatureRow| {
-            row.entry.content == held.entry.content
-                && (has_same_areas || (areas.is_none() && self.choice.filter.is_none()))
-        };
-        for delta in difference(
-            held.finish()?.all()?,
-            |it| &it.entry.feature_id,
-            found.present()?,
-        ) {
-            match worker.count().and(delta)? {
-                Delta::Wanted(row, Some(held)) if is_right(&row, &held) => {}
-                Delta::Wanted(row, _) => taker.row(row)?,
-                Delta::Unwanted(held) => lose(held.entry.feature_id)?,
-            }
+        let table = &self.release.table;
+        match way {
+            Way::All => self.files.each_in_region(table, areas, worker, taker),
+            Way::Changes(sets) => self
+                .files
+                .changes(table, sets, areas, worker)?
+                .try_for_each(|rows| taker.take(rows?)),
+            Way::Digests => self.each_differing(areas, worker, taker),
         }
-        Ok(())
+    }
+
+    fn each_differing(
+        &self,
+        areas: Option<&Arc<AreaSet>>,
+        worker: &Worker,
+        taker: &mut dyn BatchTaker,
+    ) -> Result<(), Fault> {
+        let region = self.files.region(&self.release.table, areas, worker)?;
+        worker.begin("features read");
+        let mut held = HeldRows {
+            cursor: BatchCursor::new(self.held(worker)?.all())?,
+            lost: HeadBuilder::default(),
+        };
+        // With another selection, a feature that is unchanged can have left although its box still meets the areas.
+        let before = self.status.as_ref().and_then(|it| CopyNote::of(it).ok());
+        let is_selected = before.is_some_and(|it| it.has_selection_of(&self.note))
+            || (areas.is_none() && self.choice.filter.is_none());
+        for rows in region {
+            let rows = rows?()?;
+            worker.count_many(rows.len() as u64)?;
+            let mut needed = Vec::new();
+            for row in 0..rows.len() {
+                let old = held.take(Some(rows.id(row)), taker)?;
+                if !is_selected || old != rows.digest(row).map(TableRow::short_digest) {
+                    needed.push(row as u32);
+                }
+            }
+            taker.take(Box::new(move || rows.take(&needed)))?;
+        }
+        held.take(None, taker)?;
+        held.flush(taker)
+    }
+
+    /// Returns the ids and the digests that the table has.
+    fn held(&self, worker: &Worker) -> Result<SortedBatches, Fault> {
+        let mut sorter = RowSort::new(by_id, worker.spool());
+        let mut heads = HeadBuilder::default();
+        let salt = self.note.salt();
+        self.place.each_digest(&self.layer, &mut |id, digest| {
+            let digest = Some(digest_of_number(digest ^ salt));
+            heads.push(RowHead {
+                id,
+                digest,
+                ..RowHead::default()
+            });
+            if heads.len() < BATCH_ROWS {
+                return Ok(());
+            }
+            sorter.push(std::mem::take(&mut heads).with_nulls(&Arc::default()))
+        })?;
+        sorter.push(heads.with_nulls(&Arc::default()))?;
+        sorter.finish()
+    }
+}
+
+/// The digests that a table has, by their ids.
+struct HeldRows {
+    cursor: BatchCursor<'static>,
+    /// The next batch of the rows that it must lose.
+    lost: HeadBuilder,
+}
+
+impl HeldRows {
+    /// Returns the digest for an id. The rows before it are lost; without an id, all that remain.
+    fn take(&mut self, id: Option<&str>, taker: &mut dyn BatchTaker) -> Result<Option<i64>, Fault> {
+        while let Some(head) = self
+            .cursor
+            .head()
+            .filter(|it| id.is_none_or(|id| it.id <= id))
+        {
+            if Some(head.id) == id {
+                let digest = head.digest.map(TableRow::short_digest);
+                return self.cursor.advance().map(|()| digest);
+            }
+            self.lost.push(head.departure());
+            if self.lost.len() >= BATCH_ROWS {
+                self.flush(taker)?;
+            }
+            self.cursor.advance()?;
+        }
+        Ok(None)
+    }
+
+    fn flush(&mut self, taker: &mut dyn BatchTaker) -> Result<(), Fault> {
+        let rows = std::mem::take(&mut self.lost).with_nulls(&Arc::default());
+        taker.take(Box::new(|| Ok(rows)))
     }
 }

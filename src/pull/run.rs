@@ -6,10 +6,11 @@ use geoclaim_common::{
     Fault, FaultKind,
     clock::Stopwatch,
     store::{Traffic, open_source},
+    table::{Destination, Losses, RowSort, Rows, SortedBatches, by_number},
 };
 use geoclaim_consumer::sink::{
     ColumnFlaw,
-    table::{IdOrigin, RowScope, TableChange, TableDifferences, TableRows},
+    table::{IdOrigin, RowScope, TableChange, TableDifferences, TablePlace, TableRow, TableRows},
 };
 use parking_lot::Mutex;
 
@@ -19,11 +20,11 @@ use super::{
     plan::{PullPlan, Way},
 };
 use crate::{
-    FeatureChange, Notice, RegionFeature, Verified,
-    read::{FeatureSorter, RowOrder, RowReading, SortedFeatures},
+    Notice, Verified,
+    read::RowReading,
     state::{
-        RowTaker, Worker,
-        release::{Release, ReleaseFiles, check_name, no_dataset},
+        Worker,
+        release::{BatchTaker, Release, ReleaseFiles, check_name, no_dataset},
     },
 };
 
@@ -35,6 +36,15 @@ const ATTEMPTS: usize = 10;
 pub(super) struct PullOutcome {
     pub(super) pulled: Pulled,
     differences: TableDifferences,
+}
+
+/// The rows that a table needs, in temporary files.
+struct StagedChange {
+    rows: SortedBatches,
+    /// Bytes that were downloaded for their large geometries.
+    body_bytes: u64,
+    /// What the table cannot hold of them.
+    losses: Losses,
 }
 
 /// Returns where the ids of a layer come from. A note of an earlier version does not say, but its release does.
@@ -50,7 +60,7 @@ async fn ids_of(
     if held.id_rule.is_none() && held.release != wanted.digest {
         own = files.release_if_kept(&held.release).await?;
     }
-    Ok(held.ids(&own.as_ref().unwrap_or(wanted).rules.id))
+    Ok(held.ids(&own.as_ref().unwrap_or(wanted).table.rules.id))
 }
 
 impl PullJob {
@@ -60,7 +70,7 @@ impl PullJob {
         self.settings.validate()?;
         // A pull without news writes nothing, and other programs would lay such a log over the file.
         #[cfg(feature = "gpkg")]
-        if let geoclaim_consumer::sink::table::TablePlace::GeoPackage(path) = self.place()?
+        if let TablePlace::GeoPackage(path) = self.place()?
             && scope != RowScope::Check
         {
             let discard = move || {
@@ -160,9 +170,12 @@ impl PullJob {
                 })?,
                 None => files.release(&note.release).await?,
             };
-            note.id_rule = Some(release.rules.id.clone());
+            note.id_rule = Some(release.table.rules.id.clone());
+            note.note_filter_types(&release.table.schema.columns);
             let ids_before = ids_of(held.as_ref(), &files, &release).await?;
-            let chosen = note.choice.of_dataset(&release.schema, note.clips());
+            let chosen = note
+                .choice
+                .of_dataset(&release.table.upgraded().schema, note.clips());
             let (choice, shape) = chosen.map_err(|fault| {
                 match held.as_ref().is_some_and(|it| it.choice == note.choice) {
                     true => fault.advising(&format!(
@@ -182,7 +195,7 @@ impl PullJob {
                 files,
                 release,
                 choice,
-                shape,
+                shape: shape.of_copy(),
             };
             self.carry_out(Arc::new(plan), held.as_ref(), scope, pulled)
                 .await
@@ -223,6 +236,7 @@ impl PullJob {
             .iter()
             .for_each(|areas| note.set_areas(areas.as_deref()));
         note.choice.filter = self.filter.clone().unwrap_or(note.choice.filter);
+        note.note_filter_rules();
         note.choice.columns = self.columns.clone().unwrap_or(note.choice.columns);
         note.choice.epsg = self.crs.map_or(note.choice.epsg, crate::TargetCrs::code);
         note.is_clipping = self.is_clipping.unwrap_or(note.is_clipping);
@@ -257,11 +271,15 @@ impl PullJob {
             RowScope::Changes => (Way::All, RowScope::Whole),
             _ => (Way::All, scope),
         };
-        let (rows, body_bytes) = match (self.stage(&plan, way.clone()).await, way) {
+        let StagedChange {
+            rows,
+            body_bytes,
+            losses,
+        } = match (self.stage(&plan, way.clone()).await, way) {
             // A sweep deletes the sets before the base, which the region does not need.
             (Err(fault), Way::Changes(sets))
                 if fault.kind != FaultKind::Unavailable
-                    && sets.len() > plan.release.since_base().len() =>
+                    && sets.len() > plan.release.table.since_base().len() =>
             {
                 self.stage(&plan, Way::Digests).await?
             }
@@ -284,8 +302,11 @@ impl PullJob {
             // The rows are read several times, and the count begins anew each time.
             let counted = || -> TableRows<'_> {
                 worker.begin(step);
-                worker.count_to(rows.count);
-                Box::new(rows.table_rows().map(|row| worker.count().and(row)))
+                worker.count_to(rows.rows);
+                let count = |rows: Result<Rows, Fault>| {
+                    rows.and_then(|it| worker.count_many(it.len() as u64).map(|()| it))
+                };
+                TableRow::all(rows.all().map(count), plan.note.salt())
             };
             let change = TableChange {
                 expected: plan.status.as_ref().map(|it| &*it.note),
@@ -306,31 +327,31 @@ impl PullJob {
             }
         });
         Ok(applied.await?.map(|differences| {
+            let place = format!("the layer {:?}", pulled.layer);
+            pulled.losses = losses.sentences();
+            Notice::of_losses(&place, pulled.losses.clone()).for_each(|it| (self.on_notice)(&it));
             (pulled.added, pulled.changed, pulled.deleted) = (
                 differences.missing,
                 differences.different,
                 differences.extra,
             );
+            pulled.body_bytes = body_bytes;
             PullOutcome {
-                pulled: Pulled {
-                    body_bytes,
-                    ..pulled
-                },
+                pulled,
                 differences,
             }
         }))
     }
 
-    /// Downloads, verifies and clips the rows that the table needs. Also returns the bytes of their bodies.
-    async fn stage(&self, plan: &Arc<PullPlan>, way: Way) -> Result<(SortedFeatures, u64), Fault> {
-        let new = || FeatureSorter::new(RowOrder::Id, &self.settings.spool);
-        let (staging, areas) = (Arc::new(Mutex::new(new())), plan.note.areas());
+    /// Downloads, verifies and clips the rows that the table needs.
+    async fn stage(&self, plan: &Arc<PullPlan>, way: Way) -> Result<StagedChange, Fault> {
+        let areas = plan.note.areas();
         let mut reading = RowReading {
             store: Arc::clone(&plan.files.0.store),
             areas: areas.clone(),
             is_clipping: plan.note.clips(),
             choice: plan.choice.clone(),
-            is_for_copy: true,
+            passes_absent: !matches!(way, Way::All),
             settings: self.settings.clone(),
             cache: None,
             progress: self.progress.clone(),
@@ -338,24 +359,27 @@ impl PullJob {
         // A body of a release is stored before the release is.
         (reading.settings.retry.fresh_window, reading.settings.topic) =
             (Duration::ZERO, plan.note.topic.clone());
-        let (taking, sending, plan) =
-            (Arc::clone(&staging), Arc::clone(&staging), Arc::clone(plan));
-        let salt = plan.note.salt();
-        let take = move |features: Vec<RegionFeature>| {
-            let mut sorter = taking.lock();
-            features
-                .iter()
-                .try_for_each(|it| sorter.push(it, it.content.unwrap_or(0) ^ salt))
+        let destination = match plan.place {
+            TablePlace::GeoPackage(_) => Destination::GeoPackage,
+            TablePlace::Postgis(_) => Destination::Postgres,
         };
-        let produce = move |taker: &mut dyn RowTaker, worker: &Worker| {
-            let lose = |id| {
-                sending
-                    .lock()
-                    .push(&RegionFeature::bare(id, FeatureChange::Left), 0)
-            };
-            plan.each_needed(&way, areas.as_ref(), worker, taker, lose)
+        let staging = Arc::new(Mutex::new((
+            RowSort::new(by_number, &self.settings.spool),
+            Losses::default(),
+        )));
+        let shared = Arc::clone(&staging);
+        let take = move |rows: Rows| {
+            let losses = Losses::of(&rows, destination);
+            let mut staging = shared.lock();
+            staging.1.merge(losses);
+            staging.0.push(rows)
         };
-        let report = reading.run(Arc::new(take), produce).await?;
+        let origin = plan.origin(&way);
+        let plan = Arc::clone(plan);
+        let produce = move |taker: &mut dyn BatchTaker, worker: &Worker| {
+            plan.each_needed(&way, areas.as_ref(), worker, taker)
+        };
+        let report = reading.run_table(origin, Arc::new(take), produce).await?;
         if let Some(first) = report.first_unreadable {
             let detail = format!(
                 "cannot read {} of the features, such as {first}; check that the server gives their bodies (IIS needs a MIME type for .zst), or let the publisher push all features again",
@@ -363,12 +387,15 @@ impl PullJob {
             );
             return Err(Fault::new(FaultKind::Corrupt, detail).about(crate::Setting::Resend));
         }
-        let sorter = std::mem::replace(&mut *staging.lock(), new());
-        let finish = move |_: &Worker| sorter.finish();
-        Ok((
-            Worker::run(&self.progress, finish).await?,
-            report.bytes_fetched,
-        ))
+        let finish = move |_: &Worker| {
+            let mut staging = staging.lock();
+            Ok(StagedChange {
+                rows: staging.0.finish()?,
+                body_bytes: report.bytes_fetched,
+                losses: std::mem::take(&mut staging.1),
+            })
+        };
+        Worker::run(&self.progress, finish).await
     }
 
     pub(super) async fn verified(self, repairs: bool) -> Result<Verified, Fault> {

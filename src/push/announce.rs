@@ -14,6 +14,7 @@ use geoclaim_common::{
     schema::{ColumnType, SchemaColumn},
     store::Store,
     stream::EnvelopeWriter,
+    table::{Losses, SortedBatches},
 };
 use geoclaim_producer::{
     PublishSettings, history::read_feature_list, identity::EventIds, publish::table::record,
@@ -25,7 +26,10 @@ use crate::{
     state::{
         CurrentState, Delta, FeatureRow, RowSorter, SortedRows, StateEntry, StateReader, Worker,
         content_of, difference,
-        release::{Announced, Release, ReleaseFiles, ReleaseTally, departure},
+        release::{
+            Announced, BodyStorage, EnvelopeMaker, Release, ReleaseFiles, ReleaseTally,
+            ReleasedTable,
+        },
         span, values_of,
     },
 };
@@ -36,16 +40,25 @@ const ATTEMPTS: usize = 3;
 /// Most records and bytes that are sent before their delivery is awaited.
 const IN_FLIGHT: (usize, usize) = (20_000, 16 << 20);
 
+/// The rows that lead from some features to a release, by their ids.
+pub(super) struct ReleaseEvents {
+    pub(super) rows: SortedBatches,
+    /// The table with those features; `None` if there were none.
+    pub(super) before: Option<ReleasedTable>,
+}
+
 /// The topic of a dataset.
 pub(super) struct Announcer {
     pub(super) upkeep: Upkeep,
     files: ReleaseFiles,
     writer: Arc<dyn EnvelopeWriter>,
     settings: PublishSettings,
+    /// Whether bodies that the store has are written again.
+    overwrites: bool,
 }
 
 /// Returns the names of the columns in which a copy keeps the spelling of a time.
-pub(super) fn verbatim<'a>(columns: impl IntoIterator<Item = &'a SchemaColumn>) -> Vec<&'a str> {
+fn verbatim<'a>(columns: impl IntoIterator<Item = &'a SchemaColumn>) -> Vec<&'a str> {
     let is_text = |it: &&SchemaColumn| matches!(it.kind, ColumnType::Text | ColumnType::Json);
     columns
         .into_iter()
@@ -113,6 +126,7 @@ impl Announcer {
         upkeep: Upkeep,
         writer: Arc<dyn EnvelopeWriter>,
         settings: PublishSettings,
+        overwrites: bool,
     ) -> Result<Self, Fault> {
         let (
             Upkeep {
@@ -130,6 +144,7 @@ impl Announcer {
             files,
             writer,
             settings,
+            overwrites,
         })
     }
 
@@ -137,12 +152,11 @@ impl Announcer {
         &self.upkeep.connection
     }
 
-    /// Sends what the topic lacks of a release. `events` lead to it from the features with this tally.
-    /// Returns the number of records.
+    /// Sends what the topic lacks of a release. Returns the number of records.
     pub(super) async fn announce(
         self: &Arc<Self>,
         release: &Release,
-        mut events: Option<(SortedRows, ReleaseTally)>,
+        mut events: Option<ReleaseEvents>,
     ) -> Result<u64, Fault> {
         let mut all = 0;
         for _ in 0..ATTEMPTS {
@@ -156,22 +170,23 @@ impl Announcer {
                 false => note.tally.filter(|_| note.is_at(&state.span)),
             };
             let has = has.filter(|_| is_sound);
-            let was_announced = note.tally == Some(release.tally);
+            let was_announced = release.table.has_tally(note.tally);
             if was_announced && has == note.tally && note.is_at(&state.span) {
                 return Ok(all);
             }
-            let events = events.take().filter(|(_, before)| has == Some(*before));
-            let (announcer, wanted, found) = (
-                Arc::clone(self),
-                release.clone(),
-                state.clone().tied().await?,
-            );
-            let (sent, is_complete) =
-                Worker::run(&self.upkeep.progress, move |worker| match events {
-                    Some((events, _)) => Ok((announcer.send(events.all()?, worker)?, true)),
-                    None => announcer.send_difference(found, &wanted, worker),
-                })
-                .await?;
+            let events = events.take().filter(|it| match &it.before {
+                Some(table) => table.has_tally(has),
+                None => has == Some(ReleaseTally::default()),
+            });
+            // Only the topic is going to refer to the bodies of whole features.
+            #[cfg(feature = "gpkg")]
+            let bodies = crate::maintenance::PublisherLock::share(self.connection()).await?;
+            let (announcer, maker) = (Arc::clone(self), self.maker(release));
+            let found = state.clone().tied().await?;
+            let send = move |worker: &Worker| announcer.send_release(maker, events, found, worker);
+            let (sent, is_complete) = Worker::run(&self.upkeep.progress, send).await?;
+            #[cfg(feature = "gpkg")]
+            drop(bodies);
             all += sent;
             if was_announced
                 && is_complete
@@ -190,7 +205,7 @@ impl Announcer {
                     self.upkeep.complete().await?;
                 }
                 let note = Announced {
-                    tally: Some(release.tally),
+                    tally: Some(release.table.tally),
                     offsets: after.ends(),
                     topic_id: after.id,
                 };
@@ -204,11 +219,47 @@ impl Announcer {
         )))
     }
 
+    fn maker(&self, release: &Release) -> EnvelopeMaker {
+        let store = &self.upkeep.store;
+        EnvelopeMaker {
+            table: Arc::new(release.table.clone()),
+            store: Arc::clone(store),
+            settings: self.settings.clone(),
+            bodies: Some(BodyStorage::new(store, &self.settings, self.overwrites)),
+        }
+    }
+
+    /// Sends some events, or else the features in which a state differs. Also returns whether that was complete.
+    fn send_release(
+        &self,
+        maker: EnvelopeMaker,
+        events: Option<ReleaseEvents>,
+        state: CurrentState,
+        worker: &Worker,
+    ) -> Result<(u64, bool), Fault> {
+        let mut losses = Losses::default();
+        let sent = match events {
+            Some(events) => (
+                self.send(
+                    maker.envelopes(events.rows.all(), &mut losses, worker),
+                    worker,
+                )?,
+                true,
+            ),
+            None => self.send_difference(state, maker, &mut losses, worker)?,
+        };
+        for notice in Notice::of_losses("the topic", losses.sentences()).filter(|_| sent.0 > 0) {
+            self.upkeep.notices.give(notice);
+        }
+        Ok(sent)
+    }
+
     /// Sends the features in which the topic differs. Also returns whether its state was complete.
     fn send_difference(
         &self,
         state: CurrentState,
-        release: &Release,
+        maker: EnvelopeMaker,
+        losses: &mut Losses,
         worker: &Worker,
     ) -> Result<(u64, bool), Fault> {
         let (held, is_complete) = features_of_topic(
@@ -217,17 +268,20 @@ impl Announcer {
             self.connection().topic_name(),
             worker,
         )?;
-        let wanted = self.files.region(release, None, worker)?;
-        let verbatim = verbatim(&release.schema.columns);
+        let table = Arc::clone(&maker.table);
+        let wanted = maker.of_region(&self.files, None, losses, worker)?;
+        let verbatim = verbatim(&table.schema.columns);
         let differing = |delta: Result<Delta<FeatureRow>, Fault>| match delta? {
             Delta::Wanted(row, Some(old)) if is_complete => {
                 let envelope = Envelope::decode(&row.envelope)?;
                 Ok((!has_row(&old.entry, &envelope, &verbatim)).then_some(row))
             }
             Delta::Wanted(row, _) => Ok(Some(row)),
-            Delta::Unwanted(old) => Ok(Some(departure(old))),
+            Delta::Unwanted(old) => Ok(Some(
+                StateEntry::known_by(&old.entry.feature_id, None).into(),
+            )),
         };
-        let deltas = difference(held.all()?, |it| &it.entry.feature_id, wanted.present()?);
+        let deltas = difference(held.all()?, |it| &it.entry.feature_id, wanted);
         Ok((
             self.send(deltas.map(differing).filter_map(Result::transpose), worker)?,
             is_complete,

@@ -2,18 +2,16 @@
 
 use std::sync::Arc;
 
-use geoclaim_common::{Fault, FaultKind, Setting, store::Store};
-use geoclaim_consumer::sink::table::TableShape;
+use geoclaim_common::{
+    Fault, FaultKind, Setting, schema::ColumnType, store::Store, table::RowHead,
+};
 use geoclaim_geometry::Bbox;
-use geoclaim_producer::{IdRule, publish::table::TableReader};
+use geoclaim_producer::{IdRule, publish::table::TableReader, read::InputNote};
 
 use super::{
     PushJob,
     announce::features_of_topic,
-    compare::InputComparison,
-    input::Input,
-    measure::RowMeasurer,
-    recognize::KnownRows,
+    input::{Input, InputFacts},
     shape::{ShapeFacts, breaks, renamed_secret},
 };
 use crate::{
@@ -21,34 +19,38 @@ use crate::{
     notice::NoticeList,
     state::{
         CurrentState, Worker,
-        release::{InputRules, Release, ReleaseFiles, no_dataset},
+        release::{
+            Basis, Comparer, InputRules, Release, ReleaseFiles, ReleasedTable, RowProblem,
+            StagedTable, TableComparison, digest_of_entry, no_dataset,
+        },
     },
 };
 
-/// An input that was compared with the release before.
+/// An input in temporary files.
+pub(super) struct StagedInput {
+    /// Its table, without files.
+    pub(super) table: ReleasedTable,
+    pub(super) rows: StagedTable,
+    pub(super) facts: InputFacts,
+    pub(super) notes: Vec<InputNote>,
+}
+
+/// An input that was compared with the features before it.
 pub(super) struct ExaminedInput {
-    pub(super) reader: Arc<TableReader>,
-    pub(super) input: Input,
-    pub(super) comparison: InputComparison,
-    pub(super) shape: TableShape,
-    pub(super) body_bytes: u64,
+    pub(super) input: StagedInput,
+    pub(super) comparison: TableComparison,
     /// Why the guards refuse it.
     pub(super) refusal: Option<Fault>,
-    pub(super) rules: InputRules,
-    /// Whether the rows were compared with those of the release before.
+    /// Whether those features were the rows of the release before.
     pub(super) has_parent: bool,
 }
 
-/// What the caller needs of the rows of an input.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum RowUse {
-    /// Each of them, by its id.
-    #[cfg(feature = "parquet")]
-    All,
-    /// Only those that the release before may lack.
-    Changes,
-    /// Only a base of them.
-    Base,
+/// What an input is compared with.
+struct Predecessor {
+    files: ReleaseFiles,
+    release: Option<Release>,
+    /// The topic of a dataset without a release.
+    topic: Option<CurrentState>,
 }
 
 impl PushJob {
@@ -57,119 +59,186 @@ impl PushJob {
         self: &Arc<Self>,
         store: &Store,
         before: Option<&Release>,
-        rows: RowUse,
         notices: &NoticeList,
     ) -> Result<ExaminedInput, Fault> {
-        let (place, topic) = (self.connection.place(), self.connection.topic_name());
-        let state = match before.is_none() && !place.is_nowhere() && place.has_topic(topic).await? {
-            true => Some(
+        let place = self.connection.place();
+        let name = self.connection.topic_name();
+        let mut before = Predecessor {
+            files: ReleaseFiles::of(store, name),
+            release: before.cloned(),
+            topic: None,
+        };
+        if before.release.is_none() && !place.is_nowhere() && place.has_topic(name).await? {
+            before.topic = Some(
                 CurrentState::find(&self.connection, store)
                     .await?
                     .tied()
                     .await?,
-            ),
-            false => None,
-        };
-        let (job, store, before, notices) = (
-            Arc::clone(self),
-            Arc::clone(store),
-            before.cloned(),
-            notices.clone(),
-        );
+            );
+        }
+        let job = Arc::clone(self);
+        let notices = notices.clone();
         Worker::run(&self.progress, move |worker| {
-            let topic = job.connection.topic_name();
-            let files = ReleaseFiles::of(&store, topic);
-            let restored = match (job.restored, before.clone()) {
-                (Some(number), Some(latest)) => Some(worker.wait(files.numbered(latest, number))?),
-                (Some(_), None) => return Err(no_dataset(job.connection.store_url(), Some(topic))),
-                (None, _) => None,
+            let input = match job.restored {
+                Some(number) => job.restore(number, &before, worker)?,
+                None => job.read(&before, &notices, worker)?,
             };
-            let known = before
-                .as_ref()
-                .filter(|_| rows == RowUse::Changes && restored.is_none() && !job.resends);
-            let known = known.map(|it| KnownRows::read(&files, it, worker).map(Arc::new));
-            let known = known.transpose()?;
-            let (reader, input, rules) = match &restored {
-                Some(release) => (
-                    Arc::new(TableReader::new(job.settings.clone())),
-                    Input::of_release(&files, release, worker)?,
-                    release.rules.clone(),
-                ),
-                None => job.read(before.as_ref(), (known.clone(), rows), &notices, worker)?,
-            };
-            let of_release = before.as_ref().map(|before| match &known {
-                Some(known) => InputComparison::with_index(&known.index, &input, worker),
-                None => InputComparison::with_index(
-                    &files.index(before, worker, |_| {})?,
-                    &input,
-                    worker,
-                ),
-            });
-            let (comparison, has_parent) = match (of_release, state) {
-                (Some(Err(fault)), _) if fault.kind == FaultKind::Corrupt && job.resends => {
-                    let mut comparison =
-                        InputComparison::of(std::iter::empty(), &input, false, worker)?;
-                    // Only the number of the earlier features is known.
-                    comparison.existing = before.as_ref().map_or(0, |it| it.tally.features);
-                    comparison.counts.deleted = comparison
-                        .existing
-                        .saturating_sub(comparison.tally.features);
-                    (comparison, false)
-                }
-                (Some(comparison), _) => (comparison?, true),
-                (None, Some(state)) => {
-                    let (held, _) = features_of_topic(state, &store, topic, worker)?;
-                    (
-                        InputComparison::of(held.all()?, &input, false, worker)?,
-                        false,
-                    )
-                }
-                (None, None) => (
-                    InputComparison::of(std::iter::empty(), &input, false, worker)?,
-                    false,
-                ),
-            };
-            let earlier = before.as_ref().map(|it| &it.schema);
-            let facts = ShapeFacts {
-                sources: &input.sources,
-                survey: &input.survey,
-                before: earlier,
-                infers_anew: job.guards.allows_schema_change,
-            };
-            // Equal values in another spelling must not change the inferred types.
-            let is_same = has_parent && comparison.counts.sum() == 0 && facts.is_all_geojson();
-            let shape = match restored
-                .as_ref()
-                .map(|it| &it.schema)
-                .or(earlier.filter(|_| is_same))
-            {
-                Some(known) => known.clone(),
-                None => facts.shape()?,
-            };
-            let breaks = earlier.map(|it| breaks(it, &shape)).unwrap_or_default();
-            let leak = earlier.and_then(|it| renamed_secret(it, &shape, &input.gone_columns));
-            Ok(ExaminedInput {
-                refusal: leak.or_else(|| comparison.check(job.guards, breaks).err()),
-                body_bytes: restored.map_or(input.bodies.end(), |it| it.body_bytes),
-                reader,
-                input,
-                comparison,
-                shape,
-                rules,
-                has_parent,
-            })
+            job.judge(input, before, worker)
         })
         .await
     }
 
-    /// Reads the input by the rules of the release before, unless the job has others.
+    fn judge(
+        &self,
+        mut input: StagedInput,
+        before: Predecessor,
+        worker: &Worker,
+    ) -> Result<ExaminedInput, Fault> {
+        let earlier = before.release.as_ref().map(|it| &it.table);
+        let mut has_parent = earlier.is_some();
+        let comparison = match self.compare(&input.rows, &before, worker) {
+            Err(fault) if fault.kind == FaultKind::Corrupt && self.resends => {
+                has_parent = false;
+                // Only the number of the earlier features is known.
+                let mut comparison = Comparer::new(&input.rows, worker)?.finish()?;
+                comparison.existing = earlier.map_or(0, |it| it.tally.features);
+                comparison.counts.deleted = comparison
+                    .existing
+                    .saturating_sub(input.rows.tally.features);
+                comparison
+            }
+            comparison => comparison?,
+        };
+        let table = &mut input.table;
+        table.tally = input.rows.tally;
+        table.counts = comparison.counts;
+        let same = earlier.filter(|_| has_parent && comparison.counts.sum() == 0);
+        table.earlier_tally = same.and_then(ReleasedTable::tally_of_format_1);
+        let breaks = earlier.map(|it| breaks(&it.schema, &table.schema, &input.facts.excused(it)));
+        let leak = earlier
+            .and_then(|it| renamed_secret(&it.schema, &table.schema, &input.facts.gone_columns));
+        Ok(ExaminedInput {
+            refusal: leak.or_else(|| self.guards.refusal(&comparison, breaks.unwrap_or_default())),
+            input,
+            comparison,
+            has_parent,
+        })
+    }
+
+    fn compare(
+        &self,
+        rows: &StagedTable,
+        before: &Predecessor,
+        worker: &Worker,
+    ) -> Result<TableComparison, Fault> {
+        let files = &before.files;
+        match &before.release {
+            // Its digests are those of other bytes.
+            Some(release) if release.table.is_format_1 => {
+                return rows.compare_with(&files.staged(release, worker)?, worker);
+            }
+            Some(release) => return rows.compare_with_index(files, &release.table, worker),
+            None => {}
+        }
+        let mut comparer = Comparer::for_topic(rows, worker)?;
+        if let Some(state) = before.topic.clone() {
+            let (held, _) =
+                features_of_topic(state, &files.0.store, self.connection.topic_name(), worker)?;
+            for row in held.all()? {
+                let entry = worker.count().and(row)?.entry;
+                comparer.meet(RowHead {
+                    id: &entry.feature_id,
+                    digest: Some(digest_of_entry(entry.content, entry.values)),
+                    ..RowHead::default()
+                })?;
+            }
+        }
+        comparer.finish()
+    }
+
+    /// Takes the rows of a kept release.
+    fn restore(
+        &self,
+        number: u64,
+        before: &Predecessor,
+        worker: &Worker,
+    ) -> Result<StagedInput, Fault> {
+        let missing = || {
+            no_dataset(
+                self.connection.store_url(),
+                Some(self.connection.topic_name()),
+            )
+        };
+        let latest = before.release.clone().ok_or_else(missing)?;
+        let release = worker.wait(before.files.numbered(latest, number))?;
+        Ok(StagedInput {
+            table: release.table.upgraded(),
+            rows: before.files.staged(&release, worker)?,
+            facts: InputFacts::default(),
+            notes: Vec::new(),
+        })
+    }
+
     fn read(
         &self,
-        before: Option<&Release>,
-        (known, rows): (Option<Arc<KnownRows>>, RowUse),
+        before: &Predecessor,
         notices: &NoticeList,
         worker: &Worker,
-    ) -> Result<(Arc<TableReader>, Input, InputRules), Fault> {
+    ) -> Result<StagedInput, Fault> {
+        let earlier = before.release.as_ref().map(|it| &it.table);
+        let (reader, sources, rules) = self.by_rules(earlier)?;
+        let basis = match earlier {
+            Some(table) if table.has_values_of_format_1() => Basis::Format1(table.schema.clone()),
+            None if before.topic.is_some() => Basis::Topic(Box::new(reader.settings().clone())),
+            _ => Basis::Rows,
+        };
+        let infers_anew = self.guards.allows_schema_change;
+        let columns = earlier
+            .iter()
+            .filter(|_| !infers_anew)
+            .flat_map(|it| &it.schema.columns);
+        let texts = columns
+            .filter(|it| it.kind == ColumnType::Text)
+            .map(|it| it.name.clone());
+        let read = Input::new(basis, self.on_problem.as_ref(), worker).read(
+            &reader,
+            sources,
+            texts.collect(),
+        );
+        let notes = reader.input_notes();
+        notes
+            .iter()
+            .for_each(|note| notices.give(Notice::Input(note.clone())));
+        let (rows, facts) = read?;
+        let shape = ShapeFacts {
+            sources: &facts.sources,
+            survey: &facts.survey,
+            before: earlier.map(|it| &it.schema),
+            infers_anew,
+        };
+        let table = ReleasedTable::new(shape.shape()?, rules);
+        let rows = rows.staged(&table, worker).map_err(|it| self.told(it))?;
+        Ok(StagedInput {
+            table,
+            rows,
+            facts,
+            notes,
+        })
+    }
+
+    /// Returns the error for a problem that shows after the input was read.
+    pub(super) fn told(&self, problem: RowProblem) -> Fault {
+        if let (RowProblem::Row(problem), Some(tell)) = (&problem, &self.on_problem) {
+            tell(problem);
+        }
+        problem.into()
+    }
+
+    /// Gives the sources the rules of the release before, unless the job has others.
+    fn by_rules(
+        &self,
+        before: Option<&ReleasedTable>,
+    ) -> Result<(Arc<TableReader>, Vec<Source>, InputRules), Fault> {
         let mut rules = before.map(|it| it.rules.clone()).unwrap_or_default();
         let of_settings = Some(self.settings.id_rule.clone()).filter(|it| *it != IdRule::Member);
         let id_rule = self
@@ -198,19 +267,7 @@ impl PushJob {
         let mut settings = self.settings.clone();
         settings.id_rule = id_rule;
         let reader = Arc::new(TableReader::new(settings));
-        let measurer = RowMeasurer {
-            reader: Arc::clone(&reader),
-            known,
-            is_for_base: rows == RowUse::Base,
-            recognised_bytes: Default::default(),
-            offered_bytes: Default::default(),
-        };
-        let input = Input::read(measurer, sources, self.on_problem.as_ref(), worker);
-        reader
-            .input_notes()
-            .into_iter()
-            .for_each(|note| notices.give(Notice::Input(note)));
-        Ok((reader, input?, rules))
+        Ok((reader, sources, rules))
     }
 
     /// Gives each source without a box that of the rules. A box that all sources then share enters the rules.
@@ -234,5 +291,25 @@ impl PushJob {
             rules.bbox = first.map(Bbox::to_array);
         }
         Ok(sources)
+    }
+}
+
+impl InputFacts {
+    /// Returns the columns that may have another type than in a table, although the source is the same. Earlier
+    /// versions have guessed their types in another way, and the values of a GeoPackage decide about a time zone.
+    pub(super) fn excused(&self, before: &ReleasedTable) -> Vec<String> {
+        let is_time = |kind| matches!(kind, ColumnType::Timestamp | ColumnType::LocalTimestamp);
+        let was_time = |name: &String| {
+            before
+                .schema
+                .columns
+                .iter()
+                .any(|it| it.name == *name && is_time(it.kind))
+        };
+        let guessed = self.sources.iter().flat_map(|it| &it.guessed_columns);
+        guessed
+            .filter(|it| before.has_values_of_format_1() || was_time(it))
+            .cloned()
+            .collect()
     }
 }

@@ -2,142 +2,164 @@
 
 use std::sync::Arc;
 
-use bytes::Bytes;
-use geoclaim_common::{Fault, FaultKind, Setting, sort::ScratchFile, spool::SpoolBuffer};
+use geoclaim_common::{
+    Fault, FaultKind, Setting,
+    table::{RowFile, StoredRows},
+};
 use geoclaim_producer::{
     Problem, ProblemKind, Source,
-    publish::table::{SourceFacts, TableReader},
+    publish::table::{SourceFacts, TableReader, unfit_problem},
 };
 
 use super::{
-    measure::{MeasuredBatch, RowMeasurer},
-    recognize::KnownRows,
+    accept::{AcceptedBatch, AcceptedRows, BatchAcceptor},
     survey::RowSurvey,
 };
 use crate::{
     publish::ProblemHandler,
     state::{
-        OrderedWork, RowSorter, SortedRows, Worker, failed,
-        release::{Release, ReleaseFiles, SetWriter},
+        OrderedWork, Worker,
+        release::{Basis, ReleasedTable, RowProblem, StagedRows, StagedTable, Staging, typed},
     },
 };
 
-/// Size from which a batch is measured alone, in bytes.
+/// Size from which a batch is in memory alone, in bytes.
 const LARGE_BYTES: usize = 16 << 20;
 
-/// An input without a faulty feature.
-pub(super) struct Input {
-    /// The rows by their ids, apart from the `known` ones. The offset of one with a claim check is the place of its body, plus 1.
-    pub(super) rows: SortedRows,
-    /// The rows that lack their envelopes there.
-    pub(super) placed: Option<SetWriter>,
-    /// The release before, if the input has had texts of its rows.
-    pub(super) known: Option<Arc<KnownRows>>,
-    pub(super) bodies: ScratchFile,
+/// Rows whose types are known only at the end of the input.
+struct UntypedBatch {
+    stored: StoredRows,
+    source: Arc<SourceFacts>,
+    first: u64,
+}
+
+/// The rows of an input.
+pub(super) struct InputRows {
+    staging: Staging,
+    untyped_file: RowFile,
+    untyped: Vec<UntypedBatch>,
+    basis: Arc<Basis>,
+}
+
+/// What an input shows about its table.
+#[derive(Default)]
+pub(super) struct InputFacts {
     pub(super) sources: Vec<Arc<SourceFacts>>,
     pub(super) survey: RowSurvey,
-    pub(super) features: u64,
     /// Columns that the release before has dropped, and that a source lacks.
     pub(super) gone_columns: Vec<String>,
 }
 
-impl Input {
-    /// Takes the rows of a release. The store has their bodies.
-    pub(super) fn of_release(
-        files: &ReleaseFiles,
-        release: &Release,
-        worker: &Worker,
-    ) -> Result<Self, Fault> {
-        let mut sorter = RowSorter::new(worker);
-        for row in files.region(release, None, worker)?.present()? {
-            let mut row = worker.count().and(row)?;
-            row.entry.position.offset = 0;
-            sorter.push(&row)?;
-        }
-        Ok(Self {
-            rows: sorter.finish()?,
-            placed: None,
-            known: None,
-            bodies: ScratchFile::new(worker.spool()),
-            sources: Vec::new(),
-            survey: RowSurvey::default(),
-            features: release.tally.features,
-            gone_columns: Vec::new(),
-        })
-    }
+/// An input that is being read.
+pub(super) struct Input<'a> {
+    rows: InputRows,
+    facts: InputFacts,
+    valid: u64,
+    /// Number of faulty features, and the first one.
+    faulty: Option<(u64, Problem)>,
+    on_problem: Option<&'a ProblemHandler>,
+    worker: &'a Worker,
+}
 
-    /// Returns the large body that begins at an offset of [`Input::bodies`].
-    pub(super) fn body(&self, start: u64, length: u64, worker: &Worker) -> Result<Bytes, Fault> {
-        let mut text = SpoolBuffer::new(worker.spool().clone(), length as usize);
-        for at in (0..length).step_by(1 << 20) {
-            let mut piece = vec![0; (length - at).min(1 << 20) as usize];
-            self.bodies.read(start + at, &mut piece).map_err(failed)?;
-            text.push(&piece);
-        }
-        text.finish().map_err(failed)
-    }
-
-    pub(super) fn read(
-        measurer: RowMeasurer,
-        sources: Vec<Source>,
-        on_problem: Option<&ProblemHandler>,
-        worker: &Worker,
-    ) -> Result<Self, Fault> {
-        worker.begin("features read");
-        let (reader, measurer) = (&Arc::clone(&measurer.reader), Arc::new(measurer));
-        let (mut placed, mut recognised, mut kept) = (SetWriter::new(worker), 0, Vec::new());
-        let (mut sorter, mut bodies) = (RowSorter::new(worker), ScratchFile::new(worker.spool()));
-        let (mut survey, mut facts) = (RowSurvey::default(), Vec::<Arc<SourceFacts>>::new());
-        let (mut good, mut faulty, mut first) = (0_u64, 0_u64, None);
-        let mut take = |batch: MeasuredBatch| {
-            survey.merge(batch.survey);
-            for problem in batch.problems {
-                on_problem.iter().for_each(|tell| tell(&problem));
-                faulty += 1;
-                first.get_or_insert(problem);
-            }
-            (good, recognised) = (good + batch.valid, recognised + batch.recognised);
-            worker.count_many(batch.valid)?;
-            if faulty > 0 {
-                return Ok(());
-            }
-            kept.extend(batch.kept);
-            sorter.append(&batch.by_id)?;
-            placed.append(&batch.by_place)?;
-            for (mut row, body) in batch.large {
-                row.entry.position.offset = bodies.end().cast_signed() + 1;
-                body.chunks(1 << 20)
-                    .try_for_each(|piece| bodies.append(piece))
-                    .map_err(failed)?;
-                sorter.push(&row)?;
-            }
-            Ok::<_, Fault>(())
+impl<'a> Input<'a> {
+    pub(super) fn new(
+        basis: Basis,
+        on_problem: Option<&'a ProblemHandler>,
+        worker: &'a Worker,
+    ) -> Self {
+        let rows = InputRows {
+            staging: Staging::new(worker),
+            untyped_file: RowFile::new(worker.spool()),
+            untyped: Vec::new(),
+            basis: Arc::new(basis),
         };
-        let mut measuring = OrderedWork::new(worker);
+        Self {
+            rows,
+            facts: InputFacts::default(),
+            valid: 0,
+            faulty: None,
+            on_problem,
+            worker,
+        }
+    }
+
+    /// Reads all sources. In a CSV file, the `text_columns` stay text.
+    ///
+    /// # Errors
+    /// Returns an error if a feature is faulty, or if a part of the input is missing.
+    pub(super) fn read(
+        mut self,
+        reader: &Arc<TableReader>,
+        sources: Vec<Source>,
+        text_columns: Vec<String>,
+    ) -> Result<(InputRows, InputFacts), Fault> {
+        let worker = self.worker;
+        worker.begin("features read");
+        let acceptor = BatchAcceptor {
+            reader: Arc::clone(reader),
+            basis: Arc::clone(&self.rows.basis),
+        };
+        let mut accepting = OrderedWork::<Result<AcceptedBatch, Fault>>::new(worker);
         // The size of the files says nothing about the features in a box.
         let is_whole = sources.iter().all(|it| it.chosen_box().is_none());
-        let gone_columns = reader.read(sources, measurer.clone(), |batch| {
+        let gone_columns = reader.read(sources, text_columns, |batch| {
             if is_whole {
                 worker.count_input(batch.bytes);
             }
-            if !facts
+            let sources = &mut self.facts.sources;
+            if !sources
                 .last()
                 .is_some_and(|last| Arc::ptr_eq(last, &batch.source))
             {
-                facts.push(Arc::clone(&batch.source));
+                sources.push(Arc::clone(&batch.source));
             }
-            let (measurer, is_large) = (Arc::clone(&measurer), batch.bytes >= LARGE_BYTES);
-            measuring.push(move || measurer.measure(batch));
-            while let Some(batch) = measuring.take(is_large)? {
-                take(batch)?;
+            let is_large =
+                batch.bytes + batch.rows.as_ref().map_or(0, |it| it.memory()) >= LARGE_BYTES;
+            let acceptor = acceptor.clone();
+            accepting.push(move || acceptor.accept(batch));
+            while let Some(batch) = accepting.take(is_large)? {
+                self.add(batch?)?;
             }
             Ok(())
         })?;
-        while let Some(batch) = measuring.take(true)? {
-            take(batch)?;
+        while let Some(batch) = accepting.take(true)? {
+            self.add(batch?)?;
         }
-        if let Some(first) = first {
-            return Err(refusal(reader, &first, faulty, good + faulty));
+        self.check(reader)?;
+        self.facts.gone_columns = gone_columns;
+        Ok((self.rows, self.facts))
+    }
+
+    fn add(&mut self, batch: AcceptedBatch) -> Result<(), Fault> {
+        self.facts.survey.merge(batch.survey);
+        for problem in batch.problems {
+            self.on_problem.iter().for_each(|tell| tell(&problem));
+            self.faulty.get_or_insert((0, problem)).0 += 1;
+        }
+        self.valid += batch.valid;
+        self.worker.count_many(batch.valid)?;
+        match batch.rows.filter(|_| self.faulty.is_none()) {
+            Some(AcceptedRows::Typed(rows)) => self.rows.staging.add(*rows),
+            Some(AcceptedRows::Untyped {
+                encoded,
+                source,
+                first,
+            }) => {
+                let stored = self.rows.untyped_file.append(encoded)?;
+                self.rows.untyped.push(UntypedBatch {
+                    stored,
+                    source,
+                    first,
+                });
+                Ok(())
+            }
+            None => Ok(()),
+        }
+    }
+
+    fn check(&self, reader: &TableReader) -> Result<(), Fault> {
+        if let Some((faulty, first)) = &self.faulty {
+            return Err(refusal(reader, first, *faulty, self.valid + faulty));
         }
         if let Some(cause) = reader.notes.missing_pages(0) {
             return Err(Fault::malformed(format!(
@@ -146,24 +168,57 @@ impl Input {
         }
         // In a pipe, that shows only now. A dropped column can be there under another name.
         let mut notes = reader.notes.all().into_iter();
-        if let Some(note) = notes.find(|it| it.kind == crate::NoteKind::UnknownColumn) {
-            return Err(Fault::malformed(format!("cannot push {note}")));
+        match notes.find(|it| it.kind == crate::NoteKind::UnknownColumn) {
+            Some(note) => Err(Fault::malformed(format!("cannot push {note}"))),
+            None => Ok(()),
         }
-        // With so many changes, a new base is due.
-        if kept.len() as u64 == recognised && 4 * recognised < 3 * good {
-            sorter.append(&measurer.measure_again(&kept)?)?;
-            recognised = 0;
+    }
+}
+
+impl InputRows {
+    /// Gives the untyped rows the columns of a table, and returns all rows.
+    pub(super) fn staged(
+        mut self,
+        table: &ReleasedTable,
+        worker: &Worker,
+    ) -> Result<StagedTable, RowProblem> {
+        worker.begin("features typed");
+        worker.count_to(self.untyped.iter().map(|it| it.stored.rows as u64).sum());
+        let shared = Arc::new((
+            self.untyped_file,
+            table.columns(),
+            table.schema.clone(),
+            self.basis,
+        ));
+        let mut typing = OrderedWork::new(worker);
+        let count = self.untyped.len();
+        for (at, batch) in self.untyped.into_iter().enumerate() {
+            worker.count_many(batch.stored.rows as u64)?;
+            let waits = batch.stored.bytes >= LARGE_BYTES || at + 1 == count;
+            let shared = Arc::clone(&shared);
+            typing.push(move || {
+                let (file, columns, shape, basis) = &*shared;
+                let (rows, unfit) = typed(&file.read(&batch.stored)?, columns, shape.binary);
+                if let Some((row, unfit)) = unfit {
+                    let why = unfit_problem(columns, &unfit);
+                    let problem =
+                        batch
+                            .source
+                            .problem_of_row(batch.first + row as u64, rows.id(row), &why);
+                    return Err(RowProblem::Row(Box::new(problem)));
+                }
+                Ok(StagedRows::of(
+                    rows,
+                    shape.epsg,
+                    (batch.source, batch.first),
+                    basis,
+                )?)
+            });
+            while let Some(rows) = typing.take(waits)? {
+                self.staging.add(rows?)?;
+            }
         }
-        Ok(Self {
-            rows: sorter.finish()?,
-            placed: Some(placed),
-            known: measurer.known.clone().filter(|_| recognised > 0),
-            bodies,
-            sources: facts,
-            survey,
-            features: good,
-            gone_columns,
-        })
+        Ok(self.staging.finish()?)
     }
 }
 

@@ -1,21 +1,24 @@
 //! Job that makes a release of a dataset.
 //!
-//! `input.rs` reads the whole input into temporary files, and `shape.rs` finds its columns. `compare.rs`
-//! counts its changes and applies the guards. Only then does `write.rs` store anything. `announce.rs`
+//! `input.rs` reads the whole input into temporary files, and `shape.rs` finds its columns. `examine.rs`
+//! counts its changes, and `guards.rs` judges them. Only then does `write.rs` store anything. `announce.rs`
 //! brings the topic to the release, if there is one. `run.rs` takes these steps in the turn of the dataset.
 
+#[warn(clippy::too_many_lines, clippy::match_bool)]
+mod accept;
 mod announce;
-mod bodies;
-mod compare;
+#[warn(clippy::too_many_lines, clippy::match_bool)]
 mod examine;
+#[warn(clippy::too_many_lines, clippy::match_bool)]
+mod guards;
+#[warn(clippy::too_many_lines, clippy::match_bool)]
 mod input;
-mod measure;
 #[cfg(feature = "parquet")]
 mod preview;
-mod recognize;
 mod run;
 mod shape;
 mod survey;
+#[warn(clippy::too_many_lines, clippy::match_bool)]
 mod write;
 
 use std::{fmt, sync::Arc};
@@ -23,6 +26,7 @@ use std::{fmt, sync::Arc};
 use parking_lot::Mutex;
 use serde::Serialize;
 
+use self::guards::Guards;
 use crate::{
     Connection, DeleteLimit, Fault, IdRule, InputNote, JobFuture, Notice, Problem, PublishSettings,
     Source, StateProgress, publish::ProblemHandler,
@@ -73,14 +77,6 @@ pub struct PushJob {
     new_partitions: Option<usize>,
     on_problem: Option<ProblemHandler>,
     progress: StateProgress,
-}
-
-/// What a release may do.
-#[derive(Clone, Copy, Debug)]
-struct Guards {
-    max_delete: DeleteLimit,
-    max_change: Option<DeleteLimit>,
-    allows_schema_change: bool,
 }
 
 /// Result of a [`PushJob`].

@@ -1,21 +1,22 @@
 //! What a push would change, feature by feature.
 
-use std::sync::Arc;
-
-use geoclaim_common::{Envelope, Fault, clock::Stopwatch, envelope::Content};
-use geoclaim_geometry::{geojson::BodyCrs, reproject};
-
-use super::{
-    PushJob, Pushed,
-    compare::is_equal,
-    examine::{ExaminedInput, RowUse},
+use geoclaim_common::{
+    Fault,
+    clock::Stopwatch,
+    table::{RowSort, SortedBatches, by_id},
 };
+use geoclaim_producer::publish::table::unfit_problem;
+
+use super::{PushJob, Pushed, examine::StagedInput};
 use crate::{
-    AreaSet, ConsumeSettings, RegionFeature, TableDiff,
-    diff::{Sides, TableSide},
+    ConsumeSettings, TableDiff,
+    diff::{TableSide, compare},
     notice::NoticeList,
-    read::{RowReading, state_of},
-    state::{Delta, FeatureRow, RowSorter, Worker, difference, release::ReleaseFiles},
+    read::RowReading,
+    state::{
+        Worker,
+        release::{ReleaseFiles, RowProblem, lazy},
+    },
 };
 
 /// Result of [`PushJob::preview`].
@@ -47,44 +48,18 @@ impl PushJob {
                 "cannot preview a rollback: it has no sources; compare the two releases instead",
             ));
         }
-        let (job, store, before, candidate) = Box::pin(self.try_out(RowUse::All, &notices)).await?;
-        let (pushed, refusal) = (
-            job.report(&candidate, before.as_ref()),
-            candidate.refusal.clone(),
-        );
-        let (sides, shape) = (Sides::new(&job.settings.spool), candidate.shape.clone());
-        let (files, release, new) = (
-            ReleaseFiles::of(&store, job.connection.topic_name()),
-            before.clone(),
-            sides.clone(),
-        );
-        let old = Worker::run(&job.progress, move |worker| {
-            let (mut old, world) = (RowSorter::new(worker), Arc::new(AreaSet::world()));
-            let region = release
-                .map(|it| files.region(&it, None, worker))
-                .transpose()?;
-            let earlier = region
-                .map(|it| it.present())
-                .transpose()?
-                .into_iter()
-                .flatten();
-            worker.begin("features compared");
-            for delta in difference(
-                earlier,
-                |it| &it.entry.feature_id,
-                candidate.input.rows.all()?,
-            ) {
-                match worker.count().and(delta)? {
-                    Delta::Wanted(row, Some(held)) if is_equal(&held.entry, &row.entry) => {}
-                    Delta::Wanted(row, held) => {
-                        new.push(TableSide::New, &candidate.feature(&row, &world, worker)?)?;
-                        held.iter().try_for_each(|it| old.push(it))?;
-                    }
-                    Delta::Unwanted(held) => old.push(&held)?,
-                }
-            }
-            old.finish()
-        });
+        let (job, store, before, candidate) = Box::pin(self.try_out(&notices)).await?;
+        let pushed = job.report(&candidate, before.as_ref());
+        let refusal = candidate.refusal;
+        let table = candidate.input.table.clone();
+        let input = candidate.input;
+        let rows = Worker::run(&job.progress, move |worker| input.by_id(worker)).await?;
+        let new = TableSide {
+            number: None,
+            table,
+            rows: Box::new(move |_| Ok(lazy(rows.all()))),
+        };
+        let files = ReleaseFiles::of(&store, job.connection.topic_name());
         let mut settings = ConsumeSettings {
             body_bytes: job.settings.body_bytes,
             spool: job.settings.spool.clone(),
@@ -96,19 +71,13 @@ impl PushJob {
             areas: None,
             is_clipping: false,
             choice: Default::default(),
-            is_for_copy: false,
+            passes_absent: false,
             settings,
             cache: None,
             progress: job.progress(),
         };
-        sides.read(TableSide::Old, old.await?, reading).await?;
-        let diff = sides
-            .compare(
-                before.as_ref().map(|it| (it.number, &it.schema)),
-                (None, &shape),
-                &job.progress,
-            )
-            .await?;
+        let old = before.map(|it| TableSide::of(&files, &it, &reading));
+        let diff = Box::pin(compare(old, new, reading)).await?;
         let pushed = Pushed {
             notices: notices.all(),
             seconds: started.elapsed().as_secs_f64(),
@@ -122,29 +91,20 @@ impl PushJob {
     }
 }
 
-impl ExaminedInput {
-    fn feature(
-        &self,
-        row: &FeatureRow,
-        world: &Arc<AreaSet>,
-        worker: &Worker,
-    ) -> Result<RegionFeature, Fault> {
-        let envelope = Envelope::decode(&row.envelope)?;
-        let body = match envelope.content {
-            Content::Claim(claim) => self.input.body(
-                row.entry.position.offset.unsigned_abs() - 1,
-                claim.length,
-                worker,
-            )?,
-            Content::Inline(body) => body.bytes,
-            _ => Default::default(),
-        };
-        let epsg = reproject::of_published(&envelope.crs).map_err(Fault::malformed)?;
-        let state = state_of(
-            body,
-            epsg.map_or(BodyCrs::IgnoredMember, BodyCrs::Epsg),
-            world,
-        )?;
-        RegionFeature::of_state(&envelope.feature_id, &state, worker.spool())
+impl StagedInput {
+    /// Returns the rows with the types of their table, in the order of the ids.
+    fn by_id(&self, worker: &Worker) -> Result<SortedBatches, Fault> {
+        let columns = self.table.columns();
+        let mut sorter = RowSort::new(by_id, worker.spool());
+        for batch in self.rows.batches.iter() {
+            let rows = self.rows.read(batch)?;
+            worker.count_many(rows.len() as u64)?;
+            let typed = rows.conformed(&columns);
+            let problem = |(row, unfit)| {
+                RowProblem::Row(batch.problem(row, rows.id(row), &unfit_problem(&columns, &unfit)))
+            };
+            sorter.push(typed.map_err(problem)?)?;
+        }
+        sorter.finish()
     }
 }

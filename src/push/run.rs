@@ -3,22 +3,16 @@
 use std::sync::Arc;
 
 use geoclaim_common::{
-    Clock as _, Fault, FaultKind, Setting,
-    clock::{Stopwatch, SystemClock},
+    Fault, FaultKind, Setting,
+    clock::Stopwatch,
     encoding::LEVEL,
     retention::{bar_sweeps_without_releases, states},
     store::{self, Store},
 };
 use geoclaim_consumer::sink::table::TableKey;
-use geoclaim_producer::{IdRule, identity::new_run, put::Putter};
+use geoclaim_producer::IdRule;
 
-use super::{
-    PushJob, Pushed,
-    announce::Announcer,
-    compare::InputComparison,
-    examine::{ExaminedInput, RowUse},
-    write::ReleaseWriter,
-};
+use super::{PushJob, Pushed, announce::Announcer, examine::ExaminedInput};
 use crate::{
     Notice,
     notice::NoticeList,
@@ -46,9 +40,18 @@ impl PushJob {
         self.prepare().await?;
         let pushed = match self.is_dry_run {
             true => {
-                let (job, _, before, candidate) = self.try_out(RowUse::Changes, &notices).await?;
+                let (job, _, before, candidate) = self.try_out(&notices).await?;
+                candidate.refusal.clone().map_or(Ok(()), Err)?;
                 let pushed = job.report(&candidate, before.as_ref());
-                candidate.refusal.map_or(Ok(pushed), Err)?
+                let progress = job.progress();
+                let prepare = move |worker: &Worker| {
+                    job.prepare_rows(candidate, before.as_ref(), false, worker)
+                        .map(drop)
+                };
+                if pushed.is_new {
+                    Worker::run(&progress, prepare).await?;
+                }
+                pushed
             }
             false => self.push(&notices).await?,
         };
@@ -88,7 +91,6 @@ impl PushJob {
     /// Examines the input, and writes nothing. Also returns the store and its latest release.
     pub(super) async fn try_out(
         self,
-        rows: RowUse,
         notices: &NoticeList,
     ) -> Result<(Arc<Self>, Store, Option<Release>, ExaminedInput), Fault> {
         let store = match self.connection.open_store(store::open_existing) {
@@ -99,7 +101,7 @@ impl PushJob {
             .committed()
             .await?;
         let job = Arc::new(self);
-        let candidate = job.examine(&store, before.as_ref(), rows, notices).await?;
+        let candidate = job.examine(&store, before.as_ref(), notices).await?;
         Ok((job, store, before, candidate))
     }
 
@@ -155,7 +157,7 @@ impl PushJob {
         let work = async {
             let announcer = match writer {
                 Some(writer) => Some(Arc::new(
-                    Announcer::open(upkeep, writer, self.settings.clone()).await?,
+                    Announcer::open(upkeep, writer, self.settings.clone(), self.resends).await?,
                 )),
                 None if files.announced().await?.is_none() => None,
                 None => return Err(lacks_topic(topic)),
@@ -187,94 +189,61 @@ impl PushJob {
         notices: &NoticeList,
     ) -> Result<Pushed, Fault> {
         let (store, before, mut sent) = (&files.0.store, files.recovered().await?, 0);
+        let mut unannounced = None;
         if let Some((announcer, before)) = announcer.zip(before.as_ref()) {
             sent += match announcer.announce(before, None).await {
                 Err(fault) if fault.kind == FaultKind::Corrupt && self.resends => 0,
+                // No envelope can be made of a row. The next release may lack it.
+                Err(fault) if fault.kind == FaultKind::Malformed => {
+                    unannounced = Some(fault);
+                    0
+                }
                 sent => sent?,
             };
         }
-        let rows = match (&before, announcer) {
-            (None, None) => RowUse::Base,
-            _ => RowUse::Changes,
-        };
-        let candidate = self.examine(store, before.as_ref(), rows, notices).await?;
+        let candidate = self.examine(store, before.as_ref(), notices).await?;
         candidate.refusal.clone().map_or(Ok(()), Err)?;
         let mut pushed = self.report(&candidate, before.as_ref());
         if !pushed.is_new {
-            return Ok(Pushed { sent, ..pushed });
+            return unannounced.map_or(Ok(Pushed { sent, ..pushed }), Err);
         }
-        let is_table = candidate.input.sources.iter().any(|it| it.schema.is_some());
+        let is_table = candidate
+            .input
+            .facts
+            .sources
+            .iter()
+            .any(|it| it.schema.is_some());
         bar_sweeps_without_releases(store).await?;
         if announcer.is_some() && files.announced().await?.is_none() {
             files.note_announced(&Announced::default()).await?;
         }
         #[cfg(feature = "gpkg")]
         let bodies = crate::maintenance::PublisherLock::share(&self.connection).await?;
-        let putter = Arc::new(Putter::new(Arc::clone(store), self.settings.put()));
+        let is_upgrade = before.as_ref().is_some_and(|it| it.table.is_format_1);
         let (job, own, has_topic) = (Arc::clone(&self), files.clone(), announcer.is_some());
-        let write = move |worker: &Worker| {
-            let ExaminedInput {
-                reader,
-                mut input,
-                comparison,
-                shape,
-                rules,
-                has_parent,
-                body_bytes,
-                ..
-            } = candidate;
-            let parent = before.as_ref().filter(|_| has_parent);
-            let number = before.as_ref().map_or(1, |it| it.number + 1);
-            let writer = ReleaseWriter {
-                files: &own,
-                reader: &reader,
-                putter,
-                placed: input.placed.take(),
-                input: &input,
-                number,
-                parent,
-                needs_base: job.resends,
-                has_topic,
-                worker,
-            };
-            let stored = writer.write(&comparison)?;
-            let events = (stored.events, parent.map(|it| it.tally).unwrap_or_default());
-            let release = Release {
-                digest: String::new(),
-                dataset: before
-                    .as_ref()
-                    .map_or_else(new_run, |it| it.dataset.clone()),
-                number,
-                parent: before.map(|it| it.digest),
-                written_ms: SystemClock.now().as_millis(),
-                message: job.message.clone(),
-                schema: shape,
-                rules,
-                tally: comparison.tally,
-                extent: comparison.extent,
-                body_bytes,
-                counts: comparison.counts,
-                base: stored.base,
-                changes: stored.changes,
-            };
-            Ok((release, events, stored.bytes))
-        };
-        let (release, events, bytes) = Worker::run(&self.progress, write).await?;
-        let release = files.commit(release).await?;
+        let write = move |worker: &Worker| job.write(candidate, (&own, before), has_topic, worker);
+        let written = Worker::run(&self.progress, write).await?;
+        let release = files.commit(written.release).await?;
         #[cfg(feature = "gpkg")]
         drop(bodies);
+        if is_upgrade {
+            notices.give(Notice::upgraded(
+                self.connection.topic_name(),
+                release.number,
+            ));
+        }
         if release.parent.is_none() {
             self.introduce(&release, is_table, notices);
         }
         if let Some(announcer) = announcer {
-            let announced = announcer.announce(&release, Some(events)).await;
+            let announced = announcer.announce(&release, written.events).await;
             let advice = format!(
                 "release {} is in the store, and the next push announces it",
                 release.number
             );
             sent += announced.map_err(|fault| fault.advising(&advice))?;
         }
-        (pushed.sent, pushed.bytes_stored) = (sent, bytes);
+        (pushed.sent, pushed.bytes_stored) = (sent, written.bytes);
         Ok(pushed)
     }
 
@@ -282,8 +251,8 @@ impl PushJob {
     fn introduce(&self, release: &Release, is_table: bool, notices: &NoticeList) {
         let name = self.connection.topic_name().to_owned();
         notices.give(Notice::NewDataset { name });
-        let is_chosen = self.id_rule.is_some() || release.rules.id_rule() != IdRule::Member;
-        if let TableKey::Whole(key) = &release.schema.key
+        let is_chosen = self.id_rule.is_some() || release.table.rules.id_rule() != IdRule::Member;
+        if let TableKey::Whole(key) = &release.table.schema.key
             && is_table
             && !is_chosen
         {
@@ -292,10 +261,9 @@ impl PushJob {
     }
 
     pub(super) fn report(&self, candidate: &ExaminedInput, before: Option<&Release>) -> Pushed {
-        let InputComparison { counts, tally, .. } = candidate.comparison;
-        let is_same = |it: &Release| {
-            counts.sum() == 0 && it.schema == candidate.shape && it.rules == candidate.rules
-        };
+        let table = &candidate.input.table;
+        let (counts, tally) = (table.counts, table.tally);
+        let is_same = |it: &Release| counts.sum() == 0 && it.table.describes(table);
         let is_new = self.resends || !before.is_some_and(is_same);
         Pushed {
             release: before.map_or(0, |it| it.number) + u64::from(is_new),
@@ -305,7 +273,7 @@ impl PushJob {
             changed: counts.changed,
             deleted: counts.deleted,
             unchanged: tally.features - counts.added - counts.changed,
-            input_notes: candidate.reader.input_notes(),
+            input_notes: candidate.input.notes.clone(),
             ..Pushed::default()
         }
     }

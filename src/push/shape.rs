@@ -5,10 +5,10 @@ use std::{collections::BTreeSet, sync::Arc};
 use geoclaim_common::{
     Fault, FaultKind, Setting,
     schema::{ColumnType, SchemaColumn},
-    values::ValueType,
+    table::{BinaryText, CellType, Column, Spelling, common_type, keeps},
 };
 use geoclaim_consumer::sink::table::{TableHeights, TableKey, TableShape};
-use geoclaim_geometry::reproject;
+use geoclaim_geometry::{geojson::Epsg, reproject};
 use geoclaim_producer::publish::table::SourceFacts;
 
 use super::survey::RowSurvey;
@@ -27,29 +27,9 @@ fn only<T: Ord>(all: impl IntoIterator<Item = T>) -> Option<T> {
     all.pop_first().filter(|_| all.is_empty())
 }
 
-/// Returns whether a column can go from one type to another without a loss.
-fn widens(from: ColumnType, to: ColumnType) -> bool {
-    use ColumnType::{Decimal, Float32, Float64, Int16, Int32, Int64, Null, Uint64};
-    from == to
-        || matches!(
-            (from, to),
-            (Null, _)
-                | (Int16, Int32 | Float32)
-                | (Int16 | Int32, Int64)
-                | (Int16 | Int32 | Int64 | Uint64 | Float32, Float64 | Decimal)
-        )
-}
-
-/// Returns the type for a column that two sources have.
-fn common(one: ColumnType, other: ColumnType) -> ColumnType {
-    let mut all = [one, other, ColumnType::Float64, ColumnType::Decimal].into_iter();
-    all.find(|it| widens(one, *it) && widens(other, *it))
-        .unwrap_or(ColumnType::Json)
-}
-
 impl ShapeFacts<'_> {
     /// Returns whether no source has a list of its columns, so that only values show them.
-    pub(super) fn is_all_geojson(&self) -> bool {
+    fn is_all_geojson(&self) -> bool {
         self.sources.iter().all(|it| it.schema.is_none())
     }
 
@@ -59,62 +39,54 @@ impl ShapeFacts<'_> {
             return Err(Fault::malformed(detail).about(Setting::Columns));
         }
         let columns = self.columns();
-        let has_bytes = |it: &&Arc<SourceFacts>| {
-            it.schema
-                .iter()
-                .flat_map(|it| &it.columns)
-                .any(|it| it.kind == ColumnType::Binary)
-        };
-        let mut binary = self.sources.iter().filter(has_bytes).map(|it| it.binary);
-        let first = binary.next().unwrap_or_default();
-        if binary.any(|it| it != first) {
-            return Err(Fault::malformed(
-                "cannot push the input: its files have binary columns in different formats; convert them to one format",
-            ));
-        }
         let (geometry_type, heights) = self.geometries();
         Ok(TableShape {
             key: self.key(&columns),
+            binary: self.binary(&columns),
             columns,
             geometry_type,
             heights,
             epsg: self.epsg()?,
-            binary: first,
         })
     }
 
+    /// Returns how a topic has bytes and floats. Once it has had some, that stays.
+    fn binary(&self, columns: &[SchemaColumn]) -> BinaryText {
+        let matters = |all: &[SchemaColumn]| {
+            all.iter()
+                .any(|it| matches!(it.kind, ColumnType::Binary | ColumnType::Float32))
+        };
+        let has_bytes =
+            |it: &&TableShape| it.columns.iter().any(|it| it.kind == ColumnType::Binary);
+        let is_of_layers = self.sources.iter().all(|it| it.spelling == Spelling::Layer);
+        match self.before.filter(has_bytes) {
+            Some(before) if matters(columns) => before.binary,
+            _ if is_of_layers && matters(columns) => BinaryText::Hexadecimal,
+            _ => BinaryText::Base64,
+        }
+    }
+
     fn columns(&self) -> Vec<SchemaColumn> {
-        let declared = self.sources.iter().flat_map(|source| {
-            let columns = source.schema.iter().flat_map(|it| &it.columns);
-            columns.map(|it| {
-                (
-                    it.name.clone(),
-                    if source.has_types {
-                        it.kind
-                    } else {
-                        ColumnType::Null
-                    },
-                )
-            })
-        });
+        let declared = self
+            .sources
+            .iter()
+            .flat_map(|it| &it.schema)
+            .flat_map(|it| &it.columns);
+        let mut columns = Vec::<Column>::new();
         let inferred = self.survey.properties.clone().columns().into_iter();
-        let inferred = inferred.map(|(name, kind)| {
-            (
-                name.clone(),
-                self.as_before(&name, ColumnType::inferred(kind)),
-            )
-        });
-        let mut columns = Vec::<SchemaColumn>::new();
-        for (name, kind) in declared.chain(inferred) {
-            match columns.iter_mut().find(|it| it.name == name) {
-                Some(column) => column.kind = common(column.kind, kind),
-                None => columns.push(SchemaColumn::new(name, kind)),
+        for column in declared
+            .map(SchemaColumn::typed)
+            .chain(inferred.map(|it| self.as_known(it)))
+        {
+            match columns.iter_mut().find(|it| it.name == column.name) {
+                Some(known) => known.kind = common_type(&known.kind, &column.kind),
+                None => columns.push(column),
             }
         }
         let before = self.before.map_or(&[][..], |it| &it.columns);
         let place = |name: &str| before.iter().position(|it| it.name == name);
-        for column in columns.iter_mut().filter(|it| it.kind == ColumnType::Null) {
-            column.kind = place(&column.name).map_or(ColumnType::Null, |at| before[at].kind);
+        for column in columns.iter_mut().filter(|it| it.kind == CellType::Null) {
+            column.kind = place(&column.name).map_or(CellType::Null, |at| before[at].typed().kind);
         }
         // Neither the order of members nor null against absent is a change.
         if self.is_all_geojson() {
@@ -123,36 +95,39 @@ impl ShapeFacts<'_> {
                 (is_empty || it.kind == ColumnType::Null)
                     && columns.iter().all(|now| now.name != it.name)
             });
-            columns.extend(Vec::from_iter(absent.cloned()));
+            columns.extend(Vec::from_iter(absent.map(SchemaColumn::typed)));
             columns.sort_by_key(|it| place(&it.name).unwrap_or(usize::MAX));
         }
-        columns
+        columns.into_iter().map(SchemaColumn::of).collect()
     }
 
-    /// Returns the earlier type of a column, if the values of this input only happen to fit a narrower one.
-    fn as_before(&self, name: &str, inferred: ColumnType) -> ColumnType {
+    /// Returns a column with its declared or its earlier type, if its values only happen to fit a narrower one.
+    fn as_known(&self, inferred: Column) -> Column {
+        let Column { name, kind } = inferred;
+        let properties = &self.survey.properties;
+        let untyped = self.sources.iter().filter(|it| !it.has_types);
+        let declared = untyped.flat_map(|it| &it.schema).flat_map(|it| &it.columns);
         let before = self
             .before
-            .and_then(|it| it.columns.iter().find(|it| it.name == name));
-        let fits = |kind| self.survey.properties.fits(name, kind);
-        match before
-            .map(|it| it.kind)
-            .filter(|_| !self.infers_anew && inferred != ColumnType::Null)
-        {
-            Some(kind @ (ColumnType::Float64 | ColumnType::Decimal)) if fits(ValueType::Real) => {
-                kind
+            .filter(|_| !self.infers_anew)
+            .into_iter()
+            .flat_map(|it| &it.columns);
+        let holding = |known: &SchemaColumn| match known.kind {
+            ColumnType::Decimal => properties
+                .fits(&name, &CellType::Float64)
+                .then_some(CellType::Numeric),
+            ColumnType::Int64 if kind == CellType::Float64 => {
+                properties.is_whole(&name).then_some(CellType::Int64)
             }
-            Some(kind @ ColumnType::Int64)
-                if inferred == ColumnType::Float64
-                    && self.survey.properties.is_whole(name)
-                    && fits(ValueType::Real) =>
-            {
-                kind
-            }
-            Some(kind @ ColumnType::Uint64) if fits(ValueType::Unsigned) => kind,
-            Some(kind @ ColumnType::Text) if fits(ValueType::Text) => kind,
-            _ => inferred,
-        }
+            ColumnType::Json if known.typed().kind != CellType::Json => None,
+            _ => Some(known.kind.usual()).filter(|it| properties.fits(&name, it)),
+        };
+        let mut known = declared
+            .chain(before)
+            .filter(|it| it.name == name && kind != CellType::Null);
+        let kind = known.find_map(holding).unwrap_or(kind);
+        // As text, a time keeps its offset for a topic.
+        SchemaColumn::of(Column { name, kind }).loosely_typed()
     }
 
     fn key(&self, columns: &[SchemaColumn]) -> TableKey {
@@ -227,27 +202,25 @@ impl ShapeFacts<'_> {
     fn epsg(&self) -> Result<u16, Fault> {
         let systems = &self.survey.systems;
         if systems.len() > 1 {
-            let names = Vec::from_iter(systems.iter().map(String::as_str)).join(", ");
+            let names = Vec::from_iter(systems.iter().map(|it| Epsg(*it).to_string())).join(", ");
             let detail = format!(
                 "cannot push the input: a table has one reference system, but it has {names}; transform it with ogr2ogr -t_srs"
             );
             return Err(Fault::malformed(detail));
         }
-        let declared = || {
-            self.sources
-                .iter()
-                .find_map(|it| it.schema.as_ref()?.crs.as_ref())
-        };
-        Ok(
-            match systems
-                .first()
-                .or_else(declared)
-                .and_then(|it| reproject::named(it).ok())
-            {
-                Some(epsg) => epsg.map_or(4326, |it| it.0),
-                None => self.before.map_or(4326, |it| it.epsg),
-            },
-        )
+        let declared = self
+            .sources
+            .iter()
+            .find_map(|it| it.schema.as_ref()?.crs.as_ref());
+        let declared = declared.and_then(|it| reproject::named(it).ok());
+        let declared = declared.map(|epsg| epsg.map_or(4326, |it| it.0));
+        let before = self.before.map(|it| it.epsg);
+        Ok(systems
+            .first()
+            .copied()
+            .or(declared)
+            .or(before)
+            .unwrap_or(4326))
     }
 }
 
@@ -273,16 +246,21 @@ pub(super) fn renamed_secret(
     )
 }
 
-/// Describes what a shape loses of the one before.
-pub(super) fn breaks(before: &TableShape, now: &TableShape) -> Vec<String> {
+/// Describes what a shape loses of the one before. The columns that are `excused` may have any type.
+pub(super) fn breaks(before: &TableShape, now: &TableShape, excused: &[String]) -> Vec<String> {
     let mut found = Vec::new();
-    for SchemaColumn { name, kind, .. } in &before.columns {
+    for old @ SchemaColumn { name, .. } in &before.columns {
         match now.columns.iter().find(|it| it.name == *name) {
             None => found.push(format!("the column {name:?} is missing")),
-            Some(now) if !widens(*kind, now.kind) => found.push(format!(
-                "the column {name:?} was {kind}, and is {}",
-                now.kind
-            )),
+            Some(now)
+                if !keeps(&old.typed().kind, &now.typed().kind) && !excused.contains(name) =>
+            {
+                found.push(format!(
+                    "the column {name:?} was {}, and is {}",
+                    old.type_name(),
+                    now.type_name()
+                ))
+            }
             Some(_) => {}
         }
     }

@@ -49,8 +49,6 @@ pub struct RegionFeature {
     pub(crate) has_number_id: bool,
     /// Box in WGS 84, if the geometry is in another system. Only a sorter needs it.
     pub(crate) place: Option<[f64; 4]>,
-    /// Digest of its row, if it is read for a copy.
-    pub(crate) content: Option<i64>,
 }
 
 /// Returns whether the member `id` of a body has an id as a number.
@@ -99,7 +97,6 @@ impl RegionFeature {
             properties: state.properties().map(str::to_owned),
             wkb,
             bounds: bounds.flatten(),
-            content: None,
             place: system.and(state.extent.bbox).map(|it| it.to_array()),
             has_number_id: is_number(id, own),
         })
@@ -123,7 +120,6 @@ impl RegionFeature {
             properties: None,
             wkb: None,
             bounds: None,
-            content: None,
             place: None,
             has_number_id: false,
         }

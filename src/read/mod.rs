@@ -1,15 +1,16 @@
 //! Job that reads the current state of a region.
 //!
 //! The features of the state pass through the consumer's engine, which fetches, verifies and clips
-//! them. The job writes nothing to the topic or the store, and uses no consumer group.
+//! them. `table.rs` does the same for the typed rows of a release. The job writes nothing to the topic or the store, and uses no consumer group.
 
+mod batches;
 mod feature;
 mod receiver;
 mod rows;
 mod run;
-mod sorted;
 mod stored;
 mod stream;
+mod table;
 
 use std::{fmt, sync::Arc};
 
@@ -20,14 +21,11 @@ use crate::{
     Connection, Fault, FaultKind, StateProgress, notice::COMPLETING, selection::TableChoice,
 };
 pub use feature::{FeatureChange, RegionFeature};
-#[cfg(feature = "parquet")]
-pub(crate) use receiver::state_of;
-#[cfg_attr(not(feature = "parquet"), allow(unreachable_pub))]
-pub use sorted::RowOrder;
 pub use stream::FeatureStream;
 pub(crate) use {
+    batches::PropertyForm,
     rows::RowReading,
-    sorted::{FeatureSorter, SortedFeatures},
+    table::{FindHeld, RowOrigin},
 };
 
 /// Where a job finds the state.
@@ -92,6 +90,9 @@ pub struct ReadReport {
     pub unreadable: u64,
     /// Id of the first of these features, and the cause.
     pub first_unreadable: Option<String>,
+    /// For each column with values that the destination cannot hold as they are, what becomes of them.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub losses: Vec<String>,
     /// Bytes of the snapshot that were downloaded.
     pub snapshot_bytes: u64,
     /// Bytes of bodies that were downloaded.

@@ -1,6 +1,6 @@
 //! End of the engine during a read: passes the features on, and counts those that cannot be read.
 
-use std::{collections::HashMap, fmt, sync::Arc};
+use std::{collections::HashSet, fmt, sync::Arc};
 
 use async_trait::async_trait;
 use geoclaim_common::{
@@ -17,14 +17,14 @@ use geoclaim_consumer::{
 };
 use geoclaim_geometry::{
     extent::{MeasureOptions, measure},
-    geojson::{BodyCrs, ScanOptions},
+    geojson::{BodyCrs, GeoJsonType, ScanOptions},
 };
 use parking_lot::Mutex;
 
 use super::{FeatureChange, ReadReport, RegionFeature};
 use crate::{
     selection::Selection,
-    state::{FeatureRow, LazyRows, Worker},
+    state::{FeatureRow, Worker},
     topics::blocking,
 };
 
@@ -41,9 +41,9 @@ pub(super) struct FeatureReceiver {
     pub(super) spool: Spool,
     pub(super) system: Option<geoclaim_geometry::geojson::Epsg>,
     pub(super) columns: Option<Arc<[String]>>,
-    pub(super) is_for_copy: bool,
-    /// For a copy, the digests of the rows that the engine has not returned.
-    pub(super) awaited: Arc<Mutex<HashMap<String, Option<i64>>>>,
+    pub(super) passes_absent: bool,
+    /// With that, the ids of the rows that the engine has not returned.
+    pub(super) awaited: Arc<Mutex<HashSet<String>>>,
     pub(super) report: Arc<Mutex<ReadReport>>,
 }
 
@@ -51,10 +51,13 @@ impl FeatureReceiver {
     fn pass(&self, mut features: Vec<RegionFeature>) -> Result<(), Fault> {
         let is_selected = |it: &RegionFeature| it.change == FeatureChange::Upsert;
         self.report.lock().features += features.iter().filter(|it| is_selected(it)).count() as u64;
-        match self.is_for_copy {
-            true => (features.iter_mut().filter(|it| it.content.is_none()))
-                .for_each(|it| it.content = self.awaited.lock().remove(&it.id).flatten()),
-            false => features.retain(is_selected),
+        if self.passes_absent {
+            let mut awaited = self.awaited.lock();
+            for feature in &features {
+                awaited.remove(&feature.id);
+            }
+        } else {
+            features.retain(is_selected);
         }
         if let Some(columns) = &self.columns {
             features.iter_mut().for_each(|it| it.keep_columns(columns));
@@ -93,41 +96,29 @@ impl FeatureReceiver {
     /// Checks and passes on the rows that need neither a download nor clipping. Returns the others.
     pub(super) fn pass_inline(
         &self,
-        rows: LazyRows,
+        rows: Vec<FeatureRow>,
         selection: &Selection,
     ) -> Result<Vec<FeatureRow>, Fault> {
-        let (mut features, mut bytes, mut others) = (Vec::with_capacity(BATCH.0), 0, Vec::new());
+        let (mut features, mut others) = (Vec::with_capacity(rows.len()), Vec::new());
         let lasting = |fault: Fault| Fault::configuration(fault.detail);
-        rows(&mut |row| {
-            bytes += row.envelope.len();
+        for row in rows {
             match self.examine(&row, selection).map_err(lasting)? {
-                Some(mut feature) => {
-                    feature.content = row.entry.content.filter(|_| self.is_for_copy);
-                    features.push(feature);
-                }
+                Some(feature) => features.push(feature),
                 None => others.push(row),
             }
-            if features.len() < BATCH.0 && bytes < BATCH.1 {
-                return Ok(());
-            }
-            bytes = 0;
-            self.pass(std::mem::replace(
-                &mut features,
-                Vec::with_capacity(BATCH.0),
-            ))
-            .map_err(lasting)
-        })?;
+        }
         self.pass(features).map_err(lasting)?;
-        if self.is_for_copy {
-            let digest = |row: &FeatureRow| (row.entry.feature_id.clone(), row.entry.content);
-            self.awaited.lock().extend(others.iter().map(digest));
+        if self.passes_absent {
+            self.awaited
+                .lock()
+                .extend(others.iter().map(|it| it.entry.feature_id.clone()));
         }
         Ok(others)
     }
 
     /// Passes on the rows that the engine has discarded, as features that have left.
     pub(super) fn pass_discarded(&self) -> Result<(), Fault> {
-        let mut ids = std::mem::take(&mut *self.awaited.lock()).into_keys();
+        let mut ids = std::mem::take(&mut *self.awaited.lock()).into_iter();
         ids.try_for_each(|id| (self.take)(vec![RegionFeature::bare(id, FeatureChange::Left)]))
     }
 
@@ -163,7 +154,7 @@ impl FeatureReceiver {
         });
         let id = &envelope.feature_id;
         match state {
-            Ok(state) if !world.admits(id, || state.properties()) => {
+            Ok(state) if !admits_placeless(world, id, &state) => {
                 self.pass(vec![RegionFeature::bare(id.clone(), FeatureChange::Left)])
             }
             Ok(state) => self.pass(vec![RegionFeature::of_state(id, &state, &self.spool)?]),
@@ -183,8 +174,17 @@ impl FeatureReceiver {
     }
 }
 
+fn admits_placeless(world: &AreaSet, id: &str, state: &FeatureState) -> bool {
+    let has_geometry =
+        state.members.kind != GeoJsonType::Feature || state.members.geometry.is_some();
+    let properties = state.properties().unwrap_or_default();
+    world
+        .filter()
+        .is_none_or(|it| it.matches_feature(id, properties, has_geometry))
+}
+
 /// Measures a body that is compared with no areas.
-pub(crate) fn state_of(
+pub(super) fn state_of(
     body: bytes::Bytes,
     crs: BodyCrs,
     areas: &Arc<AreaSet>,

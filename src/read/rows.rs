@@ -1,4 +1,4 @@
-//! Turns rows of a state or a release into verified features.
+//! Turns the envelopes of a state, or of large geometries, into verified features.
 //!
 //! Batches of rows pass the checks of the consumer's engine on all cores. The rows that need more, such as a
 //! download, then pass the engine itself.
@@ -19,9 +19,12 @@ use crate::{
     StateProgress,
     copy::{RowSender, apply_rows},
     selection::{Selection, TableChoice},
-    state::{FeatureRow, LazyRows, OrderedWork, RowTaker, Worker},
+    state::{FeatureRow, OrderedWork, Worker},
     topics::blocking,
 };
+
+/// Function that takes the next row of a state.
+pub(super) type TakeRow<'a> = dyn FnMut(FeatureRow) -> Result<(), Fault> + 'a;
 
 /// How rows become features.
 pub(crate) struct RowReading {
@@ -31,8 +34,8 @@ pub(crate) struct RowReading {
     pub(crate) is_clipping: bool,
     /// Without a system, the features are in WGS 84.
     pub(crate) choice: TableChoice,
-    /// Whether features get the digests of their rows, and one that is not selected is passed on as having left.
-    pub(crate) is_for_copy: bool,
+    /// Whether a feature that is not selected is passed on as having left.
+    pub(crate) passes_absent: bool,
     pub(crate) settings: ConsumeSettings,
     pub(crate) cache: Option<BodyCache>,
     pub(crate) progress: StateProgress,
@@ -51,7 +54,10 @@ struct RowExaminer<'w, F> {
 impl<F: FnMut(FeatureRow) -> Result<(), Fault>> RowExaminer<'_, F> {
     fn end_batch(&mut self) -> Result<(), Fault> {
         let (rows, _) = std::mem::replace(&mut self.batch, (Vec::with_capacity(BATCH.0), 0));
-        self.part(Box::new(|visit| rows.into_iter().try_for_each(visit)))
+        let shared = Arc::clone(&self.shared);
+        self.examining
+            .push(move || shared.0.pass_inline(rows, &shared.1));
+        self.send_others(false)
     }
 
     fn send_others(&mut self, waits_for_all: bool) -> Result<(), Fault> {
@@ -60,9 +66,7 @@ impl<F: FnMut(FeatureRow) -> Result<(), Fault>> RowExaminer<'_, F> {
         }
         Ok(())
     }
-}
 
-impl<F: FnMut(FeatureRow) -> Result<(), Fault>> RowTaker for RowExaminer<'_, F> {
     fn row(&mut self, row: FeatureRow) -> Result<(), Fault> {
         let (rows, bytes) = &mut self.batch;
         *bytes += row.envelope.len();
@@ -71,13 +75,6 @@ impl<F: FnMut(FeatureRow) -> Result<(), Fault>> RowTaker for RowExaminer<'_, F> 
             true => Ok(()),
             false => self.end_batch(),
         }
-    }
-
-    fn part(&mut self, rows: LazyRows) -> Result<(), Fault> {
-        let shared = Arc::clone(&self.shared);
-        self.examining
-            .push(move || shared.0.pass_inline(rows, &shared.1));
-        self.send_others(false)
     }
 
     fn flush(&mut self) -> Result<(), Fault> {
@@ -101,13 +98,19 @@ impl RowReading {
         }
     }
 
+    /// Returns the size of the largest body that is clipped; `None` without clipping.
+    pub(super) fn clip_bytes(&self) -> Option<u64> {
+        (self.is_clipping && self.areas.is_some()).then_some(self.settings.budget_bytes / 2)
+    }
+
     /// Passes the features in the areas to `take`, in no particular order. `produce` sends their rows from
     /// another thread. The report has the features, and the bytes of their bodies.
-    pub(crate) async fn run(
+    pub(super) async fn run(
         self,
         take: Arc<TakeFeatures>,
-        produce: impl FnOnce(&mut dyn RowTaker, &Worker) -> Result<(), Fault> + Send + 'static,
+        produce: impl FnOnce(&mut TakeRow<'_>, &Worker) -> Result<(), Fault> + Send + 'static,
     ) -> Result<ReadReport, Fault> {
+        let clip_bytes = self.clip_bytes();
         let Self {
             store,
             areas,
@@ -120,7 +123,7 @@ impl RowReading {
             spool: settings.spool.clone(),
             system,
             columns: self.choice.columns.map(Arc::from),
-            is_for_copy: self.is_for_copy,
+            passes_absent: self.passes_absent,
             awaited: Arc::default(),
             report: Arc::new(Mutex::new(ReadReport::default())),
         };
@@ -132,7 +135,7 @@ impl RowReading {
         };
         let selection = Selection {
             areas: Arc::clone(&of_engine),
-            clip_bytes: (self.is_clipping && areas.is_some()).then_some(settings.budget_bytes / 2),
+            clip_bytes,
             keeps_systems: system.is_some(),
         };
         let engine = Consumer::builder(Arc::clone(&store), receiver.clone())
@@ -153,7 +156,7 @@ impl RowReading {
                 send,
                 batch: Default::default(),
             };
-            produce(&mut examiner, worker)?;
+            produce(&mut |row| examiner.row(row), worker)?;
             examiner.flush()
         };
         let ((), faults) = apply_rows(engine, RowPurpose::Read, &self.progress, produce).await?;

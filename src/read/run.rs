@@ -7,16 +7,20 @@ use geoclaim_common::{
     clock::Stopwatch,
     retention::states,
     store::{self, Store, Traffic},
+    table::{Destination, Losses, Rows},
 };
-use geoclaim_consumer::sink::table::TableShape;
+use parking_lot::Mutex;
 
 use super::{
-    ReadJob, ReadReport, StateOrigin, receiver::TakeFeatures, rows::RowReading,
+    PropertyForm, ReadJob, ReadReport, RegionFeature, RowOrigin, StateOrigin,
+    receiver::TakeFeatures,
+    rows::{RowReading, TakeRow},
     stored::last_snapshot,
+    table::TakeRows,
 };
 use crate::state::{
-    CurrentState, Manifest, Region, RowTaker, Snapshots, Worker, near_rows,
-    release::{Release, ReleaseFiles, released},
+    CurrentState, Manifest, Region, Snapshots, Worker, near_rows,
+    release::{BatchTaker, Release, ReleaseFiles, ReleasedTable, released},
     span,
 };
 
@@ -25,6 +29,70 @@ enum StateRows {
     Region(Box<Region>),
     Snapshot(Snapshots, Box<Manifest>),
     Release(ReleaseFiles, Box<Release>, Arc<Traffic>),
+}
+
+/// A job that has found its rows.
+pub(crate) struct OpenedRead {
+    /// For a dataset, the table of the result.
+    pub(crate) table: Option<ReleasedTable>,
+    rows: StateRows,
+    reading: RowReading,
+    /// What the report says about the state.
+    facts: ReadReport,
+    started: Stopwatch,
+}
+
+impl OpenedRead {
+    /// Passes all rows to `take`, in no particular order. Those of a stream are untyped.
+    pub(crate) async fn rows(self, take: Arc<TakeRows>) -> Result<ReadReport, Fault> {
+        let shared = Arc::clone(&take);
+        let of_stream =
+            move |features: Vec<RegionFeature>| shared(RegionFeature::rows_of(&features));
+        self.run(Arc::new(of_stream), take).await
+    }
+
+    async fn run(
+        self,
+        of_stream: Arc<TakeFeatures>,
+        of_dataset: Arc<TakeRows>,
+    ) -> Result<ReadReport, Fault> {
+        let Self { reading, facts, .. } = self;
+        let progress = reading.progress.clone();
+        let areas = reading.areas.clone();
+        let report = match self.rows {
+            StateRows::Region(region) => {
+                let produce = move |take: &mut TakeRow<'_>, worker: &Worker| {
+                    worker.begin("features read");
+                    region.each_row(worker, take)
+                };
+                Box::pin(reading.run(of_stream, produce)).await?
+            }
+            StateRows::Snapshot(snapshots, manifest) => {
+                let produce = move |take: &mut TakeRow<'_>, worker: &Worker| {
+                    near_rows(&snapshots, &manifest.parts, areas.as_deref(), worker, take)
+                };
+                Box::pin(reading.run(of_stream, produce)).await?
+            }
+            StateRows::Release(files, release, traffic) => {
+                let origin = RowOrigin::of(&release.table);
+                let produce = move |taker: &mut dyn BatchTaker, worker: &Worker| {
+                    files.each_in_region(&release.table, areas.as_ref(), worker, taker)
+                };
+                tokio::select! {
+                    report = Box::pin(reading.run_table(origin, of_dataset, produce)) => report?,
+                    outage = traffic.outage() => return Err(outage),
+                }
+            }
+        };
+        Ok(ReadReport {
+            snapshot_time: facts.snapshot_time,
+            release: facts.release,
+            state_complete: facts.state_complete,
+            snapshot_bytes: progress.bytes_read(),
+            seconds: self.started.elapsed().as_secs_f64(),
+            ..report
+        })
+    }
 }
 
 impl StateOrigin {
@@ -40,63 +108,49 @@ impl StateOrigin {
 impl ReadJob {
     /// Passes all features to `take`, in no particular order.
     pub(crate) async fn run(self, take: Arc<TakeFeatures>) -> Result<ReadReport, Fault> {
-        self.run_as_table(take, None)
-            .await
-            .map(|(report, _)| report)
+        let opened = self.opened(None).await?;
+        let Some(form) = opened.table.as_ref().map(PropertyForm::of) else {
+            return opened.run(take, Arc::new(|_| Ok(()))).await;
+        };
+        let losses = Arc::new(Mutex::new(Losses::default()));
+        let shared = Arc::clone(&losses);
+        let take_rows = move |rows: Rows| {
+            shared.lock().merge(Losses::of(&rows, Destination::GeoJson));
+            take(Vec::from_iter(
+                (0..rows.len()).map(|row| RegionFeature::of_row(&rows, row, form)),
+            ))
+        };
+        let report = opened.rows(Arc::new(take_rows)).await?;
+        let losses = losses.lock().sentences();
+        Ok(ReadReport { losses, ..report })
     }
 
-    /// Does the same in a reference system, by default WGS 84. Also returns the shape of the features of a dataset.
-    pub(crate) async fn run_as_table(
+    /// Finds the rows, to read them in a reference system, by default WGS 84.
+    pub(crate) async fn opened(
         mut self,
-        take: Arc<TakeFeatures>,
         crs: Option<crate::TargetCrs>,
-    ) -> Result<(ReadReport, Option<TableShape>), Fault> {
+    ) -> Result<OpenedRead, Fault> {
         let started = Stopwatch::start();
         self.settings.validate()?;
         let mut facts = ReadReport::default();
         let (store, rows) = self.open(&mut facts).await?;
-        let (mut shape, mut traffic) = (None, Arc::<Traffic>::default());
+        let mut table = None;
         self.choice.epsg = crs.map_or(Some(4326), crate::TargetCrs::code);
-        if let StateRows::Release(_, release, watched) = &rows {
-            let chosen = self
-                .choice
-                .of_dataset(&release.schema, self.is_clipping && self.areas.is_some())?;
-            (self.choice, shape) = (chosen.0, Some(chosen.1));
-            traffic = Arc::clone(watched);
+        if let StateRows::Release(_, release, _) = &rows {
+            let table = table.insert(release.table.upgraded());
+            let is_clipping = self.is_clipping && self.areas.is_some();
+            (self.choice, table.schema) = self.choice.of_dataset(&table.schema, is_clipping)?;
             // A body of a release is stored before the release is.
             self.settings.retry.fresh_window = std::time::Duration::ZERO;
         }
-        let areas = self.areas.clone();
-        let produce = move |taker: &mut dyn RowTaker, worker: &Worker| match rows {
-            StateRows::Region(region) => {
-                worker.begin("features read");
-                region.each_row(worker, |row| taker.row(row))
-            }
-            StateRows::Snapshot(snapshots, manifest) => near_rows(
-                &snapshots,
-                &manifest.parts,
-                areas.as_deref(),
-                worker,
-                |row| taker.row(row),
-            ),
-            StateRows::Release(files, release, _) => {
-                files.each_in_region(&release, areas.as_ref(), worker, taker)
-            }
-        };
-        let (progress, reading) = (self.progress(), self.reading(store));
-        let report = tokio::select! {
-            report = reading.run(take, produce) => report?,
-            outage = traffic.outage() => return Err(outage),
-        };
-        let report = ReadReport {
-            snapshot_time: facts.snapshot_time,
-            release: facts.release,
-            state_complete: facts.state_complete,
-            snapshot_bytes: progress.bytes_read(),
-            seconds: started.elapsed().as_secs_f64(),
-            ..report
-        };
-        Ok((report, shape))
+        let reading = self.reading(store);
+        Ok(OpenedRead {
+            table,
+            rows,
+            reading,
+            facts,
+            started,
+        })
     }
 
     /// Opens the dataset. Returns its latest release, and how its rows become the features of this job.
@@ -121,7 +175,7 @@ impl ReadJob {
             areas: self.areas,
             is_clipping: self.is_clipping,
             choice: self.choice,
-            is_for_copy: false,
+            passes_absent: false,
             settings: self.settings,
             cache: self.cache,
             progress: self.progress,

@@ -60,7 +60,7 @@ pub(crate) fn filter_for(
     filter: &FeatureFilter,
     shape: &TableShape,
 ) -> Result<FeatureFilter, Fault> {
-    filter.for_table(&shape.columns, &id_columns(shape))
+    filter.for_table(&shape.columns, &id_columns(shape), shape.binary)
 }
 
 impl TableChoice {

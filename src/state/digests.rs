@@ -35,11 +35,6 @@ pub(super) fn of_body(envelope: &Envelope, body: &[u8]) -> i64 {
     with_outline(envelope, value_digest(body, envelope.bbox.is_some()))
 }
 
-/// Does the same for a row of a release, in which an empty geometry differs from none. See [`Digest::of_row`].
-pub(super) fn of_row(envelope: &Envelope, body: &[u8], verbatim: &[&str]) -> i64 {
-    with_outline(envelope, Digest::of_row(body, true, verbatim).0)
-}
-
 fn with_outline(envelope: &Envelope, values: Digest) -> i64 {
     let mut bytes = outline(envelope);
     bytes.extend(values.as_bytes());

@@ -4,7 +4,7 @@ use std::sync::LazyLock;
 
 use bytes::Bytes;
 use geoclaim_common::{
-    Envelope, Fault,
+    Envelope,
     digest::Digester,
     envelope::{Content, check_id},
     limits,
@@ -37,32 +37,6 @@ pub(crate) struct StateEntry {
     pub(super) sort_key: i64,
     /// See [`FeatureHistory::earlier`].
     pub(super) earlier: Vec<u8>,
-    /// Only an inline row of a release has one.
-    pub(crate) fingerprint: Option<Fingerprint>,
-}
-
-/// What lets a push recognise the text of a row without measuring it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Fingerprint {
-    /// Digest of the text, and of the rules by which it became the row.
-    pub(crate) digest: [u8; 12],
-    /// What the row adds to the shape of its table. Never 0.
-    pub(crate) traits: u8,
-}
-
-impl Fingerprint {
-    pub(crate) const BYTES: usize = 13;
-
-    pub(crate) fn to_bytes(self) -> [u8; Self::BYTES] {
-        let mut bytes = [self.traits; Self::BYTES];
-        bytes[..self.digest.len()].copy_from_slice(&self.digest);
-        bytes
-    }
-
-    pub(super) fn of_bytes(bytes: &[u8]) -> Option<Self> {
-        let [digest @ .., traits] = <[u8; Self::BYTES]>::try_from(bytes).ok()?;
-        Some(Self { digest, traits })
-    }
 }
 
 /// Change of a feature with its envelope.
@@ -73,9 +47,6 @@ pub(crate) struct FeatureRow {
     pub(crate) envelope: Bytes,
     pub(crate) bbox: Option<[f64; 4]>,
 }
-
-/// Function that takes a row.
-pub(crate) type VisitRow<'a> = &'a mut dyn FnMut(FeatureRow) -> Result<(), Fault>;
 
 impl FeatureRow {
     /// Returns the change that a record makes, with its envelope if `keeps` accepts that.
@@ -116,7 +87,6 @@ impl FeatureRow {
                 position,
                 sort_key: content.map_or(0, |_| sort_key(&envelope)),
                 earlier: Vec::new(),
-                fingerprint: None,
                 feature_id: envelope.feature_id,
                 event_id: envelope.event_id,
             },
@@ -169,7 +139,6 @@ impl StateEntry {
             },
             sort_key: 0,
             earlier: Vec::new(),
-            fingerprint: None,
         }
     }
 

@@ -9,7 +9,7 @@
 //! - [`StateReader`] folds snapshot and tail in temporary files. On it build [`Region`] for
 //!   consumers, [`KnownFeatures`] for publishers, and [`write`](mod@write) for the next snapshot.
 //! - [`difference()`] pairs a region with what a sink holds.
-//! - A [`release`] of a dataset has the same parts, with parts of changes in place of the tail.
+//! - A [`release`] of a dataset has parts too, with typed rows, and with change sets in place of the tail.
 //! - [`SnapshotJob`] is the public way to write one.
 //!
 //! Invariants:
@@ -43,15 +43,17 @@ mod write;
 
 pub(crate) use difference::{Delta, difference};
 pub(crate) use digests::{number_of, values_of};
-pub(crate) use entry::{FeatureRow, Fingerprint, StateEntry, content_of};
+pub(crate) use entry::{FeatureRow, StateEntry, content_of};
 pub use job::{SnapshotJob, SnapshotReport};
 pub(crate) use known::{Encounter, KnownFeatures};
 pub(crate) use manifest::Manifest;
-pub(crate) use near::{LazyRows, RowTaker, near_rows};
+pub(crate) use near::near_rows;
 pub(crate) use reader::{EntryLookup, StateReader};
 pub(crate) use region::Region;
 pub(crate) use snapshots::{Snapshots, TRANSFERS};
-pub(crate) use sorted::{RowBatch, RowSorter, SortedRows, failed};
+#[cfg(feature = "parquet")]
+pub(crate) use sorted::first_of;
+pub(crate) use sorted::{RowSorter, SortedRows};
 pub(crate) use topic::{CurrentState, span};
 pub use worker::StateProgress;
 pub(crate) use worker::{OrderedWork, Worker};

@@ -4,20 +4,7 @@ use geoclaim_common::{Envelope, Fault};
 use geoclaim_consumer::areas::{AreaMatch, AreaSet};
 use geoclaim_geometry::Bbox;
 
-use super::{FeatureRow, Snapshots, Worker, entry::VisitRow, manifest::PartFile};
-
-/// Rows that are not decoded yet. The thread that uses them calls this with its visitor.
-pub(crate) type LazyRows = Box<dyn FnOnce(VisitRow<'_>) -> Result<(), Fault> + Send>;
-
-/// Receiver of rows in any order.
-pub(crate) trait RowTaker {
-    fn row(&mut self, row: FeatureRow) -> Result<(), Fault>;
-
-    fn part(&mut self, rows: LazyRows) -> Result<(), Fault>;
-
-    /// Waits until all parts so far are decoded.
-    fn flush(&mut self) -> Result<(), Fault>;
-}
+use super::{FeatureRow, Snapshots, Worker, manifest::PartFile};
 
 /// Passes the features of some parts whose envelopes meet the areas to `visit`; without areas, all.
 pub(crate) fn near_rows(
@@ -92,7 +79,7 @@ pub(super) fn row_reaches(row: &FeatureRow, areas: Option<&AreaSet>) -> bool {
 }
 
 /// Returns whether a consumer must look at the body of an envelope.
-pub(super) fn reaches(envelope: &Envelope, areas: Option<&AreaSet>) -> bool {
+pub(crate) fn reaches(envelope: &Envelope, areas: Option<&AreaSet>) -> bool {
     let Some(areas) = areas else {
         return true;
     };

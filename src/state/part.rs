@@ -6,9 +6,7 @@ use bytes::Bytes;
 use geoclaim_common::{Timestamp, stream::LogPosition};
 use parquet::{
     basic::{Compression, Encoding, ZstdLevel},
-    data_type::{
-        ByteArray, ByteArrayType, DataType, DoubleType, FixedLenByteArrayType, FloatType, Int64Type,
-    },
+    data_type::{ByteArray, ByteArrayType, DataType, DoubleType, FloatType, Int64Type},
     errors::{ParquetError, Result},
     file::{
         properties::{EnabledStatistics, WriterProperties},
@@ -18,7 +16,7 @@ use parquet::{
     schema::parser::parse_message_type,
 };
 
-use super::{FeatureRow, Fingerprint, StateEntry};
+use super::{FeatureRow, StateEntry};
 
 /// Most rows of a part that is read, and most bytes after its decompression.
 const MAX_ROWS: i64 = 1 << 20;
@@ -33,12 +31,6 @@ const ENTRY: &str = "
 
 /// Last column of the index. Earlier releases neither write nor read it.
 const VALUES: &str = "optional int64 value_digest;";
-
-/// Columns in the parts of a release. Its rows have no events and no places in a log.
-const OF_RELEASE: &str = "
-  optional binary feature_id (STRING); optional int64 content; optional int64 value_digest;
-  optional int64 sort_key; optional fixed_len_byte_array(13) fingerprint; optional binary envelope (STRING);
-  optional float xmin; optional float ymin; optional float xmax; optional float ymax;";
 
 const EDGES: [&str; 4] = ["xmin", "ymin", "xmax", "ymax"];
 
@@ -97,7 +89,6 @@ impl StateEntry {
                 },
                 sort_key: number()?,
                 earlier: earlier.next()?.data().to_vec(),
-                fingerprint: None,
             })
         };
         let entries: Option<_> = repeat_with(entry).take(from.rows).collect();
@@ -125,7 +116,7 @@ impl PartRow for FeatureRow {
         let mut edges = [edge()?, edge()?, edge()?, edge()?];
         from.values(entries.iter_mut())?;
         let row = |entry| {
-            let [west, south, east, north] = edges.each_mut().map(Column::next);
+            let [west, south, east, north] = edges.each_mut().map(ColumnValues::next);
             Some(Self {
                 entry,
                 // A row that outlives the others must not keep their page.
@@ -138,23 +129,22 @@ impl PartRow for FeatureRow {
     }
 }
 
+/// Reads a part of a release of format 1.
 fn read_of_release(
     from: &mut ColumnReader<'_>,
 ) -> Result<impl Iterator<Item = Result<FeatureRow>> + use<>> {
     let mut ids = from.next::<ByteArrayType>()?;
     let mut number = || from.next::<Int64Type>();
     let (mut contents, mut values, mut keys) = (number()?, number()?, number()?);
-    let mut fingerprints = from.next::<FixedLenByteArrayType>()?;
+    // Fingerprints, which nothing needs any more.
+    from.next += 1;
     let mut envelopes = from.next::<ByteArrayType>()?;
     let mut edge = || from.next::<FloatType>();
     let mut edges = [edge()?, edge()?, edge()?, edge()?];
     let mut row = move || {
         let mut entry = StateEntry::known_by(ids.next()?.as_utf8().ok()?, contents.next());
         (entry.values, entry.sort_key, entry.position.offset) = (values.next(), keys.next()?, 0);
-        entry.fingerprint = fingerprints
-            .next()
-            .and_then(|it| Fingerprint::of_bytes(it.data()));
-        let [west, south, east, north] = edges.each_mut().map(Column::next);
+        let [west, south, east, north] = edges.each_mut().map(ColumnValues::next);
         Some(FeatureRow {
             entry,
             envelope: envelopes
@@ -164,28 +154,6 @@ fn read_of_release(
         })
     };
     Ok(repeat_with(move || row().ok_or_else(unexpected)).take(from.rows))
-}
-
-/// Returns the part of a release with these rows. Their boxes have single precision.
-pub(super) fn encode_of_release(rows: &[FeatureRow]) -> Result<Bytes> {
-    encode_columns(&[OF_RELEASE], |to| {
-        to.bytes(rows.iter().map(|row| row.entry.feature_id.as_bytes()))?;
-        to.next::<Int64Type>(rows.iter().map(|row| row.entry.content))?;
-        to.next::<Int64Type>(rows.iter().map(|row| row.entry.values))?;
-        to.next::<Int64Type>(rows.iter().map(|row| Some(row.entry.sort_key)))?;
-        let fingerprints = rows.iter().map(|row| row.entry.fingerprint);
-        let all = fingerprints
-            .clone()
-            .flatten()
-            .flat_map(Fingerprint::to_bytes);
-        let mut all = Bytes::from_iter(all);
-        let mut next = || ByteArray::from(all.split_to(Fingerprint::BYTES)).into();
-        to.next::<FixedLenByteArrayType>(fingerprints.map(|it| it.map(|_| next())))?;
-        let envelope = |row: &FeatureRow| row.has_envelope().then(|| row.envelope.clone().into());
-        to.next::<ByteArrayType>(rows.iter().map(envelope))?;
-        let edge = |at: usize| rows.iter().map(move |row| row.bbox.map(|it| it[at] as f32));
-        (0..4).try_for_each(|at| to.next::<FloatType>(edge(at)))
-    })
 }
 
 /// Returns the file with these rows.
@@ -207,7 +175,6 @@ fn encode_columns(
     for column in [
         "content",
         "value_digest",
-        "fingerprint",
         "version",
         "versioned",
         "record_partition",
@@ -216,17 +183,13 @@ fn encode_columns(
         "sort_key",
     ] {
         properties = properties.set_column_compression(column.into(), Compression::UNCOMPRESSED);
-        if !["content", "value_digest", "fingerprint"].contains(&column) {
+        if !["content", "value_digest"].contains(&column) {
             properties =
                 properties.set_column_encoding(column.into(), Encoding::DELTA_BINARY_PACKED);
         }
     }
     // With these statistics, other programs skip the parts outside a box.
     for column in EDGES {
-        if columns == [OF_RELEASE] {
-            properties =
-                properties.set_column_compression(column.into(), Compression::UNCOMPRESSED);
-        }
         properties = properties
             .set_column_statistics_enabled(column.into(), EnabledStatistics::Chunk)
             .set_column_encoding(column.into(), Encoding::BYTE_STREAM_SPLIT);
@@ -241,20 +204,6 @@ fn encode_columns(
 
 /// Returns the rows of a file.
 pub(super) fn decode<R: PartRow>(file: Bytes) -> Result<Vec<R>> {
-    decode_with(file, R::read)
-}
-
-/// Does the same one by one, so that a row can end before the next begins.
-pub(super) fn decode_lazily(file: Bytes) -> Result<Box<dyn Iterator<Item = Result<FeatureRow>>>> {
-    decode_with(file, |from| match from.is_of_release() {
-        true => Ok(Box::new(read_of_release(from)?) as Box<dyn Iterator<Item = _>>),
-        false => Ok(Box::new(
-            <FeatureRow as PartRow>::read(from)?.into_iter().map(Ok),
-        )),
-    })
-}
-
-fn decode_with<T>(file: Bytes, read: impl FnOnce(&mut ColumnReader<'_>) -> Result<T>) -> Result<T> {
     let file = SerializedFileReader::new(file)?;
     if file.num_row_groups() != 1 {
         return Err(unexpected());
@@ -263,7 +212,7 @@ fn decode_with<T>(file: Bytes, read: impl FnOnce(&mut ColumnReader<'_>) -> Resul
     if group.metadata().num_rows() > MAX_ROWS || group.metadata().total_byte_size() > MAX_BYTES {
         return Err(ParquetError::General("it is larger than any part".into()));
     }
-    read(&mut ColumnReader {
+    R::read(&mut ColumnReader {
         rows: group.metadata().num_rows().try_into()?,
         group,
         next: 0,
@@ -342,7 +291,7 @@ impl ColumnReader<'_> {
         Ok(())
     }
 
-    fn next<T: DataType>(&mut self) -> Result<Column<T::T>> {
+    fn next<T: DataType>(&mut self) -> Result<ColumnValues<T::T>> {
         if !self.has_next() {
             return Err(unexpected());
         }
@@ -351,14 +300,14 @@ impl ColumnReader<'_> {
         let (mut levels, mut values) = (Vec::new(), Vec::new());
         let mut column = T::get_column_reader(column).ok_or_else(unexpected)?;
         column.read_records(self.rows, Some(&mut levels), None, &mut values)?;
-        Ok(Column(levels.into_iter(), values.into_iter()))
+        Ok(ColumnValues(levels.into_iter(), values.into_iter()))
     }
 }
 
 /// For each row whether it has a value, and these values.
-struct Column<T>(std::vec::IntoIter<i16>, std::vec::IntoIter<T>);
+struct ColumnValues<T>(std::vec::IntoIter<i16>, std::vec::IntoIter<T>);
 
-impl<T> Column<T> {
+impl<T> ColumnValues<T> {
     /// Returns the value of the next row.
     fn next(&mut self) -> Option<T> {
         self.0.next().filter(|level| *level > 0)?;

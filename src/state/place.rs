@@ -17,11 +17,17 @@ const WORLD: [f64; 4] = [-180.0, -90.0, 180.0, 90.0];
 
 /// Returns the number by which an envelope is sorted: its class, then its place on a Hilbert curve.
 pub(super) fn sort_key(envelope: &Envelope) -> i64 {
-    let Some(bbox) = envelope.bbox else {
-        let is_nowhere = envelope.vertex_count == Some(0);
-        return (if is_nowhere { NOWHERE } else { UNMEASURED }) << PLACE_BITS;
+    if envelope.bbox.is_none() && envelope.vertex_count != Some(0) {
+        return UNMEASURED << PLACE_BITS;
+    }
+    key_of_box(envelope.bbox.map(|it| it.to_array()))
+}
+
+/// Returns that number for a feature with this box, or without a place.
+pub(super) fn key_of_box(bbox: Option<[f64; 4]>) -> i64 {
+    let Some([west, south, east, north]) = bbox.map(planar) else {
+        return NOWHERE << PLACE_BITS;
     };
-    let [west, south, east, north] = planar(bbox.to_array());
     let size = (east - west).max(north - south);
     let class = CLASSES.iter().take(2).filter(|most| size > **most).count() as i64;
     class << PLACE_BITS | hilbert::place([west, south, east, north]) as i64

@@ -9,7 +9,7 @@ use super::{
     CurrentState, FeatureRow, StateProgress, StateReader, Worker,
     entry::{content_of, fold},
     near::{near_rows, reaches},
-    release::ReleaseAhead,
+    release::{EnvelopeMaker, ReleaseAhead},
     sorted::{RowSorter, SortedRows},
 };
 
@@ -53,7 +53,7 @@ impl Region {
         worker: &Worker,
     ) -> Result<Self, Fault> {
         if let Some(ahead) = state.ahead.clone() {
-            return Self::of_release(state, &ahead, areas.map(Arc::as_ref), worker);
+            return Self::of_release(state, &ahead, areas, worker);
         }
         let of_tail = areas.cloned();
         let keeps = move |envelope: &Envelope| reaches(envelope, of_tail.as_deref());
@@ -105,16 +105,23 @@ impl Region {
     fn of_release(
         state: CurrentState,
         ahead: &ReleaseAhead,
-        areas: Option<&AreaSet>,
+        areas: Option<&Arc<AreaSet>>,
         worker: &Worker,
     ) -> Result<Self, Fault> {
         let reader = StateReader::of_entries(state, worker)?;
         let (mut lookup, mut rows) = (reader.lookup(worker), RowSorter::new(worker));
-        for row in ahead
-            .files
-            .region(&ahead.release, areas, worker)?
-            .present()?
-        {
+        // A consumer cannot store a body, so each feature is inline.
+        let settings = geoclaim_producer::PublishSettings {
+            inline_limit_bytes: usize::MAX,
+            ..Default::default()
+        };
+        let maker = EnvelopeMaker {
+            table: Arc::new(ahead.release.table.clone()),
+            store: Arc::clone(&ahead.files.0.store),
+            settings,
+            bodies: None,
+        };
+        for row in maker.of_region(&ahead.files, areas, &mut Default::default(), worker)? {
             let mut row = row?;
             let mut envelope = Envelope::decode(&row.envelope)?;
             let content = content_of(&envelope);

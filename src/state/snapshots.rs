@@ -17,7 +17,6 @@ use object_store::{Error, ObjectStore as _, ObjectStoreExt as _, PutMode, path::
 
 use super::{
     FeatureRow, Manifest, Worker,
-    entry::VisitRow,
     manifest::PartFile,
     part::{self, PartRow},
 };
@@ -27,7 +26,7 @@ use crate::topics::blocking;
 pub(super) const MANIFEST_BYTES: u64 = 64 << 20;
 
 /// Maximum size of a part, in bytes.
-const PART_BYTES: u64 = 128 << 20;
+const PART_BYTES: u64 = 600 << 20;
 
 /// Number of attempts to create a manifest while the store reports a conflict.
 const CONFLICTS: u32 = 6;
@@ -60,14 +59,15 @@ pub(super) struct VerifiedPart {
 }
 
 impl VerifiedPart {
-    pub(super) fn bytes(&self) -> usize {
-        self.file.len()
-    }
-
-    pub(super) fn each_row(self, visit: VisitRow<'_>) -> Result<(), Fault> {
-        let cannot = |why| damaged(&self.key, &why);
-        let mut rows = part::decode_lazily(self.file).map_err(cannot)?;
-        rows.try_for_each(|row| visit(row.map_err(cannot)?))
+    /// Returns what `decode` makes of the file. The Parquet library can panic in one that is no part.
+    pub(super) fn decoded<T>(
+        self,
+        decode: impl FnOnce(Bytes) -> parquet::errors::Result<T>,
+    ) -> Result<T, Fault> {
+        match std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| decode(self.file))) {
+            Ok(decoded) => decoded.map_err(|why| damaged(&self.key, &why)),
+            Err(_) => Err(damaged(&self.key, &"it is no valid Parquet")),
+        }
     }
 }
 

@@ -5,34 +5,15 @@ use std::{cmp::Ordering, io};
 use bytes::{Buf as _, BufMut as _, Bytes};
 use geoclaim_common::{
     Fault, Timestamp,
-    sort::{RecordCursor, SortBatch, SortedRecords, Sorter},
+    sort::{RecordCursor, SortedRecords, Sorter},
     stream::LogPosition,
 };
 
-use super::{FeatureRow, Fingerprint, StateEntry, Worker};
+use super::{FeatureRow, StateEntry, Worker};
 
 /// Collects rows, and returns them in the order of their keys. A key can also stand without a row.
 #[derive(Debug)]
 pub(crate) struct RowSorter(Sorter);
-
-/// Rows for a [`RowSorter`], in one buffer.
-#[derive(Debug, Default)]
-pub(crate) struct RowBatch(SortBatch);
-
-impl RowBatch {
-    /// Adds a row under its feature id.
-    pub(crate) fn push(&mut self, row: &FeatureRow) {
-        self.push_as(row.entry.feature_id.as_bytes(), row);
-    }
-
-    pub(crate) fn reserve(&mut self, bytes: usize) {
-        self.0.reserve(bytes);
-    }
-
-    pub(super) fn push_as(&mut self, key: &[u8], row: &FeatureRow) {
-        self.0.push(key, |to| row.write(to));
-    }
-}
 
 /// Rows of a part in one buffer, on their way to the thread that encodes them.
 #[derive(Default)]
@@ -86,10 +67,6 @@ impl RowSorter {
     pub(crate) fn push_as(&mut self, key: &[u8], row: Option<&FeatureRow>) -> Result<(), Fault> {
         let write = |to: &mut Vec<u8>| row.into_iter().for_each(|row| row.write(to));
         self.0.push(key, write).map_err(failed)
-    }
-
-    pub(crate) fn append(&mut self, batch: &RowBatch) -> Result<(), Fault> {
-        self.0.append(&batch.0).map_err(failed)
     }
 
     pub(crate) fn finish(self) -> Result<SortedRows, Fault> {
@@ -202,10 +179,6 @@ impl StateEntry {
         to.put_i32_le(self.position.partition);
         to.put_i64_le(self.position.offset);
         to.put_i64_le(self.sort_key);
-        to.put_u8(self.fingerprint.is_some().into());
-        self.fingerprint
-            .iter()
-            .for_each(|it| to.put_slice(&it.to_bytes()));
     }
 
     /// Takes the result of [`StateEntry::write`] from the start of some bytes.
@@ -234,10 +207,6 @@ impl StateEntry {
                 timestamp: time.map(Timestamp::from_millis),
             },
             sort_key: from.try_get_i64_le().ok()?,
-            fingerprint: match from.try_get_u8().ok()? {
-                0 => None,
-                _ => Fingerprint::of_bytes(from.split_off(..Fingerprint::BYTES)?),
-            },
             earlier,
         })
     }
@@ -276,7 +245,7 @@ impl FeatureRow {
 
 /// Compares the next keys of two sorted lists, of which an ended one comes last. Returns `None` if both
 /// have ended.
-pub(super) fn first_of<K: Ord>(left: Option<K>, right: Option<K>) -> Option<Ordering> {
+pub(crate) fn first_of<K: Ord>(left: Option<K>, right: Option<K>) -> Option<Ordering> {
     match (left, right) {
         (None, None) => None,
         (Some(left), Some(right)) => Some(left.cmp(&right)),

@@ -84,7 +84,6 @@ impl<'w> PlaceCutter<'w> {
             self.end_part()?;
         }
         self.about.bbox = enlarged(self.about.bbox, row.entry.sort_key, row.bbox);
-        self.about.has_claims |= self.files.prefix.is_none() && row.has_claim();
         let bytes = row.weight();
         self.bytes = (self.bytes.0 + bytes, self.bytes.1 + bytes);
         self.rows.push(&row);
@@ -127,11 +126,10 @@ impl<'w> PartUploads<'w> {
 
     /// Starts the upload of a part with these rows, if there are any.
     pub(super) fn put_packed(&mut self, about: PartFile, rows: PackedRows) -> Result<(), Fault> {
-        match self.prefix {
-            _ if rows.count() == 0 => Ok(()),
-            None => self.put(about, || rows.unpack(), part::encode_of_release),
-            Some(_) => self.put(about, || rows.unpack(), part::encode),
+        if rows.count() == 0 {
+            return Ok(());
         }
+        self.put(about, || rows.unpack(), part::encode)
     }
 
     /// Starts the upload of a part. `about` has what the caller knows about its rows.
@@ -141,23 +139,31 @@ impl<'w> PartUploads<'w> {
         rows: impl FnOnce() -> Result<Vec<R>, Fault> + Send + 'static,
         encode: fn(&[R]) -> parquet::errors::Result<Bytes>,
     ) -> Result<(), Fault> {
-        self.wait_for(TRANSFERS - 1)?;
-        let at = self.written.len() + self.uploads.len();
-        about.key = self
-            .prefix
-            .as_ref()
-            .map_or_else(String::new, |it| format!("{it}-{at:05}.parquet"));
-        let encode = move || {
+        self.put_file(move || {
             let rows = rows()?;
             let file = encode(&rows)
                 .map_err(|error| Fault::unavailable(format!("cannot write a part: {error}")))?;
             (about.rows, about.bytes) = (rows.len() as u64, file.len() as u64);
             about.sha256 = Digest::of(&file).to_string();
             Ok((about, file))
-        };
+        })
+    }
+
+    /// Starts the upload of the part that `encode` makes on another thread.
+    pub(super) fn put_file(
+        &mut self,
+        encode: impl FnOnce() -> Result<(PartFile, Bytes), Fault> + Send + 'static,
+    ) -> Result<(), Fault> {
+        self.wait_for(TRANSFERS - 1)?;
+        let at = self.written.len() + self.uploads.len();
+        let key = self
+            .prefix
+            .as_ref()
+            .map_or_else(String::new, |it| format!("{it}-{at:05}.parquet"));
         let snapshots = self.snapshots.clone();
         let upload = async move {
-            let (part, file) = blocking(encode).await?;
+            let (mut part, file) = blocking(encode).await?;
+            part.key = key;
             snapshots.put(&snapshots.key_of(&part)?, file).await?;
             Ok((at, part))
         };
@@ -172,7 +178,7 @@ impl<'w> PartUploads<'w> {
     }
 
     /// Waits until at most `most` uploads are unfinished.
-    fn wait_for(&mut self, most: usize) -> Result<(), Fault> {
+    pub(super) fn wait_for(&mut self, most: usize) -> Result<(), Fault> {
         while self.uploads.len() > most {
             self.written.extend(self.worker.wait(async {
                 let ended = self.uploads.join_next().await.transpose();

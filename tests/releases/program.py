@@ -35,9 +35,7 @@ class Run:
         self.args = list(map(str, args))
         self.files = files
         out, err = files
-        self.process = subprocess.Popen(
-            [PROGRAM, *self.args], cwd=folder, env=env, stdin=stdin, stdout=out, stderr=err
-        )
+        self.process = subprocess.Popen([PROGRAM, *self.args], cwd=folder, env=env, stdin=stdin, stdout=out, stderr=err)
 
     def has_ended(self):
         return self.process.poll() is not None

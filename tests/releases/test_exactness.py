@@ -58,7 +58,10 @@ def test_a_time_in_a_text_column_is_text(program, file, old, new):
 @pytest.mark.parametrize(("old", "new"), NESTED)
 def test_a_first_push_sends_a_stream_just_what_differs(local, old, new):
     local.rows["p1"]["note"], local.rows["p2"]["note"] = old, old
-    local.program.run("publish", local.write(), *local.place.writing)
+    # Only equal bytes show a stream that such a value is the same, and a push writes no spaces.
+    source = local.program.folder / local.write()
+    source.write_text(source.read_text().replace(", ", ",").replace(": ", ":"))
+    local.program.run("publish", source, *local.place.writing)
     local.rows["p3"]["note"] = None
     assert push_value(local, new)["sent"] == 1
 

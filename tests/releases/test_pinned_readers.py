@@ -4,6 +4,8 @@ An id from content is a digest of the text of a feature, so the order of members
 """
 
 import json
+import re
+from datetime import datetime
 
 import pytest
 
@@ -15,6 +17,24 @@ READERS = {name: args for name, *args in map(str.split, (PINNED / "readers.txt")
 
 # These differ from run to run, or with the version of zstd.
 UNSTABLE = ["event_id", "occurred_at", "body_encoded_sha256", "body_encoded_bytes"]
+
+
+def by_value(envelope):
+    """A push writes GeoJSON from typed values. So its numbers and times can have another spelling, and a body other bytes."""
+
+    def plain(value):
+        if isinstance(value, tuple):
+            return {name: plain(it) for name, it in value if it is not None}
+        if isinstance(value, bytes):
+            return float(value) if b"." in value or b"e" in value.lower() else int(value)
+        if isinstance(value, str) and re.fullmatch(r"\d{4}-\d\d-\d\dT[\d:.]+(Z|[+-][\d:]+)?", value):
+            return datetime.fromisoformat(value).isoformat()
+        if isinstance(value, list):
+            # WKB has one form of an empty polygon.
+            return [] if value == [[]] else [plain(it) for it in value]
+        return value
+
+    return {name: plain(value) for name, value in envelope.items() if name not in ("body_sha256", "body_bytes", "body_key")}
 
 
 def envelopes(text):
@@ -43,6 +63,8 @@ def test_a_reader_gives_what_it_gave_in_the_release(program, reader):
 
     [schema] = program.run("schema", *source, "--report=json").reports
     released = json.loads((PINNED / f"readers/{reader}.schema.json").read_text())
+    # A column may gain members.
+    schema["columns"] = schema["columns"] and [{name: it[name] for name in ["name", "type"]} for it in schema["columns"]]
     assert {name: schema.get(name) for name in released} == released
 
     for command in commands.split(","):
@@ -50,6 +72,8 @@ def test_a_reader_gives_what_it_gave_in_the_release(program, reader):
         found = envelopes(program.run("inspect", "--local", command, "--json").printed)
         released = envelopes((PINNED / f"readers/{reader}.{command}.jsonl").read_text())
         assert released
+        if command == "push":
+            found, released = ({key: by_value(it) for key, it in all.items()} for all in [found, released])
         assert found.keys() == released.keys(), command
         # An envelope may gain members.
         for key, envelope in released.items():

@@ -67,10 +67,11 @@ def test_a_push_of_the_same_table_writes_nothing(program):
     assert files() == before
 
 
-def test_a_push_writes_only_what_has_changed(program, file):
+def test_after_the_upgrade_a_push_writes_only_what_has_changed(program, file):
+    program.push(parcels_file(3), *STORE, LIMIT, "--resend")
     before = files()
     report = program.push(parcels_file(4), *STORE, LIMIT)
-    assert (report["release"], changes(report)) == (4, difference(parcels(3), parcels(4)))
+    assert (report["release"], changes(report)) == (5, difference(parcels(3), parcels(4)))
     written = {path: data for path, data in files().items() if data != before.get(path)}
     assert [path.name for path in written if path in before or "geom" in path.parts] == ["latest.json"]
     released = sum(len(data) for path, data in before.items() if "parcels" in path.parts)
@@ -106,9 +107,10 @@ def test_a_rollback_brings_back_the_first_release(program, file):
     assert parcels_in(file) == parcels(1)
 
 
-def test_a_sweep_deletes_the_old_lake_and_keeps_the_latest_release(program, file):
+def test_a_sweep_deletes_the_old_lakes_and_keeps_the_latest_release(program, file):
     assert len(bodies()) == 2
     program.run("sweep", "--store=store", "--keep-releases=1", "--delete")
-    assert len(bodies()) == 1
+    # With the default limit, the new base has the latest lake in a part.
+    assert bodies() == []
     program.pull(file, *STORE)
     assert parcels_in(file) == parcels(3)

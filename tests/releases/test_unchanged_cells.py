@@ -1,4 +1,4 @@
-"""A push writes no GeoJSON for the unchanged rows of a large GeoParquet file. The copy is still that file."""
+"""A push leaves out the unchanged rows of a large GeoParquet file. The copy is still that file."""
 
 import json
 
@@ -14,7 +14,7 @@ GEO = {"version": "1.1.0", "primary_column": "geometry", "columns": {"geometry":
 
 
 class Table:
-    """The first rows are so long that the GeoJSON of the later ones is left out."""
+    """The first rows are so long that the table has several batches."""
 
     def __init__(self, program):
         self.program, self.place = program, Directory(program.folder / "store")
@@ -52,13 +52,12 @@ def table(program):
 
 def test_each_change_of_a_cell_arrives_and_a_new_base_has_the_other_rows(table):
     table.rows[290]["real"] = float("nan")
-    first = table.push()
+    table.push()
     table.rows[200] |= {"a": 12, "b": 3}
     table.rows[201]["geometry"] = shapely.Point(8.000000000000002, 20.1).wkb
     table.rows[202]["id"] = "other"
     report = table.push()
     assert changes(report) == (1, 2, 1)
-    assert report["input_notes"] == first["input_notes"] != []
     table.assert_arrives()
     for row in table.rows[210:]:
         row["a"] = None

@@ -1,4 +1,4 @@
-"""A push skips the rows whose text the release before has. The result is that of a push which reads them all."""
+"""A push stores only the rows that have changed. The result is that of a push which stores them all."""
 
 import datetime
 import json
@@ -9,7 +9,7 @@ import pytest
 import shapely
 
 from copies import GeoPackage
-from dataset import Dataset, parcel
+from dataset import Dataset, lake, parcel
 from places import TOPIC, Directory
 from program import changes
 
@@ -39,7 +39,7 @@ def assert_arrives(table, file):
 
 
 def base_of(table, report):
-    return json.loads(table.place.read(f"{report['release']}.json"))["base"]["number"]
+    return json.loads(table.place.read(f"{report['release']}.json"))["tables"][0]["base"]["number"]
 
 
 # A counter of eight bits would take 257 for 1.
@@ -103,8 +103,8 @@ def test_the_same_text_gives_other_columns(table):
 
 
 def test_another_inline_limit_changes_no_row(table, file):
-    # The first text fits under both limits, but its record only under the higher one.
-    table.rows |= {"p1": parcel(1, name="x" * 1850), "p2": parcel(2, name="y" * 5000)}
+    # These geometries are large only under the lower limit.
+    table.rows |= {"p1": lake(40), "p2": lake(400)}
     push = lambda limit, *more: table.program.push(table.write(), *table.place.writing, f"--inline-limit={limit}", *more)  # noqa: E731
     push(65536)
     for limit, size in [(2048, 1), (65536, 2)]:
@@ -211,7 +211,7 @@ def test_a_whole_document_with_white_space_keeps_its_columns(table):
 
 def test_a_release_that_changes_most_rows_needs_no_earlier_part(table, file):
     table.push()
-    manifest = json.loads(table.place.read("1.json"))
+    [manifest] = json.loads(table.place.read("1.json"))["tables"]
     for part in json.loads(table.place.read(f"files/{manifest['base']['parts']}.json")):
         (table.place.releases / f"files/{part['sha256']}.parquet").unlink()
     table.rows |= {f"p{number}": parcel(number, size=0) for number in range(30)}

@@ -55,6 +55,9 @@ pub(crate) struct InputArgs {
     /// one that the file shows]
     #[arg(long, value_enum, value_name = "MARK")]
     decimal_mark: Option<DecimalMark>,
+    /// Columns of a CSV file that stay text although they look like numbers, such as postcodes
+    #[arg(long, value_name = "NAME,…", value_delimiter = ',')]
+    text_columns: Vec<String>,
     /// Region of a bucket with input files [default: the one that its server names]
     #[arg(long, value_name = "NAME")]
     input_region: Option<String>,
@@ -119,6 +122,7 @@ impl InputArgs {
         options.geometry_columns.clone_from(&self.geometry_columns);
         options.encoding.clone_from(&self.input_encoding);
         options.decimal_mark = self.decimal_mark;
+        options.text_columns.clone_from(&self.text_columns);
         let sources = sources::sources(&self.files, &options)?.into_iter();
         let named = |names: &[String]| (!names.is_empty()).then(|| names.to_vec());
         Ok(sources

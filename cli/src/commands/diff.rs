@@ -155,6 +155,8 @@ pub(super) fn write(diff: &TableDiff, path: &Path) -> Result<(), Failure> {
         std::fs::write(path, map.html()).map_err(cannot)?;
     } else {
         diff.export(path)?;
+        let losses = diff.table.losses(geoclaim::ExportFormat::of_path(path)?)?;
+        geoclaim::Notice::of_losses(&name, losses).for_each(|it| output::notice(&it));
     }
     output::note(&format!("wrote the changes to {name}"));
     Ok(())

@@ -80,6 +80,7 @@ pub(crate) async fn run(args: ExportArgs) -> Result<ExitCode, Failure> {
             return Err(Failure::wrong(format!("cannot write {name}: interrupted; run the command again")));
         }
     };
+    geoclaim::Notice::of_losses(&name, report.losses.clone()).for_each(|it| output::notice(&it));
     report.seconds = output::seconds_waited();
     match args.report.is_json() {
         true => output::json(&report)?,

@@ -64,7 +64,10 @@ fn text_of(SourceSchema { source, schema }: &SourceSchema) -> String {
     let names = Vec::from_iter(schema.columns.iter().map(|it| printable(&it.name)));
     let width = names.iter().map(|it| it.chars().count()).max().unwrap_or(0);
     for (name, column) in names.iter().zip(&schema.columns) {
-        text += &format!("    {name:width$}  {}\n", column.kind);
+        text += &format!(
+            "    {name:width$}  {}\n",
+            output::one_line(&column.type_name())
+        );
     }
     text
 }

@@ -98,10 +98,13 @@ fn print_dataset(dataset: &DatasetStatus) {
             extent.unwrap_or_default()
         ));
         output::line("columns:");
-        dataset
-            .columns
-            .iter()
-            .for_each(|it| output::line(&format!("  {}: {}", one_line(&it.name), it.kind)));
+        dataset.columns.iter().for_each(|it| {
+            output::line(&format!(
+                "  {}: {}",
+                one_line(&it.name),
+                one_line(&it.type_name())
+            ))
+        });
         output::line("releases:");
     }
     for it in &dataset.releases {

@@ -64,6 +64,8 @@ pub(crate) fn notice(notice: &Notice) {
         | Notice::NotPulled { .. }
         | Notice::EmptyLayer { .. }
         | Notice::LogRemains { .. }
+        | Notice::Upgraded { .. }
+        | Notice::ValuesChanged { .. }
         | Notice::OtherLayers { .. }
         | Notice::OtherOwners { .. }
         | Notice::MissingPages { .. } => warning(&printable(&text)),

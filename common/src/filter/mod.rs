@@ -1,31 +1,40 @@
 //! Conditions on the properties of a feature, in the text form of CQL2.
 //!
-//! `tokens.rs` and `parse.rs` read the text, `value.rs` compares values, and `check.rs` checks a filter
-//! against the columns of a dataset. A filter is evaluated here, and never passed to a database.
+//! `tokens.rs` and `parse.rs` read the text, and `bind.rs` gives each operand the type of its column. `row.rs` finds
+//! the values of a row, and `order.rs` compares them. A filter is evaluated here, and never passed to a database.
 
-mod check;
+#![warn(clippy::too_many_lines, clippy::match_bool)]
+
+mod bind;
+mod order;
 mod parse;
+mod row;
 mod tokens;
-mod value;
 
-use std::{cmp::Ordering, fmt, str::FromStr, sync::Arc};
+use std::{cmp::Ordering, fmt, panic::AssertUnwindSafe, str::FromStr, sync::Arc};
 
 use serde::{Deserialize, Serialize};
 
-use self::value::FilterValue;
+use self::{
+    order::{loose_order, order},
+    row::FilterRow,
+    tokens::Backslashes,
+};
 use crate::{
     Fault,
-    values::{MemberList, members},
+    table::{BinaryText, Cell, CellType, Rows},
+    values::members,
 };
 
 /// Condition on the properties of a feature, in the text form of CQL2.
 ///
-/// It has comparisons, `IN`, `LIKE`, `BETWEEN`, `IS NULL`, `AND`, `OR` and `NOT`. Values are numbers,
-/// `'texts'`, `TRUE`, `FALSE`, `DATE('2024-05-01')` and `TIMESTAMP('2024-05-01T12:00:00Z')`. `owner.name` is a
-/// member of a nested value, and `"a name"` can have any characters.
+/// It has comparisons, `IN`, `LIKE`, `ILIKE`, `BETWEEN`, `IS NULL`, `IS TRUE`, `CASEI`, `AND`, `OR` and `NOT`.
+/// Values are numbers, `'texts'`, `TRUE`, `FALSE`, `DATE '2024-05-01'` and `TIMESTAMP '2024-05-01T12:00:00Z'`.
+/// `owner.name` is a member of a nested value, and `"a name"` can have any characters.
 ///
 /// As in SQL, a comparison with null is neither true nor false. So is one with an absent property, or with
-/// a value of another type. Numbers are compared by all their digits, and texts by their code points.
+/// a value of another type. In a dataset, values are compared by the types of their columns, as PostgreSQL
+/// does. Texts are compared by their code points.
 ///
 /// ```
 /// let filter: geoclaim_common::FeatureFilter = "status = 'active' AND NOT area < 10".parse()?;
@@ -37,7 +46,8 @@ use crate::{
 #[serde(try_from = "String", into = "String")]
 pub struct FeatureFilter {
     text: Arc<str>,
-    condition: Arc<Condition>,
+    /// It never changes.
+    condition: Arc<AssertUnwindSafe<Condition>>,
 }
 
 #[derive(Clone, Debug)]
@@ -45,10 +55,21 @@ enum Condition {
     Not(Box<Self>),
     All(Vec<Self>),
     Any(Vec<Self>),
-    /// The first operand has one of these orders to one of the others.
-    Compare(Operand, &'static [Ordering], Vec<Operand>),
+    /// The condition is true, and not unknown.
+    Holds(Box<Self>),
+    Compare(OperandComparison),
     Like(Operand, Vec<Wildcard>),
     IsNull(Operand),
+}
+
+/// The first operand has one of these orders to one of the others.
+#[derive(Clone, Debug)]
+struct OperandComparison {
+    first: Operand,
+    orders: &'static [Ordering],
+    others: Vec<Operand>,
+    /// Whether all operands have declared types. Otherwise a text can stand for a time or a long number.
+    is_typed: bool,
 }
 
 #[derive(Clone, Debug)]
@@ -56,16 +77,32 @@ struct Operand {
     /// Offset in the text, in bytes.
     at: usize,
     source: OperandSource,
+    ignores_case: bool,
 }
 
 #[derive(Clone, Debug)]
 enum OperandSource {
-    Literal(FilterValue<'static>),
-    /// The name with its dots, and its parts.
+    Literal(Cell<'static>),
+    /// A name that no schema has explained, with its dots, and its parts.
     Property(String, Vec<String>),
+    Column(BoundColumn),
     /// The id of the feature, and whether it is a number.
     Id(bool),
+    Geometry,
 }
+
+/// A column of a table, or a member of one.
+#[derive(Clone, Debug)]
+struct BoundColumn {
+    index: usize,
+    /// Names of the column and of the members.
+    path: Vec<String>,
+    kind: CellType,
+    binary: BinaryText,
+}
+
+/// Names that stand for the geometry, unless a column has them.
+const GEOMETRY_NAMES: [&str; 2] = ["geom", "geometry"];
 
 /// Part of a pattern of `LIKE`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -75,16 +112,27 @@ enum Wildcard {
     Many,
 }
 
-struct Feature<'a> {
-    id: &'a str,
-    properties: MemberList<'a>,
-}
-
 impl FeatureFilter {
     /// Returns whether the condition is true for a feature. `properties` is the text of a JSON object.
     pub fn matches(&self, id: &str, properties: &str) -> bool {
-        let properties = members(properties).unwrap_or_default();
-        self.condition.truth(&Feature { id, properties }) == Some(true)
+        self.matches_feature(id, properties, true)
+    }
+
+    /// Returns whether the condition is true for a feature that can lack a geometry.
+    #[doc(hidden)]
+    pub fn matches_feature(&self, id: &str, properties: &str, has_geometry: bool) -> bool {
+        let row = FilterRow::Feature {
+            id,
+            properties: members(properties).unwrap_or_default(),
+            has_geometry,
+        };
+        self.condition.truth(&row) == Some(true)
+    }
+
+    /// Returns whether the condition is true for a row. The filter must be that [for its table](Self::for_table).
+    #[doc(hidden)]
+    pub fn matches_row(&self, rows: &Rows, row: usize) -> bool {
+        self.condition.truth(&FilterRow::Table(rows, row)) == Some(true)
     }
 
     /// Returns the text of the filter.
@@ -95,28 +143,34 @@ impl FeatureFilter {
 
 impl Condition {
     /// Returns `None` if it is unknown.
-    fn truth(&self, feature: &Feature<'_>) -> Option<bool> {
+    fn truth(&self, row: &FilterRow<'_>) -> Option<bool> {
         match self {
-            Self::Not(inner) => inner.truth(feature).map(|it| !it),
-            Self::All(all) => joined(false, all.iter().map(|it| it.truth(feature))),
-            Self::Any(all) => joined(true, all.iter().map(|it| it.truth(feature))),
-            Self::Compare(first, orders, others) => {
-                let first = first.value(feature);
-                let holds = |other: &Operand| {
-                    let order = match &other.source {
-                        OperandSource::Literal(value) => first.order(value),
-                        _ => first.order(&other.value(feature)),
-                    };
-                    order.map(|it| orders.contains(&it))
-                };
-                joined(true, others.iter().map(holds))
-            }
-            Self::Like(operand, pattern) => match operand.value(feature) {
-                FilterValue::Text(text, _) => Some(is_like(&text, pattern)),
+            Self::Not(inner) => inner.truth(row).map(|it| !it),
+            Self::All(all) => joined(false, all.iter().map(|it| it.truth(row))),
+            Self::Any(all) => joined(true, all.iter().map(|it| it.truth(row))),
+            Self::Holds(inner) => Some(inner.truth(row) == Some(true)),
+            Self::Compare(comparison) => comparison.truth(row),
+            Self::Like(operand, pattern) => match row.value(operand) {
+                Cell::Text(text) => Some(is_like(&text, pattern)),
                 _ => None,
             },
-            Self::IsNull(operand) => Some(matches!(operand.value(feature), FilterValue::Null)),
+            Self::IsNull(operand) => Some(row.lacks(operand)),
         }
+    }
+}
+
+impl OperandComparison {
+    fn truth(&self, row: &FilterRow<'_>) -> Option<bool> {
+        let first = row.value(&self.first);
+        let compare = if self.is_typed { order } else { loose_order };
+        let holds = |other: &Operand| {
+            let found = match &other.source {
+                OperandSource::Literal(value) => compare(&first, value),
+                _ => compare(&first, &row.value(other)),
+            };
+            found.map(|it| self.orders.contains(&it))
+        };
+        joined(true, self.others.iter().map(holds))
     }
 }
 
@@ -133,29 +187,15 @@ fn joined(decisive: bool, truths: impl Iterator<Item = Option<bool>>) -> Option<
     result
 }
 
-impl Operand {
-    fn value<'a>(&'a self, feature: &Feature<'a>) -> FilterValue<'a> {
-        // Of two members with one name, the last counts.
-        let find = |members: &MemberList<'a>, name: &str| {
-            members.iter().rfind(|it| it.0 == name).map(|it| it.1.get())
-        };
-        match &self.source {
-            OperandSource::Literal(value) => value.clone(),
-            OperandSource::Id(true) => FilterValue::of_json(feature.id),
-            OperandSource::Id(false) => FilterValue::of_text(feature.id.into()),
-            OperandSource::Property(name, parts) => {
-                let nested = || {
-                    let outer = find(&feature.properties, parts.first()?)?;
-                    parts[1..]
-                        .iter()
-                        .try_fold(outer, |json, name| find(&members(json)?, name))
-                };
-                find(&feature.properties, name)
-                    .or_else(nested)
-                    .map_or(FilterValue::Null, FilterValue::of_json)
-            }
-        }
-    }
+/// Returns the letter that stands for both cases of one.
+fn folded(letter: char) -> char {
+    let mut capitals = letter.to_uppercase();
+    let capital = capitals.next().filter(|_| capitals.next().is_none());
+    capital
+        .unwrap_or(letter)
+        .to_lowercase()
+        .next()
+        .unwrap_or(letter)
 }
 
 /// Needs at most the product of both lengths in steps: only the last `%` is tried again.
@@ -200,8 +240,11 @@ impl FromStr for FeatureFilter {
     type Err = Fault;
 
     fn from_str(text: &str) -> Result<Self, Fault> {
+        // A text can end with a backslash, as in 'C:\'.
+        let condition = parse::condition(text, Backslashes::Escape)
+            .or_else(|fault| parse::condition(text, Backslashes::Plain).map_err(|_| fault))?;
         Ok(Self {
-            condition: Arc::new(parse::condition(text)?),
+            condition: Arc::new(AssertUnwindSafe(condition)),
             text: text.into(),
         })
     }

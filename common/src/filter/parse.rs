@@ -3,12 +3,14 @@
 use std::cmp::Ordering::{self, Equal, Greater, Less};
 
 use super::{
-    Condition, Operand, OperandSource, Wildcard,
-    tokens::{Token, tokens},
-    value::{FilterValue, When},
+    Condition, Operand, OperandComparison, OperandSource, Wildcard, folded,
+    tokens::{Backslashes, Token, escaped, tokens, unescaped},
     wrong,
 };
-use crate::Fault;
+use crate::{
+    Fault,
+    table::{Cell, parse_time},
+};
 
 /// Maximum depth of parentheses and `NOT`.
 const DEPTH: usize = 64;
@@ -22,16 +24,56 @@ struct Parser<'a> {
     next: usize,
 }
 
-pub(super) fn condition(text: &str) -> Result<Condition, Fault> {
+pub(super) fn condition(text: &str, backslashes: Backslashes) -> Result<Condition, Fault> {
     let mut parser = Parser {
         text,
-        tokens: tokens(text)?,
+        tokens: tokens(text, backslashes)?,
         next: 0,
     };
     let condition = parser.any(0)?;
     match parser.peek() {
         Token::End => Ok(condition),
         _ => Err(parser.wrong("expected AND, OR or the end; write a text in single quotes, and a name with spaces in double quotes")),
+    }
+}
+
+fn compare(first: Operand, orders: &'static [Ordering], others: Vec<Operand>) -> Condition {
+    Condition::Compare(OperandComparison {
+        first,
+        orders,
+        others,
+        is_typed: false,
+    })
+}
+
+fn negated(condition: Condition, is_negated: bool) -> Condition {
+    if is_negated {
+        Condition::Not(Box::new(condition))
+    } else {
+        condition
+    }
+}
+
+fn is_true(operand: Operand) -> Condition {
+    let truth = Operand::new(operand.at, OperandSource::Literal(Cell::Boolean(true)));
+    compare(operand, &[Equal], vec![truth])
+}
+
+impl Operand {
+    fn new(at: usize, source: OperandSource) -> Self {
+        Self {
+            at,
+            source,
+            ignores_case: false,
+        }
+    }
+
+    fn without_case(mut self) -> Self {
+        if let OperandSource::Literal(Cell::Text(text)) = &mut self.source {
+            *text = text.chars().map(folded).collect();
+        }
+        self.ignores_case = true;
+        self
     }
 }
 
@@ -56,10 +98,10 @@ impl Parser<'_> {
     }
 
     fn expect(&mut self, wanted: &str) -> Result<(), Fault> {
-        match self.takes(wanted) {
-            true => Ok(()),
-            false => Err(self.wrong(&format!("expected {wanted:?}; add it"))),
+        if self.takes(wanted) {
+            return Ok(());
         }
+        Err(self.wrong(&format!("expected {wanted:?}; add it")))
     }
 
     /// Reads one item or more, with a separator between them.
@@ -95,7 +137,11 @@ impl Parser<'_> {
         }
         if self.takes("(") {
             let inner = self.any(depth + 1)?;
-            return self.expect(")").map(|()| inner);
+            self.expect(")")?;
+            if self.takes("IS") {
+                return self.test(inner, None);
+            }
+            return Ok(inner);
         }
         self.predicate()
     }
@@ -103,50 +149,54 @@ impl Parser<'_> {
     fn predicate(&mut self) -> Result<Condition, Fault> {
         let first = self.operand()?;
         if let Some(orders) = self.comparison() {
-            return Ok(Condition::Compare(first, orders, vec![self.operand()?]));
+            return Ok(compare(first, orders, vec![self.operand()?]));
         }
-        let is_test = self.takes("IS");
+        if self.takes("IS") {
+            return self.test(is_true(first.clone()), Some(first));
+        }
         let is_negated = self.takes("NOT");
-        let condition = if is_test {
-            self.expect("NULL")?;
-            Condition::IsNull(first)
-        } else if self.takes("IN") {
+        let is_value = match &first.source {
+            OperandSource::Literal(value) => !matches!(value, Cell::Boolean(_) | Cell::Null),
+            _ => false,
+        };
+        let condition = if self.takes("IN") {
             self.expect("(")?;
             let others = self.list(",", Self::operand)?;
             self.expect(")")?;
-            Condition::Compare(first, &[Equal], others)
+            compare(first, &[Equal], others)
         } else if self.takes("BETWEEN") {
-            let least = Condition::Compare(first.clone(), &[Greater, Equal], vec![self.operand()?]);
+            let least = compare(first.clone(), &[Greater, Equal], vec![self.operand()?]);
             self.expect("AND")?;
-            Condition::All(vec![
-                least,
-                Condition::Compare(first, &[Less, Equal], vec![self.operand()?]),
-            ])
+            let most = compare(first, &[Less, Equal], vec![self.operand()?]);
+            Condition::All(vec![least, most])
         } else if self.takes("LIKE") {
-            Condition::Like(first, self.pattern()?)
-        } else if is_negated
-            || matches!(
-                first.source,
-                OperandSource::Literal(
-                    FilterValue::Text(..) | FilterValue::Number(_) | FilterValue::When(_)
-                )
-            )
-        {
+            Condition::Like(first, self.pattern(false)?)
+        } else if self.takes("ILIKE") {
+            Condition::Like(first.without_case(), self.pattern(true)?)
+        } else if is_negated || is_value {
             return Err(self.wrong(
-                "expected a comparison; use =, <>, <, <=, >, >=, IN, LIKE, BETWEEN or IS NULL",
+                "expected a comparison; use =, <>, <, <=, >, >=, IN, LIKE, ILIKE, BETWEEN or IS NULL",
             ));
         } else {
-            let truth = Operand {
-                at: first.at,
-                source: OperandSource::Literal(FilterValue::Boolean(true)),
-            };
-            Condition::Compare(first, &[Equal], vec![truth])
+            is_true(first)
         };
-        Ok(if is_negated {
-            Condition::Not(Box::new(condition))
+        Ok(negated(condition, is_negated))
+    }
+
+    /// Reads what follows `IS`. Only an operand can be null.
+    fn test(&mut self, truth: Condition, operand: Option<Operand>) -> Result<Condition, Fault> {
+        let is_negated = self.takes("NOT");
+        let condition = if self.takes("TRUE") {
+            Condition::Holds(Box::new(truth))
+        } else if self.takes("FALSE") {
+            Condition::Holds(Box::new(negated(truth, true)))
+        } else if let Some(operand) = operand {
+            self.expect("NULL")?;
+            Condition::IsNull(operand)
         } else {
-            condition
-        })
+            return Err(self.wrong("expected TRUE or FALSE; add it"));
+        };
+        Ok(negated(condition, is_negated))
     }
 
     fn comparison(&mut self) -> Option<&'static [Ordering]> {
@@ -163,72 +213,110 @@ impl Parser<'_> {
         Some(orders)
     }
 
-    fn pattern(&mut self) -> Result<Vec<Wildcard>, Fault> {
+    fn pattern(&mut self, ignores_case: bool) -> Result<Vec<Wildcard>, Fault> {
+        let is_wrapped = self.takes("CASEI");
+        if is_wrapped {
+            self.expect("(")?;
+        }
         let Token::Text(text) = self.peek() else {
             return Err(self.wrong("expected a pattern; write it in single quotes, such as 'Z%'"));
         };
-        let (mut letters, mut pattern) = (text.chars(), Vec::new());
+        let exactly = |letter| {
+            Wildcard::Exactly(if ignores_case || is_wrapped {
+                folded(letter)
+            } else {
+                letter
+            })
+        };
+        let mut letters = text.chars();
+        let mut pattern = Vec::new();
         while let Some(letter) = letters.next() {
             pattern.push(match letter {
                 '%' => Wildcard::Many,
                 '_' => Wildcard::One,
-                '\\' => Wildcard::Exactly(letters.next().ok_or_else(|| {
-                    self.wrong("the pattern ends with a backslash; write it twice")
-                })?),
-                _ => Wildcard::Exactly(letter),
+                '\\' => {
+                    let next = letters.next().ok_or_else(|| {
+                        self.wrong("the pattern ends with a backslash; write it twice")
+                    })?;
+                    exactly(escaped(next).unwrap_or(next))
+                }
+                _ => exactly(letter),
             });
         }
         self.next += 1;
+        if is_wrapped {
+            self.expect(")")?;
+        }
         Ok(pattern)
     }
 
     fn operand(&mut self) -> Result<Operand, Fault> {
-        let (at, token) = self.tokens[self.next].clone();
-        let is_call = self
-            .tokens
-            .get(self.next + 1)
-            .is_some_and(|it| it.1 == Token::Symbol("("));
-        let no_operand = || {
-            self.wrong("expected a column or a value; write a column with the name of a keyword in double quotes")
-        };
-        let source = match token {
-            Token::Text(text) => OperandSource::Literal(FilterValue::of_text(text.into())),
-            Token::Number(number) => OperandSource::Literal(FilterValue::Number(number)),
-            Token::Name(parts) => OperandSource::Property(parts.join("."), parts),
-            Token::Word(word) => match &*word.to_ascii_uppercase() {
-                "TRUE" => OperandSource::Literal(FilterValue::Boolean(true)),
-                "FALSE" => OperandSource::Literal(FilterValue::Boolean(false)),
-                "NULL" => OperandSource::Literal(FilterValue::Null),
-                name @ ("DATE" | "TIMESTAMP") if is_call => return self.instant(name == "DATE"),
-                name if KEYWORDS.contains(&name) => return Err(no_operand()),
-                _ if is_call => return Err(self.wrong("this function is not supported; use only DATE and TIMESTAMP, and areas for places")),
-                _ => OperandSource::Property(word.clone(), vec![word]),
-            },
-            Token::Symbol(_) | Token::End => return Err(self.wrong("expected a column or a value; complete the comparison")),
-        };
-        self.next += 1;
-        Ok(Operand { at, source })
+        let is_call = self.second() == Some(&Token::Symbol("("));
+        if !(is_call && self.takes("CASEI")) {
+            return self.plain_operand();
+        }
+        self.expect("(")?;
+        let operand = self.plain_operand()?.without_case();
+        self.expect(")").map(|()| operand)
     }
 
-    /// Reads `DATE('…')` or `TIMESTAMP('…')`.
-    fn instant(&mut self, is_date: bool) -> Result<Operand, Fault> {
-        let at = self.tokens[self.next].0;
-        self.next += 2;
-        let when = match self.peek() {
-            Token::Text(text) if !is_date || text.len() == 10 => When::of(text),
-            _ => None,
-        };
-        let Some(when @ When::Instant(_)) = when else {
-            return Err(self.wrong(match is_date {
-                true => "that is no date; write it like DATE('2024-05-01')",
-                false => "that is no time; write it like TIMESTAMP('2024-05-01T12:00:00Z')",
-            }));
+    fn second(&self) -> Option<&Token> {
+        self.tokens.get(self.next + 1).map(|it| &it.1)
+    }
+
+    fn plain_operand(&mut self) -> Result<Operand, Fault> {
+        let (at, token) = self.tokens[self.next].clone();
+        let is_call = self.second() == Some(&Token::Symbol("("));
+        let has_argument = is_call || matches!(self.second(), Some(Token::Text(_)));
+        let source = match token {
+            Token::Text(text) => OperandSource::Literal(Cell::Text(unescaped(&text).into())),
+            Token::Number(digits) => OperandSource::Literal(Cell::Decimal(digits.into())),
+            Token::Name(parts) => OperandSource::Property(parts.join("."), parts),
+            Token::Word(word) => match &*word.to_ascii_uppercase() {
+                "TRUE" => OperandSource::Literal(Cell::Boolean(true)),
+                "FALSE" => OperandSource::Literal(Cell::Boolean(false)),
+                "NULL" => OperandSource::Literal(Cell::Null),
+                name @ ("DATE" | "TIME" | "TIMESTAMP" | "TIMESTAMPTZ") if has_argument => {
+                    return self.time(name);
+                }
+                name if KEYWORDS.contains(&name) => {
+                    return Err(self.wrong("expected a column or a value; write a column with the name of a keyword in double quotes"));
+                }
+                _ if is_call => {
+                    return Err(self.wrong("this function is not supported; use only DATE, TIMESTAMP and CASEI, and areas for places"));
+                }
+                _ => OperandSource::Property(word.clone(), vec![word]),
+            },
+            Token::Symbol(_) | Token::End => {
+                return Err(self.wrong("expected a column or a value; complete the comparison"));
+            }
         };
         self.next += 1;
-        self.expect(")")?;
-        Ok(Operand {
-            at,
-            source: OperandSource::Literal(FilterValue::When(when)),
-        })
+        Ok(Operand::new(at, source))
+    }
+
+    /// Reads a keyword such as `DATE` and its text, with or without parentheses.
+    fn time(&mut self, keyword: &str) -> Result<Operand, Fault> {
+        let at = self.tokens[self.next].0;
+        self.next += 1;
+        let is_call = self.takes("(");
+        let time = match self.peek() {
+            Token::Text(text) => parse_time(text),
+            _ => None,
+        };
+        let time = match (keyword, time) {
+            ("DATE", Some(date @ Cell::Date(_))) => Ok(date),
+            ("DATE", _) => Err("that is no date; write it like DATE('2024-05-01')"),
+            ("TIME", Some(time @ Cell::Time(_))) => Ok(time),
+            ("TIME", _) => Err("that is no time of day; write it like TIME '12:00:00'"),
+            (_, Some(time)) if time.instant().is_some() => Ok(time),
+            _ => Err("that is no time; write it like TIMESTAMP('2024-05-01T12:00:00Z')"),
+        };
+        let time = time.map_err(|problem| self.wrong(problem))?;
+        self.next += 1;
+        if is_call {
+            self.expect(")")?;
+        }
+        Ok(Operand::new(at, OperandSource::Literal(time)))
     }
 }

@@ -44,10 +44,9 @@ pub struct Sorter {
     runs: Runs,
 }
 
-/// Records in one buffer. Another thread can fill it for a [`Sorter`].
-#[doc(hidden)]
+/// Records in one buffer.
 #[derive(Debug, Default)]
-pub struct SortBatch {
+struct SortBatch {
     records: Vec<u8>,
     /// Start of the key of each record, as a number, and the place of the record.
     order: Vec<([u64; 2], usize)>,
@@ -56,13 +55,8 @@ pub struct SortBatch {
 }
 
 impl SortBatch {
-    /// Makes room for records of so many bytes.
-    pub fn reserve(&mut self, bytes: usize) {
-        self.records.reserve(bytes);
-    }
-
     /// Adds a record. `value` appends the value to its argument.
-    pub fn push(&mut self, key: &[u8], value: impl FnOnce(&mut Vec<u8>)) {
+    fn push(&mut self, key: &[u8], value: impl FnOnce(&mut Vec<u8>)) {
         let at = self.records.len();
         self.records.extend_from_slice(&[0; HEADER_BYTES]);
         self.records.extend_from_slice(key);
@@ -101,21 +95,6 @@ impl Sorter {
     /// Returns an error if the temporary file cannot be written, or the record has 4 GiB.
     pub fn push(&mut self, key: &[u8], value: impl FnOnce(&mut Vec<u8>)) -> io::Result<()> {
         self.waiting.push(key, value);
-        self.write_if_full()
-    }
-
-    /// Adds the records of a batch.
-    ///
-    /// # Errors
-    /// Returns the errors of [`Sorter::push`].
-    #[doc(hidden)]
-    pub fn append(&mut self, batch: &SortBatch) -> io::Result<()> {
-        let all = &mut self.waiting;
-        let start = all.records.len();
-        all.records.extend_from_slice(&batch.records);
-        all.order
-            .extend(batch.order.iter().map(|(key, at)| (*key, start + at)));
-        all.has_overflow |= batch.has_overflow;
         self.write_if_full()
     }
 

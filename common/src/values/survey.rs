@@ -4,8 +4,11 @@ use std::collections::{HashMap, HashSet};
 
 use foldhash::fast::RandomState;
 
-use super::{TypedValue, ValueType, members, types::FittingTypes};
-use crate::schema::ColumnType;
+use super::{
+    MemberList, members,
+    types::{FittingTypes, ValueType},
+};
+use crate::table::{CellType, Column, whole};
 
 /// Maximum number of properties with a column of their own.
 const MAX_COLUMNS: usize = 1_000;
@@ -23,10 +26,14 @@ pub struct PropertySurvey {
 impl PropertySurvey {
     /// Adds the properties of a feature, as JSON text.
     pub fn add(&mut self, properties: &str) {
-        let Some(members) = members(properties) else {
-            self.has_others = true;
-            return;
-        };
+        match members(properties) {
+            Some(members) => self.add_members(members),
+            None => self.has_others = true,
+        }
+    }
+
+    /// Adds the properties of a feature.
+    pub fn add_members(&mut self, members: MemberList<'_>) {
         for (rank, (name, value)) in members.into_iter().enumerate() {
             let has_room = self.properties.len() < MAX_COLUMNS;
             let (latest, types) = match self.properties.get_mut(&*name) {
@@ -42,8 +49,7 @@ impl PropertySurvey {
             *latest = rank.max(*latest);
             if value.get() != "null" {
                 types.add(value.get());
-                let is_whole =
-                    || TypedValue::of(value.get(), ColumnType::Int64, Default::default()).is_some();
+                let is_whole = || whole(value.get()).is_some_and(|it| i64::try_from(it).is_ok());
                 if types.best() == Some(ValueType::Real)
                     && !self.not_whole.contains(&*name)
                     && !is_whole()
@@ -70,13 +76,13 @@ impl PropertySurvey {
     }
 
     /// Returns whether a type holds all values of a property.
-    pub fn fits(&self, name: &str, kind: ValueType) -> bool {
+    pub fn fits(&self, name: &str, kind: &CellType) -> bool {
         self.properties
             .get(name)
-            .is_none_or(|(_, types)| types.has(kind))
+            .is_none_or(|(_, types)| types.fit(kind))
     }
 
-    /// Returns whether all numbers of a property that needs [`ValueType::Real`] are whole, such as `1.0`.
+    /// Returns whether all numbers of a property that needs doubles are whole, such as `1.0`.
     pub fn is_whole(&self, name: &str) -> bool {
         !self.not_whole.contains(name)
     }
@@ -86,11 +92,16 @@ impl PropertySurvey {
         self.has_others
     }
 
-    /// Returns the columns in their order. One that is always null has no type.
-    pub fn columns(self) -> Vec<(String, Option<ValueType>)> {
+    /// Returns the columns in their order.
+    pub fn columns(self) -> Vec<Column> {
         let mut sorted = Vec::from_iter(self.properties);
         sorted.sort_by(|a, b| (a.1.0, &a.0).cmp(&(b.1.0, &b.0)));
-        let column = |(name, (_, types)): (_, (_, FittingTypes))| (name, types.best());
+        let column = |(name, (_, types)): (_, (_, FittingTypes))| {
+            Column::new(
+                name,
+                types.best().map_or(CellType::Null, ValueType::cell_type),
+            )
+        };
         sorted.into_iter().map(column).collect()
     }
 }

@@ -1,6 +1,4 @@
-//! Types that are inferred for columns, and the conversion of JSON values to them.
-
-use std::borrow::Cow;
+//! Types that are inferred for the properties of GeoJSON.
 
 use jiff::{
     SignedDuration,
@@ -8,13 +6,13 @@ use jiff::{
 };
 
 use super::PropertyValue;
+use crate::table::{CellType, Precision};
 
 const EPOCH: DateTime = DateTime::constant(1970, 1, 1, 0, 0, 0, 0);
 
-/// Type of a column.
+/// Type that values can show.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[allow(missing_docs, reason = "the names say it")]
-pub enum ValueType {
+pub(super) enum ValueType {
     Boolean,
     Integer,
     Unsigned,
@@ -51,19 +49,6 @@ const fn moment(is_utc: bool, has_nanos: bool) -> ValueType {
     ValueType::Moment { is_utc, has_nanos }
 }
 
-/// Value in a column.
-#[derive(Debug, PartialEq)]
-#[allow(missing_docs, reason = "the names say it")]
-pub enum ColumnValue<'a> {
-    Boolean(bool),
-    /// Also other whole numbers of 32 bits.
-    Days(i32),
-    Bytes(Vec<u8>),
-    Whole(i64),
-    Real(f64),
-    Text(Cow<'a, str>),
-}
-
 /// The types that can hold all values of a property so far; empty before the first one.
 #[derive(Clone, Debug, Default)]
 pub(super) struct FittingTypes(Vec<ValueType>);
@@ -75,7 +60,7 @@ impl FittingTypes {
             self.0.extend(TYPES);
         }
         let value = PropertyValue::of(json);
-        self.0.retain(|kind| kind.hold(json, value).is_some());
+        self.0.retain(|kind| kind.holds(json, value));
     }
 
     /// Adds the values of another list.
@@ -86,7 +71,13 @@ impl FittingTypes {
         }
     }
 
-    pub(super) fn has(&self, kind: ValueType) -> bool {
+    /// Returns whether a type holds the values, and is one that values can show.
+    pub(super) fn fit(&self, kind: &CellType) -> bool {
+        let is_it = |it: &ValueType| it.cell_type() == *kind && self.has(*it);
+        TYPES.iter().any(is_it)
+    }
+
+    fn has(&self, kind: ValueType) -> bool {
         self.0.is_empty() || self.0.contains(&kind)
     }
 
@@ -97,48 +88,56 @@ impl FittingTypes {
 }
 
 impl ValueType {
-    /// Converts a JSON value. Returns `None` if this type would change it.
-    pub fn convert(self, json: &str) -> Option<ColumnValue<'_>> {
-        self.hold(json, PropertyValue::of(json))
+    pub(super) fn cell_type(self) -> CellType {
+        match self {
+            Self::Boolean => CellType::Boolean,
+            Self::Integer => CellType::Int64,
+            Self::Unsigned => CellType::Uint64,
+            Self::Real => CellType::Float64,
+            Self::Date => CellType::Date,
+            Self::Time => CellType::Time(Precision::Micros),
+            Self::Moment {
+                is_utc,
+                has_nanos: true,
+            } => CellType::timestamp(Precision::Nanos, is_utc),
+            Self::Moment { is_utc, .. } => CellType::timestamp(Precision::Micros, is_utc),
+            Self::Text => CellType::Text,
+            Self::Json => CellType::Json,
+        }
     }
 
-    fn hold<'a>(self, json: &'a str, value: PropertyValue<'_>) -> Option<ColumnValue<'a>> {
-        Some(match (self, value) {
-            (Self::Boolean, PropertyValue::Boolean(value)) => ColumnValue::Boolean(value),
-            (Self::Integer, PropertyValue::Whole(it)) => ColumnValue::Whole(it.try_into().ok()?),
-            (Self::Unsigned, PropertyValue::Whole(it)) => {
-                ColumnValue::Whole(u64::try_from(it).ok()?.cast_signed())
-            }
-            (Self::Real, _) if value.fits_double() => ColumnValue::Real(json.parse().ok()?),
-            (Self::Date, PropertyValue::Date(date)) => {
-                let since = date.duration_since(EPOCH.date());
-                ColumnValue::Days((since.as_hours() / 24).try_into().ok()?)
-            }
+    /// Returns whether the type has a value without changing it.
+    fn holds(self, json: &str, value: PropertyValue<'_>) -> bool {
+        match (self, value) {
+            (Self::Boolean, PropertyValue::Boolean(_))
+            | (Self::Date, PropertyValue::Date(_))
+            | (Self::Json, _) => true,
+            (Self::Integer, PropertyValue::Whole(it)) => i64::try_from(it).is_ok(),
+            (Self::Unsigned, PropertyValue::Whole(it)) => u64::try_from(it).is_ok(),
+            (Self::Real, _) => value.fits_double(),
             (Self::Time, PropertyValue::Time(time)) => {
-                ColumnValue::Whole(count(time.duration_since(Time::midnight()), false)?)
+                is_countable(time.duration_since(Time::midnight()), false)
             }
             // With a space instead of the T, a time would not come back as it was written.
-            (Self::Moment { is_utc, has_nanos }, PropertyValue::Moment { time, zone })
-                if is_utc != zone.is_empty() && json.contains('T') =>
-            {
-                ColumnValue::Whole(count(time.duration_since(EPOCH), has_nanos)?)
+            (Self::Moment { is_utc, has_nanos }, PropertyValue::Moment { time, zone }) => {
+                is_utc != zone.is_empty()
+                    && json.contains('T')
+                    && is_countable(time.duration_since(EPOCH), has_nanos)
             }
             (Self::Text, _) => {
-                ColumnValue::Text(match json.strip_prefix('"')?.strip_suffix('"')? {
-                    plain if !plain.contains('\\') => plain.into(),
-                    _ => serde_json::from_str::<String>(json).ok()?.into(),
-                })
+                json.starts_with('"')
+                    && (!json.contains('\\') || serde_json::from_str::<String>(json).is_ok())
             }
-            (Self::Json, _) => ColumnValue::Text(json.into()),
-            _ => return None,
-        })
+            _ => false,
+        }
     }
 }
 
-/// Returns a duration in nanoseconds or microseconds, if that is exact.
-fn count(duration: SignedDuration, in_nanos: bool) -> Option<i64> {
-    let (nanos, unit) = (duration.as_nanos(), if in_nanos { 1 } else { 1_000 });
-    (nanos % unit == 0).then(|| (nanos / unit).try_into().ok())?
+/// Returns whether 64 bits hold a duration exactly, in nanoseconds or microseconds.
+fn is_countable(duration: SignedDuration, in_nanos: bool) -> bool {
+    let unit = if in_nanos { 1 } else { 1_000 };
+    let nanos = duration.as_nanos();
+    nanos % unit == 0 && i64::try_from(nanos / unit).is_ok()
 }
 
 #[cfg(test)]
@@ -188,16 +187,5 @@ mod tests {
             values.split(' ').for_each(|value| types.add(value));
             assert_eq!(types.best(), Some(expected), "{values}");
         }
-    }
-
-    #[test]
-    fn times_count_from_1970_in_utc() {
-        let whole = |number| Some(ColumnValue::Whole(number));
-        let utc = moment(true, false).convert(r#""1970-01-01T02:00:00.5+02:00""#);
-        assert_eq!(utc, whole(500_000));
-        let early = moment(false, true).convert(r#""1969-12-31T23:59:59.999999999""#);
-        assert_eq!(early, whole(-1));
-        let day = ValueType::Date.convert(r#""1969-12-31""#);
-        assert_eq!(day, Some(ColumnValue::Days(-1)));
     }
 }

@@ -171,7 +171,8 @@ impl AreaSet {
     }
 
     /// Returns whether one selected polygon contains a whole box.
-    pub(crate) fn selects_all_of(&self, bbox: &Bbox) -> bool {
+    #[doc(hidden)]
+    pub fn selects_all_of(&self, bbox: &Bbox) -> bool {
         match &self.chosen {
             Some(chosen) => chosen.index.contains(bbox),
             None => self.all.contains(bbox),

@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use geoclaim_common::{Envelope, Fault, FaultKind, chunk_table::ChunkTable};
 use geoclaim_geometry::{
-    cover,
+    Bbox, cover,
     extent::{Extent, MeasureOptions, holds, measure},
-    geojson::{BodyCrs, MemberRanges, ScanError, ScanOptions},
+    geojson::{BodyCrs, MemberRanges, ScanError},
     reproject,
 };
 
@@ -48,26 +48,43 @@ pub(super) fn examine(
     body: BodyBytes,
     areas: &Arc<AreaSet>,
 ) -> Result<Option<ChangeKind>, Fault> {
-    let scan = ScanOptions {
-        crs,
-        ..ScanOptions::default()
-    };
-    let options = MeasureOptions {
-        scan,
-        ..MeasureOptions::default()
-    };
+    let options = options_for(crs);
     let (extent, members) = measured(body.bytes(), &options)?;
     let extent = check_extent(envelope, extent, body.bytes(), &options)?;
+    let declared = envelope.bbox.filter(|_| !envelope.suspect);
+    locate(body, crs, (extent, members), declared, areas)
+}
+
+/// Compares a body without an envelope with the areas. `declared` is the box that its publisher has found.
+pub(super) fn examine_alone(
+    body: BodyBytes,
+    crs: BodyCrs,
+    declared: Option<Bbox>,
+    areas: &Arc<AreaSet>,
+) -> Result<Option<ChangeKind>, Fault> {
+    let found = measured(body.bytes(), &options_for(crs))?;
+    locate(body, crs, found, declared, areas)
+}
+
+fn options_for(crs: BodyCrs) -> MeasureOptions {
+    let mut options = MeasureOptions::default();
+    options.scan.crs = crs;
+    options
+}
+
+fn locate(
+    body: BodyBytes,
+    crs: BodyCrs,
+    (extent, members): (Extent, MemberRanges),
+    declared: Option<Bbox>,
+    areas: &Arc<AreaSet>,
+) -> Result<Option<ChangeKind>, Fault> {
+    let scan = options_for(crs).scan;
     let Some(bbox) = &extent.bbox else {
         return Ok(Some(ChangeKind::Leave));
     };
     // The publisher can have resolved long edges, whose direction the body does not show.
-    let is_resolved = extent.suspect && !envelope.suspect;
-    let bbox = envelope
-        .bbox
-        .as_ref()
-        .filter(|_| is_resolved)
-        .unwrap_or(bbox);
+    let bbox = declared.as_ref().filter(|_| extent.suspect).unwrap_or(bbox);
     let met =
         refine_places(body.bytes(), bbox, areas.all(), &scan).map_err(|error| no_good(&error))?;
     if met.is_empty() {

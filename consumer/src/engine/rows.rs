@@ -70,6 +70,25 @@ impl StateRow {
         Some(matched.into_change(position, kind))
     }
 
+    /// Compares a body with the areas as the engine does. Returns `None` if it meets no selected one. `bbox` is the
+    /// box that its publisher has found.
+    ///
+    /// # Errors
+    /// Returns an error if the body is no valid GeoJSON.
+    pub fn examine_body(
+        body: Bytes,
+        crs: geoclaim_geometry::geojson::BodyCrs,
+        bbox: Option<geoclaim_geometry::Bbox>,
+        areas: &Arc<AreaSet>,
+    ) -> Result<Option<crate::sink::FeatureState>, Fault> {
+        Ok(
+            match check_body::examine_alone(BodyBytes::Inline(body), crs, bbox, areas)? {
+                Some(crate::sink::ChangeKind::Upsert(state)) => Some(*state),
+                _ => None,
+            },
+        )
+    }
+
     /// Small rows share a lane, because a database takes them fastest in the order of their ids.
     fn lane(&self) -> i32 {
         match self {

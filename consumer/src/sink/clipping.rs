@@ -150,6 +150,30 @@ pub fn stays_whole(state: &FeatureState, keeps_system: bool) -> bool {
         && bbox_of(state).is_ok_and(|bbox| state.area_set.all().contains(&bbox))
 }
 
+/// Clips a small feature on this thread. Returns `None` if no part of it remains. One that cannot be clipped stays whole.
+#[doc(hidden)]
+pub fn clipped_at_once(
+    id: &str,
+    state: FeatureState,
+    keeps_system: bool,
+    max_bytes: u64,
+) -> Option<FeatureState> {
+    if stays_whole(&state, keeps_system) {
+        return Some(state);
+    }
+    let clipped = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| {
+        clip_state(&state, max_bytes)
+    }));
+    match clipped.unwrap_or_else(|_| Err("cannot clip the body: the overlay failed".to_owned())) {
+        Ok(Some(clipped)) => (!is_clipped_away(&clipped)).then_some(clipped),
+        Ok(None) => Some(state),
+        Err(why) => {
+            telemetry::not_clipped(id, &why);
+            Some(state)
+        }
+    }
+}
+
 /// Clips a state to all areas near it. Returns `None` if it lies entirely within them.
 fn clip_state(state: &FeatureState, max_bytes: u64) -> Result<Option<FeatureState>, String> {
     let bbox = bbox_of(state)?;

@@ -62,9 +62,9 @@ pub use change::{Change, ChangeKind, Effect, FeatureState, MatchedEnvelope, OnLe
 pub use check::{ColumnFlaw, LayerCheck};
 pub use emit::Emit;
 pub use lines::LineSink;
-#[doc(hidden)]
-pub use plain::PlainFeature;
 pub use replica::{CopyEntry, CopyPhase, CopyStatus, Replica, RowDifference};
+#[doc(hidden)]
+pub use {plain::PlainFeature, wkb::wkb_of_body};
 
 pub use crate::feature_index::Features;
 

@@ -10,8 +10,8 @@ use geoclaim_common::{Spool, spool::SpoolBuffer};
 use geoclaim_geometry::{
     extent::{Extent, MeasureOptions, measure_beside},
     geojson::{
-        self, BodyCrs, Epsg, GeoJsonType, GeometryType, MemberRanges, Position, ScanOptions,
-        Visitor,
+        self, BodyCrs, Epsg, GeoJsonType, GeometryType, MemberRanges, Position, ScanError,
+        ScanOptions, Visitor,
     },
     reproject::{self, Transform},
 };
@@ -20,6 +20,12 @@ use super::FeatureState;
 
 /// Length from which a geometry is kept in a temporary file, in bytes.
 pub(super) const LARGE_BYTES: u64 = 8 << 20;
+
+static IN_MEMORY: Spool = Spool {
+    directory: std::path::PathBuf::new(),
+    from_bytes: u64::MAX,
+    max_bytes: 0,
+};
 
 /// Returns the estimated length of an encoded geometry, in bytes. `length` is that of the GeoJSON.
 pub(super) fn encoded_bytes(length: u64, vertex_count: Option<u64>) -> u64 {
@@ -147,14 +153,9 @@ fn encode_in<const HEADER: usize>(
 /// if it is invalid or large.
 pub(super) fn measure_small(body: &[u8], vertex_count: u64) -> Option<(Extent, MemberRanges, Wkb)> {
     let length = Some(body.len() as u64).filter(|it| *it < LARGE_BYTES / 8)?;
-    let in_memory = Spool {
-        directory: Default::default(),
-        from_bytes: u64::MAX,
-        max_bytes: 0,
-    };
     let mut options = MeasureOptions::default();
     options.scan.crs = BodyCrs::IgnoredMember;
-    let new = |has_z| WkbWriter::new(0, &in_memory, has_z, vertex_count.min(length / 6));
+    let new = |has_z| WkbWriter::new(0, &IN_MEMORY, has_z, vertex_count.min(length / 6));
     let mut writer = new(false);
     let (extent, members) = measure_beside(body, &options, &mut writer).ok()?;
     if extent.has_z {
@@ -162,6 +163,37 @@ pub(super) fn measure_small(body: &[u8], vertex_count: u64) -> Option<(Extent, M
         reproject::scan(body, &options.scan, &mut writer).ok()?;
     }
     Some((extent, members, writer.finish().ok()?))
+}
+
+/// Checks a body, and encodes its geometry with its own coordinates. That is `None` if it has none.
+///
+/// # Errors
+/// Returns the errors of [`geojson::scan`].
+pub fn wkb_of_body(
+    body: &[u8],
+    options: &ScanOptions,
+) -> Result<(MemberRanges, Option<Bytes>), ScanError> {
+    let scan = |has_z, is_collection| {
+        let mut writer = WkbWriter::new(0, &IN_MEMORY, has_z, body.len() as u64 / 24);
+        if is_collection {
+            writer.begin_geometry(GeometryType::GeometryCollection);
+        }
+        let members = geojson::scan(body, options, &mut writer)?;
+        if is_collection {
+            writer.end_geometry();
+        }
+        Ok((members, writer))
+    };
+    let (mut members, mut writer) = scan(false, false)?;
+    let is_collection = members.kind == GeoJsonType::FeatureCollection;
+    if writer.has_met_z || is_collection {
+        (members, writer) = scan(writer.has_met_z, is_collection)?;
+    }
+    let has_geometry = members.kind != GeoJsonType::Feature || members.geometry.is_some();
+    let wkb = writer
+        .finish()
+        .map_err(|error| ScanError::new(0, error.to_string()))?;
+    Ok((members, has_geometry.then_some(wkb.bytes)))
 }
 
 /// Geometry that is being written.
@@ -179,6 +211,8 @@ struct WkbWriter {
     failure: Option<String>,
     out: SpoolBuffer,
     has_z: bool,
+    /// Whether a position has had a height.
+    has_met_z: bool,
     frames: Vec<WkbFrame>,
     rings_at: usize,
     rings: u32,
@@ -219,6 +253,7 @@ impl WkbWriter {
             failure: None,
             out,
             has_z,
+            has_met_z: false,
             frames,
             rings_at: 0,
             rings: 0,
@@ -335,6 +370,7 @@ impl Visitor for WkbWriter {
     }
 
     fn position(&mut self, Position { x, y, z }: Position) {
+        self.has_met_z |= z.is_some();
         if self.is_void {
             return;
         }

@@ -10,7 +10,7 @@
 use std::collections::BinaryHeap;
 
 use super::{
-    pyramid::{Cell, Pyramid, quarters},
+    pyramid::{Pyramid, PyramidCell, quarters},
     walk::Roots,
 };
 
@@ -55,7 +55,7 @@ impl Candidates {
             all: Vec::new(),
             roots: Vec::new(),
         };
-        let mut open: BinaryHeap<(u32, Cell, CellOrigin)> = BinaryHeap::new();
+        let mut open: BinaryHeap<(u32, PyramidCell, CellOrigin)> = BinaryHeap::new();
         for (number, cell) in roots.cells().enumerate() {
             let quarter = look(
                 pyramid,
@@ -173,9 +173,9 @@ struct CellOrigin {
 /// split.
 fn look(
     pyramid: &Pyramid,
-    cell: Cell,
+    cell: PyramidCell,
     place: CellOrigin,
-    open: &mut BinaryHeap<(u32, Cell, CellOrigin)>,
+    open: &mut BinaryHeap<(u32, PyramidCell, CellOrigin)>,
 ) -> (Quarter, u32) {
     let marked = pyramid.marked(cell);
     let all = pyramid.all(cell);

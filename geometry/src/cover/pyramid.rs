@@ -9,10 +9,10 @@ use super::{
 use crate::Bbox;
 
 /// A cell, identified by level, column and row.
-pub(super) type Cell = (i8, i32, i32);
+pub(super) type PyramidCell = (i8, i32, i32);
 
 /// Values by cell.
-type CellMap<T> = HashMap<Cell, T, PlaceHasher>;
+type CellMap<T> = HashMap<PyramidCell, T, PlaceHasher>;
 
 /// Number of marked raster cells within the bbox, for each cell of each coarser level.
 pub(super) struct Pyramid {
@@ -99,7 +99,7 @@ impl Pyramid {
     }
 
     /// Returns the number of marked raster cells in a cell.
-    pub(super) fn marked(&self, cell: Cell) -> u32 {
+    pub(super) fn marked(&self, cell: PyramidCell) -> u32 {
         let (level, column, row) = cell;
         let within = level - (self.level - 3);
         if within <= 0 {
@@ -119,7 +119,7 @@ impl Pyramid {
     }
 
     /// Returns the number of raster cells that a cell has within the bbox.
-    pub(super) fn all(&self, (level, column, row): Cell) -> u32 {
+    pub(super) fn all(&self, (level, column, row): PyramidCell) -> u32 {
         let shift = self.level - level;
         let overlap = |at: i32, [low, high]: [i64; 2]| {
             let first = i64::from(at) << shift;
@@ -139,12 +139,12 @@ impl Pyramid {
     }
 
     /// Returns whether a cell is larger than a raster cell.
-    pub(super) fn is_divided(&self, cell: Cell) -> bool {
+    pub(super) fn is_divided(&self, cell: PyramidCell) -> bool {
         cell.0 < self.level
     }
 }
 
 /// Returns the quarters of a cell: south-west, south-east, north-west, north-east.
-pub(super) fn quarters((level, column, row): Cell) -> [Cell; 4] {
+pub(super) fn quarters((level, column, row): PyramidCell) -> [PyramidCell; 4] {
     [(0, 0), (1, 0), (0, 1), (1, 1)].map(|(x, y)| (level + 1, 2 * column + x, 2 * row + y))
 }

@@ -1,6 +1,6 @@
 //! Converts geometries in the encodings of GeoArrow to WKB, so that all encodings give the same body.
 
-use parquet::record::Field;
+use geoclaim_common::table::Cell;
 
 /// Names of the encodings, in the order of their types in WKB.
 const ENCODINGS: [&str; 6] = [
@@ -19,11 +19,11 @@ const WITH_HEIGHTS: u32 = 1_000;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct ArrowEncoding(u32);
 
-/// Geometry in WKB. A position without a height has NaN.
+/// Geometry in WKB. In a column with heights, a position without one has NaN.
 #[derive(Default)]
 pub(super) struct ArrowGeometry {
     pub(super) wkb: Vec<u8>,
-    pub(super) has_heights: bool,
+    has_heights: bool,
     pub(super) has_measures: bool,
 }
 
@@ -38,19 +38,25 @@ impl ArrowEncoding {
     }
 
     /// Converts a value that is not null.
-    pub(super) fn convert(self, value: &Field) -> Result<ArrowGeometry, String> {
+    pub(super) fn convert(self, value: &Cell<'_>) -> Result<ArrowGeometry, String> {
         let mut geometry = ArrowGeometry::default();
         let name = ENCODINGS[self.0 as usize - 1];
         let wrong = || format!("the geometry does not have the structure of the encoding {name}");
         geometry.add(self.0, value).ok_or_else(wrong)?;
+        if geometry.has_heights {
+            // Only a position shows that.
+            geometry.wkb.clear();
+            geometry.add(self.0, value).ok_or_else(wrong)?;
+        }
         Ok(geometry)
     }
 }
 
 impl ArrowGeometry {
-    fn add(&mut self, kind: u32, value: &Field) -> Option<()> {
+    fn add(&mut self, kind: u32, value: &Cell<'_>) -> Option<()> {
         self.wkb.push(1);
-        self.wkb.extend((kind + WITH_HEIGHTS).to_le_bytes());
+        let code = kind + WITH_HEIGHTS * u32::from(self.has_heights);
+        self.wkb.extend(code.to_le_bytes());
         match kind {
             1 => self.position(value),
             2 => self.list(value, Self::position),
@@ -59,34 +65,31 @@ impl ArrowGeometry {
         }
     }
 
-    fn list(&mut self, list: &Field, add: impl Fn(&mut Self, &Field) -> Option<()>) -> Option<()> {
-        let Field::ListInternal(list) = list else {
-            return None;
-        };
+    fn list(
+        &mut self,
+        list: &Cell<'_>,
+        add: impl Fn(&mut Self, &Cell<'_>) -> Option<()>,
+    ) -> Option<()> {
+        let mut elements = list.elements()?;
         self.wkb
-            .extend(u32::try_from(list.len()).ok()?.to_le_bytes());
-        list.elements()
-            .iter()
-            .try_for_each(|element| add(self, element))
+            .extend(u32::try_from(elements.len()).ok()?.to_le_bytes());
+        elements.try_for_each(|element| add(self, &element))
     }
 
     /// Adds a position: a group with `x` and `y`, or a list of numbers, as earlier writers have it.
-    fn position(&mut self, position: &Field) -> Option<()> {
-        let [x, y, z, m] = match position {
-            Field::Group(row) => ["x", "y", "z", "m"].map(|wanted| {
-                let mut columns = row.get_column_iter();
-                columns.find_map(|(name, value)| (name == wanted).then_some(value))
-            }),
-            Field::ListInternal(list) => [0, 1, 2, 3].map(|at| list.elements().get(at)),
-            _ => return None,
+    fn position(&mut self, position: &Cell<'_>) -> Option<()> {
+        let [x, y, z, m] = match position.elements() {
+            Some(mut numbers) => std::array::from_fn(|_| numbers.next()),
+            None => ["x", "y", "z", "m"].map(|name| position.member(name)),
         };
         self.has_heights |= z.is_some();
         self.has_measures |= m.is_some();
-        for ordinate in [x?, y?, z.unwrap_or(&Field::Null)] {
+        let z = self.has_heights.then(|| z.unwrap_or(Cell::Null));
+        for ordinate in [x?, y?].into_iter().chain(z) {
             let number = match ordinate {
-                Field::Double(number) => *number,
-                Field::Float(number) => f64::from(*number),
-                Field::Null => f64::NAN,
+                Cell::Real(number) => number,
+                Cell::Single(number) => f64::from(number),
+                Cell::Null => f64::NAN,
                 _ => return None,
             };
             self.wkb.extend(number.to_le_bytes());

@@ -7,7 +7,7 @@ use std::{io, ops::Range, sync::Arc};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use parquet::{
-    errors::Result,
+    errors::{ParquetError, Result},
     file::reader::{ChunkReader, Length},
 };
 
@@ -24,6 +24,8 @@ type ReadBytes = dyn Fn(u64, usize) -> Result<Bytes> + Send;
 pub(super) struct SharedFile {
     length: u64,
     read: Mutex<Box<ReadBytes>>,
+    /// Why the disk or the store has failed. The reader of Arrow passes on only the text of an error.
+    failure: Mutex<Option<String>>,
 }
 
 impl SharedFile {
@@ -31,6 +33,7 @@ impl SharedFile {
         Self {
             length: file.len(),
             read: Mutex::new(Box::new(move |start, length| file.get_bytes(start, length))),
+            failure: Mutex::default(),
         }
     }
 
@@ -38,8 +41,18 @@ impl SharedFile {
         let length = range.end.min(self.length).saturating_sub(range.start);
         match length {
             0 => Ok(Bytes::new()),
-            _ => self.read.lock()(range.start, length.try_into()?),
+            _ => self.read.lock()(range.start, length.try_into()?).inspect_err(|error| {
+                if let ParquetError::External(cause) = error {
+                    *self.failure.lock() = Some(cause.to_string());
+                }
+            }),
         }
+    }
+
+    /// Returns the error of the disk or the store, if there was one.
+    pub(super) fn failure(&self) -> Option<ParquetError> {
+        let cause = self.failure.lock().clone()?;
+        Some(ParquetError::External(Box::new(io::Error::other(cause))))
     }
 }
 
@@ -152,7 +165,15 @@ mod tests {
             };
             let read = Mutex::new(Box::new(read) as _);
             let columns = vec![0..length / 2, length / 2..length];
-            let group = GroupBytes::new(Arc::new(SharedFile { length, read }), columns).unwrap();
+            let group = GroupBytes::new(
+                Arc::new(SharedFile {
+                    length,
+                    read,
+                    failure: Default::default(),
+                }),
+                columns,
+            )
+            .unwrap();
             for start in (0..pages).flat_map(|page| [page * PAGE, length / 2 + page * PAGE]) {
                 let mut header = [0; 20];
                 let mut reader = group.get_read(start).unwrap();

@@ -1,4 +1,4 @@
-//! Reads GeoParquet files as lines of GeoJSON features.
+//! Reads GeoParquet files as lines of GeoJSON features, or for a push as batches.
 //!
 //! The geometry is the primary column of GeoParquet, or the first column with Parquet's own type
 //! GEOMETRY. All other columns become properties. A column `id` is also the id of the feature.
@@ -6,19 +6,17 @@
 //! If only a box is wanted, row groups outside of it are not read, and features outside of it are
 //! left out. Several row groups are converted at the same time, and their features keep their order.
 
-mod cell_digests;
-mod flat_column;
+mod columns;
+mod decoding;
+mod features;
 mod geoarrow;
 mod geometry_column;
 mod group;
 mod group_bytes;
 pub(crate) mod hive;
 mod pandas;
-mod properties;
 mod raw_columns;
 mod remote;
-mod schema;
-mod values;
 mod variant;
 
 use std::{
@@ -27,21 +25,28 @@ use std::{
     sync::Arc,
 };
 
-use geoclaim_common::schema::Schema;
+use geoclaim_common::schema::{Schema, SchemaColumn};
 use geoclaim_geometry::Bbox;
 use parquet::{
+    arrow::arrow_reader::{ArrowReaderMetadata, ArrowReaderOptions},
     errors::{ParquetError, Result},
-    file::{metadata::ParquetMetaDataReader, reader::ChunkReader},
-    schema::types::{SchemaDescriptor, Type},
+    file::{
+        metadata::{ParquetMetaData, ParquetMetaDataReader},
+        reader::ChunkReader,
+    },
 };
 
+use columns::FileColumn;
 use geometry_column::GeometryColumn;
-use group::{FileContext, GroupLines};
+use group::{Conversion, DecodedRows, FileContext, GroupOutput};
 use group_bytes::SharedFile;
 pub(crate) use remote::files_in_bucket;
 pub use remote::{RemoteFile, RemoteReader, remote_files};
 
-use crate::read::{InputNotes, NO_FEATURES, NoteKind, cells::CellRequest};
+use crate::{
+    read::{InputNotes, NO_FEATURES, NoteKind},
+    table::{BatchRequest, TypedBatches},
+};
 
 /// First bytes of a Parquet file.
 pub const START: &[u8] = b"PAR1";
@@ -65,12 +70,43 @@ pub(crate) struct ParquetReading<'a> {
     pub(crate) notes: &'a InputNotes,
 }
 
-/// Features of a file, as lines of GeoJSON.
-pub struct ParquetFeatures {
+/// The row groups of a file, of which several are converted at the same time.
+struct RowGroups<T> {
     context: Arc<FileContext>,
+    /// Indices of the columns that are read.
+    wanted: Arc<[usize]>,
+    convert: Arc<Conversion<T>>,
     /// Numbers of the row groups that have not begun.
     waiting: std::vec::IntoIter<usize>,
-    running: VecDeque<GroupLines>,
+    running: VecDeque<GroupOutput<T>>,
+}
+
+impl<T: Send + 'static> RowGroups<T> {
+    fn next(&mut self) -> io::Result<Option<T>> {
+        loop {
+            for group in self.waiting.by_ref().take(GROUPS - self.running.len()) {
+                let context = Arc::clone(&self.context);
+                let (wanted, convert) = (Arc::clone(&self.wanted), Arc::clone(&self.convert));
+                self.running
+                    .push_back(GroupOutput::start(context, group, wanted, convert)?);
+            }
+            let Some(group) = self.running.front_mut() else {
+                return Ok(None);
+            };
+            match group
+                .next()
+                .map_err(|error| io::Error::other(cause_of(damaged(error))))?
+            {
+                None => drop(self.running.pop_front()),
+                piece => return Ok(piece),
+            }
+        }
+    }
+}
+
+/// Features of a file, as lines of GeoJSON.
+pub struct ParquetFeatures {
+    groups: RowGroups<Vec<u8>>,
     /// The present lines.
     text: io::Cursor<Vec<u8>>,
     has_features: bool,
@@ -121,15 +157,6 @@ impl ParquetFeatures {
             _ => true,
         };
         let waiting = Vec::from_iter((0..metadata.num_row_groups()).filter(is_near));
-        let root = metadata.file_metadata().schema();
-        let fields = root.get_fields().iter();
-        let fields = fields.filter(|field| Some(field.name()) != column.covering_root());
-        let is_hidden =
-            |name: &str| pandas::is_unnamed_index(name) && Some(name) != reading.id_column;
-        let fields = fields.filter(|field| !is_hidden(field.name()));
-        let schema = Type::group_type_builder(root.name())
-            .with_fields(fields.map(raw_columns::retyped).collect::<Result<_>>()?)
-            .build()?;
         if column.is_guessed() {
             let name = column.name();
             notes.add(NoteKind::Choice, format!("{path} has no metadata of GeoParquet, so its column {name:?} is read as WKB without a reference system"));
@@ -137,28 +164,65 @@ impl ParquetFeatures {
         if column.edges().is_some() {
             notes.add(NoteKind::Curves, path);
         }
+        let written = geometry_column::value_of(&metadata, "ARROW:schema")
+            .and_then(geoclaim_common::table::arrow_schema_in);
         let pandas = pandas::PandasMetadata::of(geometry_column::value_of(&metadata, "pandas"));
         if let Some((name, kind)) = pandas.counted_column() {
             notes.add(NoteKind::Choice, format!("column {name:?} of {path} has the type {kind} of pandas, and is published as a number of that unit"));
+        } else if let Some((name, kind)) = written.as_ref().and_then(columns::of_durations) {
+            notes.add(NoteKind::Choice, format!("column {name:?} of {path} has the type {kind}, and is published as a number of that unit"));
         }
+        let options = ArrowReaderOptions::new().with_skip_arrow_metadata(true);
+        let about = metadata.file_metadata().clone();
+        let metadata: ParquetMetaData = raw_columns::retyped_file(metadata)?;
+        let metadata =
+            ArrowReaderMetadata::try_new(Arc::new(metadata), options).map_err(damaged)?;
+        let mut columns =
+            columns::of_fields(&about, metadata.schema(), written.as_ref(), |name, new| {
+                let detail = format!(
+                    "{path} has several columns {name:?}, so an earlier one is called {new:?}"
+                );
+                notes.add(NoteKind::RenamedColumn, detail);
+            })?;
+        let at = columns
+            .iter()
+            .position(|it| it.column.name == column.name());
+        let geometry = columns.remove(at.ok_or_else(|| {
+            damaged(ParquetError::General(
+                "its geometry is an empty group".into(),
+            ))
+        })?);
+        columns.retain(|FileColumn { column: it, .. }| {
+            let is_index =
+                pandas::is_unnamed_index(&it.name) && Some(&*it.name) != reading.id_column;
+            !is_index && Some(&*it.name) != column.covering_root()
+        });
+        columns::add_others(
+            &mut columns,
+            &pandas,
+            hive::columns(path, reading.path_columns, notes),
+        );
+        let wanted = (0..columns.len()).collect();
         let context = FileContext {
-            pandas,
             crs_member: geometry_column::crs_member(column.crs()),
             path: path.to_owned(),
-            keys: hive::columns(path, reading.path_columns, notes),
             notes: notes.clone(),
-            cells: Default::default(),
             noted: Default::default(),
             file: Arc::new(SharedFile::new(file)),
-            schema: Arc::new(SchemaDescriptor::new(Arc::new(schema))),
             metadata,
+            columns,
+            geometry,
             column,
             within,
         };
         Ok(Self {
-            context: Arc::new(context),
-            waiting: waiting.into_iter(),
-            running: VecDeque::new(),
+            groups: RowGroups {
+                context: Arc::new(context),
+                wanted,
+                convert: Arc::new(|file, rows, send| Ok(file.send_lines(&rows, send))),
+                waiting: waiting.into_iter(),
+                running: VecDeque::new(),
+            },
             text: io::Cursor::default(),
             has_features: false,
         })
@@ -166,59 +230,69 @@ impl ParquetFeatures {
 
     /// Returns the name of the reference system; `None` for WGS 84.
     pub(crate) fn crs(&self) -> Option<&str> {
-        self.context.column.crs()
+        self.groups.context.column.crs()
     }
 
     /// Returns whether the features outside a box are left out.
     pub(crate) fn is_boxed(&self) -> bool {
-        self.context.within.is_some()
-    }
-
-    /// Gives rows the digest of their cells, if these alone decide their lines. `table` is all else that does.
-    pub(crate) fn digest_cells(&self, request: CellRequest, table: &str) {
-        let FileContext {
-            column,
-            within,
-            crs_member,
-            cells,
-            ..
-        } = &*self.context;
-        if column.edges().is_none() && column.encoding().is_none() {
-            let _ = cells.set((request, format!("{table} {crs_member} {within:?}")));
-        }
+        self.groups.context.within.is_some()
     }
 
     pub(crate) fn geometry_column(&self) -> &str {
-        self.context.column.name()
+        self.groups.context.column.name()
     }
 
+    /// Returns the schema: the columns of the file, then its index and the keys of its path.
     pub(crate) fn schema(&self) -> Schema {
-        self.context.table_schema()
+        let FileContext {
+            columns, column, ..
+        } = &*self.groups.context;
+        let mut schema = Schema::default();
+        schema.columns = columns
+            .iter()
+            .map(|it| SchemaColumn::of(it.column.clone()))
+            .collect();
+        schema.id_column = columns
+            .iter()
+            .any(|it| it.column.name == "id")
+            .then(|| "id".to_owned());
+        schema.geometry_type = column.geometry_type();
+        schema.crs = Some(column.crs().unwrap_or("EPSG:4326").to_owned());
+        schema
+    }
+
+    /// Returns the rows as batches instead of lines.
+    pub(crate) fn batches(self, request: BatchRequest) -> TypedBatches {
+        let RowGroups {
+            context, waiting, ..
+        } = self.groups;
+        // The column `id` gives the ids, also if it is no property.
+        let is_read = |at: &usize| {
+            let name = &context.columns[*at].column.name;
+            name == "id" || request.wants(name)
+        };
+        let wanted = (0..context.columns.len()).filter(is_read).collect();
+        let convert = move |file: &FileContext, rows: DecodedRows, send: &dyn Fn(_) -> bool| {
+            Ok(send(file.batch(&rows, &request)?))
+        };
+        let mut groups = RowGroups {
+            context,
+            wanted,
+            convert: Arc::new(convert),
+            waiting,
+            running: VecDeque::new(),
+        };
+        Box::new(std::iter::from_fn(move || groups.next().transpose()))
     }
 
     /// Returns the next bytes of the lines; none at the end of the file.
     fn next_text(&mut self) -> io::Result<Vec<u8>> {
-        loop {
-            for group in self.waiting.by_ref().take(GROUPS - self.running.len()) {
-                let lines = GroupLines::start(Arc::clone(&self.context), group)?;
-                self.running.push_back(lines);
-            }
-            let Some(group) = self.running.front_mut() else {
-                break;
-            };
-            match group.next()? {
-                Some(text) => {
-                    self.has_features = true;
-                    return Ok(text);
-                }
-                None => drop(self.running.pop_front()),
-            }
-        }
+        let text = self.groups.next()?;
+        let is_first = !std::mem::replace(&mut self.has_features, true);
         // The publisher rejects an empty input. If no feature matches, return an empty collection.
-        Ok(match std::mem::replace(&mut self.has_features, true) {
-            true => Vec::new(),
-            false => NO_FEATURES.to_vec(),
-        })
+        Ok(text
+            .or_else(|| is_first.then(|| NO_FEATURES.to_vec()))
+            .unwrap_or_default())
     }
 }
 

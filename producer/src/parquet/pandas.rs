@@ -14,15 +14,15 @@ impl PandasMetadata {
         )
     }
 
-    /// Returns the name and the value of an index of consecutive numbers, which has no column.
+    /// Returns the name, the first value and the step of an index of consecutive numbers, which has no column.
     /// Without a name, it only counts the rows.
-    pub(super) fn range_index(&self, row: i64) -> Option<(String, Value)> {
+    pub(super) fn range_index(&self) -> Option<(String, i64, i64)> {
         let index = self.0.get("index_columns")?.get(0)?;
         let name = index.get("name")?.as_str()?;
-        let (start, step) = (index["start"].as_i64()?, index["step"].as_i64()?);
         Some((
             name.to_owned(),
-            start.checked_add(step.checked_mul(row)?)?.into(),
+            index["start"].as_i64()?,
+            index["step"].as_i64()?,
         ))
     }
 

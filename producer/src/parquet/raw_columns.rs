@@ -1,13 +1,13 @@
-//! Has the Parquet library read some columns as bytes: it cannot read INTERVAL, and cuts the
-//! timestamps of Spark (INT96) to milliseconds. Both are stored like any other twelve bytes.
+//! Has the Parquet library read some columns as bytes: it loses the months of an INTERVAL, and
+//! the far timestamps of Spark (INT96). Both are stored like any other twelve bytes.
 
 use std::sync::Arc;
 
 use parquet::{
     basic::{ConvertedType, Type as PhysicalType},
     errors::Result,
-    file::metadata::{ColumnChunkMetaData, RowGroupMetaData},
-    schema::types::{SchemaDescriptor, Type, TypePtr},
+    file::metadata::{ColumnChunkMetaData, FileMetaData, ParquetMetaData, RowGroupMetaData},
+    schema::types::{SchemaDescPtr, SchemaDescriptor, Type, TypePtr},
 };
 
 /// Returns whether a column is read as bytes.
@@ -17,7 +17,7 @@ fn is_raw(kind: &Type) -> bool {
 }
 
 /// Returns the type with which the library reads a column or a group.
-pub(super) fn retyped(kind: &TypePtr) -> Result<TypePtr> {
+fn retyped(kind: &TypePtr) -> Result<TypePtr> {
     Ok(match &**kind {
         Type::GroupType { basic_info, fields } => Arc::new(Type::GroupType {
             basic_info: basic_info.clone(),
@@ -33,10 +33,30 @@ pub(super) fn retyped(kind: &TypePtr) -> Result<TypePtr> {
     })
 }
 
-/// Returns the description of a row group with these types.
-pub(super) fn retyped_group(group: &RowGroupMetaData) -> Result<RowGroupMetaData> {
-    let schema = retyped(&group.schema_descr().root_schema_ptr())?;
-    let schema = Arc::new(SchemaDescriptor::new(schema));
+/// Returns the description of a file with these types.
+pub(super) fn retyped_file(metadata: ParquetMetaData) -> Result<ParquetMetaData> {
+    let file = metadata.file_metadata();
+    if !file
+        .schema_descr()
+        .columns()
+        .iter()
+        .any(|it| is_raw(it.self_type()))
+    {
+        return Ok(metadata);
+    }
+    let schema = Arc::new(SchemaDescriptor::new(retyped(
+        &file.schema_descr().root_schema_ptr(),
+    )?));
+    let groups = metadata
+        .row_groups()
+        .iter()
+        .map(|it| retyped_group(it, Arc::clone(&schema)));
+    let groups = groups.collect::<Result<_>>()?;
+    let file = FileMetaData::new(file.version(), file.num_rows(), None, None, schema, None);
+    Ok(ParquetMetaData::new(file, groups))
+}
+
+fn retyped_group(group: &RowGroupMetaData, schema: SchemaDescPtr) -> Result<RowGroupMetaData> {
     let both = group.columns().iter().zip(schema.columns());
     let columns = both.map(|(column, kind)| {
         ColumnChunkMetaData::builder(Arc::clone(kind))

@@ -1,45 +1,46 @@
-//! Reads sources as one table, in batches that can be measured on any thread. Stores and sends nothing.
+//! Reads sources as one table, in batches that any thread can look at. Stores and sends nothing.
 
-use std::{ops::Range, sync::Arc};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use geoclaim_common::{
-    Body, Envelope, Fault, Timestamp, envelope::Content, schema::Schema, values::BinaryText,
+    Body, Envelope, Fault, Timestamp,
+    schema::Schema,
+    table::{Rows, Spelling},
 };
-use geoclaim_geometry::{
-    geojson::{BodyCrs, Cursor, GeoJsonType},
-    reproject,
-};
+use geoclaim_geometry::geojson::{BodyCrs, MemberRanges};
 
 use super::{
-    Problem, ProblemKind, PublishSettings, Source,
-    missing_ids::MissingIds,
-    other_members::note_other_members,
-    prepare::{prepare_in, prepare_with_facts},
+    Problem, ProblemKind, PublishSettings, Source, missing_ids::MissingIds,
+    other_members::note_other_members, prepare::prepare_in,
 };
-pub use crate::read::cells::{RowDigest, RowMemory};
+pub use crate::table::unfit_problem;
 use crate::{
-    read::{
-        InputBody, InputNote, InputNotes, NoteKind, RawBody, ReadProblem, SourceLocation,
-        cells::CellRequest,
-    },
-    source::InputRun,
+    IdRule,
+    read::{InputBody, InputNote, InputNotes, NoteKind, RawBody, ReadProblem, SourceLocation},
+    source::{InputRun, SourceBodies},
 };
 
-/// Most rows and bytes of a batch. With more, the allocator would get its buffers from the system each time.
-const BATCH: (usize, usize) = (1_024, 256 << 10);
+/// Most bodies and bytes of a batch of GeoJSON.
+const BATCH: (usize, usize) = (4_096, 1 << 20);
 
 /// What a source says about its rows.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct SourceFacts {
     /// Name for messages.
     pub name: String,
     /// `None` for GeoJSON.
     pub schema: Option<Schema>,
-    /// Whether the source declares the types of that schema.
+    /// Whether the source declares all types of that schema. Otherwise those of the type `null` are open.
     pub has_types: bool,
-    /// How its values have bytes.
-    pub binary: BinaryText,
+    /// Columns whose types earlier versions have guessed in another way, or that depend on their values.
+    pub guessed_columns: Vec<String>,
+    /// How GeoJSON has its values.
+    pub spelling: Spelling,
+    /// Reference system of the rows of a table.
+    pub crs: BodyCrs,
+    /// Whether the index of a row is its number in a table.
+    pub has_all_rows: bool,
 }
 
 impl SourceFacts {
@@ -52,6 +53,15 @@ impl SourceFacts {
             kind: ProblemKind::Invalid,
         }
     }
+
+    /// Returns the problem of the row with an index and an id.
+    pub fn problem_of_row(&self, index: u64, id: &str, problem: &str) -> Problem {
+        let place = SourceLocation::in_table(index, self.has_all_rows);
+        match place.offset {
+            0 => self.problem(place, format!("id {id:.80}: {problem}")),
+            _ => self.problem(place, problem.to_owned()),
+        }
+    }
 }
 
 /// Rows of one source.
@@ -59,42 +69,21 @@ impl SourceFacts {
 pub struct InputBatch {
     /// The source.
     pub source: Arc<SourceFacts>,
-    /// Size of the rows.
+    /// Size of the rows that are GeoJSON.
     pub bytes: usize,
-    items: Vec<Result<InputBody, ReadProblem>>,
-}
-
-impl InputBatch {
-    /// Returns the digests of the cells of its rows, where the source has them.
-    pub fn cells(&self) -> impl Iterator<Item = &RowDigest> {
-        self.items
-            .iter()
-            .flatten()
-            .filter_map(|it| it.cells.as_ref())
-    }
-}
-
-/// A valid feature.
-#[derive(Debug)]
-pub struct MeasuredRow {
-    /// Its envelope. A claim check is that of the uncompressed body.
-    pub envelope: Envelope,
-    /// Its GeoJSON.
-    pub body: Bytes,
-    /// Place of the properties in the body.
-    pub properties: Option<Range<usize>>,
-    /// Place of the type of the geometry in the body, with its quotes.
-    pub geometry_type: Option<Range<usize>>,
-    /// Whether the geometry has heights.
-    pub has_heights: bool,
+    /// Index of the first row in its source.
+    pub first: u64,
+    /// The rows of a table that declares its types. Each one with an empty id also has a body, with its id
+    /// and its geometry.
+    pub rows: Option<Rows>,
+    /// The bodies, and the problems of the source.
+    pub bodies: Vec<Result<InputBody, ReadProblem>>,
 }
 
 /// Reader of the sources of one table.
 #[derive(Debug)]
 pub struct TableReader {
     settings: PublishSettings,
-    /// The same without compression and covers, which only the bodies need that are stored.
-    measuring: PublishSettings,
     missing_ids: MissingIds,
     /// What was changed or left out so far.
     pub notes: InputNotes,
@@ -103,11 +92,8 @@ pub struct TableReader {
 impl TableReader {
     /// Creates a reader.
     pub fn new(settings: PublishSettings) -> Self {
-        let mut measuring = settings.clone();
-        (measuring.zstd_level, measuring.measure.cover_bytes) = (None, 0);
         Self {
             settings,
-            measuring,
             missing_ids: MissingIds::default(),
             notes: InputNotes::default(),
         }
@@ -120,7 +106,9 @@ impl TableReader {
         all
     }
 
-    /// Passes at least one batch of each source to `visit`, with the source's own coordinates. Blocks.
+    /// Passes at least one batch of each source to `visit`, with the source's own coordinates. Blocks. In a CSV
+    /// file, the `text_columns` stay text.
+    ///
     /// Returns the columns that an [earlier choice](Source::with_earlier_choice) drops, and that a source lacks.
     ///
     /// # Errors
@@ -128,50 +116,32 @@ impl TableReader {
     pub fn read(
         &self,
         sources: Vec<Source>,
-        memory: Arc<dyn RowMemory>,
+        text_columns: Vec<String>,
         mut visit: impl FnMut(InputBatch) -> Result<(), Fault>,
     ) -> Result<Vec<String>, Fault> {
         let mut run = InputRun::new(self.settings.id_rule.clone(), None);
-        run.cells = Some(CellRequest {
-            memory,
-            choice: None,
-        });
+        run.wants_batches = true;
+        run.text_columns = text_columns.into();
         for source in sources {
-            let (name, is_layer) = (source.name().to_owned(), source.is_layer());
+            let mut facts = SourceFacts {
+                name: source.name().to_owned(),
+                spelling: if source.is_layer() {
+                    Spelling::Layer
+                } else {
+                    Spelling::Plain
+                },
+                ..SourceFacts::default()
+            };
             let source = source.in_own_crs().in_run(run.clone());
             let bodies = source.bodies(self.settings.read_options(), &self.notes);
-            let (schema, has_types) = bodies.declared().unzip();
-            let source = Arc::new(SourceFacts {
-                name,
-                schema,
-                has_types: has_types == Some(true),
-                binary: if is_layer {
-                    BinaryText::Hexadecimal
-                } else {
-                    BinaryText::Base64
-                },
-            });
-            let (mut items, mut bytes) = (Vec::new(), 0);
-            for item in bodies {
-                bytes += item.as_ref().map_or(0, |it| it.raw.bytes.len());
-                items.push(item);
-                if items.len() >= BATCH.0 || bytes >= BATCH.1 {
-                    let (source, items) = (
-                        Arc::clone(&source),
-                        std::mem::replace(&mut items, Vec::with_capacity(BATCH.0)),
-                    );
-                    visit(InputBatch {
-                        source,
-                        bytes: std::mem::take(&mut bytes),
-                        items,
-                    })?;
-                }
+            if let Some((table, (schema, has_types))) = bodies.table().zip(bodies.declared()) {
+                facts.schema = Some(schema);
+                facts.has_types = has_types;
+                facts.guessed_columns.clone_from(&table.guessed_columns);
+                facts.crs = table.crs;
+                facts.has_all_rows = table.has_all_rows;
             }
-            visit(InputBatch {
-                source,
-                bytes,
-                items,
-            })?;
+            each_batch(bodies, &Arc::new(facts), &mut visit)?;
         }
         Ok(run.gone_columns())
     }
@@ -181,40 +151,50 @@ impl TableReader {
         &self.settings
     }
 
-    /// Passes each body of a batch to `measure`, as [`InputBody::accept`] does. Returns its results with the
-    /// bodies that it has accepted. `measure` also gets the digest of the cells, if the source has one, and
-    /// no bytes for a row that the [`RowMemory`] has spared.
+    /// Passes a body to `scan`, as [`InputBody::accept`] does. Returns its id, the result, and the accepted body.
+    ///
+    /// # Errors
+    /// Returns the problem of the body.
     pub fn accept<T>(
         &self,
-        batch: InputBatch,
-        mut measure: impl FnMut(&RawBody, BodyCrs, Option<RowDigest>) -> Result<T, ReadProblem>,
-    ) -> impl Iterator<Item = Result<(T, InputBody), Problem>> {
-        let problem = move |problem: ReadProblem, has_no_id| Problem {
-            source: batch.source.name.clone(),
-            place: problem.place,
-            problem: problem.problem,
-            kind: match problem.is_failure {
-                true => ProblemKind::Failed,
-                false if has_no_id => ProblemKind::NoId,
-                false => ProblemKind::Invalid,
+        source: &SourceFacts,
+        body: Result<InputBody, ReadProblem>,
+        scan: impl Fn(&RawBody, BodyCrs) -> Result<(MemberRanges, T), ReadProblem>,
+    ) -> Result<AcceptedBody<T>, Problem> {
+        let problem = |problem: ReadProblem, has_no_id: bool| Problem {
+            kind: match (problem.is_failure, has_no_id) {
+                (true, _) => ProblemKind::Failed,
+                (_, true) => ProblemKind::NoId,
+                _ => ProblemKind::Invalid,
             },
+            ..source.problem(problem.place, problem.problem)
         };
-        batch.items.into_iter().map(move |item| {
-            let mut body = item.map_err(|it| problem(it, false))?;
-            // A corrected body is no longer what its cells give.
-            let mut cells = body.cells;
-            let measured = match cells.is_some() && body.raw.bytes.is_empty() {
-                true => measure(&body.raw, body.crs, cells),
-                false => body.accept(&self.notes, |raw, crs| measure(raw, crs, cells.take())),
-            };
-            match measured {
-                Ok(measured) => Ok((measured, body)),
-                Err(it) => {
-                    let ids = &self.missing_ids;
-                    let has_no_id = ids.add_if_without_id(&body.raw, body.crs, &self.settings);
-                    Err(problem(it, has_no_id))
-                }
-            }
+        let mut body = body.map_err(|it| problem(it, false))?;
+        let accepted = body.accept(&self.notes, |raw, crs| {
+            let (members, scanned) = scan(raw, crs)?;
+            let id = self
+                .settings
+                .id_rule
+                .feature_id(&raw.bytes, &members, raw.place.index);
+            Ok((
+                id.map_err(|it| ReadProblem::new(raw.place, it))?,
+                members,
+                scanned,
+            ))
+        });
+        let (id, members, scanned) = accepted.map_err(|it| {
+            problem(
+                it,
+                self.missing_ids
+                    .add_if_without_id(&body.raw, body.crs, &self.settings),
+            )
+        })?;
+        note_other_members(&body.raw.bytes, &members, &self.notes);
+        Ok(AcceptedBody {
+            id,
+            members,
+            scanned,
+            body,
         })
     }
 
@@ -223,87 +203,90 @@ impl TableReader {
         (0..count).for_each(|_| self.notes.add(NoteKind::NoGeometry, ""));
     }
 
-    /// Measures a body.
-    ///
-    /// # Errors
-    /// Returns the problem of an invalid body.
-    pub fn measure(&self, raw: &RawBody, crs: BodyCrs) -> Result<MeasuredRow, ReadProblem> {
-        let (record, members, has_heights) =
-            prepare_with_facts(crs, raw, Timestamp::from_millis(0), &self.measuring)?;
-        let (mut envelope, body) = (record.envelope, raw.bytes.clone());
-        envelope.occurred_at = None;
-        note_other_members(&body, &members, &self.notes);
-        let geometry = match members.kind {
-            _ if envelope.bbox.is_none() => None,
-            GeoJsonType::Feature => members.geometry,
-            _ => Some(0..body.len()),
-        };
-        Ok(MeasuredRow {
-            geometry_type: geometry.and_then(|at| type_of(&body, at.start)),
-            properties: members.properties,
-            envelope,
-            body,
-            has_heights,
-        })
-    }
-
-    /// Returns the body to store for a measured envelope with a claim check, and completes the envelope.
-    ///
-    /// # Errors
-    /// Returns an error if the body cannot be compressed.
-    pub fn body_to_store(&self, envelope: &mut Envelope, bytes: Bytes) -> Result<Body, Fault> {
-        let id = &envelope.feature_id;
-        let cannot =
-            |why: String| Fault::unavailable(format!("cannot store the feature {id:?}: {why}"));
-        let crs = reproject::of_published(&envelope.crs).map_err(cannot)?;
-        let crs = crs.map_or(BodyCrs::IgnoredMember, BodyCrs::Epsg);
-        let settings = PublishSettings {
-            id_rule: crate::IdRule::Index,
-            inline_limit_bytes: 0,
-            ..self.settings.clone()
-        };
-        let raw = RawBody {
-            bytes,
-            place: Default::default(),
-        };
-        let record = prepare_in(crs, &raw, Timestamp::from_millis(0), &settings);
-        let record = record.map_err(|it| cannot(it.problem))?;
-        let body = record
-            .body
-            .ok_or_else(|| cannot("it has no claim check".to_owned()))?;
-        (envelope.cells, envelope.content) = (record.envelope.cells, Content::Claim(body.claim()));
-        // With a long id, the record has no room for both.
-        if super::prepare::record_of(envelope, settings.form).bytes() + 64
-            >= geoclaim_common::limits::CLAIM_RECORD_BYTES
-        {
-            envelope.cells = None;
-            envelope.others.clear();
-        }
-        Ok(body)
-    }
-
     /// Returns the names of properties that would identify the features without an id, the best first.
     pub fn id_properties(&self) -> Vec<String> {
         self.missing_ids.suggestions(&self.settings.id_rule)
     }
 }
 
-/// Returns the digest of the cells of an accepted body, unless it had to be corrected.
-pub fn cells_of(body: &InputBody) -> Option<RowDigest> {
-    body.cells
+/// A valid body.
+#[derive(Debug)]
+pub struct AcceptedBody<T> {
+    /// Id of its feature.
+    pub id: String,
+    /// Places of its members.
+    pub members: MemberRanges,
+    /// What the caller has found in it.
+    pub scanned: T,
+    /// Its bytes and its reference system.
+    pub body: InputBody,
 }
 
-/// Returns the place of the type of a valid geometry. It has only one, mostly before its coordinates.
-fn type_of(body: &[u8], start: usize) -> Option<Range<usize>> {
-    let mut cursor = Cursor::at(body, start);
-    cursor.open_object().ok()?;
-    loop {
-        let (key, start) = (cursor.next_key().ok()??, cursor.position());
-        cursor.skip_value().ok()?;
-        if cursor.key_is(&key, "type") {
-            return Some(start..cursor.position());
+fn each_batch(
+    mut bodies: SourceBodies,
+    source: &Arc<SourceFacts>,
+    visit: &mut impl FnMut(InputBatch) -> Result<(), Fault>,
+) -> Result<(), Fault> {
+    let new = |first| InputBatch {
+        source: Arc::clone(source),
+        bytes: 0,
+        first,
+        rows: None,
+        bodies: Vec::new(),
+    };
+    let mut batch = new(0);
+    while let Some((rows, spelled)) = bodies.next_batch(batch.first) {
+        let next = new(batch.first + rows.len() as u64);
+        batch.rows = Some(rows);
+        batch.bodies = spelled;
+        visit(std::mem::replace(&mut batch, next))?;
+    }
+    for body in bodies {
+        batch.bytes += body.as_ref().map_or(0, |it| it.raw.bytes.len());
+        batch.bodies.push(body);
+        if batch.bodies.len() >= BATCH.0 || batch.bytes >= BATCH.1 {
+            let next = new(batch.first + batch.bodies.len() as u64);
+            visit(std::mem::replace(&mut batch, next))?;
         }
     }
+    visit(batch)
+}
+
+/// Returns the envelope of a valid feature, and its body if that must be stored.
+///
+/// # Errors
+/// Returns why the body cannot be measured or compressed.
+pub fn prepare_feature(
+    id: &str,
+    bytes: Bytes,
+    crs: BodyCrs,
+    settings: &PublishSettings,
+) -> Result<(Envelope, Option<Body>), String> {
+    let numbered = PublishSettings {
+        id_rule: IdRule::Index,
+        ..settings.clone()
+    };
+    let place = SourceLocation::default();
+    let record = prepare_in(
+        crs,
+        &RawBody { bytes, place },
+        Timestamp::from_millis(0),
+        &numbered,
+    );
+    let record = record.map_err(|it| it.problem)?;
+    let mut envelope = record.envelope;
+    id.clone_into(&mut envelope.feature_id);
+    // With a long id, the record has no room for all.
+    let is_too_long = |it: &Envelope| {
+        super::prepare::record_of(it, settings.form).bytes() + 64
+            >= geoclaim_common::limits::CLAIM_RECORD_BYTES
+    };
+    if record.body.is_some() && is_too_long(&envelope) {
+        envelope.cells = None;
+        envelope.others.clear();
+    }
+    envelope.occurred_at = None;
+    Ok((envelope, record.body))
 }
 
 /// Returns the record that announces an envelope.
@@ -312,9 +295,4 @@ pub fn record(
     settings: &PublishSettings,
 ) -> geoclaim_common::stream::OutgoingRecord {
     super::prepare::record_of(envelope, settings.form)
-}
-
-/// Returns the name that an envelope has for a reference system.
-pub fn crs_name(crs: BodyCrs) -> String {
-    super::prepare::crs_of(crs)
 }

@@ -8,7 +8,6 @@ use geoclaim_geometry::geojson::{
 
 use super::{
     ColumnChoice, InputNotes, RawBody, ReadProblem,
-    cells::RowDigest,
     crs::{CrsRule, name_of},
 };
 
@@ -19,8 +18,6 @@ pub struct InputBody {
     pub raw: RawBody,
     /// Reference system of the coordinates.
     pub crs: BodyCrs,
-    /// Digest of the cells of its row, unless the body is no longer what they give.
-    pub(crate) cells: Option<RowDigest>,
     rule: CrsRule,
     choice: Option<Arc<ColumnChoice>>,
 }
@@ -31,7 +28,6 @@ impl InputBody {
         Self {
             raw,
             crs,
-            cells: None,
             rule,
             choice,
         }
@@ -107,7 +103,6 @@ impl InputBody {
             Err(problem) if !problem.is_failure => problem,
             measured => return measured,
         };
-        self.cells = None;
         let mut mending = Mending::of(&self.raw.bytes);
         let crs = self.own_crs(&mut mending)?;
         match mending.apply(&self.raw.bytes) {

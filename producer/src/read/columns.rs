@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use geoclaim_common::values::members;
 
-use crate::table::TableCell;
+use geoclaim_common::table::Cell;
 
 /// Properties that are published.
 #[derive(Clone, Debug, Default)]
@@ -49,6 +49,6 @@ fn begin_member(name: &str, object: &mut Vec<u8>) {
     if object.last() != Some(&b'{') {
         object.push(b',');
     }
-    TableCell::Text(name.into()).write(object);
+    Cell::Text(name.into()).write(object);
     object.push(b':');
 }

@@ -16,7 +16,6 @@
 mod accept;
 mod brackets;
 mod buffer;
-pub(crate) mod cells;
 mod collection;
 mod columns;
 mod context;

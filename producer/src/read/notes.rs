@@ -52,6 +52,12 @@ pub enum NoteKind {
     OtherMembers,
     /// Datasets whose files all lie in one folder `NAME=value`, which became a property.
     SharedFolder,
+    /// Files with a date that is not in the form of its column, and was changed.
+    ChangedDates,
+    /// Columns of CSV files in which different texts become one number.
+    CodesAsNumbers,
+    /// Columns that got another name, because their file has theirs twice.
+    RenamedColumn,
 }
 
 impl From<Flaw> for NoteKind {
@@ -99,7 +105,8 @@ impl fmt::Display for InputNote {
             NoteKind::Curves => format!("the curved edges in {first} are replaced by short straight ones"),
             NoteKind::BinaryColumn => format!("binary values are published as text: {first}"),
             NoteKind::RowNumbers => Setting::IdRule.after(format!("{first} has no column \"id\" with a different value in each row, so its features are identified by their position, and a new row changes all after it; take the id from a property")),
-            NoteKind::Choice | NoteKind::UnknownColumn | NoteKind::SkippedRows => first,
+            NoteKind::Choice | NoteKind::UnknownColumn | NoteKind::SkippedRows | NoteKind::ChangedDates | NoteKind::RenamedColumn => first,
+            NoteKind::CodesAsNumbers => Setting::TextColumns.after(format!("{first}; if these are codes, name the column as one of text")),
             NoteKind::OtherMembers => format!("{features} with members beside the properties, such as {detail}; tables and exports leave them out, so move them into \"properties\" to keep them"),
             NoteKind::SharedFolder => Setting::DropColumns.after(format!("the folder {detail} gives all features a property; if the next delivery has another value there, each feature changes, so then leave that property out")),
             NoteKind::NumbersAsText => Setting::DecimalMark.after(format!("{first}, and stays text; if these are numbers, name their decimal mark")),

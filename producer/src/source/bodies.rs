@@ -6,7 +6,10 @@ use std::{
     sync::{Arc, LazyLock},
 };
 
-use geoclaim_common::{Setting, limits};
+use geoclaim_common::{
+    Setting, limits,
+    table::{HeadBuilder, RowHead, Rows},
+};
 use geoclaim_geometry::{
     geojson::{BodyCrs, Epsg, member, scalar_text},
     reproject,
@@ -18,22 +21,21 @@ use crate::{
     identity::{IdRule, number_id},
     read::{
         ColumnChoice, CrsRule, DAMAGED, EventUnit, InputBody, InputNotes, NoteKind, RawBody,
-        ReadContext, ReadOptions, ReadProblem, Reader, SourceLocation, UNREADABLE_ROW, cells,
-        degrees, first_unreadable_row, with_conversion,
+        ReadContext, ReadOptions, ReadProblem, Reader, SourceLocation, UNREADABLE_ROW, degrees,
+        first_unreadable_row, with_conversion,
     },
-    table::TableFacts,
+    table::{TableFacts, TypedBatch, TypedBatches},
 };
 
 /// Member that every GeoJSON object has.
 pub(super) static TYPE: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new("\"type\""));
 
-/// More than any line with the digest of its cells has, in bytes.
-const TAGGED_LINE_BYTES: u64 = 4 << 20;
-
 /// Iterator over the bodies and problems of a [`Source`].
 pub struct SourceBodies {
     /// `None` after a problem that ends the source.
     reader: Option<Reader<Box<dyn io::Read + Send>>>,
+    /// The rows of a table for a push. It then has no reader.
+    batches: Option<TypedBatches>,
     /// The problem that ends the source, until it is returned.
     last: Option<ReadProblem>,
     rule: CrsRule,
@@ -63,6 +65,7 @@ impl Source {
         rule.is_declared |= self.declares_wgs84;
         let mut bodies = SourceBodies {
             reader: None,
+            batches: None,
             last: None,
             rule,
             notes: notes.clone(),
@@ -88,22 +91,17 @@ impl Source {
             }
             let choice = self.choice.map(|it| it.in_run(&self.run)).transpose();
             bodies.choice = choice.map_err(io::Error::other)?.map(Arc::new);
-            // Otherwise more than its cells decides what becomes of a row.
-            let is_alone = self.run.id_rule != IdRule::Index
-                && !self.is_beside_layers
-                && options.event_unit != EventUnit::Body
-                && options.max_bytes >= TAGGED_LINE_BYTES;
-            opening.run.cells.take_if(|_| !is_alone);
             opening.choice.clone_from(&bodies.choice);
-            if let Some(request) = &mut opening.run.cells {
-                request.choice.clone_from(&bodies.choice);
-            }
             let opened = (self.open)(&opening)?;
             bodies.check_columns(&opened, self.is_file, &options)?;
             Ok(opened)
         };
         let opened = catch_unwind(AssertUnwindSafe(open));
         match opened.unwrap_or_else(|_| Err(io::Error::other(DAMAGED))) {
+            Ok(opened) if opened.batches.is_some() => {
+                bodies.batches = opened.batches;
+                bodies.table = opened.table;
+            }
             Ok(opened) => {
                 let mut context = ReadContext::new(self.name.into(), notes.clone(), Some(rule));
                 context.reopen = opened.reopen;
@@ -144,34 +142,94 @@ impl Iterator for SourceBodies {
             });
             return None;
         };
-        let mut cells = None;
         match &self.table {
-            Some(table) => {
-                cells = item
-                    .as_mut()
-                    .ok()
-                    .and_then(|it| cells::untag(&mut it.bytes));
-                item = in_table(item, table);
-            }
+            Some(table) => item = in_table(item, table),
             None => self.count_strangers(&item),
         }
-        Some(item.and_then(|mut raw| {
-            if self.run.id_rule == IdRule::Index {
-                raw.place.index = self.run.so_far().index_of(&self.name, raw.place.index);
-            }
-            if let Some(unseen) = self.unseen.as_mut().filter(|it| !it.is_empty()) {
-                unseen.see_feature(&raw.bytes);
-            }
-            self.check_id(&raw)?;
-            self.check_degrees(&raw, crs)?;
-            let mut body = InputBody::new(raw, crs, self.rule).with_choice(self.choice.clone());
-            body.cells = cells;
-            Ok(body)
-        }))
+        Some(item.and_then(|raw| self.body_of(raw, crs)))
     }
 }
 
 impl SourceBodies {
+    fn body_of(&mut self, mut raw: RawBody, crs: BodyCrs) -> Result<InputBody, ReadProblem> {
+        if self.run.id_rule == IdRule::Index {
+            raw.place.index = self.run.so_far().index_of(&self.name, raw.place.index);
+        }
+        if let Some(unseen) = self.unseen.as_mut().filter(|it| !it.is_empty()) {
+            unseen.see_feature(&raw.bytes);
+        }
+        self.check_id(&raw)?;
+        self.check_degrees(&raw, crs)?;
+        Ok(InputBody::new(raw, crs, self.rule).with_choice(self.choice.clone()))
+    }
+
+    /// Returns the next rows of a table that gives batches, and the bodies of the spelled ones. `first` is the
+    /// index of the first row. After the last batch, the iterator has the problem that has ended the source.
+    pub(crate) fn next_batch(
+        &mut self,
+        first: u64,
+    ) -> Option<(Rows, Vec<Result<InputBody, ReadProblem>>)> {
+        let mut batches = self.batches.take()?;
+        let next = catch_unwind(AssertUnwindSafe(|| batches.next()));
+        match next.unwrap_or_else(|_| Some(Err(io::Error::other(DAMAGED))))? {
+            Ok(batch) => {
+                self.batches = Some(batches);
+                self.checked(batch, first)
+            }
+            Err(error) => {
+                let place = SourceLocation::in_table(first, self.table.as_ref()?.has_all_rows);
+                self.last = Some(ReadProblem {
+                    is_failure: error.raw_os_error().is_some(),
+                    ..ReadProblem::new(place, format!("cannot read the source: {error}"))
+                });
+                None
+            }
+        }
+    }
+
+    fn checked(
+        &mut self,
+        batch: TypedBatch,
+        first: u64,
+    ) -> Option<(Rows, Vec<Result<InputBody, ReadProblem>>)> {
+        let TypedBatch { rows, lines } = batch;
+        let table = self.table.clone()?;
+        let counts = self.run.id_rule == IdRule::Index;
+        let (mut lines, mut bodies, mut heads) =
+            (lines.into_iter(), Vec::new(), HeadBuilder::default());
+        for (row, index) in (0..rows.len()).zip(first..) {
+            let place = SourceLocation::in_table(index, table.has_all_rows);
+            let is_spelled = rows.id(row).is_empty();
+            if is_spelled {
+                let raw = in_table(
+                    Ok(RawBody {
+                        bytes: lines.next()?,
+                        place,
+                    }),
+                    &table,
+                );
+                bodies.push(raw.and_then(|raw| self.body_of(raw, table.crs)));
+            } else if let Err(problem) = self.add_id(|| Some(rows.id(row).to_owned())) {
+                bodies.push(Err(ReadProblem::new(place, problem)));
+            } else if let (BodyCrs::Epsg(epsg), Some(_)) = (table.crs, rows.geometry(row)) {
+                self.plausible = Some(epsg);
+            }
+            if counts {
+                let number = || self.run.so_far().index_of(&self.name, index).to_string();
+                let id = &if is_spelled { String::new() } else { number() };
+                heads.push(RowHead {
+                    id,
+                    ..rows.head(row)
+                });
+            }
+        }
+        Some((if counts { rows.with_heads(heads) } else { rows }, bodies))
+    }
+
+    pub(crate) fn table(&self) -> Option<&TableFacts> {
+        self.table.as_ref()
+    }
+
     /// Returns the schema of a table with the chosen columns, and whether the table declares their types.
     pub(crate) fn declared(&self) -> Option<(geoclaim_common::schema::Schema, bool)> {
         let table = self.table.as_ref()?;
@@ -238,15 +296,18 @@ impl SourceBodies {
 
     /// Checks that the id of a feature is not the row number of one in an earlier source.
     fn check_id(&self, raw: &RawBody) -> Result<(), ReadProblem> {
+        let id = || scalar_text(&raw.bytes[member(&raw.bytes, 0..raw.bytes.len(), "id")?]);
+        let added = self.add_id(|| id().map(number_id));
+        added.map_err(|problem| ReadProblem::new(raw.place, problem))
+    }
+
+    fn add_id(&self, id: impl FnOnce() -> Option<String>) -> Result<(), String> {
         let is_numbered = self.table.as_ref().is_some_and(|it| it.is_numbered);
         let uses_member = matches!(self.run.id_rule, IdRule::Member | IdRule::Content);
         if !self.is_beside_layers || is_numbered || !uses_member {
             return Ok(());
         }
-        let id =
-            member(&raw.bytes, 0..raw.bytes.len(), "id").and_then(|at| scalar_text(&raw.bytes[at]));
-        let added = id.map_or(Ok(()), |id| self.run.so_far().add_id(&number_id(id)));
-        added.map_err(|problem| ReadProblem::new(raw.place, problem))
+        id().map_or(Ok(()), |id| self.run.so_far().add_id(&id))
     }
 
     /// Ends a text that is no GeoJSON, instead of rejecting each of its lines.

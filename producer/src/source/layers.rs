@@ -10,7 +10,7 @@ use std::{
     sync::Arc,
 };
 
-use geoclaim_common::Setting;
+use geoclaim_common::{Setting, schema::SchemaColumn};
 use geoclaim_geometry::geojson::BodyCrs;
 use tempfile::TempDir;
 
@@ -19,7 +19,11 @@ use super::{
     gdal::{self, GdalLayer},
     gpkg::{self, GpkgTable, LayerRows, RowIds},
 };
-use crate::{identity::IdRule, read::NoteKind, table::TableFacts};
+use crate::{
+    identity::IdRule,
+    read::NoteKind,
+    table::{BatchBuilder, TableFacts},
+};
 
 /// Layer with geometries.
 #[derive(Debug)]
@@ -69,6 +73,13 @@ impl FileLayer {
             RowIds::Column(_) => Some("id".to_owned()),
             _ => rows.has_stored_keys.then(|| rows.table.key_name.clone()),
         };
+        let (mut builder, mut guessed_columns) = (None, Vec::new());
+        if let Some(request) = opening.batch_request(crs) {
+            let columns;
+            (columns, guessed_columns) = rows.table.typed_columns().map_err(io::Error::other)?;
+            schema.columns = columns.iter().cloned().map(SchemaColumn::of).collect();
+            builder = Some(BatchBuilder::new(request, columns));
+        }
         let table = TableFacts {
             crs,
             has_all_rows: true,
@@ -78,8 +89,12 @@ impl FileLayer {
             is_numbered: matches!(rows.ids, RowIds::Key(_)),
             other_columns: vec![rows.table.geometry.clone(), rows.table.key_name.clone()],
             unreadable_columns: Vec::new(),
+            guessed_columns,
         };
-        Ok(OpenedText::of_table(rows.start(opening, folder)?, table))
+        Ok(OpenedText::of_table(
+            rows.start(opening, builder, folder)?,
+            table,
+        ))
     }
 
     fn rows(self, options: &FileOptions, opening: &Opening) -> Result<LayerRows, String> {

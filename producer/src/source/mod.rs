@@ -32,7 +32,7 @@ use crate::{
     identity::IdRule,
     path_columns::PathColumns,
     read::{ColumnChoice, CrsRule, InputNotes, Reopen},
-    table::TableFacts,
+    table::{BatchRequest, TableFacts, TableOutput, TypedBatches},
 };
 pub use bodies::SourceBodies;
 #[doc(hidden)]
@@ -98,9 +98,16 @@ struct Opening {
     #[cfg_attr(not(feature = "postgis"), allow(dead_code))]
     needs_all_rows: bool,
     /// Properties that are wanted.
-    #[cfg_attr(not(feature = "postgis"), allow(dead_code))]
     choice: Option<Arc<ColumnChoice>>,
     run: InputRun,
+}
+
+impl Opening {
+    /// Returns what a push wants of a table in a system; `None` for any other reader.
+    fn batch_request(&self, crs: BodyCrs) -> Option<BatchRequest> {
+        let request = || BatchRequest::new(self.run.id_rule.clone(), self.choice.clone(), crs);
+        self.run.wants_batches.then(request)
+    }
 }
 
 /// GeoJSON of a source.
@@ -110,6 +117,8 @@ struct OpenedText {
     reopen: Option<Reopen>,
     /// `None` for text, whose problems have a line and a column.
     table: Option<TableFacts>,
+    /// The rows of that table, if these take the place of the text.
+    batches: Option<TypedBatches>,
 }
 
 impl OpenedText {
@@ -118,13 +127,19 @@ impl OpenedText {
             text,
             reopen: None,
             table: None,
+            batches: None,
         }
     }
 
-    fn of_table(lines: impl io::Read + Send + 'static, table: TableFacts) -> Self {
+    fn of_table(rows: TableOutput, table: TableFacts) -> Self {
+        let (text, batches): (Box<dyn io::Read + Send>, _) = match rows {
+            TableOutput::Lines(lines) => (lines, None),
+            TableOutput::Batches(batches) => (Box::new(io::empty()), Some(batches)),
+        };
         Self {
             table: Some(table),
-            ..Self::once(Box::new(lines))
+            batches,
+            ..Self::once(text)
         }
     }
 }
@@ -161,11 +176,14 @@ impl Source {
     #[doc(hidden)]
     pub fn of_one_dataset(sources: Vec<Self>) -> Vec<Self> {
         #[cfg(feature = "parquet")]
-        let mut keys =
+        let found =
             crate::parquet::hive::of_dataset(&Vec::from_iter(sources.iter().map(Self::name)));
         #[cfg(not(feature = "parquet"))]
-        let mut keys = PathColumns::default();
-        keys.are_ignored = matches!(&sources[..], [only] if only.is_named);
+        let found = PathColumns::default();
+        let mut keys = PathColumns {
+            are_ignored: matches!(&sources[..], [only] if only.is_named),
+            ..found
+        };
         let has_layers = sources.len() > 1 && sources.iter().any(|it| it.is_layer);
         let with_keys = |source: Self| Self {
             is_beside_layers: has_layers,

@@ -33,6 +33,8 @@ pub struct FileOptions {
     /// Decimal mark of the numbers in a CSV file. With it, separators of thousands are read too. Default:
     /// the mark that the file shows.
     pub decimal_mark: Option<DecimalMark>,
+    /// Columns of a CSV file that stay text although they look like numbers. Default: none.
+    pub text_columns: Vec<String>,
 }
 
 /// Sign between the whole part of a number and its decimals.

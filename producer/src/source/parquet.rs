@@ -11,7 +11,7 @@ use crate::{
     identity::IdRule,
     parquet::{ParquetFeatures, ParquetReading, RemoteFile, cause_of, files_in_bucket},
     read::with_conversion,
-    table::TableFacts,
+    table::{TableFacts, TableOutput},
 };
 
 /// Further advice for a system that only PROJ knows. The GDAL of Debian cannot open Parquet.
@@ -105,18 +105,13 @@ impl Source {
                 is_numbered: false,
                 other_columns: vec![features.geometry_column().to_owned()],
                 unreadable_columns: Vec::new(),
+                guessed_columns: Vec::new(),
             };
-            if let Some(request) = opening.run.cells.clone() {
-                let columns = table.schema.columns.iter().map(|it| (&it.name, it.kind));
-                let about = (
-                    table.crs,
-                    rule,
-                    &table.schema.id_column,
-                    Vec::from_iter(columns),
-                );
-                features.digest_cells(request, &format!("{about:?}"));
-            }
-            Ok(OpenedText::of_table(features, table))
+            let rows = match opening.batch_request(table.crs) {
+                Some(request) => TableOutput::Batches(features.batches(request)),
+                None => TableOutput::Lines(Box::new(features)),
+            };
+            Ok(OpenedText::of_table(rows, table))
         });
         Self { within, ..source }
     }

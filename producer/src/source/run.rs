@@ -7,14 +7,17 @@ use std::{
 
 use parking_lot::{Mutex, MutexGuard};
 
-use crate::{identity::IdRule, read::cells::CellRequest};
+use crate::identity::IdRule;
 
 /// Run that reads a source. Clones share what its sources have had.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct InputRun {
     pub(super) id_rule: IdRule,
     pub(super) version_property: Option<String>,
-    pub(crate) cells: Option<CellRequest>,
+    /// Whether a table that declares its types gives batches instead of lines.
+    pub(crate) wants_batches: bool,
+    /// Columns that the release before has as text.
+    pub(crate) text_columns: Arc<[String]>,
     so_far: Arc<Mutex<EarlierSources>>,
 }
 
@@ -42,7 +45,8 @@ impl InputRun {
         Self {
             id_rule,
             version_property,
-            cells: None,
+            wants_batches: false,
+            text_columns: Arc::default(),
             so_far: Arc::default(),
         }
     }

@@ -84,10 +84,14 @@ impl FeatureSurvey {
 
     /// Adds what was inferred to what the source has declared.
     fn complete(self, mut schema: Schema) -> Schema {
+        let declared = |name: &str| {
+            let is_it = |it: &&SchemaColumn| it.name == name && it.kind != ColumnType::Null;
+            schema.columns.iter().find(is_it).cloned()
+        };
         let columns = self.properties.columns().into_iter();
-        let columns =
-            columns.map(|(name, kind)| SchemaColumn::new(name, ColumnType::inferred(kind)));
-        let columns = Vec::from_iter(columns);
+        let columns = Vec::from_iter(
+            columns.map(|it| declared(&it.name).unwrap_or_else(|| SchemaColumn::of(it))),
+        );
         if !columns.is_empty() {
             schema.columns = columns;
         }

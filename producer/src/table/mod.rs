@@ -1,14 +1,15 @@
-//! What the readers of tables share: they write rows as lines of GeoJSON, and pass them on in batches.
+//! What the readers of tables share. For a stream, they write rows as lines of GeoJSON; for a push, they make batches.
 
 mod batches;
-mod cell;
+mod typed;
 mod writer;
 
-pub(crate) use batches::{BatchSender, Batches};
-pub(crate) use cell::TableCell;
-#[cfg(any(feature = "parquet", feature = "postgis"))]
-pub(crate) use cell::decimal;
-pub(crate) use writer::FeatureWriter;
+pub(crate) use batches::Batches;
+pub use typed::unfit_problem;
+#[cfg(feature = "parquet")]
+pub(crate) use typed::{BATCH, BatchHeads};
+pub(crate) use typed::{BatchBuilder, BatchRequest, TypedBatch, TypedBatches};
+pub(crate) use writer::{FeatureWriter, TableOutput};
 
 use geoclaim_common::schema::Schema;
 use geoclaim_geometry::geojson::BodyCrs;
@@ -33,6 +34,8 @@ pub(crate) struct TableFacts {
     pub(crate) other_columns: Vec<String>,
     /// Columns that the schema lacks, because the user may not read them.
     pub(crate) unreadable_columns: Vec<String>,
+    /// See [`SourceFacts::guessed_columns`](crate::publish::table::SourceFacts::guessed_columns).
+    pub(crate) guessed_columns: Vec<String>,
 }
 
 impl TableFacts {

@@ -1,18 +1,42 @@
-//! Writes the rows of a table as lines of GeoJSON features.
+//! Writes the rows of a table as lines of GeoJSON features, or for a push as batches.
 
-use std::{fmt::Display, io};
+use std::{fmt::Display, io, sync::mpsc};
 
-use super::{BatchSender, Batches, TableCell};
+use geoclaim_common::table::Cell;
+
+use super::{
+    batches::{BatchSender, Batches},
+    typed::{BatchBuilder, TypedBatch, TypedBatches},
+};
 use crate::{
-    read::{InputNotes, NO_FEATURES, NoteKind, UNREADABLE_ROW},
+    read::{DAMAGED, InputNotes, NO_FEATURES, NoteKind, UNREADABLE_ROW},
     wkb::ConvertedGeometry,
 };
 
-/// Writer of features. A row is its [values](Self::value), and then its [end](Self::end).
+/// Number of batches by which the thread can be ahead of its reader.
+const AHEAD: usize = 2;
+
+/// The rows of a table.
+pub(crate) enum TableOutput {
+    Lines(Box<dyn io::Read + Send>),
+    Batches(TypedBatches),
+}
+
+enum RowTarget<'a> {
+    Lines(&'a mut BatchSender),
+    /// `None` is sent after the last batch.
+    Batches(
+        Box<BatchBuilder>,
+        mpsc::SyncSender<io::Result<Option<TypedBatch>>>,
+    ),
+}
+
+/// Writer of features. A row is its [values](Self::value), and then its [end](Self::end). For a push, its values
+/// first go to the [builder](Self::builder), which may end it as a plain row.
 ///
 /// The members are in the order in which GDAL writes them. An id from the content depends on that.
 pub(crate) struct FeatureWriter<'a> {
-    to: &'a mut BatchSender,
+    to: RowTarget<'a>,
     /// Name of the source.
     name: String,
     notes: InputNotes,
@@ -26,53 +50,91 @@ pub(crate) struct FeatureWriter<'a> {
     has_rows: bool,
 }
 
-impl FeatureWriter<'_> {
+impl<'a> FeatureWriter<'a> {
     /// Starts a thread that writes the rows of a source with these columns.
     pub(crate) fn start<'n>(
         name: &str,
         columns: impl IntoIterator<Item = &'n str>,
         notes: &InputNotes,
+        builder: Option<BatchBuilder>,
         write: impl FnOnce(&mut FeatureWriter<'_>) -> io::Result<()> + Send + 'static,
-    ) -> io::Result<Batches> {
+    ) -> io::Result<TableOutput> {
         let key = |name| format!("{}:", serde_json::Value::from(name));
         let keys = columns.into_iter().map(key).collect();
         let (name, notes) = (name.to_owned(), notes.clone());
-        Batches::start(move |to| {
-            let mut writer = FeatureWriter {
-                to,
-                name,
-                notes,
-                keys,
-                properties: Vec::new(),
-                has_not_finite: false,
-                noted: Vec::new(),
-                has_rows: false,
-            };
-            write(&mut writer)?;
-            if !writer.has_rows {
-                writer.to.text.extend(NO_FEATURES);
-            }
-            Ok(())
-        })
+        let Some(builder) = builder else {
+            let lines = Batches::start(move |to| {
+                let mut writer = FeatureWriter::new(RowTarget::Lines(to), name, notes, keys);
+                write(&mut writer)?;
+                if !writer.has_rows {
+                    to.text.extend(NO_FEATURES);
+                }
+                Ok(())
+            });
+            return Ok(TableOutput::Lines(Box::new(lines?)));
+        };
+        let (sender, batches) = mpsc::sync_channel(AHEAD);
+        let thread = std::thread::Builder::new().name("geoclaim-source".into());
+        thread.spawn(move || {
+            let to = RowTarget::Batches(Box::new(builder), sender.clone());
+            let mut writer = FeatureWriter::new(to, name, notes, keys);
+            let written = write(&mut writer).and_then(|()| writer.send_batch());
+            // The reader may have gone.
+            let _ = sender.send(written.map(|()| None));
+        })?;
+        let next = move || {
+            batches
+                .recv()
+                .unwrap_or_else(|_| Err(io::Error::other(DAMAGED)))
+                .transpose()
+        };
+        Ok(TableOutput::Batches(Box::new(std::iter::from_fn(next))))
+    }
+
+    fn new(to: RowTarget<'a>, name: String, notes: InputNotes, keys: Vec<String>) -> Self {
+        Self {
+            to,
+            name,
+            notes,
+            keys,
+            properties: Vec::new(),
+            has_not_finite: false,
+            noted: Vec::new(),
+            has_rows: false,
+        }
+    }
+
+    /// Returns the builder of the batches, if these are wanted.
+    pub(crate) fn builder(&mut self) -> Option<&mut BatchBuilder> {
+        match &mut self.to {
+            RowTarget::Batches(builder, _) => Some(builder),
+            RowTarget::Lines(_) => None,
+        }
     }
 
     /// Adds the value of the column with this index to the row.
-    pub(crate) fn value(&mut self, column: usize, cell: &TableCell<'_>) {
+    pub(crate) fn value(&mut self, column: usize, cell: &Cell<'_>) {
         if !self.properties.is_empty() {
             self.properties.push(b',');
         }
-        self.has_not_finite |= matches!(cell, TableCell::Real(number) if !number.is_finite());
+        self.has_not_finite |= matches!(cell, Cell::Real(number) if !number.is_finite());
         self.properties.extend(self.keys[column].as_bytes());
         cell.write(&mut self.properties);
+    }
+
+    /// Notes that a number of this row has become null in its line.
+    #[cfg(feature = "postgis")]
+    pub(crate) fn note_not_finite(&mut self) {
+        self.has_not_finite = true;
     }
 
     /// Ends the row. An empty geometry becomes null. Fails if nobody reads the rows any more.
     pub(crate) fn end(
         &mut self,
-        id: &TableCell<'_>,
+        id: &Cell<'_>,
         geometry: Option<&ConvertedGeometry>,
     ) -> io::Result<()> {
-        if std::mem::take(&mut self.has_not_finite) {
+        if std::mem::take(&mut self.has_not_finite) && self.builder().is_none() {
             self.notes.add(NoteKind::NotFinite, "");
         }
         if geometry.is_some_and(|it| it.lacks_height) {
@@ -82,37 +144,70 @@ impl FeatureWriter<'_> {
             self.note_source(NoteKind::Measures);
         }
         let geometry = geometry.filter(|it| it.bounds.is_some());
-        let text = &mut self.to.text;
-        text.extend(br#"{"type":"Feature","#);
-        if *id != TableCell::Null {
-            text.extend(br#""id":"#);
-            id.write(text);
-            text.push(b',');
-        }
-        if let Some(epsg) = geometry.and_then(|it| it.crs) {
-            let crs = format!(r#""crs":{{"type":"name","properties":{{"name":"{epsg}"}}}},"#);
-            text.extend(crs.as_bytes());
-        }
-        text.extend(br#""properties":{"#);
-        text.append(&mut self.properties);
-        text.extend(br#"},"geometry":"#);
-        text.extend(geometry.map_or("null", |it| &it.geojson).as_bytes());
-        self.end_line()
+        let mut properties = std::mem::take(&mut self.properties);
+        let ended = self.line(|text| {
+            text.extend(br#"{"type":"Feature","#);
+            if !id.is_null() {
+                text.extend(br#""id":"#);
+                id.write(text);
+                text.push(b',');
+            }
+            if let Some(epsg) = geometry.and_then(|it| it.crs) {
+                let crs = format!(r#""crs":{{"type":"name","properties":{{"name":"{epsg}"}}}},"#);
+                text.extend(crs.as_bytes());
+            }
+            text.extend(br#""properties":{"#);
+            text.append(&mut properties);
+            text.extend(br#"},"geometry":"#);
+            text.extend(geometry.map_or("null", |it| &it.geojson).as_bytes());
+        });
+        self.properties = properties;
+        ended
     }
 
     /// Ends a row that cannot become a feature. The publisher rejects it, so its last state stays.
     pub(crate) fn reject(&mut self, problem: &str) -> io::Result<()> {
         self.properties.clear();
         self.has_not_finite = false;
-        self.to.text.extend(UNREADABLE_ROW.as_bytes());
-        TableCell::Text(problem.into()).write(&mut self.to.text);
-        self.end_line()
+        self.line(|text| {
+            text.extend(UNREADABLE_ROW.as_bytes());
+            Cell::Text(problem.into()).write(text);
+        })
     }
 
-    fn end_line(&mut self) -> io::Result<()> {
+    /// Adds a line. `write` appends it up to its last brace.
+    fn line(&mut self, write: impl FnOnce(&mut Vec<u8>)) -> io::Result<()> {
+        match &mut self.to {
+            RowTarget::Lines(to) => {
+                write(&mut to.text);
+                to.text.extend(b"}\n");
+            }
+            RowTarget::Batches(builder, _) => {
+                let mut line = Vec::new();
+                write(&mut line);
+                line.push(b'}');
+                builder.rows.add_spelled(line);
+            }
+        }
+        self.after_row()
+    }
+
+    /// Passes on the rows so far if they are enough. Fails if nobody reads them any more.
+    pub(crate) fn after_row(&mut self) -> io::Result<()> {
         self.has_rows = true;
-        self.to.text.extend(b"}\n");
-        self.to.send_if_full()
+        match &mut self.to {
+            RowTarget::Lines(to) => to.send_if_full(),
+            RowTarget::Batches(builder, _) if builder.is_full() => self.send_batch(),
+            RowTarget::Batches(..) => Ok(()),
+        }
+    }
+
+    fn send_batch(&mut self) -> io::Result<()> {
+        let RowTarget::Batches(builder, sender) = &mut self.to else {
+            return Ok(());
+        };
+        let sent = sender.send(Ok(Some(builder.take())));
+        sent.map_err(|_| io::ErrorKind::BrokenPipe.into())
     }
 
     /// Returns the notes of the run.

@@ -133,7 +133,7 @@ fn convert(
 
 /// Converts the extreme coordinates of a geometry to a bounding box. The longitudes can be outside
 /// of -180 to 180.
-fn bounds([west, south, east, north]: [f64; 4]) -> Bbox {
+pub(crate) fn bounds([west, south, east, north]: [f64; 4]) -> Bbox {
     let within = |x: f64| (x + 180.0).rem_euclid(360.0) - 180.0;
     let bbox = match west >= -180.0 && east <= 180.0 {
         // A line can cross the antimeridian with one long edge.

@@ -152,11 +152,7 @@ impl ReleaseFiles {
         let (key, Some(text)) = self.verified(digest).await? else {
             return Ok(None);
         };
-        let release = manifest::decode(&text, |why| damaged(&key, why))?;
-        Ok(Some(Release {
-            digest: digest.to_owned(),
-            ..release
-        }))
+        Release::decode(&text, digest.to_owned(), |why| damaged(&key, why)).map(Some)
     }
 
     /// Returns a release unless its manifest is gone, for a reader that has got the pointer. Without the
@@ -191,9 +187,10 @@ impl ReleaseFiles {
             .filter(|it| it.number > first)
             .and_then(|it| it.parent.as_ref())
         {
-            let found = match ends_at_refusal {
-                true => self.release_if_kept(parent).await?,
-                false => self.release_if_present(parent).await?,
+            let found = if ends_at_refusal {
+                self.release_if_kept(parent).await?
+            } else {
+                self.release_if_present(parent).await?
             };
             let Some(release) = found else { break };
             all.push(release);
@@ -290,13 +287,13 @@ impl ReleaseFiles {
     pub(crate) async fn recovered(&self) -> Result<Option<Release>, Fault> {
         let Some((release, unoffered)) = self.last_commit().await? else {
             // A sweep can have had the turn first. The next one would not wait for this push.
-            return match store::exists(&self.0.store, &self.0.below(RESERVATION)).await? {
-                true => Ok(None),
-                false => Err(Fault::new(
-                    FaultKind::Fenced,
-                    "cannot write release 1: a sweep has just removed the empty dataset; push again",
-                )),
-            };
+            if store::exists(&self.0.store, &self.0.below(RESERVATION)).await? {
+                return Ok(None);
+            }
+            return Err(Fault::new(
+                FaultKind::Fenced,
+                "cannot write release 1: a sweep has just removed the empty dataset; push again",
+            ));
         };
         if let Some(text) = unoffered {
             self.offer(&release, text.to_vec()).await?;
@@ -320,14 +317,15 @@ impl ReleaseFiles {
             (other, _) => return other.map(|_| None),
         };
         let text = self.0.read(&key, MANIFEST_BYTES).await?;
-        let release = manifest::decode(&text, |why| damaged(&key, why))?;
-        let digest = Digest::of(&text).to_string();
-        Ok(Some((Release { digest, ..release }, Some(text))))
+        let release = Release::decode(&text, Digest::of(&text).to_string(), |why| {
+            damaged(&key, why)
+        })?;
+        Ok(Some((release, Some(text))))
     }
 
     /// Commits a release whose files are stored, and moves the pointer to it.
     pub(crate) async fn commit(&self, mut release: Release) -> Result<Release, Fault> {
-        let (key, text) = (self.0.key(release.number), manifest::encode(&release));
+        let (key, text) = (self.0.key(release.number), release.encode());
         if !self.0.create(&key, text.clone().into()).await? {
             let detail = format!(
                 "cannot write release {}: another push was faster; push again",
@@ -342,7 +340,7 @@ impl ReleaseFiles {
     async fn offer(&self, release: &Release, text: Vec<u8>) -> Result<(), Fault> {
         let (key, sha256) = (self.pointer_key(), self.put(text).await?);
         let (dataset, number) = (release.dataset.clone(), release.number);
-        let pointer = manifest::encode(&ReleasePointer {
+        let pointer = manifest::encode_pointer(&ReleasePointer {
             dataset,
             number,
             sha256,
@@ -369,24 +367,26 @@ impl ReleaseFiles {
         }
     }
 
-    /// Returns the keys of all files that some releases need, the newest first, and their parts. The
+    /// Returns the keys of all files that some releases need, the newest first, and for each the parts that
+    /// no later one has. The
     /// change sets up to a base are needed only between these releases.
     pub(crate) async fn keys_of(
         &self,
         releases: &[Release],
-    ) -> Result<(BTreeSet<Path>, Vec<PartFile>), Fault> {
-        let (mut keys, mut parts) = (BTreeSet::new(), Vec::new());
+    ) -> Result<(BTreeSet<Path>, Vec<Vec<PartFile>>), Fault> {
+        let (mut keys, mut all) = (BTreeSet::new(), Vec::new());
         let oldest = releases.last().map_or(0, |it| it.number);
         for release in releases {
             keys.extend([
                 self.0.key(release.number),
                 self.0.by_digest(&release.digest, "json")?,
             ]);
-            let sets = release
+            let (table, mut parts) = (&release.table, Vec::new());
+            let sets = table
                 .changes
                 .iter()
-                .filter(|it| it.number > release.base.number.min(oldest));
-            for list in [&release.base.parts, &release.base.index]
+                .filter(|it| it.number > table.base.number.min(oldest));
+            for list in [&table.base.parts, &table.base.index]
                 .into_iter()
                 .chain(sets.map(|it| &it.parts))
             {
@@ -396,8 +396,9 @@ impl ReleaseFiles {
                     }
                 }
             }
+            all.push(parts);
         }
-        Ok((keys, parts))
+        Ok((keys, all))
     }
 
     /// Deletes the commits and files that are not `kept`: first the `obsolete` manifests, the newest of

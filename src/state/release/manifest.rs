@@ -1,23 +1,29 @@
 //! Manifest of a release.
 
-use geoclaim_common::{Fault, digest::Digester};
+use std::sync::Arc;
+
+use geoclaim_common::{
+    Fault, FaultKind, Setting,
+    schema::SchemaColumn,
+    table::{BinaryText, Column, RowDigest, Rows, Spelling},
+};
 use geoclaim_consumer::sink::table::TableShape;
 use geoclaim_producer::IdRule;
 use serde::{Deserialize, Serialize};
 
-use super::super::{FeatureRow, digests::shortened};
+/// Version of the manifest and its files.
+const FORMAT: u32 = 2;
 
-/// Version of the pointer, the manifest and its files.
-pub(super) const FORMAT: u32 = 1;
+/// Version of the pointer. It stays, so that an earlier program reaches the manifest, and asks for an upgrade.
+const POINTER_FORMAT: u32 = 1;
 
 /// Number of checksums. They are short enough for any reader of JSON.
 const CHECKSUMS: u64 = 1 << 53;
 
 /// Description of a release. Other files are named by their SHA-256.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Release {
     /// SHA-256 of the manifest itself. Unlike the number, it does not repeat after a restore.
-    #[serde(skip)]
     pub(crate) digest: String,
     /// Random id, which stays when the store is moved.
     pub(crate) dataset: String,
@@ -27,9 +33,40 @@ pub(crate) struct Release {
     /// Time of writing, in milliseconds since 1970.
     pub(crate) written_ms: i64,
     pub(crate) message: String,
+    pub(crate) table: ReleasedTable,
+}
+
+/// A release as its file has it. In format 1, the members of its only table stand beside these.
+#[derive(Serialize, Deserialize)]
+struct StoredRelease {
+    format: u32,
+    dataset: String,
+    number: u64,
+    parent: Option<String>,
+    written_ms: i64,
+    message: String,
+    #[serde(default)]
+    tables: Vec<ReleasedTable>,
+}
+
+/// A table of a release.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct ReleasedTable {
+    /// Whether its parts have envelopes instead of typed columns.
+    #[serde(skip)]
+    pub(crate) is_format_1: bool,
+    /// Empty for the only table of a dataset, which has the name of that.
+    #[serde(default)]
+    pub(crate) name: String,
     pub(crate) schema: TableShape,
+    /// Whether a rollback or a sweep has taken its rows from a release of format 1.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_from_format_1: bool,
     pub(crate) rules: InputRules,
     pub(crate) tally: ReleaseTally,
+    /// Tally of the same features in a release of format 1, which a topic may have noted.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) earlier_tally: Option<ReleaseTally>,
     /// Box around all features, in WGS 84.
     pub(crate) extent: Option<[f64; 4]>,
     /// Length of the large bodies, before compression.
@@ -73,13 +110,13 @@ pub(crate) struct ReleaseCounts {
 }
 
 /// All features of one release.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Base {
     /// Number of that release.
     pub(crate) number: u64,
-    /// List of the parts with envelopes, in spatial order.
+    /// List of the parts, in spatial order.
     pub(crate) parts: String,
-    /// List of the parts without them, in the order of the ids.
+    /// List of the parts of the index, in the order of the ids.
     pub(crate) index: String,
 }
 
@@ -103,10 +140,16 @@ struct Versioned<T> {
     content: T,
 }
 
-/// Returns the text of a pointer or a manifest.
-pub(super) fn encode(content: &impl Serialize) -> Vec<u8> {
-    let format = FORMAT;
+/// Returns the text of a pointer.
+pub(super) fn encode_pointer(content: &impl Serialize) -> Vec<u8> {
+    let format = POINTER_FORMAT;
     serde_json::to_vec(&Versioned { format, content }).unwrap_or_default()
+}
+
+fn needs_upgrade(cause: &str) -> Fault {
+    Fault::configuration(format!(
+        "cannot read the dataset: {cause}; upgrade geoclaim"
+    ))
 }
 
 /// Reads a pointer or a manifest. `damaged` makes the fault for a cause.
@@ -121,27 +164,154 @@ pub(super) fn decode<T: serde::de::DeserializeOwned>(
     match serde_json::from_slice(text)
         .map_err(|why| damaged(&format_args!("it is no file of a release ({why})")))?
     {
-        Version { format: FORMAT } => serde_json::from_slice(text).map_err(|why| damaged(&why)),
-        Version { format } => Err(Fault::configuration(format!(
-            "cannot read the dataset: it has format {format}, and this geoclaim reads format {FORMAT}; upgrade geoclaim"
+        Version { format: 1..=FORMAT } => serde_json::from_slice(text).map_err(|why| damaged(&why)),
+        Version { format } => Err(needs_upgrade(&format!(
+            "it has format {format}, and this geoclaim reads formats up to {FORMAT}"
         ))),
     }
 }
 
+/// Returns how GeoJSON has the values of a table.
+pub(crate) fn spelling_of(shape: &TableShape) -> Spelling {
+    match shape.binary {
+        BinaryText::Base64 => Spelling::Plain,
+        BinaryText::Hexadecimal => Spelling::Layer,
+    }
+}
+
 impl Release {
+    pub(super) fn encode(&self) -> Vec<u8> {
+        let stored = StoredRelease {
+            format: FORMAT,
+            dataset: self.dataset.clone(),
+            number: self.number,
+            parent: self.parent.clone(),
+            written_ms: self.written_ms,
+            message: self.message.clone(),
+            tables: vec![self.table.clone()],
+        };
+        serde_json::to_vec(&stored).unwrap_or_default()
+    }
+
+    /// Reads the manifest with a digest. `damaged` makes the fault for a cause.
+    pub(super) fn decode(
+        text: &[u8],
+        digest: String,
+        damaged: impl Fn(&dyn std::fmt::Display) -> Fault,
+    ) -> Result<Self, Fault> {
+        let mut stored: StoredRelease = decode(text, &damaged)?;
+        if stored.format == 1 {
+            stored.tables = vec![ReleasedTable {
+                is_format_1: true,
+                ..decode(text, &damaged)?
+            }];
+        }
+        let table = match <[_; 1]>::try_from(stored.tables) {
+            Ok([only]) => only,
+            Err(all) if all.is_empty() => return Err(damaged(&"it has no table")),
+            Err(_) => return Err(needs_upgrade("it has several tables")),
+        };
+        if let Some(column) = table.columns().iter().find(|it| !it.kind.is_valid()) {
+            return Err(damaged(&format_args!(
+                "the type of the column {:?} is impossible",
+                column.name
+            )));
+        }
+        Ok(Self {
+            digest,
+            dataset: stored.dataset,
+            number: stored.number,
+            parent: stored.parent,
+            written_ms: stored.written_ms,
+            message: stored.message,
+            table,
+        })
+    }
+
+    /// Returns the change sets after an earlier release, if the manifest has them.
+    pub(crate) fn since(&self, digest: &str) -> Option<&[ChangeSet]> {
+        let changes = &self.table.changes;
+        let first = changes.iter().position(|it| it.parent == digest);
+        first
+            .map(|at| &changes[at..])
+            .or((self.digest == digest).then_some(&[]))
+    }
+}
+
+impl ReleasedTable {
+    /// Creates a table without features and files.
+    pub(crate) fn new(schema: TableShape, rules: InputRules) -> Self {
+        Self {
+            is_format_1: false,
+            name: String::new(),
+            schema,
+            is_from_format_1: false,
+            rules,
+            tally: ReleaseTally::default(),
+            earlier_tally: None,
+            extent: None,
+            body_bytes: 0,
+            counts: ReleaseCounts::default(),
+            base: Base::default(),
+            changes: Vec::new(),
+        }
+    }
+
+    /// Returns the columns with the types that its rows have. Format 1 has not recorded the units of times.
+    pub(crate) fn columns(&self) -> Arc<[Column]> {
+        let typed = if self.is_format_1 {
+            SchemaColumn::loosely_typed
+        } else {
+            SchemaColumn::typed
+        };
+        self.schema.columns.iter().map(typed).collect()
+    }
+
+    /// Returns a table of the present format with the same shape and rules, and without features and files.
+    pub(crate) fn upgraded(&self) -> Self {
+        let mut table = Self::new(self.schema.clone(), self.rules.clone());
+        table.schema.columns = self
+            .columns()
+            .iter()
+            .cloned()
+            .map(SchemaColumn::of)
+            .collect();
+        table.is_from_format_1 = self.has_values_of_format_1();
+        table
+    }
+
+    /// Returns whether its rows have only what format 1 could record.
+    pub(crate) fn has_values_of_format_1(&self) -> bool {
+        self.is_format_1 || self.is_from_format_1
+    }
+
+    /// Returns whether it has the shape and the rules of another table, as far as its format records them.
+    pub(crate) fn describes(&self, other: &Self) -> bool {
+        let is_same = if self.has_values_of_format_1() {
+            self.schema.of_copy() == other.schema.of_copy()
+        } else {
+            self.schema == other.schema
+        };
+        is_same && self.rules == other.rules
+    }
+
+    /// Returns the tally that its features have had in format 1, if they have not changed since.
+    pub(crate) fn tally_of_format_1(&self) -> Option<ReleaseTally> {
+        self.is_format_1
+            .then_some(self.tally)
+            .or(self.earlier_tally)
+    }
+
+    /// Returns whether its features are those with this tally.
+    pub(crate) fn has_tally(&self, tally: Option<ReleaseTally>) -> bool {
+        tally.is_some_and(|it| it == self.tally || Some(it) == self.earlier_tally)
+    }
+
     /// Returns the change sets after the base.
     pub(crate) fn since_base(&self) -> &[ChangeSet] {
         &self.changes[self
             .changes
             .partition_point(|it| it.number <= self.base.number)..]
-    }
-
-    /// Returns the change sets after an earlier release, if the manifest has them.
-    pub(crate) fn since(&self, digest: &str) -> Option<&[ChangeSet]> {
-        let first = self.changes.iter().position(|it| it.parent == digest);
-        first
-            .map(|at| &self.changes[at..])
-            .or((self.digest == digest).then_some(&[]))
     }
 }
 
@@ -166,15 +336,20 @@ impl InputRules {
 }
 
 impl ReleaseTally {
-    pub(crate) fn add(&mut self, row: &FeatureRow) {
-        let values = row.entry.values.unwrap_or(0).to_le_bytes();
-        let mut digester = Digester::default();
-        digester.update(row.entry.feature_id.as_bytes());
-        digester.update(&values);
-        let number = i64::from_le_bytes(shortened(digester.finish()));
+    /// Returns the tally of the rows that have a digest.
+    pub(super) fn of(rows: &Rows) -> Self {
+        let mut tally = Self::default();
+        (0..rows.len())
+            .filter_map(|row| rows.digest(row))
+            .for_each(|it| tally.add(it));
+        tally
+    }
+
+    pub(super) fn add(&mut self, digest: RowDigest) {
+        let checksum = u64::from_le_bytes(std::array::from_fn(|at| digest[at]));
         self.merge(Self {
             features: 1,
-            checksum: number.cast_unsigned(),
+            checksum,
         });
     }
 
@@ -183,12 +358,16 @@ impl ReleaseTally {
         self.checksum = self.checksum.wrapping_add(other.checksum) % CHECKSUMS;
     }
 
-    /// Returns the tally of the features that remain without some of them.
-    pub(crate) fn without(self, some: Self) -> Self {
-        Self {
-            features: self.features - some.features,
-            checksum: self.checksum.wrapping_sub(some.checksum) % CHECKSUMS,
+    /// Checks that the rows of a release add up to what its manifest says.
+    pub(super) fn check(self, expected: Self) -> Result<(), Fault> {
+        if self == expected {
+            return Ok(());
         }
+        let detail = format!(
+            "cannot read the release: its parts have {} features, and differ from the {} of its manifest; let the publisher push all features again",
+            self.features, expected.features
+        );
+        Err(Fault::new(FaultKind::Corrupt, detail).about(Setting::Resend))
     }
 }
 

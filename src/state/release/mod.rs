@@ -1,24 +1,62 @@
 //! Releases of a dataset: whole states that `push` writes, and that need no topic to be read.
 //!
-//! A release is a *base*, which has the parts and the index of a snapshot, and the *change sets* after
-//! it. `docs/datasets.md` describes the files.
+//! A table of a release is a *base*, which has all rows in [parts](part) by place and an index by id, and the
+//! *change sets* after it. Its rows are Arrow arrays and WKB from the source to the copy. `docs/datasets.md`
+//! describes the files.
+//!
+//! - `staged.rs` keeps a whole table in temporary files, and `compare.rs` finds how it differs from another.
+//! - `write.rs` and `claims.rs` store rows, and `rows.rs` reads them.
+//! - `from_geojson.rs` and `to_geojson.rs` are the only ways between rows and features.
+//! - `format_1.rs` reads the releases that have envelopes as their rows. Nothing writes these any more.
 //!
 //! Invariants:
 //!
 //! 1. Bodies and parts are stored first. A conditional create then commits the manifest, and the pointer
 //!    moves last. The next writer completes what a killed one has left.
 //! 2. Each file that a reader needs is named by its digest, apart from the pointer.
-//! 3. A row whose bytes differ from those of the release before is in the change set, and so is its old
+//! 3. A row whose digest differs from that in the release before is in the change set, and so is its old
 //!    place if it has moved. So a region can go from one release to the next by its own parts.
+//! 4. All parts that a manifest names have each of their columns in the type that the manifest gives it.
+
+#![warn(clippy::too_many_lines, clippy::match_bool)]
 
 mod announced;
+mod claims;
+mod compare;
 mod files;
-mod index;
+mod format_1;
+mod from_geojson;
+mod lazy;
 mod manifest;
+mod part;
+mod place;
+mod restage;
+mod rewrite;
 mod rows;
+mod staged;
+mod to_geojson;
 mod write;
 
 pub(crate) use announced::{Announced, ReleaseAhead};
+pub(crate) use claims::{BodyStorage, GeometryClaim};
+pub(crate) use compare::{Comparer, TableComparison};
 pub(crate) use files::{ReleaseFiles, ReleasePointer, check_name, datasets, no_dataset, released};
-pub(crate) use manifest::{Base, ChangeSet, InputRules, Release, ReleaseCounts, ReleaseTally};
-pub(crate) use write::{BaseWriter, SetBatch, SetWriter, departure, row_of};
+pub(crate) use from_geojson::{feature_head, scan_feature, typed, untyped};
+pub(crate) use lazy::{BatchTaker, LazyBatch};
+pub(crate) use manifest::{
+    ChangeSet, InputRules, Release, ReleaseTally, ReleasedTable, spelling_of,
+};
+pub(crate) use place::{body_crs, epsg_of, feature_of_geometry, widened};
+pub(crate) use rewrite::{Rewrite, RowProblem};
+pub(crate) use staged::{
+    Basis, StagedRows, StagedTable, Staging, digest_of_entry, digest_of_number,
+};
+pub(crate) use to_geojson::EnvelopeMaker;
+pub(crate) use write::TableWriter;
+#[cfg(feature = "parquet")]
+pub(crate) use {
+    from_geojson::as_format_1,
+    lazy::{LazyBatches, lazy},
+    part::free_name,
+    place::edges_of,
+};

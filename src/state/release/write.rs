@@ -1,256 +1,395 @@
-//! Writes the parts of a release: a base, or a change set.
+//! Writes the files of a table: its large geometries, and a base or a change set or both.
+//!
+//! Rows are collected in temporary files first. Nothing is stored until all are there.
 
-use geoclaim_common::{Envelope, Fault};
+use std::sync::Arc;
+
+use geoclaim_common::{
+    Digest, Fault, Setting,
+    table::{
+        EncodedRows, HeadBuilder, RowFile, RowHead, RowKey, RowSort, Rows, SortedBatches,
+        StoredRows, by_id,
+    },
+};
+use geoclaim_consumer::sink::table::TableShape;
+use geoclaim_producer::PublishSettings;
+use tokio::runtime::Handle;
 
 use super::{
     super::{
-        FeatureRow, StateEntry, Worker, content_of,
-        digests::of_row,
+        OrderedWork, Worker,
         manifest::PartFile,
-        place::sort_key,
-        sorted::{PackedRows, RowBatch, RowSorter},
-        uploads::{PartUploads, PlaceCutter, change_part_bytes, index_rows, part_bytes, place_of},
+        place::class_of,
+        uploads::{PartUploads, change_part_bytes, index_rows, part_bytes},
     },
+    claims::{BodyStorage, GeometryClaim, large_bytes},
     files::ReleaseFiles,
-    manifest::{Base, ChangeSet, Release},
+    manifest::{Base, ChangeSet, Release, ReleasedTable},
+    part,
+    place::{body_crs, by_place, edges_of, for_box, joined},
 };
 
-/// Event id of all stored envelopes. Each gets a fresh one when it is sent.
-const NO_EVENT: &str = "release";
+/// Most change sets in a manifest, and so after a base.
+const SETS: usize = 32;
 
-/// Returns the row of a feature with this body. The strings of the `verbatim` columns are no times.
-pub(crate) fn row_of(mut envelope: Envelope, body: &[u8], verbatim: &[&str]) -> FeatureRow {
-    NO_EVENT.clone_into(&mut envelope.event_id);
-    let mut entry = StateEntry::assumed(&envelope.feature_id);
-    (entry.content, entry.values) = (
-        content_of(&envelope),
-        Some(of_row(&envelope, body, verbatim)),
-    );
-    (entry.sort_key, entry.position.offset) = (sort_key(&envelope), 0);
-    FeatureRow {
-        entry,
-        envelope: envelope.encode_for_part().into(),
-        bbox: envelope.bbox.map(|it| widened(it.to_array())),
+/// Size from which the values of a row are a part of their own, in bytes. Only a copy near it then downloads them.
+const LONG_ROW_BYTES: usize = 1 << 20;
+
+/// What a row is to a release. It is the rank of the row.
+#[derive(Clone, Copy)]
+pub(super) enum RowRole {
+    Unchanged,
+    Changed,
+    /// The feature is no longer at the place of this row, but at that of another.
+    Moved,
+    Deleted,
+}
+
+impl RowRole {
+    fn is_in(roles: &[Self], rows: &Rows, row: usize) -> bool {
+        roles.iter().any(|it| *it as u8 == rows.ranks.value(row))
     }
 }
 
-/// Returns the row that says that a feature is no longer at the place of this one.
-pub(crate) fn departure(mut row: FeatureRow) -> FeatureRow {
-    (row.entry.content, row.entry.values, row.envelope) = Default::default();
-    row.entry.fingerprint = None;
-    row
+/// Collects the rows for a list of parts.
+struct PartList {
+    sorter: RowSort,
+    /// Long rows, which need no sorting.
+    long: (RowFile, Vec<StoredRows>),
 }
 
-/// Returns the box of single precision around a box, which takes half the space in a part.
-fn widened(exact: [f64; 4]) -> [f64; 4] {
-    let mut edges = exact;
-    for (at, edge) in edges.iter_mut().enumerate() {
-        *edge = f64::from(match *edge as f32 {
-            near if at < 2 && f64::from(near) > *edge => near.next_down(),
-            near if at >= 2 && f64::from(near) < *edge => near.next_up(),
-            near => near,
-        });
-    }
-    // The two ends of a box across the antimeridian have passed each other.
-    if exact[0] > exact[2] && edges[0] <= edges[2] {
-        (edges[0], edges[2]) = (-180.0, 180.0);
-    }
-    edges
+/// Writer of one table.
+pub(crate) struct TableWriter {
+    /// It has the base and the change sets that stay.
+    table: ReleasedTable,
+    /// Number of the release, and the digest of the one before.
+    number: u64,
+    parent: String,
+    settings: PublishSettings,
+    /// The rows of a new base, and its index.
+    base: Option<(PartList, RowSort)>,
+    set: Option<PartList>,
+    events: Option<RowSort>,
+    /// Rows whose large geometries are not stored yet.
+    large: (RowFile, Vec<StoredRows>),
 }
 
-/// Collects rows in any order, and writes them as parts in spatial order.
-pub(crate) struct SetWriter {
-    by_place: RowSorter,
-    rows: u64,
-    bytes: u64,
+/// A table whose files are stored.
+pub(crate) struct StoredTable {
+    pub(crate) table: ReleasedTable,
+    /// Number of bytes that were written.
+    pub(crate) bytes: u64,
+    /// The changes by their ids, if they were asked for. A deletion has no digest.
+    pub(crate) events: Option<SortedBatches>,
 }
 
-/// Rows for a [`SetWriter`], in one buffer.
-#[derive(Default)]
-pub(crate) struct SetBatch {
-    by_place: RowBatch,
-    rows: u64,
-    bytes: u64,
+/// Returns whether the parts of a table with one shape are also parts of a table with another.
+fn extends(before: &ReleasedTable, now: &ReleasedTable) -> bool {
+    use geoclaim_common::table::{CellType, Column};
+    let columns = now.columns();
+    let stays = |old: &Column| {
+        columns
+            .iter()
+            .any(|it| it.name == old.name && (it.kind == old.kind || old.kind == CellType::Null))
+    };
+    !before.is_format_1
+        && before.is_from_format_1 == now.is_from_format_1
+        && before.schema.epsg == now.schema.epsg
+        && before.columns().iter().all(stays)
 }
 
-impl SetBatch {
-    pub(crate) fn reserve(&mut self, bytes: usize) {
-        self.by_place.reserve(bytes);
-    }
-
-    pub(crate) fn push(&mut self, row: &FeatureRow) {
-        (self.rows, self.bytes) = (self.rows + 1, self.bytes + row.weight());
-        self.by_place.push_as(&place_of(&row.entry), row);
-    }
-}
-
-impl SetWriter {
-    pub(crate) fn new(worker: &Worker) -> Self {
-        Self {
-            by_place: RowSorter::new(worker),
-            rows: 0,
-            bytes: 0,
-        }
-    }
-
-    pub(crate) fn push(&mut self, row: &FeatureRow) -> Result<(), Fault> {
-        (self.rows, self.bytes) = (self.rows + 1, self.bytes + row.weight());
-        self.by_place.push_as(&place_of(&row.entry), Some(row))
-    }
-
-    pub(crate) fn append(&mut self, batch: &SetBatch) -> Result<(), Fault> {
-        (self.rows, self.bytes) = (self.rows + batch.rows, self.bytes + batch.bytes);
-        self.by_place.append(&batch.by_place)
-    }
-
-    /// Writes the rows as the change set after a release. Also returns the bytes that are stored.
-    pub(crate) fn finish(
-        self,
-        files: &ReleaseFiles,
-        parent: &Release,
-        worker: &Worker,
-    ) -> Result<(ChangeSet, u64), Fault> {
-        let rows = self.rows;
-        let (parts, bytes) = self.write(files, change_part_bytes, worker)?;
-        let (number, parent) = (parent.number + 1, parent.digest.clone());
-        Ok((
-            ChangeSet {
-                number,
-                parent,
-                parts,
-                rows,
-            },
-            bytes,
-        ))
-    }
-
-    fn write(
-        self,
-        files: &ReleaseFiles,
-        part_bytes: fn(u64) -> u64,
-        worker: &Worker,
-    ) -> Result<(String, u64), Fault> {
-        worker.begin("features written to the store");
-        worker.count_to(self.rows);
-        let mut parts = PlaceCutter::new(
-            PartUploads::new(&files.0, None, worker),
-            part_bytes(self.bytes),
-        );
-        self.by_place
-            .finish()?
-            .all()?
-            .try_for_each(|row| parts.push(row?))?;
-        put_list(files, &parts.finish()?.0, worker)
-    }
-}
-
-/// Stores a list of parts. Returns its digest, and the size of the list and the parts.
-fn put_list(
-    files: &ReleaseFiles,
-    parts: &[PartFile],
-    worker: &Worker,
-) -> Result<(String, u64), Fault> {
-    let text = serde_json::to_vec(parts).unwrap_or_default();
-    let bytes = text.len() as u64 + parts.iter().map(|part| part.bytes).sum::<u64>();
-    Ok((worker.wait(files.put(text))?, bytes))
-}
-
-/// Collects all features, and writes them as a base.
-pub(crate) struct BaseWriter<'w> {
-    features: SetWriter,
-    index: PartUploads<'w>,
-    /// The next part of the index.
-    waiting: (PartFile, PackedRows),
-    most_rows: u64,
-}
-
-impl<'w> BaseWriter<'w> {
-    /// `placed` has the rows that will come without their envelopes.
+impl TableWriter {
+    /// Creates the writer of a table, which has its counts and its tally. `parent` is the release that its rows were
+    /// compared with. Without `needs_base`, a new base is made only if it pays.
     pub(crate) fn new(
-        files: &ReleaseFiles,
-        features: u64,
-        placed: SetWriter,
-        worker: &'w Worker,
+        mut table: ReleasedTable,
+        (number, parent): (u64, Option<&Release>),
+        needs_base: bool,
+        settings: &PublishSettings,
+        worker: &Worker,
     ) -> Self {
+        let changes = table.counts.sum();
+        let features = table.tally.features;
+        // With more changes, a copy reads its whole region for little more, and the set is saved.
+        let parent = parent.filter(|it| 2 * changes <= features && extends(&it.table, &table));
+        let keeps_base = parent.is_some_and(|parent| {
+            let sets = parent.table.since_base();
+            !needs_base
+                && sets.len() < SETS
+                && 4 * (changes + sets.iter().map(|it| it.rows).sum::<u64>()) <= features
+        });
+        let earlier = parent.map_or(&[][..], |it| &it.table.changes);
+        table.changes = earlier[earlier.len().saturating_sub(SETS - 1)..].to_vec();
+        table.base = parent.map(|it| it.table.base.clone()).unwrap_or_default();
+        table.extent = None;
+        table.body_bytes = 0;
         Self {
-            features: placed,
-            index: PartUploads::new(&files.0, None, worker),
-            waiting: Default::default(),
-            most_rows: index_rows(features),
+            table,
+            number,
+            parent: parent.map(|it| it.digest.clone()).unwrap_or_default(),
+            settings: settings.clone(),
+            base: (!keeps_base).then(|| {
+                (
+                    PartList::new(by_place, worker),
+                    RowSort::new(by_id, worker.spool()),
+                )
+            }),
+            set: parent.map(|_| PartList::new(by_place, worker)),
+            events: None,
+            large: (RowFile::new(worker.spool()), Vec::new()),
         }
     }
 
-    /// Adds a row to the parts, in any order, unless it has no envelope.
-    pub(crate) fn place(&mut self, row: &FeatureRow) -> Result<(), Fault> {
-        match row.has_envelope() {
-            true => self.features.push(row),
-            false => Ok(()),
-        }
+    /// Creates the writer of a base for the features of a release, with an empty change set after it.
+    pub(super) fn of_compaction(
+        table: ReleasedTable,
+        release: &Release,
+        settings: &PublishSettings,
+        worker: &Worker,
+    ) -> Self {
+        let mut writer = Self::new(
+            table,
+            (release.number + 1, Some(release)),
+            true,
+            settings,
+            worker,
+        );
+        writer.table.changes.clear();
+        writer
     }
 
-    /// Adds a row to the index, in the order of the ids. The row stays as it is.
-    pub(crate) fn index(&mut self, row: &mut FeatureRow) -> Result<(), Fault> {
-        let (about, rows) = &mut self.waiting;
-        if rows.count() == 0 {
-            *about = PartFile::of_index(&row.entry.feature_id);
-        }
-        let envelope = std::mem::take(&mut row.envelope);
-        rows.push(row);
-        row.envelope = envelope;
-        match rows.count() < self.most_rows {
-            true => Ok(()),
-            false => self.end_part(),
-        }
+    /// Also collects the changes for a topic.
+    pub(crate) fn collect_events(&mut self, worker: &Worker) {
+        self.events = Some(RowSort::new(by_id, worker.spool()));
     }
 
-    fn end_part(&mut self) -> Result<(), Fault> {
-        let (about, rows) = &mut self.waiting;
-        self.index.put_packed(std::mem::take(about), rows.take())
+    pub(crate) fn table(&self) -> &ReleasedTable {
+        &self.table
     }
 
-    /// Returns the base of the release with this number, and the bytes that are stored.
-    pub(crate) fn finish(
+    pub(super) fn makes_base(&self) -> bool {
+        self.base.is_some()
+    }
+
+    /// Notes the box around the rows that it does not get, and the length of their large geometries.
+    pub(super) fn add_unchanged(&mut self, (extent, body_bytes): (Option<[f64; 4]>, u64)) {
+        self.table.extent = joined(self.table.extent, extent);
+        self.table.body_bytes += body_bytes;
+    }
+
+    /// Adds rows with the columns of the table, their boxes and their roles.
+    pub(super) fn add(&mut self, rows: Rows) -> Result<(), Fault> {
+        let least = large_bytes(&self.settings);
+        let is_large = |row: usize| {
+            rows.geometry(row).is_some_and(|it| it.len() >= least) && rows.bbox(row).is_some()
+        };
+        for row in (0..rows.len()).filter(|row| is_large(*row)) {
+            let stored = self
+                .large
+                .0
+                .append(EncodedRows::of(&rows.take(&[row as u32])?)?)?;
+            self.large.1.push(stored);
+        }
+        self.distribute(&rows.retained(|row| !is_large(row))?)
+    }
+
+    fn distribute(&mut self, rows: &Rows) -> Result<(), Fault> {
+        use RowRole::{Changed, Deleted, Moved, Unchanged};
+        let with = |roles: &[RowRole]| rows.retained(|row| RowRole::is_in(roles, rows, row));
+        let present = with(&[Unchanged, Changed])?;
+        for row in 0..present.len() {
+            self.table.extent = joined(self.table.extent, edges_of(&present, row));
+        }
+        for claim in present.claims.iter().flatten() {
+            self.table.body_bytes += GeometryClaim::parse(claim)?.check.length;
+        }
+        if let Some(set) = &mut self.set {
+            set.add(&with(&[Changed, Moved, Deleted])?)?;
+        }
+        if let Some(events) = &mut self.events {
+            events.push(with(&[Changed, Deleted])?)?;
+        }
+        if let Some((parts, index)) = &mut self.base {
+            let flags = present.flags.unary(|it| it & !RowHead::SAME_GEOMETRY);
+            let present = Rows { flags, ..present };
+            index.push(present.bare())?;
+            parts.add(&present)?;
+        }
+        Ok(())
+    }
+
+    /// Stores the large geometries, several at the same time. Returns the bytes that it has written.
+    fn store_geometries(&mut self, bodies: &BodyStorage, worker: &Worker) -> Result<u64, Fault> {
+        let (file, list) =
+            std::mem::replace(&mut self.large, (RowFile::new(worker.spool()), Vec::new()));
+        worker.begin("large geometries written to the store");
+        worker.count_to(list.len() as u64);
+        let shared = Arc::new((file, self.settings.clone(), bodies.clone()));
+        let crs = body_crs(self.table.schema.epsg);
+        let mut working = OrderedWork::new(worker);
+        let mut bytes = 0;
+        let count = list.len();
+        for (at, stored) in list.into_iter().enumerate() {
+            let is_alone = stored.bytes as u64 >= self.settings.spool.from_bytes / 4;
+            let shared = Arc::clone(&shared);
+            working.push(move || {
+                let (file, settings, bodies) = &*shared;
+                let rows = file.read(&stored)?;
+                let head = rows.head(0);
+                let (body, claim) = GeometryClaim::make(
+                    head.id,
+                    head.geometry.unwrap_or_default(),
+                    crs,
+                    &for_box(settings, head.bbox),
+                )?;
+                let written = Handle::current().block_on(bodies.put(&body))?;
+                let mut heads = HeadBuilder::default();
+                heads.push(RowHead {
+                    geometry: None,
+                    claim: Some(&claim),
+                    ..head
+                });
+                // A copy, because the arrays of the row share their memory with its geometry.
+                Ok::<_, Fault>((rows.with_heads(heads).one(0)?, written))
+            });
+            while let Some(stored) = working.take(is_alone || at + 1 == count)? {
+                let (rows, written) = stored?;
+                worker.count()?;
+                bytes += written;
+                self.distribute(&rows)?;
+            }
+        }
+        Ok(bytes)
+    }
+
+    /// Stores all files.
+    pub(crate) fn store(
         mut self,
         files: &ReleaseFiles,
-        number: u64,
-    ) -> Result<(Base, u64), Fault> {
-        self.end_part()?;
-        let worker = self.index.worker;
-        let (index, index_bytes) = put_list(files, &self.index.finish()?, worker)?;
-        let (parts, bytes) = self.features.write(files, part_bytes, worker)?;
-        Ok((
-            Base {
-                number,
-                parts,
-                index,
-            },
-            bytes + index_bytes,
-        ))
+        bodies: &BodyStorage,
+        worker: &Worker,
+    ) -> Result<StoredTable, Fault> {
+        let mut bytes = self.store_geometries(bodies, worker)?;
+        let shape = Arc::new(self.table.schema.clone());
+        let mut put_list = |parts: &[PartFile]| {
+            let text = serde_json::to_vec(parts).unwrap_or_default();
+            bytes += text.len() as u64 + parts.iter().map(|part| part.bytes).sum::<u64>();
+            worker.wait(files.put(text))
+        };
+        if let Some(set) = self.set {
+            let parts = set.store(files, &shape, change_part_bytes, worker)?;
+            self.table.changes.push(ChangeSet {
+                number: self.number,
+                parent: self.parent,
+                rows: parts.iter().map(|it| it.rows).sum(),
+                parts: put_list(&parts)?,
+            });
+        }
+        if let Some((parts, mut index)) = self.base {
+            self.table.base = Base {
+                number: self.number,
+                parts: put_list(&parts.store(files, &shape, part_bytes, worker)?)?,
+                index: put_list(&store_index(&index.finish()?, files, worker)?)?,
+            };
+        }
+        Ok(StoredTable {
+            table: self.table,
+            bytes,
+            events: self.events.map(|mut it| it.finish()).transpose()?,
+        })
     }
 }
 
-impl ReleaseFiles {
-    /// Writes the features of a release as a new base. Returns the release after it, which needs no older file.
-    pub(crate) fn compacted(&self, release: &Release, worker: &Worker) -> Result<Release, Fault> {
-        let mut base =
-            BaseWriter::new(self, release.tally.features, SetWriter::new(worker), worker);
-        for row in self.region(release, None, worker)?.present()? {
-            let mut row = row?;
-            base.index(&mut row)?;
-            base.place(&row)?;
+impl PartList {
+    fn new(key: RowKey, worker: &Worker) -> Self {
+        Self {
+            sorter: RowSort::new(key, worker.spool()),
+            long: (RowFile::new(worker.spool()), Vec::new()),
         }
-        let (set, _) = SetWriter::new(worker).finish(self, release, worker)?;
-        Ok(Release {
-            number: set.number,
-            parent: Some(release.digest.clone()),
-            message: format!(
-                "the features of release {}, without older data",
-                release.number
-            ),
-            counts: Default::default(),
-            base: base.finish(self, set.number)?.0,
-            changes: vec![set],
-            ..release.clone()
-        })
     }
+
+    fn add(&mut self, rows: &Rows) -> Result<(), Fault> {
+        let weights = rows.weights();
+        for row in (0..rows.len()).filter(|row| weights[*row] >= LONG_ROW_BYTES) {
+            if weights[row] > part::MOST_BYTES / 2 {
+                let (id, most) = (rows.id(row), part::MOST_BYTES / 2);
+                let detail = format!(
+                    "cannot push the feature {id:?}: its values have more than {most} bytes; leave out its longest column"
+                );
+                return Err(Fault::malformed(detail).about(Setting::DropColumns));
+            }
+            let stored = self
+                .long
+                .0
+                .append(EncodedRows::of(&rows.take(&[row as u32])?)?)?;
+            self.long.1.push(stored);
+        }
+        self.sorter
+            .push(rows.retained(|row| weights[row] < LONG_ROW_BYTES)?)
+    }
+
+    /// Stores the rows as parts in spatial order. `part_bytes` gives the size of a part from that of all.
+    fn store(
+        mut self,
+        files: &ReleaseFiles,
+        shape: &Arc<TableShape>,
+        part_bytes: fn(u64) -> u64,
+        worker: &Worker,
+    ) -> Result<Vec<PartFile>, Fault> {
+        let sorted = self.sorter.finish()?;
+        worker.begin("features written to the store");
+        worker.count_to(sorted.rows + self.long.1.len() as u64);
+        let mut uploads = PartUploads::new(&files.0, None, worker);
+        let limits = (part::MOST_ROWS / 2, part_bytes(sorted.bytes) as usize);
+        let mut merger = sorted.merger();
+        while let Some(gather) =
+            merger.gather(limits, |key| class_of((key >> 64) as i64).cast_unsigned())?
+        {
+            worker.count_many(gather.count() as u64)?;
+            let shape = Arc::clone(shape);
+            uploads.put_file(move || file_of(&gather.rows()?, Some(&shape)))?;
+        }
+        let (file, long) = (Arc::new(self.long.0), self.long.1);
+        for stored in long {
+            worker.count()?;
+            let (file, shape) = (Arc::clone(&file), Arc::clone(shape));
+            uploads.wait_for(usize::from(stored.bytes < 16 * LONG_ROW_BYTES))?;
+            uploads.put_file(move || file_of(&file.read(&stored)?, Some(&shape)))?;
+        }
+        uploads.finish()
+    }
+}
+
+fn store_index(
+    index: &SortedBatches,
+    files: &ReleaseFiles,
+    worker: &Worker,
+) -> Result<Vec<PartFile>, Fault> {
+    let mut uploads = PartUploads::new(&files.0, None, worker);
+    let limits = (index_rows(4 * index.rows) as usize, 8 << 20);
+    let mut merger = index.merger();
+    while let Some(gather) = merger.gather(limits, |_| 0)? {
+        uploads.put_file(move || file_of(&gather.rows()?, None))?;
+    }
+    uploads.finish()
+}
+
+/// Returns the part with these rows of a table; without its shape, that of an index.
+fn file_of(rows: &Rows, shape: Option<&TableShape>) -> Result<(PartFile, bytes::Bytes), Fault> {
+    let file = part::encode(rows, shape)
+        .map_err(|error| Fault::unavailable(format!("cannot write a part: {error}")))?;
+    let mut about = match shape {
+        None => PartFile::of_index(rows.id(0)),
+        Some(_) => PartFile {
+            bbox: (0..rows.len())
+                .map(|row| edges_of(rows, row))
+                .fold(None, joined),
+            has_claims: rows.claims.iter().flatten().next().is_some(),
+            ..PartFile::default()
+        },
+    };
+    about.rows = rows.len() as u64;
+    about.bytes = file.len() as u64;
+    about.sha256 = Digest::of(&file).to_string();
+    Ok((about, file))
 }

@@ -3,6 +3,7 @@
 use geoclaim_common::{
     FeatureFilter,
     schema::{ColumnType, SchemaColumn},
+    table::{Column, HeadBuilder, JsonColumns, RowHead},
 };
 
 /// Runs the check on one input.
@@ -22,8 +23,25 @@ pub fn check(input: &[u8]) {
     if let Ok(checked) = filter.for_table(
         &kinds.map(|(name, kind)| SchemaColumn::new(name, kind)),
         &[],
+        Default::default(),
     ) {
-        assert_eq!(checked.matches("7", properties), is_true);
+        // With the types of its columns, a filter gives the same for a feature and for its row.
+        let columns = kinds.map(|(name, kind)| Column::new(name, kind.usual()));
+        let mut cells = JsonColumns::new(&columns, Default::default());
+        if serde_json::from_str::<serde_json::Value>(properties).is_ok()
+            && cells.push(Some(properties)).is_ok()
+        {
+            let mut heads = HeadBuilder::default();
+            heads.push(RowHead {
+                id: "7",
+                ..RowHead::default()
+            });
+            let row = heads.finish(columns.clone().into(), cells.finish());
+            assert_eq!(
+                checked.matches_feature("7", properties, false),
+                checked.matches_row(&row, 0)
+            );
+        }
     }
     // The parentheses can exceed the limit of depth.
     let truth = |text: String| Some(text.parse::<FeatureFilter>().ok()?.matches("7", properties));

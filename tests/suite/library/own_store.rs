@@ -18,8 +18,13 @@ use geoclaim_tests::{
 use super::{copy, current};
 use crate::support::{feature_ids, memory};
 
+/// Each id has another geometry, because a dataset stores equal ones once.
 fn large(id: &str) -> [Source; 1] {
-    [Source::bytes("large", sample::large(id))]
+    let side = 76 + id.as_bytes()[0] % 2;
+    [Source::bytes(
+        "large",
+        sample::feature(id, &sample::squares(side.into())),
+    )]
 }
 
 async fn bodies(store: &Store) -> Vec<Path> {

@@ -1,9 +1,11 @@
 //! Status of a table, a change of it, and the result of that.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, sync::Arc};
 
-use bytes::Bytes;
-use geoclaim_common::{Fault, Spool};
+use geoclaim_common::{
+    Fault, Spool,
+    table::{Cell, RowDigest, Rows, wkb},
+};
 use serde::{Deserialize, Serialize};
 
 use super::shape::{TableKey, TableShape};
@@ -57,12 +59,65 @@ pub struct TableRow {
     pub id: String,
     /// Digest of its content; `None` if the table must not have the feature.
     pub digest: Option<i64>,
-    /// Its properties, as JSON.
-    pub properties: Option<String>,
-    /// Its geometry as little-endian ISO WKB, in the system of the table.
-    pub wkb: Option<Bytes>,
     /// West, south, east and north of the geometry.
     pub bounds: Option<[f64; 4]>,
+    /// Its batch, which has the columns and the reference system of the table, and its index there.
+    place: (Arc<Rows>, usize),
+}
+
+impl TableRow {
+    /// Returns the rows of some batches. `salt` enters their digests.
+    pub fn all<'a>(
+        batches: impl Iterator<Item = Result<Rows, Fault>> + 'a,
+        salt: i64,
+    ) -> TableRows<'a> {
+        Box::new(batches.flat_map(move |batch| {
+            let (rows, fault) = match batch {
+                Ok(rows) => (Some(Arc::new(rows)), None),
+                Err(fault) => (None, Some(Err(fault))),
+            };
+            let each = move |rows: Arc<Rows>| {
+                (0..rows.len()).map(move |row| Ok(Self::at(&rows, row, salt)))
+            };
+            rows.into_iter().flat_map(each).chain(fault)
+        }))
+    }
+
+    fn at(rows: &Arc<Rows>, row: usize, salt: i64) -> Self {
+        Self {
+            id: rows.id(row).to_owned(),
+            digest: rows.digest(row).map(|it| Self::short_digest(it) ^ salt),
+            bounds: rows.geometry(row).and_then(wkb::bounds).flatten(),
+            place: (Arc::clone(rows), row),
+        }
+    }
+
+    /// Returns the part of a digest that a table keeps.
+    pub fn short_digest(digest: RowDigest) -> i64 {
+        i64::from_le_bytes(std::array::from_fn(|at| digest[at]))
+    }
+
+    /// Returns its geometry as little-endian ISO WKB.
+    pub(in crate::sink) fn wkb(&self) -> Option<&[u8]> {
+        self.place.0.geometry(self.place.1)
+    }
+
+    /// Returns its values for the columns of the source.
+    pub(super) fn cells(&self) -> impl Iterator<Item = Cell<'_>> {
+        let (rows, row) = &self.place;
+        (0..rows.columns.len()).map(|at| rows.cell(at, *row))
+    }
+}
+
+/// What a table has of the geometry of a feature.
+#[derive(Debug)]
+pub enum HeldGeometry {
+    /// The last writer has not given it the feature.
+    Absent,
+    /// The row has lost it.
+    Lost,
+    /// Its WKB.
+    Present(Vec<u8>),
 }
 
 /// Rows in any order, each id once.

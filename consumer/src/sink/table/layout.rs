@@ -5,7 +5,7 @@ use std::collections::{HashMap, HashSet};
 use geoclaim_common::{
     Fault, FaultKind,
     schema::ColumnType,
-    values::{BinaryText, TypedValue, members},
+    table::{Cell, JsonWriter, Spelling, TimeStyle},
 };
 
 use super::{
@@ -49,7 +49,7 @@ pub(in crate::sink) struct TableLayout {
     is_id_added: bool,
     /// Index of the column of each property.
     places: HashMap<String, usize, foldhash::fast::RandomState>,
-    binary: BinaryText,
+    dialect: Dialect,
 }
 
 impl Dialect {
@@ -170,7 +170,7 @@ impl TableLayout {
                 .collect(),
             id: at,
             is_id_added: own.is_none(),
-            binary: shape.binary,
+            dialect,
             columns,
             key,
         }
@@ -191,39 +191,41 @@ impl TableLayout {
         all.any(|it| it.name == name)
     }
 
-    /// Returns the value of a row for each column.
-    pub(in crate::sink) fn values<'a>(
-        &self,
-        row: &'a TableRow,
-    ) -> Result<Vec<Option<TypedValue<'a>>>, Fault> {
-        let unfit = |column: &TableColumn| {
-            let (id, name, kind) = (&row.id, &column.name, column.kind);
-            let detail = format!(
-                "cannot write the feature {id:?}: its value for the column {name:?} is no {kind}; push the dataset again"
-            );
-            Fault::new(FaultKind::Mismatch, detail)
-        };
-        let mut values = vec![None; self.columns.len()];
-        for (name, value) in row
-            .properties
-            .as_deref()
-            .and_then(members)
-            .unwrap_or_default()
-        {
-            if let Some(&at) = self.places.get(&*name) {
-                let (column, json) = (&self.columns[at], value.get());
-                let typed =
-                    || TypedValue::of(json, column.kind, self.binary).ok_or_else(|| unfit(column));
-                values[at] = (json != "null").then(typed).transpose()?;
-            }
-        }
+    /// Returns the value of a row for each column. Times and nested values are text.
+    pub(in crate::sink) fn values<'a>(&self, row: &'a TableRow) -> Result<Vec<Cell<'a>>, Fault> {
+        let mut values = Vec::with_capacity(self.columns.len());
         if self.is_id_added {
-            let at = self.id;
-            values[at] = Some(match self.columns[at].kind {
-                ColumnType::Text => TypedValue::Text((&row.id).into()),
-                _ => TypedValue::Whole(row.id.parse().map_err(|_| unfit(&self.columns[at]))?),
-            });
+            values.push(self.id_of(row)?);
         }
+        let style = match self.dialect {
+            Dialect::Sqlite => TimeStyle::GeoPackage,
+            Dialect::Postgres => TimeStyle::Postgres,
+        };
+        values.extend(row.cells().map(|value| match value {
+            Cell::Date(_) | Cell::Time(_) | Cell::Moment { .. } => {
+                let mut text = Vec::with_capacity(32);
+                value.write_time(style, &mut text);
+                Cell::Text(String::from_utf8(text).unwrap_or_default().into())
+            }
+            Cell::Json(_) | Cell::Nested(..) => {
+                Cell::Text(JsonWriter::new(Spelling::Copy).text(&value).into())
+            }
+            Cell::Single(number) => Cell::Real(number.into()),
+            other => other,
+        }));
         Ok(values)
+    }
+
+    fn id_of<'a>(&self, row: &'a TableRow) -> Result<Cell<'a>, Fault> {
+        let TableColumn { name, kind, .. } = self.id_column();
+        if *kind == ColumnType::Text {
+            return Ok(Cell::Text((&row.id).into()));
+        }
+        let number = row.id.parse::<i64>().map_err(|_| {
+            let id = &row.id;
+            let detail = format!("cannot write the feature {id:?}: its id for the column {name:?} is no {kind}; push the dataset again");
+            Fault::new(FaultKind::Mismatch, detail)
+        })?;
+        Ok(Cell::Whole(number.into()))
     }
 }

@@ -23,8 +23,8 @@ mod shape;
 mod succession;
 
 pub use change::{
-    ColumnDifference, IdOrigin, RowScope, TableChange, TableDifferences, TableRow, TableRows,
-    TableStatus,
+    ColumnDifference, HeldGeometry, IdOrigin, RowScope, TableChange, TableDifferences, TableRow,
+    TableRows, TableStatus,
 };
 #[cfg(feature = "postgis")]
 pub(super) use columns::renamed;

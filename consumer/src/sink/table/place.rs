@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use geoclaim_common::{Fault, Setting};
 
-use super::change::{TableChange, TableDifferences, TableStatus};
+use super::change::{HeldGeometry, TableChange, TableDifferences, TableStatus};
 
 /// File or database with tables.
 #[derive(Clone)]
@@ -55,6 +55,32 @@ impl TablePlace {
             Self::Postgis(url) => {
                 wait(crate::sink::postgis::pulled::each_digest(url, layer, visit))
             }
+            #[allow(unreachable_patterns)]
+            _ => Err(not_compiled()),
+        }
+    }
+
+    /// Returns the geometry of a feature in an intact layer.
+    ///
+    /// # Errors
+    /// Returns an error if the place cannot be read.
+    #[cfg_attr(
+        not(any(feature = "gpkg", feature = "postgis")),
+        allow(unused_variables)
+    )]
+    pub fn geometry(
+        &self,
+        layer: &str,
+        status: &TableStatus,
+        id: &str,
+    ) -> Result<HeldGeometry, Fault> {
+        match self {
+            #[cfg(feature = "gpkg")]
+            Self::GeoPackage(file) => crate::sink::gpkg::pulled::geometry(file, layer, status, id),
+            #[cfg(feature = "postgis")]
+            Self::Postgis(url) => wait(crate::sink::postgis::pulled::geometry(
+                url, layer, status, id,
+            )),
             #[allow(unreachable_patterns)]
             _ => Err(not_compiled()),
         }

@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use geoclaim_common::{schema::SchemaColumn, values::BinaryText};
+use geoclaim_common::{schema::SchemaColumn, table::BinaryText};
 use serde::{Deserialize, Serialize};
 
 /// Columns, key and geometries of a table.
@@ -18,7 +18,7 @@ pub struct TableShape {
     pub heights: TableHeights,
     /// EPSG code of the coordinates.
     pub epsg: u16,
-    /// How the properties have bytes.
+    /// How GeoJSON has its bytes. With hexadecimal digits, it also has its floats as GDAL writes them.
     pub binary: BinaryText,
 }
 
@@ -56,6 +56,20 @@ pub const GEOMETRY_TYPES: [&str; 7] = [
 ];
 
 impl TableShape {
+    /// Returns the shape without what makes no difference to a database.
+    #[must_use]
+    pub fn of_copy(&self) -> Self {
+        Self {
+            columns: self
+                .columns
+                .iter()
+                .map(|it| SchemaColumn::new(&it.name, it.kind))
+                .collect(),
+            binary: BinaryText::default(),
+            ..self.clone()
+        }
+    }
+
     /// Returns the shape for clipped features, which can fall into parts, and lose their heights.
     #[must_use]
     pub fn clipped(mut self) -> Self {

@@ -8,7 +8,7 @@ use std::{
     hash::{DefaultHasher, Hash, Hasher as _},
 };
 
-use geoclaim_common::{Fault, FaultKind, schema::ColumnType, values::TypedValue};
+use geoclaim_common::{Fault, FaultKind, schema::ColumnType, table::Cell};
 
 use super::{
     change::TableChange,
@@ -178,17 +178,17 @@ impl<'a, 'c> Succession<'a, 'c> {
                 continue;
             }
             let values = self.layout.values(&row)?;
-            let text = |at: usize| match values[at].as_ref()? {
-                TypedValue::Whole(it) => Some(it.to_string()),
-                TypedValue::Real(it) => Some(it.to_string()),
-                TypedValue::Number(it) | TypedValue::Text(it) => Some(it.to_string()),
-                TypedValue::Boolean(_) | TypedValue::Bytes(_) => None,
+            let text = |at: usize| match &values[at] {
+                Cell::Whole(it) => Some(it.to_string()),
+                Cell::Real(it) => Some(it.to_string()),
+                Cell::Decimal(it) | Cell::Text(it) => Some(it.to_string()),
+                _ => None,
             };
             let fitted = |wkb| digest(&*self.change.shape.fitted(wkb, row.bounds.is_none()));
             all.push(Portrait {
                 id: row.id.clone(),
                 other_id: self.old_ids.and_then(text),
-                geometry: row.wkb.as_deref().map(fitted),
+                geometry: row.wkb().map(fitted),
                 values: digest(&Vec::from_iter(self.shared.iter().map(|it| text(it.1)))),
                 has_user_values: false,
             });

@@ -24,7 +24,7 @@ const FEW_ROWS: i64 = 1_000;
 
 /// Limits that keep drawing cheap compared with reading. They depend on the size of the body.
 #[derive(Debug)]
-struct Precision {
+struct TracePrecision {
     /// Maximum number of cells across a body whose edges pass through more than [`FEW_ROWS`] rows.
     cells_across: f64,
     /// Number of marks after which the raster becomes coarser for the first time.
@@ -33,7 +33,7 @@ struct Precision {
     further_marks: i64,
 }
 
-impl Precision {
+impl TracePrecision {
     /// Minimum length of a large body, in bytes.
     const LARGE_BODY: usize = 256 << 10;
 
@@ -77,7 +77,7 @@ pub(crate) struct Trace {
     exterior: Crossings,
     holes: Crossings,
     rings: usize,
-    precision: &'static Precision,
+    precision: &'static TracePrecision,
     /// Number of remaining marks, times [`POSITIONS_A_MARK`].
     allowance: i64,
     /// Number of rows that edges have passed through.
@@ -93,9 +93,9 @@ impl Trace {
     /// Begins a body of this length, in bytes.
     pub(crate) fn new(length: usize) -> Self {
         let raster = Raster::new();
-        let precision = match length < Precision::LARGE_BODY {
-            true => &Precision::SMALL,
-            false => &Precision::LARGE,
+        let precision = match length < TracePrecision::LARGE_BODY {
+            true => &TracePrecision::SMALL,
+            false => &TracePrecision::LARGE,
         };
         Self {
             scale: scale_of(raster.level()),

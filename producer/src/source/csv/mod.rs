@@ -3,6 +3,7 @@
 //! The start of the file shows its [layout]. All rows then show which columns have [numbers], so the
 //! file is read twice.
 
+mod declared;
 mod geometry;
 mod layout;
 mod numbers;
@@ -10,6 +11,7 @@ mod quotes;
 mod records;
 mod types;
 
+use geoclaim_common::table::Cell;
 use std::io;
 
 use geoclaim_common::{
@@ -20,11 +22,43 @@ use geoclaim_common::{
 use super::{FileOptions, OpenedText, Opening};
 use crate::{
     read::{NoteKind, Reopen},
-    table::{FeatureWriter, TableCell, TableFacts},
+    table::{FeatureWriter, TableFacts},
 };
+use declared::DeclaredType;
 pub(super) use layout::CsvLayout;
 use records::CsvRecords;
-use types::{CellType, TypeSurvey};
+use types::{CsvType, TypeSurvey};
+
+/// Returns what is known about the type of each column, and the names of the columns that a `.csvt` file describes.
+fn declared_types(
+    layout: &CsvLayout,
+    options: &FileOptions,
+    opening: &Opening,
+) -> io::Result<(Vec<Option<DeclaredType>>, Vec<String>)> {
+    let names = &layout.names;
+    if let Some(name) = options.text_columns.iter().find(|it| !names.contains(it)) {
+        let problem = format!(
+            "it has no column {name:?}, but {:?}; correct the name",
+            &names[..names.len().min(40)]
+        );
+        return Err(io::Error::other(Setting::TextColumns.after(problem)));
+    }
+    // Ids from content must stay those that were made without that file.
+    let has_content_ids = opening.run.id_rule == crate::IdRule::Content;
+    let mut types = declared::beside(&opening.name);
+    if types.len() != names.len() || has_content_ids {
+        types = vec![None; names.len()];
+    }
+    let described = names.iter().zip(&types).filter(|it| it.1.is_some());
+    let described = described.map(|it| it.0.clone()).collect();
+    for (name, kind) in names.iter().zip(&mut types) {
+        let was_text = kind.is_none() && opening.run.text_columns.contains(name);
+        if was_text || options.text_columns.contains(name) {
+            *kind = Some(DeclaredType::Text);
+        }
+    }
+    Ok((types, described))
+}
 
 /// Opens a text in UTF-8.
 pub(super) fn open(
@@ -57,18 +91,31 @@ pub(super) fn open(
     let types = survey.types(options.decimal_mark);
     let mark = survey.coordinates.mark(options.decimal_mark);
     let mut columns = Vec::new();
+    let (declared, guessed_columns) = declared_types(&layout, options, opening)?;
     for (at, (column, kind)) in layout.names.iter().zip(types).enumerate() {
-        if let CellType::Ambiguous(example) = &kind {
+        let kind = match declared[at] {
+            Some(DeclaredType::Text) => CsvType::Text,
+            Some(DeclaredType::Time) => CsvType::Time,
+            Some(DeclaredType::Boolean) => CsvType::Flag,
+            Some(DeclaredType::Real) | None => kind,
+        };
+        if let (CsvType::Number(_), None, Some(code)) = (&kind, declared[at], survey.code_in(at)) {
+            let detail = format!(
+                "column {column:?} of {name} is read as numbers, so {code:?} loses its last zero"
+            );
+            notes.add(NoteKind::CodesAsNumbers, detail);
+        }
+        if let CsvType::Ambiguous(example) = &kind {
             let detail = format!("column {column:?} of {name} has values such as {example:?}");
             notes.add(NoteKind::NumbersAsText, detail);
         }
-        if let CellType::Marked(marker) = &kind {
+        if let CsvType::Marked(marker) = &kind {
             let detail = format!(
                 "column {column:?} of {name} has numbers, but stays text because of the value {marker:?}"
             );
             notes.add(NoteKind::MissingValueMarks, detail);
         }
-        let is_filler = layout.unnamed.contains(&at) && kind == CellType::Empty;
+        let is_filler = layout.unnamed.contains(&at) && kind == CsvType::Empty;
         if !is_filler && !layout.place.has(at) {
             columns.push((at, column.clone(), kind));
         }
@@ -83,7 +130,14 @@ pub(super) fn open(
     let id = id(|name| name == "id").or(id(|name| name.eq_ignore_ascii_case("id")));
     let id = id.filter(|_| !options.as_areas);
     let mut schema = Schema::default();
-    let column = |(_, name, _): &(_, String, _)| SchemaColumn::new(name, ColumnType::Null);
+    let column = |(at, name, kind): &(usize, String, CsvType)| {
+        let kind = match (declared[*at], kind) {
+            (Some(DeclaredType::Text), _) => ColumnType::Text,
+            (Some(DeclaredType::Real), CsvType::Number(_) | CsvType::Empty) => ColumnType::Float64,
+            _ => ColumnType::Null,
+        };
+        SchemaColumn::new(name, kind)
+    };
     schema.columns = columns.iter().map(column).collect();
     schema.id_column = id.map(|at| columns[at].1.clone());
     let mut records = CsvRecords::new(reopen()?, &layout, max_bytes)?;
@@ -106,7 +160,7 @@ pub(super) fn open(
                     geometry => geometry,
                 }?;
                 let geometry = geometry.map(|it| it.with_own_system(is_declared));
-                let mut member = TableCell::Null;
+                let mut member = Cell::Null;
                 for (index, (at, _, kind)) in columns.iter().enumerate() {
                     let cell = kind.cell(cells[*at]);
                     to.value(index, &cell);
@@ -127,6 +181,7 @@ pub(super) fn open(
         name,
         schema.columns.iter().map(|it| &*it.name),
         notes,
+        None,
         write,
     )?;
     let table = TableFacts {
@@ -138,6 +193,7 @@ pub(super) fn open(
         is_numbered: false,
         other_columns,
         unreadable_columns: Vec::new(),
+        guessed_columns,
     };
     Ok(OpenedText::of_table(lines, table))
 }

@@ -2,14 +2,16 @@
 
 use super::{
     CsvLayout,
+    declared::usual_time,
     geometry::GeometryPlace,
     numbers::{CoordinateMarks, MARKS, is_missing, number},
 };
-use crate::{source::DecimalMark, table::TableCell};
+use crate::source::DecimalMark;
+use geoclaim_common::table::Cell;
 
 /// How the cells of a column are read.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum CellType {
+pub(super) enum CsvType {
     Empty,
     Boolean,
     Number(DecimalMark),
@@ -18,20 +20,30 @@ pub(super) enum CellType {
     Ambiguous(String),
     /// Text that would be numbers without this mark for a missing one.
     Marked(String),
+    /// Dates or timestamps of GDAL.
+    Time,
+    /// `1` and `0`.
+    Flag,
 }
 
-impl CellType {
-    pub(super) fn cell<'a>(&self, text: &'a str) -> TableCell<'a> {
+impl CsvType {
+    pub(super) fn cell<'a>(&self, text: &'a str) -> Cell<'a> {
         let typed = match self {
-            _ if text.trim().is_empty() && *self != Self::Text => Some(TableCell::Null),
-            _ if text.is_empty() => Some(TableCell::Null),
-            Self::Boolean => boolean(text.trim()).map(TableCell::Boolean),
-            Self::Number(mark) => {
-                number(text.trim(), *mark).map(|it| TableCell::Json(it.json.into()))
-            }
+            _ if text.trim().is_empty() && *self != Self::Text => Some(Cell::Null),
+            _ if text.is_empty() => Some(Cell::Null),
+            Self::Boolean => boolean(text.trim()).map(Cell::Boolean),
+            Self::Flag => boolean(text.trim())
+                .or(match text.trim() {
+                    "1" => Some(true),
+                    "0" => Some(false),
+                    _ => None,
+                })
+                .map(Cell::Boolean),
+            Self::Time => Some(Cell::Text(usual_time(text))),
+            Self::Number(mark) => number(text.trim(), *mark).map(|it| Cell::Json(it.json.into())),
             _ => None,
         };
-        typed.unwrap_or(TableCell::Text(text.into()))
+        typed.unwrap_or(Cell::Text(text.into()))
     }
 }
 
@@ -51,6 +63,10 @@ struct ColumnReadings {
     example: Option<String>,
     /// First value that stands for a missing one. It counts for nothing else.
     marker: Option<String>,
+    /// First number with decimals that end in a needless zero, such as `1.10`.
+    padded: Option<String>,
+    /// Least and most decimals of the numbers that have some.
+    decimals: (usize, usize),
 }
 
 /// What the rows so far show.
@@ -70,6 +86,8 @@ impl TypeSurvey {
             is_grouped: [false; 2],
             example: None,
             marker: None,
+            padded: None,
+            decimals: (usize::MAX, 0),
         };
         Self {
             columns: vec![anything; layout.names.len()],
@@ -92,9 +110,17 @@ impl TypeSurvey {
         }
     }
 
+    /// Returns a number of a column that is probably a code. Prices end in zeros too, but all have the same decimals.
+    pub(super) fn code_in(&self, column: usize) -> Option<&str> {
+        let ColumnReadings {
+            padded, decimals, ..
+        } = &self.columns[column];
+        padded.as_deref().filter(|_| decimals.0 < decimals.1)
+    }
+
     /// Returns the type of each column. `declared` is the decimal mark that the user has named; only then
     /// are separators of thousands read.
-    pub(super) fn types(&self, declared: Option<DecimalMark>) -> Vec<CellType> {
+    pub(super) fn types(&self, declared: Option<DecimalMark>) -> Vec<CsvType> {
         let shows = |at: usize| {
             let is_only = |it: &ColumnReadings| it.is_number[at] && !it.is_number[1 - at];
             self.columns.iter().any(is_only)
@@ -111,17 +137,17 @@ impl TypeSurvey {
                     && (declared.is_some() || !it.is_grouped[*mark as usize])
             };
             match (mark.filter(fits), &it.example) {
-                _ if !it.has_values => CellType::Empty,
-                _ if it.is_boolean => CellType::Boolean,
-                (Some(mark), _) => CellType::Number(mark),
-                _ if it.is_number == [false; 2] || declared.is_some() => CellType::Text,
-                (None, None) => CellType::Number(DecimalMark::Point),
-                (None, Some(example)) => CellType::Ambiguous(example.clone()),
+                _ if !it.has_values => CsvType::Empty,
+                _ if it.is_boolean => CsvType::Boolean,
+                (Some(mark), _) => CsvType::Number(mark),
+                _ if it.is_number == [false; 2] || declared.is_some() => CsvType::Text,
+                (None, None) => CsvType::Number(DecimalMark::Point),
+                (None, Some(example)) => CsvType::Ambiguous(example.clone()),
             }
         };
         let with_marker = |it: &ColumnReadings| match (type_of(it), &it.marker) {
-            (CellType::Number(_), Some(marker)) => CellType::Marked(marker.clone()),
-            (_, Some(_)) => CellType::Text,
+            (CsvType::Number(_), Some(marker)) => CsvType::Marked(marker.clone()),
+            (_, Some(_)) => CsvType::Text,
             (kind, None) => kind,
         };
         self.columns.iter().map(with_marker).collect()
@@ -141,6 +167,19 @@ impl ColumnReadings {
             self.is_number[at] = found.is_some();
             if let Some(found) = found {
                 self.is_grouped[at] |= found.is_grouped;
+                if let Some((_, decimals)) = found
+                    .json
+                    .split_once('.')
+                    .filter(|it| !it.1.contains(['e', 'E']))
+                {
+                    self.decimals = (
+                        self.decimals.0.min(decimals.len()),
+                        self.decimals.1.max(decimals.len()),
+                    );
+                    if self.padded.is_none() && decimals.len() > 1 && decimals.ends_with('0') {
+                        self.padded = Some(text.to_owned());
+                    }
+                }
                 if self.example.is_none() && (found.is_grouped || found.json.contains('.')) {
                     self.example = Some(text.to_owned());
                 }

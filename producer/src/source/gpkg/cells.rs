@@ -7,7 +7,7 @@ use geoclaim_common::{schema::ColumnType, values::PropertyValue};
 use rusqlite::types::ValueRef;
 use serde_json::value::RawValue;
 
-use crate::table::TableCell;
+use geoclaim_common::table::Cell;
 
 /// Returns the type for a declaration in upper case, such as `TEXT(20)`.
 pub(super) fn declared_type(declared: &str) -> ColumnType {
@@ -25,42 +25,42 @@ pub(super) fn declared_type(declared: &str) -> ColumnType {
     }
 }
 
-/// Converts a value in a column of some type.
-pub(super) fn cell_of(value: ValueRef<'_>, kind: ColumnType) -> Result<TableCell<'_>, Utf8Error> {
-    Ok(match (value, kind) {
-        (ValueRef::Null, _) => TableCell::Null,
-        (ValueRef::Integer(number), ColumnType::Boolean) => TableCell::Boolean(number != 0),
-        (ValueRef::Integer(number), _) => TableCell::Whole(number),
-        (ValueRef::Real(number), ColumnType::Float32) => TableCell::Real(decimal_of(number as f32)),
-        (ValueRef::Real(number), _) => TableCell::Real(number),
-        (ValueRef::Blob(bytes), ColumnType::Text) if str::from_utf8(bytes).is_ok() => {
-            TableCell::Text(String::from_utf8_lossy(bytes))
-        }
-        (ValueRef::Blob(bytes), _) => TableCell::Text(hexadecimal(bytes).into()),
-        (ValueRef::Text(bytes), _) => match (str::from_utf8(bytes)?, kind) {
-            (json, ColumnType::Json) if serde_json::from_str::<&RawValue>(json).is_ok() => {
-                TableCell::Json(json.into())
-            }
-            (text, ColumnType::Timestamp | ColumnType::LocalTimestamp) => {
-                TableCell::Text(moment(text))
-            }
-            (text, _) => TableCell::Text(text.into()),
-        },
-    })
+/// Returns the type for a declaration in upper case that the standard lacks, by the rules of SQLite.
+pub(super) fn by_affinity(declared: &str) -> Option<ColumnType> {
+    let has = |parts: &[&str]| parts.iter().any(|it| declared.contains(it));
+    if has(&["INTERVAL", "POINT", "CHAR", "CLOB", "TEXT"]) {
+        None
+    } else if has(&["INT"]) {
+        Some(ColumnType::Int64)
+    } else if has(&["REAL", "FLOA", "DOUB"]) {
+        Some(ColumnType::Float64)
+    } else {
+        has(&["BOOL"]).then_some(ColumnType::Boolean)
+    }
 }
 
-/// Returns a number of 32 bits with the digits that GDAL prints: eight, unless these lose it or end in
-/// noise. Earlier releases have published these.
-fn decimal_of(number: f32) -> f64 {
-    let eight = format!("{number:.7e}");
-    let is_good =
-        eight.parse() == Ok(number) && !eight.contains("00000") && !eight.contains("99999");
-    let text = if is_good {
-        eight
-    } else {
-        format!("{number:e}")
-    };
-    text.parse().unwrap_or(number.into())
+/// Converts a value in a column of some type.
+pub(super) fn cell_of(value: ValueRef<'_>, kind: ColumnType) -> Result<Cell<'_>, Utf8Error> {
+    Ok(match (value, kind) {
+        (ValueRef::Null, _) => Cell::Null,
+        (ValueRef::Integer(number), ColumnType::Boolean) => Cell::Boolean(number != 0),
+        (ValueRef::Integer(number), _) => Cell::Whole(number.into()),
+        (ValueRef::Real(number), ColumnType::Float32) => {
+            Cell::Real(geoclaim_common::table::gdal_digits(number as f32))
+        }
+        (ValueRef::Real(number), _) => Cell::Real(number),
+        (ValueRef::Blob(bytes), ColumnType::Text) if str::from_utf8(bytes).is_ok() => {
+            Cell::Text(String::from_utf8_lossy(bytes))
+        }
+        (ValueRef::Blob(bytes), _) => Cell::Text(hexadecimal(bytes).into()),
+        (ValueRef::Text(bytes), _) => match (str::from_utf8(bytes)?, kind) {
+            (json, ColumnType::Json) if serde_json::from_str::<&RawValue>(json).is_ok() => {
+                Cell::Json(json.into())
+            }
+            (text, ColumnType::Timestamp | ColumnType::LocalTimestamp) => Cell::Text(moment(text)),
+            (text, _) => Cell::Text(text.into()),
+        },
+    })
 }
 
 fn hexadecimal(bytes: &[u8]) -> String {

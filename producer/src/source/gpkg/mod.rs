@@ -3,6 +3,7 @@
 mod cells;
 mod rows;
 mod table;
+mod typed;
 
 use std::path::Path;
 
@@ -60,15 +61,19 @@ pub(super) fn layers(file: &Path) -> Result<Option<Vec<String>>, String> {
     Ok(Some(layers.into_iter().map(|(name, _)| name).collect()))
 }
 
-/// Converts the value of a geometry column: a header, and WKB.
+/// Returns the WKB after the header in a value of a geometry column.
+fn wkb_of(blob: &[u8]) -> Option<&[u8]> {
+    let [b'G', b'P', 0, flags, ..] = *blob else {
+        return None;
+    };
+    let envelope = [0, 32, 48, 48, 64].get(usize::from(flags >> 1 & 7))?;
+    blob.get(8 + envelope..)
+}
+
+/// Converts the value of a geometry column.
 fn geometry_of(blob: &[u8]) -> Result<ConvertedGeometry, String> {
     const NO_HEADER: &str = "the geometry has no valid header of a GeoPackage";
-    let [b'G', b'P', 0, flags, ..] = *blob else {
-        return Err(NO_HEADER.to_owned());
-    };
-    let envelope = [0, 32, 48, 48, 64].get(usize::from(flags >> 1 & 7));
-    let wkb = envelope.and_then(|bytes| blob.get(8 + bytes..));
-    let converted = wkb::to_geojson_as_gdal(wkb.ok_or(NO_HEADER)?, None)?;
+    let converted = wkb::to_geojson_as_gdal(wkb_of(blob).ok_or(NO_HEADER)?, None)?;
     // The table has the reference system.
     Ok(ConvertedGeometry {
         crs: None,

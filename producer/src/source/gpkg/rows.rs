@@ -1,12 +1,13 @@
 //! Writes the rows of a layer as features.
 
+use geoclaim_common::table::{Cell, JsonWriter};
 use std::{io, sync::Arc};
 
 use geoclaim_common::schema::{ColumnType, SchemaColumn};
 use rusqlite::{OptionalExtension as _, Row, types::ValueRef};
 use tempfile::TempDir;
 
-use super::{GpkgTable, cells::cell_of, damaged, geometry_of};
+use super::{GpkgTable, cells::cell_of, damaged, geometry_of, typed, wkb_of};
 use crate::{
     read::{CrsRule, NoteKind, degrees},
     source::{
@@ -14,7 +15,7 @@ use crate::{
         gdal::{GeometryConverter, LayerCopy, ShapefileFacts},
         run::InputRun,
     },
-    table::{Batches, FeatureWriter, TableCell},
+    table::{BatchBuilder, FeatureWriter, TableOutput},
     wkb::{ConvertedGeometry, is_curve},
 };
 
@@ -92,8 +93,9 @@ impl LayerRows {
     pub(in crate::source) fn start(
         self,
         opening: &Opening,
+        builder: Option<BatchBuilder>,
         folder: Option<Arc<TempDir>>,
-    ) -> io::Result<Batches> {
+    ) -> io::Result<TableOutput> {
         let names = Vec::from_iter(self.table.columns.iter().map(|(_, it)| it.name.clone()));
         let (rule, run, name) = (opening.rule, opening.run.clone(), opening.name.clone());
         let write = move |to: &mut FeatureWriter<'_>| {
@@ -108,6 +110,7 @@ impl LayerRows {
             &opening.name,
             names.iter().map(|it| &**it),
             &opening.notes,
+            builder,
             write,
         )
     }
@@ -125,17 +128,44 @@ impl LayerRows {
             .prepare(&table.all_rows())
             .map_err(failed)?;
         let mut rows = query.query([]).map_err(failed)?;
+        let kinds = Vec::from_iter(table.schema().columns.iter().map(|it| it.kind));
         while let Some(row) = rows.next().map_err(failed)? {
             let (key, blob) = (row.get(0).map_err(failed)?, row.get_ref(1).map_err(failed)?);
             let mut id = match &self.ids {
                 RowIds::Key(prefix) if prefix.is_empty() => {
                     run.so_far().numbers.add(key);
-                    TableCell::Whole(key)
+                    Cell::Whole(key.into())
                 }
-                RowIds::Key(prefix) => TableCell::Text(format!("{prefix}{key}").into()),
-                _ => TableCell::Null,
+                RowIds::Key(prefix) => Cell::Text(format!("{prefix}{key}").into()),
+                _ => Cell::Null,
             };
             let lost = self.shapefile.as_ref().and_then(|it| it.loss_of(key));
+            let is_readable = add_values(row, table, &kinds, to);
+            if let Some(builder) = to.builder() {
+                if let Some(problem) = builder.take_problem() {
+                    to.reject(&problem)?;
+                    continue;
+                }
+                let spelled = |at: Option<usize>| {
+                    let value = at.and_then(|at| {
+                        cell_of(row.get_ref(at + 2).ok()?, table.columns[at].1.kind).ok()
+                    });
+                    value.unwrap_or(Cell::Null)
+                };
+                let member = match self.ids {
+                    RowIds::Column(at) => spelled(Some(at)),
+                    _ => id.clone(),
+                };
+                // What is no geometry is not plain either.
+                let wkb = (blob != ValueRef::Null)
+                    .then(|| blob.as_blob().ok().and_then(wkb_of).unwrap_or_default());
+                let is_whole = is_readable && (wkb.is_some() || lost.is_none());
+                if is_whole && builder.end_plain(&member, &spelled(builder.id_column), wkb) {
+                    geometries.is_plausible |= wkb.is_some();
+                    to.after_row()?;
+                    continue;
+                }
+            }
             let mut geometry = match (blob, lost) {
                 (ValueRef::Null, Some(problem)) => Err(problem),
                 (ValueRef::Null, None) => Ok(None),
@@ -148,7 +178,7 @@ impl LayerRows {
             };
             for (at, (_, column)) in table.columns.iter().enumerate() {
                 match value_of(row, at + 2, column, self.shapefile.as_ref(), to) {
-                    Ok(TableCell::Null) if self.omits_nulls => {}
+                    Ok(Cell::Null) if self.omits_nulls => {}
                     Ok(cell) => {
                         to.value(at, &cell);
                         if matches!(self.ids, RowIds::Column(of) if of == at) {
@@ -167,13 +197,58 @@ impl LayerRows {
     }
 }
 
+/// Adds the values of a row to the batch, if there is one. Returns `false` if a text is invalid.
+fn add_values(
+    row: &Row<'_>,
+    table: &GpkgTable,
+    kinds: &[ColumnType],
+    to: &mut FeatureWriter<'_>,
+) -> bool {
+    let mut is_readable = true;
+    for (at, kind) in kinds.iter().enumerate() {
+        if !to.builder().is_some_and(|it| it.wants(at)) {
+            continue;
+        }
+        let value = row
+            .get_ref(at + 2)
+            .ok()
+            .and_then(|it| typed::value_of(it, *kind));
+        is_readable &= value.is_some();
+        let mut value = value.unwrap_or(Cell::Null);
+        if let (
+            Cell::Text(text),
+            ColumnType::Date | ColumnType::Timestamp | ColumnType::LocalTimestamp,
+        ) = (&value, kind)
+            && let Some((time, is_changed)) = typed::time_as_gdal(text, *kind)
+        {
+            if is_changed {
+                let (name, read) = (&table.columns[at].1.name, JsonWriter::default().text(&time));
+                to.note_once(NoteKind::ChangedDates, |source| {
+                    format!("column {name:?} of {source} has values such as {text:?}, which is read as {read}")
+                });
+            }
+            value = time;
+        } else if let (Cell::Moment { .. }, Ok(ValueRef::Text(text))) =
+            (&value, row.get_ref(at + 2))
+            && text.get(10) == Some(&b'T')
+            && text[10..].iter().any(|it| b"+-".contains(it))
+        {
+            value = Cell::Text(String::from_utf8_lossy(text));
+        }
+        to.builder()
+            .into_iter()
+            .for_each(|it| it.add(at, || value.clone()));
+    }
+    is_readable
+}
+
 fn value_of<'r>(
     row: &'r Row<'_>,
     at: usize,
     SchemaColumn { name, kind, .. }: &SchemaColumn,
     shapefile: Option<&ShapefileFacts>,
     to: &mut FeatureWriter<'_>,
-) -> Result<TableCell<'r>, String> {
+) -> Result<Cell<'r>, String> {
     let value = row.get_ref(at).map_err(damaged)?;
     if *kind == ColumnType::Binary && value != ValueRef::Null {
         let detail = |source: &str| format!("column {name:?} of {source}, in hexadecimal");

@@ -1,6 +1,6 @@
 //! Describes a table of a GeoPackage: its key, its columns and its geometries.
 
-use std::path::Path;
+use std::{collections::HashMap, path::Path};
 
 use geoclaim_common::schema::{ColumnType, Schema, SchemaColumn};
 use geoclaim_geometry::{geojson::Epsg, reproject};
@@ -29,7 +29,7 @@ const TYPE_NAMES: [&str; 12] = [
 #[derive(Debug)]
 pub(in crate::source) struct GpkgTable {
     pub(super) connection: Connection,
-    name: String,
+    pub(super) name: String,
     /// Column with the primary key.
     key: String,
     /// Name that this column has in the source.
@@ -37,6 +37,8 @@ pub(in crate::source) struct GpkgTable {
     pub(in crate::source) geometry: String,
     /// The other columns, each with its name in the table.
     pub(in crate::source) columns: Vec<(String, SchemaColumn)>,
+    /// By their names in the table, the columns whose values show another type than the text that `columns` has.
+    pub(super) affinities: HashMap<String, ColumnType>,
     geometry_type: Option<String>,
     /// `None` if the file does not know it.
     pub(in crate::source) system: Option<LayerSystem>,
@@ -101,6 +103,7 @@ impl GpkgTable {
             geometry_type: number.and_then(|at| geometry_type(at + 1, has_heights)),
             name: name.to_owned(),
             columns: Vec::new(),
+            affinities: HashMap::new(),
             connection,
             key_name: key.clone(),
             key,
@@ -109,6 +112,11 @@ impl GpkgTable {
         for (column, declared, is_key) in all {
             if !is_key && !column.eq_ignore_ascii_case(&table.geometry) {
                 let kind = table.type_of(&column, &declared)?;
+                if let Some(found) =
+                    cells::by_affinity(&declared).filter(|_| kind == ColumnType::Text)
+                {
+                    table.affinities.insert(column.clone(), found);
+                }
                 table
                     .columns
                     .push((column.clone(), SchemaColumn::new(column, kind)));
@@ -148,7 +156,13 @@ impl GpkgTable {
 
     pub(in crate::source) fn schema(&self) -> Schema {
         let mut schema = Schema::default();
-        schema.columns = self.columns.iter().map(|(_, it)| it.clone()).collect();
+        let column = |(stored, it): &(String, SchemaColumn)| {
+            SchemaColumn::new(
+                &it.name,
+                self.affinities.get(stored).copied().unwrap_or(it.kind),
+            )
+        };
+        schema.columns = self.columns.iter().map(column).collect();
         schema.geometry_type.clone_from(&self.geometry_type);
         schema.crs = self.system.as_ref().map(LayerSystem::name);
         schema

@@ -4,10 +4,9 @@
 
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use geoclaim_common::schema::ColumnType;
+use geoclaim_common::table::{Cell, CellType, decimal};
 use serde_json::value::RawValue;
 use tokio_postgres::types::{Kind, Type};
-
-use crate::table::{TableCell, decimal};
 
 /// Type of a column.
 #[derive(Clone, Copy, Debug)]
@@ -15,6 +14,8 @@ pub(super) struct DatabaseType {
     /// Type of its values or, in an array, of their elements.
     element: ColumnType,
     is_array: bool,
+    /// Whether JSON has its values or its elements as what `element` says.
+    is_exact: bool,
     /// Expression that prepares a value, in which `{}` stands for it.
     prepared: &'static str,
 }
@@ -60,7 +61,13 @@ impl DatabaseType {
             ("json" | "jsonb" | "hstore" | "record", _) => (ColumnType::Json, "{}"),
             _ => (ColumnType::Text, "{}"),
         };
+        let is_text = ["text", "varchar", "bpchar", "name", "citext"].contains(&kind.name());
         Self {
+            is_exact: match element {
+                ColumnType::Json => false,
+                ColumnType::Text => is_text || matches!(kind.kind(), Kind::Enum(_)),
+                _ => true,
+            },
             element,
             is_array,
             prepared,
@@ -75,41 +82,92 @@ impl DatabaseType {
         }
     }
 
+    /// Returns three aggregates, if the type of a column depends on its values: whether a decimal is NaN, and the
+    /// least and the most dimensions of an array.
+    pub(super) fn probe(self, column: &str, modifier: i32) -> Option<String> {
+        let has_nan = match (self.scaled(modifier), self.is_array) {
+            (None, _) => "false".to_owned(),
+            (_, true) => format!("bool_or('NaN' = ANY ({column}::numeric[]))"),
+            (_, false) => format!("bool_or({column} = 'NaN')"),
+        };
+        if self.is_array && self.is_exact {
+            return Some(format!(
+                "{has_nan}, min(array_ndims({column})), max(array_ndims({column}))"
+            ));
+        }
+        self.scaled(modifier).map(|_| format!("{has_nan}, 0, 0"))
+    }
+
+    fn scaled(self, modifier: i32) -> Option<CellType> {
+        let bits = i64::from(modifier) - 4;
+        let has_scale = self.element == ColumnType::Decimal && bits >= 0;
+        has_scale.then(|| CellType::decimal(bits >> 16, bits & 0xffff))?
+    }
+
+    /// Returns the type of a column in a release, by the results of its [probe](Self::probe).
+    pub(super) fn cell_type(
+        self,
+        modifier: i32,
+        has_nan: bool,
+        dimensions: [Option<i32>; 2],
+    ) -> CellType {
+        let scaled = self.scaled(modifier).filter(|_| !has_nan);
+        let element = scaled.unwrap_or_else(|| self.element.usual());
+        if !self.is_array {
+            return element;
+        }
+        if !self.is_exact || dimensions[0] != dimensions[1] {
+            return CellType::Json;
+        }
+        (0..dimensions[0].unwrap_or(1)).fold(element, |inner, _| CellType::List(inner.into()))
+    }
+
+    /// Converts a value of [`Self::as_json`] for a column of a release.
+    pub(super) fn typed<'a>(
+        self,
+        json: &'a str,
+        kind: &CellType,
+        has_not_finite: &mut bool,
+    ) -> Cell<'a> {
+        match kind {
+            CellType::Json if self.is_array => self.cell(json, has_not_finite),
+            CellType::Json => Cell::Json(json.into()),
+            _ => Cell::of_untyped(json),
+        }
+    }
+
     /// Returns the expression for the values of a column as JSON.
     pub(super) fn as_json(self, column: &str) -> String {
         format!("to_json({})::text", self.prepared.replace("{}", column))
     }
 
     /// Converts a value of that expression. Notes if it has a number that JSON lacks.
-    pub(super) fn cell<'a>(self, json: &'a str, has_not_finite: &mut bool) -> TableCell<'a> {
+    pub(super) fn cell<'a>(self, json: &'a str, has_not_finite: &mut bool) -> Cell<'a> {
         use ColumnType::{Binary, Decimal, Float32, Float64, Timestamp};
         let text = json.strip_prefix('"').and_then(|it| it.strip_suffix('"'));
         let converted = match (self.element, text) {
             (Float32 | Float64 | Decimal, Some(_)) => {
                 *has_not_finite = true;
-                Some(TableCell::Null)
+                Some(Cell::Null)
             }
             (Binary | Decimal | Float32 | Float64 | Timestamp, _) if json.starts_with('[') => {
                 self.array(json, has_not_finite)
             }
-            _ if json == "null" => Some(TableCell::Null),
-            (Float32, _) => json
-                .parse::<f32>()
-                .ok()
-                .map(|it| TableCell::Real(it.into())),
-            (Float64, _) => json.parse().ok().map(TableCell::Real),
-            (Decimal, _) => Some(TableCell::Json(decimal(json).to_string().into())),
+            _ if json == "null" => Some(Cell::Null),
+            (Float32, _) => json.parse::<f32>().ok().map(|it| Cell::Real(it.into())),
+            (Float64, _) => json.parse().ok().map(Cell::Real),
+            (Decimal, _) => Some(Cell::Json(decimal(json).to_string().into())),
             (Timestamp, Some(text)) => text
                 .strip_suffix("+00:00")
-                .map(|it| TableCell::Text(format!("{it}Z").into())),
-            (Binary, Some(text)) => base64_of(text).map(|it| TableCell::Text(it.into())),
+                .map(|it| Cell::Text(format!("{it}Z").into())),
+            (Binary, Some(text)) => base64_of(text).map(|it| Cell::Text(it.into())),
             _ => None,
         };
-        converted.unwrap_or(TableCell::Json(json.into()))
+        converted.unwrap_or(Cell::Json(json.into()))
     }
 
     /// Converts an array. It has at most six dimensions.
-    fn array(self, json: &str, has_not_finite: &mut bool) -> Option<TableCell<'static>> {
+    fn array(self, json: &str, has_not_finite: &mut bool) -> Option<Cell<'static>> {
         let mut list = vec![b'['];
         for (at, element) in serde_json::from_str::<Vec<&RawValue>>(json)
             .ok()?
@@ -120,7 +178,7 @@ impl DatabaseType {
             self.cell(element.get(), has_not_finite).write(&mut list);
         }
         list.push(b']');
-        Some(TableCell::Json(String::from_utf8(list).ok()?.into()))
+        Some(Cell::Json(String::from_utf8(list).ok()?.into()))
     }
 }
 

@@ -7,6 +7,10 @@ mod cells;
 mod query;
 mod relations;
 
+use geoclaim_common::{
+    schema::SchemaColumn,
+    table::{Cell, Column},
+};
 use std::{io, pin::pin};
 
 use futures_util::TryStreamExt as _;
@@ -23,7 +27,7 @@ use tokio_postgres::{
 use super::{FileOptions, OpenedText, Opening, Purpose, Source, database::DatabaseName};
 use crate::{
     read::{CrsRule, NoteKind, degrees},
-    table::{FeatureWriter, TableCell, TableFacts},
+    table::{BatchBuilder, FeatureWriter, TableFacts, TableOutput},
     wkb::{self, AddedPositions, ConvertedGeometry, GeodesicEdges},
 };
 use query::TableQuery;
@@ -137,7 +141,7 @@ fn open(database: Database, query: TableQuery, opening: &Opening) -> io::Result<
         let choice = format!("PostGIS transforms {} from {code} to WGS 84", opening.name);
         opening.notes.add(NoteKind::Choice, choice);
     }
-    let table = TableFacts {
+    let mut table = TableFacts {
         crs,
         has_all_rows: false,
         is_boxed: false,
@@ -146,15 +150,31 @@ fn open(database: Database, query: TableQuery, opening: &Opening) -> io::Result<
         is_numbered: false,
         other_columns: vec![query.geometry_column().to_owned()],
         unreadable_columns: query.unreadable.clone(),
+        guessed_columns: Vec::new(),
     };
     if opening.purpose == Purpose::Schema {
-        return Ok(OpenedText::of_table(io::empty(), table));
+        return Ok(OpenedText::of_table(
+            TableOutput::Lines(Box::new(io::empty())),
+            table,
+        ));
+    }
+    let (mut builder, mut columns) = (None, Vec::new());
+    if let Some(request) = opening.batch_request(crs) {
+        let found = blocking(async || {
+            query
+                .typed_columns(&begin(&database).await?, |it| request.wants(it))
+                .await
+        });
+        columns = found.map_err(|fault| io::Error::other(fault.detail))?;
+        table.schema.columns = columns.iter().cloned().map(SchemaColumn::of).collect();
+        builder = Some(BatchBuilder::new(request, columns.clone()));
     }
     let mut rows = DatabaseRows {
         edges: GeodesicEdges::named("spherical").filter(|_| query.is_geography),
         is_plausible: !is_transformed,
         needs_all_rows: opening.needs_all_rows,
         query,
+        columns,
         rule,
     };
     let write = move |to: &mut FeatureWriter<'_>| {
@@ -162,12 +182,14 @@ fn open(database: Database, query: TableQuery, opening: &Opening) -> io::Result<
         written.map_err(|fault| io::Error::other(fault.detail))
     };
     let names = table.schema.columns.iter().map(|it| &*it.name);
-    let lines = FeatureWriter::start(&opening.name, names, &opening.notes, write)?;
+    let lines = FeatureWriter::start(&opening.name, names, &opening.notes, builder, write)?;
     Ok(OpenedText::of_table(lines, table))
 }
 
 struct DatabaseRows {
     query: TableQuery,
+    /// The columns of the batches, if these are wanted.
+    columns: Vec<Column>,
     edges: Option<GeodesicEdges>,
     rule: CrsRule,
     /// Whether the coordinates need no check here that they are no degrees.
@@ -208,7 +230,16 @@ impl DatabaseRows {
         while let Some(row) = rows.try_next().await.map_err(broken)? {
             let cells = self.query.cells(&row, to).map_err(broken)?;
             let id = self.query.id_of(&cells);
-            let written = match self.geometry(&row, to) {
+            self.query
+                .add_values(&row, &self.columns, to)
+                .map_err(broken)?;
+            let unfit = to.builder().and_then(BatchBuilder::take_problem);
+            if unfit.is_none() && self.ends_plain(&row, &id, &cells, to) {
+                to.after_row()
+                    .map_err(|error| Fault::unavailable(error.to_string()))?;
+                continue;
+            }
+            let written = match unfit.map_or_else(|| self.geometry(&row, to), Err) {
                 Ok(geometry) => {
                     cells
                         .iter()
@@ -216,12 +247,27 @@ impl DatabaseRows {
                         .for_each(|(at, cell)| to.value(at, cell));
                     to.end(&id, geometry.as_ref())
                 }
-                Err(problem) if id == TableCell::Null => to.reject(&problem),
+                Err(problem) if id == Cell::Null => to.reject(&problem),
                 Err(problem) => to.reject(&format!("id {}: {problem}", query::text_of(&id))),
             };
             written.map_err(|error| Fault::unavailable(error.to_string()))?;
         }
         Ok(())
+    }
+
+    /// Ends a row in the batch, if there is one, and the row is plain.
+    fn ends_plain(
+        &self,
+        row: &Row,
+        id: &Cell<'_>,
+        cells: &[Cell<'_>],
+        to: &mut FeatureWriter<'_>,
+    ) -> bool {
+        let (Some(builder), Ok(wkb)) = (to.builder(), row.try_get::<_, Option<Ewkb<'_>>>(0)) else {
+            return false;
+        };
+        let property = builder.id_column.map_or(&Cell::Null, |at| &cells[at]);
+        self.edges.is_none() && builder.end_plain(id, property, wkb.map(|it| it.0))
     }
 
     /// Returns the geometry of a row. Its first column is the stored one; its second is what PostGIS has

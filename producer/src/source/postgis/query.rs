@@ -1,5 +1,6 @@
 //! Describes the result of a query, and makes the statement that reads it.
 
+use geoclaim_common::table::{self, Cell};
 use std::borrow::Cow;
 
 use geoclaim_common::{
@@ -12,7 +13,7 @@ use tokio_postgres::{Client, Column, Row, error::SqlState, types::Type};
 use super::cells::{DatabaseType, base_of};
 use crate::{
     read::NoteKind,
-    table::{FeatureWriter, TableCell, geometry_type},
+    table::{FeatureWriter, geometry_type},
 };
 
 /// Numbers of the columns in the primary key of a table, in its order.
@@ -192,7 +193,7 @@ impl TableQuery {
             .iter()
             .map(|(at, kind)| kind.as_json(&format!("c{at}")));
         let selected = Vec::from_iter([geometry, made].into_iter().chain(values)).join(", ");
-        let names = Vec::from_iter((0..self.shape.len()).map(|at| format!("c{at}"))).join(", ");
+        let names = self.aliases();
         // The line break ends a comment. Without the offset, the server would compute a column twice.
         format!(
             "SELECT {selected} FROM (SELECT * FROM ({}\n) source ({names}) OFFSET 0) source",
@@ -200,12 +201,78 @@ impl TableQuery {
         )
     }
 
+    /// Returns the columns of a release. That reads the rows once if a type depends on their values.
+    pub(super) async fn typed_columns(
+        &self,
+        client: &Client,
+        is_wanted: impl Fn(&str) -> bool,
+    ) -> Result<Vec<table::Column>, Fault> {
+        let probe = |(at, kind): &(usize, DatabaseType)| {
+            let (name, _, modifier) = &self.shape[*at];
+            kind.probe(&format!("c{at}"), *modifier)
+                .filter(|_| is_wanted(name))
+        };
+        let probes = Vec::from_iter(self.properties.iter().filter_map(probe)).join(", ");
+        let mut found = None;
+        if !probes.is_empty() {
+            let statement = format!(
+                "SELECT {probes} FROM ({}\n) source ({})",
+                self.sql,
+                self.aliases()
+            );
+            found = Some(client.query_one(&statement, &[]).await.map_err(refused)?);
+        }
+        let mut columns = Vec::new();
+        let mut next = 0;
+        for property @ (at, kind) in &self.properties {
+            let (name, _, modifier) = &self.shape[*at];
+            let row = found.as_ref().filter(|_| probe(property).is_some());
+            let has_nan = row.and_then(|it| it.get(next)).unwrap_or(false);
+            let dimensions = [1, 2].map(|at| row.and_then(|it| it.get(next + at)));
+            next += 3 * usize::from(row.is_some());
+            columns.push(table::Column::new(
+                name,
+                kind.cell_type(*modifier, has_nan, dimensions),
+            ));
+        }
+        Ok(columns)
+    }
+
+    fn aliases(&self) -> String {
+        Vec::from_iter((0..self.shape.len()).map(|at| format!("c{at}"))).join(", ")
+    }
+
+    /// Adds the values in a row of the statement to the batch, if there is one.
+    pub(super) fn add_values(
+        &self,
+        row: &Row,
+        columns: &[table::Column],
+        to: &mut FeatureWriter<'_>,
+    ) -> Result<(), tokio_postgres::Error> {
+        let Some(builder) = to.builder() else {
+            return Ok(());
+        };
+        let mut has_not_finite = false;
+        for (at, ((_, kind), column)) in self.properties.iter().zip(columns).enumerate() {
+            let json: Option<&str> = row.try_get(at + 2)?;
+            let json = json.filter(|_| builder.wants(at));
+            let value = json.map_or(Cell::Null, |it| {
+                kind.typed(it, &column.kind, &mut has_not_finite)
+            });
+            builder.add(at, || value.clone());
+        }
+        if has_not_finite {
+            to.notes().add(NoteKind::NotFinite, "");
+        }
+        Ok(())
+    }
+
     /// Returns the properties in a row of the statement.
     pub(super) fn cells<'r>(
         &self,
         row: &'r Row,
         to: &mut FeatureWriter<'_>,
-    ) -> Result<Vec<TableCell<'r>>, tokio_postgres::Error> {
+    ) -> Result<Vec<Cell<'r>>, tokio_postgres::Error> {
         let mut has_not_finite = false;
         let mut cells = Vec::with_capacity(self.properties.len());
         for (at, ((_, kind), column)) in
@@ -217,27 +284,27 @@ impl TableQuery {
                     format!("column {:?} of {source}, in Base64", column.name)
                 });
             }
-            cells.push(json.map_or(TableCell::Null, |json| kind.cell(json, &mut has_not_finite)));
+            cells.push(json.map_or(Cell::Null, |json| kind.cell(json, &mut has_not_finite)));
         }
         if has_not_finite {
-            to.notes().add(NoteKind::NotFinite, "");
+            to.note_not_finite();
         }
         Ok(cells)
     }
 
     /// Returns the id of a row. The values of a key with several columns are joined by slashes.
-    pub(super) fn id_of<'r>(&self, cells: &[TableCell<'r>]) -> TableCell<'r> {
+    pub(super) fn id_of<'r>(&self, cells: &[Cell<'r>]) -> Cell<'r> {
         let escaped = |at: &usize| text_of(&cells[*at]).replace('%', "%25").replace('/', "%2F");
         match self.key[..] {
-            _ if self.key.iter().any(|at| cells[*at] == TableCell::Null) => TableCell::Null,
-            [] => TableCell::Null,
+            _ if self.key.iter().any(|at| cells[*at] == Cell::Null) => Cell::Null,
+            [] => Cell::Null,
             [at] => match &cells[at] {
-                TableCell::Json(json) if json.starts_with(['{', '[', 't', 'f']) => {
-                    TableCell::Text(json.clone())
+                Cell::Json(json) if json.starts_with(['{', '[', 't', 'f']) => {
+                    Cell::Text(json.clone())
                 }
                 cell => cell.clone(),
             },
-            _ => TableCell::Text(
+            _ => Cell::Text(
                 Vec::from_iter(self.key.iter().map(escaped))
                     .join("/")
                     .into(),
@@ -247,7 +314,7 @@ impl TableQuery {
 }
 
 /// Returns a value as text, without the quotes of JSON.
-pub(super) fn text_of<'a>(cell: &'a TableCell<'_>) -> Cow<'a, str> {
+pub(super) fn text_of<'a>(cell: &'a Cell<'_>) -> Cow<'a, str> {
     let mut json = Vec::new();
     cell.write(&mut json);
     let text = serde_json::from_slice::<String>(&json);

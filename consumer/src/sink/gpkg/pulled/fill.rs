@@ -2,7 +2,7 @@
 
 use std::{ops::Range, sync::mpsc};
 
-use geoclaim_common::{Fault, values::TypedValue};
+use geoclaim_common::{Fault, table::Cell};
 use rusqlite::{
     Connection, Statement,
     types::{ToSqlOutput, ValueRef},
@@ -15,7 +15,7 @@ use super::{
         connection::LayerConnection,
         index::{self, IndexCells},
     },
-    rows::{RowFailure, blob, sql_value, stored_values, value_names},
+    rows::{RowFailure, blob, sql_value, value_names},
 };
 use crate::sink::table::{TableChange, TableDifferences, TableLayout};
 
@@ -144,9 +144,9 @@ fn convert(
     for row in (change.rows)() {
         let (row, [features, notes]) = (row?, &mut block);
         let Some(digest) = row.digest else { continue };
-        let mut values = stored_values(layout, &row)?;
+        let mut values = layout.values(&row)?;
         let key = match layout.key.1.map(|at| values.remove(at)) {
-            Some(Some(TypedValue::Whole(own))) => own,
+            Some(Cell::Whole(own)) => own as i64,
             _ => last_key.saturating_add(1),
         };
         (count, last_key) = (count + 1, last_key.max(key));

@@ -29,7 +29,9 @@ use super::{
 };
 use crate::sink::{
     attributes::quoted,
-    table::{Dialect, RowScope, TableChange, TableDifferences, TableLayout, TableStatus},
+    table::{
+        Dialect, HeldGeometry, RowScope, TableChange, TableDifferences, TableLayout, TableStatus,
+    },
     tables::LayerTables,
 };
 use rows::RowFailure;
@@ -155,6 +157,28 @@ pub(in crate::sink) fn each_digest(
             visit(&row.get::<_, String>(0)?, row.get(1)?)?;
         }
         Ok(())
+    })
+}
+
+pub(in crate::sink) fn geometry(
+    path: &Path,
+    layer: &str,
+    status: &TableStatus,
+    id: &str,
+) -> Result<HeldGeometry, Fault> {
+    read(path, |file| {
+        let tables = &tables_of(file, layer)?;
+        let query = format!(
+            "SELECT CAST(layer.{} AS BLOB) FROM {} AS notes LEFT JOIN {} AS layer ON layer._rowid_ = notes.key WHERE notes.id = ?1",
+            TableLayout::of(&status.shape, Dialect::Sqlite).geometry,
+            tables.table("geoclaim_rows"),
+            LayerConnection { file, tables }.features()
+        );
+        let found = file.query_row(&query, [id], |row| {
+            let wkb = row.get_ref(0)?.as_blob().ok().and_then(rows::wkb_of);
+            Ok(wkb.map_or(HeldGeometry::Lost, |it| HeldGeometry::Present(it.to_vec())))
+        });
+        Ok(found.optional()?.unwrap_or(HeldGeometry::Absent))
     })
 }
 

@@ -1,6 +1,6 @@
 //! Compares the rows of a table with those of a change, and writes what differs.
 
-use geoclaim_common::{Fault, FaultKind, schema::ColumnType, sort::Sorter, values::TypedValue};
+use geoclaim_common::{Fault, FaultKind, sort::Sorter, table::Cell};
 use rusqlite::{
     CachedStatement, ErrorCode, OptionalExtension as _, Params, ffi, params,
     types::{ToSqlOutput, ValueRef},
@@ -86,7 +86,7 @@ pub(super) fn wkb_of(blob: &[u8]) -> Option<&[u8]> {
 
 /// Returns a geometry with the header of a GeoPackage. That of a point has no box.
 pub(super) fn blob(row: &TableRow, shape: &TableShape) -> Option<Vec<u8>> {
-    let wkb = shape.fitted(row.wkb.as_deref()?, row.bounds.is_none());
+    let wkb = shape.fitted(row.wkb()?, row.bounds.is_none());
     let mut blob = Vec::with_capacity(40 + wkb.len());
     let edges = row.bounds.filter(|_| wkb.len() > 29);
     let flags = match (row.bounds, edges) {
@@ -107,33 +107,17 @@ pub(super) fn blob(row: &TableRow, shape: &TableShape) -> Option<Vec<u8>> {
     Some(blob)
 }
 
-/// Returns the values of a row. A decimal is the double that its column makes of it, because SQLite
+/// Returns a value of [`TableLayout::values`]. A decimal is the double that its column makes of it, because SQLite
 /// compares a whole number with a double exactly.
-pub(super) fn stored_values<'a>(
-    layout: &TableLayout,
-    row: &'a TableRow,
-) -> Result<Vec<Option<TypedValue<'a>>>, Fault> {
-    let mut values = layout.values(row)?;
-    for (value, column) in values.iter_mut().zip(&layout.columns) {
-        if let (Some(TypedValue::Number(digits)), ColumnType::Decimal) = (&*value, column.kind) {
-            *value = digits.parse().ok().map(TypedValue::Real);
-        }
-    }
-    Ok(values)
-}
-
-pub(super) fn sql_value<'a>(value: &'a Option<TypedValue<'_>>) -> ValueRef<'a> {
+pub(super) fn sql_value<'a>(value: &'a Cell<'_>) -> ValueRef<'a> {
     match value {
-        None => ValueRef::Null,
-        Some(TypedValue::Boolean(it)) => ValueRef::Integer((*it).into()),
-        Some(TypedValue::Whole(it)) => ValueRef::Integer(*it),
-        Some(TypedValue::Real(it)) => ValueRef::Real(*it),
-        Some(TypedValue::Number(it)) => it.parse().map_or_else(
-            |_| ValueRef::Real(it.parse().unwrap_or(0.0)),
-            ValueRef::Integer,
-        ),
-        Some(TypedValue::Text(it)) => ValueRef::Text(it.as_bytes()),
-        Some(TypedValue::Bytes(it)) => ValueRef::Blob(it),
+        Cell::Boolean(it) => ValueRef::Integer((*it).into()),
+        Cell::Whole(it) => i64::try_from(*it).map_or(ValueRef::Real(*it as f64), ValueRef::Integer),
+        Cell::Real(it) => ValueRef::Real(*it),
+        Cell::Decimal(it) => it.parse().map_or(ValueRef::Null, ValueRef::Real),
+        Cell::Text(it) => ValueRef::Text(it.as_bytes()),
+        Cell::Bytes(it) => ValueRef::Blob(it),
+        _ => ValueRef::Null,
     }
 }
 
@@ -189,7 +173,7 @@ struct BoundRow<'a> {
     /// `None` if the table has no key for its id.
     key: Option<i64>,
     geometry: Option<Vec<u8>>,
-    values: Vec<Option<TypedValue<'a>>>,
+    values: Vec<Cell<'a>>,
 }
 
 impl<'a> BoundRow<'a> {
@@ -199,9 +183,9 @@ impl<'a> BoundRow<'a> {
         shape: &TableShape,
         find: &mut CachedStatement<'_>,
     ) -> Result<Self, RowFailure> {
-        let mut values = stored_values(layout, row)?;
+        let mut values = layout.values(row)?;
         let key = match layout.key.1.map(|at| values.remove(at)) {
-            Some(Some(TypedValue::Whole(own))) => Some(own),
+            Some(Cell::Whole(own)) => own.try_into().ok(),
             _ => find.query_row([&row.id], |it| it.get(0)).optional()?,
         };
         Ok(Self {

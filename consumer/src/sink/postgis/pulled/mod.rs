@@ -12,7 +12,9 @@ use geoclaim_common::{Fault, FaultKind};
 
 use crate::sink::{
     RowDifference,
-    table::{Dialect, RowScope, TableChange, TableDifferences, TableLayout, TableStatus},
+    table::{
+        Dialect, HeldGeometry, RowScope, TableChange, TableDifferences, TableLayout, TableStatus,
+    },
     tables::LayerTables,
 };
 pub(in crate::sink) use session::Session;
@@ -118,6 +120,34 @@ pub(in crate::sink) async fn each_digest(
     let session = Session::begin(url).await?;
     removal::each_digest(&session, &LayerTables::of_postgis(layer)?, visit).await?;
     session.end(()).await
+}
+
+pub(in crate::sink) async fn geometry(
+    url: &str,
+    layer: &str,
+    status: &TableStatus,
+    id: &str,
+) -> Result<HeldGeometry, Fault> {
+    let (session, tables) = (Session::begin(url).await?, LayerTables::of_postgis(layer)?);
+    let layout = TableLayout::of(&status.shape, Dialect::Postgres);
+    let key = layout.id_column();
+    let query = format!(
+        "SELECT (SELECT ST_AsBinary(held.{}, 'NDR') FROM {} AS held WHERE held.{} = notes.id::{}) FROM {} AS notes WHERE notes.id = $1",
+        layout.geometry,
+        tables.table("features"),
+        crate::sink::attributes::quoted(&key.name),
+        key.declared,
+        tables.table("geoclaim_rows")
+    );
+    let found = session
+        .query(&query, &[&id])
+        .await?
+        .first()
+        .map(|row| row.get::<_, Option<_>>(0));
+    let held = found.map_or(HeldGeometry::Absent, |it| {
+        it.map_or(HeldGeometry::Lost, HeldGeometry::Present)
+    });
+    session.end(held).await
 }
 
 /// Makes a change within the transaction of a session.

@@ -112,7 +112,7 @@ impl RowBatch {
     ) -> Result<(), Fault> {
         self.columns.resize(layout.columns.len(), Vec::new());
         for (column, value) in self.columns.iter_mut().zip(values::values(row, layout)?) {
-            let text = value.map(|it| values::text(it).into_owned());
+            let text = values::text(value).map(Into::<String>::into);
             self.bytes += VALUE_BYTES + text.as_ref().map_or(0, String::len);
             column.push(text);
         }

@@ -2,7 +2,7 @@
 
 use std::{borrow::Cow, io::Write as _};
 
-use geoclaim_common::{Fault, FaultKind, schema::ColumnType, values::TypedValue};
+use geoclaim_common::{Fault, FaultKind, schema::ColumnType, table::Cell};
 
 use crate::sink::table::{TableLayout, TableRow, TableShape};
 
@@ -10,13 +10,10 @@ use crate::sink::table::{TableLayout, TableRow, TableShape};
 const HAS_SYSTEM: u32 = 0x2000_0000;
 
 /// Returns the values of a row for the columns of a layout.
-pub(super) fn values<'a>(
-    row: &'a TableRow,
-    layout: &TableLayout,
-) -> Result<Vec<Option<TypedValue<'a>>>, Fault> {
+pub(super) fn values<'a>(row: &'a TableRow, layout: &TableLayout) -> Result<Vec<Cell<'a>>, Fault> {
     let values = layout.values(row)?;
     for (value, column) in values.iter().zip(&layout.columns) {
-        if matches!(value, Some(TypedValue::Text(text)) if has_nul(text, column.kind)) {
+        if matches!(value, Cell::Text(text) if has_nul(text, column.kind)) {
             let (id, name) = (&row.id, &column.name);
             let detail = format!(
                 "cannot write the feature {id:?}: PostgreSQL cannot store the character NUL in its column {name:?}; remove it from the source"
@@ -34,23 +31,24 @@ fn has_nul(text: &str, kind: ColumnType) -> bool {
 }
 
 /// Returns the text that the server casts to the type of the column.
-pub(super) fn text(value: TypedValue<'_>) -> Cow<'_, str> {
-    match value {
-        TypedValue::Boolean(it) => if it { "t" } else { "f" }.into(),
-        TypedValue::Whole(it) => it.to_string().into(),
-        TypedValue::Real(it) => format!("{it:e}").into(),
-        TypedValue::Number(text) | TypedValue::Text(text) => text,
-        TypedValue::Bytes(bytes) => {
+pub(super) fn text(value: Cell<'_>) -> Option<Cow<'_, str>> {
+    Some(match value {
+        Cell::Boolean(it) => if it { "t" } else { "f" }.into(),
+        Cell::Whole(it) => it.to_string().into(),
+        Cell::Real(it) => format!("{it:e}").into(),
+        Cell::Decimal(text) | Cell::Text(text) => text,
+        Cell::Bytes(bytes) => {
             let mut text = br"\x".to_vec();
             write_hexadecimal(&bytes, &mut text);
             String::from_utf8(text).unwrap_or_default().into()
         }
-    }
+        _ => return None,
+    })
 }
 
 /// Returns the geometry of a row with its reference system.
 pub(super) fn ewkb(row: &TableRow, shape: &TableShape) -> Option<Vec<u8>> {
-    let wkb = shape.fitted(row.wkb.as_deref()?, row.bounds.is_none());
+    let wkb = shape.fitted(row.wkb()?, row.bounds.is_none());
     let ([order, code @ ..], rest) = wkb.split_first_chunk::<5>()?;
     let code = (u32::from_le_bytes(*code) | HAS_SYSTEM).to_le_bytes();
     let system = u32::from(shape.epsg).to_le_bytes();
@@ -89,9 +87,11 @@ pub(super) fn write_row(
 ) -> Result<(), Fault> {
     for value in values(row, layout)? {
         match value {
-            None => to.extend(br"\N"),
-            Some(TypedValue::Whole(it)) => drop(write!(to, "{it}")),
-            Some(value) => write_text(&text(value), to),
+            Cell::Whole(it) => drop(write!(to, "{it}")),
+            value => match text(value) {
+                Some(text) => write_text(&text, to),
+                None => to.extend(br"\N"),
+            },
         }
         to.push(b'\t');
     }

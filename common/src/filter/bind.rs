@@ -1,0 +1,287 @@
+//! Binds a filter to the columns of a dataset: each name gets its column, and each value the type of that.
+
+use std::{panic::AssertUnwindSafe, sync::Arc};
+
+use super::{
+    BoundColumn, Condition, FeatureFilter, GEOMETRY_NAMES, Operand, OperandComparison,
+    OperandSource, wrong,
+};
+use crate::{
+    Fault,
+    schema::{ColumnType, SchemaColumn, no_such_column},
+    table::{BinaryText, Cell, CellType, parse_time},
+};
+
+/// Values that can be compared with each other.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Family {
+    Any,
+    Boolean,
+    Number,
+    Text,
+    Instant,
+    TimeOfDay,
+    Bytes,
+    Geometry,
+}
+
+struct Binder<'a> {
+    text: &'a str,
+    columns: &'a [SchemaColumn],
+    ids: &'a [SchemaColumn],
+    binary: BinaryText,
+}
+
+impl FeatureFilter {
+    /// Returns the filter for a table. `ids` are names that stand for the id of a feature, unless a column has them.
+    /// `binary` says how its GeoJSON has bytes.
+    ///
+    /// # Errors
+    /// Returns an error that names the place of an unknown column, or of a value of the wrong type.
+    #[doc(hidden)]
+    pub fn for_table(
+        &self,
+        columns: &[SchemaColumn],
+        ids: &[SchemaColumn],
+        binary: BinaryText,
+    ) -> Result<Self, Fault> {
+        // This one can be that for another table.
+        let mut condition = self.text.parse::<Self>()?.condition.0.clone();
+        let binder = Binder {
+            text: &self.text,
+            columns,
+            ids,
+            binary,
+        };
+        binder.bind(&mut condition)?;
+        Ok(Self {
+            text: Arc::clone(&self.text),
+            condition: Arc::new(AssertUnwindSafe(condition)),
+        })
+    }
+}
+
+impl Family {
+    fn of(kind: &CellType) -> Self {
+        match ColumnType::of(kind) {
+            ColumnType::Json | ColumnType::Null => Self::Any,
+            ColumnType::Boolean => Self::Boolean,
+            ColumnType::Text | ColumnType::Uuid => Self::Text,
+            ColumnType::Date | ColumnType::Timestamp | ColumnType::LocalTimestamp => Self::Instant,
+            ColumnType::Time => Self::TimeOfDay,
+            ColumnType::Binary => Self::Bytes,
+            _ => Self::Number,
+        }
+    }
+
+    /// Returns its name, and how to compare it.
+    fn words(self) -> (&'static str, &'static str) {
+        match self {
+            Self::Boolean => ("a boolean", "compare it with TRUE or FALSE"),
+            Self::Number => ("a number", "compare it with a number, without quotes"),
+            Self::Any | Self::Text => ("a text", "compare it with a text in single quotes"),
+            Self::Instant => (
+                "a date or time",
+                "compare it with DATE('2024-05-01') or TIMESTAMP('2024-05-01T12:00:00Z')",
+            ),
+            Self::TimeOfDay => ("a time of day", "compare it with a time like '12:00:00'"),
+            Self::Bytes => (
+                "binary",
+                r"test it with IS NULL, or compare it with bytes like '\x00ff'",
+            ),
+            Self::Geometry => (
+                "a geometry",
+                "test it with IS NULL, and use areas for places",
+            ),
+        }
+    }
+}
+
+impl Operand {
+    fn name(&self) -> String {
+        match &self.source {
+            OperandSource::Property(name, _) => format!("the column {name:?}"),
+            OperandSource::Column(column) => format!("the column {:?}", column.path.join(".")),
+            OperandSource::Id(_) => "the id".to_owned(),
+            OperandSource::Geometry => "the column".to_owned(),
+            OperandSource::Literal(_) => "the value".to_owned(),
+        }
+    }
+
+    fn family(&self) -> Family {
+        match &self.source {
+            OperandSource::Column(column) => Family::of(&column.kind),
+            OperandSource::Geometry => Family::Geometry,
+            OperandSource::Literal(Cell::Boolean(_)) => Family::Boolean,
+            OperandSource::Literal(Cell::Text(_)) | OperandSource::Id(false) => Family::Text,
+            OperandSource::Literal(Cell::Date(_) | Cell::Moment { .. }) => Family::Instant,
+            OperandSource::Literal(Cell::Time(_)) => Family::TimeOfDay,
+            OperandSource::Literal(Cell::Bytes(_)) => Family::Bytes,
+            OperandSource::Literal(Cell::Null) | OperandSource::Property(..) => Family::Any,
+            OperandSource::Literal(_) | OperandSource::Id(true) => Family::Number,
+        }
+    }
+
+    /// Gives a literal the type of the operand that it is compared with, if it spells such a value.
+    fn cast_for(&mut self, other: &Self) {
+        let OperandSource::Literal(value) = &mut self.source else {
+            return;
+        };
+        let kind = match &other.source {
+            OperandSource::Column(column) => &column.kind,
+            _ => &CellType::Null,
+        };
+        let cast = match (&*value, kind, other.family()) {
+            (Cell::Decimal(_), CellType::Float16, _) => value.clone().converted(kind),
+            (Cell::Decimal(digits), CellType::Float32, _) => digits.parse().ok().map(Cell::Single),
+            (Cell::Decimal(digits), CellType::Float64, _) => digits.parse().ok().map(Cell::Real),
+            (Cell::Decimal(digits), _, Family::Number) => digits.parse().ok().map(Cell::Whole),
+            (Cell::Text(word), _, Family::Number) => {
+                let is_word = ["NaN", "Infinity", "-Infinity"]
+                    .iter()
+                    .any(|it| it.eq_ignore_ascii_case(word));
+                is_word.then(|| Cell::Decimal(word.clone()))
+            }
+            // As in PostgreSQL, an offset means nothing to a time without a zone.
+            (Cell::Text(text), _, _) if ColumnType::of(kind) == ColumnType::LocalTimestamp => {
+                let offset = text
+                    .rfind(['+', '-'])
+                    .filter(|at| *at > text.find(':').unwrap_or(*at));
+                parse_time(&text[..offset.unwrap_or(text.len())])
+            }
+            (Cell::Text(text), _, Family::Instant | Family::TimeOfDay) => parse_time(text),
+            (Cell::Text(_), CellType::Uuid, _) | (Cell::Text(_), _, Family::Bytes) => {
+                value.clone().converted(kind)
+            }
+            _ => None,
+        };
+        if let Some(cast) = cast {
+            *value = cast;
+        }
+    }
+}
+
+impl Binder<'_> {
+    fn bind(&self, condition: &mut Condition) -> Result<(), Fault> {
+        match condition {
+            Condition::Not(inner) | Condition::Holds(inner) => self.bind(inner),
+            Condition::All(all) | Condition::Any(all) => {
+                all.iter_mut().try_for_each(|it| self.bind(it))
+            }
+            Condition::IsNull(operand) => self.resolve(operand),
+            Condition::Like(operand, _) => {
+                self.resolve(operand)?;
+                match operand.family() {
+                    Family::Any | Family::Text => Ok(()),
+                    _ => Err(self.mismatch(operand.at, operand, "a pattern")),
+                }
+            }
+            Condition::Compare(comparison) => self.bind_comparison(comparison),
+        }
+    }
+
+    fn bind_comparison(&self, comparison: &mut OperandComparison) -> Result<(), Fault> {
+        let OperandComparison {
+            first,
+            others,
+            is_typed,
+            ..
+        } = comparison;
+        self.resolve(first)?;
+        *is_typed = true;
+        for (at, other) in others.iter_mut().enumerate() {
+            self.resolve(other)?;
+            let written = other.family();
+            other.cast_for(first);
+            if at == 0 {
+                first.cast_for(other);
+            }
+            let families = [first.family(), other.family()];
+            let is_null = matches!(other.source, OperandSource::Literal(Cell::Null));
+            if families.contains(&Family::Any) {
+                *is_typed &= is_null;
+            } else if families[0] != families[1] || families[0] == Family::Geometry {
+                return Err(match first.source {
+                    OperandSource::Literal(_) => {
+                        self.mismatch(first.at, other, families[0].words().0)
+                    }
+                    _ => self.mismatch(other.at, first, written.words().0),
+                });
+            }
+        }
+        Ok(())
+    }
+
+    fn mismatch(&self, at: usize, operand: &Operand, other: &str) -> Fault {
+        let (kind, advice) = operand.family().words();
+        let name = operand.name();
+        let problem = format!("{name} is {kind}, and is compared with {other}; {advice}");
+        wrong(self.text, at, &problem)
+    }
+
+    /// Replaces a name by what it stands for.
+    fn resolve(&self, operand: &mut Operand) -> Result<(), Fault> {
+        if let OperandSource::Property(name, parts) = &operand.source {
+            let source = self.source_of(name, parts);
+            operand.source = source.map_err(|problem| wrong(self.text, operand.at, &problem))?;
+        }
+        if operand.ignores_case && !matches!(operand.family(), Family::Any | Family::Text) {
+            return Err(self.mismatch(operand.at, operand, "a text in any case"));
+        }
+        Ok(())
+    }
+
+    fn source_of(&self, name: &str, parts: &[String]) -> Result<OperandSource, String> {
+        let place = |name: &str| self.columns.iter().position(|it| it.name == name);
+        let whole = place(name).map(|index| (index, vec![name.to_owned()]));
+        if let Some((index, path)) = whole.or_else(|| Some((place(&parts[0])?, parts.to_vec()))) {
+            return Ok(OperandSource::Column(BoundColumn {
+                kind: member_type(&self.columns[index], &path)?,
+                index,
+                path,
+                binary: self.binary,
+            }));
+        }
+        match self.ids.iter().find(|it| it.name == name) {
+            Some(id) => Ok(OperandSource::Id(id.kind != ColumnType::Text)),
+            None if GEOMETRY_NAMES.contains(&name) => Ok(OperandSource::Geometry),
+            None => Err(format!(
+                "{}; correct the name, or write a text in single quotes",
+                no_such_column(name, self.columns)
+            )),
+        }
+    }
+}
+
+/// Returns the type of a column, or of the member at the end of a path.
+fn member_type(column: &SchemaColumn, path: &[String]) -> Result<CellType, String> {
+    let mut kind = column.typed().kind;
+    for (at, name) in path.iter().enumerate().skip(1) {
+        let outer = path[..at].join(".");
+        kind = match kind {
+            CellType::Json | CellType::Null => return Ok(CellType::Json),
+            CellType::Map(both) => both[1].clone(),
+            CellType::Struct(members) => match members.iter().rfind(|it| it.name == *name) {
+                Some(member) => member.kind.clone(),
+                None => {
+                    let names =
+                        Vec::from_iter(members.iter().take(20).map(|it| &*it.name)).join(", ");
+                    return Err(format!(
+                        "the column {outer:?} has no member {name:?}, but {names}; correct the name"
+                    ));
+                }
+            },
+            other => {
+                let words = if other.is_nested() {
+                    "a list"
+                } else {
+                    Family::of(&other).words().0
+                };
+                return Err(format!(
+                    "the column {outer:?} is {words}, and has no members; name the column alone"
+                ));
+            }
+        };
+    }
+    Ok(kind)
+}

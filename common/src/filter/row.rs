@@ -1,0 +1,113 @@
+//! Finds the values of operands in a feature, or in a row of a table.
+
+use std::borrow::Cow;
+
+use arrow_array::cast::AsArray as _;
+
+use super::{BoundColumn, GEOMETRY_NAMES, Operand, OperandSource, folded, order::of_untyped};
+use crate::{
+    table::{Cell, CellType, JsonWriter, Rows},
+    values::{MemberList, members},
+};
+
+pub(super) enum FilterRow<'a> {
+    Feature {
+        id: &'a str,
+        properties: MemberList<'a>,
+        has_geometry: bool,
+    },
+    Table(&'a Rows, usize),
+}
+
+/// Of two members with one name, the last counts.
+fn find<'a>(members: &MemberList<'a>, name: &str) -> Option<&'a str> {
+    members.iter().rfind(|it| it.0 == name).map(|it| it.1.get())
+}
+
+fn in_json<'a>(json: &'a str, path: &[String]) -> Option<&'a str> {
+    path.iter()
+        .try_fold(json, |json, name| find(&members(json)?, name))
+}
+
+fn in_cell<'a>(value: Cell<'a>, path: &[String]) -> Option<Cell<'a>> {
+    let Some((name, rest)) = path.split_first() else {
+        return Some(value);
+    };
+    let inner = match value {
+        Cell::Json(Cow::Borrowed(json)) => return in_json(json, path).map(of_untyped),
+        Cell::Nested(array, CellType::Map(both), row) => {
+            let map = array.as_map();
+            let offsets = map.value_offsets();
+            let has_name = |at: &usize| match Cell::at(map.keys(), &both[0], *at) {
+                Cell::Text(key) => key == *name,
+                key => JsonWriter::default().text(&key).trim_matches('"') == name,
+            };
+            let at = (offsets[row] as usize..offsets[row + 1] as usize).rfind(has_name)?;
+            Cell::at(map.values(), &both[1], at)
+        }
+        _ => value.member(name)?,
+    };
+    in_cell(inner, rest)
+}
+
+impl<'a> FilterRow<'a> {
+    /// Returns the value to compare.
+    pub(super) fn value(&self, operand: &Operand) -> Cell<'a> {
+        match self.stored(&operand.source).unwrap_or(Cell::Null) {
+            Cell::Json(Cow::Borrowed(json)) => fold(of_untyped(json.trim_ascii()), operand),
+            value => fold(value, operand),
+        }
+    }
+
+    /// Returns whether a value is null or absent.
+    pub(super) fn lacks(&self, operand: &Operand) -> bool {
+        match (&operand.source, self.stored(&operand.source)) {
+            (OperandSource::Property(name, _), None) if GEOMETRY_NAMES.contains(&&**name) => {
+                !self.has_geometry()
+            }
+            (_, value) => value.is_none_or(|it| it.is_null()),
+        }
+    }
+
+    fn has_geometry(&self) -> bool {
+        match self {
+            Self::Feature { has_geometry, .. } => *has_geometry,
+            Self::Table(rows, row) => rows.geometry(*row).is_some() || rows.claim(*row).is_some(),
+        }
+    }
+
+    fn stored(&self, source: &OperandSource) -> Option<Cell<'a>> {
+        let id = match self {
+            Self::Feature { id, .. } => *id,
+            Self::Table(rows, row) => rows.id(*row),
+        };
+        match (source, self) {
+            (OperandSource::Literal(value), _) => Some(value.clone()),
+            (OperandSource::Id(true), _) => Some(Cell::Decimal(id.into())),
+            (OperandSource::Id(false), _) => Some(Cell::Text(id.into())),
+            (OperandSource::Geometry, _) => self.has_geometry().then_some(Cell::Boolean(true)),
+            (OperandSource::Column(column), Self::Table(rows, row)) => {
+                in_cell(rows.cell(column.index, *row), &column.path[1..])
+            }
+            (OperandSource::Column(column), Self::Feature { properties, .. }) => {
+                let BoundColumn {
+                    path, kind, binary, ..
+                } = column;
+                let json = in_json(find(properties, &path[0])?, &path[1..])?;
+                Some(Cell::of_json(json, kind, *binary).unwrap_or_else(|| of_untyped(json)))
+            }
+            (OperandSource::Property(name, parts), Self::Feature { properties, .. }) => {
+                let nested = || in_json(find(properties, parts.first()?)?, &parts[1..]);
+                find(properties, name).or_else(nested).map(of_untyped)
+            }
+            (OperandSource::Property(..), Self::Table(..)) => None,
+        }
+    }
+}
+
+fn fold<'a>(value: Cell<'a>, operand: &Operand) -> Cell<'a> {
+    match value {
+        Cell::Text(text) if operand.ignores_case => Cell::Text(text.chars().map(folded).collect()),
+        other => other,
+    }
+}

@@ -1,0 +1,192 @@
+//! The digest of a row, by which a push finds its changes. Releases store it, so it must not change.
+//!
+//! It has the id, the geometry with its reference system, and each value that is not null, with the name of its
+//! column. A value counts without its type: 5 is the same in a column of any numbers. So a wider type changes no row.
+
+use super::{
+    cell::Cell,
+    json::{JsonWriter, Spelling},
+    numbers::{is_double, short},
+    rows::{RowDigest, Rows},
+    times::TimeStyle,
+};
+use crate::{Digest, digest::Digester, values::members};
+
+/// Members of a feature that repeat what its row says.
+const IGNORED: [&str; 3] = ["id", "bbox", "crs"];
+
+/// Computes the digests of a batch.
+#[derive(Debug)]
+pub struct RowDigester<'r> {
+    rows: &'r Rows,
+    /// For each column, the start of the digest of its name and its index, sorted.
+    order: Vec<([u8; 8], usize)>,
+    bytes: Vec<u8>,
+}
+
+impl<'r> RowDigester<'r> {
+    /// Prepares the digests of these rows.
+    pub fn new(rows: &'r Rows) -> Self {
+        let mark = |name: &str| start(Digest::of(name.as_bytes()));
+        let mut order = Vec::from_iter(rows.columns.iter().map(|it| mark(&it.name)).zip(0..));
+        order.sort_unstable();
+        let bytes = Vec::new();
+        Self { rows, order, bytes }
+    }
+
+    /// Returns the digest of a row, whose coordinates are in the system with this EPSG code.
+    pub fn digest(&mut self, row: usize, epsg: u16) -> RowDigest {
+        let to = &mut self.bytes;
+        to.clear();
+        token(b'#', self.rows.id(row).as_bytes(), to);
+        for (mark, at) in &self.order {
+            let value = self.rows.cell(*at, row);
+            if !value.is_null() {
+                to.extend_from_slice(mark);
+                cell_bytes(&value, to);
+            }
+        }
+        // No mark is zero.
+        to.extend_from_slice(&[0; 8]);
+        if let Some(others) = self.rows.members(row) {
+            add_members(others, to);
+        }
+        let mut digester = Digester::default();
+        let geometry = self.rows.geometry(row);
+        if geometry.is_some() {
+            token(b'g', &epsg.to_le_bytes(), to);
+        }
+        digester.update(to);
+        digester.update(geometry.unwrap_or_default());
+        start(digester.finish())
+    }
+}
+
+fn start<const N: usize>(digest: Digest) -> [u8; N] {
+    std::array::from_fn(|at| digest.as_bytes()[at])
+}
+
+fn add_members(object: &str, to: &mut Vec<u8>) {
+    let all = std::collections::BTreeMap::from_iter(members(object).unwrap_or_default());
+    for (name, value) in all {
+        if !IGNORED.contains(&&*name) && value.get() != "null" {
+            token(b':', name.as_bytes(), to);
+            cell_bytes(&Cell::Json(value.get().into()), to);
+        }
+    }
+}
+
+/// Appends bytes that only equal values share.
+pub fn cell_bytes(value: &Cell<'_>, to: &mut Vec<u8>) {
+    match value {
+        Cell::Null => to.push(b'0'),
+        Cell::Boolean(truth) => to.push(if *truth { b't' } else { b'f' }),
+        Cell::Whole(number) => add_whole(*number, to),
+        Cell::Single(number) => add_real((*number).into(), to),
+        Cell::Real(number) => add_real(*number, to),
+        Cell::Decimal(digits) => {
+            let has_scale = digits.contains('.') && digits.ends_with('0');
+            add_number(digits, short(digits).filter(|_| !has_scale), to);
+        }
+        Cell::Text(text) => token(b's', text.as_bytes(), to),
+        Cell::Bytes(bytes) => token(b'b', bytes, to),
+        Cell::Date(_) | Cell::Time(_) | Cell::Moment { .. } => {
+            written(b's', to, |to| value.write_time(TimeStyle::Plain, to));
+        }
+        Cell::Json(json) => match Cell::of_untyped(json.trim_ascii()) {
+            Cell::Decimal(digits) => {
+                let real = digits.parse().ok().filter(|_| is_double(&digits));
+                add_number(&digits, real, to);
+            }
+            Cell::Json(_) => add_nested(value, to),
+            scalar => cell_bytes(&scalar, to),
+        },
+        Cell::Nested(..) => add_nested(value, to),
+    }
+}
+
+fn add_nested(value: &Cell<'_>, to: &mut Vec<u8>) {
+    written(b'j', to, |to| {
+        JsonWriter::new(Spelling::Digest).write(value, to)
+    });
+}
+
+fn add_number(digits: &str, real: Option<f64>, to: &mut Vec<u8>) {
+    match (digits.parse(), real) {
+        (Ok(whole), _) => add_whole(whole, to),
+        (_, Some(real)) => add_real(real, to),
+        _ => token(b'n', digits.as_bytes(), to),
+    }
+}
+
+fn add_whole(number: i128, to: &mut Vec<u8>) {
+    let Ok(short) = i64::try_from(number) else {
+        return token(b'I', &number.to_le_bytes(), to);
+    };
+    to.push(b'i');
+    to.extend_from_slice(&short.to_le_bytes());
+}
+
+fn add_real(number: f64, to: &mut Vec<u8>) {
+    let whole = number as i64;
+    if (whole as f64).to_bits() == number.to_bits() && whole != i64::MAX {
+        return add_whole(whole.into(), to);
+    }
+    to.push(b'd');
+    to.extend_from_slice(&number.to_le_bytes());
+}
+
+fn token(kind: u8, bytes: &[u8], to: &mut Vec<u8>) {
+    written(kind, to, |to| to.extend_from_slice(bytes));
+}
+
+/// Appends what `write` appends, between its kind and a length.
+fn written(kind: u8, to: &mut Vec<u8>, write: impl FnOnce(&mut Vec<u8>)) {
+    to.extend_from_slice(&[kind, 0, 0, 0, 0]);
+    let start = to.len();
+    write(to);
+    let length = (to.len() - start) as u32;
+    to[start - 4..start].copy_from_slice(&length.to_le_bytes());
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn bytes(value: &Cell<'_>) -> Vec<u8> {
+        let mut bytes = Vec::new();
+        cell_bytes(value, &mut bytes);
+        bytes
+    }
+
+    #[test]
+    fn a_value_counts_without_its_type() {
+        for same in [
+            Cell::Single(5.0),
+            Cell::Real(5.0),
+            Cell::Decimal("5".into()),
+            Cell::Json("5.0".into()),
+        ] {
+            assert_eq!(bytes(&same), bytes(&Cell::Whole(5)), "{same:?}");
+        }
+    }
+
+    #[test]
+    fn null_empty_nan_zero_and_scales_differ() {
+        let all = [
+            Cell::Null,
+            Cell::Text("".into()),
+            Cell::Bytes(b"".into()),
+            Cell::Json("[]".into()),
+            Cell::Real(f64::NAN),
+            Cell::Real(0.0),
+            Cell::Real(-0.0),
+            Cell::Decimal("0.0".into()),
+            Cell::Decimal("0.00".into()),
+            Cell::Whole(9_007_199_254_740_993),
+            Cell::Real(9_007_199_254_740_992.0),
+        ];
+        let distinct = std::collections::BTreeSet::from_iter(all.iter().map(bytes));
+        assert_eq!(distinct.len(), all.len());
+    }
+}

@@ -1,0 +1,109 @@
+//! Batches of rows in a temporary file.
+
+use std::{io, sync::Arc};
+
+use arrow_array::{RecordBatch, make_array};
+use arrow_buffer::{Buffer, MutableBuffer};
+use arrow_ipc::{reader::StreamDecoder, writer::StreamWriter};
+use arrow_schema::{Field, Schema};
+
+use super::{
+    rows::{Rows, failed},
+    types::Column,
+};
+use crate::{Fault, Spool, sort::ScratchFile};
+
+/// Size of the pieces in which a batch is written, so that a large one is not in memory once more.
+const PIECE_BYTES: usize = 1 << 20;
+
+/// Rows in the stream format of Arrow. Any thread can encode them.
+#[derive(Debug)]
+pub struct EncodedRows {
+    bytes: Vec<u8>,
+    columns: Arc<[Column]>,
+    rows: usize,
+}
+
+/// Place of some rows in a [`RowFile`].
+#[derive(Clone, Debug)]
+pub struct StoredRows {
+    offset: u64,
+    columns: Arc<[Column]>,
+    /// Their size in the file.
+    pub bytes: usize,
+    /// Their number.
+    pub rows: usize,
+}
+
+/// Temporary file with batches of rows.
+#[derive(Debug)]
+pub struct RowFile(ScratchFile);
+
+fn unusable(error: io::Error) -> Fault {
+    Fault::configuration(error.to_string())
+}
+
+impl EncodedRows {
+    /// Encodes rows.
+    ///
+    /// # Errors
+    /// Returns an error if their arrays differ in length.
+    pub fn of(rows: &Rows) -> Result<Self, Fault> {
+        let arrays = Vec::from_iter(rows.arrays().map(|it| make_array(it.to_data())));
+        let fields = arrays
+            .iter()
+            .map(|it| Field::new("", it.data_type().clone(), true));
+        let schema = Arc::new(Schema::new(Vec::from_iter(fields)));
+        let batch = RecordBatch::try_new(Arc::clone(&schema), arrays).map_err(failed)?;
+        let room = batch.get_array_memory_size().min(8 * PIECE_BYTES) + 4_096;
+        let mut writer =
+            StreamWriter::try_new(Vec::with_capacity(room), &schema).map_err(failed)?;
+        writer.write(&batch).map_err(failed)?;
+        Ok(Self {
+            bytes: writer.into_inner().map_err(failed)?,
+            columns: Arc::clone(&rows.columns),
+            rows: rows.len(),
+        })
+    }
+}
+
+impl RowFile {
+    /// Creates an empty file in the directory of a spool.
+    pub fn new(spool: &Spool) -> Self {
+        Self(ScratchFile::new(spool))
+    }
+
+    /// Adds rows.
+    ///
+    /// # Errors
+    /// Returns an error if the file cannot be written.
+    pub fn append(&mut self, rows: EncodedRows) -> Result<StoredRows, Fault> {
+        let offset = self.0.end();
+        for piece in rows.bytes.chunks(PIECE_BYTES) {
+            self.0.append(piece).map_err(unusable)?;
+        }
+        Ok(StoredRows {
+            offset,
+            columns: rows.columns,
+            bytes: rows.bytes.len(),
+            rows: rows.rows,
+        })
+    }
+
+    /// Reads rows that were added.
+    ///
+    /// # Errors
+    /// Returns an error if the file cannot be read.
+    pub fn read(&self, stored: &StoredRows) -> Result<Rows, Fault> {
+        let mut bytes = MutableBuffer::from_len_zeroed(stored.bytes);
+        self.0.read(stored.offset, &mut bytes).map_err(unusable)?;
+        let decoded = StreamDecoder::new().decode(&mut Buffer::from(bytes));
+        let batch = decoded.ok().flatten().ok_or_else(|| {
+            Fault::unavailable(
+                "cannot read a temporary file: it is damaged; check the disk of TMPDIR",
+            )
+        })?;
+        let columns = Arc::clone(&stored.columns);
+        Ok(Rows::of_arrays(columns, batch.into_parts().1))
+    }
+}

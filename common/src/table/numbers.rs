@@ -1,0 +1,105 @@
+//! Numbers as text.
+
+use std::borrow::Cow;
+
+use arrow_buffer::i256;
+
+/// Number of significant digits that each double keeps.
+const SAFE_DIGITS: usize = 15;
+
+/// Returns a whole number, however it is written.
+pub fn whole(text: &str) -> Option<i128> {
+    let exact = |real: &f64| real.fract() == 0.0 && real.abs() <= 2_f64.powi(53);
+    let of_real = || text.parse().ok().filter(exact).map(|real| real as i128);
+    text.parse().ok().or_else(of_real)
+}
+
+/// Returns the double of a number whose digits it keeps in any case.
+pub(super) fn short(text: &str) -> Option<f64> {
+    let digits = text.bytes().take_while(|it| !b"eE".contains(it));
+    let is_short = digits.filter(u8::is_ascii_digit).count() <= SAFE_DIGITS;
+    let is_kept = |real: &f64| real.is_normal() || (*real == 0.0 && !text.contains(['e', 'E']));
+    is_short.then(|| text.parse().ok().filter(is_kept))?
+}
+
+/// Returns the shortest form of a number, unless that has other digits.
+pub(super) fn shortest(text: &str) -> Cow<'_, str> {
+    match (short(text), whole(text)) {
+        (Some(_), Some(whole)) => whole.to_string().into(),
+        (Some(real), None) => format!("{real:?}").into(),
+        (None, _) => text.into(),
+    }
+}
+
+/// Returns whether a double prints as these digits, apart from zeros at their end.
+pub(super) fn is_double(text: &str) -> bool {
+    let digits = without_last_zeros(text);
+    short(digits).is_some() || digits.parse().is_ok_and(|it: f64| it.to_string() == digits)
+}
+
+pub(super) fn without_last_zeros(text: &str) -> &str {
+    if !text.contains('.') || text.contains(['e', 'E']) {
+        return text;
+    }
+    text.trim_end_matches('0').trim_end_matches('.')
+}
+
+/// Returns the value of `NaN`, `Infinity` or `-Infinity`, as PostgreSQL writes them.
+pub(super) fn not_finite(text: &str) -> Option<f64> {
+    match text {
+        "NaN" => Some(f64::NAN),
+        "Infinity" => Some(f64::INFINITY),
+        "-Infinity" => Some(f64::NEG_INFINITY),
+        _ => None,
+    }
+}
+
+/// Returns the digits of a double, or the word for one that is not finite.
+pub(super) fn digits_of(real: f64) -> String {
+    match real {
+        f64::INFINITY => "Infinity".to_owned(),
+        f64::NEG_INFINITY => "-Infinity".to_owned(),
+        _ => real.to_string(),
+    }
+}
+
+/// Returns a number in units of its last decimal; `None` unless the type has all its digits.
+pub(super) fn scaled(text: &str, precision: u8, scale: u8) -> Option<i256> {
+    let (mantissa, exponent) = text.split_once(['e', 'E']).unwrap_or((text, "0"));
+    let unsigned = mantissa.strip_prefix('-').unwrap_or(mantissa);
+    let (whole, decimals) = unsigned.split_once('.').unwrap_or((unsigned, ""));
+    let all = [whole, decimals].concat();
+    if all.is_empty() || !all.bytes().all(|it| it.is_ascii_digit()) {
+        return None;
+    }
+    let digits = all.trim_matches('0');
+    if digits.is_empty() {
+        return Some(i256::ZERO);
+    }
+    let last_zeros = all.len() - all.trim_end_matches('0').len();
+    let zeros = i64::from(exponent.parse::<i32>().ok()?) + i64::from(scale) + last_zeros as i64
+        - decimals.len() as i64;
+    let zeros = usize::try_from(zeros).ok()?;
+    if digits.len() + zeros > precision.into() {
+        return None;
+    }
+    let sign = &mantissa[..mantissa.len() - unsigned.len()];
+    i256::from_string(&format!("{sign}{digits}{}", "0".repeat(zeros)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_decimal_type_takes_only_what_it_holds() {
+        let of = |text| scaled(text, 5, 2).and_then(i256::to_i128);
+        assert_eq!(of("-123.4"), Some(-12_340));
+        assert_eq!(of("1.500000"), Some(150));
+        assert_eq!(of("12e-2"), Some(12));
+        assert_eq!(of("-0.00"), Some(0));
+        for text in ["1234", "0.001", "NaN", "1e9999", ""] {
+            assert_eq!(of(text), None, "{text}");
+        }
+    }
+}

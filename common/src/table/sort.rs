@@ -1,0 +1,438 @@
+//! Sorts more rows than fit in memory.
+//!
+//! Only keys and row numbers are sorted. Another thread writes each sorted *run* to a temporary file, in
+//! *chunks* of rows. A merge has one chunk of each run in memory, and reads it only when its first row is due.
+//! A large row is a chunk of its own.
+
+use std::{
+    cmp::Ordering,
+    collections::{BinaryHeap, binary_heap::PeekMut},
+    sync::Arc,
+    thread::JoinHandle,
+};
+
+use super::{
+    file::{EncodedRows, RowFile, StoredRows},
+    rows::Rows,
+};
+use crate::{Fault, Spool};
+
+/// Size of a run, in bytes. Two are in memory at a time.
+const RUN_BYTES: usize = 40 << 20;
+
+/// Size of a chunk, in bytes, and what each column adds to it.
+const CHUNK_BYTES: (usize, usize) = (256 << 10, 2 << 10);
+
+/// What a row of a run needs beside its values, and what an array does, in bytes.
+const OVERHEAD_BYTES: (usize, usize) = (40, 400);
+
+/// Most rows and bytes of a batch that [`SortedBatches::all`] returns.
+const BATCH: (usize, usize) = (8_192, 2 << 20);
+
+/// Returns the number by which a row is sorted. Its id and its rank decide between equal numbers.
+pub type RowKey = fn(&Rows, usize) -> u128;
+
+/// Sorts by the bytes of the ids.
+pub fn by_id(rows: &Rows, row: usize) -> u128 {
+    let id = rows.id(row).as_bytes();
+    let mut start = [0; 16];
+    let length = id.len().min(start.len());
+    start[..length].copy_from_slice(&id[..length]);
+    u128::from_be_bytes(start)
+}
+
+/// Sorts ids that are whole numbers by their value, and the others after them.
+pub fn by_number(rows: &Rows, row: usize) -> u128 {
+    match rows.id(row).parse::<i64>() {
+        Ok(number) => (number ^ i64::MIN).cast_unsigned().into(),
+        Err(_) => 1 << 127 | by_id(rows, row) >> 1,
+    }
+}
+
+#[derive(Debug)]
+struct RunChunk {
+    stored: StoredRows,
+    /// Key, id and rank of its first row.
+    first: (u128, Box<str>, u8),
+}
+
+#[derive(Debug)]
+struct BatchRuns {
+    key: RowKey,
+    file: RowFile,
+    list: Vec<Vec<RunChunk>>,
+}
+
+/// Collects batches with the same columns.
+#[derive(Debug)]
+pub struct RowSort {
+    /// `None` while the writer has them, and after it has failed.
+    runs: Option<BatchRuns>,
+    writer: Option<JoinHandle<Result<BatchRuns, Fault>>>,
+    /// Batches of the next run, with the weights of their rows.
+    waiting: Vec<(Rows, Vec<usize>)>,
+    waiting_bytes: usize,
+    run_bytes: usize,
+    rows: u64,
+    bytes: u64,
+}
+
+impl RowSort {
+    /// Creates a sorter whose temporary file is in the directory of a spool.
+    pub fn new(key: RowKey, spool: &Spool) -> Self {
+        let runs = BatchRuns {
+            key,
+            file: RowFile::new(spool),
+            list: Vec::new(),
+        };
+        Self {
+            runs: Some(runs),
+            writer: None,
+            waiting: Vec::new(),
+            waiting_bytes: 0,
+            run_bytes: RUN_BYTES,
+            rows: 0,
+            bytes: 0,
+        }
+    }
+
+    /// Adds rows.
+    ///
+    /// # Errors
+    /// Returns an error if the temporary file cannot be written.
+    pub fn push(&mut self, rows: Rows) -> Result<(), Fault> {
+        if rows.is_empty() {
+            return Ok(());
+        }
+        let weights = rows.weights();
+        let bytes: usize = weights.iter().sum();
+        self.rows += rows.len() as u64;
+        self.bytes += bytes as u64;
+        self.waiting_bytes += bytes + OVERHEAD_BYTES.0 * rows.len();
+        self.waiting_bytes += OVERHEAD_BYTES.1 * rows.arrays().count();
+        self.waiting.push((rows, weights));
+        if self.waiting_bytes < self.run_bytes {
+            return Ok(());
+        }
+        let mut runs = self.take_runs()?;
+        let run = std::mem::take(&mut self.waiting);
+        self.waiting_bytes = 0;
+        let thread = std::thread::Builder::new().name("geoclaim-sort".into());
+        let writer = thread.spawn(move || runs.add(&run).map(|()| runs));
+        self.writer = Some(writer.map_err(|error| stopped(&error))?);
+        Ok(())
+    }
+
+    fn take_runs(&mut self) -> Result<BatchRuns, Fault> {
+        match self.writer.take() {
+            Some(writer) => writer
+                .join()
+                .unwrap_or_else(|it| std::panic::resume_unwind(it)),
+            None => self
+                .runs
+                .take()
+                .ok_or_else(|| stopped(&"it has failed before")),
+        }
+    }
+
+    /// Returns all rows. The sorter cannot be used after that.
+    ///
+    /// # Errors
+    /// Returns an error if the temporary file cannot be written.
+    pub fn finish(&mut self) -> Result<SortedBatches, Fault> {
+        let mut runs = self.take_runs()?;
+        runs.add(&std::mem::take(&mut self.waiting))?;
+        Ok(SortedBatches {
+            runs: Arc::new(runs),
+            rows: self.rows,
+            bytes: self.bytes,
+        })
+    }
+}
+
+fn stopped(cause: &dyn std::fmt::Display) -> Fault {
+    Fault::unavailable(format!("cannot sort the rows: {cause}"))
+}
+
+impl BatchRuns {
+    fn add(&mut self, run: &[(Rows, Vec<usize>)]) -> Result<(), Fault> {
+        let sources = Vec::from_iter(run.iter().map(|it| &it.0));
+        let mut order = Vec::with_capacity(sources.iter().map(|it| it.len()).sum());
+        for (batch, rows) in (0_u32..).zip(&sources) {
+            order.extend((0..rows.len()).map(|row| ((self.key)(rows, row), batch, row as u32)));
+        }
+        let rest = |&(_, batch, row): &(u128, u32, u32)| {
+            let rows = sources[batch as usize];
+            (
+                rows.id(row as usize),
+                rows.ranks.value(row as usize),
+                batch,
+                row,
+            )
+        };
+        order.sort_unstable_by(|a, b| a.0.cmp(&b.0).then_with(|| rest(a).cmp(&rest(b))));
+
+        let columns = sources.first().map_or(0, |it| it.columns.len());
+        let most_bytes = CHUNK_BYTES.0.max(CHUNK_BYTES.1 * columns);
+        let mut chunks = Vec::new();
+        let mut picks = Vec::new();
+        let mut bytes = 0;
+        for (_, batch, row) in order {
+            let weight = run[batch as usize].1[row as usize];
+            if bytes + weight > most_bytes && !picks.is_empty() {
+                chunks.push(self.chunk(&sources, &picks)?);
+                picks.clear();
+                bytes = 0;
+            }
+            picks.push((batch as usize, row as usize));
+            bytes += weight;
+        }
+        if !picks.is_empty() {
+            chunks.push(self.chunk(&sources, &picks)?);
+            self.list.push(chunks);
+        }
+        Ok(())
+    }
+
+    fn chunk(&mut self, sources: &[&Rows], picks: &[(usize, usize)]) -> Result<RunChunk, Fault> {
+        let rows = match picks {
+            [(batch, row)] => sources[*batch].take(&[*row as u32])?,
+            _ => Rows::interleave(sources, picks)?,
+        };
+        Ok(RunChunk {
+            first: ((self.key)(&rows, 0), rows.id(0).into(), rows.ranks.value(0)),
+            stored: self.file.append(EncodedRows::of(&rows)?)?,
+        })
+    }
+}
+
+/// Sorted rows, which can be read several times.
+#[derive(Clone, Debug)]
+pub struct SortedBatches {
+    runs: Arc<BatchRuns>,
+    /// Their number.
+    pub rows: u64,
+    /// Sum of their [weights](Rows::weights).
+    pub bytes: u64,
+}
+
+impl SortedBatches {
+    /// Returns a merger at the first row.
+    pub fn merger(&self) -> RowMerger {
+        let head = |run: usize| BatchRunHead {
+            runs: Arc::clone(&self.runs),
+            run,
+            chunk: 0,
+            loaded: None,
+            row: 0,
+            key: self.runs.list[run][0].first.0,
+            source: (0, 0),
+        };
+        RowMerger {
+            heads: (0..self.runs.list.len()).map(head).map(Box::new).collect(),
+            gathers: 0,
+        }
+    }
+
+    /// Returns all rows in batches. Rows with one id are in one batch.
+    pub fn all(&self) -> impl Iterator<Item = Result<Rows, Fault>> + Send + use<> {
+        let mut merger = self.merger();
+        let mut next = move || merger.gather(BATCH, |_| 0)?.map(Gather::rows).transpose();
+        std::iter::from_fn(move || next().transpose())
+    }
+}
+
+/// The next rows of a merge. Any thread can copy them into a batch.
+#[derive(Debug, Default)]
+pub struct Gather {
+    sources: Vec<Arc<Rows>>,
+    picks: Vec<(usize, usize)>,
+    /// Sum of their weights.
+    pub bytes: usize,
+}
+
+impl Gather {
+    /// Returns the number of rows.
+    pub fn count(&self) -> usize {
+        self.picks.len()
+    }
+
+    /// Returns the rows.
+    ///
+    /// # Errors
+    /// Returns an error if an array would have 2 GiB.
+    pub fn rows(self) -> Result<Rows, Fault> {
+        match &self.sources[..] {
+            [only] if only.len() == self.picks.len() => Ok(Rows::clone(only)),
+            all => Rows::interleave(&Vec::from_iter(all.iter().map(|it| &**it)), &self.picks),
+        }
+    }
+
+    fn last_id(&self) -> Option<&str> {
+        let (source, row) = self.picks.last()?;
+        Some(self.sources[*source].id(*row))
+    }
+}
+
+/// Position in sorted rows.
+#[derive(Debug)]
+pub struct RowMerger {
+    heads: BinaryHeap<Box<BatchRunHead>>,
+    gathers: usize,
+}
+
+impl RowMerger {
+    /// Takes the next rows, until they reach a number or a size, or until the `group` of their key changes.
+    ///
+    /// # Errors
+    /// Returns an error if the temporary file cannot be read.
+    pub fn gather(
+        &mut self,
+        (most_rows, most_bytes): (usize, usize),
+        group: impl Fn(u128) -> u64,
+    ) -> Result<Option<Gather>, Fault> {
+        self.gathers += 1;
+        let mut gather = Gather::default();
+        let first = self.heads.peek().map(|it| group(it.key));
+        while let Some(mut head) = self.heads.peek_mut() {
+            let is_full = gather.count() >= most_rows || gather.bytes >= most_bytes;
+            if Some(group(head.key)) != first
+                || (is_full && gather.last_id() != Some(head.rest().0))
+            {
+                break;
+            }
+            if !head.take(self.gathers, &mut gather)? {
+                PeekMut::pop(head);
+            }
+        }
+        Ok(first.map(|_| gather))
+    }
+}
+
+/// The next row of a run. The head with the first row is the greatest.
+#[derive(Debug)]
+struct BatchRunHead {
+    runs: Arc<BatchRuns>,
+    run: usize,
+    chunk: usize,
+    /// The chunk, and the weights of its rows.
+    loaded: Option<(Arc<Rows>, Vec<usize>)>,
+    row: usize,
+    key: u128,
+    /// Number of the last gather that has the chunk, and its index there.
+    source: (usize, usize),
+}
+
+impl BatchRunHead {
+    fn rest(&self) -> (&str, u8, usize) {
+        match &self.loaded {
+            Some((rows, _)) => (rows.id(self.row), rows.ranks.value(self.row), self.run),
+            None => {
+                let (_, id, rank) = &self.runs.list[self.run][self.chunk].first;
+                (id, *rank, self.run)
+            }
+        }
+    }
+
+    /// Adds its row to the gather with a number. Returns whether it has another one.
+    fn take(&mut self, number: usize, gather: &mut Gather) -> Result<bool, Fault> {
+        let chunks = &self.runs.list[self.run];
+        let (rows, weights) = match &self.loaded {
+            Some(loaded) => loaded,
+            None => {
+                let rows = self.runs.file.read(&chunks[self.chunk].stored)?;
+                let weights = rows.weights();
+                self.source.0 = 0;
+                &*self.loaded.insert((Arc::new(rows), weights))
+            }
+        };
+        if self.source.0 != number {
+            self.source = (number, gather.sources.len());
+            gather.sources.push(Arc::clone(rows));
+        }
+        gather.picks.push((self.source.1, self.row));
+        gather.bytes += weights[self.row];
+        if self.row + 1 < rows.len() {
+            self.row += 1;
+            self.key = (self.runs.key)(rows, self.row);
+        } else if let Some(next) = chunks.get(self.chunk + 1) {
+            self.chunk += 1;
+            self.row = 0;
+            self.key = next.first.0;
+            self.loaded = None;
+        } else {
+            return Ok(false);
+        }
+        Ok(true)
+    }
+}
+
+impl Ord for BatchRunHead {
+    fn cmp(&self, other: &Self) -> Ordering {
+        let rest = || other.rest().cmp(&self.rest());
+        other.key.cmp(&self.key).then_with(rest)
+    }
+}
+
+impl PartialOrd for BatchRunHead {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
+impl PartialEq for BatchRunHead {
+    fn eq(&self, other: &Self) -> bool {
+        self.cmp(other).is_eq()
+    }
+}
+
+impl Eq for BatchRunHead {}
+
+#[cfg(test)]
+mod tests {
+    use super::{
+        super::rows::{HeadBuilder, RowHead},
+        *,
+    };
+
+    #[test]
+    fn runs_of_small_and_large_rows_merge_in_order() {
+        let mut random = fastrand::Rng::with_seed(7);
+        let mut sort = RowSort::new(by_id, &Spool::default());
+        sort.run_bytes = 600 << 10;
+        let mut expected = Vec::new();
+        for _ in 0..40 {
+            let mut heads = HeadBuilder::default();
+            for _ in 0..random.usize(..500) {
+                let id = format!("a prefix of sixteen bytes {}", random.u32(..4_000));
+                let length = if random.u32(..1_000) == 0 {
+                    300 << 10
+                } else {
+                    200
+                };
+                let geometry = vec![random.u8(..); length];
+                let rank = random.u8(..2);
+                heads.push(RowHead {
+                    id: &id,
+                    rank,
+                    geometry: Some(&geometry),
+                    ..RowHead::default()
+                });
+                expected.push((id, rank, geometry));
+            }
+            sort.push(heads.with_nulls(&Arc::default())).unwrap();
+        }
+        expected.sort_by(|a, b| (&a.0, a.1).cmp(&(&b.0, b.1)));
+        let sorted = sort.finish().unwrap();
+        assert!(sorted.runs.list.len() > 3);
+        let mut found: Vec<(String, u8, Vec<u8>)> = Vec::new();
+        for rows in sorted.all() {
+            let rows = rows.unwrap();
+            assert_ne!(found.last().map(|it| &*it.0), Some(rows.id(0)));
+            let heads = (0..rows.len()).map(|row| rows.head(row));
+            found
+                .extend(heads.map(|it| (it.id.to_owned(), it.rank, it.geometry.unwrap().to_vec())));
+        }
+        assert!(found == expected);
+    }
+}

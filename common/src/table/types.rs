@@ -1,0 +1,265 @@
+//! The exact type of a column. Manifests store it as JSON.
+
+use std::{collections::HashMap, fmt, sync::Arc};
+
+use arrow_schema::{DataType, Field, Fields, TimeUnit};
+use serde::{Deserialize, Serialize};
+
+/// Most digits of a decimal in 128 bits.
+const NARROW_DIGITS: u8 = 38;
+
+/// Name and type of a column, or of a member of a struct.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Column {
+    /// Its name.
+    pub name: String,
+    /// Type of its values.
+    #[serde(rename = "type")]
+    pub kind: CellType,
+}
+
+/// Type of the values in a column. Each has one form in Arrow.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+#[allow(missing_docs, reason = "most names are those of Arrow")]
+pub enum CellType {
+    Null,
+    Boolean,
+    Int8,
+    Int16,
+    Int32,
+    Int64,
+    Uint8,
+    Uint16,
+    Uint32,
+    Uint64,
+    Float16,
+    Float32,
+    Float64,
+    Decimal {
+        precision: u8,
+        scale: u8,
+    },
+    /// Numbers of any length and scale, with NaN and the infinities. Arrow has their digits as text.
+    Numeric,
+    Text,
+    Uuid,
+    Json,
+    Binary,
+    FixedBinary(u16),
+    Date,
+    Time(Precision),
+    /// With a zone, the values are instants.
+    Timestamp {
+        unit: Precision,
+        zone: Option<Arc<str>>,
+    },
+    /// Times that need not share a unit, or of which only some have a zone. Arrow has them as text.
+    TimeText(TimeKind),
+    List(Box<Self>),
+    Struct(Vec<Column>),
+    /// Types of the keys and of the values.
+    Map(Box<[Self; 2]>),
+}
+
+/// Unit of a time.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+#[allow(missing_docs, reason = "the names say it")]
+pub enum Precision {
+    Millis,
+    Micros,
+    Nanos,
+}
+
+/// What the values of a [`CellType::TimeText`] are.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+#[allow(missing_docs, reason = "the names say it")]
+pub enum TimeKind {
+    Time,
+    Timestamp,
+    LocalTimestamp,
+}
+
+impl Precision {
+    /// Returns the length of the unit in nanoseconds.
+    pub const fn nanos(self) -> i64 {
+        match self {
+            Self::Millis => 1_000_000,
+            Self::Micros => 1_000,
+            Self::Nanos => 1,
+        }
+    }
+
+    const fn unit(self) -> TimeUnit {
+        match self {
+            Self::Millis => TimeUnit::Millisecond,
+            Self::Micros => TimeUnit::Microsecond,
+            Self::Nanos => TimeUnit::Nanosecond,
+        }
+    }
+}
+
+impl Column {
+    /// Creates a column.
+    pub fn new(name: impl Into<String>, kind: CellType) -> Self {
+        let name = name.into();
+        Self { name, kind }
+    }
+
+    /// Returns its field in Arrow.
+    pub fn field(&self) -> Field {
+        self.kind.field(&self.name)
+    }
+}
+
+impl CellType {
+    /// Returns the type of instants, or of times without a zone.
+    pub fn timestamp(unit: Precision, is_utc: bool) -> Self {
+        let zone = is_utc.then(|| "UTC".into());
+        Self::Timestamp { unit, zone }
+    }
+
+    /// Returns the decimal type with these digits, if Parquet has one.
+    pub fn decimal(precision: i64, scale: i64) -> Option<Self> {
+        let precision = u8::try_from(precision).ok()?;
+        let scale = u8::try_from(scale).ok()?;
+        ((1..=76).contains(&precision) && scale <= precision)
+            .then_some(Self::Decimal { precision, scale })
+    }
+
+    /// Returns whether a decimal type needs 256 bits.
+    pub(super) const fn is_wide(precision: u8) -> bool {
+        precision > NARROW_DIGITS
+    }
+
+    /// Returns whether Arrow and Parquet have the type. One from a manifest can be anything.
+    pub fn is_valid(&self) -> bool {
+        match self {
+            Self::Decimal { precision, scale } => {
+                Self::decimal((*precision).into(), (*scale).into()).is_some()
+            }
+            Self::FixedBinary(length) => *length > 0,
+            Self::List(element) => element.is_valid(),
+            Self::Struct(members) => {
+                !members.is_empty() && members.iter().all(|it| it.kind.is_valid())
+            }
+            Self::Map(both) => both.iter().all(Self::is_valid),
+            _ => true,
+        }
+    }
+
+    /// Returns whether it is a list, a struct or a map.
+    pub const fn is_nested(&self) -> bool {
+        matches!(self, Self::List(_) | Self::Struct(_) | Self::Map(_))
+    }
+
+    /// Returns whether it, or a type inside it, passes a test.
+    pub fn contains(&self, test: &impl Fn(&Self) -> bool) -> bool {
+        match self {
+            Self::List(element) => element.contains(test),
+            Self::Struct(members) => members.iter().any(|it| it.kind.contains(test)),
+            Self::Map(both) => both.iter().any(|it| it.contains(test)),
+            _ => test(self),
+        }
+    }
+
+    /// Returns the field of a column with this type. Parquet gets its logical types from the extensions.
+    pub fn field(&self, name: &str) -> Field {
+        let field = Field::new(name, self.arrow(), true);
+        let extension = match self {
+            Self::Json => "arrow.json",
+            Self::Uuid => "arrow.uuid",
+            Self::Numeric => "geoclaim.numeric",
+            Self::TimeText(_) => "geoclaim.time",
+            _ => return field,
+        };
+        let mut marks = HashMap::from([("ARROW:extension:name".to_owned(), extension.to_owned())]);
+        if *self == Self::Json {
+            marks.insert("ARROW:extension:metadata".to_owned(), String::new());
+        }
+        field.with_metadata(marks)
+    }
+
+    /// Returns its form in Arrow.
+    pub fn arrow(&self) -> DataType {
+        match self {
+            Self::Null => DataType::Null,
+            Self::Boolean => DataType::Boolean,
+            Self::Int8 => DataType::Int8,
+            Self::Int16 => DataType::Int16,
+            Self::Int32 => DataType::Int32,
+            Self::Int64 => DataType::Int64,
+            Self::Uint8 => DataType::UInt8,
+            Self::Uint16 => DataType::UInt16,
+            Self::Uint32 => DataType::UInt32,
+            Self::Uint64 => DataType::UInt64,
+            Self::Float16 => DataType::Float16,
+            Self::Float32 => DataType::Float32,
+            Self::Float64 => DataType::Float64,
+            Self::Decimal { precision, scale } if Self::is_wide(*precision) => {
+                DataType::Decimal256(*precision, scale.cast_signed())
+            }
+            Self::Decimal { precision, scale } => {
+                DataType::Decimal128(*precision, scale.cast_signed())
+            }
+            Self::Numeric | Self::Text | Self::Json | Self::TimeText(_) => DataType::Utf8,
+            Self::Uuid => DataType::FixedSizeBinary(16),
+            Self::Binary => DataType::Binary,
+            Self::FixedBinary(length) => DataType::FixedSizeBinary((*length).into()),
+            Self::Date => DataType::Date32,
+            Self::Time(Precision::Millis) => DataType::Time32(TimeUnit::Millisecond),
+            Self::Time(unit) => DataType::Time64(unit.unit()),
+            Self::Timestamp { unit, zone } => DataType::Timestamp(unit.unit(), zone.clone()),
+            Self::List(element) => DataType::List(element.field("element").into()),
+            Self::Struct(members) => DataType::Struct(members.iter().map(Column::field).collect()),
+            Self::Map(both) => {
+                let key = both[0].field("key").with_nullable(false);
+                let entry = DataType::Struct(Fields::from_iter([key, both[1].field("value")]));
+                DataType::Map(Field::new("key_value", entry, false).into(), false)
+            }
+        }
+    }
+}
+
+/// Writes the type for people, as in `struct<name: text, share: decimal(9,2)>`.
+impl fmt::Display for CellType {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let unit = |unit: &Precision| match unit {
+            Precision::Millis => "ms",
+            Precision::Micros => "us",
+            Precision::Nanos => "ns",
+        };
+        match self {
+            Self::Decimal { precision, scale } => write!(f, "decimal({precision},{scale})"),
+            Self::Numeric => f.write_str("decimal"),
+            Self::FixedBinary(length) => write!(f, "binary({length})"),
+            Self::Time(it) => write!(f, "time({})", unit(it)),
+            Self::Timestamp {
+                unit: it,
+                zone: None,
+            } => write!(f, "local_timestamp({})", unit(it)),
+            Self::Timestamp {
+                unit: it,
+                zone: Some(zone),
+            } => write!(f, "timestamp({}, {zone})", unit(it)),
+            Self::TimeText(kind) => kind.serialize(f),
+            Self::List(element) => write!(f, "list<{element}>"),
+            Self::Map(both) => write!(f, "map<{}, {}>", both[0], both[1]),
+            Self::Struct(members) => {
+                let members = members.iter().map(|it| format!("{}: {}", it.name, it.kind));
+                write!(f, "struct<{}>", Vec::from_iter(members).join(", "))
+            }
+            _ => self.serialize(f),
+        }
+    }
+}
+
+/// Returns the schema of Arrow in the metadata `ARROW:schema` of a Parquet file.
+pub fn arrow_schema_in(metadata: &str) -> Option<arrow_schema::Schema> {
+    use base64::Engine as _;
+    let bytes = base64::prelude::BASE64_STANDARD.decode(metadata).ok()?;
+    // The library panics for some types that it does not know.
+    std::panic::catch_unwind(|| arrow_ipc::convert::try_schema_from_ipc_buffer(&bytes).ok()).ok()?
+}

@@ -1,0 +1,142 @@
+//! Describes the columns of a file.
+
+#![warn(clippy::too_many_lines, clippy::match_bool)]
+
+use std::{collections::HashSet, ops::Range};
+
+use geoclaim_common::table::{
+    Cell, CellType, Column, ColumnBuilder,
+    arrow_array::ArrayRef,
+    arrow_schema::{DataType, Schema},
+};
+use parquet::{
+    errors::{ParquetError, Result},
+    file::metadata::FileMetaData,
+};
+use serde_json::{Map, Value};
+
+use super::{
+    decoding::{Decoding, Leaves},
+    pandas::PandasMetadata,
+};
+
+/// A column of the table.
+#[derive(Debug)]
+pub(super) struct FileColumn {
+    pub(super) column: Column,
+    pub(super) origin: ColumnOrigin,
+}
+
+#[derive(Debug)]
+pub(super) enum ColumnOrigin {
+    /// The field with this index.
+    Field(usize, Decoding),
+    /// The index of pandas: the value of the first row, and the step to the next.
+    Counter(i64, i64),
+    /// A key in the path of the file.
+    Path(Value),
+}
+
+/// Returns a column for each field of a file. Those with the name of a later one get a suffix, and are also
+/// passed to `on_renamed`. Only the schema that the writer has had knows the names of time zones.
+pub(super) fn of_fields(
+    file: &FileMetaData,
+    arrow: &Schema,
+    written: Option<&Schema>,
+    mut on_renamed: impl FnMut(&str, &str),
+) -> Result<Vec<FileColumn>> {
+    let mut leaves = Leaves::of(file.schema_descr());
+    let mut names = HashSet::<String>::from_iter(arrow.fields().iter().map(|it| it.name().clone()));
+    let has_twins = names.len() < arrow.fields().len();
+    let mut columns = Vec::new();
+    for (at, field) in arrow.fields().iter().enumerate() {
+        let mut name = field.name().clone();
+        let mut decoding = leaves.decoding(field.data_type()).ok_or_else(|| {
+            let kind = field.data_type();
+            ParquetError::General(format!("the column {name:?} has the type {kind}, which no table has; write the file without it"))
+        })?;
+        if let Some(written) = written.and_then(|it| it.fields().get(at)) {
+            decoding.name_zones(written.data_type());
+        }
+        if has_twins && arrow.fields()[at + 1..].iter().any(|it| *it.name() == name) {
+            let mut numbered = (1..).map(|number| format!("{name}_{number}"));
+            let free = numbered
+                .find(|it| names.insert(it.clone()))
+                .unwrap_or_default();
+            on_renamed(&name, &free);
+            name = free;
+        }
+        columns.push(FileColumn {
+            column: Column::new(name, decoding.kind.clone()),
+            origin: ColumnOrigin::Field(at, decoding),
+        });
+    }
+    Ok(columns)
+}
+
+/// Returns the name and the type of the first field with durations. Parquet has only their numbers.
+pub(super) fn of_durations(written: &Schema) -> Option<(&str, &DataType)> {
+    let mut fields = written.flattened_fields().into_iter();
+    let field = fields.find(|it| matches!(it.data_type(), DataType::Duration(_)))?;
+    Some((field.name(), field.data_type()))
+}
+
+/// Adds the index of pandas and the keys of the path, unless a column has their name.
+pub(super) fn add_others(
+    columns: &mut Vec<FileColumn>,
+    pandas: &PandasMetadata,
+    keys: Map<String, Value>,
+) {
+    let index = pandas
+        .range_index()
+        .map(|(name, start, step)| (name, CellType::Int64, ColumnOrigin::Counter(start, step)));
+    let keys = keys.into_iter().map(|(name, value)| {
+        let kind = if value.is_number() {
+            CellType::Int64
+        } else {
+            CellType::Text
+        };
+        (name, kind, ColumnOrigin::Path(value))
+    });
+    for (name, kind, origin) in index.into_iter().chain(keys) {
+        if columns.iter().all(|it| it.column.name != name) {
+            let column = Column::new(name, kind);
+            columns.push(FileColumn { column, origin });
+        }
+    }
+}
+
+impl FileColumn {
+    /// Returns the index of its field, if it has one.
+    pub(super) fn field(&self) -> Option<usize> {
+        match self.origin {
+            ColumnOrigin::Field(at, _) => Some(at),
+            _ => None,
+        }
+    }
+
+    /// Returns its values in the rows with these numbers. `read` returns the array of a field.
+    pub(super) fn values(
+        &self,
+        rows: Range<i64>,
+        read: impl Fn(usize) -> ArrayRef,
+    ) -> Result<ArrayRef> {
+        if let ColumnOrigin::Field(at, decoding) = &self.origin {
+            return Ok(decoding.decode(&read(*at))?);
+        }
+        let mut builder = ColumnBuilder::new(&self.column.kind);
+        for row in rows {
+            builder.push(match &self.origin {
+                ColumnOrigin::Counter(start, step) => {
+                    Cell::Whole(i128::from(*start) + i128::from(*step) * i128::from(row))
+                }
+                ColumnOrigin::Path(Value::String(text)) => Cell::Text(text.into()),
+                ColumnOrigin::Path(value) => value
+                    .as_i64()
+                    .map_or(Cell::Null, |it| Cell::Whole(it.into())),
+                ColumnOrigin::Field(..) => Cell::Null,
+            });
+        }
+        Ok(builder.finish())
+    }
+}

@@ -1,0 +1,410 @@
+//! Gives the arrays that the Parquet library reads the types of a table.
+
+#![warn(clippy::too_many_lines, clippy::match_bool)]
+
+use std::sync::Arc;
+
+use geoclaim_common::table::{
+    Cell, CellType, Column, ColumnBuilder, Precision, TimeKind,
+    arrow_array::{
+        Array, ArrayRef, ListArray, MapArray, StringArray, StructArray, cast::AsArray as _,
+        make_array, types::Decimal256Type,
+    },
+    arrow_schema::{ArrowError, DataType, TimeUnit},
+};
+use parquet::{
+    basic::{ConvertedType, LogicalType, Type as PhysicalType},
+    schema::types::{SchemaDescriptor, Type},
+};
+use serde_json::value::RawValue;
+
+use super::variant;
+
+/// Julian day of 1 January 1970.
+const JULIAN_EPOCH: i128 = 2_440_588;
+
+const DAY_NANOS: i128 = 86_400_000_000_000;
+
+/// How the values of a column, or of a part of one, get their type.
+#[derive(Debug)]
+pub(super) struct Decoding {
+    pub(super) kind: CellType,
+    way: DecodingWay,
+}
+
+#[derive(Debug)]
+enum DecodingWay {
+    /// The bytes are right.
+    Same,
+    Enum,
+    Json,
+    Interval,
+    /// A timestamp of Spark.
+    Int96,
+    /// A decimal of few digits in many bytes.
+    Padded,
+    Variant(Box<Decoding>),
+    /// A list, a struct or a map.
+    Nested(Vec<Decoding>),
+}
+
+/// The leaves of a schema that are not described yet. Arrow has them in the same order.
+pub(super) struct Leaves<'a> {
+    schema: &'a SchemaDescriptor,
+    next: usize,
+    /// Index of the first leaf of each VARIANT.
+    variants: Vec<usize>,
+}
+
+fn find_variants(kind: &Type, leaves: &mut usize, found: &mut Vec<usize>) {
+    if kind.is_primitive() {
+        return *leaves += 1;
+    }
+    let logical = kind.get_basic_info().logical_type_ref();
+    found.extend(matches!(logical, Some(LogicalType::Variant(_))).then_some(*leaves));
+    kind.get_fields()
+        .iter()
+        .for_each(|it| find_variants(it, leaves, found));
+}
+
+fn precision(unit: TimeUnit) -> Precision {
+    match unit {
+        TimeUnit::Nanosecond => Precision::Nanos,
+        TimeUnit::Microsecond => Precision::Micros,
+        TimeUnit::Millisecond | TimeUnit::Second => Precision::Millis,
+    }
+}
+
+impl<'a> Leaves<'a> {
+    pub(super) fn of(schema: &'a SchemaDescriptor) -> Self {
+        let mut variants = Vec::new();
+        find_variants(schema.root_schema(), &mut 0, &mut variants);
+        Self {
+            schema,
+            next: 0,
+            variants,
+        }
+    }
+
+    /// Describes the next column. Returns `None` for a type that no table has.
+    pub(super) fn decoding(&mut self, arrow: &DataType) -> Option<Decoding> {
+        let nested = |kind, parts| Decoding {
+            kind,
+            way: DecodingWay::Nested(parts),
+        };
+        match arrow {
+            DataType::List(element) => {
+                let element = self.decoding(element.data_type())?;
+                Some(nested(
+                    CellType::List(element.kind.clone().into()),
+                    vec![element],
+                ))
+            }
+            DataType::Map(entries, _) => {
+                let DecodingWay::Nested(parts) = self.decoding(entries.data_type())?.way else {
+                    return None;
+                };
+                let both = [parts.first()?.kind.clone(), parts.get(1)?.kind.clone()];
+                Some(nested(CellType::Map(both.into()), parts))
+            }
+            DataType::Struct(fields) => {
+                let is_variant =
+                    self.variants.contains(&self.next) && fields.find("metadata").is_some();
+                let parts = fields.iter().map(|it| self.decoding(it.data_type()));
+                let parts = parts.collect::<Option<Vec<_>>>()?;
+                let members = fields
+                    .iter()
+                    .zip(&parts)
+                    .map(|(it, part)| Column::new(it.name(), part.kind.clone()));
+                let group = nested(CellType::Struct(members.collect()), parts);
+                if !is_variant {
+                    return Some(group);
+                }
+                Some(Decoding {
+                    kind: CellType::Json,
+                    way: DecodingWay::Variant(group.into()),
+                })
+            }
+            _ => self.leaf(arrow),
+        }
+    }
+
+    fn leaf(&mut self, arrow: &DataType) -> Option<Decoding> {
+        let leaf = self.schema.columns().get(self.next)?;
+        self.next += 1;
+        let (kind, way) = match (leaf.converted_type(), arrow) {
+            (_, DataType::Null) => (CellType::Null, DecodingWay::Same),
+            _ if leaf.physical_type() == PhysicalType::INT96 => {
+                (CellType::TimeText(TimeKind::Timestamp), DecodingWay::Int96)
+            }
+            _ if leaf.logical_type_ref() == Some(&LogicalType::Uuid) => {
+                (CellType::Uuid, DecodingWay::Same)
+            }
+            (ConvertedType::INTERVAL, _) => (CellType::Text, DecodingWay::Interval),
+            (ConvertedType::ENUM, DataType::Binary) => (CellType::Text, DecodingWay::Enum),
+            (ConvertedType::JSON, DataType::Utf8) => (CellType::Json, DecodingWay::Json),
+            (
+                _,
+                DataType::Decimal128(precision, scale) | DataType::Decimal256(precision, scale),
+            ) => {
+                let kind = CellType::decimal((*precision).into(), (*scale).into())?;
+                let is_same = kind.arrow() == *arrow;
+                (
+                    kind,
+                    if is_same {
+                        DecodingWay::Same
+                    } else {
+                        DecodingWay::Padded
+                    },
+                )
+            }
+            _ => (plain_type(arrow)?, DecodingWay::Same),
+        };
+        Some(Decoding { kind, way })
+    }
+}
+
+fn plain_type(arrow: &DataType) -> Option<CellType> {
+    Some(match arrow {
+        DataType::Boolean => CellType::Boolean,
+        DataType::Int8 => CellType::Int8,
+        DataType::Int16 => CellType::Int16,
+        DataType::Int32 => CellType::Int32,
+        DataType::Int64 => CellType::Int64,
+        DataType::UInt8 => CellType::Uint8,
+        DataType::UInt16 => CellType::Uint16,
+        DataType::UInt32 => CellType::Uint32,
+        DataType::UInt64 => CellType::Uint64,
+        DataType::Float16 => CellType::Float16,
+        DataType::Float32 => CellType::Float32,
+        DataType::Float64 => CellType::Float64,
+        DataType::Utf8 => CellType::Text,
+        DataType::Binary => CellType::Binary,
+        DataType::FixedSizeBinary(length) => CellType::FixedBinary((*length).try_into().ok()?),
+        DataType::Date32 => CellType::Date,
+        DataType::Time32(unit) | DataType::Time64(unit) => CellType::Time(precision(*unit)),
+        DataType::Timestamp(unit, zone) => CellType::timestamp(precision(*unit), zone.is_some()),
+        _ => return None,
+    })
+}
+
+impl Decoding {
+    /// Gives instants the zones that they have in the type of the writer.
+    pub(super) fn name_zones(&mut self, written: &DataType) {
+        let inner: Vec<&DataType> = match written {
+            DataType::List(it) | DataType::LargeList(it) | DataType::FixedSizeList(it, _) => {
+                vec![it.data_type()]
+            }
+            DataType::Struct(fields) => fields.iter().map(|it| it.data_type()).collect(),
+            DataType::Map(entries, _) => return self.name_zones(entries.data_type()),
+            _ => Vec::new(),
+        };
+        let mut kinds = Vec::new();
+        if let DecodingWay::Nested(parts) = &mut self.way {
+            parts
+                .iter_mut()
+                .zip(inner)
+                .for_each(|(part, written)| part.name_zones(written));
+            kinds.extend(parts.iter().map(|it| it.kind.clone()));
+        }
+        let own: Vec<&mut CellType> = match (&mut self.kind, written) {
+            (
+                CellType::Timestamp {
+                    zone: zone @ Some(_),
+                    ..
+                },
+                DataType::Timestamp(_, named @ Some(_)),
+            ) => {
+                return zone.clone_from(named);
+            }
+            (CellType::List(element), _) => vec![element],
+            (CellType::Struct(members), _) => members.iter_mut().map(|it| &mut it.kind).collect(),
+            (CellType::Map(both), _) => both.iter_mut().collect(),
+            _ => Vec::new(),
+        };
+        own.into_iter()
+            .zip(kinds)
+            .for_each(|(own, kind)| *own = kind);
+    }
+
+    /// Returns an array in the Arrow form of its type.
+    pub(super) fn decode(&self, array: &ArrayRef) -> Result<ArrayRef, ArrowError> {
+        let arrow = self.kind.arrow();
+        match &self.way {
+            DecodingWay::Same if *array.data_type() == arrow => Ok(Arc::clone(array)),
+            DecodingWay::Same => Ok(make_array(
+                array.to_data().into_builder().data_type(arrow).build()?,
+            )),
+            DecodingWay::Enum => Ok(Arc::new(StringArray::try_from_binary(
+                array.as_binary::<i32>().clone(),
+            )?)),
+            DecodingWay::Json => self.each(array, |row| {
+                Ok(json_of(array.as_string::<i32>().value(row)))
+            }),
+            DecodingWay::Interval => self.each(array, |row| {
+                let [months, days, millis] = three_numbers(array, row);
+                let seconds = f64::from(millis) / 1_000.0;
+                Ok(Cell::Text(format!("P{months}M{days}DT{seconds}S").into()))
+            }),
+            DecodingWay::Int96 => self.each(array, |row| {
+                let [low, high, day] = three_numbers(array, row).map(i128::from);
+                let nanos =
+                    (day - JULIAN_EPOCH) * DAY_NANOS + i128::from((high << 32 | low) as i64);
+                Ok(Cell::Moment {
+                    nanos,
+                    is_utc: true,
+                })
+            }),
+            DecodingWay::Padded => self.each(array, |row| {
+                let digits = array.as_primitive::<Decimal256Type>().value_as_string(row);
+                Ok(Cell::Decimal(digits.into()))
+            }),
+            DecodingWay::Variant(group) => {
+                let groups = group.decode(array)?;
+                self.each(array, |row| {
+                    variant::json(&Cell::at(&groups, &group.kind, row))
+                })
+            }
+            DecodingWay::Nested(parts) => nested(array, parts, arrow),
+        }
+    }
+
+    /// Converts each value that is not null.
+    fn each<'v>(
+        &self,
+        array: &ArrayRef,
+        value: impl Fn(usize) -> Result<Cell<'v>, ArrowError>,
+    ) -> Result<ArrayRef, ArrowError> {
+        let mut builder = ColumnBuilder::new(&self.kind);
+        for row in 0..array.len() {
+            let converted = array.is_valid(row).then(|| value(row)).transpose()?;
+            if !builder.push(converted.unwrap_or(Cell::Null)) {
+                return Err(ArrowError::ParquetError(
+                    "a value does not fit its type".to_owned(),
+                ));
+            }
+        }
+        Ok(builder.finish())
+    }
+}
+
+fn nested(array: &ArrayRef, parts: &[Decoding], arrow: DataType) -> Result<ArrayRef, ArrowError> {
+    let group = |group: &StructArray, arrow: &DataType| {
+        let DataType::Struct(fields) = arrow else {
+            return Err(ArrowError::SchemaError(format!("{arrow} is no struct")));
+        };
+        let members = parts
+            .iter()
+            .zip(group.columns())
+            .map(|(part, it)| part.decode(it));
+        StructArray::try_new(
+            fields.clone(),
+            members.collect::<Result<_, _>>()?,
+            group.nulls().cloned(),
+        )
+    };
+    let nulls = array.nulls().cloned();
+    Ok(match arrow {
+        DataType::List(field) => {
+            let list = array.as_list::<i32>();
+            let elements = parts[0].decode(list.values())?;
+            Arc::new(ListArray::try_new(
+                field,
+                list.offsets().clone(),
+                elements,
+                nulls,
+            )?)
+        }
+        DataType::Map(field, _) => {
+            let map = array.as_map();
+            let entries = group(map.entries(), field.data_type())?;
+            Arc::new(MapArray::try_new(
+                field,
+                map.offsets().clone(),
+                entries,
+                nulls,
+                false,
+            )?)
+        }
+        _ => Arc::new(group(array.as_struct(), &arrow)?),
+    })
+}
+
+/// A text that is no JSON becomes a string.
+fn json_of(text: &str) -> Cell<'_> {
+    match serde_json::from_str::<&RawValue>(text) {
+        Ok(_) => Cell::Json(text.into()),
+        Err(_) => Cell::Text(text.into()),
+    }
+}
+
+fn three_numbers(array: &ArrayRef, row: usize) -> [u32; 3] {
+    let (numbers, _) = array.as_fixed_size_binary().value(row).as_chunks();
+    std::array::from_fn(|at| u32::from_le_bytes(numbers[at]))
+}
+
+#[cfg(test)]
+mod tests {
+    use geoclaim_common::table::{JsonWriter, Spelling, arrow_array::*};
+    use parquet::{arrow::parquet_to_arrow_schema, schema::parser::parse_message_type};
+
+    use super::*;
+
+    fn json(column: &str, array: impl Array + 'static) -> String {
+        let root = parse_message_type(&format!("message m {{ required {column}; }}")).unwrap();
+        let schema = SchemaDescriptor::new(Arc::new(root));
+        let arrow = parquet_to_arrow_schema(&schema, None).unwrap();
+        let decoding = Leaves::of(&schema)
+            .decoding(arrow.field(0).data_type())
+            .unwrap();
+        let array = decoding.decode(&(Arc::new(array) as ArrayRef)).unwrap();
+        JsonWriter::new(Spelling::Parquet).text(&Cell::at(&array, &decoding.kind, 0))
+    }
+
+    fn fixed(bytes: &[u8]) -> FixedSizeBinaryArray {
+        FixedSizeBinaryArray::try_from_iter([bytes].into_iter()).unwrap()
+    }
+
+    #[test]
+    fn times_have_the_resolution_and_the_zone_of_their_column() {
+        let nanos = 1_577_934_245_678_901_000;
+        let local = json(
+            "int64 a (TIMESTAMP(NANOS,false))",
+            Int64Array::from(vec![nanos]),
+        );
+        assert_eq!(local, r#""2020-01-02T03:04:05.678901""#);
+        let utc = json(
+            "int64 a (TIMESTAMP(MICROS,true))",
+            Int64Array::from(vec![nanos / 1_000]),
+        );
+        assert_eq!(utc, r#""2020-01-02T03:04:05.678901Z""#);
+        let time = json(
+            "int64 a (TIME(NANOS,false))",
+            Int64Array::from(vec![3_723_000_004_000]),
+        );
+        assert_eq!(time, r#""01:02:03.000004""#);
+        let interval = fixed(&[1, 0, 0, 0, 2, 0, 0, 0, 0xdc, 5, 0, 0]);
+        assert_eq!(
+            json("fixed_len_byte_array(12) a (INTERVAL)", interval),
+            r#""P1M2DT1.5S""#
+        );
+    }
+
+    #[test]
+    fn a_uuid_has_its_usual_form() {
+        let uuid = json(
+            "fixed_len_byte_array(16) a (UUID)",
+            fixed(&Vec::from_iter(0..16)),
+        );
+        assert_eq!(uuid, r#""00010203-0405-0607-0809-0a0b0c0d0e0f""#);
+    }
+
+    #[test]
+    fn infinite_dates_are_text() {
+        let date = |days| json("int32 a (DATE)", Date32Array::from(vec![days]));
+        assert_eq!(date(i32::MAX), r#""infinity""#);
+        assert_eq!(date(-i32::MAX), r#""-infinity""#);
+        assert_eq!(date(-1), r#""1969-12-31""#);
+        assert_eq!(date(4_000_000), "4000000");
+    }
+}

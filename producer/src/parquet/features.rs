@@ -1,0 +1,255 @@
+//! Turns the rows of a file into lines of GeoJSON, or for a push into batches.
+
+#![warn(clippy::too_many_lines, clippy::match_bool)]
+
+use std::sync::Arc;
+
+use geoclaim_common::table::{
+    Cell, JsonWriter, Spelling,
+    arrow_array::{ArrayRef, UInt32Array},
+    arrow_select::take::take,
+};
+use geoclaim_geometry::geojson::Epsg;
+use parquet::errors::Result;
+use serde_json::Value;
+
+use super::{
+    geometry_column::crs_member,
+    group::{DecodedRows, FileContext},
+};
+use crate::{
+    read::{NoteKind, UNREADABLE_ROW},
+    table::{BatchHeads, BatchRequest, TypedBatch},
+    wkb::{self, AddedPositions, ConvertedGeometry},
+};
+
+/// Size of the lines that are passed on at once, in bytes.
+const TEXT_BYTES: usize = 1 << 20;
+
+/// Writer of the lines of some rows.
+struct LineWriter<'a> {
+    file: &'a FileContext,
+    rows: &'a DecodedRows,
+    /// Each name in JSON with a colon, and the index of its column, in the order of the names.
+    members: Vec<(String, usize)>,
+    /// Index of the column `id`.
+    id: Option<usize>,
+    /// Whether the lines are all that is kept of the values.
+    notes_values: bool,
+}
+
+impl FileContext {
+    /// Passes the lines of some rows to `send`. Returns `false` if nobody reads them any more.
+    pub(super) fn send_lines(&self, rows: &DecodedRows, send: &dyn Fn(Vec<u8>) -> bool) -> bool {
+        let writer = LineWriter::new(self, rows, true);
+        let mut text = Vec::new();
+        for row in 0..rows.geometries.len() {
+            writer.write(row, &mut text);
+            if text.len() >= TEXT_BYTES || row + 1 == rows.geometries.len() {
+                // In pieces, so that large rows are not ahead by more bytes than small ones.
+                if !text
+                    .chunks(2 * TEXT_BYTES)
+                    .all(|piece| send(piece.to_vec()))
+                {
+                    return false;
+                }
+                text.clear();
+            }
+        }
+        true
+    }
+
+    /// Returns the rows that are in the box, with the wanted columns.
+    pub(super) fn batch(&self, rows: &DecodedRows, request: &BatchRequest) -> Result<TypedBatch> {
+        let writer = LineWriter::new(self, rows, false);
+        let id_column = request.id_column(rows.columns.iter().map(|it| &*it.name));
+        let mut heads = BatchHeads::default();
+        let mut kept = Vec::with_capacity(rows.geometries.len());
+        let mut buffer = Vec::new();
+        for row in 0..rows.geometries.len() {
+            let [member, property] =
+                [writer.id, id_column].map(|at| at.map_or(Cell::Null, |at| writer.cell(at, row)));
+            let stored = writer.geometry(row);
+            let converted = self.wkb(&stored);
+            let plain = converted
+                .as_deref()
+                .and_then(|it| request.plain(it, &mut buffer));
+            match request
+                .id(&member, &property)
+                .filter(|_| plain.is_some() || stored.is_null())
+            {
+                Some(_) if !self.is_near(|| plain.map(|it| wkb::bounds(it.bounds))) => continue,
+                Some(id) => heads.add_plain(&id, plain.map(|it| it.wkb)),
+                None => {
+                    let mut line = Vec::new();
+                    writer.write(row, &mut line);
+                    if line.is_empty() {
+                        continue;
+                    }
+                    heads.add_spelled(line);
+                }
+            }
+            kept.push(row as u32);
+        }
+        let kept = UInt32Array::from(kept);
+        let chosen = |array: &ArrayRef| {
+            if kept.len() == array.len() {
+                Ok(Arc::clone(array))
+            } else {
+                take(array, &kept, None)
+            }
+        };
+        let wanted = rows
+            .columns
+            .iter()
+            .zip(&rows.cells)
+            .filter(|it| request.wants(&it.0.name));
+        let cells = wanted
+            .clone()
+            .map(|it| chosen(it.1))
+            .collect::<Result<_, _>>()?;
+        Ok(heads.finish(&wanted.map(|it| it.0.clone()).collect(), cells))
+    }
+
+    /// Returns the WKB of a value of the geometry column, unless it needs a note or further positions.
+    fn wkb<'v>(&self, value: &'v Cell<'_>) -> Option<std::borrow::Cow<'v, [u8]>> {
+        match (value, self.column.encoding()) {
+            _ if self.column.edges().is_some() => None,
+            (Cell::Bytes(bytes), None) => Some((&**bytes).into()),
+            (_, encoding) => {
+                let converted = encoding?.convert(value).ok()?;
+                (!converted.has_measures).then(|| converted.wkb.into())
+            }
+        }
+    }
+
+    fn is_near(&self, bounds: impl FnOnce() -> Option<geoclaim_geometry::Bbox>) -> bool {
+        self.within
+            .is_none_or(|within| bounds().is_some_and(|it| within.intersects(&it)))
+    }
+
+    /// Converts a value of the geometry column.
+    fn geojson(&self, value: &Cell<'_>) -> Result<Option<ConvertedGeometry>, String> {
+        let between = self
+            .column
+            .edges()
+            .map(|edges| move |from, to| edges.between(from, to));
+        let between = between
+            .as_ref()
+            .map(|between| between as AddedPositions<'_>);
+        let converted = match (value, self.column.encoding()) {
+            (Cell::Null, _) => return Ok(None),
+            (Cell::Bytes(bytes), None) => wkb::to_geojson_along(bytes, between),
+            (_, None) => Err("its encoding is not WKB".to_owned()),
+            (_, Some(encoding)) => encoding.convert(value).and_then(|arrow| {
+                Ok(ConvertedGeometry {
+                    has_measures: arrow.has_measures,
+                    ..wkb::to_geojson_along(&arrow.wkb, between)?
+                })
+            }),
+        };
+        converted.map(Some).map_err(|problem| {
+            if wkb::is_curve(&problem) {
+                return problem + "; in a GDAL that reads Parquet, convert the file with ogr2ogr -nlt CONVERT_TO_LINEAR FILE.gpkg FILE";
+            }
+            problem + "; correct this geometry"
+        })
+    }
+}
+
+impl<'a> LineWriter<'a> {
+    fn new(file: &'a FileContext, rows: &'a DecodedRows, notes_values: bool) -> Self {
+        let mut names = Vec::from_iter(rows.columns.iter().map(|it| &*it.name).zip(0..));
+        names.sort_unstable();
+        Self {
+            id: names.iter().find(|it| it.0 == "id").map(|it| it.1),
+            members: names
+                .iter()
+                .map(|(name, at)| (format!("{}:", Value::from(*name)), *at))
+                .collect(),
+            file,
+            rows,
+            notes_values,
+        }
+    }
+
+    fn cell(&self, column: usize, row: usize) -> Cell<'a> {
+        Cell::at(
+            &self.rows.cells[column],
+            &self.rows.columns[column].kind,
+            row,
+        )
+    }
+
+    fn geometry(&self, row: usize) -> Cell<'a> {
+        Cell::at(&self.rows.geometries, &self.file.geometry.column.kind, row)
+    }
+
+    /// Appends the line of a row, unless it is outside of the box.
+    ///
+    /// The line of a row that cannot be converted has only the cause. The publisher then rejects only
+    /// this feature.
+    fn write(&self, row: usize, text: &mut Vec<u8>) {
+        let file = self.file;
+        let geometry = match file.geojson(&self.geometry(row)) {
+            Ok(geometry) if !file.is_near(|| geometry.as_ref()?.bounds) => return,
+            Ok(geometry) => geometry,
+            Err(problem) => {
+                return text
+                    .extend(format!("{UNREADABLE_ROW}{}}}\n", Value::from(problem)).bytes());
+            }
+        };
+        if geometry.as_ref().is_some_and(|it| it.lacks_height) {
+            file.notes.add(NoteKind::MissingOrdinate, "");
+        }
+        if geometry.as_ref().is_some_and(|it| it.has_measures) {
+            file.note_once(NoteKind::Measures, &file.path);
+        }
+        text.extend(br#"{"type":"Feature""#);
+        let id = self
+            .id
+            .map(|at| JsonWriter::new(Spelling::Parquet).text(&self.cell(at, row)));
+        if let Some(id) = id.filter(|it| matches!(it.as_bytes(), [b'"' | b'-' | b'0'..=b'9', ..])) {
+            text.extend(br#","id":"#);
+            text.extend(id.as_bytes());
+        }
+        // EWKB has its own system.
+        let own = geometry
+            .as_ref()
+            .and_then(|it| it.crs.as_ref())
+            .map(Epsg::to_string);
+        match own.filter(|_| file.column.crs().is_none()) {
+            Some(own) => text.extend(crs_member(Some(&own)).as_bytes()),
+            None => text.extend(file.crs_member.as_bytes()),
+        }
+        text.extend(br#","geometry":"#);
+        text.extend(
+            geometry
+                .as_ref()
+                .map_or("null", |it| &it.geojson)
+                .as_bytes(),
+        );
+        text.extend(br#","properties":{"#);
+        self.write_properties(row, text);
+        text.extend(b"}}\n");
+    }
+
+    fn write_properties(&self, row: usize, text: &mut Vec<u8>) {
+        let mut json = JsonWriter::new(Spelling::Parquet);
+        for (number, (key, at)) in self.members.iter().enumerate() {
+            text.extend((number > 0).then_some(b','));
+            text.extend_from_slice(key.as_bytes());
+            json.write(&self.cell(*at, row), text);
+            if std::mem::take(&mut json.has_bytes) {
+                let (name, path) = (&self.rows.columns[*at].name, &self.file.path);
+                self.file.note_once(
+                    NoteKind::BinaryColumn,
+                    format_args!("column {name:?} of {path}, in Base64"),
+                );
+            }
+        }
+        if json.has_not_finite && self.notes_values {
+            self.file.notes.add(NoteKind::NotFinite, "");
+        }
+    }
+}

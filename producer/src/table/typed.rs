@@ -1,0 +1,266 @@
+//! What the reader of a table gives to a push: its values as Arrow arrays.
+//!
+//! Most rows are *plain*: their id and their WKB need no thought. Any other row is also *spelled* as a line of
+//! GeoJSON, and gets its id, its geometry or its problem from the code that streams use.
+
+#![warn(clippy::too_many_lines, clippy::match_bool)]
+
+use std::{borrow::Cow, io, sync::Arc};
+
+use bytes::Bytes;
+use geoclaim_common::{
+    Setting,
+    envelope::check_id,
+    limits,
+    table::{
+        Cell, Column, ColumnBuilder, HeadBuilder, JsonWriter, RowHead, Rows, Spelling, Unfit,
+        arrow_array::ArrayRef,
+        wkb::{self, PlainGeometry},
+    },
+};
+use geoclaim_geometry::{geojson::BodyCrs, reproject::Transform};
+
+use crate::{
+    identity::{IdRule, number_id},
+    read::ColumnChoice,
+};
+
+/// Most rows and bytes of a batch.
+pub(crate) const BATCH: (usize, usize) = (8_192, 2 << 20);
+
+/// Some rows of a table.
+#[derive(Debug)]
+pub(crate) struct TypedBatch {
+    /// A spelled row has an empty id.
+    pub(crate) rows: Rows,
+    /// The lines of those rows.
+    pub(crate) lines: Vec<Bytes>,
+}
+
+pub(crate) type TypedBatches = Box<dyn Iterator<Item = io::Result<TypedBatch>> + Send>;
+
+/// What a push wants of a table.
+#[derive(Clone, Debug)]
+pub(crate) struct BatchRequest {
+    pub(crate) id_rule: IdRule,
+    pub(crate) choice: Option<Arc<ColumnChoice>>,
+    crs: BodyCrs,
+    is_projected: bool,
+}
+
+impl BatchRequest {
+    pub(crate) fn new(id_rule: IdRule, choice: Option<Arc<ColumnChoice>>, crs: BodyCrs) -> Self {
+        let is_projected = match crs {
+            BodyCrs::Epsg(epsg) => Transform::from_epsg(epsg).is_ok_and(|it| !it.is_geographic()),
+            _ => false,
+        };
+        Self {
+            id_rule,
+            choice,
+            crs,
+            is_projected,
+        }
+    }
+
+    pub(crate) fn wants(&self, column: &str) -> bool {
+        self.choice.as_ref().is_none_or(|it| it.has(column))
+    }
+
+    /// Returns the index of the column that the rule names for the ids.
+    pub(crate) fn id_column<'n>(&self, mut names: impl Iterator<Item = &'n str>) -> Option<usize> {
+        names.position(|name| matches!(&self.id_rule, IdRule::Property(it) if it == name))
+    }
+
+    /// Returns a geometry that needs no correction, and whose coordinates fit the system of the table.
+    pub(crate) fn plain<'a>(
+        &self,
+        bytes: &'a [u8],
+        buffer: &'a mut Vec<u8>,
+    ) -> Option<PlainGeometry<'a>> {
+        let found = wkb::plain(bytes, buffer)?;
+        let srid = match self.crs {
+            BodyCrs::Epsg(epsg) => epsg.0.into(),
+            _ => 4_326,
+        };
+        let [west, south, east, north] = found.bounds.map(f64::abs);
+        let fits = if self.is_projected {
+            west.max(south).max(east).max(north) > 180.0
+        } else {
+            west.max(east) <= 180.0 && south.max(north) <= 90.0
+        };
+        (fits && [0, srid].contains(&found.srid)).then_some(found)
+    }
+
+    /// Returns the id of a plain row, and its flags. `member` is the member `id` of its GeoJSON, and `property`
+    /// the value in the column that the rule names.
+    pub(crate) fn id<'a>(
+        &self,
+        member: &'a Cell<'_>,
+        property: &'a Cell<'_>,
+    ) -> Option<(Cow<'a, str>, u8)> {
+        let (id, is_number) = match self.id_rule {
+            // The source counts the rows.
+            IdRule::Index => ("0".into(), false),
+            IdRule::Property(_) => id_of(property).map(|it| (it.0, it.1 && member == property))?,
+            IdRule::Member | IdRule::Content => id_of(member)?,
+        };
+        check_id("", &id, limits::FEATURE_ID_BYTES).ok()?;
+        let flags = match member {
+            Cell::Null => RowHead::LACKS_ID,
+            _ if is_number => RowHead::NUMBER_ID,
+            _ => 0,
+        };
+        Some((id, flags))
+    }
+}
+
+/// Returns the id that GeoJSON has for a value, and whether that is a number.
+fn id_of<'a>(value: &'a Cell<'_>) -> Option<(Cow<'a, str>, bool)> {
+    if let Cell::Text(text) = value {
+        return Some((Cow::Borrowed(text), false));
+    }
+    let json = JsonWriter::new(Spelling::Parquet).text(value);
+    match Cell::of_untyped(&json) {
+        Cell::Text(text) => Some((text.into_owned().into(), false)),
+        Cell::Decimal(_) => Some((number_id(json).into(), true)),
+        _ => None,
+    }
+}
+
+/// Returns the problem of a row with a value that its column cannot hold.
+#[doc(hidden)]
+pub fn unfit_problem(columns: &[Column], unfit: &Unfit) -> String {
+    let Column { name, kind } = &columns[unfit.column];
+    let kind = geoclaim_common::schema::ColumnType::of(kind);
+    Setting::DropColumns.after(format!(
+        "the column {name:?} has the type {kind}, but the value {}; correct the value, or leave out the column",
+        unfit.value
+    ))
+}
+
+/// Collects the heads and the lines of a batch.
+#[derive(Debug, Default)]
+pub(crate) struct BatchHeads {
+    pub(crate) heads: HeadBuilder,
+    lines: Vec<Bytes>,
+    line_bytes: usize,
+}
+
+impl BatchHeads {
+    pub(crate) fn add_plain(&mut self, (id, flags): &(Cow<'_, str>, u8), geometry: Option<&[u8]>) {
+        self.heads.push(RowHead {
+            id,
+            flags: *flags,
+            geometry,
+            ..RowHead::default()
+        });
+    }
+
+    pub(crate) fn add_spelled(&mut self, mut line: Vec<u8>) {
+        line.pop_if(|it| *it == b'\n');
+        self.heads.push(RowHead::default());
+        self.line_bytes += line.len();
+        self.lines.push(line.into());
+    }
+
+    pub(crate) fn finish(self, columns: &Arc<[Column]>, cells: Vec<ArrayRef>) -> TypedBatch {
+        TypedBatch {
+            rows: self.heads.finish(Arc::clone(columns), cells),
+            lines: self.lines,
+        }
+    }
+}
+
+/// Makes batches of the rows of a reader that has single values.
+#[derive(Debug)]
+pub(crate) struct BatchBuilder {
+    pub(crate) request: BatchRequest,
+    columns: Arc<[Column]>,
+    builders: Vec<ColumnBuilder>,
+    /// For each column of the table, its index among the wanted ones.
+    places: Vec<Option<usize>>,
+    /// Index of the column of the table that the rule names for the ids.
+    pub(crate) id_column: Option<usize>,
+    pub(crate) rows: BatchHeads,
+    /// First value of this row that its column cannot hold.
+    unfit: Option<Unfit>,
+    buffer: Vec<u8>,
+}
+
+impl BatchBuilder {
+    pub(crate) fn new(request: BatchRequest, all: Vec<Column>) -> Self {
+        let id_column = request.id_column(all.iter().map(|it| &*it.name));
+        let mut columns = Vec::new();
+        let mut places = Vec::new();
+        for column in all {
+            let is_wanted = request.wants(&column.name);
+            places.push(is_wanted.then_some(columns.len()));
+            columns.extend(is_wanted.then_some(column));
+        }
+        Self {
+            builders: Vec::from_iter(columns.iter().map(|it| ColumnBuilder::new(&it.kind))),
+            columns: columns.into(),
+            request,
+            places,
+            id_column,
+            rows: BatchHeads::default(),
+            unfit: None,
+            buffer: Vec::new(),
+        }
+    }
+
+    /// Adds the value of this row in a column of the table, if that is wanted.
+    pub(crate) fn add<'v>(&mut self, column: usize, value: impl Fn() -> Cell<'v>) {
+        if let Some(at) = self.places[column]
+            && !self.builders[at].push(value())
+        {
+            self.unfit.get_or_insert_with(|| Unfit::of(at, &value()));
+        }
+    }
+
+    pub(crate) fn wants(&self, column: usize) -> bool {
+        self.places[column].is_some()
+    }
+
+    /// Returns the problem of the values of this row.
+    pub(crate) fn take_problem(&mut self) -> Option<String> {
+        let unfit = self.unfit.take()?;
+        Some(unfit_problem(&self.columns, &unfit))
+    }
+
+    /// Ends the row if it is plain. Otherwise returns `false`, and the caller spells it.
+    pub(crate) fn end_plain(
+        &mut self,
+        member: &Cell<'_>,
+        property: &Cell<'_>,
+        wkb: Option<&[u8]>,
+    ) -> bool {
+        let Some(id) = self.request.id(member, property) else {
+            return false;
+        };
+        let plain = wkb.and_then(|it| self.request.plain(it, &mut self.buffer));
+        if plain.is_some() != wkb.is_some() {
+            return false;
+        }
+        self.rows.add_plain(&id, plain.map(|it| it.wkb));
+        true
+    }
+
+    pub(crate) fn is_full(&self) -> bool {
+        let BatchHeads {
+            heads, line_bytes, ..
+        } = &self.rows;
+        let cell_bytes: usize = self.builders.iter().map(ColumnBuilder::bytes).sum();
+        heads.len() >= BATCH.0 || heads.geometry_bytes() + line_bytes + cell_bytes >= BATCH.1
+    }
+
+    /// Returns the rows so far.
+    pub(crate) fn take(&mut self) -> TypedBatch {
+        let cells = self
+            .builders
+            .iter_mut()
+            .map(ColumnBuilder::finish)
+            .collect();
+        std::mem::take(&mut self.rows).finish(&self.columns, cells)
+    }
+}

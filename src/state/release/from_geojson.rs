@@ -1,0 +1,140 @@
+//! The way from GeoJSON features to rows: for input, for the releases of format 1, and for the state of a stream.
+//!
+//! The types of GeoJSON are known only after its last feature. Until then, rows are *untyped*: their only column
+//! has their properties as JSON.
+
+use std::sync::{Arc, LazyLock};
+
+use bytes::Bytes;
+use geoclaim_common::{
+    schema::{ColumnType, SchemaColumn},
+    table::{
+        BinaryText, Cell, CellType, Column, ColumnBuilder, HeadBuilder, JsonColumns, JsonWriter,
+        RowHead, Rows, Unfit,
+        arrow_array::{ArrayRef, StringArray, cast::AsArray as _},
+    },
+    values::members,
+};
+use geoclaim_consumer::sink::{table::TableShape, wkb_of_body};
+use geoclaim_geometry::geojson::{BodyCrs, GeoJsonType, MemberRanges, ScanError, ScanOptions};
+
+use super::manifest::spelling_of;
+
+/// Checks a body, and returns its members and its WKB.
+pub(crate) fn scan_feature(
+    body: &[u8],
+    options: ScanOptions,
+    crs: BodyCrs,
+) -> Result<(MemberRanges, Option<Bytes>), ScanError> {
+    wkb_of_body(body, &ScanOptions { crs, ..options })
+}
+
+/// Returns the flags of the row of a feature, and the members that the row has in no other place.
+pub(crate) fn feature_head(id: &str, body: &[u8], found: &MemberRanges) -> (u8, Option<String>) {
+    let own_id = found.id.clone().map(|at| &body[at]);
+    let is_number = own_id == Some(id.as_bytes()) && id.parse::<f64>().is_ok();
+    let flags = match own_id {
+        None => RowHead::LACKS_ID,
+        Some(_) if is_number => RowHead::NUMBER_ID,
+        Some(_) => 0,
+    };
+    if found.kind != GeoJsonType::Feature {
+        return (flags, None);
+    }
+    let is_of_row =
+        |json: &[u8]| geoclaim_geometry::geojson::scalar_text(json).is_some_and(|it| it == id);
+    let mut known = [
+        found.id.clone().filter(|_| own_id.is_some_and(is_of_row)),
+        found.properties.clone(),
+        found.geometry.clone(),
+    ];
+    known.sort_unstable_by_key(|at| at.as_ref().map(|it| it.start));
+    let known = known.iter().flatten();
+    let starts = [0].into_iter().chain(known.clone().map(|it| it.end));
+    let ends = known.clone().map(|it| it.start).chain([body.len()]);
+    let between = starts.zip(ends).map(|(start, end)| &body[start..end]);
+    // Most features have only these members and `type`, and are not parsed again.
+    if between.clone().flatten().filter(|it| **it == b':').count() <= known.count() + 1 {
+        return (flags, None);
+    }
+    let outline = Vec::from_iter(between).join(&b"null"[..]);
+    let outline = String::from_utf8_lossy(&outline);
+    let all = members(outline.trim_start_matches('\u{feff}')).unwrap_or_default();
+    let others = all
+        .iter()
+        .filter(|(name, value)| name != "type" && value.get() != "null");
+    let others = Vec::from_iter(
+        others.map(|(name, value)| format!("{}:{value}", serde_json::Value::from(&**name))),
+    );
+    (
+        flags,
+        (!others.is_empty()).then(|| format!("{{{}}}", others.join(","))),
+    )
+}
+
+/// Returns untyped rows.
+pub(crate) fn untyped(heads: HeadBuilder, properties: StringArray) -> Rows {
+    static COLUMNS: LazyLock<Arc<[Column]>> =
+        LazyLock::new(|| [Column::new("", CellType::Json)].into());
+    heads.finish(Arc::clone(&COLUMNS), vec![Arc::new(properties)])
+}
+
+/// Gives untyped rows these columns. Also returns the first row with a value that does not fit, and has become null.
+pub(crate) fn typed(
+    rows: &Rows,
+    columns: &Arc<[Column]>,
+    binary: BinaryText,
+) -> (Rows, Option<(usize, Unfit)>) {
+    let mut builder = JsonColumns::new(columns, binary);
+    let mut unfit = None;
+    let mut flags = rows.flags.values().to_vec();
+    for (row, properties) in rows.cells[0].as_string::<i32>().iter().enumerate() {
+        if let Err(found) = builder.push(properties) {
+            unfit.get_or_insert((row, found));
+        }
+        flags[row] |= if builder.has_met_null {
+            0
+        } else {
+            RowHead::OMITS_NULLS
+        };
+    }
+    let rows = Rows {
+        columns: Arc::clone(columns),
+        cells: builder.finish(),
+        flags: flags.into(),
+        ..rows.clone()
+    };
+    (rows, unfit)
+}
+
+/// Returns rows with the values that a release of format 1 with some shape would have given back. The columns
+/// that are `guessed` have had other types there than they have now.
+pub(crate) fn as_format_1(rows: &Rows, shape: &TableShape, guessed: &[String]) -> Rows {
+    let mut columns = Vec::new();
+    let mut cells = Vec::new();
+    for (at, column) in rows.columns.iter().enumerate() {
+        let own = SchemaColumn::new(&column.name, ColumnType::of(&column.kind));
+        let was_text = |it: &SchemaColumn| it.name == own.name && it.kind == ColumnType::Text;
+        let mut loose = own.loosely_typed();
+        if guessed.contains(&own.name) && shape.columns.iter().any(was_text) {
+            loose.kind = CellType::Text;
+        }
+        cells.push(through_json(rows, at, &loose.kind, shape));
+        columns.push(loose);
+    }
+    Rows {
+        columns: columns.into(),
+        cells,
+        ..rows.clone()
+    }
+}
+
+fn through_json(rows: &Rows, column: usize, kind: &CellType, shape: &TableShape) -> ArrayRef {
+    let mut builder = ColumnBuilder::new(kind);
+    let mut writer = JsonWriter::new(spelling_of(shape));
+    for row in 0..rows.len() {
+        let json = writer.text(&rows.cell(column, row));
+        builder.push(Cell::of_json(&json, kind, shape.binary).unwrap_or(Cell::Null));
+    }
+    builder.finish()
+}

@@ -1,0 +1,20 @@
+//! Batches that the thread which uses them decodes.
+
+use geoclaim_common::{Fault, table::Rows};
+
+/// Rows that are not decoded yet, so that another thread can do that.
+pub(crate) type LazyBatch = Box<dyn FnOnce() -> Result<Rows, Fault> + Send>;
+
+pub(crate) type LazyBatches = Box<dyn Iterator<Item = Result<LazyBatch, Fault>>>;
+
+pub(crate) fn lazy(batches: impl Iterator<Item = Result<Rows, Fault>> + 'static) -> LazyBatches {
+    Box::new(batches.map(|rows| rows.map(|rows| Box::new(|| Ok(rows)) as LazyBatch)))
+}
+
+/// Receiver of rows in any order.
+pub(crate) trait BatchTaker {
+    fn take(&mut self, rows: LazyBatch) -> Result<(), Fault>;
+
+    /// Waits until all rows so far are decoded.
+    fn flush(&mut self) -> Result<(), Fault>;
+}
