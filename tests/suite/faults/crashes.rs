@@ -182,13 +182,12 @@ async fn a_consumer_outlives_its_broker_its_database_and_its_store() {
         records,
         Duration::from_millis(30_000 / (count as u64 / 20)),
     );
-    let applied = |postgres: &Postgres| -> usize {
-        postgres
-            .query(&database, "SELECT count(*) FROM effects")
-            .unwrap()
-            .parse()
-            .unwrap()
+    // Not `effects`: a consumer that is far behind writes a row once for both of its events.
+    let ledger = |postgres: &Postgres| -> BTreeSet<String> {
+        let ids = postgres.query(&database, "SELECT event_id FROM geoclaim_ledger");
+        ids.unwrap().lines().map(str::to_owned).collect()
     };
+    let applied = |postgres: &Postgres| ledger(postgres).len();
     child.wait_until("the consumer must start to apply events", || {
         applied(&postgres) > count / 20
     });
@@ -219,7 +218,8 @@ async fn a_consumer_outlives_its_broker_its_database_and_its_store() {
         .map(|(event, _)| event)
         .collect();
     child.wait_until("the consumer must apply all events", || {
-        applied(&postgres) >= all.len()
+        let found = ledger(&postgres);
+        all.iter().all(|event| found.contains(*event))
     });
     child.signal("TERM");
     let run = child.wait();
