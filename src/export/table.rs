@@ -1,7 +1,7 @@
 //! Rows in temporary files, sorted, with the columns that their values need.
 #![warn(clippy::too_many_lines, clippy::match_bool)]
 
-use std::sync::Arc;
+use std::{panic::AssertUnwindSafe, sync::Arc};
 
 use geoclaim_common::{
     Fault, Spool,
@@ -84,7 +84,8 @@ impl TableSorter {
 /// Collects the features of an [`ExportTable`].
 #[derive(Debug)]
 pub struct TableBuilder {
-    sorter: TableSorter,
+    /// Only methods with `&mut self` or `self` use it.
+    sorter: AssertUnwindSafe<TableSorter>,
     has_changes: bool,
     /// The next batch, and its size.
     waiting: (Vec<RegionFeature>, usize),
@@ -99,7 +100,12 @@ impl TableBuilder {
     /// Does the same, with the temporary files in a spool.
     pub fn in_spool(order: RowOrder, spool: &Spool) -> Self {
         Self {
-            sorter: TableSorter::new(order, PropertyForm::Text, Arc::default(), spool),
+            sorter: AssertUnwindSafe(TableSorter::new(
+                order,
+                PropertyForm::Text,
+                Arc::default(),
+                spool,
+            )),
             has_changes: false,
             waiting: Default::default(),
         }
