@@ -1,11 +1,16 @@
 //! Reads areas from a file in any format that a publisher reads.
 
-use std::{convert::Infallible, io::Read as _, path::Path, sync::Arc};
+use std::{
+    convert::Infallible,
+    io::{self, Read as _},
+    path::Path,
+    sync::Arc,
+};
 
-use geoclaim_common::{Fault, FeatureFilter, Setting};
+use geoclaim_common::{Fault, FeatureFilter, Setting, system::WGS_84};
 use geoclaim_consumer::areas::{
-    Area, LiveAreas, parse_areas_where,
-    watch::{Reload, watch_with},
+    Area, AreaForms, AreaSet, LiveAreas, parse_areas_where,
+    watch::{Reload, watch_set},
 };
 use geoclaim_producer::{
     Source,
@@ -36,33 +41,100 @@ pub fn read_areas_where(
     read_chosen(path.as_ref(), Some(filter))
 }
 
-fn read_chosen(path: &Path, filter: Option<&FeatureFilter>) -> Result<Vec<Area>, Fault> {
-    let cannot = |cause: &dyn std::fmt::Display| {
-        Fault::configuration(format!(
-            "cannot read areas from {}: {cause}",
-            path.display()
-        ))
+/// Reads the areas of a file that match a filter, and keeps the coordinates that the file has.
+///
+/// Features in the same reference system are compared with those, so that a point on a border is inside. They also
+/// work for a dataset in a system that geoclaim cannot transform.
+///
+/// # Errors
+/// Returns the errors of [`read_areas_where`], apart from that for such a system.
+pub fn read_area_set(
+    path: impl AsRef<Path>,
+    filter: Option<&FeatureFilter>,
+) -> Result<AreaSet, Fault> {
+    read_area_forms(path.as_ref(), filter, false).map(AreaForms::into_set)
+}
+
+/// Reads both forms of the areas of a file. With `needs_wgs84`, they must have that one.
+///
+/// # Errors
+/// Returns the errors of [`read_areas_where`].
+#[doc(hidden)]
+pub fn read_area_forms(
+    path: &Path,
+    filter: Option<&FeatureFilter>,
+    needs_wgs84: bool,
+) -> Result<AreaForms, Fault> {
+    let checked = |forms: AreaForms| {
+        forms
+            .checked(needs_wgs84)
+            .map_err(|error| cannot(path, &error))
     };
-    let mut text = Vec::new();
     if file_start(path).is_some_and(|start| is_typed(&start)) {
-        text = std::fs::read(path).map_err(|error| cannot(&error))?;
-    } else {
-        // An area has the id of its property `id` or `name`, and not the number of its row.
-        let mut options = FileOptions::default();
-        options.as_areas = true;
-        let for_areas = |fault: Fault| Fault::new(fault.kind, with_advice_for_areas(&fault.detail));
-        for source in Source::files(path, &options).map_err(for_areas)? {
-            let read = source
-                .open()
-                .and_then(|mut opened| opened.read_to_end(&mut text));
-            read.map_err(|error| cannot(&with_advice_for_areas(&error.to_string())))?;
-            if let Some(problem) = geoclaim_producer::read::first_unreadable_row(&text) {
-                return Err(cannot(&with_advice_for_areas(&problem)));
-            }
-            text.push(b'\n');
+        let text = std::fs::read(path).map_err(|error| cannot(path, &error))?;
+        return checked(AreaForms::of_text(&text, filter, None));
+    }
+    let all = sources(path)?;
+    let is_layer = all.iter().all(Source::is_layer);
+    let is_single = all.len() == 1;
+    let mut system = None;
+    let text = text_of(path, all, |source| {
+        let (text, own) = if is_single {
+            source.open_as_written()?
+        } else {
+            (source.open()?, None)
+        };
+        system = own.filter(|it| it.epsg != WGS_84);
+        Ok(text)
+    })?;
+    let mut forms = AreaForms::of_text(&text, filter, system.as_ref());
+    // PROJ knows more systems than geoclaim does, and a stream has the features of such a file from it too.
+    if is_layer && system.is_some_and(|it| !it.is_local()) {
+        match text_of(path, sources(path)?, Source::open) {
+            Ok(text) => forms.in_wgs84 = parse_areas_where(&text, filter),
+            // A dataset in the same system does without GDAL.
+            Err(fault) if needs_wgs84 || forms.written.is_none() => return Err(fault),
+            Err(_) => {}
         }
     }
-    parse_areas_where(&text, filter).map_err(|error| cannot(&error))
+    checked(forms)
+}
+
+fn read_chosen(path: &Path, filter: Option<&FeatureFilter>) -> Result<Vec<Area>, Fault> {
+    Ok(read_area_forms(path, filter, true)?.in_wgs84?)
+}
+
+fn cannot(path: &Path, cause: &dyn std::fmt::Display) -> Fault {
+    Fault::configuration(format!(
+        "cannot read areas from {}: {cause}",
+        path.display()
+    ))
+}
+
+fn sources(path: &Path) -> Result<Vec<Source>, Fault> {
+    // An area has the id of its property `id` or `name`, and not the number of its row.
+    let mut options = FileOptions::default();
+    options.as_areas = true;
+    Source::files(path, &options)
+        .map_err(|fault| Fault::new(fault.kind, with_advice_for_areas(&fault.detail)))
+}
+
+/// Returns the GeoJSON of some sources.
+fn text_of(
+    path: &Path,
+    sources: Vec<Source>,
+    mut open: impl FnMut(Source) -> io::Result<Box<dyn io::Read + Send>>,
+) -> Result<Vec<u8>, Fault> {
+    let mut text = Vec::new();
+    for source in sources {
+        let read = open(source).and_then(|mut opened| opened.read_to_end(&mut text));
+        read.map_err(|error| cannot(path, &with_advice_for_areas(&error.to_string())))?;
+        if let Some(problem) = geoclaim_producer::read::first_unreadable_row(&text) {
+            return Err(cannot(path, &with_advice_for_areas(&problem)));
+        }
+        text.push(b'\n');
+    }
+    Ok(text)
 }
 
 /// Replaces the advice to change a setting that only a publisher has.
@@ -118,7 +190,9 @@ pub(crate) async fn reload_chosen(
                 .map_or(&*fault.detail, |it| it.1)
                 .to_owned()
         };
-        read_chosen(&whole, filter.as_ref()).map_err(cause)
+        read_area_forms(&whole, filter.as_ref(), true)
+            .map(AreaForms::into_set)
+            .map_err(cause)
     };
-    watch_with(split_layer(path).0, load, areas, report).await
+    watch_set(split_layer(path).0, load, areas, report).await
 }

@@ -164,7 +164,9 @@ pub use {
     publish::SourceTopic,
 };
 
-pub use areas_file::{read_areas, read_areas_where, reload_areas};
+#[doc(hidden)]
+pub use areas_file::read_area_forms;
+pub use areas_file::{read_area_set, read_areas, read_areas_where, reload_areas};
 pub use geoclaim_common::{
     Clock, Envelope, Fault, FaultKind, FeatureFilter, Setting, Spool, Timestamp,
     envelope::{self, Content, EnvelopeForm},

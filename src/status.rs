@@ -141,7 +141,7 @@ impl DatasetStatus {
             release: Some(latest.number),
             features: Some(latest.table.tally.features),
             extent: latest.table.extent,
-            crs: Some(format!("EPSG:{}", latest.table.schema.epsg)),
+            crs: Some(latest.table.schema.system.to_string()),
             geometry_type: latest.table.schema.geometry_type,
             columns: latest.table.schema.columns,
             bytes: parts.iter().flatten().map(|it| it.bytes).sum(),

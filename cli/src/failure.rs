@@ -23,6 +23,7 @@ fn option(setting: Setting) -> &'static str {
         Setting::IdRule => "--id-property NAME or --id content",
         Setting::Crs => "--crs",
         Setting::IgnoreCrs => "--ignore-crs",
+        Setting::ToCrs => "--to-crs source",
         Setting::Within => "--bbox",
         Setting::InlineLimit => "--inline-limit",
         Setting::PublishDeadline => "--publish-deadline",

@@ -104,10 +104,15 @@ pub fn run_embedded(launcher: Vec<OsString>, arguments: Vec<OsString>) -> ExitCo
 /// process has other threads.
 pub fn main() -> ExitCode {
     output::start_waiting();
-    allocator::return_large_blocks();
     // Before the options are parsed: their defaults come from the environment.
     let ended = settings_file::env::load(&program()).and_then(|()| {
         let cli = parse(arguments()?);
+        allocator::return_large_blocks(match cli.command {
+            Command::Push(_) | Command::Pull(_) | Command::Export(_) => {
+                allocator::LARGE_BYTES_IN_TABLES
+            }
+            _ => allocator::LARGE_BYTES,
+        });
         let _traces = output::logging::subscribe(&cli.log)?;
         let misspelled = settings_file::names::misspelled(&program());
         misspelled

@@ -146,6 +146,8 @@ settings! {
     RowSecurity = "accept_row_security",
     /// Columns of a CSV file that stay text.
     TextColumns = "FileOptions::text_columns",
+    /// Reference system of a copy or an export.
+    ToCrs = "to_crs",
 }
 
 /// Text before the first name.

@@ -14,20 +14,74 @@ pub fn place([west, south, east, north]: [f64; 4]) -> u64 {
     of_cell(x, y)
 }
 
-fn of_cell(mut x: u32, mut y: u32) -> u64 {
-    (0..BITS).rev().fold(0, |place, bit| {
-        let (right, up) = (x >> bit & 1, y >> bit & 1);
-        // The lower quadrants swap the axes, and the right one also mirrors them. Masks replace
-        // branches, which could not be predicted.
-        let swapped = (x ^ y ^ right.wrapping_neg()) & up.wrapping_sub(1);
-        (x, y) = (x ^ swapped, y ^ swapped);
-        place << 2 | u64::from((3 * right) ^ up)
-    })
+/// Number of bits of each ordinate that one step takes.
+const STEP_BITS: u32 = 4;
+
+/// For a turn of the curve and some bits of x and y: the next bits of the place, and the next turn.
+static STEPS: [u16; 4 << (2 * STEP_BITS)] = {
+    let mut steps = [0; 4 << (2 * STEP_BITS)];
+    let mut at = 0;
+    while at < steps.len() {
+        steps[at] = step(at as u16);
+        at += 1;
+    }
+    steps
+};
+
+/// Returns an entry of [`STEPS`]. A turn has one bit for swapped axes, and one for mirrored ones.
+const fn step(index: u16) -> u16 {
+    let mut is_swapped = index >> (2 * STEP_BITS) & 1;
+    let mut is_mirrored = index >> (2 * STEP_BITS + 1);
+    let mut place = 0;
+    let mut bit = STEP_BITS;
+    while bit > 0 {
+        bit -= 1;
+        let x = (index >> (STEP_BITS + bit) & 1) ^ is_mirrored;
+        let y = (index >> bit & 1) ^ is_mirrored;
+        let (right, up) = if is_swapped == 1 { (y, x) } else { (x, y) };
+        // The lower quadrants swap the axes, and the right one also mirrors them.
+        if up == 0 {
+            is_swapped ^= 1;
+            is_mirrored ^= right;
+        }
+        place = place << 2 | ((3 * right) ^ up);
+    }
+    place << 2 | is_mirrored << 1 | is_swapped
+}
+
+fn of_cell(x: u32, y: u32) -> u64 {
+    let mask = (1 << STEP_BITS) - 1;
+    let mut place = 0;
+    // Two leading zeros swap the axes twice, and so change nothing.
+    let mut turn = 0;
+    for shift in (0..BITS.div_ceil(STEP_BITS)).rev().map(|it| it * STEP_BITS) {
+        let index = (turn << STEP_BITS | x >> shift & mask) << STEP_BITS | y >> shift & mask;
+        let step = u32::from(STEPS[index as usize]);
+        place = place << (2 * STEP_BITS) | u64::from(step >> 2);
+        turn = step & 3;
+    }
+    place
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn places_are_those_that_stored_snapshots_have() {
+        let bitwise = |mut x: u32, mut y: u32| {
+            (0..BITS).rev().fold(0, |place, bit| {
+                let (right, up) = (x >> bit & 1, y >> bit & 1);
+                let swapped = (x ^ y ^ right.wrapping_neg()) & up.wrapping_sub(1);
+                (x, y) = (x ^ swapped, y ^ swapped);
+                place << 2 | u64::from((3 * right) ^ up)
+            })
+        };
+        for at in 0..10_000_u32 {
+            let [x, y] = [2_654_435_761, 40_503_001].map(|it| at.wrapping_mul(it) >> (32 - BITS));
+            assert_eq!(of_cell(x, y), bitwise(x, y));
+        }
+    }
 
     #[test]
     fn the_curve_visits_each_cell_from_a_neighbour() {

@@ -62,3 +62,15 @@ pub use sweep::{Sweep, SweepReport, SweepSettings};
 pub fn geojson_of_wkb(bytes: &[u8]) -> Result<String, String> {
     wkb::to_geojson(bytes).map(|converted| converted.geojson)
 }
+
+/// Returns a geometry as GeoJSON can hold it. `edges` names geodesic edges as GeoParquet does.
+///
+/// # Errors
+/// Returns an error if these need too many positions.
+#[doc(hidden)]
+pub fn straight_geometry(
+    geometry: geoclaim_common::table::GeometryTree,
+    edges: Option<&str>,
+) -> Result<geoclaim_common::table::GeometryTree, String> {
+    wkb::straight(geometry, edges.and_then(wkb::GeodesicEdges::named).as_ref())
+}

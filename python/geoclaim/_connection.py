@@ -10,9 +10,10 @@ from typing import TYPE_CHECKING, Any, Literal, TypeVar
 
 from . import _display, _jobs, _native
 from ._changes import Changes
-from ._errors import ConfigurationError, IncompleteError, InputError
+from ._errors import ConfigurationError, Error, IncompleteError, InputError
 from ._features import Features, Rows
 from ._inputs import Area, Data, FilePath, area_of, data_of, path_of
+from ._json import is_of
 from ._reports import Consumed, Published, Pulled, Pushed, R, ReadReport, Verified
 
 if TYPE_CHECKING:
@@ -133,6 +134,7 @@ class Connection:
 
     def __init__(self, arguments: Mapping[str, object], *, progress: bool) -> None:
         self._topic = _native.Topic(arguments)
+        self._has_topic = bool(arguments["local"] or arguments["brokers"])
         self._arguments = arguments
         self._progress = progress
 
@@ -153,6 +155,19 @@ class Connection:
     def _run(self, job: _native.Job, kind: type[R]) -> R:
         report, gap, _ = _jobs.run(job, progress=self._progress)
         return _complete(kind._parse(report), gap)
+
+    def _keeps_system(self, data: object, *, may_change: bool) -> bool:
+        """Returns whether a frame keeps its system. A topic, and a dataset in WGS 84, need a custom one transformed."""
+        crs = getattr(data, "crs", None) if is_of(data, "geopandas", "GeoDataFrame") else None
+        if crs is None or crs.to_epsg() is not None:
+            return True
+        if self._has_topic:
+            return False
+        try:
+            return may_change or self.status().get("crs") != "EPSG:4326"
+        except Error:
+            # The push itself reports a store that cannot be read.
+            return True
 
     def push(
         self,
@@ -198,7 +213,12 @@ class Connection:
         """
         if not 0 < partitions < 2**31:
             raise ConfigurationError(f"cannot create a topic with partitions={partitions}: give a number from 1 on")
-        source, id_name = data_of(data, None if id is None else str(id), is_whole=False, keeps_system=True)
+        source, id_name = data_of(
+            data,
+            None if id is None else str(id),
+            is_whole=False,
+            keeps_system=self._keeps_system(data, may_change=allow_schema_change),
+        )
         arguments = {
             "id": id_name,
             "delete_missing": True,
@@ -285,7 +305,9 @@ class Connection:
         self, data: Data, *, id: str | None = None, input_layer: str | None = None, sql: str | None = None, no_bbox: bool = False
     ) -> geopandas.GeoDataFrame:
         """Returns what a `push` of this table would change, as `diff` does. Writes nothing, and applies no guards."""
-        source, id_name = data_of(data, None if id is None else str(id), is_whole=False, keeps_system=True)
+        source, id_name = data_of(
+            data, None if id is None else str(id), is_whole=False, keeps_system=self._keeps_system(data, may_change=False)
+        )
         arguments = {
             "id": id_name,
             "delete_missing": True,
@@ -402,13 +424,14 @@ class Connection:
         aoi_where: str | None = None,
         columns: Iterable[str] | None = None,
         release: int | None = None,
+        to_crs: str | int | None = None,
     ) -> Features:
-        """Returns the features that the areas have now, or in a kept `release`.
+        """Returns the features that the areas have now, or in a kept `release`. By default, they are in WGS 84.
 
         Raises:
             IncompleteError: If a body is damaged, or the topic has lost events. Its `result` has the other features.
         """
-        chosen = area_of(aoi, clip=clip, aoi_where=aoi_where, where=where, columns=_chosen(columns))
+        chosen = area_of(aoi, clip=clip, aoi_where=aoi_where, where=where, columns=_chosen(columns), to_crs=to_crs)
         report, gap, table = _jobs.run(self._topic.read(chosen, _number_of(release)), progress=self._progress)
         assert table is not None
         return _complete(Features(table, ReadReport._parse(report)), gap)

@@ -68,7 +68,7 @@ class Rows:
         return require("pyarrow").table(self)
 
     def to_geopandas(self) -> geopandas.GeoDataFrame:
-        """Returns a GeoDataFrame in EPSG:4326, with the ids as its index."""
+        """Returns a GeoDataFrame with the ids as its index."""
         geopandas, pandas, pyarrow = map(require, ("geopandas", "pandas", "pyarrow"))
         # With nulls, NumPy would turn these into floats or objects.
         nullable = {
@@ -83,7 +83,7 @@ class Rows:
             extension = getattr(field.type, "extension_name", "").encode()
             if field.name == geometry:
                 wkb = column.cast(pyarrow.binary()).to_numpy(zero_copy_only=False)
-                columns[field.name] = geopandas.GeoSeries.from_wkb(wkb, crs="EPSG:4326", on_invalid="warn")
+                columns[field.name] = geopandas.GeoSeries.from_wkb(wkb, crs=self._table.crs(), on_invalid="warn")
             elif b"arrow.json" in (extension, *(field.metadata or {}).values()):
                 values = [text and json.loads(text) for text in column.to_pylist()]
                 columns[field.name] = pandas.Series(values, dtype=object)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import numbers
 from typing import Any
 
@@ -32,8 +33,21 @@ def _has_ids(values: Any, ids: Any) -> bool:
     return len(ids) > 0 and all(isinstance(value, (str, numbers.Integral)) and str(value) == text for value, text in pairs)
 
 
+def _description_of(crs: Any) -> dict[str, object]:
+    """Returns the metadata of GeoArrow for a reference system. A database needs WKT, and GeoParquet PROJJSON."""
+    if crs is None:
+        return {"crs": None}
+    if (code := crs.to_epsg()) is not None:
+        return {"crs": f"EPSG:{code}"}
+    try:
+        wkt = crs.to_wkt("WKT1_GDAL")
+    except RuntimeError:
+        wkt = None
+    return {"crs": crs.to_json_dict(), "crs_wkt": wkt or crs.to_wkt()}
+
+
 def table_of(frame: Any, id_name: str | None, *, is_whole: bool, keeps_system: bool = False) -> tuple[object, str | None]:
-    """Returns a GeoDataFrame as Arrow: in WGS 84, or with `keeps_system` in its own system if that has an EPSG code."""
+    """Returns a GeoDataFrame as Arrow: in WGS 84, or with `keeps_system` in its own system."""
     pyarrow = require("pyarrow")
     if frame.active_geometry_name not in frame.columns:
         raise InputError("cannot publish the frame: it has no active geometry; call set_geometry")
@@ -45,10 +59,9 @@ def table_of(frame: Any, id_name: str | None, *, is_whole: bool, keeps_system: b
     frame = frame.reset_index(levels) if levels else frame
     if not frame.columns.is_unique:
         raise InputError("cannot publish the frame: several columns have the same name; rename them")
-    code = frame.crs.to_epsg() if keeps_system and frame.crs is not None else None
     try:
         check_degrees(frame.geometry)
-        shapes = in_wgs_84(frame.geometry) if code is None else frame.geometry
+        shapes = frame.geometry if keeps_system else in_wgs_84(frame.geometry)
     except DegreesError as error:
         raise InputError(f"cannot publish the frame: {error}", error.row) from error
     except RuntimeError as error:
@@ -63,8 +76,8 @@ def table_of(frame: Any, id_name: str | None, *, is_whole: bool, keeps_system: b
         if name == frame.active_geometry_name:
             column = pyarrow.array(shapes.to_wkb(flavor="iso"), pyarrow.large_binary())
             metadata = {"ARROW:extension:name": "geoarrow.wkb"}
-            if code is not None:
-                metadata["ARROW:extension:metadata"] = f'{{"crs":"EPSG:{code}"}}'
+            if keeps_system:
+                metadata["ARROW:extension:metadata"] = json.dumps(_description_of(frame.crs))
         else:
             column, metadata = column_of(name, values)
         fields.append(pyarrow.field(str(name), column.type, metadata=metadata))

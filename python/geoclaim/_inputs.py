@@ -49,9 +49,10 @@ def area_of(
     to_crs: str | int | None = None,
 ) -> dict[str, object]:
     """Returns the arguments for some areas, and for what else a call selects."""
-    text = path = None
+    text = written = path = None
     try:
         if is_of(aoi, "geopandas", "GeoDataFrame", "GeoSeries"):
+            written = _written_areas(aoi)
             aoi = _areas_of_frame(aoi)
         if isinstance(aoi, os.PathLike) or (isinstance(aoi, str) and not _is_typed(aoi)):
             path = path_of(aoi)
@@ -67,7 +68,19 @@ def area_of(
     except Exception as error:  # pyproj and shapely have exceptions of their own.
         raise ConfigurationError(f"cannot read aoi: {error}; give a box, a path or a geometry") from error
     crs = f"EPSG:{to_crs}" if isinstance(to_crs, int) else to_crs
-    return {"text": text, "path": path, "clip": clip, "aoi_where": aoi_where, "where": where, "columns": columns, "to_crs": crs}
+    areas = {"text": text, "written": written, "path": path, "aoi_where": aoi_where}
+    return {**areas, "clip": clip, "where": where, "columns": columns, "to_crs": crs}
+
+
+def _written_areas(frame: Any) -> str | None:
+    """Returns a GeoDataFrame or GeoSeries as GeoJSON in its own system, unless that is WGS 84 or it has distances."""
+    crs = frame.crs
+    has_distances = any(str(name).lower() in DISTANCES for name in getattr(frame, "columns", ()))
+    if crs is None or has_distances or len(frame) == 0 or crs.equals(4326, ignore_axis_order=True):
+        return None
+    code = crs.to_epsg()
+    member = {"type": "name", "properties": {"name": crs.to_json() if code is None else f"EPSG:{code}"}}
+    return JsonWriter().encode_strictly({**frame.geometry.__geo_interface__, "crs": member})
 
 
 def _areas_of_frame(frame: Any) -> Any:

@@ -26,6 +26,7 @@ pub(crate) fn with_arguments(text: &str) -> String {
         Setting::AllColumns => Some("all_columns="),
         Setting::RowSecurity => Some("accept_row_security="),
         Setting::Release => Some("release="),
+        Setting::ToCrs => Some("to_crs=\"source\""),
         Setting::Replace => Some("replace="),
         Setting::NoBbox => Some("no_bbox="),
         Setting::Resend => Some("resend="),

@@ -11,6 +11,7 @@ use parquet::{
     errors::ParquetError,
 };
 use pyo3::{prelude::*, pybacked::PyBackedBytes, types::PyCapsule};
+use serde_json::{Value, json};
 
 use crate::error::{Error, exception, guarded};
 
@@ -47,6 +48,21 @@ impl PythonTable {
         Ok(Self::new(table, parquet))
     }
 
+    /// Returns the reference system, which is null if it is unknown; `None` for WGS 84.
+    fn projjson(&self) -> Result<Option<Value>, ParquetError> {
+        let file = ParquetRecordBatchReaderBuilder::try_new(self.parquet.clone())?;
+        let crs = |geo: Value| {
+            geo["columns"][geo["primary_column"].as_str()?]
+                .get("crs")
+                .cloned()
+        };
+        Ok(file
+            .schema()
+            .metadata()
+            .get("geo")
+            .and_then(|it| crs(serde_json::from_str(it).ok()?)))
+    }
+
     /// Returns all columns but the last one, which has the boxes. The geometry is then the last.
     fn stream(&self) -> Result<FFI_ArrowArrayStream, ParquetError> {
         let file = ParquetRecordBatchReaderBuilder::try_new(self.parquet.clone())?;
@@ -57,7 +73,12 @@ impl PythonTable {
                 .map(|it| Field::clone(it)),
         );
         if let Some(geometry) = fields.last_mut() {
-            let marks = [(EXTENSION, "geoarrow.wkb"), (EXTENSION_METADATA, WGS_84)];
+            let system = match self.projjson()? {
+                None => WGS_84.to_owned(),
+                Some(Value::Null) => "{}".to_owned(),
+                Some(crs) => json!({"crs": crs, "crs_type": "projjson"}).to_string(),
+            };
+            let marks = [(EXTENSION, "geoarrow.wkb"), (EXTENSION_METADATA, &system)];
             geometry.set_metadata(HashMap::from(
                 marks.map(|(key, value)| (key.to_owned(), value.to_owned())),
             ));
@@ -108,6 +129,14 @@ impl PythonTable {
         let mut names = Vec::from_iter(file.schema().fields().iter().map(|it| it.name().clone()));
         names.pop();
         Ok(names)
+    }
+
+    /// Returns the reference system as pyproj takes it; `None` if it is unknown.
+    fn crs(&self) -> PyResult<Option<String>> {
+        Ok(match self.projjson().map_err(unreadable)? {
+            None => Some("EPSG:4326".to_owned()),
+            Some(crs) => (!crs.is_null()).then(|| crs.to_string()),
+        })
     }
 
     /// Returns a capsule with a new Arrow stream.

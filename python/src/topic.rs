@@ -5,6 +5,7 @@ use std::{collections::BTreeMap, path::PathBuf};
 use geoclaim::{
     AreaSet, Connection, ConsumeJob, ConsumeSettings, ExportFormat, Fault, PullJob, ReadJob,
     ReadReport, RowOrder, Spool,
+    consumer::areas::AreaForms,
     kafka::{KafkaProperties, KafkaSettings},
 };
 use pyo3::prelude::*;
@@ -37,6 +38,8 @@ struct TopicArguments {
 #[pyo3(from_item_all)]
 struct AreaArguments {
     text: Option<String>,
+    /// The same areas in their own reference system.
+    written: Option<String>,
     path: Option<PathBuf>,
     clip: bool,
     aoi_where: Option<String>,
@@ -73,11 +76,17 @@ impl AreaArguments {
 
     fn read(&self) -> PyResult<Option<AreaSet>> {
         let areas = match (&self.text, &self.path, parsed(self.aoi_where.as_ref())?) {
-            (Some(text), _, None) => text.parse().map_err(Fault::from),
-            (None, Some(path), None) => geoclaim::read_areas(path).map(AreaSet::new),
-            (None, Some(path), Some(filter)) => {
-                geoclaim::read_areas_where(path, &filter).map(AreaSet::new)
+            (Some(text), _, None) => {
+                let mut forms = AreaForms::of_typed(text);
+                if let Some(written) = &self.written {
+                    forms.written = AreaForms::of_text(written.as_bytes(), None, None).written;
+                }
+                forms
+                    .checked(false)
+                    .map(AreaForms::into_set)
+                    .map_err(Fault::from)
             }
+            (None, Some(path), filter) => geoclaim::read_area_set(path, filter.as_ref()),
             (_, _, Some(_)) => Err(Fault::configuration(
                 "cannot use aoi_where=: aoi= is no file; give a path, or select the rows of your frame",
             )),

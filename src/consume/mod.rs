@@ -180,8 +180,8 @@ impl ConsumeJob {
     /// has no valid areas.
     pub fn areas_file(self, path: impl Into<PathBuf>) -> Result<Self, Fault> {
         let path = path.into();
-        let areas = crate::read_areas(&path)?;
-        Ok(self.areas(AreaSet::new(areas)).reload_areas(path))
+        let areas = crate::read_area_forms(&path, None, true)?.into_set();
+        Ok(self.areas(areas).reload_areas(path))
     }
 
     /// Replaces the [areas](Self::areas) by those of a file whenever it changes while the job runs.

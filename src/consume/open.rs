@@ -225,6 +225,7 @@ impl ConsumeJob {
         if let Some(filter) = guard.adopt(self.filter.clone()).await? {
             self.areas = Arc::new(self.areas.matching(Some(&filter)));
         }
+        self.areas.check_wgs84()?;
         self.guard = Some(Arc::clone(&guard));
         let clip_bytes = self.settings.budget_bytes / 2;
         let context = SinkContext {

@@ -8,7 +8,11 @@ use std::{
 
 use geoclaim_common::{
     Fault,
-    table::{Cell, CellType, Column, ColumnBuilder, Rows, SortedBatches, cell_bytes, common_type},
+    system::{NO_CODE, ReferenceSystem, WGS_84},
+    table::{
+        Cell, CellType, Column, ColumnBuilder, Destination, GeometryKind, Rows, SortedBatches,
+        cell_bytes, common_type, wkb,
+    },
 };
 use geoclaim_consumer::sink::table::TableShape;
 
@@ -19,7 +23,7 @@ use crate::{
     read::PropertyForm,
     state::{
         Worker, first_of,
-        release::{ReleasedTable, as_format_1, free_name},
+        release::{ReleasedTable, as_format_1, free_name, straight, straight_rows},
     },
 };
 
@@ -33,7 +37,7 @@ const LABELS: [(&str, CellType); 3] = [
 /// Values of the label `side`, by the rank of the row.
 const SIDES: [&str; 2] = ["old", "new"];
 
-/// The selected rows of a side that the other one may lack, in WGS 84.
+/// The selected rows of a side that the other one may lack: in WGS 84, unless its system cannot be transformed.
 pub(super) struct ReadSide {
     pub(super) number: Option<u64>,
     /// It has only the chosen columns.
@@ -51,6 +55,8 @@ struct SideWalk<'a> {
     values: &'a Arc<[Column]>,
     result: &'a Arc<[Column]>,
     sorter: &'a TableSorter,
+    /// `None` for a side without a table.
+    shape: Option<&'a TableShape>,
     /// The batch, the same in those terms, and the index of the row.
     place: Option<(Rows, Rows, usize)>,
     /// For each of the `values`, its index in that batch.
@@ -79,6 +85,35 @@ impl SideWalk<'_> {
         self.place
             .as_ref()
             .and_then(|(rows, _, row)| rows.geometry(*row))
+    }
+
+    /// Returns whether this row, of format 1, has all that this format could record of the geometry of the other.
+    fn has_recorded(&self, other: &Self) -> bool {
+        let (Some(shape), Some(exact)) = (
+            other.shape.filter(|_| other.terms.is_some()),
+            other.geometry(),
+        ) else {
+            return false;
+        };
+        let (Some(own), Ok(straight)) = (self.geometry(), straight(exact, shape.edges.as_deref()))
+        else {
+            return self.geometry().is_none() && wkb::is_empty(exact);
+        };
+        // GDAL and PostGIS have straightened the arcs, each in its own way.
+        let has_arcs = GeometryKind::of(exact).is_some_and(|it| it.number >= 7)
+            && straight.len() > exact.len();
+        let is_near = |(own, exact): ([f64; 4], [f64; 4])| {
+            let size = (exact[2] - exact[0]).max(exact[3] - exact[1]);
+            own.iter()
+                .zip(exact)
+                .all(|(own, exact)| (own - exact).abs() <= size / 100.0)
+        };
+        *own == *straight
+            || (has_arcs
+                && wkb::bounds(own)
+                    .flatten()
+                    .zip(wkb::bounds(&straight).flatten())
+                    .is_some_and(is_near))
     }
 
     fn next_batch(&mut self) -> Result<(), Fault> {
@@ -122,6 +157,9 @@ impl SideWalk<'_> {
         rows.cells
             .splice(0..0, self.labels.iter_mut().map(ColumnBuilder::finish));
         rows.columns = Arc::clone(self.result);
+        if let Some(shape) = self.shape {
+            rows = straight_rows(rows, shape)?;
+        }
         self.sorter.push(rows.with_rank(self.rank))?;
         self.next_batch()
     }
@@ -168,7 +206,28 @@ fn differing(old: &SideWalk<'_>, new: &SideWalk<'_>) -> (Vec<String>, bool) {
         names.extend((before != after).then(|| column.name.clone()));
     }
     names.sort_unstable();
-    (names, old.geometry() != new.geometry())
+    let is_same =
+        old.geometry() == new.geometry() || old.has_recorded(new) || new.has_recorded(old);
+    (names, !is_same)
+}
+
+/// Returns the system of the rows of a diff. It is unknown if the sides keep different ones.
+fn system_of(old: Option<&ReadSide>, new: &ReadSide) -> ReferenceSystem {
+    let of_rows = |side: &ReadSide| {
+        let ReleasedTable {
+            has_own_boxes,
+            schema,
+            ..
+        } = &side.table;
+        if *has_own_boxes {
+            schema.system.clone()
+        } else {
+            ReferenceSystem::of_code(WGS_84)
+        }
+    };
+    Some(of_rows(new))
+        .filter(|it| old.is_none_or(|old| of_rows(old).is_same(it)))
+        .unwrap_or(ReferenceSystem::of_code(NO_CODE))
 }
 
 /// Numbers of a diff.
@@ -217,9 +276,9 @@ impl DiffCounts {
 }
 
 /// Returns the diff of two sides.
-pub(super) fn between(
-    old: Option<&ReadSide>,
-    new: &ReadSide,
+pub(super) fn between<'s>(
+    old: Option<&'s ReadSide>,
+    new: &'s ReadSide,
     worker: &Worker,
 ) -> Result<TableDiff, Fault> {
     worker.begin("changes compared");
@@ -233,7 +292,7 @@ pub(super) fn between(
         worker.spool(),
     );
     let format_1 = old.into_iter().chain([new]).find(|it| it.table.is_format_1);
-    let walk = |side: Option<&ReadSide>, rank| SideWalk {
+    let walk = |side: Option<&'s ReadSide>, rank| SideWalk {
         rank,
         batches: Box::new(side.map(|it| it.rows.all()).into_iter().flatten()),
         terms: format_1
@@ -242,12 +301,19 @@ pub(super) fn between(
         values: &values,
         result: &result,
         sorter: &sorter,
+        shape: side.map(|it| &it.table.schema),
         place: None,
         places: Vec::new(),
         labelled: Vec::new(),
         labels: LABELS.map(|(_, kind)| ColumnBuilder::new(&kind)),
     };
     let counts = DiffCounts::of(walk(old, 0), walk(Some(new), 1), worker)?;
+    let mut table = sorter.finish()?;
+    let shape = &new.table.schema;
+    table.describe(
+        system_of(old, new),
+        shape.losses(shape, Destination::GeoJson, false),
+    );
     Ok(TableDiff {
         from: old.and_then(|it| it.number),
         to: new.number,
@@ -259,7 +325,7 @@ pub(super) fn between(
         schema_changes: old
             .map(|it| schema_changes(&it.table, &new.table))
             .unwrap_or_default(),
-        table: sorter.finish()?,
+        table,
     })
 }
 
@@ -290,11 +356,22 @@ fn schema_changes(old: &ReleasedTable, new: &ReleasedTable) -> Vec<String> {
             (None, _) => Some(format!("the column {name:?} is new")),
         }
     });
-    let of_system = (old.epsg != new.epsg).then(|| {
+    let is_other =
+        old.system.epsg != new.system.epsg || (is_exact && !old.system.is_same(&new.system));
+    let of_system = is_other.then(|| {
         format!(
-            "the coordinates were in EPSG:{}, and are in EPSG:{}",
-            old.epsg, new.epsg
+            "the coordinates were in {}, and are in {}",
+            old.system, new.system
         )
     });
-    of_columns.chain(of_system).collect()
+    let edges = |shape: &TableShape| {
+        if shape.edges.is_some() {
+            "geodesic"
+        } else {
+            "straight"
+        }
+    };
+    let of_edges = (is_exact && edges(old) != edges(new))
+        .then(|| format!("the edges were {}, and are {}", edges(old), edges(new)));
+    of_columns.chain(of_system).chain(of_edges).collect()
 }

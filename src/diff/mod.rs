@@ -87,8 +87,10 @@ impl DiffJob {
             })?),
             (None, None) => None,
         };
-        let old = old.map(|it| TableSide::of(&files, &it, &reading));
-        let new = TableSide::of(&files, &new, &reading);
+        let old = old
+            .map(|it| TableSide::of(&files, &it, &reading))
+            .transpose()?;
+        let new = TableSide::of(&files, &new, &reading)?;
         tokio::select! {
             diff = Box::pin(compare(old, new, reading)) => diff,
             outage = traffic.outage() => Err(outage),

@@ -35,15 +35,19 @@ pub(crate) struct TableSide {
 }
 
 impl TableSide {
-    pub(crate) fn of(files: &ReleaseFiles, release: &Release, reading: &RowReading) -> Self {
+    pub(crate) fn of(
+        files: &ReleaseFiles,
+        release: &Release,
+        reading: &RowReading,
+    ) -> Result<Self, Fault> {
         let files = files.clone();
         let table = release.table.clone();
-        let areas = reading.areas.clone();
-        Self {
+        let areas = table.areas_for(reading.areas.as_ref())?;
+        Ok(Self {
             number: Some(release.number),
             table: table.clone(),
             rows: Box::new(move |worker| files.region(&table, areas.as_ref(), worker)),
-        }
+        })
     }
 
     /// Returns the rows whose digests the other side lacks.
@@ -134,8 +138,12 @@ impl ReadSide {
                 .is_none_or(|names| names.contains(name))
         };
         self.table.schema.columns.retain(|it| is_chosen(&it.name));
+        reading.areas = self.table.areas_for(reading.areas.as_ref())?;
         reading.choice = TableChoice {
-            epsg: None,
+            epsg: self
+                .table
+                .has_own_boxes
+                .then_some(self.table.schema.system.epsg),
             ..choice
         };
         let progress = reading.progress.clone();

@@ -7,14 +7,14 @@ use std::{
 };
 
 use geoclaim_common::{
+    system::{ReferenceSystem, WGS_84},
     table::{
-        CellType, Column, Losses, Precision, Rows, TimeKind,
+        CellType, Column, GeometryKind, Losses, Precision, Rows, TimeKind,
         arrow_array::{ArrayRef, cast::AsArray as _},
         cast, wkb,
     },
     values::PropertySurvey,
 };
-use geoclaim_consumer::sink::table::GEOMETRY_TYPES;
 
 use crate::read::PropertyForm;
 
@@ -32,10 +32,10 @@ pub(super) struct TableSchema {
     pub(super) has_changes: bool,
     /// Whether some properties have no column.
     pub(super) has_others: bool,
-    /// Types as GeoParquet names them, such as `Polygon Z`.
-    pub(super) geometry_types: BTreeSet<String>,
-    /// `None` for WGS 84.
-    pub(super) epsg: Option<u16>,
+    pub(super) geometry_types: BTreeSet<GeometryKind>,
+    pub(super) system: ReferenceSystem,
+    /// What the geometries have lost before they were sorted.
+    pub(super) geometry_losses: Losses,
     pub(super) bounds: Option<[f64; 4]>,
 }
 
@@ -55,8 +55,7 @@ pub(super) struct ColumnSurvey {
     properties: PropertySurvey,
     /// By the index of the column.
     needs: BTreeMap<usize, ValueNeeds>,
-    /// Numbers of the geometry types in WKB, and whether they have heights.
-    geometry_types: BTreeSet<(usize, bool)>,
+    geometry_types: BTreeSet<GeometryKind>,
     bounds: Option<[f64; 4]>,
 }
 
@@ -140,7 +139,7 @@ impl ColumnSurvey {
     pub(super) fn of(rows: &Rows, form: PropertyForm) -> Self {
         let mut survey = Self::default();
         for geometry in rows.geometries.iter().flatten() {
-            survey.geometry_types.extend(wkb::type_of(geometry));
+            survey.geometry_types.extend(GeometryKind::of(geometry));
             survey.enlarge(wkb::bounds(geometry).flatten());
         }
         if matches!(form, PropertyForm::Text) {
@@ -165,15 +164,7 @@ impl ColumnSurvey {
     }
 
     fn enlarge(&mut self, bounds: Option<[f64; 4]>) {
-        if let Some(new) = bounds {
-            let all = self.bounds.get_or_insert(new);
-            *all = [
-                all[0].min(new[0]),
-                all[1].min(new[1]),
-                all[2].max(new[2]),
-                all[3].max(new[3]),
-            ];
-        }
+        self.bounds = self.bounds.into_iter().chain(bounds).reduce(wkb::joined);
     }
 
     /// Returns the schema for rows in WGS 84. Typed ones have these columns.
@@ -196,18 +187,15 @@ impl ColumnSurvey {
                 CellType::Text
             });
         }
-        let name = |(number, has_heights): (usize, bool)| {
-            let name = GEOMETRY_TYPES.get(number.checked_sub(1)?)?;
-            Some(format!("{name}{}", if has_heights { " Z" } else { "" }))
-        };
         TableSchema {
             form,
             columns: columns.into(),
             losses,
             has_changes: false,
             has_others,
-            geometry_types: self.geometry_types.into_iter().filter_map(name).collect(),
-            epsg: None,
+            geometry_types: self.geometry_types,
+            system: ReferenceSystem::of_code(WGS_84),
+            geometry_losses: Losses::default(),
             bounds: self.bounds,
         }
     }

@@ -22,13 +22,8 @@ fn shape_of(schema: &TableSchema) -> Result<TableShape, Fault> {
             "cannot export to a GeoPackage: some properties cannot be columns; export to .parquet or .geojson",
         ));
     }
-    let (mut types, all) = (
-        schema
-            .geometry_types
-            .iter()
-            .map(|it| it.trim_end_matches(" Z")),
-        schema.geometry_types.len(),
-    );
+    let all = schema.geometry_types.len();
+    let mut types = schema.geometry_types.iter().map(|it| it.name());
     let first = types.next();
     Ok(TableShape {
         columns: schema
@@ -44,14 +39,17 @@ fn shape_of(schema: &TableSchema) -> Result<TableShape, Fault> {
         heights: match schema
             .geometry_types
             .iter()
-            .filter(|it| it.ends_with('Z'))
+            .filter(|it| it.has_heights)
             .count()
         {
             0 => TableHeights::None,
             some if some < all => TableHeights::Some,
             _ => TableHeights::All,
         },
-        epsg: schema.epsg.unwrap_or(4326),
+        measures: TableHeights::None,
+        extended_types: Default::default(),
+        edges: None,
+        system: schema.system.clone(),
         binary: Default::default(),
     })
 }
@@ -76,9 +74,7 @@ impl ReadJob {
             .prefix(".geoclaim-export-")
             .tempdir_in(path.parent().unwrap_or(&path));
         let folder = folder.map_err(&cannot)?;
-        let (table, report, shape) = self
-            .table(RowOrder::Id, Some(crate::TargetCrs::Source))
-            .await?;
+        let (table, report, shape) = self.table(RowOrder::Id, Destination::GeoPackage).await?;
         Worker::run(&progress, move |worker| {
             worker.begin("features written");
             worker.count_to(table.len());

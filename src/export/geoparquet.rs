@@ -9,9 +9,12 @@ use std::{
 
 use geoclaim_common::{
     Fault,
+    system::WGS_84,
     table::{
         CellType, Gather, Rows, SortedBatches,
-        arrow_array::{ArrayRef, Float64Array, StringArray, StructArray, cast::AsArray as _},
+        arrow_array::{
+            Array as _, ArrayRef, Float64Array, StringArray, StructArray, cast::AsArray as _,
+        },
         arrow_schema::{DataType, Field, Fields, Schema},
         wkb,
     },
@@ -162,7 +165,7 @@ impl<'a> FileLayout<'a> {
     fn geo(&self) -> String {
         let TableSchema {
             geometry_types,
-            epsg,
+            system,
             bounds,
             ..
         } = self.table;
@@ -170,14 +173,13 @@ impl<'a> FileLayout<'a> {
         let covering = BTreeMap::from(EDGES.map(|edge| (edge, [&self.bbox, edge])));
         let mut column = json!({
             "encoding": "WKB",
-            "geometry_types": geometry_types,
+            "geometry_types": Vec::from_iter(geometry_types.iter().map(ToString::to_string)),
             "covering": { "bbox": covering },
         });
-        if let Some(code) = epsg {
-            // The standard wants PROJJSON, which only PROJ can write. GDAL and GeoPandas also read a name.
-            column["crs"] = json!(format!("EPSG:{code}"));
+        if system.epsg != WGS_84 || !system.is_plain() {
+            column["crs"] = system.projjson().into();
         }
-        let is_flat = !geometry_types.iter().any(|name| name.ends_with('Z'));
+        let is_flat = !geometry_types.iter().any(|it| it.has_heights);
         if let Some(bounds) = bounds.filter(|_| is_flat) {
             column["bbox"] = json!(bounds);
         }
@@ -240,11 +242,12 @@ impl<'a> FileLayout<'a> {
         let boxes = Vec::from_iter(rows.geometries.iter().map(|it| wkb::bounds(it?)?));
         let edge = |at: usize| {
             Arc::new(Float64Array::from_iter_values(
-                boxes.iter().map(|it| it.map_or(0.0, |it| it[at])),
+                boxes.iter().map(|it| it.map_or(f64::NAN, |it| it[at])),
             )) as ArrayRef
         };
-        let present = boxes.iter().map(Option::is_some).collect();
-        let boxes = StructArray::try_new(edge_fields(), (0..4).map(edge).collect(), Some(present));
+        // The standard demands a box also for an empty geometry.
+        let present = rows.geometries.nulls().cloned();
+        let boxes = StructArray::try_new(edge_fields(), (0..4).map(edge).collect(), present);
         arrays.push(Arc::new(boxes.map_err(unwritten)?));
         Ok(arrays)
     }

@@ -20,12 +20,16 @@ use std::{
 use geoclaim_common::{
     Fault,
     clock::Stopwatch,
+    system::{NO_CODE, ReferenceSystem, WGS_84},
     table::{Destination, Losses},
 };
 use geoclaim_consumer::sink::table::TableShape;
 
 use crate::{
-    ReadJob, ReadReport, RegionFeature, read::PropertyForm, state::Worker, topics::blocking,
+    ReadJob, ReadReport, RegionFeature,
+    read::PropertyForm,
+    state::{Worker, release::straight_rows},
+    topics::blocking,
 };
 pub(crate) use table::TableSorter;
 pub use table::{ExportTable, RowOrder, TableBuilder};
@@ -98,7 +102,7 @@ impl ReadJob {
         mut out: W,
     ) -> Result<(W, ExportTable, ReadReport), Fault> {
         let (started, progress) = (Stopwatch::start(), self.progress());
-        let (table, mut report, _) = self.table(order, None).await?;
+        let (table, mut report, _) = self.table(order, Destination::GeoJson).await?;
         Worker::run(&progress, move |worker| {
             worker.begin("features written");
             worker.count_to(table.len());
@@ -113,14 +117,15 @@ impl ReadJob {
 }
 
 impl ReadJob {
-    /// Reads and sorts all features. Also returns the shape of a dataset.
+    /// Reads and sorts all features. For another destination than a GeoPackage, they get straight edges. Also returns the shape of a dataset.
     async fn table(
         self,
         order: RowOrder,
-        default: Option<crate::TargetCrs>,
+        destination: Destination,
     ) -> Result<(ExportTable, ReadReport, Option<TableShape>), Fault> {
         let progress = self.progress();
-        let crs = self.crs.or(default);
+        let is_exact = destination == Destination::GeoPackage;
+        let crs = self.crs.or(is_exact.then_some(crate::TargetCrs::Source));
         let opened = self.opened(crs).await?;
         let form = opened
             .table
@@ -134,13 +139,20 @@ impl ReadJob {
         let shape = opened.table.as_ref().map(|it| it.schema.clone());
         let sorter = Arc::new(TableSorter::new(order, form, columns, progress.spool()));
         let shared = Arc::clone(&sorter);
-        let report = opened.rows(Arc::new(move |rows| shared.push(rows))).await?;
+        let losses = opened.losses(destination);
+        let straight = shape.clone().filter(|_| !is_exact);
+        let take = move |rows| match &straight {
+            Some(shape) => shared.push(straight_rows(rows, shape)?),
+            None => shared.push(rows),
+        };
+        let report = opened.rows(Arc::new(take)).await?;
         let mut table = blocking(move || sorter.finish()).await?;
-        let epsg = shape
-            .as_ref()
-            .map(|it| it.epsg)
-            .or(crs.and_then(crate::TargetCrs::code));
-        table.schema.epsg = epsg.filter(|it| *it != 4326);
+        let of_stream =
+            ReferenceSystem::of_code(crs.and_then(crate::TargetCrs::code).unwrap_or(WGS_84));
+        table.describe(
+            shape.as_ref().map_or(of_stream, |it| it.system.clone()),
+            losses,
+        );
         Ok((table, report, shape))
     }
 }
@@ -160,14 +172,37 @@ impl ExportTable {
     /// Returns an error if a temporary file cannot be read.
     pub fn losses(&self, format: ExportFormat) -> Result<Vec<String>, Fault> {
         let losses = match format {
-            ExportFormat::GeoParquet => self.schema.losses.clone(),
+            ExportFormat::GeoParquet => self.losses_in_parquet(),
             _ => self.losses_in(Destination::GeoJson)?,
         };
         Ok(losses.sentences())
     }
 
+    fn losses_in_parquet(&self) -> Losses {
+        let mut losses = self.schema.losses.clone();
+        losses.merge(self.schema.geometry_losses.clone());
+        let system = &self.schema.system;
+        if !system.is_plain() && !system.is_unknown() && system.projjson().is_none() {
+            losses.add("geometry", "the reference system is undefined, because GeoParquet needs PROJJSON, which the source lacks; a GeoPackage keeps it");
+        }
+        losses
+    }
+
+    /// Returns what GeoJSON loses of the geometries.
+    fn losses_in_geojson(&self) -> Losses {
+        let mut losses = self.schema.geometry_losses.clone();
+        let system = &self.schema.system;
+        if !system.is_plain() && system.authority().is_none() && system.has_vertical() {
+            losses.add("geometry", "the reference system lacks the datum of the heights, because GeoJSON names it by one code");
+        }
+        losses
+    }
+
     fn losses_in(&self, destination: Destination) -> Result<Losses, Fault> {
-        let mut losses = Losses::default();
+        let mut losses = self.schema.geometry_losses.clone();
+        if destination == Destination::GeoJson {
+            losses = self.losses_in_geojson();
+        }
         for rows in self.rows.all() {
             losses.merge(Losses::of(&rows?, destination));
         }
@@ -183,9 +218,18 @@ impl ExportTable {
     ) -> Result<Losses, Fault> {
         let mut out = BufWriter::with_capacity(256 << 10, out);
         // RFC 7946 has no such member, but GDAL writes and reads it.
-        let crs = self.schema.epsg.map(|code| {
+        let system = &self.schema.system;
+        let name = match system.authority() {
+            Some((authority, code)) => format!("urn:ogc:def:crs:{authority}::{code}"),
+            None if system.epsg != NO_CODE => format!("urn:ogc:def:crs:EPSG::{}", system.epsg),
+            None => system
+                .wkt()
+                .unwrap_or_else(|| r#"LOCAL_CS["Undefined SRS"]"#.to_owned()),
+        };
+        let crs = (system.epsg != WGS_84).then(|| {
             format!(
-                r#""crs":{{"type":"name","properties":{{"name":"urn:ogc:def:crs:EPSG::{code}"}}}},"#
+                r#""crs":{{"type":"name","properties":{{"name":{}}}}},"#,
+                serde_json::Value::from(name)
             )
         });
         let collection = format!(
@@ -196,7 +240,7 @@ impl ExportTable {
             ExportFormat::GeoParquet => {
                 geoparquet::write(&self.schema, &self.rows, &mut out, count)?;
                 out.flush().map_err(unwritten)?;
-                return Ok(self.schema.losses.clone());
+                return Ok(self.losses_in_parquet());
             }
             ExportFormat::GeoJson => [&*collection, ",\n", "\n]}\n"],
             ExportFormat::GeoJsonLines if crs.is_some() => {
@@ -207,7 +251,7 @@ impl ExportTable {
             ExportFormat::GeoJsonLines => ["", "\n", if self.is_empty() { "" } else { "\n" }],
         };
         let mut text = start;
-        let mut losses = Losses::default();
+        let mut losses = self.losses_in_geojson();
         for rows in self.rows.all() {
             let rows = rows?;
             count(rows.len() as u64)?;

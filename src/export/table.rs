@@ -5,7 +5,8 @@ use std::{panic::AssertUnwindSafe, sync::Arc};
 
 use geoclaim_common::{
     Fault, Spool,
-    table::{CellType, Column, RowKey, RowSort, Rows, SortedBatches, by_number},
+    system::ReferenceSystem,
+    table::{CellType, Column, Losses, RowKey, RowSort, Rows, SortedBatches, by_number},
 };
 use geoclaim_geometry::hilbert;
 use parking_lot::Mutex;
@@ -14,7 +15,7 @@ use super::columns::{ColumnSurvey, TableSchema};
 use crate::{
     RegionFeature,
     read::PropertyForm,
-    state::release::{edges_of, typed},
+    state::release::{ordering_box, typed},
 };
 
 /// Most features that wait for the others of their batch, and their size in bytes.
@@ -31,7 +32,7 @@ pub enum RowOrder {
 }
 
 fn along_curve(rows: &Rows, row: usize) -> u128 {
-    let place = edges_of(rows, row).map_or(u64::MAX, hilbert::place);
+    let place = ordering_box(rows, row).map_or(u64::MAX, hilbert::place);
     u128::from(place) << 64 | by_number(rows, row).min(u64::MAX.into())
 }
 
@@ -166,6 +167,26 @@ impl ExportTable {
     /// Returns whether there are no features.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
+    }
+
+    /// Checks that the features are in WGS 84. Those of a diff are not if their dataset cannot be transformed.
+    ///
+    /// # Errors
+    /// Returns an error that names their system.
+    pub fn check_wgs84(&self) -> Result<(), Fault> {
+        let system = &self.schema.system;
+        if system.epsg == geoclaim_common::system::WGS_84 {
+            return Ok(());
+        }
+        Err(Fault::configuration(format!(
+            "cannot show the features in WGS 84: they are in {system}; write them to a .parquet file"
+        )))
+    }
+
+    /// Describes the geometries of a dataset: their system, and what they have lost.
+    pub(crate) fn describe(&mut self, system: ReferenceSystem, losses: Losses) {
+        self.schema.system = system;
+        self.schema.geometry_losses = losses;
     }
 
     /// Returns the features in their order. An error is one of a temporary file.

@@ -7,9 +7,11 @@ use geoclaim_common::{
     Fault, Setting,
     schema::SchemaColumn,
     store::{has_token, lasting_url},
+    system::ReferenceSystem,
+    table::wkb,
 };
 use geoclaim_consumer::{
-    areas::{Area, AreaSet},
+    areas::{Area, AreaError, AreaForms, AreaSet, WrittenAreas},
     sink::table::{IdOrigin, TableStatus},
 };
 use serde::{Deserialize, Serialize};
@@ -18,9 +20,6 @@ use crate::state::number_of;
 
 /// Version of the note.
 const FORMAT: u32 = 1;
-
-/// Version of the rules by which a filter selects rows. Before version 1, it did not know the types of the columns.
-const FILTER_RULES: u32 = 1;
 
 /// Id of an area, and the rings of each of its polygons.
 type StoredArea = (String, Vec<Vec<Vec<[f64; 2]>>>);
@@ -41,13 +40,16 @@ pub(super) struct CopyNote {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) id_rule: Option<String>,
     pub(super) is_pinned: bool,
+    /// Whether the layer has kept its edges or its reference system, although the release has others.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) keeps_geometry_column: bool,
     /// `None` for all features.
     areas: Option<Vec<StoredArea>>,
-    pub(super) is_clipping: bool,
-    /// Version of the rules for the filter, if there is one.
+    /// The areas with the coordinates that they were given in, unless these are in WGS 84.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    filter_rules: Option<u32>,
-    /// Number that stands for the columns to which that filter was bound.
+    written: Option<(ReferenceSystem, Vec<StoredArea>)>,
+    pub(super) is_clipping: bool,
+    /// Number that stands for the columns to which the filter was bound. Earlier versions have not bound it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     filter_types: Option<i64>,
     #[serde(flatten)]
@@ -113,13 +115,16 @@ impl CopyNote {
                 .map(ring)
                 .collect()
         };
-        let stored = |area: Area| {
+        let stored = |area: &Area| {
             (
                 area.id.to_string(),
                 area.polygons.iter().map(rings).collect(),
             )
         };
-        self.areas = areas.map(|set| set.all().areas().into_iter().map(stored).collect());
+        self.areas = areas.map(|set| set.all().areas().iter().map(stored).collect());
+        let written = areas.and_then(AreaSet::written);
+        self.written =
+            written.map(|it| (it.system().clone(), it.areas().iter().map(stored).collect()));
     }
 
     /// Returns the areas as they are stored, so that each later pull has exactly the same.
@@ -135,33 +140,46 @@ impl CopyNote {
             id: id.as_str().into(),
             polygons: polygons.iter().filter_map(polygon).collect(),
         };
-        Some(Arc::new(AreaSet::new(
-            self.areas.as_ref()?.iter().map(area).collect(),
-        )))
+        let areas = self.areas.as_ref()?;
+        let written = self.written.as_ref().map(|(system, areas)| {
+            Arc::new(WrittenAreas::new(
+                system.clone(),
+                areas.iter().map(area).collect(),
+            ))
+        });
+        let in_wgs84 = match &written {
+            Some(written) if areas.is_empty() => Err(AreaError {
+                area: "the areas".to_owned(),
+                problem: format!(
+                    "they are in {}, and the dataset is not; give areas in its system, or in WGS 84",
+                    written.system()
+                ),
+            }),
+            _ => Ok(areas.iter().map(area).collect()),
+        };
+        Some(Arc::new(AreaForms { in_wgs84, written }.into_set()))
     }
 
     /// Returns the ids of the areas; `None` for all features.
     pub(super) fn area_ids(&self) -> Option<Vec<String>> {
-        Some(self.areas.as_ref()?.iter().map(|it| it.0.clone()).collect())
+        let areas = self
+            .written
+            .as_ref()
+            .map(|it| &it.1)
+            .or(self.areas.as_ref())?;
+        Some(areas.iter().map(|it| it.0.clone()).collect())
     }
 
     /// Returns the box around the areas: west, south, east and north.
     pub(super) fn extent(&self) -> Option<[f64; 4]> {
         let polygons = self.areas.iter().flatten().flat_map(|it| &it.1);
         let boxes = polygons.flatten().flatten().map(|&[x, y]| [x, y, x, y]);
-        boxes.reduce(|a, b| {
-            [
-                a[0].min(b[0]),
-                a[1].min(b[1]),
-                a[2].max(b[2]),
-                a[3].max(b[3]),
-            ]
-        })
+        boxes.reduce(wkb::joined)
     }
 
-    /// Notes that the filter follows the present rules. A layer that has followed others then compares all rows.
-    pub(super) fn note_filter_rules(&mut self) {
-        self.filter_rules = self.choice.filter.as_ref().map(|_| FILTER_RULES);
+    /// Returns whether the layer has a filter that an earlier version has applied. That can have lost rows.
+    pub(super) fn has_unbound_filter(&self) -> bool {
+        self.choice.filter.is_some() && self.filter_types.is_none()
     }
 
     /// Notes the columns of the release. With other types, a filter can select other rows among the same ones.
@@ -177,15 +195,17 @@ impl CopyNote {
     pub(super) fn has_selection_of(&self, other: &Self) -> bool {
         self.areas == other.areas
             && self.choice.filter == other.choice.filter
-            && (self.filter_rules, self.filter_types) == (other.filter_rules, other.filter_types)
+            && self.written == other.written
+            && self.filter_types == other.filter_types
             && self.clips() == other.clips()
     }
 
     /// Returns the number that enters the digest of each row. A row that is not clipped is the same in all areas.
     pub(super) fn salt(&self) -> i64 {
-        match self.clips() {
-            true => number_of(&serde_json::to_vec(&self.areas).unwrap_or_default()),
-            false => 0,
+        match &self.written {
+            _ if !self.clips() => 0,
+            Some(written) => number_of(&serde_json::to_vec(written).unwrap_or_default()),
+            None => number_of(&serde_json::to_vec(&self.areas).unwrap_or_default()),
         }
     }
 }

@@ -45,6 +45,10 @@ pub(super) struct PullPlan {
     pub(super) release: Release,
     pub(super) choice: crate::selection::TableChoice,
     pub(super) shape: TableShape,
+    /// The areas of the note, for the table of the release.
+    pub(super) areas: Option<Arc<AreaSet>>,
+    /// Whether the layer needs short straight edges for geodesic ones.
+    pub(super) is_straight: bool,
 }
 
 impl PullPlan {

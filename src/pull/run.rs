@@ -24,7 +24,7 @@ use crate::{
     read::RowReading,
     state::{
         Worker,
-        release::{BatchTaker, Release, ReleaseFiles, check_name, no_dataset},
+        release::{BatchTaker, Release, ReleaseFiles, check_name, no_dataset, straight_rows},
     },
 };
 
@@ -156,7 +156,11 @@ impl PullJob {
             (pulled.release, pulled.is_pinned) = (note.number, note.is_pinned);
             pulled.release_before = held.as_ref().map(|it| it.number);
             let is_intact = status.as_ref().is_some_and(|it| it.is_intact);
-            if scope == RowScope::Changes && is_intact && held.as_ref() == Some(&note) {
+            if scope == RowScope::Changes
+                && is_intact
+                && held.as_ref() == Some(&note)
+                && !note.has_unbound_filter()
+            {
                 return Ok(Some(PullOutcome {
                     pulled,
                     ..PullOutcome::default()
@@ -176,7 +180,7 @@ impl PullJob {
             let chosen = note
                 .choice
                 .of_dataset(&release.table.upgraded().schema, note.clips());
-            let (choice, shape) = chosen.map_err(|fault| {
+            let (choice, mut shape) = chosen.map_err(|fault| {
                 match held.as_ref().is_some_and(|it| it.choice == note.choice) {
                     true => fault.advising(&format!(
                         "the layer remembers this selection, which release {} no longer fits",
@@ -185,7 +189,17 @@ impl PullJob {
                     false => fault,
                 }
             })?;
+            release.table.make_room_for_cuts(&mut shape);
+            let before = status
+                .as_ref()
+                .map(|it| &it.shape)
+                .filter(|_| self.crs != Some(crate::TargetCrs::Source));
+            let wanted = shape.clone();
+            let is_straight = before.is_some_and(|it| shape.stay_usable_as(it));
+            note.keeps_geometry_column = shape != wanted;
             let plan = PullPlan {
+                areas: release.table.areas_for(note.areas().as_ref())?,
+                is_straight,
                 place: self.place()?,
                 layer: pulled.layer.clone(),
                 status,
@@ -236,9 +250,9 @@ impl PullJob {
             .iter()
             .for_each(|areas| note.set_areas(areas.as_deref()));
         note.choice.filter = self.filter.clone().unwrap_or(note.choice.filter);
-        note.note_filter_rules();
         note.choice.columns = self.columns.clone().unwrap_or(note.choice.columns);
         note.choice.epsg = self.crs.map_or(note.choice.epsg, crate::TargetCrs::code);
+        note.keeps_geometry_column &= self.crs != Some(crate::TargetCrs::Source);
         note.is_clipping = self.is_clipping.unwrap_or(note.is_clipping);
         note.is_pinned = self
             .release
@@ -345,7 +359,7 @@ impl PullJob {
 
     /// Downloads, verifies and clips the rows that the table needs.
     async fn stage(&self, plan: &Arc<PullPlan>, way: Way) -> Result<StagedChange, Fault> {
-        let areas = plan.note.areas();
+        let areas = plan.areas.clone();
         let mut reading = RowReading {
             store: Arc::clone(&plan.files.0.store),
             areas: areas.clone(),
@@ -365,10 +379,18 @@ impl PullJob {
         };
         let staging = Arc::new(Mutex::new((
             RowSort::new(by_number, &self.settings.spool),
-            Losses::default(),
+            plan.release
+                .table
+                .schema
+                .losses(&plan.shape, destination, plan.note.clips()),
         )));
+        let straight = plan.is_straight.then(|| plan.release.table.schema.clone());
         let shared = Arc::clone(&staging);
         let take = move |rows: Rows| {
+            let rows = match &straight {
+                Some(shape) => straight_rows(rows, shape)?,
+                None => rows,
+            };
             let losses = Losses::of(&rows, destination);
             let mut staging = shared.lock();
             staging.1.merge(losses);

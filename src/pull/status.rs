@@ -66,7 +66,7 @@ impl PullJob {
                 areas: note.area_ids(),
                 extent: note.extent(),
                 clip: note.clips(),
-                crs: format!("EPSG:{}", status.shape.epsg),
+                crs: status.shape.system.to_string(),
                 store: note.store,
                 topic: note.topic,
                 release: note.number,

@@ -5,10 +5,13 @@ use std::{collections::BTreeMap, sync::Arc};
 use bytes::Bytes;
 use geoclaim_common::{
     Fault, Setting, limits,
+    system::ReferenceSystem,
     table::{
         CellType, EncodedRows, HeadBuilder, RowHead, Rows,
-        arrow_array::{builder::StringBuilder, cast::AsArray as _},
-        wkb,
+        arrow_array::{
+            builder::{BinaryBuilder, StringBuilder},
+            cast::AsArray as _,
+        },
     },
 };
 use geoclaim_producer::{
@@ -18,7 +21,7 @@ use geoclaim_producer::{
 };
 
 use super::survey::{RowSurvey, Surveyor};
-use crate::state::release::{Basis, StagedRows, epsg_of, feature_head, scan_feature, untyped};
+use crate::state::release::{Basis, StagedRows, feature_head, scan_feature, untyped, with_spelled};
 
 /// What the batches of an input share.
 #[derive(Clone)]
@@ -56,6 +59,8 @@ struct Acceptance<'a> {
     valid: u64,
     /// Number of valid rows without coordinates.
     placeless: u64,
+    /// The geometries that GeoJSON gives the rows, if they are compared with features that have passed through that.
+    spelled: Option<BinaryBuilder>,
 }
 
 impl BatchAcceptor {
@@ -74,6 +79,7 @@ impl BatchAcceptor {
             problems: Vec::new(),
             valid: 0,
             placeless: 0,
+            spelled: (!matches!(*self.basis, Basis::Rows)).then(BinaryBuilder::new),
         };
         let is_typed = rows.is_some();
         let rows = match rows {
@@ -85,18 +91,20 @@ impl BatchAcceptor {
             surveyor,
             problems,
             valid,
+            spelled,
             ..
         } = acceptance;
+        let spelled = spelled.map(|mut it| it.finish());
         let survey = surveyor.survey;
         let rows = if rows.is_empty() || !problems.is_empty() {
             None
         } else if is_typed {
             // A table with several systems is refused later.
             let epsg = survey.systems.first().copied().unwrap_or_default();
-            let staged = StagedRows::of(rows, epsg, (source, first), &self.basis)?;
+            let staged = StagedRows::of(rows, spelled, epsg, (source, first), &self.basis)?;
             Some(AcceptedRows::Typed(Box::new(staged)))
         } else {
-            let encoded = EncodedRows::of(&rows)?;
+            let encoded = EncodedRows::of(&spelled.into_iter().fold(rows, with_spelled))?;
             Some(AcceptedRows::Untyped {
                 encoded,
                 source,
@@ -113,6 +121,15 @@ impl BatchAcceptor {
 }
 
 impl Acceptance<'_> {
+    /// Adds the geometry of a row, and the one that GeoJSON gives it.
+    fn add_geometry(&mut self, geometry: Option<&[u8]>, spelled: Option<&[u8]>, epsg: u16) {
+        let has_place = geometry.is_some_and(|it| self.surveyor.add_geometry(it, epsg));
+        self.placeless += u64::from(!has_place);
+        self.spelled
+            .iter_mut()
+            .for_each(|it| it.append_option(spelled));
+    }
+
     /// Checks a body, and adds its head. `keeps_members` is for the other members of a GeoJSON feature.
     fn add_body(
         &mut self,
@@ -129,12 +146,14 @@ impl Acceptance<'_> {
             .ok()?;
         let (flags, members) =
             feature_head(&accepted.id, &accepted.body.raw.bytes, &accepted.members);
-        let geometry = accepted.scanned.as_deref();
-        match geometry.filter(|it| wkb::bounds(it) != Some(None)) {
-            Some(geometry) => self
-                .surveyor
-                .add_geometry(geometry, epsg_of(accepted.body.crs)),
-            None => self.placeless += 1,
+        let geometry = accepted.body.wkb.as_deref().or(accepted.scanned.as_deref());
+        self.add_geometry(
+            geometry,
+            accepted.scanned.as_deref(),
+            ReferenceSystem::of_body(accepted.body.crs).epsg,
+        );
+        if self.source.schema.is_some() && accepted.members.open_rings > 0 {
+            self.reader.note_mended();
         }
         heads.push(RowHead {
             id: &accepted.id,
@@ -178,7 +197,7 @@ impl Acceptance<'_> {
         bodies: Vec<Result<InputBody, ReadProblem>>,
         first: u64,
     ) -> Rows {
-        let epsg = epsg_of(self.source.crs);
+        let epsg = ReferenceSystem::of_body(self.source.crs).epsg;
         let mut heads = (!bodies.is_empty()).then(HeadBuilder::default);
         let mut bodies = bodies.into_iter();
         let mut faulty = 0;
@@ -197,10 +216,7 @@ impl Acceptance<'_> {
             heads
                 .iter_mut()
                 .for_each(|heads| heads.push(rows.head(row)));
-            match rows.geometry(row) {
-                Some(geometry) => self.surveyor.add_geometry(geometry, epsg),
-                None => self.placeless += 1,
-            }
+            self.add_geometry(rows.geometry(row), rows.geometry(row), epsg);
         }
         // The source has failed after these rows.
         bodies.for_each(|body| drop(self.add_body(body, false, &mut HeadBuilder::default())));

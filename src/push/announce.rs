@@ -163,9 +163,7 @@ impl Announcer {
             let state = CurrentState::find(self.connection(), &self.upkeep.store).await?;
             let note = self.files.announced().await?.unwrap_or_default();
             let is_sound = state.is_complete() || state.span.is_compacted;
-            let is_empty =
-                state.span.ends().values().all(|end| *end == 0) && state.manifest.features() == 0;
-            let has = match is_empty {
+            let has = match state.is_empty() {
                 true => Some(ReleaseTally::default()),
                 false => note.tally.filter(|_| note.is_at(&state.span)),
             };

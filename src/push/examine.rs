@@ -3,10 +3,12 @@
 use std::sync::Arc;
 
 use geoclaim_common::{
-    Fault, FaultKind, Setting, schema::ColumnType, store::Store, table::RowHead,
+    Fault, FaultKind, Setting, schema::ColumnType, store::Store, system::WGS_84, table::RowHead,
 };
 use geoclaim_geometry::Bbox;
-use geoclaim_producer::{IdRule, publish::table::TableReader, read::InputNote};
+use geoclaim_producer::{
+    IdRule, publish::table::TableReader, read::InputNote, source::EarlierData,
+};
 
 use super::{
     PushJob,
@@ -200,11 +202,15 @@ impl PushJob {
         let texts = columns
             .filter(|it| it.kind == ColumnType::Text)
             .map(|it| it.name.clone());
-        let read = Input::new(basis, self.on_problem.as_ref(), worker).read(
-            &reader,
-            sources,
-            texts.collect(),
-        );
+        let has_topic = !self.connection.place().is_nowhere();
+        let so_far = EarlierData {
+            text_columns: texts.collect(),
+            has_geojson: !matches!(basis, Basis::Rows)
+                && before.topic.as_ref().is_none_or(|it| !it.is_empty()),
+            assumes_wgs84: has_topic || earlier.is_some_and(|it| it.schema.system.epsg == WGS_84),
+        };
+        let read =
+            Input::new(basis, self.on_problem.as_ref(), worker).read(&reader, sources, so_far);
         let notes = reader.input_notes();
         notes
             .iter()
@@ -217,6 +223,13 @@ impl PushJob {
             infers_anew,
         };
         let table = ReleasedTable::new(shape.shape()?, rules);
+        if let Err(cause) = table.schema.system.check_transformable()
+            && has_topic
+        {
+            return Err(Fault::malformed(format!(
+                "cannot push the input to a topic, whose envelopes need WGS 84: {cause}; push it to a store without a topic, or transform it: a file with ogr2ogr -t_srs EPSG:4326 FILE.gpkg FILE, and a table with --sql and ST_Transform"
+            )));
+        }
         let rows = rows.staged(&table, worker).map_err(|it| self.told(it))?;
         Ok(StagedInput {
             table,

@@ -9,6 +9,7 @@ use geoclaim_common::{
 use geoclaim_producer::{
     Problem, ProblemKind, Source,
     publish::table::{SourceFacts, TableReader, unfit_problem},
+    source::EarlierData,
 };
 
 use super::{
@@ -19,12 +20,12 @@ use crate::{
     publish::ProblemHandler,
     state::{
         OrderedWork, Worker,
-        release::{Basis, ReleasedTable, RowProblem, StagedRows, StagedTable, Staging, typed},
+        release::{
+            Basis, LARGE_BYTES, ReleasedTable, RowProblem, StagedRows, StagedTable, Staging,
+            spelled, typed,
+        },
     },
 };
-
-/// Size from which a batch is in memory alone, in bytes.
-const LARGE_BYTES: usize = 16 << 20;
 
 /// Rows whose types are known only at the end of the input.
 struct UntypedBatch {
@@ -83,7 +84,7 @@ impl<'a> Input<'a> {
         }
     }
 
-    /// Reads all sources. In a CSV file, the `text_columns` stay text.
+    /// Reads all sources.
     ///
     /// # Errors
     /// Returns an error if a feature is faulty, or if a part of the input is missing.
@@ -91,7 +92,7 @@ impl<'a> Input<'a> {
         mut self,
         reader: &Arc<TableReader>,
         sources: Vec<Source>,
-        text_columns: Vec<String>,
+        earlier: EarlierData,
     ) -> Result<(InputRows, InputFacts), Fault> {
         let worker = self.worker;
         worker.begin("features read");
@@ -102,7 +103,7 @@ impl<'a> Input<'a> {
         let mut accepting = OrderedWork::<Result<AcceptedBatch, Fault>>::new(worker);
         // The size of the files says nothing about the features in a box.
         let is_whole = sources.iter().all(|it| it.chosen_box().is_none());
-        let gone_columns = reader.read(sources, text_columns, |batch| {
+        let gone_columns = reader.read(sources, earlier, |batch| {
             if is_whole {
                 worker.count_input(batch.bytes);
             }
@@ -198,7 +199,8 @@ impl InputRows {
             let shared = Arc::clone(&shared);
             typing.push(move || {
                 let (file, columns, shape, basis) = &*shared;
-                let (rows, unfit) = typed(&file.read(&batch.stored)?, columns, shape.binary);
+                let untyped = file.read(&batch.stored)?;
+                let (rows, unfit) = typed(&untyped, columns, shape.binary);
                 if let Some((row, unfit)) = unfit {
                     let why = unfit_problem(columns, &unfit);
                     let problem =
@@ -209,7 +211,8 @@ impl InputRows {
                 }
                 Ok(StagedRows::of(
                     rows,
-                    shape.epsg,
+                    spelled(&untyped),
+                    shape.system.epsg,
                     (batch.source, batch.first),
                     basis,
                 )?)

@@ -1,7 +1,7 @@
 //! Job that makes a release of a dataset.
 //!
-//! `input.rs` reads the whole input into temporary files, and `shape.rs` finds its columns. `examine.rs`
-//! counts its changes, and `guards.rs` judges them. Only then does `write.rs` store anything. `announce.rs`
+//! `input.rs` reads the whole input into temporary files, and `shape.rs` and `geometries.rs` find its shape.
+//! `examine.rs` counts its changes, and `guards.rs` judges them. Only then does `write.rs` store anything. `announce.rs`
 //! brings the topic to the release, if there is one. `run.rs` takes these steps in the turn of the dataset.
 
 #[warn(clippy::too_many_lines, clippy::match_bool)]
@@ -9,6 +9,8 @@ mod accept;
 mod announce;
 #[warn(clippy::too_many_lines, clippy::match_bool)]
 mod examine;
+#[warn(clippy::too_many_lines, clippy::match_bool)]
+mod geometries;
 #[warn(clippy::too_many_lines, clippy::match_bool)]
 mod guards;
 #[warn(clippy::too_many_lines, clippy::match_bool)]

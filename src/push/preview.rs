@@ -76,7 +76,9 @@ impl PushJob {
             cache: None,
             progress: job.progress(),
         };
-        let old = before.map(|it| TableSide::of(&files, &it, &reading));
+        let old = before
+            .map(|it| TableSide::of(&files, &it, &reading))
+            .transpose()?;
         let diff = Box::pin(compare(old, new, reading)).await?;
         let pushed = Pushed {
             notices: notices.all(),

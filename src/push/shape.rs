@@ -5,10 +5,9 @@ use std::{collections::BTreeSet, sync::Arc};
 use geoclaim_common::{
     Fault, FaultKind, Setting,
     schema::{ColumnType, SchemaColumn},
-    table::{BinaryText, CellType, Column, Spelling, common_type, keeps},
+    table::{BinaryText, CellType, Column, GeometryKind, Spelling, common_type, keeps},
 };
-use geoclaim_consumer::sink::table::{TableHeights, TableKey, TableShape};
-use geoclaim_geometry::{geojson::Epsg, reproject};
+use geoclaim_consumer::sink::table::{TableKey, TableShape};
 use geoclaim_producer::publish::table::SourceFacts;
 
 use super::survey::RowSurvey;
@@ -22,7 +21,7 @@ pub(super) struct ShapeFacts<'a> {
     pub(super) infers_anew: bool,
 }
 
-fn only<T: Ord>(all: impl IntoIterator<Item = T>) -> Option<T> {
+pub(super) fn only<T: Ord>(all: impl IntoIterator<Item = T>) -> Option<T> {
     let mut all = BTreeSet::from_iter(all);
     all.pop_first().filter(|_| all.is_empty())
 }
@@ -39,14 +38,17 @@ impl ShapeFacts<'_> {
             return Err(Fault::malformed(detail).about(Setting::Columns));
         }
         let columns = self.columns();
-        let (geometry_type, heights) = self.geometries();
+        let system = self.system()?;
         Ok(TableShape {
             key: self.key(&columns),
             binary: self.binary(&columns),
             columns,
-            geometry_type,
-            heights,
-            epsg: self.epsg()?,
+            geometry_type: self.geometry_type(),
+            heights: self.ordinate(|it| it.has_heights, self.before.map(|it| it.heights)),
+            measures: self.ordinate(|it| it.has_measures, self.before.map(|it| it.measures)),
+            extended_types: self.extended_types(),
+            edges: self.edges(&system)?,
+            system,
         })
     }
 
@@ -160,68 +162,6 @@ impl ShapeFacts<'_> {
             None => TableKey::Whole(of_sources.filter(|name| kind_of(name).is_none())),
         }
     }
-
-    fn geometries(&self) -> (Option<String>, TableHeights) {
-        let found = &self.survey.geometry_types;
-        let declared = only(
-            self.sources
-                .iter()
-                .map(|it| it.schema.as_ref()?.geometry_type.as_deref()),
-        )
-        .flatten();
-        let heights = match (only(&self.survey.heights), self.before) {
-            (Some(true), _) => TableHeights::All,
-            (Some(false), _) => TableHeights::None,
-            (None, _) if !found.is_empty() => TableHeights::Some,
-            (None, _) if declared.is_some_and(|it| it.ends_with(" Z")) => TableHeights::All,
-            (None, Some(before)) if declared.is_none() => before.heights,
-            (None, _) => TableHeights::None,
-        };
-        let holds = |kind: &String| {
-            found
-                .iter()
-                .all(|it| it == kind || kind.strip_prefix("Multi") == Some(it))
-        };
-        let before = self.before.map(|it| it.geometry_type.clone());
-        let kind = match declared.map(|it| it.trim_end_matches(" Z")) {
-            // A Shapefile calls its multipolygons polygons.
-            Some(kind) => [kind.to_owned(), format!("Multi{kind}")]
-                .into_iter()
-                .find(holds),
-            None if self.sources.iter().all(|it| it.has_types) => None,
-            None => match before {
-                Some(before) if found.is_empty() || (before.is_none() && !self.infers_anew) => {
-                    before
-                }
-                _ => only(found).cloned(),
-            },
-        };
-        (kind, heights)
-    }
-
-    fn epsg(&self) -> Result<u16, Fault> {
-        let systems = &self.survey.systems;
-        if systems.len() > 1 {
-            let names = Vec::from_iter(systems.iter().map(|it| Epsg(*it).to_string())).join(", ");
-            let detail = format!(
-                "cannot push the input: a table has one reference system, but it has {names}; transform it with ogr2ogr -t_srs"
-            );
-            return Err(Fault::malformed(detail));
-        }
-        let declared = self
-            .sources
-            .iter()
-            .find_map(|it| it.schema.as_ref()?.crs.as_ref());
-        let declared = declared.and_then(|it| reproject::named(it).ok());
-        let declared = declared.map(|epsg| epsg.map_or(4326, |it| it.0));
-        let before = self.before.map(|it| it.epsg);
-        Ok(systems
-            .first()
-            .copied()
-            .or(declared)
-            .or(before)
-            .unwrap_or(4326))
-    }
 }
 
 /// Returns the refusal if a dropped column is `gone` and a new one has appeared, which can be the same one.
@@ -270,14 +210,26 @@ pub(super) fn breaks(before: &TableShape, now: &TableShape, excused: &[String]) 
     ) {
         found.push("the ids were whole numbers, and are texts".to_owned());
     }
-    if before.epsg != now.epsg {
+    let [was, is] = [&before.system, &now.system];
+    // Earlier versions have not recorded a definition beside the code.
+    if was.epsg != is.epsg || !(was.is_plain() || was.is_same(is)) {
+        let other = if was.to_string() == is.to_string() {
+            "another definition of "
+        } else {
+            ""
+        };
         found.push(format!(
-            "the coordinates were in EPSG:{}, and are in EPSG:{}",
-            before.epsg, now.epsg
+            "the coordinates were in {was}, and are in {other}{is}"
         ));
     }
+    if before.edges.is_some() && now.edges.is_none() {
+        found.push("the edges were geodesic, and are straight".to_owned());
+    }
+    let family = |name: &str| {
+        GeometryKind::named(name).map(|it| it.straight().name().trim_start_matches("Multi"))
+    };
     if let (Some(was), Some(is)) = (&before.geometry_type, &now.geometry_type)
-        && was.trim_start_matches("Multi") != is.trim_start_matches("Multi")
+        && family(was) != family(is)
     {
         found.push(format!(
             "the geometries were of the type {was}, and are of the type {is}"

@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 
 use geoclaim_common::{
-    table::{Cell, JsonWriter, Rows, wkb},
+    system::NO_CODE,
+    table::{Cell, GeometryKind, GeometryTree, JsonWriter, Rows, wkb},
     values::{PropertySurvey, members},
 };
-use geoclaim_consumer::sink::table::GEOMETRY_TYPES;
 use geoclaim_geometry::geojson::scalar_text;
 use geoclaim_producer::{IdRule, publish::table::SourceFacts};
 
@@ -15,9 +15,13 @@ use geoclaim_producer::{IdRule, publish::table::SourceFacts};
 pub(super) struct RowSurvey {
     /// Properties of the sources that declare no types.
     pub(super) properties: PropertySurvey,
-    pub(super) geometry_types: BTreeSet<String>,
-    /// For geometries with and without heights, whether there are any.
-    pub(super) heights: BTreeSet<bool>,
+    /// Types of the geometries that have a position, and of the others.
+    pub(super) kinds: BTreeSet<GeometryKind>,
+    pub(super) empty_kinds: BTreeSet<GeometryKind>,
+    /// Names of the types with arcs and of the surfaces, also among the parts of geometries.
+    pub(super) extended_types: BTreeSet<String>,
+    /// Whether a source with an unknown system has coordinates that are no degrees.
+    pub(super) exceeds_degrees: bool,
     /// EPSG codes.
     pub(super) systems: BTreeSet<u16>,
     /// Columns that have the id of a row; `None` for a row whose id is in no column.
@@ -31,7 +35,7 @@ pub(super) struct Surveyor<'a> {
     source: &'a SourceFacts,
     id_column: &'a str,
     /// Type and system of the last geometry.
-    last_geometry: Option<((usize, bool), u16)>,
+    last_geometry: Option<(GeometryKind, u16)>,
     /// Whether the last id has been in its column.
     last_id: Option<bool>,
     pub(super) survey: RowSurvey,
@@ -61,19 +65,33 @@ impl<'a> Surveyor<'a> {
         }
     }
 
-    /// Adds a geometry that is not empty.
-    pub(super) fn add_geometry(&mut self, geometry: &[u8], epsg: u16) {
-        let Some(kind @ (number, has_heights)) = wkb::type_of(geometry) else {
-            return;
+    /// Adds a geometry. Returns whether it has a position.
+    pub(super) fn add_geometry(&mut self, geometry: &[u8], epsg: u16) -> bool {
+        let Some(kind) = GeometryKind::of(geometry) else {
+            return false;
         };
-        if self.last_geometry.replace((kind, epsg)) != Some((kind, epsg)) {
-            let name = GEOMETRY_TYPES.get(number.wrapping_sub(1));
-            self.survey
-                .geometry_types
-                .extend(name.map(|it| (*it).to_owned()));
-            self.survey.systems.insert(epsg);
-            self.survey.heights.insert(has_heights);
+        if let Some((tree, _)) = (kind.number >= 7)
+            .then(|| GeometryTree::read(geometry))
+            .flatten()
+        {
+            self.survey.add_extended(&tree);
         }
+        if wkb::is_empty(geometry) {
+            self.survey.empty_kinds.insert(kind);
+            return false;
+        }
+        if self.last_geometry.replace((kind, epsg)) != Some((kind, epsg)) {
+            self.survey.kinds.insert(kind);
+            self.survey.systems.insert(epsg);
+        }
+        if epsg == NO_CODE && !self.survey.exceeds_degrees {
+            let [west, south, east, north] = wkb::bounds(geometry)
+                .flatten()
+                .unwrap_or_default()
+                .map(f64::abs);
+            self.survey.exceeds_degrees = west.max(east) > 360.0 || south.max(north) > 90.0;
+        }
+        true
     }
 
     fn add_id(&mut self, number: Option<i64>, is_in_column: bool) {
@@ -119,10 +137,19 @@ impl<'a> Surveyor<'a> {
 }
 
 impl RowSurvey {
+    fn add_extended(&mut self, geometry: &GeometryTree) {
+        if geometry.kind.is_extended() && !self.extended_types.contains(geometry.kind.name()) {
+            self.extended_types.insert(geometry.kind.name().to_owned());
+        }
+        geometry.parts.iter().for_each(|it| self.add_extended(it));
+    }
+
     pub(super) fn merge(&mut self, other: Self) {
         self.properties.merge(other.properties);
-        self.geometry_types.extend(other.geometry_types);
-        self.heights.extend(other.heights);
+        self.kinds.extend(other.kinds);
+        self.empty_kinds.extend(other.empty_kinds);
+        self.extended_types.extend(other.extended_types);
+        self.exceeds_degrees |= other.exceeds_degrees;
         self.systems.extend(other.systems);
         self.id_columns.extend(other.id_columns);
         self.has_text_ids |= other.has_text_ids;

@@ -5,6 +5,7 @@
 
 mod batches;
 mod feature;
+mod geometry;
 mod receiver;
 mod rows;
 mod run;

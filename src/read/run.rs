@@ -9,6 +9,7 @@ use geoclaim_common::{
     store::{self, Store, Traffic},
     table::{Destination, Losses, Rows},
 };
+use geoclaim_consumer::sink::table::TableShape;
 use parking_lot::Mutex;
 
 use super::{
@@ -20,7 +21,7 @@ use super::{
 };
 use crate::state::{
     CurrentState, Manifest, Region, Snapshots, Worker, near_rows,
-    release::{BatchTaker, Release, ReleaseFiles, ReleasedTable, released},
+    release::{BatchTaker, Release, ReleaseFiles, ReleasedTable, released, straight_rows},
     span,
 };
 
@@ -35,6 +36,8 @@ enum StateRows {
 pub(crate) struct OpenedRead {
     /// For a dataset, the table of the result.
     pub(crate) table: Option<ReleasedTable>,
+    /// For a dataset, the shape of its release.
+    source: Option<TableShape>,
     rows: StateRows,
     reading: RowReading,
     /// What the report says about the state.
@@ -43,6 +46,14 @@ pub(crate) struct OpenedRead {
 }
 
 impl OpenedRead {
+    /// Returns what the geometries of a dataset lose on their way to a destination.
+    pub(crate) fn losses(&self, destination: Destination) -> Losses {
+        let both = self.source.as_ref().zip(self.table.as_ref());
+        let is_clipped = self.reading.clip_bytes().is_some();
+        both.map(|(source, result)| source.losses(&result.schema, destination, is_clipped))
+            .unwrap_or_default()
+    }
+
     /// Passes all rows to `take`, in no particular order. Those of a stream are untyped.
     pub(crate) async fn rows(self, take: Arc<TakeRows>) -> Result<ReadReport, Fault> {
         let shared = Arc::clone(&take);
@@ -109,12 +120,14 @@ impl ReadJob {
     /// Passes all features to `take`, in no particular order.
     pub(crate) async fn run(self, take: Arc<TakeFeatures>) -> Result<ReadReport, Fault> {
         let opened = self.opened(None).await?;
-        let Some(form) = opened.table.as_ref().map(PropertyForm::of) else {
+        let Some(table) = opened.table.clone() else {
             return opened.run(take, Arc::new(|_| Ok(()))).await;
         };
-        let losses = Arc::new(Mutex::new(Losses::default()));
+        let form = PropertyForm::of(&table);
+        let losses = Arc::new(Mutex::new(opened.losses(Destination::GeoJson)));
         let shared = Arc::clone(&losses);
         let take_rows = move |rows: Rows| {
+            let rows = straight_rows(rows, &table.schema)?;
             shared.lock().merge(Losses::of(&rows, Destination::GeoJson));
             take(Vec::from_iter(
                 (0..rows.len()).map(|row| RegionFeature::of_row(&rows, row, form)),
@@ -135,17 +148,24 @@ impl ReadJob {
         let mut facts = ReadReport::default();
         let (store, rows) = self.open(&mut facts).await?;
         let mut table = None;
+        let mut source = None;
         self.choice.epsg = crs.map_or(Some(4326), crate::TargetCrs::code);
         if let StateRows::Release(_, release, _) = &rows {
             let table = table.insert(release.table.upgraded());
             let is_clipping = self.is_clipping && self.areas.is_some();
             (self.choice, table.schema) = self.choice.of_dataset(&table.schema, is_clipping)?;
+            release.table.make_room_for_cuts(&mut table.schema);
+            self.areas = release.table.areas_for(self.areas.as_ref())?;
+            source = Some(release.table.schema.clone());
             // A body of a release is stored before the release is.
             self.settings.retry.fresh_window = std::time::Duration::ZERO;
+        } else if let Some(areas) = &self.areas {
+            areas.check_wgs84()?;
         }
         let reading = self.reading(store);
         Ok(OpenedRead {
             table,
+            source,
             rows,
             reading,
             facts,

@@ -1,7 +1,6 @@
 //! Selects the rows of a release, and gives them the geometries that a job wants.
 //!
-//! Most rows lie well inside an area and keep their reference system, and pass as they are. The geometry of any
-//! other one is judged as a consumer would. A large geometry passes the engine, while its row waits.
+//! `geometry.rs` judges the geometry of a row. A large one in GeoJSON passes the engine instead, while its row waits.
 #![warn(clippy::too_many_lines, clippy::match_bool)]
 
 use std::{
@@ -12,34 +11,24 @@ use std::{
     },
 };
 
-use bytes::Bytes;
 use geoclaim_common::{
     Fault, FeatureFilter, Spool,
     schema::SchemaColumn,
+    store::Store,
     table::{Column, HeadBuilder, RowHead, Rows, wkb},
 };
-use geoclaim_consumer::{
-    StateRow,
-    areas::AreaSet,
-    sink::{
-        FeatureState,
-        table::{HeldGeometry, TableShape},
-    },
-};
-use geoclaim_geometry::{Bbox, geojson::Epsg};
+use geoclaim_consumer::sink::table::{HeldGeometry, TableShape};
 use parking_lot::Mutex;
+use tokio::runtime::Handle;
 
 use super::{
     FeatureChange, ReadReport, RegionFeature,
-    receiver::state_of,
+    geometry::{GeometryJudge, Verdict},
     rows::{RowReading, TakeRow},
 };
 use crate::state::{
     FeatureRow, OrderedWork, StateEntry, Worker,
-    release::{
-        BatchTaker, GeometryClaim, LazyBatch, ReleasedTable, body_crs, feature_of_geometry, typed,
-        widened,
-    },
+    release::{BatchTaker, GeometryClaim, LazyBatch, ReleasedTable, fetch_body, typed},
 };
 
 /// Function that takes the next rows. It may block.
@@ -54,6 +43,8 @@ pub(crate) struct RowOrigin {
     pub(crate) shape: TableShape,
     /// Whether a large feature has its values in its body.
     pub(crate) is_format_1: bool,
+    /// See [`ReleasedTable::has_own_boxes`].
+    has_own_boxes: bool,
     /// For the rows of change sets, the copy that has the release before them.
     pub(crate) held: Option<Box<FindHeld>>,
 }
@@ -63,19 +54,10 @@ impl RowOrigin {
         Self {
             shape: table.upgraded().schema,
             is_format_1: table.is_format_1,
+            has_own_boxes: table.has_own_boxes,
             held: None,
         }
     }
-}
-
-/// What becomes of a row.
-enum Verdict {
-    Whole,
-    Absent,
-    /// It gets this geometry, with this box in WGS 84.
-    Reshaped(Option<Bytes>, Option<[f32; 4]>),
-    /// The engine must judge its large geometry.
-    Large,
 }
 
 /// What the batches of a reading share.
@@ -85,16 +67,15 @@ struct RowSelector {
     columns: Arc<[Column]>,
     chosen: Arc<[Column]>,
     filter: Option<FeatureFilter>,
-    areas: Option<Arc<AreaSet>>,
-    world: Arc<AreaSet>,
-    clip_bytes: Option<u64>,
-    /// System of the result, unless that is WGS 84.
-    system: Option<Epsg>,
+    geometries: GeometryJudge,
+    store: Store,
     /// Whether a row that is not selected is passed on without a digest.
     passes_absent: bool,
     spool: Spool,
     take: Arc<TakeRows>,
     selected: AtomicU64,
+    /// Bytes of the bodies that were downloaded without the engine.
+    fetched: AtomicU64,
     /// Rows whose geometries are in the engine, by their ids.
     waiting: Mutex<HashMap<String, Rows>>,
 }
@@ -139,6 +120,8 @@ impl RowReading {
     ) -> Result<ReadReport, Fault> {
         let selector = Arc::new(self.selector(origin, take)?);
         self.choice.columns = None;
+        // Such a table has no bodies for the engine.
+        self.choice.epsg.take_if(|_| selector.origin.has_own_boxes);
         self.choice.filter.take_if(|_| !selector.origin.is_format_1);
         self.passes_absent = true;
         let of_engine = Arc::clone(&selector);
@@ -159,7 +142,12 @@ impl RowReading {
         };
         let report = self.run(Arc::new(complete), produce).await?;
         let features = selector.selected.load(Ordering::Relaxed);
-        Ok(ReadReport { features, ..report })
+        let bytes_fetched = report.bytes_fetched + selector.fetched.load(Ordering::Relaxed);
+        Ok(ReadReport {
+            features,
+            bytes_fetched,
+            ..report
+        })
     }
 
     fn selector(&self, origin: RowOrigin, take: Arc<TakeRows>) -> Result<RowSelector, Fault> {
@@ -176,26 +164,20 @@ impl RowReading {
             .as_ref()
             .map(|names| names.iter().filter_map(named).collect());
         Ok(RowSelector {
+            geometries: GeometryJudge::new(&origin.shape, self)?,
             origin,
             chosen: chosen.unwrap_or_else(|| Arc::clone(&columns)),
             columns,
             filter: self.choice.filter.clone(),
-            areas: self.areas.clone(),
-            world: Arc::new(AreaSet::world()),
-            clip_bytes: self.clip_bytes(),
-            system: self.choice.system()?,
+            store: Arc::clone(&self.store),
             passes_absent: self.passes_absent,
             spool: self.settings.spool.clone(),
             take,
             selected: AtomicU64::new(0),
+            fetched: AtomicU64::new(0),
             waiting: Mutex::default(),
         })
     }
-}
-
-fn bbox_of(head: RowHead<'_>) -> Option<Bbox> {
-    let [west, south, east, north] = head.bbox?.map(f64::from);
-    Bbox::new(west, south, east, north).ok()
 }
 
 fn conformed(rows: &Rows, columns: &Arc<[Column]>) -> Result<Rows, Fault> {
@@ -213,7 +195,12 @@ impl RowSelector {
         let verdicts = verdicts.collect::<Result<Vec<_>, _>>()?;
         let mut large = Vec::new();
         for row in (0..rows.len()).filter(|row| matches!(verdicts[*row], Verdict::Large)) {
-            large.push(envelope_of(rows.head(row))?);
+            let claim = GeometryClaim::parse(rows.claim(row).unwrap_or_default())?;
+            if claim.is_wkb() {
+                self.pass_wkb(&rows.one(row)?, &claim)?;
+                continue;
+            }
+            large.push(envelope_of(rows.id(row), claim));
             self.waiting
                 .lock()
                 .insert(rows.id(row).to_owned(), rows.one(row)?);
@@ -232,21 +219,7 @@ impl RowSelector {
         if head.claim.is_some() {
             return self.judge_large(head);
         }
-        let is_inside = self
-            .areas
-            .as_ref()
-            .is_none_or(|areas| bbox_of(head).is_some_and(|it| areas.selects_all_of(&it)));
-        if is_inside && self.system.map_or(4_326, |it| it.0) == self.origin.shape.epsg {
-            return Ok(Verdict::Whole);
-        }
-        match head
-            .geometry
-            .filter(|it| wkb::bounds(it).flatten().is_some())
-        {
-            Some(geometry) => self.judge_geometry(head, geometry, is_inside),
-            None if is_inside => Ok(Verdict::Whole),
-            None => Ok(Verdict::Absent),
-        }
+        self.geometries.judge(head, head.geometry)
     }
 
     /// A copy keeps a large geometry that has not changed.
@@ -266,43 +239,23 @@ impl RowSelector {
         })
     }
 
-    fn judge_geometry(
-        &self,
-        head: RowHead<'_>,
-        geometry: &[u8],
-        is_inside: bool,
-    ) -> Result<Verdict, Fault> {
-        let cannot =
-            |why: &str| Fault::malformed(format!("cannot read the feature {:?}: {why}", head.id));
-        let body = feature_of_geometry(geometry).map_err(|why| cannot(&why))?;
-        let crs = body_crs(self.origin.shape.epsg);
-        let state = match self.areas.as_ref().filter(|_| !is_inside) {
-            Some(areas) => StateRow::examine_body(body, crs, bbox_of(head), areas),
-            None => state_of(body, crs, &self.world).map(Some),
-        };
-        let state = state.map_err(|fault| cannot(&fault.detail))?;
-        let Some(state) = state.and_then(|it| {
-            if is_inside {
-                Some(it)
-            } else {
-                self.clipped(head.id, it)
-            }
-        }) else {
-            return Ok(Verdict::Absent);
-        };
-        let feature = RegionFeature::in_system(head.id, &state, self.system, &self.spool)?;
-        Ok(reshaped(feature))
-    }
-
-    #[cfg_attr(not(feature = "objects"), allow(unused_variables))]
-    fn clipped(&self, id: &str, state: FeatureState) -> Option<FeatureState> {
-        match self.clip_bytes {
-            #[cfg(feature = "objects")]
-            Some(bytes) => {
-                crate::sink::clipping::clipped_at_once(id, state, self.system.is_some(), bytes)
-            }
-            _ => Some(state),
+    /// Downloads the WKB of a single row, and passes that on.
+    fn pass_wkb(&self, rows: &Rows, claim: &GeometryClaim) -> Result<(), Fault> {
+        let body = Handle::current().block_on(fetch_body(&self.store, claim.check, &self.spool))?;
+        self.fetched
+            .fetch_add(claim.check.stored_length(), Ordering::Relaxed);
+        let head = rows.head(0);
+        if wkb::bounds(&body).is_none() {
+            return Err(Fault::malformed(format!(
+                "cannot read the feature {:?}: its body is no valid WKB; let the publisher push all features again",
+                head.id
+            )));
         }
+        let verdict = match self.geometries.judge(head, Some(&body))? {
+            Verdict::Whole => Verdict::Reshaped(Some(body), head.bbox),
+            verdict => verdict,
+        };
+        self.pass(rows, &[verdict])
     }
 
     /// Passes on the row of a feature that the engine has returned.
@@ -319,7 +272,7 @@ impl RowSelector {
             rows.cells = own.cells;
             rows.flags = own.flags;
         }
-        self.pass(&rows, &[reshaped(feature)])
+        self.pass(&rows, &[Verdict::of_feature(feature)])
     }
 
     fn pass(&self, rows: &Rows, verdicts: &[Verdict]) -> Result<(), Fault> {
@@ -358,19 +311,15 @@ impl RowSelector {
     }
 }
 
-fn reshaped(feature: RegionFeature) -> Verdict {
-    Verdict::Reshaped(feature.wkb, feature.place.or(feature.bounds).map(widened))
-}
-
 /// Returns the large geometry of a row as a feature for the engine.
-fn envelope_of(head: RowHead<'_>) -> Result<FeatureRow, Fault> {
-    let mut envelope = GeometryClaim::parse(head.claim.unwrap_or_default())?.envelope;
-    head.id.clone_into(&mut envelope.feature_id);
-    let mut entry = StateEntry::known_by(head.id, Some(0));
+fn envelope_of(id: &str, claim: GeometryClaim) -> FeatureRow {
+    let mut envelope = claim.envelope;
+    id.clone_into(&mut envelope.feature_id);
+    let mut entry = StateEntry::known_by(id, Some(0));
     entry.position.offset = 0;
-    Ok(FeatureRow {
+    FeatureRow {
         entry,
         bbox: envelope.bbox.map(|it| it.to_array()),
         envelope: envelope.encode().into(),
-    })
+    }
 }

@@ -3,15 +3,13 @@
 use std::{fmt, str::FromStr};
 
 use geoclaim_common::{
-    Fault, FeatureFilter,
+    Fault, FeatureFilter, Setting,
     schema::{ColumnType, SchemaColumn, no_such_column},
+    system::{ReferenceSystem, WGS_84},
 };
 use geoclaim_consumer::sink::table::{TableKey, TableShape};
 use geoclaim_geometry::{geojson::Epsg, reproject};
 use serde::{Deserialize, Serialize};
-
-/// Code of WGS 84.
-const WGS_84: u16 = 4326;
 
 /// Reference system of a copy or an export. Its text is `source`, or a name such as `EPSG:2056`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -19,7 +17,7 @@ const WGS_84: u16 = 4326;
 pub enum TargetCrs {
     /// That of the dataset, with exactly its coordinates.
     Source,
-    /// A system with this EPSG code. It must be one that is accepted for input.
+    /// A system with this EPSG code. Unless the dataset has it, it must be one that geoclaim can transform.
     Epsg(u16),
 }
 
@@ -70,11 +68,18 @@ impl TableChoice {
         source: &TableShape,
         is_clipping: bool,
     ) -> Result<(Self, TableShape), Fault> {
-        self.system()?;
-        let mut shape = TableShape {
-            epsg: self.epsg.unwrap_or(source.epsg),
-            ..source.clone()
-        };
+        let mut shape = source.clone();
+        if self.epsg.is_some_and(|it| it != source.system.epsg) {
+            self.system()?;
+            source.system.check_transformable().map_err(|cause| {
+                Fault::configuration(format!("{cause}; keep the system of the dataset, and transform the result with ogr2ogr -t_srs")).about(Setting::ToCrs)
+            })?;
+            shape = TableShape {
+                measures: shape.measures,
+                ..shape.straight()
+            };
+        }
+        shape.system = self.epsg.map_or(shape.system, ReferenceSystem::of_code);
         if let Some(names) = &self.columns {
             let key = match &source.key {
                 TableKey::Column(name) if !names.contains(name) => Some(name),
@@ -107,7 +112,7 @@ impl TableChoice {
                 .columns
                 .as_ref()
                 .map(|_| shape.columns.iter().map(|it| it.name.clone()).collect()),
-            epsg: Some(shape.epsg),
+            epsg: Some(shape.system.epsg),
         };
         Ok((chosen, if is_clipping { shape.clipped() } else { shape }))
     }
@@ -133,7 +138,19 @@ impl FromStr for TargetCrs {
     fn from_str(text: &str) -> Result<Self, Fault> {
         match text {
             "source" => Ok(Self::Source),
-            _ => Ok(Self::Epsg(accepted(text)?.map_or(WGS_84, |it| it.0))),
+            // A dataset can have a system that geoclaim cannot transform.
+            _ => {
+                let has_definition = |code: &Option<Epsg>| {
+                    code.is_some_and(|it| ReferenceSystem::of_code(it.0).wkt().is_some())
+                };
+                let code = accepted(text).or_else(|fault| {
+                    reproject::code(text)
+                        .ok()
+                        .filter(has_definition)
+                        .ok_or(fault)
+                })?;
+                Ok(Self::Epsg(code.map_or(WGS_84, |it| it.0)))
+            }
         }
     }
 }

@@ -2,7 +2,6 @@
 
 use geoclaim_common::{Envelope, Fault};
 use geoclaim_consumer::areas::{AreaMatch, AreaSet};
-use geoclaim_geometry::Bbox;
 
 use super::{FeatureRow, Snapshots, Worker, manifest::PartFile};
 
@@ -63,10 +62,7 @@ pub(super) fn near_parts(
 pub(super) fn is_near(edges: Option<[f64; 4]>, areas: Option<&AreaSet>) -> bool {
     edges
         .zip(areas)
-        .is_none_or(|([west, south, east, north], areas)| {
-            Bbox::new(west, south, east, north)
-                .map_or(true, |it| areas.reach(&it) != AreaMatch::None)
-        })
+        .is_none_or(|(edges, areas)| areas.is_near(edges))
 }
 
 /// Returns whether a consumer must look at a row whose box is near. Only a claim check has a cover

@@ -39,6 +39,11 @@ pub(crate) struct CurrentState {
 }
 
 impl CurrentState {
+    /// Returns whether the topic has never had a feature.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.span.ends().values().all(|end| *end == 0) && self.manifest.features() == 0
+    }
+
     /// Reads the last intact manifest and the offsets of the log.
     pub(crate) async fn find(connection: &Connection, store: &Store) -> Result<Self, Fault> {
         let local = match connection.place().is_local() {

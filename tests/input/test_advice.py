@@ -103,18 +103,16 @@ def test_a_shapefile_without_its_table_gives_its_geometries(program):
 
 def test_curves_in_csv_are_made_straight_and_the_values_stay(program):
     Path("t.csv").write_text('id;course;zip;people\n7;"CIRCULARSTRING (0 0, 1 1, 2 0)";01067;5\n')
-    program.publish(follow(program, file="t.csv"))
+    program.publish("t.csv")
     assert program.properties() == {"7": {"id": 7, "zip": "01067", "people": 5}}
     assert program.copy().geometry["7"].length == pytest.approx(3.14, abs=0.01)
 
 
-def test_curves_in_parquet_are_made_straight_by_a_gdal_that_reads_it(program):
-    if "Parquet" not in subprocess.run(["ogr2ogr", "--formats"], capture_output=True, text=True, check=True).stdout:
-        pytest.skip("the run with the newest GDAL has this test")
+def test_curves_in_parquet_are_made_straight(program):
     geo = {"version": "1.1.0", "primary_column": "g", "columns": {"g": {"encoding": "WKB"}}}
     arc = struct.pack("<BII6d", 1, 8, 3, 0, 0, 1, 1, 2, 0)
     pyarrow.parquet.write_table(pyarrow.table({"id": [7], "g": [arc]}, metadata={"geo": json.dumps(geo)}), "t.parquet")
-    program.publish(follow(program, file="t.parquet"), "--id-property", "id")
+    program.publish("t.parquet", "--id-property", "id")
     assert program.copy().geometry["7"].length == pytest.approx(3.14, abs=0.01)
 
 

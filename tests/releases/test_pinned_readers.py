@@ -24,7 +24,9 @@ def by_value(envelope):
 
     def plain(value):
         if isinstance(value, tuple):
-            return {name: plain(it) for name, it in value if it is not None}
+            members = {name: plain(it) for name, it in value if it is not None}
+            # Some readers have made an empty geometry null.
+            return {name: it for name, it in members.items() if name != "geometry" or it.get("coordinates") != []}
         if isinstance(value, bytes):
             return float(value) if b"." in value or b"e" in value.lower() else int(value)
         if isinstance(value, str) and re.fullmatch(r"\d{4}-\d\d-\d\dT[\d:.]+(Z|[+-][\d:]+)?", value):

@@ -10,7 +10,7 @@ import pytest
 from dataset import Dataset, lake
 from pinned import LIMIT, PINNED, difference, parcels, parcels_file, parcels_in, restore, unpack
 from places import Local
-from program import changes
+from program import changes, tool
 
 STORE = ["--store=store", "--topic=parcels"]
 LOSSY = {"arcs": PINNED / "arcs.gpkg", "types": PINNED / "input/types.parquet"}
@@ -25,7 +25,7 @@ def test_what_format_1_could_not_record_trips_no_guard_and_sends_nothing(program
     unpack("lossy")
     place = ["--local=lossy", f"--topic={name}"]
     program.pull(file, *place)
-    keys = file.query(f"SELECT rowid, geom FROM {name}")
+    keys = file.query(f"SELECT rowid FROM {name}")
     push = [LOSSY[name], *place, "--max-change=0"]
     assert not program.push(*push)["is_new"]
     [report] = program.run("push", *push, "--resend", "--report=json").says("format 2").reports
@@ -36,7 +36,10 @@ def test_what_format_1_could_not_record_trips_no_guard_and_sends_nothing(program
     [diff] = program.run("diff", *place, "--report=json").reports
     assert changes(diff) == (0, 0, 0)
     assert changes(program.pull(file))[::2] == (0, 0)
-    assert file.query(f"SELECT rowid, geom FROM {name}") == keys
+    assert file.query(f"SELECT rowid FROM {name}") == keys
+    if name == "arcs":
+        geometries = [tool("ogrinfo", "-q", "-al", "-fields=NO", it, name) for it in [file, LOSSY[name]]]
+        assert "CIRCULARSTRING" in geometries[0] and geometries[0] == geometries[1]
 
 
 def test_the_upgrade_brings_the_values_that_were_lost(program):

@@ -5,7 +5,7 @@ use std::path::Path;
 use clap::Args;
 use geoclaim::{
     FeatureFilter,
-    consumer::areas::{Area, AreaSet, parse_typed},
+    consumer::areas::{Area, AreaForms, AreaSet, parse_typed},
     producer::source::split_layer,
 };
 
@@ -13,27 +13,41 @@ use crate::failure::Failure;
 
 /// Reads the value of --aoi.
 pub(crate) fn read_areas(aoi: &str) -> Result<Vec<Area>, Failure> {
-    read_chosen(aoi, None)
+    Ok(read_chosen(aoi, None, true)?.in_wgs84.unwrap_or_default())
 }
 
-/// Reads the areas of --aoi that match --aoi-where.
-fn read_chosen(aoi: &str, filter: Option<&FeatureFilter>) -> Result<Vec<Area>, Failure> {
+/// Reads the areas of --aoi that match --aoi-where. Only a dataset can do without their form in WGS 84.
+fn read_chosen(
+    aoi: &str,
+    filter: Option<&FeatureFilter>,
+    needs_wgs84: bool,
+) -> Result<AreaForms, Failure> {
     let wrong = |cause: &str| {
         let short: String = aoi.chars().take(200).collect();
         Failure::misuse(format!("cannot read --aoi {short}: {cause}"))
     };
-    match parse_typed(aoi) {
-        Some(_) if filter.is_some() => {
-            Err(wrong("it has no properties for --aoi-where; give a file"))
-        }
-        Some(areas) => areas.map_err(|error| wrong(&error.problem)),
-        None if is_missing(aoi) => Err(wrong(
+    match areas_file(aoi) {
+        None if filter.is_some() => Err(wrong("it has no properties for --aoi-where; give a file")),
+        None => AreaForms::of_typed(aoi)
+            .checked(needs_wgs84)
+            .map_err(|error| wrong(&with_advice_for_text(&error.problem))),
+        Some(_) if is_missing(aoi) => Err(wrong(
             "no such file; give an existing file, a box WEST,SOUTH,EAST,NORTH, or a polygon in WKT",
         )),
-        None => Ok(filter.map_or_else(
-            || geoclaim::read_areas(aoi),
-            |it| geoclaim::read_areas_where(aoi, it),
-        )?),
+        Some(file) => Ok(geoclaim::read_area_forms(file, filter, needs_wgs84)?),
+    }
+}
+
+/// Replaces the advice to give a file another reference system.
+fn with_advice_for_text(problem: &str) -> String {
+    match problem
+        .rsplit_once("; ")
+        .filter(|(_, advice)| advice.contains("-s_srs") || advice.contains("-a_srs"))
+    {
+        Some((cause, _)) => format!(
+            "{cause}; name the system that its coordinates are in, as in 'SRID=2056;POLYGON((…))'"
+        ),
+        None => problem.to_owned(),
     }
 }
 
@@ -77,8 +91,8 @@ impl FilterArgs {
     }
 
     /// Reads the areas of a value of --aoi that --aoi-where chooses.
-    pub(crate) fn areas(&self, aoi: &str) -> Result<Vec<Area>, Failure> {
-        read_chosen(aoi, self.of_areas()?.as_ref())
+    pub(crate) fn areas(&self, aoi: &str) -> Result<AreaSet, Failure> {
+        read_chosen(aoi, self.of_areas()?.as_ref(), false).map(AreaForms::into_set)
     }
 }
 
@@ -105,7 +119,7 @@ impl SelectionArgs {
     pub(crate) fn areas(&self) -> Result<Option<AreaSet>, Failure> {
         self.aoi
             .as_deref()
-            .map(|aoi| self.filters.areas(aoi).map(AreaSet::new))
+            .map(|aoi| self.filters.areas(aoi))
             .transpose()
     }
 
@@ -138,17 +152,21 @@ pub(crate) struct AreaArgs {
 impl AreaArgs {
     /// Reads all areas.
     pub(crate) fn read(&self) -> Result<Vec<Area>, Failure> {
-        self.read_chosen(&FilterArgs::default())
+        Ok(self
+            .read_chosen(&FilterArgs::default())?
+            .in_wgs84
+            .unwrap_or_default())
     }
 
     /// Reads the areas that --aoi-where chooses.
-    pub(crate) fn read_chosen(&self, filters: &FilterArgs) -> Result<Vec<Area>, Failure> {
+    pub(crate) fn read_chosen(&self, filters: &FilterArgs) -> Result<AreaForms, Failure> {
         let missing = || {
             Failure::misuse(
                 "cannot compare the copy: it has no pulled layer, which would know its areas; give --aoi and the other options of its consumer",
             )
         };
-        filters.areas(self.value().ok_or_else(missing)?)
+        let aoi = self.value().ok_or_else(missing)?;
+        read_chosen(aoi, filters.of_areas()?.as_ref(), true)
     }
 
     /// Returns the value of --aoi, which `verify` can do without.
@@ -157,11 +175,11 @@ impl AreaArgs {
     }
 
     /// Selects the areas with the given ids. No ids select all areas.
-    pub(crate) fn select(&self, areas: Vec<Area>, ids: &[String]) -> Result<AreaSet, Failure> {
+    pub(crate) fn select(&self, areas: AreaForms, ids: &[String]) -> Result<AreaSet, Failure> {
         if ids.is_empty() {
-            return Ok(AreaSet::new(areas));
+            return Ok(areas.into_set());
         }
-        AreaSet::choose(areas, ids).map_err(|missing| {
+        areas.into_chosen(ids).map_err(|missing| {
             let missing = missing.join(", ");
             Failure::misuse(format!(
                 "cannot use --areas-only: {} has no area {missing}; use ids of the file",

@@ -6,6 +6,7 @@ use bytesize::ByteSize;
 use clap::Args;
 use geoclaim::{
     DecimalMark, FileOptions,
+    common::system::ReferenceSystem,
     common::{Fault, limits},
     geometry::{
         Bbox,
@@ -87,7 +88,7 @@ pub(crate) struct InputArgs {
     #[arg(long)]
     ignore_crs: bool,
     /// Reference system of the coordinates [default: the one that a file names, or else WGS 84]
-    #[arg(long, value_name = "EPSG:n", value_parser = parse_crs)]
+    #[arg(long, value_name = "EPSG:n", value_parser = parse_any_crs)]
     crs: Option<BodyCrs>,
     /// Meaning of an edge that spans more than 180 degrees of longitude
     #[arg(long, value_enum, default_value = "suspect", value_name = "HOW")]
@@ -108,7 +109,28 @@ pub(crate) fn parse_crs(text: &str) -> Result<BodyCrs, String> {
     Ok(epsg.map_or(BodyCrs::Wgs84, BodyCrs::Epsg))
 }
 
+/// Also takes a registered system that cannot be transformed. Only `push` can use that.
+fn parse_any_crs(text: &str) -> Result<BodyCrs, String> {
+    parse_crs(text).or_else(|cause| {
+        let registered = reproject::code(text)
+            .ok()
+            .flatten()
+            .filter(|it| ReferenceSystem::of_code(it.0).wkt().is_some());
+        registered.map(BodyCrs::Epsg).ok_or(cause)
+    })
+}
+
 impl InputArgs {
+    /// Refuses a value of --crs that cannot be transformed.
+    pub(crate) fn check_crs(&self) -> Result<(), Failure> {
+        match self.crs {
+            Some(BodyCrs::Epsg(epsg)) => parse_crs(&epsg.to_string())
+                .map(drop)
+                .map_err(Failure::misuse),
+            _ => Ok(()),
+        }
+    }
+
     /// Returns the named sources, or standard input.
     ///
     /// Of GeoParquet files, only the features `within` a box are read.

@@ -141,6 +141,7 @@ pub(super) fn print_columns(diff: &TableDiff) {
 pub(super) fn write(diff: &TableDiff, path: &Path) -> Result<(), Failure> {
     let name = output::shell_word(path);
     if extension(path) == "html" {
+        diff.table.check_wgs84()?;
         let cannot =
             |error| Failure::misuse(format!("cannot write {name}: {error}; check the path"));
         let (mut map, mut text) = (

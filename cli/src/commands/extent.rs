@@ -67,6 +67,7 @@ pub(crate) async fn run(args: ExtentArgs) -> Result<ExitCode, Failure> {
 fn measure_all(args: &ExtentArgs) -> Result<ExitCode, Failure> {
     let mut report = ExtentOutput::default();
     let notes = InputNotes::default();
+    args.input.check_crs()?;
     for source in args.input.sources(None)? {
         let name = source.name().to_owned();
         for item in source.bodies(args.input.read_options()?, &notes) {

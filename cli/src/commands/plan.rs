@@ -76,6 +76,7 @@ fn plan_all(args: &PlanArgs, progress: &ProgressLine) -> Result<PlanOutput, Fail
         args.input.id_rule(),
     );
     let (mut rejected, notes) = (0, InputNotes::default());
+    args.input.check_crs()?;
     for source in args.input.sources(None)? {
         let name = source.name().to_owned();
         for item in source.bodies(args.input.read_options()?, &notes) {

@@ -10,7 +10,12 @@ use super::{
     rows::{RowDigest, Rows},
     times::TimeStyle,
 };
-use crate::{Digest, digest::Digester, values::members};
+use crate::{
+    Digest,
+    digest::Digester,
+    system::{NO_CODE, WGS_84},
+    values::members,
+};
 
 /// Members of a feature that repeat what its row says.
 const IGNORED: [&str; 3] = ["id", "bbox", "crs"];
@@ -54,6 +59,8 @@ impl<'r> RowDigester<'r> {
         let mut digester = Digester::default();
         let geometry = self.rows.geometry(row);
         if geometry.is_some() {
+            // Whether a table without a system counts as WGS 84 is known only after its last row.
+            let epsg = if epsg == NO_CODE { WGS_84 } else { epsg };
             token(b'g', &epsg.to_le_bytes(), to);
         }
         digester.update(to);

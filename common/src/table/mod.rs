@@ -5,12 +5,16 @@
 
 #![warn(clippy::too_many_lines, clippy::match_bool)]
 
+mod arcs;
 mod builder;
 mod cell;
 mod convert;
 mod cursor;
 mod digest;
 mod file;
+mod gather;
+mod geometry;
+mod geometry_kind;
 mod json;
 mod losses;
 mod numbers;
@@ -28,6 +32,8 @@ pub use convert::BinaryText;
 pub use cursor::BatchCursor;
 pub use digest::{RowDigester, cell_bytes};
 pub use file::{EncodedRows, RowFile, StoredRows};
+pub use geometry::{GeometrySizes, GeometryTree};
+pub use geometry_kind::{GeometryKind, Vertex};
 pub use json::{JsonWriter, Spelling, decimal, gdal_digits};
 pub use losses::{Destination, Losses};
 pub use numbers::whole;

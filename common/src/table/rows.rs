@@ -13,6 +13,7 @@ use arrow_schema::ArrowError;
 use super::{
     builder::{Unfit, cast},
     cell::Cell,
+    gather::gathered,
     json::JsonWriter,
     types::{CellType, Column},
     weights,
@@ -306,7 +307,7 @@ impl Rows {
                 let first = next.first().ok_or_else(|| Fault::malformed("no rows"))?;
                 new_null_array(first.data_type(), picks.len())
             } else {
-                arrow_select::interleave::interleave(&next, picks).map_err(failed)?
+                gathered(&next, picks).map_err(failed)?
             });
         }
         Ok(Self::of_arrays(columns, arrays))

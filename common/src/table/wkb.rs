@@ -1,10 +1,13 @@
 //! Reads the geometries of rows, which are ISO WKB in little-endian.
 
-use crate::limits;
+use std::borrow::Cow;
 
-/// Flags of PostGIS in the type of a geometry.
-const HAS_HEIGHTS: u32 = 0x8000_0000;
-const HAS_SYSTEM: u32 = 0x2000_0000;
+use super::{
+    arcs::CircularArc,
+    geometry::GeometryTree,
+    geometry_kind::{GeometryKind, HAS_SYSTEM},
+};
+use crate::limits;
 
 /// Maximum depth of nested collections.
 const DEPTH: usize = 64;
@@ -16,13 +19,33 @@ const NOWHERE: [f64; 4] = [
     f64::NEG_INFINITY,
 ];
 
-/// Returns the number of the type of a geometry, from 1 on, and whether it has heights.
-pub fn type_of(wkb: &[u8]) -> Option<(usize, bool)> {
-    let code = u32::from_le_bytes(*wkb.get(1..)?.first_chunk()?);
-    Some((code as usize % 1_000, code > 1_000))
+/// Returns whether a valid geometry has no position.
+pub fn is_empty(wkb: &[u8]) -> bool {
+    let content = wkb.get(5..).unwrap_or_default();
+    match GeometryKind::of(wkb) {
+        Some(kind) if kind.number == 1 => content
+            .first_chunk()
+            .is_none_or(|it| f64::from_le_bytes(*it).is_nan()),
+        _ if content.starts_with(&[0; 4]) => true,
+        Some(kind) if kind.has_parts() => {
+            content.get(4..).is_none_or(is_empty) && bounds(wkb) == Some(None)
+        }
+        _ => false,
+    }
 }
 
-/// Returns the planar box of a geometry, unless that is empty. The outer `None` is for invalid bytes.
+/// Returns the planar box around two boxes.
+pub fn joined(one: [f64; 4], other: [f64; 4]) -> [f64; 4] {
+    std::array::from_fn(|at| {
+        if at < 2 {
+            one[at].min(other[at])
+        } else {
+            one[at].max(other[at])
+        }
+    })
+}
+
+/// Returns the planar box of a geometry with its arcs, unless that is empty. The outer `None` is for invalid bytes.
 pub fn bounds(wkb: &[u8]) -> Option<Option<[f64; 4]>> {
     let mut walk = WkbWalk::new(wkb, false);
     walk.geometry(None, DEPTH)?;
@@ -30,19 +53,35 @@ pub fn bounds(wkb: &[u8]) -> Option<Option<[f64; 4]>> {
     is_valid.then(|| Some(walk.bounds).filter(|it| it[0] <= it[2]))
 }
 
-/// A geometry that needs no correction: it has no curves, measures, empty parts, open rings or missing numbers.
-#[derive(Clone, Copy, Debug)]
-pub struct PlainGeometry<'a> {
+/// A geometry that needs no correction.
+#[derive(Clone, Debug)]
+pub struct SoundGeometry<'a> {
     /// Its ISO WKB.
-    pub wkb: &'a [u8],
-    /// West, south, east and north.
-    pub bounds: [f64; 4],
+    pub wkb: Cow<'a, [u8]>,
+    /// West, south, east and north; `None` if it is empty.
+    pub bounds: Option<[f64; 4]>,
     /// The system that it names, or 0.
     pub srid: u32,
+    /// Whether GeoJSON is sure to hold it: it has no curves, measures, collections, empty parts or missing numbers.
+    pub is_plain: bool,
 }
 
-/// Reads WKB or EWKB. Returns `None` unless it is plain. `buffer` takes the result, if that has other bytes.
-pub fn plain<'a>(bytes: &'a [u8], buffer: &'a mut Vec<u8>) -> Option<PlainGeometry<'a>> {
+/// Reads WKB or EWKB. Returns `None` unless it is [sound](GeometryTree::is_sound).
+pub fn sound(bytes: &[u8]) -> Option<SoundGeometry<'_>> {
+    plain(bytes).or_else(|| {
+        let (tree, srid) = GeometryTree::read(bytes).filter(|it| it.0.is_sound())?;
+        let wkb = tree.wkb();
+        Some(SoundGeometry {
+            bounds: bounds(&wkb)?,
+            wkb: wkb.into(),
+            srid,
+            is_plain: false,
+        })
+    })
+}
+
+/// Does the same for a plain geometry, which most are, without decoding it.
+pub fn plain(bytes: &[u8]) -> Option<SoundGeometry<'_>> {
     let mut walk = WkbWalk::new(bytes, true);
     walk.geometry(None, 1)?;
     let is_in_range = walk
@@ -52,22 +91,18 @@ pub fn plain<'a>(bytes: &'a [u8], buffer: &'a mut Vec<u8>) -> Option<PlainGeomet
     if !(walk.rest.is_empty() && is_in_range) {
         return None;
     }
-    let mut wkb = bytes;
-    if !walk.headers.is_empty() {
-        buffer.clear();
-        buffer.extend_from_slice(bytes);
-        for (left, code) in walk.headers {
-            buffer[bytes.len() - left..][..4].copy_from_slice(&code.to_le_bytes());
-        }
-        if walk.srid.is_some() {
-            buffer.drain(5..9);
-        }
-        wkb = buffer;
+    let mut wkb = Cow::Borrowed(bytes);
+    for (left, code) in walk.headers {
+        wkb.to_mut()[bytes.len() - left..][..4].copy_from_slice(&code.to_le_bytes());
     }
-    Some(PlainGeometry {
+    if walk.srid.is_some() {
+        wkb.to_mut().drain(5..9);
+    }
+    Some(SoundGeometry {
         wkb,
-        bounds: walk.bounds,
+        bounds: Some(walk.bounds),
         srid: walk.srid.unwrap_or(0),
+        is_plain: true,
     })
 }
 
@@ -105,38 +140,53 @@ impl<'a> WkbWalk<'a> {
     }
 
     /// Reads the type. Only the outermost geometry can name a system.
-    fn code(&mut self, is_part: bool) -> Option<u32> {
+    fn kind(&mut self, is_part: bool) -> Option<GeometryKind> {
         self.rest = self.rest.strip_prefix(&[1])?;
         let left = self.rest.len();
         let written = self.number()?;
-        let mut code = written & !(HAS_HEIGHTS | HAS_SYSTEM);
-        if written & HAS_HEIGHTS != 0 {
-            code += 1_000;
-        }
+        let kind = GeometryKind::of_code(written)?;
         if written & HAS_SYSTEM != 0 {
             self.srid = Some(self.number().filter(|_| !is_part)?);
         }
-        if code != written {
-            self.headers.push((left, code));
+        if kind.code() != written {
+            self.headers.push((left, kind.code()));
         }
-        (code < 2_000).then_some(code)
+        (!self.is_strict || (kind.number < 7 && !kind.has_measures)).then_some(kind)
     }
 
-    fn geometry(&mut self, expected: Option<u32>, depth: usize) -> Option<()> {
-        let code = self.code(expected.is_some())?;
-        let width = if code > 1_000 { 24 } else { 16 };
-        match code % 1_000 {
-            _ if expected.is_some_and(|it| it != code) => None,
+    fn geometry(&mut self, parent: Option<GeometryKind>, depth: usize) -> Option<()> {
+        let kind = self.kind(parent.is_some())?;
+        let width = 8 * kind.ordinates();
+        match kind.number {
+            _ if parent.is_some_and(|it| !it.admits(kind)) => None,
             1 => self.positions(1, width).map(drop),
             2 => {
                 let count = self.count(2)?;
                 self.positions(count, width).map(drop)
             }
-            3 => (0..self.count(1)?).try_for_each(|_| self.ring(width)),
-            4..=6 => (0..self.count(1)?).try_for_each(|_| self.geometry(Some(code - 3), depth)),
-            7 if depth > 1 => (0..self.count(1)?).try_for_each(|_| self.geometry(None, depth - 1)),
-            _ => None,
+            3 | 17 => (0..self.count(1)?).try_for_each(|_| self.ring(width)),
+            8 => self.arcs(width),
+            _ => {
+                let depth = depth.checked_sub(1)?;
+                (0..self.count(1)?).try_for_each(|_| self.geometry(Some(kind), depth))
+            }
         }
+    }
+
+    fn arcs(&mut self, width: usize) -> Option<()> {
+        let count = self.count(3)?;
+        let numbers = self.positions(count, width)?.as_chunks::<8>().0;
+        let position =
+            |at: usize| [0, 1].map(|axis| f64::from_le_bytes(numbers[at * width / 8 + axis]));
+        let arcs = (2..count).step_by(2).filter_map(|end| {
+            CircularArc::through(position(end - 2), position(end - 1), position(end))
+        });
+        for arc in arcs {
+            self.bounds = arc
+                .extremes()
+                .fold(self.bounds, |all, [x, y]| joined(all, [x, y, x, y]));
+        }
+        Some(())
     }
 
     fn ring(&mut self, width: usize) -> Option<()> {
@@ -178,13 +228,15 @@ mod tests {
     #[test]
     fn ewkb_becomes_the_wkb_that_postgis_gives() {
         let ewkb = bytes(&format!("01040000A0E6100000010000000101000080{POSITION}"));
-        let mut buffer = Vec::new();
-        let found = plain(&ewkb, &mut buffer).unwrap();
+        let found = plain(&ewkb).unwrap();
         assert_eq!(
             found.wkb,
             bytes(&format!("01EC0300000100000001E9030000{POSITION}"))
         );
-        assert_eq!((found.srid, found.bounds), (4_326, [1.0, 2.0, 1.0, 2.0]));
+        assert_eq!(
+            (found.srid, found.bounds),
+            (4_326, Some([1.0, 2.0, 1.0, 2.0]))
+        );
         assert_eq!(bounds(&ewkb), None);
     }
 

@@ -66,6 +66,31 @@ impl Area {
         }
     }
 
+    /// Creates an area with the coordinates of a geometry. Returns `None` unless that has only polygons.
+    pub(super) fn as_written(id: Arc<str>, geometry: &[u8], crs: BodyCrs) -> Option<Self> {
+        let mut collect = PolygonCollector {
+            is_planar: true,
+            ..PolygonCollector::default()
+        };
+        geoclaim_geometry::geojson::scan(
+            geometry,
+            &ScanOptions {
+                crs,
+                ..ScanOptions::default()
+            },
+            &mut collect,
+        )
+        .ok()?;
+        let PolygonCollector {
+            polygons,
+            lines,
+            problem,
+            ..
+        } = collect;
+        (lines.is_empty() && problem.is_none() && !polygons.is_empty())
+            .then_some(Self { id, polygons })
+    }
+
     /// Creates an area from a GeoJSON geometry and everything within `metres` of it.
     ///
     /// The area contains everything within this distance, and extends about 0.5% farther.
@@ -189,6 +214,8 @@ struct PolygonCollector {
     line: Vec<Coord>,
     edges: Option<EdgeTracker>,
     in_rings: bool,
+    /// Whether its coordinates are no longitudes.
+    is_planar: bool,
     problem: Option<String>,
 }
 
@@ -207,6 +234,9 @@ impl PolygonCollector {
     }
 
     fn refuse_long_edge(&mut self, to: f64) {
+        if self.is_planar {
+            return;
+        }
         let from = self.line.last().map_or(to, |last| last.x);
         self.problem.get_or_insert_with(|| {
             format!(

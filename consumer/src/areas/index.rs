@@ -37,6 +37,17 @@ pub struct AreaIndex {
     outlines: Vec<PolygonOutline>,
 }
 
+/// Relation of a box or cover to the areas.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum AreaMatch {
+    /// The box may meet a selected area.
+    Selected,
+    /// The box meets no selected area, but may meet another area.
+    Unselected,
+    /// The box meets no area.
+    None,
+}
+
 /// Reference to a shape.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct ShapeRef {
@@ -106,6 +117,25 @@ impl AreaIndex {
     /// geometry that meets no area only if the cover is larger than the geometry.
     pub fn meets_cover(&self, cover: &Cover) -> bool {
         self.met_by_cover(cover).next().is_some()
+    }
+
+    /// Returns whether a planar box meets a polygon.
+    pub(super) fn touches(&self, planar: [f64; 4]) -> bool {
+        self.shapes_near(planar)
+            .any(|shape| shape.meets_box(planar))
+    }
+
+    /// Returns whether a cover meets a polygon after its pieces were `widened`.
+    pub(super) fn touches_cover(&self, cover: &Cover, widened: fn([f64; 4]) -> [f64; 4]) -> bool {
+        let mut near = cover
+            .bbox()
+            .planar()
+            .flat_map(|planar| self.shapes_near(widened(planar)));
+        near.any(|shape| {
+            cover.any_within(widened(shape.bounds), |piece| {
+                shape.meets_box(widened(piece))
+            })
+        })
     }
 
     /// Returns the places of the areas whose boxes a planar box meets.

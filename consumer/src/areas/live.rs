@@ -1,19 +1,20 @@
 //! Areas of a running consumer. They can be replaced at any time.
 
-use std::{collections::BTreeSet, str::FromStr, sync::Arc};
+use std::{collections::BTreeSet, sync::Arc};
 
 use geoclaim_common::FeatureFilter;
 use geoclaim_geometry::{Bbox, cover::Cover};
 use parking_lot::RwLock;
 
-use super::{Area, AreaError, AreaIndex, AreaSetDigest, parse_areas, parse_box};
+use super::{Area, AreaIndex, AreaMatch, AreaSetDigest, own_form::OwnForm};
 
 /// Immutable set of areas. A run can select some of them.
 #[derive(Debug)]
 pub struct AreaSet {
     /// Digests of the areas, by their positions in `all`.
     digests: Vec<u64>,
-    all: Arc<AreaIndex>,
+    pub(super) all: Arc<AreaIndex>,
+    pub(super) own: Option<OwnForm>,
     chosen: Option<Arc<SelectedAreas>>,
     filter: Option<FeatureFilter>,
 }
@@ -23,32 +24,6 @@ pub struct AreaSet {
 struct SelectedAreas {
     ids: BTreeSet<Arc<str>>,
     index: AreaIndex,
-}
-
-/// Relation of a box or cover to the areas.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum AreaMatch {
-    /// The box may meet a selected area.
-    Selected,
-    /// The box meets no selected area, but may meet another area.
-    Unselected,
-    /// The box meets no area.
-    None,
-}
-
-impl FromStr for AreaSet {
-    type Err = AreaError;
-
-    /// Reads a box `west,south,east,north`, or GeoJSON or WKT as [`parse_areas`] does.
-    fn from_str(text: &str) -> Result<Self, AreaError> {
-        // In JSON, a box has the id of its position.
-        let is_json = serde_json::from_str::<Vec<f64>>(text).is_ok();
-        let areas = match parse_box(text).filter(|_| !is_json) {
-            Some(area) => vec![area?],
-            None => parse_areas(text.as_bytes())?,
-        };
-        Ok(Self::new(areas))
-    }
 }
 
 /// A set without areas.
@@ -64,6 +39,7 @@ impl AreaSet {
         Self {
             digests: areas.iter().map(Area::digest).collect(),
             all: Arc::new(AreaIndex::new(areas)),
+            own: None,
             filter: None,
             chosen: None,
         }
@@ -101,6 +77,7 @@ impl AreaSet {
                 index: AreaIndex::new(chosen),
             })),
             all: Arc::new(AreaIndex::new(areas)),
+            own: None,
             filter: None,
         })
     }
@@ -115,6 +92,7 @@ impl AreaSet {
         Self {
             digests: self.digests.iter().map(|it| it ^ change).collect(),
             all: Arc::clone(&self.all),
+            own: self.own.clone(),
             chosen: self.chosen.clone(),
             filter: filter.cloned(),
         }
@@ -162,12 +140,26 @@ impl AreaSet {
 
     /// Compares a bbox with the areas. Never misses an area that the geometry in the bbox meets.
     pub fn reach(&self, bbox: &Bbox) -> AreaMatch {
-        self.reach_of(|index| index.meets(bbox))
+        self.with_own(self.reach_of(|index| index.meets(bbox)), |own| {
+            own.reach(bbox)
+        })
     }
 
     /// Compares a cover with the areas. Never misses an area that the geometry in the cover meets.
     pub fn reach_of_cover(&self, cover: &Cover) -> AreaMatch {
-        self.reach_of(|index| index.meets_cover(cover))
+        self.with_own(self.reach_of(|index| index.meets_cover(cover)), |own| {
+            own.reach_of_cover(cover)
+        })
+    }
+
+    /// Returns the better of a match and that of the areas as they were written.
+    fn with_own(&self, found: AreaMatch, reach: impl Fn(&OwnForm) -> AreaMatch) -> AreaMatch {
+        let own = self
+            .own
+            .as_ref()
+            .filter(|_| found != AreaMatch::Selected)
+            .map(reach);
+        own.filter(|it| *it != AreaMatch::None).unwrap_or(found)
     }
 
     /// Returns whether one selected polygon contains a whole box.

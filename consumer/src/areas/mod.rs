@@ -16,11 +16,14 @@ mod digest;
 mod edges;
 mod index;
 mod live;
+mod own_form;
 mod parse;
 mod planar;
 mod refine;
 mod shape;
+mod systems;
 pub mod watch;
+mod written;
 
 pub use area::Area;
 pub(crate) use area::{bounds_of_positions, bounds_of_rings, box_polygon};
@@ -28,10 +31,12 @@ pub(crate) use boxes::{Bounds, separate_boxes, widened};
 pub use digest::AreaSetDigest;
 #[cfg(any(feature = "gpkg", feature = "postgis"))]
 pub(crate) use digest::{bytes_of, digests_of};
-pub use index::AreaIndex;
-pub use live::{AreaMatch, AreaSet, LiveAreas};
+pub use index::{AreaIndex, AreaMatch};
+pub use live::{AreaSet, LiveAreas};
 pub use parse::{AreaError, box_numbers, parse_areas, parse_areas_where, parse_box, parse_typed};
 pub(crate) use planar::boxes_meet;
 pub use refine::{refine, refine_places};
 pub(crate) use refine::{refine_reduced, shifted, turns};
 pub(crate) use shape::is_own_box;
+#[doc(hidden)]
+pub use {systems::AreaForms, written::WrittenAreas};

@@ -49,6 +49,17 @@ pub async fn watch_with(
     areas: Arc<LiveAreas>,
     report: impl Fn(Reload),
 ) -> Infallible {
+    watch_set(path, move || load().map(AreaSet::new), areas, report).await
+}
+
+/// Does the same with a function that returns a whole set.
+#[doc(hidden)]
+pub async fn watch_set(
+    path: &Path,
+    load: impl Fn() -> Result<AreaSet, String> + Clone + Send + 'static,
+    areas: Arc<LiveAreas>,
+    report: impl Fn(Reload),
+) -> Infallible {
     let mut loaded = stamp(path).await;
     let mut seen = (loaded.clone(), 0);
     loop {
@@ -84,10 +95,10 @@ enum FileContent {
 
 async fn read(
     path: &Path,
-    load: impl FnOnce() -> Result<Vec<Area>, String> + Send + 'static,
+    load: impl FnOnce() -> Result<AreaSet, String> + Send + 'static,
     expected: Option<&FileStamp>,
 ) -> FileContent {
-    let loaded = tokio::task::spawn_blocking(move || load().map(AreaSet::new)).await;
+    let loaded = tokio::task::spawn_blocking(load).await;
     match loaded {
         _ if stamp(path).await.as_ref() != expected => FileContent::Moving,
         Ok(Ok(set)) => FileContent::Areas(Box::new(set)),

@@ -85,8 +85,11 @@ fn locate(
     };
     // The publisher can have resolved long edges, whose direction the body does not show.
     let bbox = declared.as_ref().filter(|_| extent.suspect).unwrap_or(bbox);
-    let met =
-        refine_places(body.bytes(), bbox, areas.all(), &scan).map_err(|error| no_good(&error))?;
+    let met = match areas.written_for(crs) {
+        Some(written) => written.met_by(body.bytes()),
+        None => refine_places(body.bytes(), bbox, areas.all(), &scan),
+    };
+    let met = met.map_err(|error| no_good(&error))?;
     if met.is_empty() {
         return Ok(Some(ChangeKind::Leave));
     }

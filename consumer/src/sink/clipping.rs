@@ -23,7 +23,7 @@ use super::{
     Replica, Sink, encoded_twice,
 };
 use crate::{
-    areas::AreaSetDigest,
+    areas::{AreaSet, AreaSetDigest},
     clip::{AreaWindows, bbox_of, clip, is_clipped},
     resolve::{BodyBytes, ClippedBody},
 };
@@ -147,7 +147,7 @@ impl ClippingSink {
 pub fn stays_whole(state: &FeatureState, keeps_system: bool) -> bool {
     !matches!(state.body, BodyBytes::Partial(_))
         && (keeps_system || !matches!(state.crs, BodyCrs::Epsg(_)))
-        && bbox_of(state).is_ok_and(|bbox| state.area_set.all().contains(&bbox))
+        && bbox_of(state).is_ok_and(|bbox| state.area_set.clipping(state.crs).contains(&bbox))
 }
 
 /// Clips a small feature on this thread. Returns `None` if no part of it remains. One that cannot be clipped stays whole.
@@ -174,10 +174,34 @@ pub fn clipped_at_once(
     }
 }
 
+/// Cuts a projected feature that crosses the antimeridian, so that a table finds it on both sides. Returns `None` for
+/// any other, and for one that would lose its heights or cannot be cut.
+pub(super) fn cut_at_antimeridian(state: &FeatureState) -> Option<FeatureState> {
+    let crosses = state.extent.bbox?.crosses_antimeridian() && !state.extent.has_z;
+    if !(crosses && matches!(state.crs, BodyCrs::Epsg(_))) {
+        return None;
+    }
+    let everywhere = FeatureState {
+        area_set: Arc::new(AreaSet::world()),
+        ..state.clone()
+    };
+    let cut = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| {
+        clip_state(&everywhere, limits::SPOOL_FROM_BYTES)
+    }));
+    cut.ok()?.ok()?.filter(|it| !is_clipped_away(it))
+}
+
 /// Clips a state to all areas near it. Returns `None` if it lies entirely within them.
 fn clip_state(state: &FeatureState, max_bytes: u64) -> Result<Option<FeatureState>, String> {
     let bbox = bbox_of(state)?;
-    let areas = state.area_set.all();
+    // A point that was found on the border can be just outside it in WGS 84.
+    let is_taken =
+        state.extent.vertex_count == 1 && state.area_set.written_for(state.crs).is_some();
+    let world = is_taken.then(AreaSet::world);
+    let areas = world
+        .as_ref()
+        .unwrap_or(&state.area_set)
+        .clipping(state.crs);
     let polygons = areas.polygons_near(&bbox);
     let polygons = polygons.ok_or("cannot clip the body: too many areas are near it")?;
     let within = AreaWindows::new(&polygons, &bbox);

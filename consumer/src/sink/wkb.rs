@@ -6,7 +6,12 @@
 use std::io;
 
 use bytes::Bytes;
-use geoclaim_common::{Spool, spool::SpoolBuffer};
+use geoclaim_common::{
+    Spool,
+    spool::SpoolBuffer,
+    system::Conversion,
+    table::{self, GeometryTree},
+};
 use geoclaim_geometry::{
     extent::{Extent, MeasureOptions, measure_beside},
     geojson::{
@@ -17,6 +22,7 @@ use geoclaim_geometry::{
 };
 
 use super::FeatureState;
+use crate::resolve::BodyBytes;
 
 /// Length from which a geometry is kept in a temporary file, in bytes.
 pub(super) const LARGE_BYTES: u64 = 8 << 20;
@@ -67,6 +73,27 @@ impl FeatureState {
         system: Option<Epsg>,
         spool: &Spool,
     ) -> io::Result<Option<(Bytes, Option<[f64; 4]>)>> {
+        let invalid = |why| io::Error::new(io::ErrorKind::InvalidData, why);
+        let own = match &self.body {
+            BodyBytes::Clipped(clipped) => clipped.crs,
+            _ => self.crs,
+        };
+        if let (BodyCrs::Epsg(own), Some(wanted)) = (own, system)
+            && own != wanted
+            && let Some(direct) = Conversion::between(own.0, wanted.0)
+                .ok()
+                .filter(Conversion::is_direct)
+        {
+            let Some((mut geometry, _)) = self
+                .wkb_in(Some(own), spool)?
+                .and_then(|it| GeometryTree::read(&it.0))
+            else {
+                return Ok(None);
+            };
+            direct.apply(&mut geometry).map_err(invalid)?;
+            let bytes = Bytes::from(geometry.wkb());
+            return Ok(Some((bytes.clone(), table::wkb::bounds(&bytes).flatten())));
+        }
         let encoded = encode_in(self, system, &self::spool(spool.clone()), |_| [])?;
         Ok(encoded.map(|wkb| (wkb.bytes, wkb.bounds)))
     }
@@ -102,6 +129,13 @@ fn encode_in<const HEADER: usize>(
     spool: &Spool,
     header: impl FnOnce(Option<[f64; 4]>) -> [u8; HEADER],
 ) -> io::Result<Option<Wkb>> {
+    #[cfg(feature = "clip")]
+    let cut = system
+        .is_none()
+        .then(|| super::clipping::cut_at_antimeridian(state))
+        .flatten();
+    #[cfg(feature = "clip")]
+    let state = cut.as_ref().unwrap_or(state);
     let has_geometry = match state.members.kind {
         GeoJsonType::Geometry(_) | GeoJsonType::FeatureCollection => true,
         GeoJsonType::Feature => state.members.geometry.is_some(),
@@ -380,7 +414,7 @@ impl Visitor for WkbWriter {
             Some(Err(why)) => return self.failure = Some(why),
         };
         if self.line.points == 0 {
-            self.line.first = [x, y, z.unwrap_or(0.0)];
+            self.line.first = [x, y, z.unwrap_or(f64::NAN)];
             // An empty ring is left out.
             if self.is_in_rings() {
                 self.rings += 1;
@@ -394,7 +428,7 @@ impl Visitor for WkbWriter {
         if let Some(frame) = self.frames.last_mut() {
             frame.has_position = true;
         }
-        self.ordinates([x, y, z.unwrap_or(0.0)]);
+        self.ordinates([x, y, z.unwrap_or(f64::NAN)]);
     }
 
     /// Ignores vertices that the reprojection inserts: the output has only the vertices of the

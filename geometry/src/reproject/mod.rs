@@ -18,7 +18,7 @@ use crate::geojson::{
 };
 use densify::Densifier;
 pub use table::ACCURACY_METRES;
-pub use transform::Transform;
+pub use transform::{DirectTransform, Transform};
 
 /// Maximum distance between a chord and the curve that it replaces, in degrees (about a
 /// centimetre).

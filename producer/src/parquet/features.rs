@@ -20,7 +20,7 @@ use super::{
 use crate::{
     read::{NoteKind, UNREADABLE_ROW},
     table::{BatchHeads, BatchRequest, TypedBatch},
-    wkb::{self, AddedPositions, ConvertedGeometry},
+    wkb::{self, ConvertedGeometry},
 };
 
 /// Size of the lines that are passed on at once, in bytes.
@@ -44,7 +44,7 @@ impl FileContext {
         let writer = LineWriter::new(self, rows, true);
         let mut text = Vec::new();
         for row in 0..rows.geometries.len() {
-            writer.write(row, &mut text);
+            writer.write(row, true, &mut text);
             if text.len() >= TEXT_BYTES || row + 1 == rows.geometries.len() {
                 // In pieces, so that large rows are not ahead by more bytes than small ones.
                 if !text
@@ -65,28 +65,28 @@ impl FileContext {
         let id_column = request.id_column(rows.columns.iter().map(|it| &*it.name));
         let mut heads = BatchHeads::default();
         let mut kept = Vec::with_capacity(rows.geometries.len());
-        let mut buffer = Vec::new();
         for row in 0..rows.geometries.len() {
             let [member, property] =
                 [writer.id, id_column].map(|at| at.map_or(Cell::Null, |at| writer.cell(at, row)));
             let stored = writer.geometry(row);
             let converted = self.wkb(&stored);
-            let plain = converted
-                .as_deref()
-                .and_then(|it| request.plain(it, &mut buffer));
+            let plain = converted.as_deref().and_then(|it| request.plain(it));
+            // Only its line shows where a geodesic edge runs.
+            let plain = plain.filter(|_| self.within.is_none() || self.column.edges().is_none());
             match request
                 .id(&member, &property)
                 .filter(|_| plain.is_some() || stored.is_null())
             {
-                Some(_) if !self.is_near(|| plain.map(|it| wkb::bounds(it.bounds))) => continue,
-                Some(id) => heads.add_plain(&id, plain.map(|it| it.wkb)),
+                Some(_) if !self.is_near(|| plain.as_ref()?.bounds.map(wkb::bounds)) => continue,
+                Some(id) => heads.add_plain(&id, plain.as_ref().map(|it| &*it.wkb)),
                 None => {
                     let mut line = Vec::new();
-                    writer.write(row, &mut line);
+                    let kept = converted.as_deref().and_then(|it| request.kept(it));
+                    writer.write(row, kept.is_none(), &mut line);
                     if line.is_empty() {
                         continue;
                     }
-                    heads.add_spelled(line);
+                    heads.add_spelled(line, kept.as_ref().map(|it| &*it.wkb));
                 }
             }
             kept.push(row as u32);
@@ -111,15 +111,11 @@ impl FileContext {
         Ok(heads.finish(&wanted.map(|it| it.0.clone()).collect(), cells))
     }
 
-    /// Returns the WKB of a value of the geometry column, unless it needs a note or further positions.
+    /// Returns the WKB of a value of the geometry column.
     fn wkb<'v>(&self, value: &'v Cell<'_>) -> Option<std::borrow::Cow<'v, [u8]>> {
         match (value, self.column.encoding()) {
-            _ if self.column.edges().is_some() => None,
             (Cell::Bytes(bytes), None) => Some((&**bytes).into()),
-            (_, encoding) => {
-                let converted = encoding?.convert(value).ok()?;
-                (!converted.has_measures).then(|| converted.wkb.into())
-            }
+            (_, encoding) => Some(encoding?.convert(value).ok()?.wkb.into()),
         }
     }
 
@@ -130,30 +126,16 @@ impl FileContext {
 
     /// Converts a value of the geometry column.
     fn geojson(&self, value: &Cell<'_>) -> Result<Option<ConvertedGeometry>, String> {
-        let between = self
-            .column
-            .edges()
-            .map(|edges| move |from, to| edges.between(from, to));
-        let between = between
-            .as_ref()
-            .map(|between| between as AddedPositions<'_>);
+        let convert = |bytes: &[u8]| wkb::straightened(bytes, self.column.edges(), wkb::to_geojson);
         let converted = match (value, self.column.encoding()) {
             (Cell::Null, _) => return Ok(None),
-            (Cell::Bytes(bytes), None) => wkb::to_geojson_along(bytes, between),
+            (Cell::Bytes(bytes), None) => convert(bytes),
             (_, None) => Err("its encoding is not WKB".to_owned()),
-            (_, Some(encoding)) => encoding.convert(value).and_then(|arrow| {
-                Ok(ConvertedGeometry {
-                    has_measures: arrow.has_measures,
-                    ..wkb::to_geojson_along(&arrow.wkb, between)?
-                })
-            }),
+            (_, Some(encoding)) => encoding.convert(value).and_then(|it| convert(&it.wkb)),
         };
-        converted.map(Some).map_err(|problem| {
-            if wkb::is_curve(&problem) {
-                return problem + "; in a GDAL that reads Parquet, convert the file with ogr2ogr -nlt CONVERT_TO_LINEAR FILE.gpkg FILE";
-            }
-            problem + "; correct this geometry"
-        })
+        converted
+            .map(Some)
+            .map_err(|problem| problem + "; correct this geometry")
     }
 }
 
@@ -188,8 +170,8 @@ impl<'a> LineWriter<'a> {
     /// Appends the line of a row, unless it is outside of the box.
     ///
     /// The line of a row that cannot be converted has only the cause. The publisher then rejects only
-    /// this feature.
-    fn write(&self, row: usize, text: &mut Vec<u8>) {
+    /// this feature. `notes_geometry` is for a line that has all that is kept of the geometry.
+    fn write(&self, row: usize, notes_geometry: bool, text: &mut Vec<u8>) {
         let file = self.file;
         let geometry = match file.geojson(&self.geometry(row)) {
             Ok(geometry) if !file.is_near(|| geometry.as_ref()?.bounds) => return,
@@ -199,10 +181,14 @@ impl<'a> LineWriter<'a> {
                     .extend(format!("{UNREADABLE_ROW}{}}}\n", Value::from(problem)).bytes());
             }
         };
-        if geometry.as_ref().is_some_and(|it| it.lacks_height) {
+        let converted = geometry.as_ref().filter(|_| notes_geometry);
+        if converted.is_some_and(|it| it.has_curves) {
+            file.note_once(NoteKind::Curves, &file.path);
+        }
+        if converted.is_some_and(|it| it.lacks_height) {
             file.notes.add(NoteKind::MissingOrdinate, "");
         }
-        if geometry.as_ref().is_some_and(|it| it.has_measures) {
+        if converted.is_some_and(|it| it.has_measures) {
             file.note_once(NoteKind::Measures, &file.path);
         }
         text.extend(br#"{"type":"Feature""#);

@@ -1,6 +1,6 @@
 //! Converts geometries in the encodings of GeoArrow to WKB, so that all encodings give the same body.
 
-use geoclaim_common::table::Cell;
+use geoclaim_common::table::{Cell, GeometryKind};
 
 /// Names of the encodings, in the order of their types in WKB.
 const ENCODINGS: [&str; 6] = [
@@ -12,9 +12,6 @@ const ENCODINGS: [&str; 6] = [
     "multipolygon",
 ];
 
-/// What ISO WKB adds to the type of a geometry with heights.
-const WITH_HEIGHTS: u32 = 1_000;
-
 /// Type of all geometries of a column, as its number in WKB.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct ArrowEncoding(u32);
@@ -24,7 +21,7 @@ pub(super) struct ArrowEncoding(u32);
 pub(super) struct ArrowGeometry {
     pub(super) wkb: Vec<u8>,
     has_heights: bool,
-    pub(super) has_measures: bool,
+    has_measures: bool,
 }
 
 impl ArrowEncoding {
@@ -43,7 +40,7 @@ impl ArrowEncoding {
         let name = ENCODINGS[self.0 as usize - 1];
         let wrong = || format!("the geometry does not have the structure of the encoding {name}");
         geometry.add(self.0, value).ok_or_else(wrong)?;
-        if geometry.has_heights {
+        if geometry.has_heights || geometry.has_measures {
             // Only a position shows that.
             geometry.wkb.clear();
             geometry.add(self.0, value).ok_or_else(wrong)?;
@@ -55,7 +52,12 @@ impl ArrowEncoding {
 impl ArrowGeometry {
     fn add(&mut self, kind: u32, value: &Cell<'_>) -> Option<()> {
         self.wkb.push(1);
-        let code = kind + WITH_HEIGHTS * u32::from(self.has_heights);
+        let code = GeometryKind {
+            number: kind as u8,
+            has_heights: self.has_heights,
+            has_measures: self.has_measures,
+        }
+        .code();
         self.wkb.extend(code.to_le_bytes());
         match kind {
             1 => self.position(value),
@@ -85,7 +87,8 @@ impl ArrowGeometry {
         self.has_heights |= z.is_some();
         self.has_measures |= m.is_some();
         let z = self.has_heights.then(|| z.unwrap_or(Cell::Null));
-        for ordinate in [x?, y?].into_iter().chain(z) {
+        let m = self.has_measures.then(|| m.unwrap_or(Cell::Null));
+        for ordinate in [x?, y?].into_iter().chain(z).chain(m) {
             let number = match ordinate {
                 Cell::Real(number) => number,
                 Cell::Single(number) => f64::from(number),

@@ -2,7 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use geoclaim_geometry::{Bbox, geojson::crs_name, reproject};
+use geoclaim_common::{
+    system::{NO_CODE, ReferenceSystem, WGS_84},
+    table::GeometryKind,
+};
+use geoclaim_geometry::{Bbox, geojson::Epsg};
 use parquet::{
     basic::{ConvertedType, LogicalType, Type as PhysicalType},
     errors::{ParquetError, Result},
@@ -26,12 +30,16 @@ pub(super) struct GeometryColumn {
     name: String,
     /// Code of the reference system, such as `EPSG:2056`; `None` for longitude and latitude.
     crs: Option<String>,
+    /// That system with its definition.
+    pub(super) system: Option<ReferenceSystem>,
+    /// Names of the other columns with geometries.
+    pub(super) others: Vec<String>,
     /// Paths of the columns with west, south, east and north of each feature.
     covering: Option<[String; 4]>,
     /// `None` for WKB.
     encoding: Option<ArrowEncoding>,
     /// `None` if edges are straight in the coordinates.
-    edges: Option<GeodesicEdges>,
+    pub(super) edges: Option<GeodesicEdges>,
     /// Whether only its name says that the column has geometries.
     is_guessed: bool,
     /// Types that the geometries have, if the file says so.
@@ -48,12 +56,19 @@ struct GeoMetadata {
 #[derive(Deserialize)]
 struct ColumnMetadata {
     encoding: String,
-    #[serde(default)]
+    /// Null stands for an unknown system.
+    #[serde(default = "usual_system")]
     crs: Value,
+    /// Only geoclaim's Python module writes this.
+    crs_wkt: Option<String>,
     covering: Option<Covering>,
     edges: Option<String>,
     #[serde(default)]
     geometry_types: Value,
+}
+
+fn usual_system() -> Value {
+    "OGC:CRS84".into()
 }
 
 #[derive(Deserialize)]
@@ -109,9 +124,19 @@ impl GeometryColumn {
             } = covering.bbox;
             [xmin, ymin, xmax, ymax].map(|path| path.join("."))
         });
+        let system = system_of(
+            column.crs.as_str().unwrap_or(&column.crs.to_string()),
+            metadata,
+        );
+        let system = column
+            .crs_wkt
+            .iter()
+            .fold(system, |system, wkt| system.with_wkt(wkt));
         Ok(Self {
             name,
-            crs: crs_code(&column.crs.to_string(), metadata),
+            crs: name_of(&system),
+            system: Some(system),
+            others: geo.columns.into_keys().collect(),
             covering,
             encoding,
             edges: column.edges.as_deref().and_then(GeodesicEdges::named),
@@ -123,7 +148,7 @@ impl GeometryColumn {
     fn of_type(metadata: &ParquetMetaData) -> Result<Self> {
         let fields = metadata.file_metadata().schema().get_fields().iter();
         let mut fields = fields.filter(|field| field.is_primitive());
-        let typed = fields.clone().find_map(|field| {
+        let mut typed = fields.clone().filter_map(|field| {
             let (crs, edges) = match field.get_basic_info().logical_type_ref()? {
                 LogicalType::Geometry(kind) => (&kind.crs, None),
                 LogicalType::Geography(kind) => {
@@ -132,12 +157,18 @@ impl GeometryColumn {
                 }
                 _ => return None,
             };
+            let system = crs.as_deref().map(|crs| system_of(crs, metadata));
             Some(Self {
                 name: field.name().to_owned(),
-                crs: crs.as_deref().and_then(|crs| crs_code(crs, metadata)),
+                crs: system.as_ref().and_then(name_of),
+                system,
                 edges,
                 ..Self::default()
             })
+        });
+        let typed = typed.next().map(|first| Self {
+            others: typed.map(|it| it.name).collect(),
+            ..first
         });
         let usual = fields.find(|field| {
             field.get_physical_type() == PhysicalType::BYTE_ARRAY
@@ -167,11 +198,9 @@ impl GeometryColumn {
     }
 
     /// Returns the type of all geometries; `None` if they can differ.
-    pub(super) fn geometry_type(&self) -> Option<String> {
+    pub(super) fn kind(&self) -> Option<GeometryKind> {
         let types = &self.geometry_types;
-        let only = types.first().filter(|_| types.len() == 1)?;
-        // Measures are left out.
-        Some(only.trim_end_matches('M').trim_end().to_owned())
+        GeometryKind::named(types.first().filter(|_| types.len() == 1)?)
     }
 
     pub(super) fn is_guessed(&self) -> bool {
@@ -242,24 +271,28 @@ pub(super) fn value_of<'a>(metadata: &'a ParquetMetaData, key: &str) -> Option<&
     pairs.find(|pair| pair.key == key)?.value.as_deref()
 }
 
-/// Returns the code of a reference system in JSON or plain text, or its name if it has no code.
-/// Returns `None` for longitude and latitude in WGS 84, which is also the default.
-fn crs_code(crs: &str, metadata: &ParquetMetaData) -> Option<String> {
-    let mut name = crs_name(crs.as_bytes())?;
-    if let Some(projjson) = name
+/// Returns the system that a file describes by PROJJSON, by WKT, by a code, or by the key of its PROJJSON.
+fn system_of(crs: &str, metadata: &ParquetMetaData) -> ReferenceSystem {
+    let of_key = crs
         .strip_prefix("projjson:")
-        .and_then(|key| value_of(metadata, key))
-    {
-        name = crs_name(projjson.as_bytes())?;
-    } else if name.starts_with('{') {
-        // PROJJSON in a string.
-        name = crs_name(name.as_bytes())?;
+        .and_then(|key| value_of(metadata, key));
+    let quoted = serde_json::from_str::<String>(crs).ok();
+    match of_key.or(quoted.as_deref()).unwrap_or(crs) {
+        "" => ReferenceSystem::of_code(WGS_84),
+        "null" | "srid:0" => ReferenceSystem::of_code(NO_CODE),
+        text => ReferenceSystem::parse(text),
     }
-    // The SRID 0 is an unknown system.
-    if name.is_empty() || name == "srid:0" {
-        return None;
+}
+
+/// Returns the code of a system, or else its name. Returns `None` for one that can count as WGS 84.
+fn name_of(system: &ReferenceSystem) -> Option<String> {
+    match system.epsg {
+        WGS_84 => None,
+        NO_CODE if system.is_unknown() => None,
+        NO_CODE if system.authority().is_some() => Some(system.to_string()),
+        NO_CODE => Some(format!("{} (without a code)", system.name())),
+        code => Some(Epsg(code).to_string()),
     }
-    reproject::code(&name).map_or(Some(name), |code| code.map(|epsg| epsg.to_string()))
 }
 
 /// Returns the JSON member `crs` of a feature, with a comma before it; nothing for WGS 84.

@@ -66,7 +66,7 @@ pub(super) struct GroupOutput<T> {
 }
 
 /// Converts rows, and passes the results to a function that returns whether they are still read.
-pub(super) type Conversion<T> =
+pub(super) type RowConversion<T> =
     dyn Fn(&FileContext, DecodedRows, &dyn Fn(T) -> bool) -> Result<bool> + Send + Sync;
 
 impl<T: Send + 'static> GroupOutput<T> {
@@ -75,7 +75,7 @@ impl<T: Send + 'static> GroupOutput<T> {
         context: Arc<FileContext>,
         group: usize,
         wanted: Arc<[usize]>,
-        convert: Arc<Conversion<T>>,
+        convert: Arc<RowConversion<T>>,
     ) -> io::Result<Self> {
         let (sender, pieces) = mpsc::sync_channel(AHEAD);
         let read = move || {

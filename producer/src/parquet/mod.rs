@@ -38,14 +38,14 @@ use parquet::{
 
 use columns::FileColumn;
 use geometry_column::GeometryColumn;
-use group::{Conversion, DecodedRows, FileContext, GroupOutput};
+use group::{DecodedRows, FileContext, GroupOutput, RowConversion};
 use group_bytes::SharedFile;
 pub(crate) use remote::files_in_bucket;
 pub use remote::{RemoteFile, RemoteReader, remote_files};
 
 use crate::{
     read::{InputNotes, NO_FEATURES, NoteKind},
-    table::{BatchRequest, TypedBatches},
+    table::{BatchRequest, GeometryFacts, TypedBatches, geometry_type},
 };
 
 /// First bytes of a Parquet file.
@@ -63,6 +63,10 @@ pub(crate) struct ParquetReading<'a> {
     pub(crate) within_if_possible: Option<Bbox>,
     /// Whether no other reference system is declared.
     pub(crate) is_in_wgs84: bool,
+    /// Whether the reader gets the reference system from [`ParquetFeatures::geometries`], and not from each line.
+    pub(crate) carries_system: bool,
+    /// See [`GeodesicEdges::wraps`](crate::wkb::GeodesicEdges::wraps).
+    pub(crate) wraps_longitudes: bool,
     /// Column that the user has named for the ids.
     pub(crate) id_column: Option<&'a str>,
     /// Keys of the path that are text in other files of the dataset.
@@ -75,7 +79,7 @@ struct RowGroups<T> {
     context: Arc<FileContext>,
     /// Indices of the columns that are read.
     wanted: Arc<[usize]>,
-    convert: Arc<Conversion<T>>,
+    convert: Arc<RowConversion<T>>,
     /// Numbers of the row groups that have not begun.
     waiting: std::vec::IntoIter<usize>,
     running: VecDeque<GroupOutput<T>>,
@@ -123,6 +127,8 @@ impl ParquetFeatures {
             within,
             within_if_possible: None,
             is_in_wgs84: true,
+            carries_system: false,
+            wraps_longitudes: false,
             id_column: None,
             path_columns: &Default::default(),
             notes: &InputNotes::default(),
@@ -143,7 +149,11 @@ impl ParquetFeatures {
         let metadata = ParquetMetaDataReader::new()
             .parse_and_finish(&file)
             .map_err(damaged)?;
-        let column = GeometryColumn::find(&metadata)?;
+        let mut column = GeometryColumn::find(&metadata)?;
+        column
+            .edges
+            .iter_mut()
+            .for_each(|it| it.wraps = reading.wraps_longitudes);
         let has_degrees = column.crs().is_none() && reading.is_in_wgs84;
         let within = within.or(reading.within_if_possible.filter(|_| has_degrees));
         if within.is_some() && !has_degrees {
@@ -161,8 +171,9 @@ impl ParquetFeatures {
             let name = column.name();
             notes.add(NoteKind::Choice, format!("{path} has no metadata of GeoParquet, so its column {name:?} is read as WKB without a reference system"));
         }
-        if column.edges().is_some() {
-            notes.add(NoteKind::Curves, path);
+        if !column.others.is_empty() {
+            let (name, others) = (column.name(), &column.others);
+            notes.add(NoteKind::Choice, format!("{path} has its geometries in the column {name:?}, and {others:?} are properties"));
         }
         let written = geometry_column::value_of(&metadata, "ARROW:schema")
             .and_then(geoclaim_common::table::arrow_schema_in);
@@ -204,7 +215,9 @@ impl ParquetFeatures {
         );
         let wanted = (0..columns.len()).collect();
         let context = FileContext {
-            crs_member: geometry_column::crs_member(column.crs()),
+            crs_member: geometry_column::crs_member(
+                column.crs().filter(|_| !reading.carries_system),
+            ),
             path: path.to_owned(),
             notes: notes.clone(),
             noted: Default::default(),
@@ -228,9 +241,14 @@ impl ParquetFeatures {
         })
     }
 
-    /// Returns the name of the reference system; `None` for WGS 84.
-    pub(crate) fn crs(&self) -> Option<&str> {
-        self.groups.context.column.crs()
+    pub(crate) fn geometries(&self) -> GeometryFacts {
+        let column = &self.groups.context.column;
+        GeometryFacts {
+            system: column.system.clone(),
+            kind: column.kind(),
+            edges: column.edges().map(|it| it.name),
+            ..GeometryFacts::default()
+        }
     }
 
     /// Returns whether the features outside a box are left out.
@@ -256,7 +274,7 @@ impl ParquetFeatures {
             .iter()
             .any(|it| it.column.name == "id")
             .then(|| "id".to_owned());
-        schema.geometry_type = column.geometry_type();
+        schema.geometry_type = geometry_type(column.kind());
         schema.crs = Some(column.crs().unwrap_or("EPSG:4326").to_owned());
         schema
     }

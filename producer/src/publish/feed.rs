@@ -172,8 +172,13 @@ impl Publisher {
             ));
         }
         let crs = self.settings.measure.scan.crs;
-        if let BodyCrs::Epsg(epsg) = crs {
-            degrees::check(&raw, epsg, CrsRule::of(crs), &self.notes)?;
+        if let BodyCrs::Epsg(_) = crs {
+            degrees::check(
+                &raw,
+                &geoclaim_common::system::ReferenceSystem::of_body(crs),
+                CrsRule::of(crs),
+                &self.notes,
+            )?;
         }
         Ok(InputBody::new(raw, crs, CrsRule::of(crs)))
     }

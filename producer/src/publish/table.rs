@@ -14,11 +14,11 @@ use super::{
     Problem, ProblemKind, PublishSettings, Source, missing_ids::MissingIds,
     other_members::note_other_members, prepare::prepare_in,
 };
-pub use crate::table::unfit_problem;
+pub use crate::table::{GeometryFacts, unfit_problem};
 use crate::{
     IdRule,
     read::{InputBody, InputNote, InputNotes, NoteKind, RawBody, ReadProblem, SourceLocation},
-    source::{InputRun, SourceBodies},
+    source::{EarlierData, InputRun, SourceBodies},
 };
 
 /// Most bodies and bytes of a batch of GeoJSON.
@@ -39,6 +39,8 @@ pub struct SourceFacts {
     pub spelling: Spelling,
     /// Reference system of the rows of a table.
     pub crs: BodyCrs,
+    /// What a table says about its geometries.
+    pub geometries: GeometryFacts,
     /// Whether the index of a row is its number in a table.
     pub has_all_rows: bool,
 }
@@ -106,8 +108,7 @@ impl TableReader {
         all
     }
 
-    /// Passes at least one batch of each source to `visit`, with the source's own coordinates. Blocks. In a CSV
-    /// file, the `text_columns` stay text.
+    /// Passes at least one batch of each source to `visit`, with the source's own coordinates. Blocks.
     ///
     /// Returns the columns that an [earlier choice](Source::with_earlier_choice) drops, and that a source lacks.
     ///
@@ -116,12 +117,13 @@ impl TableReader {
     pub fn read(
         &self,
         sources: Vec<Source>,
-        text_columns: Vec<String>,
+        earlier: EarlierData,
         mut visit: impl FnMut(InputBatch) -> Result<(), Fault>,
     ) -> Result<Vec<String>, Fault> {
         let mut run = InputRun::new(self.settings.id_rule.clone(), None);
         run.wants_batches = true;
-        run.text_columns = text_columns.into();
+        run.takes_any_system = true;
+        run.earlier = Arc::new(earlier);
         for source in sources {
             let mut facts = SourceFacts {
                 name: source.name().to_owned(),
@@ -139,6 +141,7 @@ impl TableReader {
                 facts.has_types = has_types;
                 facts.guessed_columns.clone_from(&table.guessed_columns);
                 facts.crs = table.crs;
+                facts.geometries = table.geometries.clone();
                 facts.has_all_rows = table.has_all_rows;
             }
             each_batch(bodies, &Arc::new(facts), &mut visit)?;
@@ -201,6 +204,11 @@ impl TableReader {
     /// Counts features without a geometry in the notes.
     pub fn note_without_geometry(&self, count: u64) {
         (0..count).for_each(|_| self.notes.add(NoteKind::NoGeometry, ""));
+    }
+
+    /// Counts a row of a table with an open ring in the notes.
+    pub fn note_mended(&self) {
+        self.notes.add(NoteKind::MendedGeometry, "");
     }
 
     /// Returns the names of properties that would identify the features without an id, the best first.

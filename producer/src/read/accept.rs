@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
+use geoclaim_common::system::ReferenceSystem;
 use geoclaim_geometry::geojson::{
     BodyCrs, Mending, ScanError, check_crs, crs_name, member, scalar_text,
 };
@@ -18,6 +20,9 @@ pub struct InputBody {
     pub raw: RawBody,
     /// Reference system of the coordinates.
     pub crs: BodyCrs,
+    /// For a push, the WKB of a row of a table. The bytes have only what GeoJSON can hold of that.
+    #[doc(hidden)]
+    pub wkb: Option<Bytes>,
     rule: CrsRule,
     choice: Option<Arc<ColumnChoice>>,
 }
@@ -28,6 +33,7 @@ impl InputBody {
         Self {
             raw,
             crs,
+            wkb: None,
             rule,
             choice,
         }
@@ -110,10 +116,10 @@ impl InputBody {
             None if crs == self.crs => return Err(problem),
             None => {}
         }
-        if let BodyCrs::Epsg(epsg) = crs
+        if let BodyCrs::Epsg(_) = crs
             && crs != self.crs
         {
-            super::degrees::check(&self.raw, epsg, self.rule, notes)?;
+            super::degrees::check(&self.raw, &ReferenceSystem::of_body(crs), self.rule, notes)?;
         }
         self.crs = crs;
         let measured = self.measure_chosen(&mut measure)?;

@@ -1,6 +1,8 @@
 //! Chooses the reference system of a body, from the settings and from what the input names.
 
-use geoclaim_common::Setting;
+use std::cell::RefCell;
+
+use geoclaim_common::{Setting, system::ReferenceSystem};
 use geoclaim_geometry::{geojson::BodyCrs, reproject};
 
 /// How names of reference systems in the input are treated.
@@ -12,6 +14,8 @@ pub(crate) struct CrsRule {
     pub(crate) is_declared: bool,
     /// Whether the names in the input are wrong.
     pub(crate) ignores_names: bool,
+    /// Whether a code is accepted although geoclaim cannot transform its system.
+    pub(crate) takes_any: bool,
 }
 
 impl CrsRule {
@@ -20,6 +24,7 @@ impl CrsRule {
             declared,
             is_declared: declared != BodyCrs::Wgs84,
             ignores_names: declared == BodyCrs::IgnoredMember,
+            takes_any: false,
         }
     }
 
@@ -28,6 +33,8 @@ impl CrsRule {
         let Some(name) = name.filter(|_| !self.ignores_names) else {
             return Ok(self.declared);
         };
+        let recognised = name.contains('[').then(|| code_of_wkt(name)).flatten();
+        let name = recognised.as_deref().unwrap_or(name);
         match (self.is_declared, reproject::code(name)) {
             (true, Ok(named)) if named.map_or(BodyCrs::Wgs84, BodyCrs::Epsg) != self.declared => {
                 let (short, declared) = (
@@ -39,6 +46,7 @@ impl CrsRule {
                 )))
             }
             (true, _) => Ok(self.declared),
+            (false, Ok(code)) if self.takes_any => Ok(code.map_or(BodyCrs::Wgs84, BodyCrs::Epsg)),
             (false, code) => {
                 match reproject::named(name) {
                     Ok(epsg) => Ok(epsg.map_or(BodyCrs::Wgs84, BodyCrs::Epsg)),
@@ -49,6 +57,21 @@ impl CrsRule {
             }
         }
     }
+}
+
+/// Returns the code that a definition stands for.
+fn code_of_wkt(wkt: &str) -> Option<String> {
+    thread_local! {
+        /// Each feature can repeat the definition, and a search of the registry costs much more than a feature.
+        static LAST: RefCell<(String, Option<String>)> = const { RefCell::new((String::new(), None)) };
+    }
+    LAST.with_borrow_mut(|last| {
+        if last.0 != wkt {
+            let system = Some(ReferenceSystem::parse(wkt)).filter(ReferenceSystem::is_plain);
+            *last = (wkt.to_owned(), system.map(|it| it.to_string()));
+        }
+        last.1.clone()
+    })
 }
 
 /// Adds the command that helps with a system that geoclaim cannot transform.

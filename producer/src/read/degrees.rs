@@ -1,9 +1,12 @@
 //! Notices degrees that are read as the metres or feet of a projected system.
 
-use geoclaim_common::Setting;
+use geoclaim_common::{
+    Setting,
+    system::{NO_CODE, ReferenceSystem},
+};
 use geoclaim_geometry::{
     geojson::{BodyCrs, Epsg, Position, ScanOptions, Visitor, scan},
-    reproject::{self, Transform},
+    reproject,
 };
 
 use super::{CrsRule, InputNotes, NoteKind, RawBody, ReadProblem};
@@ -15,21 +18,22 @@ use super::{CrsRule, InputNotes, NoteKind, RawBody, ReadProblem};
 /// Returns the problem if they look like degrees, and are outside the area of the system.
 pub(crate) fn check(
     raw: &RawBody,
-    epsg: Epsg,
+    system: &ReferenceSystem,
     rule: CrsRule,
     notes: &InputNotes,
 ) -> Result<bool, ReadProblem> {
     let options = ScanOptions {
-        crs: BodyCrs::Epsg(epsg),
+        crs: system.body_crs(),
         ..ScanOptions::default()
     };
     let mut largest = LargestOrdinate(0.0);
     // The measurement reports an invalid body.
     let _ = scan(&raw.bytes, &options, &mut largest);
-    if Transform::from_epsg(epsg).is_ok_and(|it| it.is_geographic()) {
+    if !system.is_projected() {
         return Ok(true);
     }
-    judge(largest.0, Some(epsg), rule, notes).map_err(|it| ReadProblem::new(raw.place, it))
+    let epsg = (system.epsg != NO_CODE).then_some(Epsg(system.epsg));
+    judge(largest.0, epsg, rule, notes).map_err(|it| ReadProblem::new(raw.place, it))
 }
 
 /// Does the same for the largest magnitude of the coordinates in a projected system. The area of one
@@ -43,7 +47,12 @@ pub(crate) fn judge(
     match epsg {
         _ if largest > 180.0 || largest == 0.0 => {}
         None => notes.add(NoteKind::LikeDegrees, "a projected system"),
-        Some(epsg) if reproject::uses_origin(epsg) => notes.add(NoteKind::LikeDegrees, epsg),
+        Some(epsg)
+            if reproject::uses_origin(epsg)
+                || (rule.takes_any && reproject::named(&epsg.to_string()).is_err()) =>
+        {
+            notes.add(NoteKind::LikeDegrees, epsg)
+        }
         Some(epsg) => {
             let problem =
                 format!("the coordinates look like degrees, and are outside the area of {epsg}");

@@ -58,6 +58,10 @@ pub enum NoteKind {
     CodesAsNumbers,
     /// Columns that got another name, because their file has theirs twice.
     RenamedColumn,
+    /// Tables that do not say which reference system they have.
+    UndefinedSystem,
+    /// Features of a table with an open ring, which was closed.
+    MendedGeometry,
 }
 
 impl From<Flaw> for NoteKind {
@@ -112,6 +116,8 @@ impl fmt::Display for InputNote {
             NoteKind::NumbersAsText => Setting::DecimalMark.after(format!("{first}, and stays text; if these are numbers, name their decimal mark")),
             NoteKind::MissingValueMarks => format!("{first}; leave a cell empty if its value is missing"),
             NoteKind::PrefixedIds => Setting::IdRule.after(format!("the ids of {first}, because an earlier input has the same numbers; for ids that do not depend on the other inputs, take them from a property")),
+            NoteKind::UndefinedSystem => Setting::Crs.after(format!("{first}; if you know the system, name it")),
+            NoteKind::MendedGeometry => format!("{features} with an open ring; databases refuse that, so it is closed"),
             NoteKind::Converter => format!("GDAL warns: {first}"),
         })
     }

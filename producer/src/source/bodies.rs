@@ -6,9 +6,11 @@ use std::{
     sync::{Arc, LazyLock},
 };
 
+use bytes::Bytes;
 use geoclaim_common::{
     Setting, limits,
-    table::{HeadBuilder, RowHead, Rows},
+    system::ReferenceSystem,
+    table::{HeadBuilder, RowHead, Rows, wkb},
 };
 use geoclaim_geometry::{
     geojson::{BodyCrs, Epsg, member, scalar_text},
@@ -48,6 +50,8 @@ pub struct SourceBodies {
     choice: Option<Arc<ColumnChoice>>,
     /// Chosen columns that no feature has had so far.
     unseen: Option<UnseenColumns>,
+    /// Number of items so far.
+    count: u64,
     /// Number of items since the last one that can be GeoJSON.
     strangers: u64,
     /// System in which a feature had coordinates that are no degrees.
@@ -63,6 +67,7 @@ impl Source {
         let mut rule = CrsRule::of(options.crs);
         rule.ignores_names |= self.ignores_crs;
         rule.is_declared |= self.declares_wgs84;
+        rule.takes_any = self.run.takes_any_system;
         let mut bodies = SourceBodies {
             reader: None,
             batches: None,
@@ -75,6 +80,7 @@ impl Source {
             table: None,
             choice: None,
             unseen: None,
+            count: 0,
             strangers: 0,
             plausible: None,
         };
@@ -85,7 +91,9 @@ impl Source {
             options.spool.clone(),
         );
         let open = || {
-            if let BodyCrs::Epsg(epsg) = options.crs {
+            if let BodyCrs::Epsg(epsg) = options.crs
+                && !rule.takes_any
+            {
                 let named = reproject::named(&epsg.to_string());
                 named.map_err(|cause| io::Error::other(with_conversion(&cause)))?;
             }
@@ -142,16 +150,31 @@ impl Iterator for SourceBodies {
             });
             return None;
         };
+        let mut wkb = None;
         match &self.table {
-            Some(table) => item = in_table(item, table),
+            Some(table) => {
+                item = in_table(item, table);
+                wkb = table
+                    .geometries
+                    .kept
+                    .lock()
+                    .remove(&self.count)
+                    .map(Bytes::from);
+            }
             None => self.count_strangers(&item),
         }
-        Some(item.and_then(|raw| self.body_of(raw, crs)))
+        self.count += 1;
+        Some(item.and_then(|raw| self.body_of(raw, crs, wkb)))
     }
 }
 
 impl SourceBodies {
-    fn body_of(&mut self, mut raw: RawBody, crs: BodyCrs) -> Result<InputBody, ReadProblem> {
+    fn body_of(
+        &mut self,
+        mut raw: RawBody,
+        crs: BodyCrs,
+        wkb: Option<Bytes>,
+    ) -> Result<InputBody, ReadProblem> {
         if self.run.id_rule == IdRule::Index {
             raw.place.index = self.run.so_far().index_of(&self.name, raw.place.index);
         }
@@ -160,7 +183,9 @@ impl SourceBodies {
         }
         self.check_id(&raw)?;
         self.check_degrees(&raw, crs)?;
-        Ok(InputBody::new(raw, crs, self.rule).with_choice(self.choice.clone()))
+        let mut body = InputBody::new(raw, crs, self.rule).with_choice(self.choice.clone());
+        body.wkb = wkb;
+        Ok(body)
     }
 
     /// Returns the next rows of a table that gives batches, and the bodies of the spelled ones. `first` is the
@@ -208,10 +233,13 @@ impl SourceBodies {
                     }),
                     &table,
                 );
-                bodies.push(raw.and_then(|raw| self.body_of(raw, table.crs)));
+                let wkb = rows.geometry(row).map(Bytes::copy_from_slice);
+                bodies.push(raw.and_then(|raw| self.body_of(raw, table.crs, wkb)));
             } else if let Err(problem) = self.add_id(|| Some(rows.id(row).to_owned())) {
                 bodies.push(Err(ReadProblem::new(place, problem)));
-            } else if let (BodyCrs::Epsg(epsg), Some(_)) = (table.crs, rows.geometry(row)) {
+            } else if let BodyCrs::Epsg(epsg) = table.crs
+                && rows.geometry(row).is_some_and(|it| !wkb::is_empty(it))
+            {
                 self.plausible = Some(epsg);
             }
             if counts {
@@ -327,9 +355,14 @@ impl SourceBodies {
 
     /// Checks that coordinates in a projected system are not degrees, until one feature shows it.
     fn check_degrees(&mut self, raw: &RawBody, crs: BodyCrs) -> Result<(), ReadProblem> {
+        let of_body = ReferenceSystem::of_body(crs);
+        let of_table = self
+            .table
+            .as_ref()
+            .and_then(|it| it.geometries.system.as_ref());
         if let BodyCrs::Epsg(epsg) = crs
             && self.plausible != Some(epsg)
-            && degrees::check(raw, epsg, self.rule, &self.notes)?
+            && degrees::check(raw, of_table.unwrap_or(&of_body), self.rule, &self.notes)?
         {
             self.plausible = Some(epsg);
         }

@@ -1,6 +1,6 @@
 //! Reads a layer of a GeoPackage, or of another format that GDAL has copied into a temporary one.
 //!
-//! Values always come from that GeoPackage. GDAL makes a second one with the geometries that geoclaim does
+//! Values always come from that GeoPackage. For a stream, GDAL makes a second one with the geometries that geoclaim does
 //! not convert itself: curves, and all of a layer that is not in WGS 84. So a geometry that GDAL loses is
 //! never taken for a null one.
 
@@ -10,8 +10,11 @@ use std::{
     sync::Arc,
 };
 
-use geoclaim_common::{Setting, schema::SchemaColumn};
-use geoclaim_geometry::geojson::BodyCrs;
+use geoclaim_common::{
+    Setting,
+    schema::SchemaColumn,
+    system::{ReferenceSystem, WGS_84},
+};
 use tempfile::TempDir;
 
 use super::{
@@ -22,7 +25,7 @@ use super::{
 use crate::{
     identity::IdRule,
     read::NoteKind,
-    table::{BatchBuilder, TableFacts},
+    table::{BatchBuilder, GeometryFacts, TableFacts},
 };
 
 /// Layer with geometries.
@@ -63,7 +66,18 @@ impl FileLayer {
         folder: Option<Arc<TempDir>>,
     ) -> io::Result<OpenedText> {
         let mut rows = self.rows(options, opening).map_err(io::Error::other)?;
-        let (crs, is_transformed) = system_of(&rows.table, opening).map_err(io::Error::other)?;
+        let is_transformed = is_transformed(&rows.table, opening);
+        let declared = if is_transformed {
+            ReferenceSystem::of_code(WGS_84)
+        } else {
+            rows.table.system.clone()
+        };
+        let (crs, system) = opening.system_of(declared).map_err(io::Error::other)?;
+        let geometries = GeometryFacts {
+            system,
+            kind: rows.table.kind,
+            ..GeometryFacts::default()
+        };
         if is_transformed {
             rows.transform().map_err(io::Error::other)?;
         }
@@ -74,7 +88,7 @@ impl FileLayer {
             _ => rows.has_stored_keys.then(|| rows.table.key_name.clone()),
         };
         let (mut builder, mut guessed_columns) = (None, Vec::new());
-        if let Some(request) = opening.batch_request(crs) {
+        if let Some(request) = opening.batch_request(crs, &geometries) {
             let columns;
             (columns, guessed_columns) = rows.table.typed_columns().map_err(io::Error::other)?;
             schema.columns = columns.iter().cloned().map(SchemaColumn::of).collect();
@@ -82,6 +96,7 @@ impl FileLayer {
         }
         let table = TableFacts {
             crs,
+            geometries,
             has_all_rows: true,
             is_boxed: false,
             schema,
@@ -115,20 +130,13 @@ impl FileLayer {
     }
 }
 
-/// Returns the reference system of the features, and whether GDAL must transform them to it. PROJ knows
-/// more systems than geoclaim does.
-fn system_of(table: &GpkgTable, opening: &Opening) -> Result<(BodyCrs, bool), String> {
-    let rule = opening.rule;
-    let Some(system) = table.system.as_ref().filter(|_| !rule.ignores_names) else {
-        return Ok((rule.declared, false));
-    };
-    let code = system.code.map(|epsg| epsg.to_string());
-    match opening.purpose {
-        Purpose::Schema => Ok((rule.declared, false)),
-        _ if rule.is_declared => Ok((rule.choose(code.as_deref())?, false)),
-        Purpose::OwnCoordinates => Ok((rule.choose(Some(&system.name()))?, false)),
-        Purpose::Events => Ok((BodyCrs::Wgs84, !system.is_wgs84())),
-    }
+/// Returns whether GDAL must transform the features to WGS 84. PROJ knows more systems than geoclaim does.
+fn is_transformed(table: &GpkgTable, opening: &Opening) -> bool {
+    let is_overruled = opening.rule.ignores_names || opening.rule.is_declared;
+    opening.purpose == Purpose::Events
+        && !is_overruled
+        && table.system.epsg != WGS_84
+        && !table.system.is_local()
 }
 
 /// Decides what identifies the rows.

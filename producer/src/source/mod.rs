@@ -18,13 +18,14 @@ mod postgis;
 mod run;
 mod schema;
 mod size;
+mod system;
 mod text;
 mod zip;
 
 use std::{io, path::Path, sync::Arc};
 
 use bytes::Bytes;
-use geoclaim_common::{Fault, Setting, Spool, limits};
+use geoclaim_common::{Fault, Setting, Spool, limits, system::ReferenceSystem};
 use geoclaim_geometry::{Bbox, geojson::BodyCrs};
 
 pub use crate::read::is_compressed;
@@ -32,12 +33,14 @@ use crate::{
     identity::IdRule,
     path_columns::PathColumns,
     read::{ColumnChoice, CrsRule, InputNotes, Reopen},
-    table::{BatchRequest, TableFacts, TableOutput, TypedBatches},
+    table::{BatchRequest, GeometryFacts, TableFacts, TableOutput, TypedBatches},
 };
 pub use bodies::SourceBodies;
 #[doc(hidden)]
 pub use database::is_database;
 pub use names::{DecimalMark, FileOptions, LAYER_SEPARATOR, split_layer};
+#[doc(hidden)]
+pub use run::EarlierData;
 pub(crate) use run::InputRun;
 #[doc(hidden)]
 pub use size::InputSize;
@@ -104,9 +107,19 @@ struct Opening {
 
 impl Opening {
     /// Returns what a push wants of a table in a system; `None` for any other reader.
-    fn batch_request(&self, crs: BodyCrs) -> Option<BatchRequest> {
-        let request = || BatchRequest::new(self.run.id_rule.clone(), self.choice.clone(), crs);
-        self.run.wants_batches.then(request)
+    fn batch_request(&self, crs: BodyCrs, geometries: &GeometryFacts) -> Option<BatchRequest> {
+        self.run.wants_batches.then(|| {
+            let system = geometries
+                .system
+                .clone()
+                .unwrap_or(ReferenceSystem::of_body(crs));
+            BatchRequest::new(
+                &self.run,
+                self.choice.clone(),
+                &system,
+                geometries.edges.is_some(),
+            )
+        })
     }
 }
 
@@ -358,7 +371,8 @@ impl Source {
     }
 
     /// Returns whether it is a layer of a GeoPackage, or of a format of GDAL.
-    pub(crate) fn is_layer(&self) -> bool {
+    #[doc(hidden)]
+    pub fn is_layer(&self) -> bool {
         self.is_layer
     }
 
@@ -409,14 +423,35 @@ impl Source {
     /// # Errors
     /// Returns an error if the source cannot be opened.
     pub fn open(self) -> io::Result<Box<dyn io::Read + Send>> {
-        let rule = CrsRule::of(BodyCrs::Wgs84);
+        self.opened().map(|opened| opened.text)
+    }
+
+    /// Does the same with the coordinates that the source has. Also returns the system of a table that declares one.
+    ///
+    /// # Errors
+    /// Returns an error if the source cannot be opened.
+    #[doc(hidden)]
+    pub fn open_as_written(
+        mut self,
+    ) -> io::Result<(Box<dyn io::Read + Send>, Option<ReferenceSystem>)> {
+        self.run.takes_any_system = true;
+        let opened = self.in_own_crs().opened()?;
+        Ok((
+            opened.text,
+            opened.table.and_then(|it| it.geometries.system),
+        ))
+    }
+
+    fn opened(self) -> io::Result<OpenedText> {
+        let mut rule = CrsRule::of(BodyCrs::Wgs84);
+        rule.takes_any = self.run.takes_any_system;
         let opening = self.opening(
             InputNotes::default(),
             rule,
             limits::BODY_BYTES,
             Spool::default(),
         );
-        (self.open)(&opening).map(|opened| opened.text)
+        (self.open)(&opening)
     }
 
     fn opening(&self, notes: InputNotes, rule: CrsRule, max_bytes: u64, spool: Spool) -> Opening {

@@ -2,11 +2,11 @@
 
 use std::{io, path::Path};
 
-use geoclaim_common::Fault;
+use geoclaim_common::{Fault, system::WGS_84};
 use geoclaim_geometry::{Bbox, geojson::BodyCrs};
 use parquet::file::reader::ChunkReader;
 
-use super::{FileOptions, OpenedText, Purpose, Source};
+use super::{FileOptions, OpenedText, Source};
 use crate::{
     identity::IdRule,
     parquet::{ParquetFeatures, ParquetReading, RemoteFile, cause_of, files_in_bucket},
@@ -80,6 +80,8 @@ impl Source {
                 within,
                 within_if_possible: opening.within,
                 is_in_wgs84: !matches!(rule.declared, BodyCrs::Epsg(_)),
+                wraps_longitudes: opening.run.wraps_longitudes(),
+                carries_system: rule.takes_any,
                 id_column: match &opening.run.id_rule {
                     IdRule::Property(name) => Some(name),
                     _ => None,
@@ -89,15 +91,21 @@ impl Source {
             };
             let features = ParquetFeatures::at_path(open()?, &reading);
             let features = features.map_err(|error| io::Error::other(cause_of(error)))?;
-            let named = features
-                .crs()
-                .filter(|_| opening.purpose != Purpose::Schema);
+            let mut geometries = features.geometries();
+            // WGS 84 is also what a file has by default, so the settings can overrule it.
+            let named = geometries
+                .system
+                .take()
+                .filter(|it| !(rule.is_declared && it.epsg == WGS_84));
             let advice = with_conversion("");
             let with_advice =
                 |it: String| it.replace(&advice, &format!("{advice}{WITH_GEOPANDAS}"));
-            let crs = rule.choose(named).map_err(with_advice);
+            let chosen = named.map_or(Ok((rule.declared, None)), |it| opening.system_of(it));
+            let crs;
+            (crs, geometries.system) = chosen.map_err(with_advice).map_err(io::Error::other)?;
             let table = TableFacts {
-                crs: crs.map_err(io::Error::other)?,
+                crs,
+                geometries,
                 has_all_rows: !features.is_boxed(),
                 is_boxed: features.is_boxed(),
                 schema: features.schema(),
@@ -107,7 +115,7 @@ impl Source {
                 unreadable_columns: Vec::new(),
                 guessed_columns: Vec::new(),
             };
-            let rows = match opening.batch_request(table.crs) {
+            let rows = match opening.batch_request(table.crs, &table.geometries) {
                 Some(request) => TableOutput::Batches(features.batches(request)),
                 None => TableOutput::Lines(Box::new(features)),
             };

@@ -12,13 +12,25 @@ use crate::identity::IdRule;
 /// Run that reads a source. Clones share what its sources have had.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct InputRun {
-    pub(super) id_rule: IdRule,
+    pub(crate) id_rule: IdRule,
     pub(super) version_property: Option<String>,
     /// Whether a table that declares its types gives batches instead of lines.
     pub(crate) wants_batches: bool,
-    /// Columns that the release before has as text.
-    pub(crate) text_columns: Arc<[String]>,
+    /// Whether a table keeps its reference system, also if geoclaim cannot transform that.
+    pub(crate) takes_any_system: bool,
+    pub(crate) earlier: Arc<EarlierData>,
     so_far: Arc<Mutex<EarlierSources>>,
+}
+
+/// What a dataset has had before a push, as far as that decides how its sources are read.
+#[derive(Clone, Debug, Default)]
+pub struct EarlierData {
+    /// Columns that stay text in a CSV file.
+    pub text_columns: Vec<String>,
+    /// Whether its geometries have passed through GeoJSON. Each row then also gets its geometry in that way.
+    pub has_geojson: bool,
+    /// Whether a source without a reference system counts as WGS 84, whatever its coordinates are.
+    pub assumes_wgs84: bool,
 }
 
 /// What the sources so far have had.
@@ -46,9 +58,16 @@ impl InputRun {
             id_rule,
             version_property,
             wants_batches: false,
-            text_columns: Arc::default(),
+            takes_any_system: false,
+            earlier: Arc::default(),
             so_far: Arc::default(),
         }
+    }
+
+    /// Returns whether the line of a row needs the longitudes that earlier versions have given a geodesic edge.
+    #[cfg(any(feature = "parquet", feature = "postgis"))]
+    pub(super) fn wraps_longitudes(&self) -> bool {
+        self.id_rule == IdRule::Content || self.earlier.has_geojson
     }
 
     pub(super) fn add_gone_columns(&self, names: &[String]) {

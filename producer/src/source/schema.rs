@@ -96,7 +96,8 @@ impl FeatureSurvey {
             schema.columns = columns;
         }
         schema.geometry_type = only(self.geometry_types);
-        schema.crs = only(self.systems).map(|code| code.unwrap_or_else(|| "EPSG:4326".to_owned()));
+        let found = only(self.systems).map(|code| code.unwrap_or_else(|| "EPSG:4326".to_owned()));
+        schema.crs = schema.crs.or(found);
         schema
     }
 }

@@ -9,18 +9,17 @@ pub use typed::unfit_problem;
 #[cfg(feature = "parquet")]
 pub(crate) use typed::{BATCH, BatchHeads};
 pub(crate) use typed::{BatchBuilder, BatchRequest, TypedBatch, TypedBatches};
-pub(crate) use writer::{FeatureWriter, TableOutput};
+pub(crate) use writer::{FeatureWriter, KeptGeometries, TableOutput};
 
-use geoclaim_common::schema::Schema;
+use geoclaim_common::{schema::Schema, system::ReferenceSystem, table::GeometryKind};
 use geoclaim_geometry::geojson::BodyCrs;
-
-use crate::wkb::GEOMETRY_TYPES;
 
 /// What is known about lines of GeoJSON that were made from a table.
 #[derive(Clone, Debug)]
 pub(crate) struct TableFacts {
     /// Reference system of the lines.
     pub(crate) crs: BodyCrs,
+    pub(crate) geometries: GeometryFacts,
     /// Whether each row of the table is a line.
     pub(crate) has_all_rows: bool,
     /// Whether the rows outside a box are left out.
@@ -38,6 +37,19 @@ pub(crate) struct TableFacts {
     pub(crate) guessed_columns: Vec<String>,
 }
 
+/// What a table says about its geometries, beyond what GeoJSON can hold.
+#[derive(Clone, Debug, Default)]
+pub struct GeometryFacts {
+    /// The system that it declares, unless the settings overrule that. Only a push gets it.
+    pub system: Option<ReferenceSystem>,
+    /// Type of all geometries.
+    pub kind: Option<GeometryKind>,
+    /// Name of geodesic edges in GeoParquet; `None` for straight ones.
+    pub edges: Option<&'static str>,
+    /// The exact geometries of a table that gives only lines.
+    pub(crate) kept: KeptGeometries,
+}
+
 impl TableFacts {
     /// Returns the names of all columns that can be dropped.
     pub(crate) fn property_names(&self) -> impl Iterator<Item = &String> {
@@ -46,18 +58,9 @@ impl TableFacts {
     }
 }
 
-/// Returns the name in a schema for the type with this number in WKB; `None` if it allows several.
-pub(crate) fn geometry_type(number: usize, has_heights: bool) -> Option<String> {
-    // Curves and surfaces, by the type that they become.
-    let number = match number {
-        8 | 9 => 2,
-        10 | 17 => 3,
-        11 => 5,
-        12 | 15 | 16 => 6,
-        number => number,
-    };
-    let name = GEOMETRY_TYPES.get(number.checked_sub(1)?)?;
-    Some(format!("{name}{}", if has_heights { " Z" } else { "" }))
+/// Returns the name in a schema for a type. It is the one that its geometries have in GeoJSON.
+pub(crate) fn geometry_type(kind: Option<GeometryKind>) -> Option<String> {
+    kind.map(|it| it.straight().to_string())
 }
 
 /// Returns a name in double quotes, for SQL.

@@ -1,7 +1,8 @@
 //! What the reader of a table gives to a push: its values as Arrow arrays.
 //!
 //! Most rows are *plain*: their id and their WKB need no thought. Any other row is also *spelled* as a line of
-//! GeoJSON, and gets its id, its geometry or its problem from the code that streams use.
+//! GeoJSON, and gets its id or its problem from the code that streams use. Its geometry comes from there only if that
+//! needs a correction.
 
 #![warn(clippy::too_many_lines, clippy::match_bool)]
 
@@ -12,17 +13,18 @@ use geoclaim_common::{
     Setting,
     envelope::check_id,
     limits,
+    system::{NO_CODE, ReferenceSystem, WGS_84},
     table::{
         Cell, Column, ColumnBuilder, HeadBuilder, JsonWriter, RowHead, Rows, Spelling, Unfit,
         arrow_array::ArrayRef,
-        wkb::{self, PlainGeometry},
+        wkb::{self, SoundGeometry},
     },
 };
-use geoclaim_geometry::{geojson::BodyCrs, reproject::Transform};
 
 use crate::{
     identity::{IdRule, number_id},
     read::ColumnChoice,
+    source::InputRun,
 };
 
 /// Most rows and bytes of a batch.
@@ -31,7 +33,7 @@ pub(crate) const BATCH: (usize, usize) = (8_192, 2 << 20);
 /// Some rows of a table.
 #[derive(Debug)]
 pub(crate) struct TypedBatch {
-    /// A spelled row has an empty id.
+    /// A spelled row has an empty id, and its geometry if that is sound.
     pub(crate) rows: Rows,
     /// The lines of those rows.
     pub(crate) lines: Vec<Bytes>,
@@ -44,22 +46,33 @@ pub(crate) type TypedBatches = Box<dyn Iterator<Item = io::Result<TypedBatch>> +
 pub(crate) struct BatchRequest {
     pub(crate) id_rule: IdRule,
     pub(crate) choice: Option<Arc<ColumnChoice>>,
-    crs: BodyCrs,
+    epsg: u16,
     is_projected: bool,
+    /// Whether a geometry that GeoJSON cannot hold is spelled all the same, to compare it with what was stored that way.
+    spells_unusual: bool,
+    has_geodesic_edges: bool,
 }
 
 impl BatchRequest {
-    pub(crate) fn new(id_rule: IdRule, choice: Option<Arc<ColumnChoice>>, crs: BodyCrs) -> Self {
-        let is_projected = match crs {
-            BodyCrs::Epsg(epsg) => Transform::from_epsg(epsg).is_ok_and(|it| !it.is_geographic()),
-            _ => false,
-        };
+    pub(crate) fn new(
+        run: &InputRun,
+        choice: Option<Arc<ColumnChoice>>,
+        system: &ReferenceSystem,
+        has_geodesic_edges: bool,
+    ) -> Self {
         Self {
-            id_rule,
+            id_rule: run.id_rule.clone(),
             choice,
-            crs,
-            is_projected,
+            epsg: system.epsg,
+            is_projected: system.epsg != WGS_84 && system.is_projected(),
+            spells_unusual: run.earlier.has_geojson,
+            has_geodesic_edges,
         }
+    }
+
+    /// Returns whether the geometry in a line must have the bytes that a stream gives it.
+    pub(crate) fn needs_spelling(&self) -> bool {
+        self.spells_unusual || self.id_rule == IdRule::Content
     }
 
     pub(crate) fn wants(&self, column: &str) -> bool {
@@ -72,23 +85,27 @@ impl BatchRequest {
     }
 
     /// Returns a geometry that needs no correction, and whose coordinates fit the system of the table.
-    pub(crate) fn plain<'a>(
-        &self,
-        bytes: &'a [u8],
-        buffer: &'a mut Vec<u8>,
-    ) -> Option<PlainGeometry<'a>> {
-        let found = wkb::plain(bytes, buffer)?;
-        let srid = match self.crs {
-            BodyCrs::Epsg(epsg) => epsg.0.into(),
-            _ => 4_326,
+    pub(crate) fn plain<'a>(&self, bytes: &'a [u8]) -> Option<SoundGeometry<'a>> {
+        let found = wkb::sound(bytes)?;
+        let fits = found.bounds.is_none_or(|bounds| {
+            let [west, south, east, north] = bounds.map(f64::abs);
+            if self.is_projected {
+                west.max(south).max(east).max(north) > 180.0
+            } else {
+                self.epsg == NO_CODE || (west.max(east) <= 180.0 && south.max(north) <= 90.0)
+            }
+        });
+        let is_spelled = self.spells_unusual && (!found.is_plain || self.has_geodesic_edges);
+        (fits && !is_spelled && [0, self.epsg.into()].contains(&found.srid)).then_some(found)
+    }
+
+    /// Returns the geometry that a spelled row keeps. That of its line is rounded if it is just beyond a pole.
+    pub(crate) fn kept<'a>(&self, bytes: &'a [u8]) -> Option<SoundGeometry<'a>> {
+        let is_beyond = |latitude: f64| latitude.abs() > 90.0 && latitude.abs() < 91.0;
+        let is_rounded = |[_, south, _, north]: [f64; 4]| {
+            self.epsg == WGS_84 && (is_beyond(south) || is_beyond(north))
         };
-        let [west, south, east, north] = found.bounds.map(f64::abs);
-        let fits = if self.is_projected {
-            west.max(south).max(east).max(north) > 180.0
-        } else {
-            west.max(east) <= 180.0 && south.max(north) <= 90.0
-        };
-        (fits && [0, srid].contains(&found.srid)).then_some(found)
+        wkb::sound(bytes).filter(|it| !it.bounds.is_some_and(is_rounded))
     }
 
     /// Returns the id of a plain row, and its flags. `member` is the member `id` of its GeoJSON, and `property`
@@ -156,9 +173,12 @@ impl BatchHeads {
         });
     }
 
-    pub(crate) fn add_spelled(&mut self, mut line: Vec<u8>) {
+    pub(crate) fn add_spelled(&mut self, mut line: Vec<u8>, geometry: Option<&[u8]>) {
         line.pop_if(|it| *it == b'\n');
-        self.heads.push(RowHead::default());
+        self.heads.push(RowHead {
+            geometry,
+            ..RowHead::default()
+        });
         self.line_bytes += line.len();
         self.lines.push(line.into());
     }
@@ -184,7 +204,6 @@ pub(crate) struct BatchBuilder {
     pub(crate) rows: BatchHeads,
     /// First value of this row that its column cannot hold.
     unfit: Option<Unfit>,
-    buffer: Vec<u8>,
 }
 
 impl BatchBuilder {
@@ -205,7 +224,6 @@ impl BatchBuilder {
             id_column,
             rows: BatchHeads::default(),
             unfit: None,
-            buffer: Vec::new(),
         }
     }
 
@@ -238,11 +256,11 @@ impl BatchBuilder {
         let Some(id) = self.request.id(member, property) else {
             return false;
         };
-        let plain = wkb.and_then(|it| self.request.plain(it, &mut self.buffer));
+        let plain = wkb.and_then(|it| self.request.plain(it));
         if plain.is_some() != wkb.is_some() {
             return false;
         }
-        self.rows.add_plain(&id, plain.map(|it| it.wkb));
+        self.rows.add_plain(&id, plain.as_ref().map(|it| &*it.wkb));
         true
     }
 

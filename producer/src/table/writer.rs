@@ -1,8 +1,14 @@
 //! Writes the rows of a table as lines of GeoJSON features, or for a push as batches.
 
-use std::{fmt::Display, io, sync::mpsc};
+use std::{
+    collections::BTreeMap,
+    fmt::Display,
+    io,
+    sync::{Arc, mpsc},
+};
 
-use geoclaim_common::table::Cell;
+use geoclaim_common::table::{Cell, wkb::SoundGeometry};
+use parking_lot::Mutex;
 
 use super::{
     batches::{BatchSender, Batches},
@@ -15,6 +21,9 @@ use crate::{
 
 /// Number of batches by which the thread can be ahead of its reader.
 const AHEAD: usize = 2;
+
+/// Geometries that their lines cannot hold, by the indices of these. Clones share them.
+pub(crate) type KeptGeometries = Arc<Mutex<BTreeMap<u64, Vec<u8>>>>;
 
 /// The rows of a table.
 pub(crate) enum TableOutput {
@@ -47,7 +56,12 @@ pub(crate) struct FeatureWriter<'a> {
     has_not_finite: bool,
     /// Kinds of notes that count sources, and have counted this one.
     noted: Vec<NoteKind>,
-    has_rows: bool,
+    /// Number of the rows so far.
+    pub(crate) count: u64,
+    /// The exact geometry of this row, if a push gets that beside its line.
+    kept: Option<Vec<u8>>,
+    /// Takes these if there are no batches.
+    pub(crate) all_kept: KeptGeometries,
 }
 
 impl<'a> FeatureWriter<'a> {
@@ -66,7 +80,7 @@ impl<'a> FeatureWriter<'a> {
             let lines = Batches::start(move |to| {
                 let mut writer = FeatureWriter::new(RowTarget::Lines(to), name, notes, keys);
                 write(&mut writer)?;
-                if !writer.has_rows {
+                if writer.count == 0 {
                     to.text.extend(NO_FEATURES);
                 }
                 Ok(())
@@ -100,7 +114,9 @@ impl<'a> FeatureWriter<'a> {
             properties: Vec::new(),
             has_not_finite: false,
             noted: Vec::new(),
-            has_rows: false,
+            count: 0,
+            kept: None,
+            all_kept: KeptGeometries::default(),
         }
     }
 
@@ -128,6 +144,11 @@ impl<'a> FeatureWriter<'a> {
         self.has_not_finite = true;
     }
 
+    /// Lets a push have this geometry for the row, instead of that of its line.
+    pub(crate) fn keep(&mut self, geometry: Option<SoundGeometry<'_>>) {
+        self.kept = geometry.map(|it| it.wkb.into_owned());
+    }
+
     /// Ends the row. An empty geometry becomes null. Fails if nobody reads the rows any more.
     pub(crate) fn end(
         &mut self,
@@ -137,10 +158,14 @@ impl<'a> FeatureWriter<'a> {
         if std::mem::take(&mut self.has_not_finite) && self.builder().is_none() {
             self.notes.add(NoteKind::NotFinite, "");
         }
-        if geometry.is_some_and(|it| it.lacks_height) {
+        let converted = geometry.filter(|_| self.kept.is_none());
+        if converted.is_some_and(|it| it.has_curves) {
+            self.note_source(NoteKind::Curves);
+        }
+        if converted.is_some_and(|it| it.lacks_height) {
             self.notes.add(NoteKind::MissingOrdinate, "");
         }
-        if geometry.is_some_and(|it| it.has_measures) {
+        if converted.is_some_and(|it| it.has_measures) {
             self.note_source(NoteKind::Measures);
         }
         let geometry = geometry.filter(|it| it.bounds.is_some());
@@ -177,8 +202,11 @@ impl<'a> FeatureWriter<'a> {
 
     /// Adds a line. `write` appends it up to its last brace.
     fn line(&mut self, write: impl FnOnce(&mut Vec<u8>)) -> io::Result<()> {
+        let kept = self.kept.take();
         match &mut self.to {
             RowTarget::Lines(to) => {
+                kept.into_iter()
+                    .for_each(|it| drop(self.all_kept.lock().insert(self.count, it)));
                 write(&mut to.text);
                 to.text.extend(b"}\n");
             }
@@ -186,7 +214,7 @@ impl<'a> FeatureWriter<'a> {
                 let mut line = Vec::new();
                 write(&mut line);
                 line.push(b'}');
-                builder.rows.add_spelled(line);
+                builder.rows.add_spelled(line, kept.as_deref());
             }
         }
         self.after_row()
@@ -194,7 +222,7 @@ impl<'a> FeatureWriter<'a> {
 
     /// Passes on the rows so far if they are enough. Fails if nobody reads them any more.
     pub(crate) fn after_row(&mut self) -> io::Result<()> {
-        self.has_rows = true;
+        self.count += 1;
         match &mut self.to {
             RowTarget::Lines(to) => to.send_if_full(),
             RowTarget::Batches(builder, _) if builder.is_full() => self.send_batch(),

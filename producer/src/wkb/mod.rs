@@ -3,33 +3,30 @@
 //! Hostile input cannot use much memory or stack: positions are written as they are read, and
 //! nested collections have a limit.
 
-#[cfg(any(feature = "parquet", feature = "postgis"))]
+mod curved_text;
 mod geodesic;
 mod text;
 mod writer;
 
 use std::{cell::Cell, io, str::FromStr as _};
 
+use geoclaim_common::table::{GeometryKind, GeometryTree};
 use geoclaim_geometry::{Bbox, geojson::Epsg};
 use geozero::{
     error::GeozeroError,
     wkb::{process_ewkb_geom, process_wkb_geom},
 };
 
-#[cfg(any(feature = "parquet", feature = "postgis"))]
 pub(crate) use geodesic::GeodesicEdges;
 #[cfg(feature = "postgis")]
 pub(crate) use text::hexadecimal_bytes;
-pub(crate) use text::{GEOMETRY_TYPES, is_geojson, is_text, of_text};
+pub(crate) use text::{is_geojson, is_text, of_text};
 use writer::Writer;
 
 /// Flags of PostGIS in the type of a geometry: Z, M and SRID.
 const EWKB_FLAGS: u32 = 0xe000_0000;
 
 const ENDS_EARLY: &str = "the geometry ends too early";
-
-/// Returns the positions to add between two others, each with its share of the way.
-pub(crate) type AddedPositions<'a> = &'a dyn Fn([f64; 2], [f64; 2]) -> Vec<([f64; 2], f64)>;
 
 /// Geometry in GeoJSON.
 #[derive(Debug)]
@@ -49,6 +46,8 @@ pub(crate) struct ConvertedGeometry {
     pub(crate) lacks_height: bool,
     /// Whether measures are left out.
     pub(crate) has_measures: bool,
+    /// Whether arcs or geodesic edges have become straight ones.
+    pub(crate) has_curves: bool,
 }
 
 impl ConvertedGeometry {
@@ -66,24 +65,51 @@ impl ConvertedGeometry {
 /// # Errors
 /// Returns a description of the problem, such as a curve, which GeoJSON does not have.
 pub(crate) fn to_geojson(bytes: &[u8]) -> Result<ConvertedGeometry, String> {
-    to_geojson_along(bytes, None)
-}
-
-/// Converts a geometry like [`to_geojson`], and adds positions along its edges.
-pub(crate) fn to_geojson_along(
-    bytes: &[u8],
-    edges: Option<AddedPositions<'_>>,
-) -> Result<ConvertedGeometry, String> {
-    convert(bytes, edges, false)
+    convert(bytes, false)
 }
 
 /// Does the same, but writes a whole number with a decimal, as GDAL does. An id from the content of a
 /// feature depends on its bytes.
-pub(crate) fn to_geojson_as_gdal(
+pub(crate) fn to_geojson_as_gdal(bytes: &[u8]) -> Result<ConvertedGeometry, String> {
+    convert(bytes, true)
+}
+
+/// Passes a geometry to `convert`, with short straight edges in place of its arcs and of geodesic `edges`.
+pub(crate) fn straightened(
     bytes: &[u8],
-    edges: Option<AddedPositions<'_>>,
+    edges: Option<&GeodesicEdges>,
+    convert: fn(&[u8]) -> Result<ConvertedGeometry, String>,
 ) -> Result<ConvertedGeometry, String> {
-    convert(bytes, edges, true)
+    let own = convert(bytes);
+    if own
+        .as_ref()
+        .map_or_else(|problem| !is_curve(problem), |_| edges.is_none())
+    {
+        return own;
+    }
+    let (tree, srid) = GeometryTree::read(bytes).ok_or("the curve is invalid")?;
+    let GeometryKind {
+        number,
+        has_measures,
+        ..
+    } = tree.kind;
+    Ok(ConvertedGeometry {
+        crs: epsg(srid)?,
+        names_wgs84: srid == 4326,
+        has_measures,
+        has_curves: !matches!(number, 1 | 4),
+        ..convert(&straight(tree, edges)?.wkb())?
+    })
+}
+
+/// Returns a geometry as GeoJSON can hold it.
+pub(crate) fn straight(
+    tree: GeometryTree,
+    edges: Option<&GeodesicEdges>,
+) -> Result<GeometryTree, String> {
+    let mut tree = tree.straight();
+    edges.map_or(Ok(()), |it| it.follow(&mut tree))?;
+    Ok(tree)
 }
 
 /// Returns whether the problem of a geometry is that it has a curve.
@@ -91,14 +117,10 @@ pub(crate) fn is_curve(problem: &str) -> bool {
     problem.ends_with("curve")
 }
 
-fn convert(
-    bytes: &[u8],
-    edges: Option<AddedPositions<'_>>,
-    has_decimals: bool,
-) -> Result<ConvertedGeometry, String> {
+fn convert(bytes: &[u8], has_decimals: bool) -> Result<ConvertedGeometry, String> {
     let (rest, code) = (Cell::new(bytes), type_code(bytes)?);
     let is_ewkb = code & EWKB_FLAGS != 0;
-    let mut writer = Writer::new(&rest, is_ewkb, has_decimals, edges);
+    let mut writer = Writer::new(&rest, is_ewkb, has_decimals);
     let read = match is_ewkb {
         true => process_ewkb_geom(&mut UnreadBytes(&rest), &mut writer),
         false => process_wkb_geom(&mut UnreadBytes(&rest), &mut writer),
@@ -122,6 +144,7 @@ fn convert(
             .filter(|it| it.is_finite())
             .fold(0.0, |most, it| it.abs().max(most)),
         lacks_height: writer.lacks_height,
+        has_curves: false,
         has_measures: if is_ewkb {
             code & 0x4000_0000 != 0
         } else {

@@ -10,7 +10,7 @@ use wkt::{
 };
 
 /// Names of the geometry types, by their number in WKB from 1 on.
-pub(crate) const GEOMETRY_TYPES: [&str; 7] = [
+const GEOMETRY_TYPES: [&str; 7] = [
     "Point",
     "LineString",
     "Polygon",
@@ -20,8 +20,11 @@ pub(crate) const GEOMETRY_TYPES: [&str; 7] = [
     "GeometryCollection",
 ];
 
-/// Types that only GDAL converts.
-const CURVES: [&str; 5] = [
+/// Types that the crate `wkt` lacks.
+const CURVES: [&str; 8] = [
+    "POLYHEDRALSURFACE",
+    "TIN",
+    "TRIANGLE",
     "CIRCULARSTRING",
     "COMPOUNDCURVE",
     "CURVEPOLYGON",
@@ -179,13 +182,20 @@ pub(crate) fn of_text(text: &str) -> Result<Vec<u8>, String> {
             return Err("text follows the WKT".to_owned());
         }
     }
-    let geometry: Wkt = with_dimensions(text).parse().map_err(|cause| {
-        let upper = text.to_ascii_uppercase();
-        match CURVES.iter().any(|name| upper.contains(name)) {
-            true => "GeoJSON has no such geometry as a curve".to_owned(),
-            false => format!("the geometry is no valid WKT ({cause})"),
+    let upper = text.to_ascii_uppercase();
+    if CURVES.iter().any(|name| upper.contains(name)) || upper.contains("NAN") {
+        let mut wkb = super::curved_text::parse(&upper)
+            .ok_or("the geometry is no valid WKT")?
+            .wkb();
+        if let Some(srid) = srid {
+            wkb[4] |= HAS_SRID.to_le_bytes()[3];
+            wkb.splice(5..5, srid.to_le_bytes());
         }
-    })?;
+        return Ok(wkb);
+    }
+    let geometry: Wkt = with_dimensions(text)
+        .parse()
+        .map_err(|cause| format!("the geometry is no valid WKT ({cause})"))?;
     let mut writer = EwkbWriter {
         bytes: Vec::new(),
         srid,

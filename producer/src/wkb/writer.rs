@@ -2,13 +2,12 @@
 
 use std::{cell::Cell, fmt::Write as _};
 
-use geoclaim_common::limits;
 use geozero::{
     CoordDimensions, GeomProcessor,
     error::{GeozeroError, Result as Step},
 };
 
-use super::{AddedPositions, EWKB_FLAGS, type_code};
+use super::{EWKB_FLAGS, type_code};
 
 /// Maximum depth of nested collections. `geozero` has no limit of its own.
 pub(super) const DEPTH: usize = 32;
@@ -28,22 +27,12 @@ pub(super) struct Writer<'a> {
     depth: usize,
     pub(super) srid: u32,
     pub(super) bounds: [f64; 4],
-    edges: Option<AddedPositions<'a>>,
-    /// Last position of the present line, with its height.
-    last: Option<([f64; 2], Option<f64>)>,
-    /// Number of positions that were added along edges.
-    added: usize,
     pub(super) lacks_height: bool,
 }
 
 impl<'a> Writer<'a> {
     /// `rest` has the bytes that `geozero` has not read. With `has_decimals`, a whole number gets one.
-    pub(super) fn new(
-        rest: &'a Cell<&'a [u8]>,
-        is_ewkb: bool,
-        has_decimals: bool,
-        edges: Option<AddedPositions<'a>>,
-    ) -> Self {
+    pub(super) fn new(rest: &'a Cell<&'a [u8]>, is_ewkb: bool, has_decimals: bool) -> Self {
         Self {
             rest,
             is_ewkb,
@@ -52,9 +41,6 @@ impl<'a> Writer<'a> {
             text: String::with_capacity(rest.get().len() * 2 + 64),
             depth: 0,
             srid: 0,
-            edges,
-            last: None,
-            added: 0,
             lacks_height: false,
             bounds: [
                 f64::INFINITY,
@@ -196,25 +182,8 @@ impl GeomProcessor for Writer<'_> {
         }
         self.lacks_height |= z.is_some_and(f64::is_nan);
         let z = z.filter(|z| !z.is_nan());
-        let last = self.last.replace(([x, y], z));
-        // The points of a multi-point have no edges.
-        if let Some((edges, (from, height))) =
-            self.edges.zip(last).filter(|_| at > 0 && self.parts.0 != 1)
-        {
-            for (position, share) in edges(from, [x, y]) {
-                self.added += 1;
-                self.write_position(
-                    position,
-                    height.zip(z).map(|(from, to)| from + (to - from) * share),
-                );
-                self.text.push(',');
-            }
-        }
         self.write_position([x, y], z);
-        match self.added > limits::GEODESIC_POSITIONS {
-            true => refuse("its geodesic edges need too many positions; divide the geometry"),
-            false => Ok(()),
-        }
+        Ok(())
     }
 
     fn point_begin(&mut self, at: usize) -> Step<()> {

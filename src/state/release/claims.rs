@@ -1,4 +1,7 @@
 //! Large geometries. Each is a body in the store, and its row has the envelope of that.
+//!
+//! The body is a GeoJSON feature, of which a copy can fetch a part. A geometry that GeoJSON cannot hold exactly, or that
+//! has no place in WGS 84, is WKB instead.
 
 use std::sync::Arc;
 
@@ -7,8 +10,9 @@ use geoclaim_common::{
     envelope::Content,
     fetch::{BodyDestination, fetch},
     store::Store,
+    table::wkb,
 };
-use geoclaim_geometry::geojson::BodyCrs;
+use geoclaim_geometry::geojson::{Epsg, ScanOptions};
 use geoclaim_producer::{
     PublishSettings,
     publish::table::prepare_feature,
@@ -16,10 +20,13 @@ use geoclaim_producer::{
 };
 use object_store::ObjectStoreExt as _;
 
-use super::place::feature_of_geometry;
+use super::{from_geojson::scan_feature, manifest::ReleasedTable, place::feature_of_geometry};
 
 /// Member of the envelope with the SHA-256 of the WKB, by which a push knows the geometry again.
 const WKB_DIGEST: &str = "wkb_sha256";
+
+/// Member of the envelope of a body that is WKB. It has the name of the edges, or `planar`.
+const WKB_EDGES: &str = "wkb_edges";
 
 /// The envelope in a row. Its ids are placeholders.
 #[derive(Debug)]
@@ -37,6 +44,26 @@ fn digest_of(wkb: &[u8]) -> String {
     format!("\"{}\"", Digest::of(wkb))
 }
 
+fn edges_of(table: &ReleasedTable) -> String {
+    serde_json::Value::from(table.schema.edges.as_deref().unwrap_or("planar")).to_string()
+}
+
+/// Returns the GeoJSON body of a geometry, if that gives the same WKB back.
+fn exact_feature(geometry: &[u8], table: &ReleasedTable) -> Option<bytes::Bytes> {
+    let has_place = !table.has_own_boxes && table.schema.edges.is_none();
+    let text = has_place.then(|| feature_of_geometry(geometry))?.ok()?;
+    let scanned = || {
+        scan_feature(
+            &text,
+            ScanOptions::default(),
+            table.schema.system.body_crs(),
+        )
+        .ok()?
+        .1
+    };
+    (wkb::plain(geometry).is_some() || scanned().is_some_and(|it| it == geometry)).then_some(text)
+}
+
 impl GeometryClaim {
     pub(crate) fn parse(text: &str) -> Result<Self, Fault> {
         let damaged = |why: &str| {
@@ -52,39 +79,86 @@ impl GeometryClaim {
         }
     }
 
-    /// Returns whether it stands for this geometry in a system.
-    pub(super) fn is_of(&self, wkb: &[u8], epsg: u16) -> bool {
-        self.envelope.crs == format!("EPSG:{epsg}")
-            && self.envelope.others.get(WKB_DIGEST) == Some(&digest_of(wkb))
+    /// Returns whether its body is WKB.
+    pub(crate) fn is_wkb(&self) -> bool {
+        self.envelope.others.contains_key(WKB_EDGES)
+    }
+
+    /// Returns whether it stands for this geometry in a table.
+    pub(super) fn is_of(&self, wkb: &[u8], table: &ReleasedTable) -> bool {
+        let others = &self.envelope.others;
+        let has_edges = others
+            .get(WKB_EDGES)
+            .map_or(table.schema.edges.is_none(), |it| *it == edges_of(table));
+        has_edges
+            && self.envelope.crs == Epsg(table.schema.system.epsg).to_string()
+            && others.get(WKB_DIGEST) == Some(&digest_of(wkb))
     }
 
     /// Returns the body of a large geometry, and the text of its claim.
     pub(super) fn make(
         id: &str,
         wkb: &[u8],
-        crs: BodyCrs,
+        table: &ReleasedTable,
         settings: &PublishSettings,
     ) -> Result<(Body, String), Fault> {
         let cannot =
             |why: String| Fault::malformed(format!("cannot store the feature {id:?}: {why}"));
-        let text = feature_of_geometry(wkb).map_err(cannot)?;
-        if text.len() as u64 > settings.body_bytes {
+        let text = exact_feature(wkb, table);
+        let (length, format) = text
+            .as_ref()
+            .map_or((wkb.len(), "WKB"), |it| (it.len(), "GeoJSON"));
+        if length as u64 > settings.body_bytes {
             let why = format!(
-                "its geometry has {} bytes as GeoJSON; raise the maximum size of a body",
-                text.len()
+                "its geometry has {length} bytes as {format}; raise the maximum size of a body"
             );
             return Err(cannot(why).about(Setting::BodyBytes));
         }
-        let mut stored = settings.clone();
-        stored.inline_limit_bytes = 0;
-        let (mut envelope, body) = prepare_feature("0", text, crs, &stored).map_err(cannot)?;
-        envelope.others = [(WKB_DIGEST.to_owned(), digest_of(wkb))].into();
+        let (mut envelope, body) = match text {
+            Some(text) => Self::of_feature(text, table, settings),
+            None => Self::of_wkb(wkb, table, settings),
+        }
+        .map_err(cannot)?;
+        envelope
+            .others
+            .insert(WKB_DIGEST.to_owned(), digest_of(wkb));
         "0".clone_into(&mut envelope.event_id);
-        let body = body.ok_or_else(|| cannot("it has no claim check".to_owned()))?;
         Ok((
             body,
             String::from_utf8(envelope.encode()).unwrap_or_default(),
         ))
+    }
+
+    fn of_feature(
+        text: bytes::Bytes,
+        table: &ReleasedTable,
+        settings: &PublishSettings,
+    ) -> Result<(Envelope, Body), String> {
+        let mut stored = settings.clone();
+        stored.inline_limit_bytes = 0;
+        let (mut envelope, body) =
+            prepare_feature("0", text, table.schema.system.body_crs(), &stored)?;
+        envelope.others.clear();
+        Ok((envelope, body.ok_or("it has no claim check")?))
+    }
+
+    fn of_wkb(
+        wkb: &[u8],
+        table: &ReleasedTable,
+        settings: &PublishSettings,
+    ) -> Result<(Envelope, Body), String> {
+        let level = settings
+            .zstd_level
+            .unwrap_or(geoclaim_common::encoding::LEVEL);
+        let body = Body::new(bytes::Bytes::copy_from_slice(wkb)).compressed(level, &settings.spool);
+        let body = body.map_err(|error| error.to_string())?;
+        let mut envelope = Envelope::deleted("0", "0");
+        envelope.content = Content::Claim(body.claim());
+        envelope.crs = Epsg(table.schema.system.epsg).to_string();
+        envelope
+            .others
+            .insert(WKB_EDGES.to_owned(), edges_of(table));
+        Ok((envelope, body))
     }
 }
 
@@ -96,7 +170,7 @@ pub(super) fn damaged_feature(id: &str, why: &str) -> Fault {
 }
 
 /// Downloads and verifies a body of a release.
-pub(super) async fn fetch_body(
+pub(crate) async fn fetch_body(
     store: &Store,
     check: ClaimCheck,
     spool: &Spool,

@@ -25,7 +25,7 @@ use super::{
     from_geojson::{feature_head, scan_feature, typed, untyped},
     lazy::{LazyBatch, LazyBatches},
     manifest::{ChangeSet, ReleaseTally, ReleasedTable},
-    place::{body_crs, widened},
+    place::widened,
     staged::digest_of_number,
 };
 
@@ -240,7 +240,7 @@ impl<'t> FeatureBatch<'t> {
         let scanned = scan_feature(
             body,
             ScanOptions::default(),
-            body_crs(self.table.schema.epsg),
+            self.table.schema.system.body_crs(),
         );
         let (found, wkb) = scanned.map_err(|it| damaged_feature(head.id, &it.problem))?;
         let (flags, members) = feature_head(head.id, body, &found);

@@ -11,7 +11,7 @@ use geoclaim_common::{
     table::{
         BinaryText, Cell, CellType, Column, ColumnBuilder, HeadBuilder, JsonColumns, JsonWriter,
         RowHead, Rows, Unfit,
-        arrow_array::{ArrayRef, StringArray, cast::AsArray as _},
+        arrow_array::{ArrayRef, BinaryArray, StringArray, cast::AsArray as _},
     },
     values::members,
 };
@@ -77,6 +77,18 @@ pub(crate) fn untyped(heads: HeadBuilder, properties: StringArray) -> Rows {
     static COLUMNS: LazyLock<Arc<[Column]>> =
         LazyLock::new(|| [Column::new("", CellType::Json)].into());
     heads.finish(Arc::clone(&COLUMNS), vec![Arc::new(properties)])
+}
+
+/// Returns untyped rows with a second column, which has the geometries that GeoJSON gives them.
+pub(crate) fn with_spelled(mut rows: Rows, spelled: BinaryArray) -> Rows {
+    rows.columns = [rows.columns[0].clone(), Column::new("", CellType::Binary)].into();
+    rows.cells.push(Arc::new(spelled));
+    rows
+}
+
+/// Returns that column.
+pub(crate) fn spelled(rows: &Rows) -> Option<BinaryArray> {
+    Some(rows.cells.get(1)?.as_binary().clone())
 }
 
 /// Gives untyped rows these columns. Also returns the first row with a value that does not fit, and has become null.

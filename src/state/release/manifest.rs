@@ -5,9 +5,10 @@ use std::sync::Arc;
 use geoclaim_common::{
     Fault, FaultKind, Setting,
     schema::SchemaColumn,
+    system::{ReferenceSystem, WGS_84},
     table::{BinaryText, Column, RowDigest, Rows, Spelling},
 };
-use geoclaim_consumer::sink::table::TableShape;
+use geoclaim_consumer::{areas::AreaSet, sink::table::TableShape};
 use geoclaim_producer::IdRule;
 use serde::{Deserialize, Serialize};
 
@@ -67,7 +68,10 @@ pub(crate) struct ReleasedTable {
     /// Tally of the same features in a release of format 1, which a topic may have noted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) earlier_tally: Option<ReleaseTally>,
-    /// Box around all features, in WGS 84.
+    /// Whether the boxes of its rows and parts are in its own system, which cannot be transformed to WGS 84.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) has_own_boxes: bool,
+    /// Box around all features in WGS 84, unless the table has its own boxes.
     pub(crate) extent: Option<[f64; 4]>,
     /// Length of the large bodies, before compression.
     #[serde(default)]
@@ -243,6 +247,7 @@ impl ReleasedTable {
     pub(crate) fn new(schema: TableShape, rules: InputRules) -> Self {
         Self {
             is_format_1: false,
+            has_own_boxes: schema.system.check_transformable().is_err(),
             name: String::new(),
             schema,
             is_from_format_1: false,
@@ -276,8 +281,29 @@ impl ReleasedTable {
             .cloned()
             .map(SchemaColumn::of)
             .collect();
+        table.has_own_boxes = self.has_own_boxes;
         table.is_from_format_1 = self.has_values_of_format_1();
         table
+    }
+
+    /// Lets a result in WGS 84 hold the parts of projected features that are cut at the antimeridian.
+    pub(crate) fn make_room_for_cuts(&self, result: &mut TableShape) {
+        let crosses = self
+            .extent
+            .is_some_and(|[west, _, east, _]| east - west == 360.0);
+        if crosses && result.system.epsg == WGS_84 && self.schema.system.epsg != WGS_84 {
+            result.allow_parts();
+        }
+    }
+
+    /// Returns the form of some areas that its rows are compared with.
+    pub(crate) fn areas_for(
+        &self,
+        areas: Option<&Arc<AreaSet>>,
+    ) -> Result<Option<Arc<AreaSet>>, Fault> {
+        areas
+            .map(|it| it.for_table(&self.schema.system, self.has_own_boxes))
+            .transpose()
     }
 
     /// Returns whether its rows have only what format 1 could record.
@@ -288,7 +314,16 @@ impl ReleasedTable {
     /// Returns whether it has the shape and the rules of another table, as far as its format records them.
     pub(crate) fn describes(&self, other: &Self) -> bool {
         let is_same = if self.has_values_of_format_1() {
-            self.schema.of_copy() == other.schema.of_copy()
+            let mut recorded = other.schema.of_copy().straight();
+            recorded.system = ReferenceSystem::of_code(recorded.system.epsg);
+            // Empty geometries and arcs have had no say in these.
+            if recorded.geometry_type.is_none() || !other.schema.is_straight() {
+                recorded
+                    .geometry_type
+                    .clone_from(&self.schema.geometry_type);
+                recorded.heights = self.schema.heights;
+            }
+            self.schema.of_copy() == recorded
         } else {
             self.schema == other.schema
         };

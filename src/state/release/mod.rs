@@ -38,16 +38,16 @@ mod to_geojson;
 mod write;
 
 pub(crate) use announced::{Announced, ReleaseAhead};
-pub(crate) use claims::{BodyStorage, GeometryClaim};
+pub(crate) use claims::{BodyStorage, GeometryClaim, fetch_body};
 pub(crate) use compare::{Comparer, TableComparison};
 pub(crate) use files::{ReleaseFiles, ReleasePointer, check_name, datasets, no_dataset, released};
-pub(crate) use from_geojson::{feature_head, scan_feature, typed, untyped};
+pub(crate) use from_geojson::{feature_head, scan_feature, spelled, typed, untyped, with_spelled};
 pub(crate) use lazy::{BatchTaker, LazyBatch};
 pub(crate) use manifest::{
     ChangeSet, InputRules, Release, ReleaseTally, ReleasedTable, spelling_of,
 };
-pub(crate) use place::{body_crs, epsg_of, feature_of_geometry, widened};
-pub(crate) use rewrite::{Rewrite, RowProblem};
+pub(crate) use place::{feature_of_geometry, straight, straight_rows, widened};
+pub(crate) use rewrite::{LARGE_BYTES, Rewrite, RowProblem};
 pub(crate) use staged::{
     Basis, StagedRows, StagedTable, Staging, digest_of_entry, digest_of_number,
 };
@@ -58,5 +58,5 @@ pub(crate) use {
     from_geojson::as_format_1,
     lazy::{LazyBatches, lazy},
     part::free_name,
-    place::edges_of,
+    place::ordering_box,
 };

@@ -2,11 +2,12 @@
 //!
 //! It has the columns of the table, and then those of [`OWN`]. A part of the index has only the latter.
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 use bytes::Bytes;
+use geoclaim_common::system::WGS_84;
 use geoclaim_common::table::{
-    Cell, CellType, Column, RowDigest, Rows,
+    Cell, CellType, Column, GeometryKind, RowDigest, Rows,
     arrow_array::{
         Array as _, ArrayRef, Float32Array, RecordBatch, StringArray, StructArray, UInt8Array,
         builder::StringBuilder, cast::AsArray as _, new_null_array, types::Float32Type,
@@ -14,7 +15,7 @@ use geoclaim_common::table::{
     arrow_schema::{DataType, Field, Schema},
     wkb,
 };
-use geoclaim_consumer::sink::table::{GEOMETRY_TYPES, TableKey, TableShape};
+use geoclaim_consumer::sink::table::{TableKey, TableShape};
 use parquet::{
     arrow::{
         ArrowWriter, ProjectionMask,
@@ -111,28 +112,42 @@ fn boxes_of(rows: &Rows, kind: &CellType) -> Result<ArrayRef> {
     )?))
 }
 
-/// Returns the metadata of GeoParquet. It names no covering, because a row without a geometry can have a box.
-fn geo(rows: &Rows, shape: &TableShape, name: &str) -> String {
-    let found = (0..rows.len()).filter_map(|row| wkb::type_of(rows.geometry(row)?));
-    let types = std::collections::BTreeSet::from_iter(found).into_iter();
-    let types = types.filter_map(|(number, has_heights)| {
-        let name = GEOMETRY_TYPES.get(number.checked_sub(1)?)?;
-        Some(format!("{name}{}", if has_heights { " Z" } else { "" }))
-    });
-    let mut column = json!({"encoding": "WKB", "geometry_types": Vec::from_iter(types)});
-    if shape.epsg != 4_326 {
-        // The standard takes only PROJJSON. The manifest has the code.
-        column["crs"] = serde_json::Value::Null;
+/// Returns the metadata of GeoParquet, unless the rows have curves or measures, which that does not allow. It names no
+/// covering, because a row without a geometry can have a box.
+fn geo(rows: &Rows, shape: &TableShape, name: &str) -> Option<String> {
+    let kinds = BTreeSet::from_iter(
+        rows.geometries
+            .iter()
+            .flatten()
+            .filter_map(GeometryKind::of),
+    );
+    let may_have_arcs = |kind: &GeometryKind| kind.number == 7 && !shape.extended_types.is_empty();
+    if kinds
+        .iter()
+        .any(|it| *it != it.straight() || may_have_arcs(it))
+    {
+        return None;
     }
-    json!({"version": "1.1.0", "primary_column": name, "columns": {name: column}}).to_string()
+    let types = Vec::from_iter(kinds.iter().map(ToString::to_string));
+    let mut column = json!({"encoding": "WKB", "geometry_types": types});
+    if shape.system.epsg != WGS_84 || !shape.system.is_plain() {
+        column["crs"] = shape.system.projjson().into();
+    }
+    if shape.edges.is_some() {
+        column["edges"] = "spherical".into();
+    }
+    Some(json!({"version": "1.1.0", "primary_column": name, "columns": {name: column}}).to_string())
 }
 
 /// Returns the part with these rows of a table; without its shape, that of an index.
 pub(super) fn encode(rows: &Rows, shape: Option<&TableShape>) -> Result<Bytes> {
     let names = OWN.map(|it| free_name(it, &rows.columns));
     let types = own_types();
-    let mut metadata =
-        Vec::from_iter(shape.map(|it| KeyValue::new("geo".to_owned(), geo(rows, it, &names[0]))));
+    let mut metadata = Vec::from_iter(
+        shape
+            .and_then(|it| geo(rows, it, &names[0]))
+            .map(|it| KeyValue::new("geo".to_owned(), it)),
+    );
     let mut ids: ArrayRef = Arc::new(rows.ids.clone());
     if let Some(TableKey::Column(key)) = shape.map(|it| &it.key)
         && let Some(at) = rows.columns.iter().position(|it| it.name == *key)

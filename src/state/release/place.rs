@@ -1,31 +1,55 @@
-//! The place of a row: its box in WGS 84, and the order of the parts.
+//! The place of a row: its box, and the order of the parts. Also its geometry as GeoJSON can hold it.
 
 use std::borrow::Cow;
 
 use bytes::Bytes;
-use geoclaim_common::table::{Rows, by_id, wkb};
-use geoclaim_geometry::{
-    extent::{LongEdges, MeasureOptions, measure},
-    geojson::{BodyCrs, Epsg},
+use geoclaim_common::{
+    Fault,
+    system::WGS_84,
+    table::{GeometryKind, GeometryTree, Rows, arrow_array::BinaryArray, by_id, wkb},
 };
+use geoclaim_geometry::extent::{LongEdges, MeasureOptions, measure};
 use geoclaim_producer::PublishSettings;
+use serde_json::json;
 
-use super::super::place::key_of_box;
+use super::{super::place::key_of_box, manifest::ReleasedTable};
 
-/// Returns the system with an EPSG code, as a scan takes it.
-pub(crate) fn body_crs(epsg: u16) -> BodyCrs {
-    match epsg {
-        4_326 => BodyCrs::IgnoredMember,
-        code => BodyCrs::Epsg(Epsg(code)),
+/// Number of metres that count as a degree in the order of rows whose boxes are in their own system.
+const DEGREE: f64 = 131_072.0;
+
+/// Returns a geometry as GeoJSON can hold it. `edges` are those of its table.
+pub(crate) fn straight<'a>(wkb: &'a [u8], edges: Option<&str>) -> Result<Cow<'a, [u8]>, String> {
+    let is_usual = |kind: GeometryKind| kind == kind.straight() && kind.number < 7;
+    if edges.is_none() && GeometryKind::of(wkb).is_some_and(is_usual) {
+        return Ok(wkb.into());
     }
+    let (tree, _) = GeometryTree::read(wkb).ok_or("its geometry is no valid WKB")?;
+    Ok(geoclaim_producer::straight_geometry(tree, edges)?
+        .wkb()
+        .into())
 }
 
-/// Returns the EPSG code of such a system.
-pub(crate) fn epsg_of(crs: BodyCrs) -> u16 {
-    match crs {
-        BodyCrs::Epsg(epsg) => epsg.0,
-        _ => 4_326,
+/// Does the same for all rows of a table with some shape.
+pub(crate) fn straight_rows(
+    rows: Rows,
+    shape: &geoclaim_consumer::sink::table::TableShape,
+) -> Result<Rows, Fault> {
+    if shape.is_straight() {
+        return Ok(rows);
     }
+    let geometry = |row: usize| {
+        let straight = rows
+            .geometry(row)
+            .map(|it| straight(it, shape.edges.as_deref()))
+            .transpose();
+        straight.map_err(|why| {
+            Fault::malformed(format!("cannot read the feature {:?}: {why}", rows.id(row)))
+        })
+    };
+    let geometries = (0..rows.len())
+        .map(geometry)
+        .collect::<Result<BinaryArray, _>>()?;
+    Ok(Rows { geometries, ..rows })
 }
 
 /// Returns the GeoJSON feature that has only this geometry.
@@ -36,21 +60,50 @@ pub(crate) fn feature_of_geometry(wkb: &[u8]) -> Result<Bytes, String> {
     Ok(text.into())
 }
 
-/// Returns the box of a geometry, unless that is empty. `options` has its reference system.
+/// Returns the box of a geometry of a table, unless that is empty. `options` has its reference system.
 pub(super) fn box_of(
     geometry: &[u8],
+    table: &ReleasedTable,
     options: &MeasureOptions,
 ) -> Result<Option<[f32; 4]>, String> {
     let Some(planar @ [west, south, east, north]) = wkb::bounds(geometry).flatten() else {
         return Ok(None);
     };
+    let shape = &table.schema;
+    let edges = shape.edges.as_deref();
     // Otherwise an edge can cross the antimeridian, or a position can lie on it or on a pole.
     let is_simple =
         east - west < 180.0 && west > -180.0 && east < 180.0 && south > -90.0 && north < 90.0;
-    if is_simple && options.scan.crs == BodyCrs::IgnoredMember {
+    if edges.is_none() && (table.has_own_boxes || (is_simple && shape.system.epsg == WGS_84)) {
         return Ok(Some(widened(planar)));
     }
-    let (extent, _) = measure(&feature_of_geometry(geometry)?, options).map_err(|it| it.problem)?;
+    let straight = straight(geometry, edges)?;
+    if table.has_own_boxes {
+        let [west, south, east, north] = wkb::bounds(&straight).flatten().unwrap_or(planar);
+        let crosses = west < -180.0 || east > 180.0;
+        return Ok(Some(widened(if crosses {
+            [west.min(-180.0), south, east.max(180.0), north]
+        } else {
+            [west, south, east, north]
+        })));
+    }
+    // An arc reaches farther than the edges that replace it.
+    let has_arcs = edges.is_none() && wkb::bounds(&straight) != Some(Some(planar));
+    let body = if has_arcs {
+        let corners = [
+            [west, south],
+            [east, south],
+            [east, north],
+            [west, north],
+            [west, south],
+        ];
+        json!({"type": "Polygon", "coordinates": [corners]})
+            .to_string()
+            .into()
+    } else {
+        feature_of_geometry(&straight)?
+    };
+    let (extent, _) = measure(&body, options).map_err(|it| it.problem)?;
     Ok(extent.bbox.map(|it| widened(it.to_array())))
 }
 
@@ -74,9 +127,21 @@ pub(crate) fn edges_of(rows: &Rows, row: usize) -> Option<[f64; 4]> {
     rows.bbox(row).map(|it| it.map(f64::from))
 }
 
+/// Returns the box of a row for its order. One in other units than degrees is shrunk, and moved into their range.
+pub(crate) fn ordering_box(rows: &Rows, row: usize) -> Option<[f64; 4]> {
+    let edges = edges_of(rows, row)?;
+    if edges.iter().all(|it| it.abs() <= 181.0) {
+        return Some(edges);
+    }
+    let turns = [0, 1].map(|axis| (edges[axis] / DEGREE / 360.0).round());
+    Some(std::array::from_fn(|at| {
+        edges[at] / DEGREE - 360.0 * turns[at % 2]
+    }))
+}
+
 /// Sorts by the class of the box, then along a Hilbert curve.
 pub(super) fn by_place(rows: &Rows, row: usize) -> u128 {
-    u128::from(key_of_box(edges_of(rows, row)).cast_unsigned()) << 64 | by_id(rows, row) >> 64
+    u128::from(key_of_box(ordering_box(rows, row)).cast_unsigned()) << 64 | by_id(rows, row) >> 64
 }
 
 /// Returns the planar box around two boxes.

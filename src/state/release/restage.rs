@@ -51,7 +51,8 @@ impl BatchTaker for Restager<'_> {
             let stage = |rows| {
                 StagedRows::of(
                     rows,
-                    shared.table.schema.epsg,
+                    None,
+                    shared.table.schema.system.epsg,
                     (Arc::clone(&shared.source), 0),
                     &Basis::Rows,
                 )

@@ -15,13 +15,13 @@ use super::{
     compare::{DELETED, TableComparison},
     files::ReleaseFiles,
     manifest::{Release, ReleasedTable},
-    place::{body_crs, box_of},
+    place::box_of,
     staged::{StagedBatch, StagedTable, number_of},
     write::{RowRole, TableWriter},
 };
 
 /// Size from which a batch is in memory alone, in bytes.
-const LARGE_BYTES: usize = 16 << 20;
+pub(crate) const LARGE_BYTES: usize = 16 << 20;
 
 /// Why rows cannot become part of a release.
 #[derive(Debug)]
@@ -59,7 +59,7 @@ pub(crate) struct Rewrite {
     table: StagedTable,
     comparison: TableComparison,
     columns: Arc<[Column]>,
-    epsg: u16,
+    next: ReleasedTable,
     options: MeasureOptions,
     large_bytes: usize,
     /// Whether the bodies of the release before are taken for sound.
@@ -76,13 +76,13 @@ impl Rewrite {
         trusts_bodies: bool,
     ) -> Self {
         let mut options = settings.measure;
-        options.scan.crs = body_crs(next.schema.epsg);
+        options.scan.crs = next.schema.system.body_crs();
         options.cover_bytes = 0;
         Self {
             table,
             comparison,
             columns: next.columns(),
-            epsg: next.schema.epsg,
+            next: next.clone(),
             options,
             large_bytes: large_bytes(settings),
             trusts_bodies,
@@ -163,7 +163,9 @@ impl Rewrite {
         let typed = rows.conformed(&self.columns);
         let typed =
             typed.map_err(|(row, unfit)| problem(row, &unfit_problem(&self.columns, &unfit)))?;
-        let mut heads = HeadBuilder::with_capacity(rows.len(), rows.geometries.value_data().len());
+        // Only a row with an earlier claim can lose its geometry. Otherwise, the geometries need no copy.
+        let has_claims = known.iter().any(|it| it.claim.is_some());
+        let mut heads = HeadBuilder::with_capacity(rows.len(), 0);
         let mut departures = HeadBuilder::default();
         for (row, place) in places.iter().enumerate() {
             let number = start + u64::from(*place);
@@ -188,7 +190,8 @@ impl Rewrite {
                     0
                 };
             } else if let (Some(geometry), None) = (head.geometry, head.bbox) {
-                head.bbox = box_of(geometry, &self.options).map_err(|why| problem(row, &why))?;
+                head.bbox = box_of(geometry, &self.next, &self.options)
+                    .map_err(|why| problem(row, &why))?;
             }
             if let Some(old) = old.filter(|it| is_changed && it.bbox != head.bbox) {
                 departures.push(RowHead {
@@ -197,12 +200,14 @@ impl Rewrite {
                     ..head.departure()
                 });
             }
+            head.geometry.take_if(|_| !has_claims);
             heads.push(head);
         }
-        Ok([
-            typed.with_heads(heads),
-            departures.with_nulls(&self.columns),
-        ])
+        let mut prepared = typed.with_heads(heads);
+        if !has_claims {
+            prepared.geometries = rows.geometries;
+        }
+        Ok([prepared, departures.with_nulls(&self.columns)])
     }
 
     /// Returns whether the large geometry of a row is the one that it has had.
@@ -211,7 +216,7 @@ impl Rewrite {
             return false;
         };
         match head.geometry.filter(|it| it.len() >= self.large_bytes) {
-            Some(wkb) => GeometryClaim::parse(claim).is_ok_and(|it| it.is_of(wkb, self.epsg)),
+            Some(wkb) => GeometryClaim::parse(claim).is_ok_and(|it| it.is_of(wkb, &self.next)),
             None => head.claim == Some(claim),
         }
     }

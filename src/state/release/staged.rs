@@ -4,10 +4,11 @@ use std::sync::{Arc, LazyLock};
 
 use geoclaim_common::{
     Fault,
+    system::ReferenceSystem,
     table::{
         CellType, Column, EncodedRows, HeadBuilder, RowDigest, RowDigester, RowFile, RowHead,
         RowSort, Rows, SortedBatches, StoredRows,
-        arrow_array::{UInt64Array, cast::AsArray as _, types::UInt64Type},
+        arrow_array::{BinaryArray, UInt64Array, cast::AsArray as _, types::UInt64Type},
         by_id,
     },
 };
@@ -21,7 +22,6 @@ use super::{
     super::{Worker, content_of, values_of},
     from_geojson::as_format_1,
     manifest::ReleaseTally,
-    place::body_crs,
     to_geojson::{feature_of, geometry_of},
 };
 
@@ -130,9 +130,9 @@ impl Basis {
             }
             Self::Topic(settings) => settings,
         };
-        let crs = body_crs(epsg);
+        let crs = ReferenceSystem::of_code(epsg).body_crs();
         let digest = |row: usize| {
-            let geometry = geometry_of(rows, row).ok()?;
+            let geometry = geometry_of(rows, row, None).ok()?;
             let text = feature_of(rows, row, geometry.as_bytes(), source.spelling);
             let (envelope, _) = prepare_feature(rows.id(row), text.into(), crs, settings).ok()?;
             Some(digest_of_entry(content_of(&envelope), values_of(&envelope)))
@@ -147,9 +147,10 @@ impl Basis {
 
 impl StagedRows {
     /// Prepares rows with coordinates in a system. They get their digests, unless they have them. `first` is the
-    /// index of the first one in its source.
+    /// index of the first one in its source. `spelled` has the geometries that GeoJSON gives them, if these differ.
     pub(crate) fn of(
         mut rows: Rows,
+        spelled: Option<BinaryArray>,
         epsg: u16,
         (source, first): (Arc<SourceFacts>, u64),
         basis: &Basis,
@@ -158,7 +159,11 @@ impl StagedRows {
             let all = digests(&rows, epsg);
             rows = rows.with_digests(all.into_iter());
         }
-        let compared = basis.digests(&rows, epsg, &source);
+        let spelled = spelled.map(|geometries| Rows {
+            geometries,
+            ..rows.clone()
+        });
+        let compared = basis.digests(spelled.as_ref().unwrap_or(&rows), epsg, &source);
         let mut keys = HeadBuilder::with_capacity(rows.len(), 0);
         for row in 0..rows.len() {
             keys.push(RowHead {

@@ -21,7 +21,7 @@ use super::{
     claims::{BodyStorage, GeometryClaim, fetch_body},
     files::ReleaseFiles,
     manifest::{ReleasedTable, spelling_of},
-    place::{body_crs, for_box},
+    place::{for_box, straight},
 };
 
 /// Makes the envelopes of the rows of a table.
@@ -61,10 +61,14 @@ pub(super) fn feature_of(rows: &Rows, row: usize, geometry: &[u8], spelling: Spe
     text
 }
 
-/// Returns the geometry in a row as GeoJSON.
-pub(super) fn geometry_of(rows: &Rows, row: usize) -> Result<String, String> {
+/// Returns the geometry in a row as GeoJSON. `edges` are those of its table.
+pub(super) fn geometry_of(rows: &Rows, row: usize, edges: Option<&str>) -> Result<String, String> {
     rows.geometry(row)
-        .map_or(Ok("null".to_owned()), geoclaim_producer::geojson_of_wkb)
+        .map_or(Ok("null".to_owned()), |it| geojson_of(it, edges))
+}
+
+fn geojson_of(wkb: &[u8], edges: Option<&str>) -> Result<String, String> {
+    geoclaim_producer::geojson_of_wkb(&straight(wkb, edges)?)
 }
 
 impl EnvelopeMaker {
@@ -84,16 +88,22 @@ impl EnvelopeMaker {
                 "cannot make the envelope of the feature {id:?}: {why}"
             ))
         };
+        let edges = self.table.schema.edges.as_deref();
         let geometry = match rows.claim(row).map(GeometryClaim::parse).transpose()? {
+            Some(claim) if claim.is_wkb() => {
+                let body =
+                    Handle::current().block_on(fetch_body(&self.store, claim.check, spool))?;
+                geojson_of(&body, edges).map_err(cannot)?.into()
+            }
             Some(claim) => {
                 let body =
                     Handle::current().block_on(fetch_body(&self.store, claim.check, spool))?;
                 let at = member(&body, 0..body.len(), "geometry");
                 body.slice(at.ok_or_else(|| cannot("its body has no geometry".to_owned()))?)
             }
-            None => geometry_of(rows, row).map_err(cannot)?.into(),
+            None => geometry_of(rows, row, edges).map_err(cannot)?.into(),
         };
-        let crs = body_crs(self.table.schema.epsg);
+        let crs = self.table.schema.system.body_crs();
         let text = feature_of(rows, row, &geometry, spelling_of(&self.table.schema));
         prepare_feature(
             id,
@@ -156,6 +166,8 @@ impl EnvelopeMaker {
         losses: &'a mut Losses,
         worker: &'a Worker,
     ) -> impl Iterator<Item = Result<FeatureRow, Fault>> + 'a {
+        let shape = &self.table.schema;
+        losses.merge(shape.losses(shape, Destination::GeoJson, false));
         let maker = Arc::new(self);
         let mut working = OrderedWork::new(worker);
         let mut pieces = Vec::new().into_iter();

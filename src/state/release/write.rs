@@ -26,7 +26,7 @@ use super::{
     files::ReleaseFiles,
     manifest::{Base, ChangeSet, Release, ReleasedTable},
     part,
-    place::{body_crs, by_place, edges_of, for_box, joined},
+    place::{by_place, edges_of, for_box, joined},
 };
 
 /// Most change sets in a manifest, and so after a base.
@@ -94,7 +94,9 @@ fn extends(before: &ReleasedTable, now: &ReleasedTable) -> bool {
     };
     !before.is_format_1
         && before.is_from_format_1 == now.is_from_format_1
-        && before.schema.epsg == now.schema.epsg
+        && before.schema.system == now.schema.system
+        && before.schema.edges == now.schema.edges
+        && before.has_own_boxes == now.has_own_boxes
         && before.columns().iter().all(stays)
 }
 
@@ -224,8 +226,12 @@ impl TableWriter {
             std::mem::replace(&mut self.large, (RowFile::new(worker.spool()), Vec::new()));
         worker.begin("large geometries written to the store");
         worker.count_to(list.len() as u64);
-        let shared = Arc::new((file, self.settings.clone(), bodies.clone()));
-        let crs = body_crs(self.table.schema.epsg);
+        let shared = Arc::new((
+            file,
+            self.settings.clone(),
+            bodies.clone(),
+            self.table.clone(),
+        ));
         let mut working = OrderedWork::new(worker);
         let mut bytes = 0;
         let count = list.len();
@@ -233,13 +239,13 @@ impl TableWriter {
             let is_alone = stored.bytes as u64 >= self.settings.spool.from_bytes / 4;
             let shared = Arc::clone(&shared);
             working.push(move || {
-                let (file, settings, bodies) = &*shared;
+                let (file, settings, bodies, table) = &*shared;
                 let rows = file.read(&stored)?;
                 let head = rows.head(0);
                 let (body, claim) = GeometryClaim::make(
                     head.id,
                     head.geometry.unwrap_or_default(),
-                    crs,
+                    table,
                     &for_box(settings, head.bbox),
                 )?;
                 let written = Handle::current().block_on(bodies.put(&body))?;
@@ -292,6 +298,7 @@ impl TableWriter {
                 index: put_list(&store_index(&index.finish()?, files, worker)?)?,
             };
         }
+        self.table.extent.take_if(|_| self.table.has_own_boxes);
         Ok(StoredTable {
             table: self.table,
             bytes,

@@ -136,10 +136,7 @@ async fn pulled_layers(args: &ConsumeArgs) -> Result<Vec<PullJob>, Failure> {
         Err(_) if aoi.is_some() => Vec::new(),
         jobs => jobs?,
     };
-    let areas = || {
-        aoi.map(|it| args.filters.areas(it).map(geoclaim::AreaSet::new))
-            .transpose()
-    };
+    let areas = || aoi.map(|it| args.filters.areas(it)).transpose();
     jobs.into_iter()
         .map(|job| Ok(job.given(areas()?, PullJob::areas)))
         .collect()

@@ -193,6 +193,7 @@ fn job_of_files(args: &PublishArgs) -> Result<(PublishJob, Option<InputSize>), F
         max_delete,
         accept_row_security,
     } = &args.deletions;
+    args.input.check_crs()?;
     let has_files = !args.input.files.is_empty();
     if *delete_missing && !has_files {
         return Err(Failure::misuse(

@@ -2,9 +2,13 @@
 
 mod typed;
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{cell::RefCell, collections::BTreeMap, sync::Arc};
 
-use geoclaim_common::{Fault, FeatureFilter, limits, telemetry};
+use geoclaim_common::{
+    Fault, FeatureFilter, limits,
+    system::{NO_CODE, ReferenceSystem},
+    telemetry,
+};
 use geoclaim_geometry::{
     Bbox,
     geojson::{BodyCrs, Mending, crs_name, member, scalar_text},
@@ -13,7 +17,7 @@ use geoclaim_geometry::{
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
-use super::Area;
+use super::{Area, WrittenAreas};
 pub use typed::{box_numbers, parse_box, parse_typed};
 
 /// Error in an areas file, with the area that caused it.
@@ -80,6 +84,56 @@ pub fn parse_areas_where(
     text: &[u8],
     filter: Option<&FeatureFilter>,
 ) -> Result<Vec<Area>, AreaError> {
+    parse_in(text, filter, BodyCrs::Wgs84)
+}
+
+/// Does the same for a text whose system is `crs` unless it names one.
+pub(super) fn parse_in(
+    text: &[u8],
+    filter: Option<&FeatureFilter>,
+    crs: BodyCrs,
+) -> Result<Vec<Area>, AreaError> {
+    parse(
+        text,
+        Nesting {
+            filter,
+            crs,
+            ..Nesting::default()
+        },
+    )
+}
+
+/// Returns the areas with their own coordinates, if all are polygons in one other system than WGS 84. `system` is that
+/// of a text that names none.
+pub(super) fn parse_written(
+    text: &[u8],
+    filter: Option<&FeatureFilter>,
+    system: Option<&ReferenceSystem>,
+) -> Option<Arc<WrittenAreas>> {
+    let names_system = || {
+        [&b"\"crs\""[..], b"SRID", b"srid"]
+            .iter()
+            .any(|it| memchr::memmem::find(text, it).is_some())
+    };
+    if system.is_none() && !names_system() {
+        return None;
+    }
+    let found = RefCell::new(system.cloned());
+    let crs = system.map_or(BodyCrs::Wgs84, ReferenceSystem::body_crs);
+    let areas = parse(
+        text,
+        Nesting {
+            filter,
+            crs,
+            written: Some(&found),
+            ..Nesting::default()
+        },
+    )
+    .ok()?;
+    Some(Arc::new(WrittenAreas::new(found.into_inner()?, areas)))
+}
+
+fn parse(text: &[u8], nesting: Nesting<'_>) -> Result<Vec<Area>, AreaError> {
     let mended = Mending::of(text).apply(text);
     let text = mended.as_deref().unwrap_or(text);
     let text = std::str::from_utf8(text.strip_prefix(b"\xef\xbb\xbf").unwrap_or(text)).map_err(
@@ -100,14 +154,7 @@ pub fn parse_areas_where(
     let mut found = Vec::new();
     for document in serde_json::Deserializer::from_str(&text).into_iter::<&RawValue>() {
         let document = document.map_err(|error| wrong("the file", error))?;
-        take(
-            document.get(),
-            Nesting {
-                filter,
-                ..Nesting::default()
-            },
-            &mut found,
-        )?;
+        take(document.get(), nesting, &mut found)?;
     }
     if found.is_empty() {
         let of_filter = |filter| {
@@ -115,7 +162,9 @@ pub fn parse_areas_where(
         };
         return Err(wrong(
             "the file",
-            filter.map_or_else(|| "no areas found".to_owned(), of_filter),
+            nesting
+                .filter
+                .map_or_else(|| "no areas found".to_owned(), of_filter),
         ));
     }
     Ok(merged(found))
@@ -127,6 +176,8 @@ struct Nesting<'a> {
     filter: Option<&'a FeatureFilter>,
     depth: usize,
     crs: BodyCrs,
+    /// If the areas keep their coordinates, the system of those so far.
+    written: Option<&'a RefCell<Option<ReferenceSystem>>>,
 }
 
 impl Nesting<'_> {
@@ -142,6 +193,19 @@ impl Nesting<'_> {
         let Some(name) = member.and_then(crs_name) else {
             return Ok(self);
         };
+        if let Some(found) = self.written {
+            let named = if name.eq_ignore_ascii_case("SRID=0") {
+                ReferenceSystem::of_code(NO_CODE)
+            } else {
+                ReferenceSystem::parse(&name)
+            };
+            let is_usable = named.is_unknown() || !named.is_local();
+            let crs = named.body_crs();
+            let is_same = *found.borrow_mut().get_or_insert_with(|| named.clone()) == named;
+            return (is_usable && is_same)
+                .then_some(Self { crs, ..self })
+                .ok_or_else(|| no_polygon(place));
+        }
         let epsg = reproject::named(&name)
             .map_err(|cause| wrong(place, format!("{cause}; {TRANSFORM}")))?;
         let crs = epsg.map_or(BodyCrs::IgnoredMember, BodyCrs::Epsg);
@@ -233,7 +297,9 @@ fn take(text: &str, nesting: Nesting<'_>, found: &mut Vec<Area>) -> Result<(), A
         (Some("Feature") | None, Some(geometry), _) => {
             geometry_area(&id, geometry, nesting, metres()?)?
         }
-        (Some("Feature") | None, None, Some(_)) if matches!(nesting.crs, BodyCrs::Epsg(_)) => {
+        (Some("Feature") | None, None, Some(_))
+            if matches!(nesting.crs, BodyCrs::Epsg(_)) || nesting.written.is_some() =>
+        {
             return Err(wrong(
                 &id,
                 "a bbox is an area only in WGS 84; give the area a polygon",
@@ -249,7 +315,9 @@ fn take(text: &str, nesting: Nesting<'_>, found: &mut Vec<Area>) -> Result<(), A
             }
         }
         (Some("Feature"), None, None) => {
-            telemetry::empty_area(&id);
+            if nesting.written.is_none() {
+                telemetry::empty_area(&id);
+            }
             return Ok(());
         }
         (None, None, None) => {
@@ -269,6 +337,9 @@ fn take_boxes(
     found: &mut Vec<Area>,
 ) -> Result<(), AreaError> {
     if let Ok(numbers) = serde_json::from_str::<Vec<f64>>(text) {
+        if nesting.written.is_some() {
+            return Err(no_polygon(place));
+        }
         if nesting.filter.is_none_or(|it| it.matches("", "")) {
             found.push(boxed(&(found.len() + 1).to_string(), &numbers)?);
         }
@@ -293,6 +364,13 @@ fn geometry_area(
     // The scan would refuse some spellings.
     own.into_iter()
         .for_each(|range| drop(geometry.splice(range, *b"null")));
+    if nesting.written.is_some() {
+        let is_polygon = matches!(nesting.crs, BodyCrs::Epsg(_)) && metres.is_none();
+        return is_polygon
+            .then(|| Area::as_written(id.into(), &geometry, nesting.crs))
+            .flatten()
+            .ok_or_else(|| no_polygon(id));
+    }
     let area = Area::in_system(id.into(), &geometry, nesting.crs, metres);
     area.map_err(|error| {
         // Areas have no setting for the reference system.
@@ -380,6 +458,11 @@ fn merged(found: Vec<Area>) -> Vec<Area> {
         }
     }
     areas
+}
+
+/// Ends the search for the areas as they were written.
+fn no_polygon(area: &str) -> AreaError {
+    wrong(area, "it is no polygon in the system of the others")
 }
 
 fn wrong(area: &str, problem: impl ToString) -> AreaError {

@@ -76,7 +76,7 @@ pub(crate) fn refine_reduced(
     bbox: &Bbox,
     index: &AreaIndex,
 ) -> Result<(BTreeSet<usize>, MemberRanges), ScanError> {
-    let mut refine = RefineVisitor::new(bbox, index, EdgeTracker::planar());
+    let mut refine = RefineVisitor::planar(bbox, index);
     let options = ScanOptions {
         crs: BodyCrs::IgnoredMember,
         ..ScanOptions::default()
@@ -86,7 +86,7 @@ pub(crate) fn refine_reduced(
 }
 
 /// Visitor that compares a body with the areas near its bbox.
-struct RefineVisitor<'a> {
+pub(super) struct RefineVisitor<'a> {
     index: &'a AreaIndex,
     /// Numbers of the shapes whose boxes meet the bbox of the body.
     candidates: Vec<u32>,
@@ -106,6 +106,11 @@ struct RefineVisitor<'a> {
 }
 
 impl<'a> RefineVisitor<'a> {
+    /// Creates a visitor for a body without ambiguous edges.
+    pub(super) fn planar(bbox: &Bbox, index: &'a AreaIndex) -> Self {
+        Self::new(bbox, index, EdgeTracker::planar())
+    }
+
     fn new(bbox: &Bbox, index: &'a AreaIndex, first_edges: EdgeTracker) -> Self {
         let mut unmet = HashSet::default();
         let mut candidates = Vec::new();
@@ -148,7 +153,7 @@ impl<'a> RefineVisitor<'a> {
     }
 
     /// Returns the positions of the areas that the body meets.
-    fn places(&self) -> BTreeSet<usize> {
+    pub(super) fn places(&self) -> BTreeSet<usize> {
         let is_met = |shape: &&u32| !self.unmet.contains(*shape);
         let met = self.candidates.iter().filter(is_met);
         met.map(|shape| self.index.area_of(*shape)).collect()

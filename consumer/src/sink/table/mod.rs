@@ -29,7 +29,7 @@ pub use change::{
 #[cfg(feature = "postgis")]
 pub(super) use columns::renamed;
 pub use place::{TablePlace, TableTransaction};
-pub use shape::{GEOMETRY_TYPES, TableHeights, TableKey, TableShape};
+pub use shape::{TableHeights, TableKey, TableShape};
 #[cfg(any(feature = "gpkg", feature = "postgis"))]
 pub(super) use {
     columns::{ColumnList, TableColumns, blocked},

@@ -1,8 +1,12 @@
 //! Shape of a table: all that decides its columns. Releases and copies store it as JSON.
 
-use std::borrow::Cow;
+use std::{borrow::Cow, collections::BTreeSet};
 
-use geoclaim_common::{schema::SchemaColumn, table::BinaryText};
+use geoclaim_common::{
+    schema::SchemaColumn,
+    system::ReferenceSystem,
+    table::{BinaryText, Destination, GeometryKind, GeometryTree, Losses},
+};
 use serde::{Deserialize, Serialize};
 
 /// Columns, key and geometries of a table.
@@ -16,8 +20,18 @@ pub struct TableShape {
     pub geometry_type: Option<String>,
     /// Which geometries have heights.
     pub heights: TableHeights,
-    /// EPSG code of the coordinates.
-    pub epsg: u16,
+    /// Which geometries have measures.
+    #[serde(default, skip_serializing_if = "TableHeights::is_none")]
+    pub measures: TableHeights,
+    /// The types with arcs and the surfaces among the geometries and their parts.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub extended_types: BTreeSet<String>,
+    /// For edges that are the shortest way on the Earth, their name in GeoParquet.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub edges: Option<String>,
+    /// Reference system of the coordinates.
+    #[serde(flatten)]
+    pub system: ReferenceSystem,
     /// How GeoJSON has its bytes. With hexadecimal digits, it also has its floats as GDAL writes them.
     pub binary: BinaryText,
 }
@@ -34,26 +48,30 @@ pub enum TableKey {
     Text,
 }
 
-/// Which geometries have a third coordinate. The numbers are those of a GeoPackage.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// Which geometries have heights, or measures. The numbers are those of a GeoPackage.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 #[allow(missing_docs, reason = "the names say it")]
 pub enum TableHeights {
+    #[default]
     None = 0,
     All = 1,
     Some = 2,
 }
 
-/// Names of the geometry types, by their number in WKB from 1 on.
-pub const GEOMETRY_TYPES: [&str; 7] = [
-    "Point",
-    "LineString",
-    "Polygon",
-    "MultiPoint",
-    "MultiLineString",
-    "MultiPolygon",
-    "GeometryCollection",
-];
+/// Name by which a loss refers to the geometries.
+const GEOMETRY: &str = "geometry";
+
+impl TableHeights {
+    fn is_none(&self) -> bool {
+        *self == Self::None
+    }
+
+    /// Returns whether a geometry of the table has the ordinate, if it would by itself.
+    fn applied_to(self, own: bool) -> bool {
+        self == Self::All || (self == Self::Some && own)
+    }
+}
 
 impl TableShape {
     /// Returns the shape without what makes no difference to a database.
@@ -70,73 +88,158 @@ impl TableShape {
         }
     }
 
-    /// Returns the shape for clipped features, which can fall into parts, and lose their heights.
+    /// Returns the shape for clipped features, which can fall into parts, and lose their heights, measures and arcs.
     #[must_use]
     pub fn clipped(mut self) -> Self {
-        self.geometry_type = match self.type_number() {
-            Some(number @ (2 | 3)) => Some(GEOMETRY_TYPES[number + 2].to_owned()),
-            Some(7) => None,
-            _ => self.geometry_type,
-        };
-        if self.heights == TableHeights::All {
-            self.heights = TableHeights::Some;
+        self.geometry_type = self
+            .kind()
+            .filter(|it| it.number < 7)
+            .and(self.geometry_type.clone());
+        self.allow_parts();
+        for ordinate in [&mut self.heights, &mut self.measures] {
+            if *ordinate == TableHeights::All {
+                *ordinate = TableHeights::Some;
+            }
         }
+        self.edges = None;
         self
     }
 
-    fn type_number(&self) -> Option<usize> {
-        let name = self.geometry_type.as_deref()?;
-        GEOMETRY_TYPES
+    /// Gives a table of lines or polygons the multi type.
+    pub fn allow_parts(&mut self) {
+        if let Some(kind) = self.kind().filter(|it| matches!(it.number, 2 | 3)) {
+            self.geometry_type = Some(
+                GeometryKind {
+                    number: kind.number + 3,
+                    ..kind
+                }
+                .name()
+                .to_owned(),
+            );
+        }
+    }
+
+    /// Returns the shape that its geometries have in GeoJSON.
+    #[must_use]
+    pub fn straight(self) -> Self {
+        Self {
+            geometry_type: self.kind().map(|it| it.straight().name().to_owned()),
+            measures: TableHeights::None,
+            extended_types: BTreeSet::new(),
+            edges: None,
+            ..self
+        }
+    }
+
+    /// Keeps what the user's queries on an existing layer need: its straight edges, and the number of its system. Returns
+    /// whether the rows then need other edges.
+    pub fn stay_usable_as(&mut self, before: &Self) -> bool {
+        if before.system.is_plain() && before.system.epsg == self.system.epsg {
+            self.system = before.system.clone();
+        }
+        self.edges.take_if(|_| before.edges.is_none()).is_some()
+    }
+
+    /// Returns whether GeoJSON can hold all its geometries.
+    pub fn is_straight(&self) -> bool {
+        self.measures.is_none() && self.extended_types.is_empty() && self.edges.is_none()
+    }
+
+    /// Returns what its geometries lose on their way to a destination, where they have the shape `result`.
+    pub fn losses(&self, result: &Self, destination: Destination, is_clipped: bool) -> Losses {
+        let is_straight = destination == Destination::GeoJson;
+        let has_arcs = self
+            .extended_types
             .iter()
-            .position(|it| *it == name)
-            .map(|at| at + 1)
+            .any(|it| GeometryKind::named(it).is_some_and(|it| it.number < 13));
+        let has_surfaces = self
+            .extended_types
+            .iter()
+            .any(|it| GeometryKind::named(it).is_some_and(|it| it.number > 13));
+        let all = [
+            (
+                is_straight && has_arcs,
+                "arcs are short straight edges, because the format has none",
+            ),
+            (
+                is_straight && has_surfaces,
+                "triangles and surfaces are polygons, because the format has no others",
+            ),
+            (
+                is_straight && !self.measures.is_none(),
+                "the measures (M) are left out, because the format has none",
+            ),
+            (
+                !is_straight && !self.extended_types.is_empty() && result.extended_types.is_empty(),
+                "arcs are short straight edges and surfaces are polygons, because a transformation would deform an arc",
+            ),
+            (
+                is_clipped
+                    && !(self.heights.is_none()
+                        && self.measures.is_none()
+                        && self.extended_types.is_empty()),
+                "a clipped feature has no measures (M) and no heights, and short straight edges instead of arcs",
+            ),
+            (
+                self.edges.is_some() && (is_straight || result.edges.is_none()),
+                "geodesic edges are short straight ones",
+            ),
+            (
+                destination == Destination::GeoPackage && result.edges.is_some(),
+                "geodesic edges count as straight, because only a geography of PostGIS has others; across the antimeridian, they run the other way round",
+            ),
+            (
+                self.system != result.system
+                    && !self.heights.is_none()
+                    && self.system.has_vertical(),
+                "the heights keep their values, but the new reference system does not name their datum",
+            ),
+            (
+                !is_straight && result.system.srid() == 0 && !result.system.is_local(),
+                "the reference system is undefined, because a database needs WKT; let the publisher install GDAL, which makes that",
+            ),
+        ];
+        let mut losses = Losses::default();
+        all.into_iter()
+            .filter(|it| it.0)
+            .for_each(|it| losses.add(GEOMETRY, it.1));
+        losses
+    }
+
+    fn kind(&self) -> Option<GeometryKind> {
+        GeometryKind::named(self.geometry_type.as_deref()?)
     }
 
     /// Returns the type of the geometries for a statement. An unknown name counts as any type.
     pub(in crate::sink) fn type_name(&self) -> &'static str {
-        self.type_number()
-            .map_or("Geometry", |number| GEOMETRY_TYPES[number - 1])
+        self.kind().map_or("Geometry", GeometryKind::name)
     }
 
-    /// Returns a geometry with the type of the table, if it differs only in having one part,
-    /// or is empty. Empty geometries have no say in the type.
+    /// Returns whether some geometries have an ordinate that others lack.
+    pub(in crate::sink) fn has_mixed_dimensions(&self) -> bool {
+        [self.heights, self.measures].contains(&TableHeights::Some)
+    }
+
+    /// Returns a geometry with the type of the table, if it differs only in having one part, or is empty.
     pub(in crate::sink) fn fitted<'a>(&self, wkb: &'a [u8], is_empty: bool) -> Cow<'a, [u8]> {
-        let number_at = |at: usize| {
-            wkb.get(at..)?
-                .first_chunk()
-                .copied()
-                .map(u32::from_le_bytes)
+        let Some(own) = GeometryKind::of(wkb) else {
+            return wkb.into();
         };
-        let code = number_at(1).unwrap_or(0);
-        if is_empty {
-            return self.empty_geometry(code).into();
-        }
-        match (self.type_number(), code as usize % 1_000) {
-            (Some(wanted), single @ 1..=3) if wanted == single + 3 => [
-                &[1][..],
-                &(code + 3).to_le_bytes(),
-                &1_u32.to_le_bytes(),
-                wkb,
-            ]
-            .concat()
-            .into(),
-            (Some(1), 4) if number_at(5) == Some(1) => wkb[9..].into(),
+        let wanted = GeometryKind {
+            number: self.kind().unwrap_or(own).number,
+            has_heights: self.heights.applied_to(own.has_heights),
+            has_measures: self.measures.applied_to(own.has_measures),
+        };
+        let one = 1_u32.to_le_bytes();
+        match (wanted.number, own.number) {
+            _ if is_empty && wanted != own => GeometryTree::empty(wanted).wkb().into(),
+            (several, single @ 1..=3) if several == single + 3 => {
+                [&[1][..], &(own.code() + 3).to_le_bytes(), &one, wkb]
+                    .concat()
+                    .into()
+            }
+            (1, 4) if wkb.get(5..9) == Some(&one) => wkb[9..].into(),
             _ => wkb.into(),
         }
-    }
-
-    /// Returns an empty geometry. What the table leaves open is as in this type code of WKB.
-    fn empty_geometry(&self, code: u32) -> Vec<u8> {
-        let number = self.type_number().map_or(code % 1_000, |it| it as u32);
-        let has_heights = match self.heights {
-            TableHeights::Some => code >= 1_000,
-            heights => heights == TableHeights::All,
-        };
-        let code = number + 1_000 * u32::from(has_heights);
-        let content = match number {
-            1 => f64::NAN.to_le_bytes().repeat(2 + usize::from(has_heights)),
-            _ => vec![0; 4],
-        };
-        [&[1][..], &code.to_le_bytes(), &content].concat()
     }
 }

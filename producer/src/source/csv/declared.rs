@@ -1,6 +1,10 @@
-//! Types of columns that are known before their values: from the user, the release before, or a `.csvt` file.
+//! What is known about a file before its values: the types of its columns, and its reference system.
 
 use std::{borrow::Cow, fs, path::Path};
+
+use geoclaim_common::system::ReferenceSystem;
+
+use crate::read::{InputNotes, NoteKind};
 
 /// What is known about a column.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -12,19 +16,36 @@ pub(super) enum DeclaredType {
     Time,
 }
 
+/// Returns the text of the file with another extension beside a CSV file.
+fn companion(file: &str, extension: &str) -> Option<String> {
+    let path = Path::new(file.strip_suffix(".gz").unwrap_or(file));
+    path.extension()
+        .filter(|it| it.eq_ignore_ascii_case("csv"))?;
+    let files =
+        [extension.to_owned(), extension.to_uppercase()].map(|end| path.with_extension(end));
+    let bytes = files
+        .iter()
+        .filter(|it| it.is_file())
+        .find_map(|it| fs::read(it).ok())?;
+    Some(String::from_utf8_lossy(&bytes).into_owned())
+}
+
+/// Returns the reference system in the `.prj` file beside a CSV file. One that is neither WKT nor a code is only noted.
+pub(super) fn system_beside(file: &str, notes: &InputNotes) -> Option<ReferenceSystem> {
+    let system = ReferenceSystem::parse(companion(file, "prj")?.trim_start_matches('\u{feff}'));
+    if system.wkt().is_none() && system.authority().is_none() {
+        notes.add(
+            NoteKind::UndefinedSystem,
+            format_args!("the .prj file of {file} has no WKT, so it is ignored"),
+        );
+        return None;
+    }
+    Some(system)
+}
+
 /// Returns the type of each column by the file that GDAL writes beside a CSV file; none without that file.
 pub(super) fn beside(file: &str) -> Vec<Option<DeclaredType>> {
-    let path = Path::new(file.strip_suffix(".gz").unwrap_or(file));
-    let is_csv = path
-        .extension()
-        .is_some_and(|it| it.eq_ignore_ascii_case("csv"));
-    let types = ["csvt", "CSVT"]
-        .into_iter()
-        .map(|end| path.with_extension(end));
-    let mut types = types.filter(|it| is_csv && it.is_file());
-    let text = types
-        .find_map(|it| fs::read_to_string(it).ok())
-        .unwrap_or_default();
+    let text = companion(file, "csvt").unwrap_or_default();
     let line = text.trim_start_matches('\u{feff}').lines().next();
     line.iter()
         .flat_map(|it| it.split([',', ';', '\t']))

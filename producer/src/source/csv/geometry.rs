@@ -4,7 +4,7 @@ use geoclaim_common::Setting;
 
 use super::numbers::{coordinate, is_coordinate, is_missing};
 use crate::{
-    source::{DecimalMark, names::shell_word},
+    source::DecimalMark,
     wkb::{self, ConvertedGeometry},
 };
 
@@ -28,10 +28,6 @@ const WKT_NAMES: &str = "wkt geom geometry thegeom wkbgeometry";
 
 /// Parts of names that are usual for a column with geometries.
 const USUAL_PARTS: [&str; 5] = ["geo", "wkt", "wkb", "shape", "location"];
-
-/// Start of the command that makes curves straight. It leaves the other values as they are written.
-const TO_LINEAR: &str =
-    "ogr2ogr -nlt CONVERT_TO_LINEAR -lco GEOMETRY=AS_WKT -oo KEEP_GEOM_COLUMNS=NO";
 
 /// Indices of the columns with the geometry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -180,13 +176,12 @@ impl GeometryPlace {
         own.all(|cell| cell.is_some_and(|it| fits(it.as_ref())))
     }
 
-    /// Returns the geometry of a row; `None` if its cells are [missing](is_missing). `mark` is that of the coordinates.
+    /// Returns the WKB and the GeoJSON of a row; `None` if its cells are [missing](is_missing). `mark` is that of the coordinates.
     pub(super) fn geometry(
         &self,
         cells: &[&str],
-        names: &[String],
         mark: Option<DecimalMark>,
-    ) -> Result<Option<ConvertedGeometry>, String> {
+    ) -> Result<Option<(Vec<u8>, ConvertedGeometry)>, String> {
         if self.columns().iter().all(|at| is_missing(cells[*at])) {
             return Ok(None);
         }
@@ -197,16 +192,11 @@ impl GeometryPlace {
                 Ok([&[1, 1, 0, 0, 0][..], &x.to_le_bytes(), &y.to_le_bytes()].concat())
             }
         };
-        let converted = bytes.and_then(|bytes| wkb::to_geojson_as_gdal(&bytes, None));
-        converted
-            .map(Some)
-            .map_err(|problem| match wkb::is_curve(&problem) {
-                true => format!(
-                    "{problem}; convert the file with {TO_LINEAR} -oo GEOM_POSSIBLE_NAMES={} FILE.csv CSV:FILE",
-                    shell_word(names[self.columns()[0]].as_ref())
-                ),
-                false => problem + "; correct this geometry",
-            })
+        let converted = bytes.and_then(|bytes| {
+            let converted = wkb::straightened(&bytes, None, wkb::to_geojson_as_gdal)?;
+            Ok(Some((bytes, converted)))
+        });
+        converted.map_err(|problem| problem + "; correct this geometry")
     }
 }
 

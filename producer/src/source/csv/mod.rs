@@ -19,10 +19,10 @@ use geoclaim_common::{
     schema::{ColumnType, Schema, SchemaColumn},
 };
 
-use super::{FileOptions, OpenedText, Opening};
+use super::{FileOptions, OpenedText, Opening, Purpose};
 use crate::{
     read::{NoteKind, Reopen},
-    table::{FeatureWriter, TableFacts},
+    table::{FeatureWriter, GeometryFacts, TableFacts},
 };
 use declared::DeclaredType;
 pub(super) use layout::CsvLayout;
@@ -52,7 +52,7 @@ fn declared_types(
     let described = names.iter().zip(&types).filter(|it| it.1.is_some());
     let described = described.map(|it| it.0.clone()).collect();
     for (name, kind) in names.iter().zip(&mut types) {
-        let was_text = kind.is_none() && opening.run.text_columns.contains(name);
+        let was_text = kind.is_none() && opening.run.earlier.text_columns.contains(name);
         if was_text || options.text_columns.contains(name) {
             *kind = Some(DeclaredType::Text);
         }
@@ -141,7 +141,29 @@ pub(super) fn open(
     schema.columns = columns.iter().map(column).collect();
     schema.id_column = id.map(|at| columns[at].1.clone());
     let mut records = CsvRecords::new(reopen()?, &layout, max_bytes)?;
-    let is_declared = opening.rule.is_declared && !opening.rule.ignores_names;
+    let beside = declared::system_beside(name, notes);
+    let is_declared = (opening.rule.is_declared || beside.is_some()) && !opening.rule.ignores_names;
+    let is_overruled = opening.rule.is_declared || opening.rule.ignores_names;
+    schema.crs = beside
+        .as_ref()
+        .filter(|_| !is_overruled)
+        .and_then(|it| it.description());
+    let chosen = match beside {
+        // The types of the columns are known only after all rows, which must be valid in their system.
+        Some(system) if opening.purpose == Purpose::Schema && !is_overruled => {
+            Ok((system.body_crs(), Some(system)))
+        }
+        Some(system) => opening.system_of(system),
+        None => Ok((opening.rule.declared, None)),
+    };
+    let (crs, system) =
+        chosen.map_err(|cause| io::Error::other(format!("by its .prj file, {cause}")))?;
+    let geometries = GeometryFacts {
+        system,
+        ..GeometryFacts::default()
+    };
+    let request = opening.batch_request(crs, &geometries);
+    let kept = geometries.kept.clone();
     let of_geometry = layout
         .names
         .iter()
@@ -149,16 +171,23 @@ pub(super) fn open(
         .filter(|(_, at)| layout.place.has(*at));
     let other_columns = of_geometry.map(|(name, _)| name.clone()).collect();
     let write = move |to: &mut FeatureWriter<'_>| {
+        to.all_kept = kept;
         let mut is_first = true;
         while let Some(row) = records.next()? {
             let is_below_header = std::mem::take(&mut is_first);
             let written = row.and_then(|cells| {
-                let geometry = match layout.place.geometry(&cells, &layout.names, mark) {
+                let geometry = match layout.place.geometry(&cells, mark) {
                     Err(problem) if is_below_header && layout.place.has_words(&cells) => {
                         Err(problem + ", or remove this row if it has units or descriptions")
                     }
                     geometry => geometry,
                 }?;
+                let (wkb, geometry) = geometry.unzip();
+                let exact = request
+                    .as_ref()
+                    .zip(wkb.as_ref())
+                    .and_then(|(request, wkb)| request.kept(wkb));
+                to.keep(exact.filter(|it| !it.is_plain));
                 let geometry = geometry.map(|it| it.with_own_system(is_declared));
                 let mut member = Cell::Null;
                 for (index, (at, _, kind)) in columns.iter().enumerate() {
@@ -185,7 +214,8 @@ pub(super) fn open(
         write,
     )?;
     let table = TableFacts {
-        crs: opening.rule.declared,
+        crs,
+        geometries,
         has_all_rows: false,
         is_boxed: false,
         schema,

@@ -11,6 +11,7 @@ use std::{
     process::Command,
 };
 
+use geoclaim_common::system::{NO_CODE, ReferenceSystem};
 use tempfile::TempDir;
 
 pub(super) use shapefile::ShapefileFacts;
@@ -80,6 +81,20 @@ pub(super) fn layers(dataset: &Path, format: &str) -> Result<Vec<GdalLayer>, Str
     // An error proposes the first.
     layers.sort_by_key(|layer| layer.summary.features == Some(0));
     Ok(layers)
+}
+
+/// Returns the WKT of a system that has a code or PROJJSON. Version 1 comes first, because all programs read it.
+pub(super) fn wkt_of(system: &str) -> Option<String> {
+    ["wkt1", "wkt2"].into_iter().find_map(|version| {
+        let run = GdalRun::of(program::command("gdalsrsinfo").args([
+            "--single-line",
+            "-o",
+            version,
+            system,
+        ]))
+        .ok()?;
+        Some(run.output).filter(|it| run.has_ended && it.contains('['))
+    })
 }
 
 /// Returns the sizes and times of a file and of its log, unless that is empty.
@@ -152,6 +167,10 @@ impl GdalLayer {
                 "GDAL has converted {rows} of {expected} features; write the file again with ogr2ogr, and check it"
             ));
         }
+        // Some versions of GDAL write this for any layer without a system.
+        if table.system == ReferenceSystem::cartesian() && end != "gpkg" {
+            table.system = ReferenceSystem::of_code(NO_CODE);
+        }
         table.columns.retain(|(name, _)| name != PLACEMARK_ID);
         for (name, column) in &mut table.columns {
             column.name = run.name_before(name).to_owned();
@@ -161,7 +180,7 @@ impl GdalLayer {
         if self.summary.geometry_columns > 1 {
             let name = &opening.name;
             let choice =
-                format!("{name} has several geometry columns, and only the first is published");
+                format!("{name} has several geometry columns, and only the first is taken");
             opening.notes.add(NoteKind::Choice, choice);
         }
         let key = self.summary.key.clone();

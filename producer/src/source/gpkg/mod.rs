@@ -70,10 +70,24 @@ fn wkb_of(blob: &[u8]) -> Option<&[u8]> {
     blob.get(8 + envelope..)
 }
 
-/// Converts the value of a geometry column.
+/// Converts the value of a geometry column. A curve is an error.
 fn geometry_of(blob: &[u8]) -> Result<ConvertedGeometry, String> {
+    converted(blob, wkb::to_geojson_as_gdal)
+}
+
+/// Does the same with short straight edges for a curve.
+fn straight_geometry_of(blob: &[u8]) -> Result<ConvertedGeometry, String> {
+    converted(blob, |bytes| {
+        wkb::straightened(bytes, None, wkb::to_geojson_as_gdal)
+    })
+}
+
+fn converted(
+    blob: &[u8],
+    convert: fn(&[u8]) -> Result<ConvertedGeometry, String>,
+) -> Result<ConvertedGeometry, String> {
     const NO_HEADER: &str = "the geometry has no valid header of a GeoPackage";
-    let converted = wkb::to_geojson_as_gdal(wkb_of(blob).ok_or(NO_HEADER)?, None)?;
+    let converted = convert(wkb_of(blob).ok_or(NO_HEADER)?)?;
     // The table has the reference system.
     Ok(ConvertedGeometry {
         crs: None,

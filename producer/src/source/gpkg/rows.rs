@@ -1,13 +1,17 @@
 //! Writes the rows of a layer as features.
 
-use geoclaim_common::table::{Cell, JsonWriter};
+use geoclaim_common::table::{Cell, GeometryTree, JsonWriter, wkb};
 use std::{io, sync::Arc};
 
-use geoclaim_common::schema::{ColumnType, SchemaColumn};
+use geoclaim_common::{
+    schema::{ColumnType, SchemaColumn},
+    system::{Conversion, NO_CODE, ReferenceSystem, WGS_84},
+};
+use geoclaim_geometry::geojson::Epsg;
 use rusqlite::{OptionalExtension as _, Row, types::ValueRef};
 use tempfile::TempDir;
 
-use super::{GpkgTable, cells::cell_of, damaged, geometry_of, typed, wkb_of};
+use super::{GpkgTable, cells::cell_of, damaged, geometry_of, straight_geometry_of, typed, wkb_of};
 use crate::{
     read::{CrsRule, NoteKind, degrees},
     source::{
@@ -50,6 +54,7 @@ struct LayerGeometries {
     converted: Option<(GpkgTable, String)>,
     /// Whether all geometries come from there, in WGS 84.
     is_transformed: bool,
+    is_projected: bool,
     /// Whether a geometry has had coordinates that are no degrees.
     is_plausible: bool,
 }
@@ -59,6 +64,7 @@ type RowGeometry = Result<Result<Option<ConvertedGeometry>, String>, String>;
 
 impl LayerRows {
     pub(in crate::source) fn new(table: GpkgTable, converter: GeometryConverter) -> Self {
+        let is_projected = table.system.epsg != WGS_84 && table.system.is_projected();
         Self {
             table,
             has_stored_keys: true,
@@ -69,6 +75,7 @@ impl LayerRows {
                 converter,
                 converted: None,
                 is_transformed: false,
+                is_projected,
                 is_plausible: false,
             },
         }
@@ -165,6 +172,8 @@ impl LayerRows {
                     to.after_row()?;
                     continue;
                 }
+                let kept = wkb.and_then(|it| builder.request.kept(it));
+                to.keep(kept);
             }
             let mut geometry = match (blob, lost) {
                 (ValueRef::Null, Some(problem)) => Err(problem),
@@ -260,6 +269,30 @@ fn value_of<'r>(
     })
 }
 
+/// Returns whether a geometry in degrees lies on both sides of the antimeridian, but does not reach it.
+fn is_uncut(geometry: &ConvertedGeometry) -> bool {
+    geometry.largest < 180.0
+        && geometry
+            .bounds
+            .is_some_and(|it| it.east() - it.west() == 360.0)
+}
+
+/// Returns whether an edge of a geometry in a projected system crosses the antimeridian.
+fn crosses_antimeridian(blob: &[u8], system: &ReferenceSystem) -> bool {
+    let bounds = || {
+        system
+            .check_transformable()
+            .ok()
+            .filter(|()| system.is_projected())?;
+        let (mut geometry, _) = GeometryTree::read(wkb_of(blob)?)?;
+        Conversion::between(system.epsg, WGS_84)
+            .and_then(|it| it.apply(&mut geometry))
+            .ok()?;
+        wkb::bounds(&geometry.wkb())?
+    };
+    bounds().is_some_and(|[west, _, east, _]| west < -180.0 || east > 180.0)
+}
+
 impl LayerGeometries {
     fn table(&mut self) -> Result<&(GpkgTable, String), String> {
         let converted = match self.converted.take() {
@@ -283,20 +316,27 @@ impl LayerGeometries {
         to: &mut FeatureWriter<'_>,
     ) -> RowGeometry {
         let own = match geometry_of(blob) {
-            Err(problem) if is_curve(&problem) => {
-                to.note_source(NoteKind::Curves);
-                None
+            // Only an id from the content and a comparison with earlier data depend on the edges that GDAL makes.
+            Err(problem)
+                if is_curve(&problem)
+                    && rule.takes_any
+                    && to.builder().is_none_or(|it| !it.request.needs_spelling()) =>
+            {
+                return Ok(straight_geometry_of(blob)
+                    .map(Some)
+                    .map_err(|problem| problem + "; correct this geometry"));
             }
+            Err(problem) if is_curve(&problem) => None,
             Err(problem) => return Ok(Err(problem + "; correct this geometry")),
             Ok(own) if own.bounds.is_none() || !self.is_transformed => return Ok(Ok(Some(own))),
             Ok(own) => Some(own),
         };
-        let system = table
-            .system
+        if let Some(own) = own
             .as_ref()
-            .filter(|it| it.is_projected() && !self.is_plausible);
-        if let Some((own, system)) = own.as_ref().zip(system) {
-            match degrees::judge(own.largest, system.code, rule, to.notes()) {
+            .filter(|_| self.is_projected && !self.is_plausible)
+        {
+            let code = (table.system.epsg != NO_CODE).then_some(Epsg(table.system.epsg));
+            match degrees::judge(own.largest, code, rule, to.notes()) {
                 Ok(is_plausible) => self.is_plausible = is_plausible,
                 Err(problem) => return Ok(Err(problem)),
             }
@@ -307,13 +347,28 @@ impl LayerGeometries {
             .connection
             .prepare_cached(query)
             .map_err(damaged)?;
-        let convert = |row: &Row<'_>| Ok(row.get_ref(0)?.as_blob().ok().map(geometry_of));
+        // Some versions of GDAL leave the curves of a layer with several types.
+        let convert = |row: &Row<'_>| Ok(row.get_ref(0)?.as_blob().ok().map(straight_geometry_of));
         let found = query
             .query_row([key], convert)
             .optional()
             .map_err(damaged)?;
         Ok(match (found.flatten(), own) {
-            (Some(Ok(found)), own) if found.bounds.is_some() || own.is_none() => Ok(Some(found)),
+            // GDAL cuts most geometries at the antimeridian, but not those in Web Mercator.
+            (Some(Ok(found)), Some(own))
+                if is_uncut(&found) && crosses_antimeridian(blob, &table.system) =>
+            {
+                Ok(Some(ConvertedGeometry {
+                    crs: Some(Epsg(table.system.epsg)),
+                    ..own
+                }))
+            }
+            (Some(Ok(found)), own) if found.bounds.is_some() || own.is_none() => {
+                Ok(Some(ConvertedGeometry {
+                    has_curves: own.is_none(),
+                    ..found
+                }))
+            }
             _ if is_transformed => Err(
                 "GDAL cannot transform the geometry to WGS 84; check its coordinates".to_owned(),
             ),

@@ -2,28 +2,15 @@
 
 use std::{collections::HashMap, path::Path};
 
-use geoclaim_common::schema::{ColumnType, Schema, SchemaColumn};
-use geoclaim_geometry::{geojson::Epsg, reproject};
+use geoclaim_common::{
+    schema::{ColumnType, Schema, SchemaColumn},
+    system::{NO_CODE, ReferenceSystem},
+    table::GeometryKind,
+};
 use rusqlite::{Connection, OptionalExtension as _, Result};
 
 use super::{cells, connect, damaged};
 use crate::table::{geometry_type, quoted};
-
-/// Names of the geometry types, by their number in WKB from 1 on.
-const TYPE_NAMES: [&str; 12] = [
-    "POINT",
-    "LINESTRING",
-    "POLYGON",
-    "MULTIPOINT",
-    "MULTILINESTRING",
-    "MULTIPOLYGON",
-    "GEOMETRYCOLLECTION",
-    "CIRCULARSTRING",
-    "COMPOUNDCURVE",
-    "CURVEPOLYGON",
-    "MULTICURVE",
-    "MULTISURFACE",
-];
 
 /// Open table with geometries.
 #[derive(Debug)]
@@ -39,34 +26,8 @@ pub(in crate::source) struct GpkgTable {
     pub(in crate::source) columns: Vec<(String, SchemaColumn)>,
     /// By their names in the table, the columns whose values show another type than the text that `columns` has.
     pub(super) affinities: HashMap<String, ColumnType>,
-    geometry_type: Option<String>,
-    /// `None` if the file does not know it.
-    pub(in crate::source) system: Option<LayerSystem>,
-}
-
-/// Reference system of a layer.
-#[derive(Clone, Debug)]
-pub(in crate::source) struct LayerSystem {
-    pub(in crate::source) code: Option<Epsg>,
-    definition: String,
-}
-
-impl LayerSystem {
-    pub(in crate::source) fn is_wgs84(&self) -> bool {
-        matches!(self.code, Some(Epsg(4326 | 4979)))
-    }
-
-    pub(super) fn is_projected(&self) -> bool {
-        ["PROJCS[", "PROJCRS["]
-            .iter()
-            .any(|it| self.definition.contains(it))
-    }
-
-    /// Returns the code, or else the definition.
-    pub(in crate::source) fn name(&self) -> String {
-        self.code
-            .map_or_else(|| self.definition.clone(), |epsg| epsg.to_string())
-    }
+    pub(in crate::source) kind: Option<GeometryKind>,
+    pub(in crate::source) system: ReferenceSystem,
 }
 
 impl GpkgTable {
@@ -76,9 +37,14 @@ impl GpkgTable {
     }
 
     fn describe(connection: Connection, name: &str) -> Result<Option<Self>> {
-        let about = "SELECT column_name, upper(geometry_type_name), z = 1, srs_id
-            FROM gpkg_geometry_columns WHERE table_name = ?1 COLLATE NOCASE";
-        let (geometry, kind, has_heights, srs_id): (String, String, bool, i64) =
+        // Some programs leave out this column.
+        let has_column = connection.column_exists(None, "gpkg_geometry_columns", "m")?;
+        let measures = if has_column { "m IS 1" } else { "0" };
+        let about = &format!(
+            "SELECT column_name, upper(geometry_type_name), z = 1, {measures}, srs_id
+            FROM gpkg_geometry_columns WHERE table_name = ?1 COLLATE NOCASE"
+        );
+        let (geometry, kind, has_heights, has_measures, srs_id): (String, String, bool, bool, i64) =
             connection.query_row(about, [name], |row| row.try_into())?;
         let list = "SELECT name, upper(type), pk > 0 FROM pragma_table_xinfo(?1) WHERE hidden <> 1";
         let all = connection
@@ -97,10 +63,13 @@ impl GpkgTable {
             // SQLite would take its name in quotes for a text.
             return Err(rusqlite::Error::InvalidColumnName(geometry));
         }
-        let number = TYPE_NAMES.iter().position(|name| *name == kind);
         let mut table = Self {
             system: system_of(&connection, srs_id)?,
-            geometry_type: number.and_then(|at| geometry_type(at + 1, has_heights)),
+            kind: GeometryKind::named(&kind).map(|it| GeometryKind {
+                has_heights,
+                has_measures,
+                ..it
+            }),
             name: name.to_owned(),
             columns: Vec::new(),
             affinities: HashMap::new(),
@@ -163,8 +132,8 @@ impl GpkgTable {
             )
         };
         schema.columns = self.columns.iter().map(column).collect();
-        schema.geometry_type.clone_from(&self.geometry_type);
-        schema.crs = self.system.as_ref().map(LayerSystem::name);
+        schema.geometry_type = geometry_type(self.kind);
+        schema.crs = self.system.description();
         schema
     }
 
@@ -218,7 +187,7 @@ impl GpkgTable {
     }
 }
 
-fn system_of(connection: &Connection, srs_id: i64) -> Result<Option<LayerSystem>> {
+fn system_of(connection: &Connection, srs_id: i64) -> Result<ReferenceSystem> {
     let has_newer = connection.column_exists(None, "gpkg_spatial_ref_sys", "definition_12_063")?;
     let newer = if has_newer {
         "definition_12_063"
@@ -226,24 +195,16 @@ fn system_of(connection: &Connection, srs_id: i64) -> Result<Option<LayerSystem>
         "NULL"
     };
     let query = format!(
-        "SELECT srs_name LIKE 'Undefined%', upper(organization) = 'EPSG', organization_coordsys_id,
+        "SELECT srs_name LIKE 'Undefined%', organization, organization_coordsys_id,
            coalesce(nullif(definition, 'undefined'), {newer}, '') FROM gpkg_spatial_ref_sys WHERE srs_id = ?1"
     );
     let found = connection.query_row(&query, [srs_id], |row| row.try_into());
-    let found: Option<(bool, bool, i64, String)> = found.optional()?;
-    let Some((false, is_epsg, number, definition)) = found.filter(|_| !matches!(srs_id, -1 | 0))
-    else {
-        return Ok(None);
-    };
-    let is_local = ["LOCAL_CS", "ENGCRS"]
-        .iter()
-        .any(|it| definition.starts_with(it));
-    let code = match is_epsg {
-        true => number.try_into().ok().map(Epsg),
-        false => reproject::code(&definition)
-            .ok()
-            .map(|it| it.unwrap_or(Epsg(4326))),
-    };
-    let is_known = !is_local && (code.is_some() || definition.contains('['));
-    Ok(is_known.then_some(LayerSystem { code, definition }))
+    let found: Option<(bool, String, i64, String)> = found.optional()?;
+    Ok(match found {
+        _ if srs_id == -1 => ReferenceSystem::cartesian(),
+        Some((false, authority, number, wkt)) if srs_id != 0 => {
+            ReferenceSystem::of_record(&authority, number, &wkt)
+        }
+        _ => ReferenceSystem::of_code(NO_CODE),
+    })
 }

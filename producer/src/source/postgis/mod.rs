@@ -11,14 +11,15 @@ use geoclaim_common::{
     schema::SchemaColumn,
     table::{Cell, Column},
 };
-use std::{io, pin::pin};
+use std::{borrow::Cow, io, pin::pin};
 
 use futures_util::TryStreamExt as _;
 use geoclaim_common::{
     Fault, FaultKind, Setting,
     postgres::{Database, fault_of},
+    system::{NO_CODE, ReferenceSystem},
 };
-use geoclaim_geometry::{geojson::BodyCrs, reproject};
+use geoclaim_geometry::{geojson::Epsg, reproject};
 use tokio_postgres::{
     Client, Row,
     types::{FromSql, Type},
@@ -27,8 +28,8 @@ use tokio_postgres::{
 use super::{FileOptions, OpenedText, Opening, Purpose, Source, database::DatabaseName};
 use crate::{
     read::{CrsRule, NoteKind, degrees},
-    table::{BatchBuilder, FeatureWriter, TableFacts, TableOutput},
-    wkb::{self, AddedPositions, ConvertedGeometry, GeodesicEdges},
+    table::{BatchBuilder, FeatureWriter, GeometryFacts, TableFacts, TableOutput},
+    wkb::{self, ConvertedGeometry, GeodesicEdges},
 };
 use query::TableQuery;
 
@@ -128,21 +129,54 @@ fn check_rights(query: &TableQuery, opening: &Opening) -> Result<(), String> {
 fn open(database: Database, query: TableQuery, opening: &Opening) -> io::Result<OpenedText> {
     check_rights(&query, opening).map_err(io::Error::other)?;
     let rule = opening.rule;
-    let code = query.schema.crs.as_deref().filter(|_| !rule.ignores_names);
-    let is_refused = code.is_some_and(|code| reproject::named(code).is_err());
+    let mut system = query.system.clone();
+    // A release has one system, and needs its definition.
+    if system.is_none() && rule.takes_any && !rule.ignores_names {
+        let found = blocking(async || query.system_of_rows(&begin(&database).await?).await);
+        system = found.map_err(|fault| io::Error::other(fault.detail))?;
+    }
+    let (srid, system) = system.unzip();
+    let is_overruled = rule.is_declared || rule.ignores_names;
     // PROJ knows more systems than geoclaim does.
-    let is_transformed = is_refused && !rule.is_declared && opening.purpose == Purpose::Events;
-    let crs = match opening.purpose {
-        Purpose::Schema => rule.declared,
-        _ if is_transformed => BodyCrs::Wgs84,
-        _ => rule.choose(code).map_err(io::Error::other)?,
-    };
-    if let Some(code) = code.filter(|_| is_transformed) {
-        let choice = format!("PostGIS transforms {} from {code} to WGS 84", opening.name);
+    let refused = system
+        .as_ref()
+        .filter(|it| !it.is_local() && it.check_transformable().is_err());
+    let transformed = refused.filter(|_| !is_overruled && opening.purpose == Purpose::Events);
+    let is_transformed = transformed.is_some();
+    if let Some(system) = transformed {
+        let choice = format!(
+            "PostGIS transforms {} from {system} to WGS 84",
+            opening.name
+        );
         opening.notes.add(NoteKind::Choice, choice);
     }
+    if !query.others.is_empty() {
+        let (name, column, others) = (&opening.name, query.geometry_column(), &query.others);
+        let choice = format!(
+            "{name} has its geometries in the column {column:?}, and {others:?} are properties"
+        );
+        opening
+            .notes
+            .add(NoteKind::Choice, Setting::GeometryColumns.after(choice));
+    }
+    let unknown = rule.takes_any.then_some(ReferenceSystem::of_code(NO_CODE));
+    let (crs, carried) = match system.clone().or(unknown).filter(|_| !is_transformed) {
+        Some(system) => opening.system_of(system).map_err(io::Error::other)?,
+        None => (rule.declared, None),
+    };
+    let mut edges = GeodesicEdges::named("spherical").filter(|_| query.is_geography);
+    edges
+        .iter_mut()
+        .for_each(|it| it.wraps = opening.run.wraps_longitudes());
+    let geometries = GeometryFacts {
+        system: carried,
+        kind: query.kind,
+        edges: edges.as_ref().map(|it| it.name),
+        ..GeometryFacts::default()
+    };
     let mut table = TableFacts {
         crs,
+        geometries,
         has_all_rows: false,
         is_boxed: false,
         schema: query.schema.clone(),
@@ -159,7 +193,7 @@ fn open(database: Database, query: TableQuery, opening: &Opening) -> io::Result<
         ));
     }
     let (mut builder, mut columns) = (None, Vec::new());
-    if let Some(request) = opening.batch_request(crs) {
+    if let Some(request) = opening.batch_request(crs, &table.geometries) {
         let found = blocking(async || {
             query
                 .typed_columns(&begin(&database).await?, |it| request.wants(it))
@@ -170,8 +204,9 @@ fn open(database: Database, query: TableQuery, opening: &Opening) -> io::Result<
         builder = Some(BatchBuilder::new(request, columns.clone()));
     }
     let mut rows = DatabaseRows {
-        edges: GeodesicEdges::named("spherical").filter(|_| query.is_geography),
-        is_plausible: !is_transformed,
+        edges,
+        srid,
+        projected: system.filter(|it| is_transformed && it.is_projected()),
         needs_all_rows: opening.needs_all_rows,
         query,
         columns,
@@ -192,8 +227,10 @@ struct DatabaseRows {
     columns: Vec<Column>,
     edges: Option<GeodesicEdges>,
     rule: CrsRule,
-    /// Whether the coordinates need no check here that they are no degrees.
-    is_plausible: bool,
+    /// The SRID of all rows, if that is known.
+    srid: Option<u32>,
+    /// A projected system that PostGIS transforms, until a row has shown that its coordinates are no degrees.
+    projected: Option<ReferenceSystem>,
     needs_all_rows: bool,
 }
 
@@ -223,8 +260,12 @@ impl DatabaseRows {
             }
             fault => Fault::malformed(fault.detail + "; correct the query or the row"),
         };
+        let is_spelled = to.builder().is_none_or(|it| it.request.needs_spelling());
         let rows = client
-            .query_raw(&self.query.statement(is_transformed), [0_i32; 0])
+            .query_raw(
+                &self.query.statement(is_transformed, is_spelled),
+                [0_i32; 0],
+            )
             .await;
         let mut rows = pin!(rows.map_err(broken)?);
         while let Some(row) = rows.try_next().await.map_err(broken)? {
@@ -263,11 +304,44 @@ impl DatabaseRows {
         cells: &[Cell<'_>],
         to: &mut FeatureWriter<'_>,
     ) -> bool {
-        let (Some(builder), Ok(wkb)) = (to.builder(), row.try_get::<_, Option<Ewkb<'_>>>(0)) else {
+        let (Some(builder), Ok(wkb)) = (to.builder(), self.wkb(row, 0)) else {
             return false;
         };
         let property = builder.id_column.map_or(&Cell::Null, |at| &cells[at]);
-        self.edges.is_none() && builder.end_plain(id, property, wkb.map(|it| it.0))
+        if builder.end_plain(id, property, wkb.as_deref()) {
+            return true;
+        }
+        let kept = wkb.as_deref().and_then(|it| builder.request.kept(it));
+        to.keep(kept);
+        false
+    }
+
+    /// Returns a geometry of a row. It names its SRID only if the rows can differ in that.
+    fn wkb<'r>(&self, row: &'r Row, at: usize) -> Result<Option<Cow<'r, [u8]>>, String> {
+        let Some(ewkb) = row
+            .try_get::<_, Option<Ewkb<'_>>>(at)
+            .map_err(|error| error.to_string())?
+        else {
+            return Ok(None);
+        };
+        if self.srid.is_none() && !self.rule.ignores_names {
+            return Ok(Some(ewkb.0.into()));
+        }
+        let (own, wkb) = ewkb.split();
+        // A row without an SRID has the system of the settings, and an empty one is right in any.
+        let assumed = ReferenceSystem::of_body(self.rule.declared).epsg.into();
+        let is_other = |srid: &u32| {
+            *srid != own
+                && (own, *srid) != (0, assumed)
+                && geoclaim_common::table::wkb::sound(&wkb).is_none_or(|it| it.bounds.is_some())
+        };
+        match self.srid.filter(|srid| at == 0 && !self.rule.ignores_names && is_other(srid)) {
+            Some(srid) => Err(Setting::Sql.after(format!(
+                "a table has one reference system, but its SRID is {own}, and that of other rows {srid}; select ST_Transform({}, {srid})",
+                self.query.geometry_column()
+            ))),
+            None => Ok(Some(wkb)),
+        }
     }
 
     /// Returns the geometry of a row. Its first column is the stored one; its second is what PostGIS has
@@ -277,34 +351,40 @@ impl DatabaseRows {
         row: &Row,
         to: &mut FeatureWriter<'_>,
     ) -> Result<Option<ConvertedGeometry>, String> {
-        let between = self
-            .edges
-            .as_ref()
-            .map(|edges| move |from, to| edges.between(from, to));
-        let between = between.as_ref().map(|it| it as AddedPositions<'_>);
-        let convert = |at: usize| {
-            let bytes: Option<Ewkb<'_>> = row.try_get(at).map_err(|error| error.to_string())?;
-            bytes
-                .map(|it| wkb::to_geojson_as_gdal(it.0, between))
-                .transpose()
+        let convert = |bytes: Cow<'_, [u8]>| {
+            wkb::straightened(&bytes, self.edges.as_ref(), wkb::to_geojson_as_gdal)
         };
-        let (own, made) = (convert(0), convert(1));
-        match &own {
-            Err(problem) if wkb::is_curve(problem) => to.note_source(NoteKind::Curves),
-            Ok(Some(own)) if between.is_some() && !own.geojson.contains("Point") => {
-                to.note_source(NoteKind::Curves)
+        let stored = self.wkb(row, 0)?;
+        let is_undefined =
+            self.srid.is_none() && stored.as_ref().is_some_and(|it| Ewkb(it).split().0 == 0);
+        if is_undefined
+            && !(self.rule.is_declared || self.rule.ignores_names || self.rule.takes_any)
+        {
+            to.note_once(NoteKind::UndefinedSystem, |name| {
+                format!("{name} has rows with the SRID 0, so their coordinates count as WGS 84")
+            });
+        }
+        let own = stored.map(convert).transpose();
+        let has_curves = own
+            .as_ref()
+            .map_or(true, |own| own.as_ref().is_some_and(|it| it.has_curves));
+        let made = self.wkb(row, 1)?.map(convert).transpose();
+        let made = made.map(|made| {
+            made.map(|it| ConvertedGeometry {
+                has_curves: has_curves || it.has_curves,
+                ..it
+            })
+        });
+        if let (Ok(Some(own)), Some(system)) = (&own, &self.projected) {
+            let code = (system.epsg != NO_CODE).then_some(Epsg(system.epsg));
+            if degrees::judge(own.largest, code, self.rule, to.notes())? {
+                self.projected = None;
             }
-            Ok(Some(own)) if !self.is_plausible && self.query.is_projected => {
-                self.is_plausible = degrees::judge(own.largest, own.crs, self.rule, to.notes())?;
-            }
-            _ => {}
         }
         let geometry = made.transpose().or(own.transpose()).transpose();
         let geometry = geometry.map_err(|problem| problem + "; correct this geometry")?;
-        let mut geometry = geometry.map(|it| it.with_own_system(self.rule.is_declared));
-        let has_system = self.query.schema.crs.is_some() || self.rule.ignores_names;
-        if let Some(geometry) = &mut geometry {
-            geometry.crs.take_if(|_| has_system);
+        let geometry = geometry.map(|it| it.with_own_system(self.rule.is_declared));
+        if let Some(geometry) = &geometry {
             let known = geometry.crs.map(|epsg| reproject::named(&epsg.to_string()));
             known.transpose().map_err(|cause| {
                 Setting::Sql.after(cause + "; select ST_Transform(COLUMN, 4326)")
@@ -316,6 +396,24 @@ impl DatabaseRows {
 
 /// Value of a geometry or geography, as the server sends it.
 struct Ewkb<'a>(&'a [u8]);
+
+impl<'a> Ewkb<'a> {
+    /// Returns its SRID or 0, and the geometry without that.
+    fn split(&self) -> (u32, Cow<'a, [u8]>) {
+        const HAS_SRID: u8 = 0x20;
+        match *self.0 {
+            [1, a, b, c, flags, e, f, g, h, ref rest @ ..] if flags & HAS_SRID != 0 => (
+                u32::from_le_bytes([e, f, g, h]),
+                [&[1, a, b, c, flags ^ HAS_SRID], rest].concat().into(),
+            ),
+            [0, flags, b, c, d, e, f, g, h, ref rest @ ..] if flags & HAS_SRID != 0 => (
+                u32::from_be_bytes([e, f, g, h]),
+                [&[0, flags ^ HAS_SRID, b, c, d], rest].concat().into(),
+            ),
+            _ => (0, self.0.into()),
+        }
+    }
+}
 
 impl<'a> FromSql<'a> for Ewkb<'a> {
     fn from_sql(_: &Type, raw: &'a [u8]) -> Result<Self, Box<dyn std::error::Error + Sync + Send>> {

@@ -1,12 +1,13 @@
 //! Describes the result of a query, and makes the statement that reads it.
 
-use geoclaim_common::table::{self, Cell};
+use geoclaim_common::table::{self, Cell, GeometryKind};
 use std::borrow::Cow;
 
 use geoclaim_common::{
     Fault, FaultKind, Setting,
     postgres::fault_of,
     schema::{ColumnType, Schema, SchemaColumn},
+    system::{ReferenceSystem, WGS_84},
 };
 use tokio_postgres::{Client, Column, Row, error::SqlState, types::Type};
 
@@ -19,9 +20,8 @@ use crate::{
 /// Numbers of the columns in the primary key of a table, in its order.
 const PRIMARY_KEY: &str = "SELECT conkey FROM pg_constraint WHERE conrelid = $1 AND contype = 'p'";
 
-/// Code and kind of a reference system.
-const SYSTEM: &str = "SELECT auth_srid, upper(auth_name) = 'EPSG', srtext ~ 'PROJC(R)?S\\['
-  FROM spatial_ref_sys WHERE srid = $1";
+/// Authority, code and WKT of a reference system.
+const SYSTEM: &str = "SELECT coalesce(auth_name, '')::text, coalesce(auth_srid, 0), coalesce(srtext, '')::text FROM spatial_ref_sys WHERE srid = $1";
 
 /// Query of a source.
 #[derive(Debug)]
@@ -32,7 +32,11 @@ pub(super) struct TableQuery {
     /// Index of the column with the geometries.
     geometry: usize,
     pub(super) is_geography: bool,
-    pub(super) is_projected: bool,
+    pub(super) kind: Option<GeometryKind>,
+    /// The SRID in the type of the column, and its system; `None` if each row has its own.
+    pub(super) system: Option<(u32, ReferenceSystem)>,
+    /// Names of the other columns with geometries, unless the user has chosen one.
+    pub(super) others: Vec<String>,
     /// For each property, the index of its column and its type.
     properties: Vec<(usize, DatabaseType)>,
     /// Indices of the properties that make up the id.
@@ -109,7 +113,13 @@ impl TableQuery {
             .map(|[at]| schema.columns[at].name.clone());
         let mut query = Self {
             is_geography: base_of(columns[geometry].type_()).name() == "geography",
-            is_projected: false,
+            kind: None,
+            system: None,
+            others: others
+                .iter()
+                .filter(|it| named.is_empty() && is_spatial(it.1.type_()))
+                .map(|it| it.1.name().to_owned())
+                .collect(),
             shape: shape_of(columns),
             sql,
             geometry,
@@ -123,7 +133,7 @@ impl TableQuery {
             .describe_geometries(client, columns[geometry].type_modifier())
             .await?;
         // A missing right shows only when a statement runs.
-        let trial = format!("{} LIMIT 0", query.statement(false));
+        let trial = format!("{} LIMIT 0", query.statement(false, true));
         client.query(&trial, &[]).await.map_err(refused)?;
         // This comes last, because its error ends the transaction.
         let unfiltered = format!("{}; {trial}", super::WITHOUT_POLICIES);
@@ -143,26 +153,43 @@ impl TableQuery {
     async fn describe_geometries(&mut self, client: &Client, modifier: i32) -> Result<(), Fault> {
         let modifier = modifier.max(0);
         // PostGIS has its own numbers for the surfaces.
-        let kind = match modifier >> 2 & 0x3f {
-            13 | 15 => 6,
-            14 => 3,
-            kind => kind as usize,
+        let number = match modifier >> 2 & 0x3f {
+            13 => 15,
+            14 => 17,
+            15 => 16,
+            number => number.cast_unsigned(),
         };
-        self.schema.geometry_type = geometry_type(kind, modifier & 2 != 0);
-        let srid = modifier >> 8 & 0x1f_ffff;
-        if srid == 0 {
-            return Ok(());
-        }
-        let found = client.query_opt(SYSTEM, &[&srid]).await.map_err(refused)?;
-        let is = |at: usize| found.as_ref().and_then(|row| row.get(at)).unwrap_or(false);
-        let code: Option<i32> = found.as_ref().and_then(|row| row.get(0));
-        self.is_projected = is(2);
-        self.schema.crs = Some(match code.filter(|_| is(1)) {
-            Some(code) => format!("EPSG:{code}"),
-            None if found.is_none() => format!("EPSG:{srid}"),
-            None => format!("the system {srid} of this database"),
+        self.kind = GeometryKind::of_code(number).map(|it| GeometryKind {
+            has_heights: modifier & 2 != 0,
+            has_measures: modifier & 1 != 0,
+            ..it
         });
+        self.schema.geometry_type = geometry_type(self.kind);
+        let srid = modifier >> 8 & 0x1f_ffff;
+        if srid != 0 {
+            let system = system_of(client, srid).await?;
+            self.schema.crs = system.description();
+            self.system = Some((srid.cast_unsigned(), system));
+        }
         Ok(())
+    }
+
+    /// Returns the first SRID that a row names, and its system.
+    pub(super) async fn system_of_rows(
+        &self,
+        client: &Client,
+    ) -> Result<Option<(u32, ReferenceSystem)>, Fault> {
+        let srid = format!("ST_SRID(c{}::geometry)", self.geometry);
+        let first = format!(
+            "SELECT {srid} FROM ({}\n) source ({}) WHERE {srid} <> 0 LIMIT 1",
+            self.sql,
+            self.aliases()
+        );
+        let Some(row) = client.query_opt(&first, &[]).await.map_err(refused)? else {
+            return Ok(None);
+        };
+        let srid: i32 = row.get(0);
+        Ok(Some((srid.cast_unsigned(), system_of(client, srid).await?)))
     }
 
     /// Returns whether the query still has the columns that it was described with.
@@ -176,17 +203,19 @@ impl TableQuery {
     }
 
     /// Returns the statement for all rows: the geometry, what PostGIS makes of it, and each property as JSON.
-    pub(super) fn statement(&self, is_transformed: bool) -> String {
+    /// It straightens a curve if that `is_spelled`.
+    pub(super) fn statement(&self, is_transformed: bool, is_spelled: bool) -> String {
         let geometry = format!("c{}::geometry", self.geometry);
         let linear = format!("ST_CurveToLine({geometry})");
         let has_curves = format!(
-            "ST_GeometryType({geometry}) ~ 'Curve|Circular|MultiSurface' OR ST_HasArc({geometry})"
+            "NOT ST_IsEmpty({geometry}) AND (ST_GeometryType({geometry}) ~ 'Curve|Circular|MultiSurface' OR ST_HasArc({geometry}))"
         );
         let made = match is_transformed {
             true => format!(
                 "ST_Transform(CASE WHEN {has_curves} THEN {linear} ELSE {geometry} END, 4326)"
             ),
-            false => format!("CASE WHEN {has_curves} THEN {linear} END"),
+            false if is_spelled => format!("CASE WHEN {has_curves} THEN {linear} END"),
+            false => "NULL::geometry".to_owned(),
         };
         let values = self
             .properties
@@ -311,6 +340,20 @@ impl TableQuery {
             ),
         }
     }
+}
+
+async fn system_of(client: &Client, srid: i32) -> Result<ReferenceSystem, Fault> {
+    if srid == i32::from(WGS_84) {
+        return Ok(ReferenceSystem::of_code(WGS_84));
+    }
+    Ok(
+        match client.query_opt(SYSTEM, &[&srid]).await.map_err(refused)? {
+            Some(row) => {
+                ReferenceSystem::of_record(row.get(0), row.get::<_, i32>(1).into(), row.get(2))
+            }
+            None => ReferenceSystem::parse(&format!("EPSG:{srid}")),
+        },
+    )
 }
 
 /// Returns a value as text, without the quotes of JSON.

@@ -179,6 +179,8 @@ impl Rounds<'_> {
         let all = ("added", FEATURES);
         self.ogr2ogr("load", "out/ogr.gpkg first.parquet");
         self.release(["push", "pull"], "first.parquet", "table", all);
+        self.keep("store", size_of(&self.folder.join("out/table")));
+        self.keep("input", size_of(&self.folder.join("first.parquet")));
         self.keep("size", size_of(&self.folder.join("out/table.gpkg")));
         self.keep(
             "size of ogr2ogr",
@@ -315,9 +317,18 @@ impl Rounds<'_> {
                 "database",
                 "database of ogr2ogr",
             ),
+            (
+                "size of the store, × that of the GeoParquet input",
+                "store",
+                "input",
+            ),
         ] {
             add(figure, self.median(&[ours]) / self.median(&[base]));
         }
+        add(
+            "a release in which everything has changed, × the time of a first one",
+            self.median(&["push of all", "pull of all"]) / self.median(&["push", "pull"]),
+        );
         if is_saved() {
             fs::write(workspace().join("docs/buildings.svg"), chart::draw(&drawn)).unwrap();
         }

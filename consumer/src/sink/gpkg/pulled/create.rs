@@ -1,12 +1,11 @@
 //! Creates the table of a shape and its bookkeeping, and enters it into the tables of the standard.
 
 use geoclaim_common::schema::ColumnType;
-use geoclaim_geometry::{geojson::Epsg, reproject};
-use rusqlite::{Result, params};
+use rusqlite::{Connection, Result, params};
 
 use super::{
     super::{connection::LayerConnection, schema},
-    rows::RowFailure,
+    rows::{RowFailure, srs_id},
 };
 use crate::sink::{
     attributes::quoted,
@@ -125,44 +124,63 @@ pub(super) fn mark(connection: LayerConnection<'_>) -> Result<()> {
     ))
 }
 
+/// Adds the reference system of a shape if the file lacks it.
+fn add_system(file: &Connection, shape: &TableShape) -> Result<()> {
+    const SYSTEM: &str = "INSERT INTO gpkg_spatial_ref_sys (srs_name, srs_id, organization, organization_coordsys_id, definition)
+        SELECT ?2, ?1, ?3, ?1, ?4 WHERE ?1 NOT IN (SELECT srs_id FROM gpkg_spatial_ref_sys)";
+    let mut statement = SYSTEM.to_owned();
+    if file.column_exists(None, "gpkg_spatial_ref_sys", "definition_12_063")? {
+        statement = SYSTEM
+            .replace("definition)", "definition, definition_12_063)")
+            .replace("?4", "?4, 'undefined'");
+    }
+    let system = &shape.system;
+    let authority = system.authority().map_or("NONE", |it| it.0);
+    let wkt = system.wkt().unwrap_or_else(|| "undefined".to_owned());
+    file.execute(
+        &statement,
+        params![srs_id(shape), system.name(), authority, wkt],
+    )
+    .map(drop)
+}
+
 /// Enters the layer into the tables of the standard.
 pub(super) fn describe(
     connection: LayerConnection<'_>,
     layout: &TableLayout,
     shape: &TableShape,
 ) -> Result<()> {
-    const SYSTEM: &str = "INSERT INTO gpkg_spatial_ref_sys (srs_name, srs_id, organization, organization_coordsys_id, definition)
-      SELECT ?2, ?1, 'EPSG', ?1, ?3 WHERE ?1 NOT IN (SELECT srs_id FROM gpkg_spatial_ref_sys)";
+    const TYPE: &str = "INSERT INTO gpkg_extensions VALUES ({features_name}, ?1, ?2, 'http://www.geopackage.org/spec120/#extension_geometry_types', 'read-write')";
     const CONTENTS: &str = "INSERT INTO gpkg_contents (table_name, data_type, identifier, srs_id)
       VALUES ({features_name}, ?2, (SELECT {features_name} EXCEPT SELECT identifier FROM gpkg_contents), ?1)
       ON CONFLICT (table_name) DO UPDATE SET srs_id = ?1";
     const GEOMETRY: &str =
-        "INSERT OR REPLACE INTO gpkg_geometry_columns VALUES ({features_name}, ?1, ?2, ?3, ?4, 0)";
+        "INSERT OR REPLACE INTO gpkg_geometry_columns VALUES ({features_name}, ?1, ?2, ?3, ?4, ?5)";
     const JSON: &str = "INSERT INTO gpkg_data_columns (table_name, column_name, mime_type) VALUES ({features_name}, ?1, 'application/json')
       ON CONFLICT DO UPDATE SET mime_type = excluded.mime_type";
-    let (file, epsg) = (connection.file, Epsg(shape.epsg));
-    let (name, definition) = reproject::description(epsg);
-    let name = name.map_or_else(|| epsg.to_string(), str::to_owned);
-    let system = match file.column_exists(None, "gpkg_spatial_ref_sys", "definition_12_063")? {
-        true => SYSTEM
-            .replace("definition)", "definition, definition_12_063)")
-            .replace("?3", "?3, 'undefined'"),
-        false => SYSTEM.to_owned(),
-    };
-    file.execute(
-        &system,
-        params![epsg.0, name, definition.unwrap_or("undefined")],
-    )?;
-    connection.execute(CONTENTS, params![epsg.0, "features"])?;
+    let (file, srs_id) = (connection.file, srs_id(shape));
+    add_system(file, shape)?;
+    connection.execute(CONTENTS, params![srs_id, "features"])?;
     connection.execute(
         GEOMETRY,
         params![
             layout.geometry,
             shape.type_name().to_uppercase(),
-            epsg.0,
-            shape.heights as u8
+            srs_id,
+            shape.heights as u8,
+            shape.measures as u8
         ],
     )?;
+    connection.execute("DELETE FROM gpkg_extensions WHERE table_name = {features_name} AND extension_name GLOB 'gpkg_geom_*'", [])?;
+    for name in &shape.extended_types {
+        connection.execute(
+            TYPE,
+            params![
+                layout.geometry,
+                format!("gpkg_geom_{}", name.to_uppercase())
+            ],
+        )?;
+    }
     if file.table_exists(None, "gpkg_data_columns")? {
         connection.execute("DELETE FROM gpkg_data_columns WHERE table_name = {features_name} AND mime_type = 'application/json'", [])?;
     }

@@ -84,6 +84,14 @@ pub(super) fn wkb_of(blob: &[u8]) -> Option<&[u8]> {
     blob.get(8 + box_bytes..)
 }
 
+/// Returns the number of the reference system in the file. The standard has -1 for an undefined Cartesian one.
+pub(super) fn srs_id(shape: &TableShape) -> i32 {
+    match shape.system.srid() {
+        0 if !shape.system.is_unknown() => -1,
+        srid => srid.cast_signed(),
+    }
+}
+
 /// Returns a geometry with the header of a GeoPackage. That of a point has no box.
 pub(super) fn blob(row: &TableRow, shape: &TableShape) -> Option<Vec<u8>> {
     let wkb = shape.fitted(row.wkb()?, row.bounds.is_none());
@@ -95,7 +103,7 @@ pub(super) fn blob(row: &TableRow, shape: &TableShape) -> Option<Vec<u8>> {
         _ => 0b0_0011,
     };
     blob.extend([b'G', b'P', 0, flags]);
-    blob.extend(i32::from(shape.epsg).to_le_bytes());
+    blob.extend(srs_id(shape).to_le_bytes());
     if let Some([west, south, east, north]) = edges {
         blob.extend(
             [west, east, south, north]

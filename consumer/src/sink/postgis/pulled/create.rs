@@ -1,6 +1,6 @@
 //! Creates the table of a shape, with its key, its spatial index and its bookkeeping.
 
-use geoclaim_common::{Fault, FaultKind, postgres::FIND_POSTGIS_LOCALLY};
+use geoclaim_common::{Fault, FaultKind, postgres::FIND_POSTGIS_LOCALLY, system::WGS_84};
 
 use super::session::Session;
 use crate::sink::{
@@ -47,14 +47,81 @@ pub(super) async fn has_spatial_index(
         .await
 }
 
+/// Returns the type of the column with the geometries, as the server writes it.
+fn geometry_type(shape: &TableShape) -> String {
+    let base = if shape.edges.is_some() {
+        "geography"
+    } else {
+        "geometry"
+    };
+    let z = if shape.heights == TableHeights::All {
+        "Z"
+    } else {
+        ""
+    };
+    let m = if shape.measures == TableHeights::All {
+        "M"
+    } else {
+        ""
+    };
+    let kind = format!("{}{z}{m}", shape.type_name().replace("TIN", "Tin"));
+    match shape.system.srid() {
+        _ if shape.has_mixed_dimensions() => base.to_owned(),
+        0 if kind == "Geometry" => base.to_owned(),
+        0 => format!("{base}({kind})"),
+        srid => format!("{base}({kind},{srid})"),
+    }
+}
+
+/// Adds PostGIS and the reference system of a shape, if the database lacks them.
+pub(super) async fn system(session: &Session, shape: &TableShape) -> Result<(), Fault> {
+    const ADD: &str = "INSERT INTO spatial_ref_sys (srid, auth_name, auth_srid, srtext) VALUES ($1, $2::text, $3, $4::text) ON CONFLICT DO NOTHING";
+    session
+        .run(&format!(
+            "CREATE EXTENSION IF NOT EXISTS postgis; {FIND_POSTGIS_LOCALLY}"
+        ))
+        .await?;
+    let system = &shape.system;
+    let srid = system.srid().cast_signed();
+    if srid == 0 || system.epsg == WGS_84 && system.is_plain() {
+        return Ok(());
+    }
+    let may = async |right: &str| {
+        session
+            .has_row(
+                "SELECT WHERE has_table_privilege('spatial_ref_sys', $1::text)",
+                &[&right],
+            )
+            .await
+    };
+    if !may("SELECT").await?
+        || session
+            .has_row("SELECT FROM spatial_ref_sys WHERE srid = $1", &[&srid])
+            .await?
+    {
+        return Ok(());
+    }
+    // Other programs know a code of EPSG without that table.
+    if system.is_plain() && !may("INSERT").await? {
+        return Ok(());
+    }
+    let (authority, code) = system.authority().map(|it| (it.0, srid)).unzip();
+    let added = session
+        .query(ADD, &[&srid, &authority, &code, &system.wkt()])
+        .await;
+    added.map(drop).map_err(|fault| {
+        let cause = fault.detail.split(';').next().unwrap_or_default();
+        let detail = format!(
+            "cannot add {system} to spatial_ref_sys: {cause}; let an administrator run GRANT INSERT ON spatial_ref_sys TO ROLE, and for a long definition ALTER TABLE spatial_ref_sys ALTER srtext TYPE text"
+        );
+        Fault::new(fault.kind, detail)
+    })
+}
+
 /// Returns the names and types that a table needs, in their order.
 fn wanted_columns(shape: &TableShape) -> ColumnList {
     let layout = TableLayout::of(shape, Dialect::Postgres);
-    let geometry = match shape.heights {
-        TableHeights::None => format!("geometry({},{})", shape.type_name(), shape.epsg),
-        TableHeights::All => format!("geometry({}Z,{})", shape.type_name(), shape.epsg),
-        TableHeights::Some => "geometry".to_owned(),
-    };
+    let geometry = geometry_type(shape);
     let columns = layout
         .columns
         .iter()
@@ -95,11 +162,6 @@ pub(super) async fn table(
     tables: &LayerTables,
     shape: &TableShape,
 ) -> Result<(), Fault> {
-    session
-        .run(&format!(
-            "CREATE EXTENSION IF NOT EXISTS postgis; {FIND_POSTGIS_LOCALLY}"
-        ))
-        .await?;
     if let Some(schema) = tables.schema().map(quoted)
         && session
             .has_row("SELECT WHERE to_regnamespace($1) IS NULL", &[&schema])
@@ -196,11 +258,9 @@ pub(super) async fn complete(
             .run(&format!("CREATE INDEX ON {table} USING gist ({geometry})"))
             .await?;
     }
-    if shape.heights == TableHeights::Some
-        && !session.has_row(CHECK, &[&table, &SYSTEM_CHECK]).await?
-    {
+    if shape.has_mixed_dimensions() && !session.has_row(CHECK, &[&table, &SYSTEM_CHECK]).await? {
         session.lock(std::slice::from_ref(&table), change).await?;
-        let check = format!("CHECK (st_srid({geometry}) = {})", shape.epsg);
+        let check = format!("CHECK (st_srid({geometry}) = {})", shape.system.srid());
         session
             .run(&format!(
                 "ALTER TABLE {table} ADD CONSTRAINT {SYSTEM_CHECK} {check}"

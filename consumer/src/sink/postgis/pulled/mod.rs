@@ -189,6 +189,13 @@ async fn write(
     let layout = &TableLayout::of(change.shape, Dialect::Postgres);
     let has_table = create::has_table(session, &tables.table("features")).await?;
     create::migrate_status(session, tables, change).await?;
+    if !has_table
+        || status
+            .as_ref()
+            .is_none_or(|it| it.shape.system != change.shape.system)
+    {
+        create::system(session, change.shape).await?;
+    }
     let differences = match status.filter(|_| has_table) {
         Some(_) if change.scope == RowScope::Changes => {
             update::with_changes(session, tables, layout, change).await?

@@ -9,10 +9,7 @@ use super::{
 };
 use crate::sink::{
     attributes::quoted,
-    table::{
-        Successors, TableChange, TableColumns, TableHeights, TableLayout, TableShape, blocked,
-        renamed,
-    },
+    table::{Successors, TableChange, TableColumns, TableLayout, TableShape, blocked, renamed},
     tables::LayerTables,
 };
 
@@ -66,8 +63,8 @@ impl Reshaping<'_, '_> {
 
     fn has_other_check(&self) -> bool {
         let shape = self.change.shape;
-        self.before.heights == TableHeights::Some
-            && (shape.heights != TableHeights::Some || shape.epsg != self.before.epsg)
+        self.before.has_mixed_dimensions()
+            && (!shape.has_mixed_dimensions() || shape.system.srid() != self.before.system.srid())
     }
 
     /// Takes the locks for [`Self::apply`], if that changes anything.

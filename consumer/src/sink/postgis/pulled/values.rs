@@ -51,7 +51,7 @@ pub(super) fn ewkb(row: &TableRow, shape: &TableShape) -> Option<Vec<u8>> {
     let wkb = shape.fitted(row.wkb()?, row.bounds.is_none());
     let ([order, code @ ..], rest) = wkb.split_first_chunk::<5>()?;
     let code = (u32::from_le_bytes(*code) | HAS_SYSTEM).to_le_bytes();
-    let system = u32::from(shape.epsg).to_le_bytes();
+    let system = shape.system.srid().to_le_bytes();
     Some([&[*order][..], &code, &system, rest].concat())
 }
 

@@ -1,0 +1,83 @@
+//! Decides which reference system the rows of a table have.
+#![warn(clippy::too_many_lines, clippy::match_bool)]
+
+use geoclaim_common::system::{NO_CODE, ReferenceSystem, WGS_84};
+use geoclaim_geometry::geojson::{BodyCrs, Epsg};
+
+use super::{Opening, Purpose, gdal};
+use crate::read::NoteKind;
+
+impl Opening {
+    /// Returns the system of the rows of a table that declares this one. A push also gets the system to carry.
+    pub(super) fn system_of(
+        &self,
+        declared: ReferenceSystem,
+    ) -> Result<(BodyCrs, Option<ReferenceSystem>), String> {
+        let rule = self.rule;
+        if rule.ignores_names
+            || self.purpose == Purpose::Schema
+            || (rule.is_declared && declared.epsg == NO_CODE)
+        {
+            return Ok((rule.declared, None));
+        }
+        if declared.is_local() {
+            let stays = rule.takes_any && !self.run.earlier.assumes_wgs84;
+            self.note_undefined(&declared, stays);
+            return Ok(if stays {
+                (declared.body_crs(), Some(declared))
+            } else {
+                (rule.declared, None)
+            });
+        }
+        if !rule.takes_any {
+            let name = if declared.epsg == NO_CODE {
+                declared.to_string()
+            } else {
+                Epsg(declared.epsg).to_string()
+            };
+            return Ok((rule.choose(Some(&name))?, None));
+        }
+        let system = with_wkt(declared);
+        let crs = match system.epsg {
+            NO_CODE => system.body_crs(),
+            WGS_84 => rule.choose(Some("EPSG:4326"))?,
+            code => rule.choose(Some(&Epsg(code).to_string()))?,
+        };
+        Ok((crs, Some(system)))
+    }
+
+    /// Notes that a table is not tied to the Earth. Unless it `stays` so, it counts as WGS 84.
+    pub(super) fn note_undefined(&self, system: &ReferenceSystem, stays: bool) {
+        let outcome = match (stays, system.is_unknown()) {
+            (false, _) => "its coordinates count as WGS 84",
+            (true, true) => {
+                "its coordinates count as WGS 84 if they can be degrees, and otherwise have no place on the Earth"
+            }
+            (true, false) if system.wkt().is_some() => return,
+            (true, false) => "its coordinates have no place on the Earth",
+        };
+        self.notes.add(
+            NoteKind::UndefinedSystem,
+            format_args!("{} has {system}, so {outcome}", self.name),
+        );
+    }
+}
+
+/// Adds the WKT that databases need to a system that has only PROJJSON, if GDAL is installed.
+fn with_wkt(system: ReferenceSystem) -> ReferenceSystem {
+    if system.is_plain() || system.wkt().is_some() {
+        return system;
+    }
+    let name = system.projjson().map(|it| it.to_string()).or_else(|| {
+        system
+            .authority()
+            .map(|(name, number)| format!("{name}:{number}"))
+    });
+    match name
+        .filter(|it| it.starts_with('{') || it.starts_with("ESRI:"))
+        .and_then(|it| gdal::wkt_of(&it))
+    {
+        Some(wkt) => system.with_wkt(&wkt),
+        None => system,
+    }
+}

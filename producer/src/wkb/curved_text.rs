@@ -1,0 +1,108 @@
+//! Reads the WKT that the crate `wkt` does not: curves, surfaces, and ordinates that are NaN.
+#![warn(clippy::too_many_lines, clippy::match_bool)]
+
+use geoclaim_common::table::{GeometryKind, GeometryTree, Vertex};
+
+/// Unread text.
+struct WktReader<'a> {
+    rest: &'a str,
+    /// The dimensions of the whole geometry, once a tag or a position has shown them.
+    dimensions: Option<(bool, bool)>,
+}
+
+/// Reads a text in upper case, whose depth the caller has checked.
+pub(super) fn parse(text: &str) -> Option<GeometryTree> {
+    let mut reader = WktReader {
+        rest: text,
+        dimensions: None,
+    };
+    let mut tree = reader.geometry(None)?;
+    give_dimensions(&mut tree, reader.dimensions.unwrap_or_default());
+    reader.rest.trim().is_empty().then_some(tree)
+}
+
+fn give_dimensions(tree: &mut GeometryTree, dimensions: (bool, bool)) {
+    (tree.kind.has_heights, tree.kind.has_measures) = dimensions;
+    tree.parts
+        .iter_mut()
+        .for_each(|it| give_dimensions(it, dimensions));
+}
+
+impl WktReader<'_> {
+    /// Moves past a text, if that comes next.
+    fn skips(&mut self, text: &str) -> bool {
+        self.rest = self.rest.trim_start();
+        self.rest
+            .strip_prefix(text)
+            .map(|rest| self.rest = rest)
+            .is_some()
+    }
+
+    fn list<T>(&mut self, mut item: impl FnMut(&mut Self) -> Option<T>) -> Option<Vec<T>> {
+        let mut items = Vec::new();
+        if self.skips("EMPTY") {
+            return Some(items);
+        }
+        while self.skips(if items.is_empty() { "(" } else { "," }) {
+            items.push(item(self)?);
+        }
+        (!items.is_empty() && self.skips(")")).then_some(items)
+    }
+
+    fn vertex(&mut self) -> Option<Vertex> {
+        let text;
+        (text, self.rest) = self.rest.split_at(self.rest.find([',', ')'])?);
+        let numbers = text
+            .split_whitespace()
+            .map(|it| it.parse().ok())
+            .collect::<Option<Vec<f64>>>()?;
+        let dimensions = *self
+            .dimensions
+            .get_or_insert((numbers.len() > 2, numbers.len() > 3));
+        match (dimensions, &numbers[..]) {
+            ((false, false), &[x, y]) => Some([x, y, f64::NAN, f64::NAN]),
+            ((true, false), &[x, y, z]) => Some([x, y, z, f64::NAN]),
+            ((false, true), &[x, y, m]) => Some([x, y, f64::NAN, m]),
+            ((true, true), &[x, y, z, m]) => Some([x, y, z, m]),
+            _ => None,
+        }
+    }
+
+    /// Reads the name of a type with its tag, if one comes next.
+    fn kind(&mut self) -> Option<GeometryKind> {
+        let rest = self.rest.trim_start();
+        let word = rest.split(|it: char| !it.is_ascii_alphabetic()).next()?;
+        let name = word.trim_end_matches(['Z', 'M']);
+        let kind = GeometryKind::named(name)?;
+        self.rest = &rest[name.len()..];
+        let tags = (self.skips("Z"), self.skips("M"));
+        self.dimensions = self.dimensions.or(Some(tags).filter(|it| it.0 || it.1));
+        Some(kind)
+    }
+
+    /// Reads a geometry. Within a `parent`, one of the usual type has no name.
+    fn geometry(&mut self, parent: Option<GeometryKind>) -> Option<GeometryTree> {
+        let usual = parent.and_then(|it| match it.number {
+            4..=6 => Some(it.number - 3),
+            9..=11 => Some(2),
+            12 | 15 => Some(3),
+            16 => Some(17),
+            _ => None,
+        });
+        let kind = self
+            .kind()
+            .or_else(|| GeometryKind::of_code(usual?.into()))?;
+        let mut tree = GeometryTree::empty(kind);
+        match kind.number {
+            1 if self.skips("EMPTY") => {}
+            1 if parent.is_some() && !self.rest.starts_with('(') => {
+                tree.lines = vec![vec![self.vertex()?]]
+            }
+            1 => tree.lines = vec![self.list(Self::vertex).filter(|it| it.len() == 1)?],
+            2 | 8 => tree.lines = vec![self.list(Self::vertex)?],
+            3 | 17 => tree.lines = self.list(|it| it.list(Self::vertex))?,
+            _ => tree.parts = self.list(|it| it.geometry(Some(kind)))?,
+        }
+        Some(tree)
+    }
+}

@@ -1,0 +1,152 @@
+//! Finds what the shape of an input says about its geometries: their type, their ordinates and their system.
+
+use std::collections::BTreeSet;
+
+use geoclaim_common::{
+    Fault,
+    system::{NO_CODE, ReferenceSystem, WGS_84},
+    table::GeometryKind,
+};
+use geoclaim_consumer::sink::table::TableHeights;
+
+use super::shape::{ShapeFacts, only};
+
+impl ShapeFacts<'_> {
+    /// Returns the type that all sources declare.
+    fn declared(&self) -> Option<GeometryKind> {
+        only(self.sources.iter().map(|it| it.geometries.kind)).flatten()
+    }
+
+    fn has_types(&self) -> bool {
+        self.sources.iter().all(|it| it.has_types)
+    }
+
+    pub(super) fn geometry_type(&self) -> Option<String> {
+        let found = BTreeSet::from_iter(self.survey.kinds.iter().map(|it| it.number));
+        let holds = |number: &u8| {
+            found
+                .iter()
+                .all(|it| it == number || (*it <= 3 && it + 3 == *number))
+        };
+        let number = match (self.declared(), self.before) {
+            // A Shapefile calls its multipolygons polygons, and a layer for curves need not have any.
+            (Some(kind), _) => {
+                let straight = kind.straight().number;
+                let several = if straight <= 3 {
+                    straight + 3
+                } else {
+                    straight
+                };
+                [kind.number, straight, several].into_iter().find(holds)
+            }
+            _ if self.has_types() => None,
+            (_, Some(before))
+                if found.is_empty() || (before.geometry_type.is_none() && !self.infers_anew) =>
+            {
+                return before.geometry_type.clone();
+            }
+            _ => only(found),
+        };
+        Some(GeometryKind::of_code(number?.into())?.name().to_owned())
+    }
+
+    /// Returns which geometries have an ordinate. Empty ones count only in a table that allows any type.
+    pub(super) fn ordinate(
+        &self,
+        has: fn(&GeometryKind) -> bool,
+        before: Option<TableHeights>,
+    ) -> TableHeights {
+        let declared = self.declared();
+        let empty = self
+            .survey
+            .empty_kinds
+            .iter()
+            .filter(|_| declared.is_none() && self.has_types());
+        let found = BTreeSet::from_iter(self.survey.kinds.iter().chain(empty).map(has));
+        match (
+            only(&found).copied().or(declared.as_ref().map(has)),
+            found.len(),
+        ) {
+            (_, 2) => TableHeights::Some,
+            (Some(true), _) => TableHeights::All,
+            (Some(false), _) => TableHeights::None,
+            (None, _) => before.unwrap_or_default(),
+        }
+    }
+
+    pub(super) fn extended_types(&self) -> BTreeSet<String> {
+        let own = self
+            .geometry_type()
+            .filter(|name| GeometryKind::named(name).is_some_and(GeometryKind::is_extended));
+        self.survey
+            .extended_types
+            .iter()
+            .cloned()
+            .chain(own)
+            .collect()
+    }
+
+    pub(super) fn edges(&self, system: &ReferenceSystem) -> Result<Option<String>, Fault> {
+        let all = BTreeSet::from_iter(self.sources.iter().map(|it| it.geometries.edges));
+        if all.len() > 1 {
+            return Err(Fault::malformed(
+                "cannot push the input: a table has one kind of edges, but only some sources have geodesic ones; push them as two datasets",
+            ));
+        }
+        let edges = only(all)
+            .flatten()
+            .filter(|_| !system.is_projected() && !system.is_local());
+        Ok(edges.map(str::to_owned))
+    }
+
+    pub(super) fn system(&self) -> Result<ReferenceSystem, Fault> {
+        let before = self.before.map(|it| &it.system);
+        let is_in_degrees =
+            !self.survey.exceeds_degrees && before.is_none_or(|it| !it.is_unknown());
+        let declared = self
+            .sources
+            .iter()
+            .filter_map(|it| it.geometries.system.as_ref());
+        let declared =
+            Vec::from_iter(declared.filter(|it| {
+                self.survey.systems.is_empty() || self.survey.systems.contains(&it.epsg)
+            }));
+        // Only a table declares a system without a code.
+        let is_undeclared =
+            |code: &&u16| **code != NO_CODE && declared.iter().all(|it| it.epsg != **code);
+        let undeclared = self
+            .survey
+            .systems
+            .iter()
+            .filter(is_undeclared)
+            .map(|it| ReferenceSystem::of_code(*it));
+        let mut found = Vec::<ReferenceSystem>::new();
+        for system in declared.iter().copied().cloned().chain(undeclared) {
+            let system = if system.is_unknown() && is_in_degrees {
+                ReferenceSystem::of_code(WGS_84)
+            } else {
+                system
+            };
+            if !found
+                .iter()
+                .any(|it| it.is_same(&system) || (it.epsg == system.epsg && system.is_plain()))
+            {
+                found.push(system);
+            }
+        }
+        if found.len() > 1 && !self.survey.systems.is_empty() {
+            let names = Vec::from_iter(found.iter().map(ToString::to_string)).join(", ");
+            return Err(Fault::malformed(format!(
+                "cannot push the input: a table has one reference system, but it has {names}; transform it with ogr2ogr -t_srs"
+            )));
+        }
+        // Another spelling of the same system is no change.
+        Ok(match (found.into_iter().next(), before) {
+            (Some(system), Some(before)) if before.is_same(&system) && before.wkt().is_some() => {
+                before.clone()
+            }
+            (Some(system), _) => system,
+            (None, before) => before.cloned().unwrap_or(ReferenceSystem::of_code(WGS_84)),
+        })
+    }
+}

@@ -1,0 +1,306 @@
+//! Decides whether the geometry of a row is in the areas, and gives it the form that a job wants.
+//!
+//! Most lie well inside an area and keep their reference system, and pass as they are. Any other is compared with the
+//! areas as GeoJSON, with straight edges. Unless it is cut or transformed, it keeps its arcs all the same.
+#![warn(clippy::too_many_lines, clippy::match_bool)]
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use bytes::Bytes;
+use geoclaim_common::{
+    Fault, Spool,
+    system::{Conversion, WGS_84},
+    table::{GeometryKind, GeometryTree, RowHead, wkb},
+};
+use geoclaim_consumer::{
+    StateRow,
+    areas::{AreaSet, WrittenAreas},
+    sink::{FeatureState, table::TableShape},
+};
+use geoclaim_geometry::{
+    Bbox,
+    geojson::{BodyCrs, Epsg},
+};
+use parking_lot::Mutex;
+
+use super::{RegionFeature, receiver::state_of, rows::RowReading};
+use crate::state::release::{feature_of_geometry, straight, widened};
+
+const INVALID: &str = "its geometry is no valid WKB";
+
+/// What becomes of a row.
+pub(super) enum Verdict {
+    Whole,
+    Absent,
+    /// It gets this geometry, with this box for its order.
+    Reshaped(Option<Bytes>, Option<[f32; 4]>),
+    /// Its large geometry must be downloaded first.
+    Large,
+}
+
+impl Verdict {
+    pub(super) fn of_feature(feature: RegionFeature) -> Self {
+        Self::Reshaped(feature.wkb, feature.place.or(feature.bounds).map(widened))
+    }
+}
+
+/// What the areas have of a geometry.
+enum Share {
+    All,
+    Nothing,
+    Part(Box<FeatureState>),
+}
+
+/// The areas and the system that a job wants for the geometries of a table.
+pub(super) struct GeometryJudge {
+    crs: BodyCrs,
+    edges: Option<String>,
+    areas: Option<Arc<AreaSet>>,
+    /// Their own coordinates times each factor that clipping has needed.
+    scaled: Mutex<BTreeMap<u64, Arc<AreaSet>>>,
+    clip_bytes: Option<u64>,
+    /// Code of the result, and the way there unless the table has it.
+    epsg: u16,
+    conversion: Option<Conversion>,
+    spool: Spool,
+}
+
+impl GeometryJudge {
+    /// The areas of the reading must be [those for the table](AreaSet::for_table).
+    pub(super) fn new(shape: &TableShape, reading: &RowReading) -> Result<Self, Fault> {
+        let own = shape.system.epsg;
+        let epsg = reading.choice.epsg.unwrap_or(WGS_84);
+        let conversion = (epsg != own)
+            .then(|| Conversion::between(own, epsg))
+            .transpose();
+        Ok(Self {
+            crs: shape.system.body_crs(),
+            edges: shape.edges.clone(),
+            areas: reading.areas.clone(),
+            scaled: Mutex::default(),
+            clip_bytes: reading.clip_bytes(),
+            epsg,
+            conversion: conversion.map_err(Fault::configuration)?,
+            spool: reading.settings.spool.clone(),
+        })
+    }
+
+    /// Judges the geometry of a row.
+    pub(super) fn judge(
+        &self,
+        head: RowHead<'_>,
+        geometry: Option<&[u8]>,
+    ) -> Result<Verdict, Fault> {
+        let Some(geometry) = geometry.filter(|it| !wkb::is_empty(it)) else {
+            return Ok(if self.areas.is_none() {
+                Verdict::Whole
+            } else {
+                Verdict::Absent
+            });
+        };
+        let judged = match &self.areas {
+            None => self.whole(geometry, head),
+            Some(areas) => match areas.written() {
+                Some(written) => self.in_own_system(geometry, head, written),
+                None => self.in_wgs84(geometry, head, areas),
+            },
+        };
+        judged.map_err(|why| {
+            Fault::malformed(format!("cannot read the feature {:?}: {why}", head.id))
+        })
+    }
+
+    /// Returns the verdict for a geometry that is taken whole.
+    fn whole(&self, geometry: &[u8], head: RowHead<'_>) -> Result<Verdict, String> {
+        // Geodesic edges are known only in the system of the table, and a clipped table has none.
+        let loses_edges =
+            self.edges.is_some() && (self.conversion.is_some() || self.clip_bytes.is_some());
+        if self.conversion.is_none() && !loses_edges {
+            return Ok(Verdict::Whole);
+        }
+        let geometry = if loses_edges {
+            straight(geometry, self.edges.as_deref())?
+        } else {
+            geometry.into()
+        };
+        let geometry = GeometryTree::read(&geometry)
+            .ok_or(INVALID)?
+            .0
+            .without_arcs();
+        let crosses = head.bbox.is_some_and(|[west, _, east, _]| west > east);
+        if crosses
+            && self.epsg == WGS_84
+            && self.conversion.is_some()
+            && geometry.kind.ordinates() == 2
+        {
+            // This way cuts it at the antimeridian.
+            let state = state_of(
+                feature_of_geometry(&geometry.wkb())?,
+                self.crs,
+                &Arc::default(),
+            );
+            let feature =
+                state.and_then(|it| RegionFeature::in_system(head.id, &it, None, &self.spool));
+            return feature
+                .map(Verdict::of_feature)
+                .map_err(|fault| fault.detail);
+        }
+        self.converted(geometry, head)
+    }
+
+    fn converted(&self, mut geometry: GeometryTree, head: RowHead<'_>) -> Result<Verdict, String> {
+        self.conversion
+            .as_ref()
+            .map_or(Ok(()), |it| it.apply(&mut geometry))?;
+        Ok(Verdict::Reshaped(Some(geometry.wkb().into()), head.bbox))
+    }
+
+    fn in_wgs84(
+        &self,
+        geometry: &[u8],
+        head: RowHead<'_>,
+        areas: &Arc<AreaSet>,
+    ) -> Result<Verdict, String> {
+        let bbox = head
+            .bbox
+            .map(|it| it.map(f64::from))
+            .and_then(|[west, south, east, north]| Bbox::new(west, south, east, north).ok());
+        if bbox.is_some_and(|it| areas.selects_all_of(&it)) {
+            return self.whole(geometry, head);
+        }
+        let body = feature_of_geometry(&straight(geometry, self.edges.as_deref())?)?;
+        match self.share(head.id, (body, self.crs), bbox, areas)? {
+            Share::All => self.whole(geometry, head),
+            Share::Nothing => Ok(Verdict::Absent),
+            Share::Part(state) => {
+                let system = (self.epsg != WGS_84).then_some(Epsg(self.epsg));
+                let feature = RegionFeature::in_system(head.id, &state, system, &self.spool);
+                feature
+                    .map(Verdict::of_feature)
+                    .map_err(|fault| fault.detail)
+            }
+        }
+    }
+
+    fn in_own_system(
+        &self,
+        geometry: &[u8],
+        head: RowHead<'_>,
+        areas: &WrittenAreas,
+    ) -> Result<Verdict, String> {
+        let straight = straight(geometry, self.edges.as_deref())?;
+        let bounds = wkb::bounds(&straight).flatten().ok_or(INVALID)?;
+        if areas.contains(bounds) || self.meets_beyond_antimeridian(&straight, bounds, areas)? {
+            return self.whole(geometry, head);
+        }
+        if areas
+            .met_by(&feature_of_geometry(&straight)?)
+            .map_err(|it| it.problem)?
+            .is_empty()
+        {
+            return Ok(Verdict::Absent);
+        }
+        if self.clip_bytes.is_none() || GeometryKind::of(geometry).is_some_and(|it| it.number == 1)
+        {
+            return self.whole(geometry, head);
+        }
+        // Clipping takes only degrees.
+        let factor = areas.factor_for(bounds);
+        let new = || Arc::new(AreaSet::new(areas.scaled(factor)));
+        let areas = Arc::clone(
+            self.scaled
+                .lock()
+                .entry(factor.to_bits())
+                .or_insert_with(new),
+        );
+        let (mut shrunk, _) = GeometryTree::read(&straight).ok_or(INVALID)?;
+        shrunk.scale(factor);
+        match self.share(
+            head.id,
+            (feature_of_geometry(&shrunk.wkb())?, BodyCrs::IgnoredMember),
+            None,
+            &areas,
+        )? {
+            Share::All => self.whole(geometry, head),
+            Share::Nothing => Ok(Verdict::Absent),
+            Share::Part(state) => {
+                let part = state.wkb(&self.spool).map_err(|error| error.to_string())?;
+                let (mut part, _) = part
+                    .and_then(|it| GeometryTree::read(&it.0))
+                    .ok_or(INVALID)?;
+                part.scale(factor.recip());
+                self.converted(part, head)
+            }
+        }
+    }
+
+    /// Returns whether geodesic edges meet some areas after they have crossed the antimeridian.
+    fn meets_beyond_antimeridian(
+        &self,
+        straight: &[u8],
+        [west, _, east, _]: [f64; 4],
+        areas: &WrittenAreas,
+    ) -> Result<bool, String> {
+        if self.edges.is_none() || (west >= -180.0 && east <= 180.0) {
+            return Ok(false);
+        }
+        let (mut turned, _) = GeometryTree::read(straight).ok_or(INVALID)?;
+        let turn = if east > 180.0 { -360.0 } else { 360.0 };
+        turned.move_positions(&mut |[x, y]| Ok::<_, String>([x + turn, y]))?;
+        let met = areas.met_by(&feature_of_geometry(&turned.wkb())?);
+        Ok(!met.map_err(|it| it.problem)?.is_empty())
+    }
+
+    /// Returns whether clipping has cut nothing off a feature. It has then only rounded it, and dropped its heights.
+    fn has_all_of(&self, clipped: &FeatureState, whole: &FeatureState) -> bool {
+        let sizes = |state: &FeatureState| {
+            Some(
+                GeometryTree::read(&state.wkb(&self.spool).ok()??.0)?
+                    .0
+                    .sizes(),
+            )
+        };
+        let (Some(clipped), Some(all), Some(bbox)) =
+            (sizes(clipped), sizes(whole), whole.extent.bbox)
+        else {
+            return false;
+        };
+        let width = (bbox.east() - bbox.west())
+            .abs()
+            .max(bbox.north() - bbox.south());
+        let rounding = (width / 8e6).clamp(1e-9, 1e-6);
+        clipped.points == all.points
+            && (clipped.length - all.length).abs() <= 2.0 * rounding * (all.vertices as f64).sqrt()
+            && (clipped.area - all.area).abs() <= rounding * all.length
+    }
+
+    /// Compares a body with some areas as a consumer does, and clips it if that is wanted.
+    #[cfg_attr(not(feature = "objects"), allow(unused_variables))]
+    fn share(
+        &self,
+        id: &str,
+        (body, crs): (Bytes, BodyCrs),
+        bbox: Option<Bbox>,
+        areas: &Arc<AreaSet>,
+    ) -> Result<Share, String> {
+        let state = StateRow::examine_body(body, crs, bbox, areas).map_err(|fault| fault.detail)?;
+        let whole = state.clone();
+        let state = match self.clip_bytes {
+            #[cfg(feature = "objects")]
+            Some(bytes) => state.and_then(|it| {
+                crate::sink::clipping::clipped_at_once(id, it, self.epsg != WGS_84, bytes)
+            }),
+            _ => state,
+        };
+        Ok(match state {
+            None => Share::Nothing,
+            Some(state)
+                if state.clipped_to.is_some()
+                    && !whole.is_some_and(|it| self.has_all_of(&state, &it)) =>
+            {
+                Share::Part(Box::new(state))
+            }
+            Some(_) => Share::All,
+        })
+    }
+}
