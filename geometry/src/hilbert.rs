@@ -71,7 +71,8 @@ mod tests {
     fn places_are_those_that_stored_snapshots_have() {
         let bitwise = |mut x: u32, mut y: u32| {
             (0..BITS).rev().fold(0, |place, bit| {
-                let (right, up) = (x >> bit & 1, y >> bit & 1);
+                let right = x >> bit & 1;
+                let up = y >> bit & 1;
                 let swapped = (x ^ y ^ right.wrapping_neg()) & up.wrapping_sub(1);
                 (x, y) = (x ^ swapped, y ^ swapped);
                 place << 2 | u64::from((3 * right) ^ up)

@@ -172,7 +172,8 @@ impl ParquetFeatures {
             notes.add(NoteKind::Choice, format!("{path} has no metadata of GeoParquet, so its column {name:?} is read as WKB without a reference system"));
         }
         if !column.others.is_empty() {
-            let (name, others) = (column.name(), &column.others);
+            let name = column.name();
+            let others = &column.others;
             notes.add(NoteKind::Choice, format!("{path} has its geometries in the column {name:?}, and {others:?} are properties"));
         }
         let written = geometry_column::value_of(&metadata, "ARROW:schema")

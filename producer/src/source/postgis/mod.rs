@@ -151,7 +151,9 @@ fn open(database: Database, query: TableQuery, opening: &Opening) -> io::Result<
         opening.notes.add(NoteKind::Choice, choice);
     }
     if !query.others.is_empty() {
-        let (name, column, others) = (&opening.name, query.geometry_column(), &query.others);
+        let name = &opening.name;
+        let column = query.geometry_column();
+        let others = &query.others;
         let choice = format!(
             "{name} has its geometries in the column {column:?}, and {others:?} are properties"
         );

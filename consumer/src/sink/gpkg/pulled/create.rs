@@ -158,7 +158,8 @@ pub(super) fn describe(
         "INSERT OR REPLACE INTO gpkg_geometry_columns VALUES ({features_name}, ?1, ?2, ?3, ?4, ?5)";
     const JSON: &str = "INSERT INTO gpkg_data_columns (table_name, column_name, mime_type) VALUES ({features_name}, ?1, 'application/json')
       ON CONFLICT DO UPDATE SET mime_type = excluded.mime_type";
-    let (file, srs_id) = (connection.file, srs_id(shape));
+    let file = connection.file;
+    let srs_id = srs_id(shape);
     add_system(file, shape)?;
     connection.execute(CONTENTS, params![srs_id, "features"])?;
     connection.execute(
