@@ -169,6 +169,7 @@ pub use areas_file::read_area_forms;
 pub use areas_file::{read_area_set, read_areas, read_areas_where, reload_areas};
 pub use geoclaim_common::{
     Clock, Envelope, Fault, FaultKind, FeatureFilter, Setting, Spool, Timestamp,
+    description::About,
     envelope::{self, Content, EnvelopeForm},
     schema, store, stream,
 };

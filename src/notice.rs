@@ -325,6 +325,40 @@ pub enum Notice {
         /// Layers that it does not update.
         others: Vec<String>,
     },
+    /// The input has tables that the dataset does not know, and that are not released.
+    #[non_exhaustive]
+    OtherTables {
+        /// Their names.
+        names: Vec<String>,
+    },
+    /// The source of a new dataset has descriptions, which are released only on request.
+    #[non_exhaustive]
+    Undescribed {
+        /// What it has, such as `styles`.
+        kinds: Vec<String>,
+    },
+    /// A style or a document of the source is not released.
+    #[non_exhaustive]
+    DescriptionLeftOut {
+        /// Name of its table; empty for the only one of a dataset.
+        table: String,
+        /// What it is, and why.
+        cause: String,
+    },
+    /// A layer lacks a description of its release, or a part of one.
+    #[non_exhaustive]
+    DescriptionDiffers {
+        /// Name of the layer.
+        layer: String,
+        /// What it lacks, and why.
+        cause: String,
+    },
+    /// A pull has dropped a foreign key between its layers, or no longer vouches for it.
+    #[non_exhaustive]
+    ForeignKeyChanged {
+        /// The key, and what has happened to it.
+        cause: String,
+    },
     /// A pull must change the definition of a table, and waits for the transactions that use it.
     #[non_exhaustive]
     WaitingForLock {
@@ -449,6 +483,7 @@ impl Notice {
                 | Self::CreatingTopic { .. }
                 | Self::NewDataset { .. }
                 | Self::NumberedIds { .. }
+                | Self::Undescribed { .. }
                 | Self::PlainTopic
                 | Self::WaitingForPublisher
                 | Self::WaitingForLoad
@@ -510,6 +545,12 @@ impl fmt::Display for Notice {
             Self::NotCleaned { cause } => format!("the events are published, but old data stay in the directory: {cause}"),
             Self::ForeignRecords { features } => format!("another writer has changed features in the topic of this dataset: {features}; they have the values of the release again; stop that writer"),
             Self::StaleSource { offered, held } => format!("the source offers release {offered}, which is older than release {held} of the copy, so the copy stays; check its cache"),
+            Self::OtherTables { names } => Setting::AddTables.after(format!("the input also has the tables {names:?}, which the dataset does not know, and which are not released; to release one, add it")),
+            Self::Undescribed { kinds } => Setting::Describe.after(format!("the source also has {}, which the copies get only on request", kinds.join(", "))),
+            Self::DescriptionLeftOut { table, cause } if table.is_empty() => format!("{cause}, and is not released"),
+            Self::DescriptionLeftOut { table, cause } => format!("in the table {table:?}, {cause}, and is not released"),
+            Self::DescriptionDiffers { layer, cause } => format!("the layer {layer:?} differs from its source: {cause}"),
+            Self::ForeignKeyChanged { cause } => cause.clone(),
             Self::NewDataset { name } => format!("created the dataset {name}, which the store did not have"),
             Self::Upgraded { name, release } => format!("release {release} of {name} has format 2, which earlier versions of geoclaim cannot read; upgrade each program that pulls, consumes or sweeps it"),
             Self::ValuesChanged { place, loss } => format!("{place} differs from its source: {loss}"),

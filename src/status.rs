@@ -1,18 +1,24 @@
 //! Overview of a store and its datasets. It reads manifests, and no features.
 
+use futures_util::{StreamExt as _, TryStreamExt as _};
 use geoclaim_common::{
     Fault, FaultKind, Timestamp,
+    description::About,
     retention::states,
     schema::SchemaColumn,
     store::{Store, open_source},
+    table::wkb,
 };
 use serde::Serialize;
 
 use crate::{
     Connection,
-    state::release::{Release, ReleaseFiles, no_dataset, released},
+    state::release::{Release, ReleaseFiles, ReleasedTable, no_dataset, released},
     topics::blocking,
 };
+
+/// Most tables whose lists of parts are read at the same time.
+const TABLES_AT_ONCE: usize = 8;
 
 /// The datasets and streams of a store.
 #[derive(Clone, Debug, PartialEq, Serialize)]
@@ -30,13 +36,19 @@ pub struct StoreStatus {
 pub struct DatasetStatus {
     /// Its name.
     pub topic: String,
+    /// In one of [`Self::tables`], the name of the table.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub table: Option<String>,
+    /// Its title, description, licence and attribution.
+    #[serde(flatten)]
+    pub about: About,
     /// Number of the latest release; `None` for a stream.
     pub release: Option<u64>,
     /// Number of its features.
     pub features: Option<u64>,
     /// West, south, east and north of all features, in WGS 84.
     pub extent: Option<[f64; 4]>,
-    /// Its reference system, such as `EPSG:2056`.
+    /// Its reference system, such as `EPSG:2056`; `None` for a table without geometry, and for several tables.
     pub crs: Option<String>,
     /// Type of all geometries; `None` if they can differ.
     pub geometry_type: Option<String>,
@@ -46,6 +58,9 @@ pub struct DatasetStatus {
     pub bytes: u64,
     /// Length of its large bodies, in bytes. The store has them compressed.
     pub body_bytes: u64,
+    /// Each table, if the tables have names. The dataset then has their sums, and no columns of its own.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub tables: Vec<DatasetStatus>,
     /// The kept releases, the newest first.
     pub releases: Vec<ReleaseSummary>,
     /// The consumer groups that have read its topic.
@@ -127,40 +142,69 @@ impl DatasetStatus {
             return Ok(None);
         };
         let latest = files.release(&pointer.sha256).await?;
-        let lists = latest
-            .table
+        let each = Vec::from_iter(latest.tables.iter().map(|it| Self::of_table(&files, it)));
+        let tables = futures_util::stream::iter(each)
+            .buffered(TABLES_AT_ONCE)
+            .try_collect::<Vec<_>>();
+        let (mut tables, history) = tokio::try_join!(tables, files.history(latest.clone(), first))?;
+        for table in &mut tables {
+            name.clone_into(&mut table.topic);
+            table.release = Some(latest.number);
+        }
+        let mut status = match &tables[..] {
+            [only] => only.clone(),
+            _ => Self {
+                topic: name.to_owned(),
+                release: Some(latest.number),
+                features: tables.iter().map(|it| it.features).sum(),
+                extent: tables.iter().filter_map(|it| it.extent).reduce(wkb::joined),
+                bytes: tables.iter().map(|it| it.bytes).sum(),
+                body_bytes: tables.iter().map(|it| it.body_bytes).sum(),
+                ..Self::default()
+            },
+        };
+        tables.retain(|it| it.table.is_some());
+        status.table = None;
+        status.tables = tables;
+        status.about = latest.about;
+        status.releases = history.into_iter().map(summary).collect();
+        Ok(Some(status))
+    }
+
+    async fn of_table(files: &ReleaseFiles, table: &ReleasedTable) -> Result<Self, Fault> {
+        let lists = table
             .since_base()
             .iter()
             .map(|it| &it.parts)
-            .chain([&latest.table.base.parts]);
+            .chain([&table.base.parts]);
         let parts =
-            futures_util::future::try_join_all(Vec::from_iter(lists.map(|it| files.parts(it))));
-        let (parts, history) = tokio::try_join!(parts, files.history(latest.clone(), first))?;
-        Ok(Some(Self {
-            topic: name.to_owned(),
-            release: Some(latest.number),
-            features: Some(latest.table.tally.features),
-            extent: latest.table.extent,
-            crs: Some(latest.table.schema.system.to_string()),
-            geometry_type: latest.table.schema.geometry_type,
-            columns: latest.table.schema.columns,
+            futures_util::future::try_join_all(Vec::from_iter(lists.map(|it| files.parts(it))))
+                .await?;
+        let shape = &table.schema;
+        Ok(Self {
+            table: Some(table.name.clone()).filter(|it| !it.is_empty()),
+            features: Some(table.tally.features),
+            extent: table.extent,
+            crs: (!shape.lacks_geometry).then(|| shape.system.to_string()),
+            geometry_type: shape.geometry_type.clone(),
+            columns: shape.columns.clone(),
             bytes: parts.iter().flatten().map(|it| it.bytes).sum(),
-            body_bytes: latest.table.body_bytes,
-            releases: history.into_iter().map(summary).collect(),
-            groups: Vec::new(),
-        }))
+            body_bytes: table.body_bytes,
+            ..Self::default()
+        })
     }
 }
 
 fn summary(release: Release) -> ReleaseSummary {
+    let sum = |count: fn(&ReleasedTable) -> u64| release.tables.iter().map(count).sum();
     ReleaseSummary {
         number: release.number,
         time: Timestamp::from_millis(release.written_ms).to_rfc3339(),
+        features: sum(|it| it.tally.features),
+        added: sum(|it| it.counts.added),
+        changed: sum(|it| it.counts.changed),
+        deleted: sum(|it| it.counts.deleted),
         message: release.message,
-        features: release.table.tally.features,
-        added: release.table.counts.added,
-        changed: release.table.counts.changed,
-        deleted: release.table.counts.deleted,
     }
 }
 

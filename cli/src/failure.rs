@@ -1,6 +1,6 @@
 //! Failure of a command: a message and an exit status.
 
-use std::process::ExitCode;
+use std::{process::ExitCode, sync::OnceLock};
 
 use geoclaim::{Fault, FaultKind, Setting};
 
@@ -10,11 +10,23 @@ const SOMETHING_WRONG: u8 = 1;
 /// Exit status if the command line or a setting is wrong.
 const MISUSED: u8 = 2;
 
+static IS_OF_DATASETS: OnceLock<bool> = OnceLock::new();
+
+/// Sets whether the messages of this run call the name of a topic that of a dataset.
+pub(crate) fn speak_of_datasets(is_of_datasets: bool) {
+    IS_OF_DATASETS.get_or_init(|| is_of_datasets);
+}
+
+pub(crate) fn is_of_datasets() -> bool {
+    IS_OF_DATASETS.get() == Some(&true)
+}
+
 /// Returns how a user of the program changes a setting of the library.
 fn option(setting: Setting) -> &'static str {
     match setting {
         Setting::CargoFeatures => "`cargo install --path cli --locked` builds the whole program",
         Setting::Brokers => "--brokers",
+        Setting::Topic if is_of_datasets() => "--dataset, formerly --topic",
         Setting::Topic => "--topic",
         Setting::Store => "--store",
         Setting::DeadLetterTopic => "--dead-letter-topic",
@@ -70,6 +82,11 @@ fn option(setting: Setting) -> &'static str {
         Setting::NoBbox => "--no-bbox",
         Setting::AllColumns => "--all-columns",
         Setting::RowSecurity => "--accept-row-security",
+        Setting::Tables => "--tables",
+        Setting::AllTables => "--all-tables",
+        Setting::AddTables => "--add-tables",
+        Setting::InputSchema => "--input-schema",
+        Setting::Describe => "--describe",
         other => other.name(),
     }
 }

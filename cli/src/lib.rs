@@ -113,6 +113,10 @@ pub fn main() -> ExitCode {
             }
             _ => allocator::LARGE_BYTES,
         });
+        let is_typed = settings_file::env::is_typed;
+        failure::speak_of_datasets(
+            is_typed("--dataset") || cli.command.is_of_datasets() && !is_typed("--topic"),
+        );
         let _traces = output::logging::subscribe(&cli.log)?;
         let misspelled = settings_file::names::misspelled(&program());
         misspelled

@@ -23,6 +23,8 @@ pub mod budget;
 pub mod chunk_table;
 pub mod clock;
 #[doc(hidden)]
+pub mod description;
+#[doc(hidden)]
 pub mod descriptors;
 pub mod digest;
 pub mod encoding;

@@ -148,6 +148,16 @@ settings! {
     TextColumns = "FileOptions::text_columns",
     /// Reference system of a copy or an export.
     ToCrs = "to_crs",
+    /// Tables that a job takes.
+    Tables = "tables",
+    /// Whether a job takes all tables.
+    AllTables = "all_tables",
+    /// Tables that a release gets beside those of the release before.
+    AddTables = "add_tables",
+    /// Schema of a database whose tables are the input.
+    InputSchema = "FileOptions::schema",
+    /// Whether a release has the descriptions of its source.
+    Describe = "describe",
 }
 
 /// Text before the first name.

@@ -6,13 +6,13 @@ import json
 import numbers
 import os
 from collections.abc import Iterable, Mapping
-from typing import TYPE_CHECKING, Any, Literal, TypeVar
+from typing import TYPE_CHECKING, Any, Literal, TypeVar, Union
 
 from . import _display, _jobs, _native
 from ._changes import Changes
 from ._errors import ConfigurationError, Error, IncompleteError, InputError
 from ._features import Features, Rows
-from ._inputs import Area, Data, FilePath, area_of, data_of, path_of
+from ._inputs import Area, Data, FilePath, area_of, data_of, is_database, path_of
 from ._json import is_of
 from ._reports import Consumed, Published, Pulled, Pushed, R, ReadReport, Verified
 
@@ -21,12 +21,16 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 
+# Names of columns; for several tables, the names for each table.
+Columns = Union[Iterable[str], Mapping[str, Iterable[str]]]
+
 
 def connect(
     *,
     local: FilePath | None = None,
     brokers: str | None = None,
     topic: str | None = None,
+    dataset: str | None = None,
     store: FilePath | None = None,
     kafka_properties: Mapping[str, str] | None = None,
     progress: bool | None = None,
@@ -41,6 +45,7 @@ def connect(
         local: Directory with the topic and the store, instead of Kafka.
         brokers: Addresses of Kafka or Redpanda: `HOST:PORT[,HOST:PORT]`.
         topic: Name of the topic. Default with `local`: `features`.
+        dataset: Name of the dataset. It is another spelling of `topic`.
         store: URL of the store, such as `s3://bucket/prefix`. A store alone allows `push`, `pull`, `read` and `export`.
             A reader of a dataset can also name its folder on a web server.
         kafka_properties: Properties of librdkafka, after those of `GEOCLAIM_KAFKA_CONFIG` and `GEOCLAIM_KAFKA_PROPERTIES`.
@@ -51,6 +56,9 @@ def connect(
     def variable(name: str) -> str | None:
         return os.environ.get(f"GEOCLAIM_{name}") or None
 
+    if dataset is not None and topic not in (None, dataset):
+        raise ConfigurationError("cannot connect: dataset= and topic= are both set; give one of them")
+    topic = topic if dataset is None else dataset
     if local is None and brokers is None and store is None:
         local, brokers, store, topic = variable("LOCAL"), variable("BROKERS"), variable("STORE"), topic or variable("TOPIC")
     spool = variable("SPOOL") if spool is None else spool
@@ -73,11 +81,13 @@ def _complete(result: T, gap: str | None) -> T:
     return result
 
 
-def _names_of(names: Iterable[str]) -> list[str]:
+def _names_of(names: Columns) -> list[str]:
+    if isinstance(names, Mapping):
+        return [f"{table}.{name}" for table, own in names.items() for name in _names_of(own)]
     return [names] if isinstance(names, str) else [str(name) for name in names]
 
 
-def _chosen(names: Iterable[str] | None) -> list[str] | None:
+def _chosen(names: Columns | None) -> list[str] | None:
     return None if names is None else _names_of(names)
 
 
@@ -88,8 +98,8 @@ def _number_of(release: int | None) -> int | None:
 
 
 def _input_options(
-    columns: Iterable[str] | None,
-    drop_columns: Iterable[str],
+    columns: Columns | None,
+    drop_columns: Columns,
     input_layer: str | None,
     sql: str | None,
     geometry_columns: Iterable[str],
@@ -130,6 +140,8 @@ class Connection:
     `where` is a filter in the text form of CQL2, such as `"status = 'active' AND area > 100"`, and `aoi_where` chooses
     areas from a file in the same way. `columns` keeps only these properties and the ids. `to_crs` is an EPSG code, a
     name such as `"EPSG:2056"`, or `"source"`.
+
+    For a dataset with several tables, `where` and `columns` are mappings with an entry for each table that they apply to.
     """
 
     def __init__(self, arguments: Mapping[str, object], *, progress: bool) -> None:
@@ -169,11 +181,29 @@ class Connection:
             # The push itself reports a store that cannot be read.
             return True
 
+    def _tables_of(
+        self, data: Data | Mapping[str, Data], id: str | Mapping[str, str] | None, *, may_change: bool
+    ) -> tuple[list[tuple[str | None, object]], list[str]]:
+        """Returns the inputs of a push, each with its table if it names one, and the properties with the ids."""
+        ids = _names_of(id) if isinstance(id, Mapping) else []
+        general = None if id is None or isinstance(id, Mapping) else str(id)
+        if not (isinstance(data, Mapping) and is_database(data)):
+            keeps_system = self._keeps_system(data, may_change=may_change)
+            source, name = data_of(data, general, is_whole=False, keeps_system=keeps_system)
+            return [(None, source)], ids + ([] if name is None else [name])
+        inputs: list[tuple[str | None, object]] = []
+        for table, own in data.items():
+            given = id.get(table) if isinstance(id, Mapping) else general
+            source, name = data_of(own, given, is_whole=False, keeps_system=not self._has_topic)
+            inputs.append((str(table), source))
+            ids += [] if name is None else [f"{table}.{name}"]
+        return inputs, ids
+
     def push(
         self,
-        data: Data,
+        data: Data | Mapping[str, Data],
         *,
-        id: str | None = None,
+        id: str | Mapping[str, str] | None = None,
         message: str = "",
         max_delete: int | str = "50%",
         max_change: int | str | None = None,
@@ -182,8 +212,8 @@ class Connection:
         partitions: int = 6,
         resend: bool = False,
         dry_run: bool = False,
-        columns: Iterable[str] | None = None,
-        drop_columns: Iterable[str] = (),
+        columns: Columns | None = None,
+        drop_columns: Columns = (),
         all_columns: bool = False,
         no_bbox: bool = False,
         input_layer: str | None = None,
@@ -193,13 +223,33 @@ class Connection:
         decimal_mark: Literal["point", "comma"] | None = None,
         text_columns: Iterable[str] = (),
         accept_row_security: bool = False,
+        tables: Iterable[str] | None = None,
+        all_tables: bool = False,
+        add_tables: Iterable[str] = (),
+        input_schema: str | None = None,
+        describe: bool | None = None,
+        title: str | None = None,
+        description: str | None = None,
+        licence: str | None = None,
+        attribution: str | None = None,
     ) -> Pushed:
-        """Makes a whole table the next release of the dataset: all of it, or nothing.
+        """Makes a whole table, or several, the next release of the dataset: all of it, or nothing.
 
-        The dataset remembers `id`, `columns`, `drop_columns` and `accept_row_security`. The other arguments are those
-        of `publish`.
+        The dataset remembers its tables, its descriptions, `id`, `columns`, `drop_columns` and `accept_row_security`.
+        With several tables, `id`, `columns` and `drop_columns` are mappings with an entry for each table that they
+        apply to. The other arguments are those of `publish`.
 
         Args:
+            data: As for `publish`, also without geometry; or a mapping from the names of tables to such data.
+            tables: Release these tables of a file or a database.
+            all_tables: Release all its tables. Later, this takes new tables only with `allow_schema_change`.
+            add_tables: Release these tables beside those that the dataset has.
+            input_schema: Schema of a database that has the tables.
+            describe: Whether the titles, licence, aliases, comments, coded values and QGIS styles of the source are released.
+            title: Title of the dataset, instead of that of the source. An empty text forgets it.
+            description: The same for its description.
+            licence: The same for the licence of all tables.
+            attribution: The same for their attribution.
             message: Text that describes the release.
             max_delete: Refuse a release that deletes more features than this: a number, or a share such as `"10%"`.
             max_change: Refuse a release that adds, changes and deletes more features than this.
@@ -213,14 +263,9 @@ class Connection:
         """
         if not 0 < partitions < 2**31:
             raise ConfigurationError(f"cannot create a topic with partitions={partitions}: give a number from 1 on")
-        source, id_name = data_of(
-            data,
-            None if id is None else str(id),
-            is_whole=False,
-            keeps_system=self._keeps_system(data, may_change=allow_schema_change),
-        )
+        source, ids = self._tables_of(data, id, may_change=allow_schema_change)
         arguments = {
-            "id": id_name,
+            "id": None,
             "delete_missing": True,
             "max_delete": str(max_delete),
             "partitions": partitions if create_topic else None,
@@ -238,6 +283,16 @@ class Connection:
             "all_columns": all_columns,
             "no_bbox": no_bbox,
             "previews": False,
+            "ids": ids,
+            "tables": _chosen(tables),
+            "all_tables": all_tables,
+            "add_tables": _names_of(add_tables),
+            "input_schema": input_schema,
+            "describe": describe,
+            "title": title,
+            "description": description,
+            "licence": licence,
+            "attribution": attribution,
         }
         return self._run(self._topic.push(source, arguments, release), Pushed)
 
@@ -251,10 +306,13 @@ class Connection:
         release: int | Literal["latest"] | None = None,
         everything: bool = False,
         replace: bool = False,
-        where: str | None = None,
+        where: str | Mapping[str, str] | None = None,
         aoi_where: str | None = None,
-        columns: Iterable[str] | None = None,
+        columns: Columns | None = None,
         to_crs: str | int | None = None,
+        tables: Iterable[str] | None = None,
+        all_tables: bool = False,
+        like_source: bool | None = None,
     ) -> Pulled:
         """Makes a layer of a GeoPackage, or a table of PostGIS, equal to the latest release: wholly, or not at all.
 
@@ -262,10 +320,13 @@ class Connection:
 
         Args:
             copy: Path of a GeoPackage, or a `postgres://` URL.
-            layer: Layer, or `SCHEMA.TABLE`. Default: the name of the dataset.
+            layer: Layer, or `SCHEMA.TABLE`. Default: the name of the dataset. For several tables, a pattern such as `town.*`.
             release: Number of a kept release, at which the copy stays until it is told `"latest"`.
             everything: Forget the areas, the filter and the columns of the copy, apart from those of this call.
             replace: Let the layer follow another dataset than so far.
+            tables: Take only these tables of a dataset that has several. Each becomes a layer.
+            all_tables: Take all tables again.
+            like_source: Whether the layers have the source's name of the geometry column, and its widths of text.
         """
         arguments = {
             "copy": path_of(copy),
@@ -274,8 +335,12 @@ class Connection:
             "release": None if release is None else str(release),
             "everything": everything,
             "replace": replace,
+            "all_tables": all_tables,
+            "like_source": like_source,
         }
-        chosen = area_of(aoi, clip=False, aoi_where=aoi_where, where=where, columns=_chosen(columns), to_crs=to_crs)
+        chosen = area_of(
+            aoi, clip=False, tables=_chosen(tables), aoi_where=aoi_where, where=where, columns=_chosen(columns), to_crs=to_crs
+        )
         return self._run(self._topic.pull(arguments, chosen), Pulled)
 
     def rollback(self, release: int, *, message: str | None = None) -> Pushed:
@@ -292,24 +357,34 @@ class Connection:
         where: str | None = None,
         aoi_where: str | None = None,
         columns: Iterable[str] | None = None,
+        table: str | None = None,
     ) -> geopandas.GeoDataFrame:
         """Returns the changes between two releases, by default the last two, in EPSG:4326.
 
         The index has the ids. The first columns are `change` (`added`, `changed` or `deleted`), `side` (`old` or `new`),
-        and `changed`, a list of columns. A changed feature has a row for each side. `attrs` has the counts.
+        and `changed`, a list of columns. A changed feature has a row for each side. `attrs` has the counts. Of several
+        tables, `table` chooses one.
         """
-        chosen = area_of(aoi, clip=False, aoi_where=aoi_where, where=where, columns=_chosen(columns))
+        chosen = area_of(aoi, clip=False, tables=_chosen(table), aoi_where=aoi_where, where=where, columns=_chosen(columns))
         return self._changes_of(self._topic.diff(_number_of(old), _number_of(new), chosen))
 
     def preview(
-        self, data: Data, *, id: str | None = None, input_layer: str | None = None, sql: str | None = None, no_bbox: bool = False
+        self,
+        data: Data | Mapping[str, Data],
+        *,
+        id: str | None = None,
+        input_layer: str | None = None,
+        sql: str | None = None,
+        no_bbox: bool = False,
+        table: str | None = None,
     ) -> geopandas.GeoDataFrame:
-        """Returns what a `push` of this table would change, as `diff` does. Writes nothing, and applies no guards."""
-        source, id_name = data_of(
-            data, None if id is None else str(id), is_whole=False, keeps_system=self._keeps_system(data, may_change=False)
-        )
+        """Returns what a `push` of this table would change, as `diff` does. Writes nothing, and applies no guards.
+
+        Of several tables, `table` chooses one.
+        """
+        source, ids = self._tables_of(data, id, may_change=False)
         arguments = {
-            "id": id_name,
+            "id": None,
             "delete_missing": True,
             "max_delete": None,
             "partitions": None,
@@ -325,6 +400,11 @@ class Connection:
             "all_columns": False,
             "no_bbox": no_bbox,
             "previews": True,
+            "ids": ids,
+            "tables": _chosen(table),
+            "all_tables": False,
+            "add_tables": [],
+            **dict.fromkeys(["input_schema", "describe", "title", "description", "licence", "attribution"]),
         }
         return self._changes_of(self._topic.push(source, {**arguments, **options}, release))
 
@@ -425,16 +505,21 @@ class Connection:
         columns: Iterable[str] | None = None,
         release: int | None = None,
         to_crs: str | int | None = None,
+        table: str | None = None,
     ) -> Features:
         """Returns the features that the areas have now, or in a kept `release`. By default, they are in WGS 84.
+
+        Of a dataset with several tables, `table` chooses one.
 
         Raises:
             IncompleteError: If a body is damaged, or the topic has lost events. Its `result` has the other features.
         """
-        chosen = area_of(aoi, clip=clip, aoi_where=aoi_where, where=where, columns=_chosen(columns), to_crs=to_crs)
-        report, gap, table = _jobs.run(self._topic.read(chosen, _number_of(release)), progress=self._progress)
-        assert table is not None
-        return _complete(Features(table, ReadReport._parse(report)), gap)
+        chosen = area_of(
+            aoi, clip=clip, tables=_chosen(table), aoi_where=aoi_where, where=where, columns=_chosen(columns), to_crs=to_crs
+        )
+        report, gap, rows = _jobs.run(self._topic.read(chosen, _number_of(release)), progress=self._progress)
+        assert rows is not None
+        return _complete(Features(rows, ReadReport._parse(report)), gap)
 
     def export(
         self,
@@ -442,14 +527,20 @@ class Connection:
         aoi: Area | None = None,
         *,
         clip: bool = False,
-        where: str | None = None,
+        where: str | Mapping[str, str] | None = None,
         aoi_where: str | None = None,
-        columns: Iterable[str] | None = None,
+        columns: Columns | None = None,
         to_crs: str | int | None = None,
         release: int | None = None,
+        tables: Iterable[str] | None = None,
     ) -> ReadReport:
-        """Writes what `read` would return to a `.gpkg`, `.parquet`, `.geojson` or `.geojsonl` file, in bounded memory."""
-        chosen = area_of(aoi, clip=clip, aoi_where=aoi_where, where=where, columns=_chosen(columns), to_crs=to_crs)
+        """Writes what `read` would return to a `.gpkg`, `.parquet`, `.geojson` or `.geojsonl` file, in bounded memory.
+
+        A GeoPackage gets all tables of a dataset, or those of `tables`. The other formats hold one.
+        """
+        chosen = area_of(
+            aoi, clip=clip, tables=_chosen(tables), aoi_where=aoi_where, where=where, columns=_chosen(columns), to_crs=to_crs
+        )
         return self._run(self._topic.export(path_of(path), chosen, _number_of(release)), ReadReport)
 
     def consume(

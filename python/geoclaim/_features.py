@@ -68,7 +68,7 @@ class Rows:
         return require("pyarrow").table(self)
 
     def to_geopandas(self) -> geopandas.GeoDataFrame:
-        """Returns a GeoDataFrame with the ids as its index."""
+        """Returns a GeoDataFrame with the ids as its index. That of a table without geometry has no active geometry."""
         geopandas, pandas, pyarrow = map(require, ("geopandas", "pandas", "pyarrow"))
         # With nulls, NumPy would turn these into floats or objects.
         nullable = {
@@ -77,7 +77,8 @@ class Rows:
             pyarrow.bool_(): pandas.BooleanDtype(),
         }
         table = self.to_arrow()
-        ids, *_, geometry = table.column_names
+        ids = table.column_names[0]
+        geometry = table.column_names[-1] if self._table.has_geometry() else None
         columns = {}
         for field, column in zip(table.schema, table.columns):
             extension = getattr(field.type, "extension_name", "").encode()

@@ -44,7 +44,8 @@ def area_of(
     *,
     clip: bool,
     aoi_where: str | None = None,
-    where: str | None = None,
+    where: str | Mapping[str, str] | None = None,
+    tables: list[str] | None = None,
     columns: list[str] | None = None,
     to_crs: str | int | None = None,
 ) -> dict[str, object]:
@@ -69,7 +70,9 @@ def area_of(
         raise ConfigurationError(f"cannot read aoi: {error}; give a box, a path or a geometry") from error
     crs = f"EPSG:{to_crs}" if isinstance(to_crs, int) else to_crs
     areas = {"text": text, "written": written, "path": path, "aoi_where": aoi_where}
-    return {**areas, "clip": clip, "where": where, "columns": columns, "to_crs": crs}
+    general, of_tables = (None, dict(where)) if isinstance(where, Mapping) else (where, {})
+    chosen = {"where": general, "table_filters": of_tables, "tables": tables, "columns": columns}
+    return {**areas, **chosen, "clip": clip, "to_crs": crs}
 
 
 def _written_areas(frame: Any) -> str | None:
@@ -97,6 +100,14 @@ def _areas_of_frame(frame: Any) -> Any:
 def _is_typed(aoi: str) -> bool:
     """Returns whether a text is a box, WKT or GeoJSON, and no path."""
     return "," in aoi and not os.path.exists(path_of(aoi))
+
+
+def is_database(data: object) -> bool:
+    """Returns whether data is a mapping from the names of tables to their data, and no GeoJSON."""
+    if not isinstance(data, Mapping) or not data:
+        return False
+    is_geojson = isinstance(data.get("type"), str) or isinstance(data.get("features"), list) or "geometry" in data
+    return not is_geojson
 
 
 def data_of(data: Any, id_name: str | None, *, is_whole: bool, keeps_system: bool = False) -> tuple[object, str | None]:

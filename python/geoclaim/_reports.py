@@ -36,7 +36,7 @@ class Published(Report):
 
 
 class Pushed(Report):
-    """Result of `push`. An input without changes makes no new release."""
+    """Result of `push`. An input without changes makes no new release. With named tables, `tables` has a dict for each."""
 
     release: int
     is_new: bool
@@ -48,7 +48,10 @@ class Pushed(Report):
 
 
 class Pulled(Report):
-    """Result of `pull`: the release that the layer has now, and the rows that have changed."""
+    """Result of `pull`: the release that the layer has now, and the rows that have changed.
+
+    With named tables, `tables` has a dict for each.
+    """
 
     layer: str
     release: int

@@ -41,6 +41,11 @@ pub(crate) fn with_arguments(text: &str) -> String {
         Setting::InputEncoding => Some("input_encoding="),
         Setting::DecimalMark => Some("decimal_mark="),
         Setting::TextColumns => Some("text_columns="),
+        Setting::Tables => Some("table= or tables="),
+        Setting::AllTables => Some("all_tables="),
+        Setting::AddTables => Some("add_tables="),
+        Setting::InputSchema => Some("input_schema="),
+        Setting::Describe => Some("describe="),
         _ => None,
     };
     let arguments: Vec<&str> = settings.into_iter().filter_map(argument).collect();

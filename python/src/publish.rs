@@ -70,6 +70,9 @@ impl PublishArguments {
     }
 }
 
+/// Function that returns the sources of a path.
+pub(crate) type PathOpener = fn(&std::path::Path, &FileOptions) -> Result<Vec<Source>, Fault>;
+
 /// What Python gives a publisher.
 pub(crate) enum PythonInput {
     Paths(Vec<PathBuf>),
@@ -92,7 +95,7 @@ impl PythonInput {
     pub(crate) async fn open(
         self,
         directory: PathBuf,
-        options: FileOptions,
+        (options, of_path): (FileOptions, PathOpener),
         control: &JobControl,
     ) -> Result<(Vec<Source>, Option<NamedTempFile>), Fault> {
         let paths = match self {
@@ -116,7 +119,7 @@ impl PythonInput {
                     Some(url) => Source::remote_files(url, &options).await?,
                     None => {
                         let options = options.clone();
-                        blocking(move || Source::files(&path, &options)).await?
+                        blocking(move || of_path(&path, &options)).await?
                     }
                 },
             );
@@ -169,7 +172,11 @@ pub(crate) fn start(
         let has_rows = !matches!(input, PythonInput::Paths(_));
         control.show(|| "reading the input".to_owned());
         let (sources, _file) = control
-            .run(input.open(spool.directory.clone(), options, control))
+            .run(input.open(
+                spool.directory.clone(),
+                (options, |path, options| Source::files(path, options)),
+                control,
+            ))
             .await?;
         let sources = Vec::from_iter(
             sources

@@ -2,13 +2,13 @@
 
 use std::sync::{Arc, OnceLock};
 
-use geoclaim::{Connection, Fault, FaultKind, ProblemKind, PullJob, PushJob, Spool};
+use geoclaim::{Connection, Fault, FaultKind, ProblemKind, PullJob, PushJob, Source, Spool};
 use pyo3::prelude::*;
 
 use crate::{
     error::{bad_row, exception, with_arguments},
     job::{PythonJob, outcome},
-    publish::{PublishArguments, PythonInput, limit_of, settings},
+    publish::{PathOpener, PublishArguments, PythonInput, limit_of, settings},
 };
 
 /// Options that `push` has beyond those of `publish`.
@@ -22,6 +22,17 @@ pub(crate) struct ReleaseArguments {
     no_bbox: bool,
     /// Whether the result is the diff of the input.
     previews: bool,
+    /// Properties with the ids, each as `COLUMN` or `TABLE.COLUMN`.
+    ids: Vec<String>,
+    tables: Option<Vec<String>>,
+    all_tables: bool,
+    add_tables: Vec<String>,
+    input_schema: Option<String>,
+    describe: Option<bool>,
+    title: Option<String>,
+    description: Option<String>,
+    licence: Option<String>,
+    attribution: Option<String>,
 }
 
 /// Options of `pull`.
@@ -34,25 +45,40 @@ pub(crate) struct PullArguments {
     release: Option<String>,
     everything: bool,
     replace: bool,
+    all_tables: bool,
+    like_source: Option<bool>,
 }
 
 pub(crate) fn push(
     connection: Connection,
     spool: Spool,
-    data: &Bound<'_, PyAny>,
+    data: Vec<(Option<String>, Bound<'_, PyAny>)>,
     (arguments, release): (PublishArguments, ReleaseArguments),
 ) -> PyResult<PythonJob> {
-    let (input, options) = (
-        PythonInput::of(data)?,
-        arguments.file_options().map_err(exception)?,
-    );
+    let inputs = data
+        .into_iter()
+        .map(|(table, data)| Ok((table, PythonInput::of(&data)?)));
+    let inputs = inputs.collect::<PyResult<Vec<_>>>()?;
+    let mut options = arguments.file_options().map_err(exception)?;
+    options.schema.clone_from(&release.input_schema);
     let max_delete = limit_of("max_delete", arguments.max_delete.as_deref())?;
     let max_change = limit_of("max_change", release.max_change.as_deref())?;
     PythonJob::start(async move |control| {
         control.show(|| "reading the input".to_owned());
-        let (sources, _file) = control
-            .run(input.open(spool.directory.clone(), options, control))
-            .await?;
+        let (mut sources, mut files) = (Vec::new(), Vec::new());
+        for (table, input) in inputs {
+            let way: (_, PathOpener) = (options.clone(), |path, options| {
+                Source::tables(path, options)
+            });
+            let (own, file) = control
+                .run(input.open(spool.directory.clone(), way, control))
+                .await?;
+            sources.extend(
+                own.into_iter()
+                    .map(|it| table.iter().fold(it, Source::in_table)),
+            );
+            files.extend(file);
+        }
         let sources = sources
             .into_iter()
             .map(|it| arguments.with_chosen_columns(it));
@@ -60,7 +86,23 @@ pub(crate) fn push(
             .push(sources)
             .settings(settings(spool))
             .message(release.message);
-        job = arguments.id.into_iter().fold(job, PushJob::id_property);
+        job = release.ids.into_iter().fold(job, PushJob::id_property);
+        job = release
+            .tables
+            .into_iter()
+            .fold(job, PushJob::tables)
+            .add_tables(release.add_tables);
+        job = release.describe.into_iter().fold(job, PushJob::describe);
+        job = release.title.into_iter().fold(job, PushJob::title);
+        job = release
+            .description
+            .into_iter()
+            .fold(job, PushJob::description);
+        job = release.licence.into_iter().fold(job, PushJob::licence);
+        job = release
+            .attribution
+            .into_iter()
+            .fold(job, PushJob::attribution);
         job = max_delete.into_iter().fold(job, PushJob::max_delete);
         job = max_change.into_iter().fold(job, PushJob::max_change);
         job = arguments
@@ -73,6 +115,7 @@ pub(crate) fn push(
                 PushJob::allow_schema_change as fn(_) -> _,
             ),
             (release.all_columns, PushJob::all_columns),
+            (release.all_tables, PushJob::all_tables),
             (release.no_bbox, PushJob::no_bbox),
             (arguments.accept_row_security, PushJob::accept_row_security),
             (arguments.resend, PushJob::resend),
@@ -104,6 +147,7 @@ pub(crate) fn push(
 }
 
 pub(crate) fn of_diff(diff: geoclaim::TableDiff) -> PyResult<crate::job::JobOutcome> {
+    diff.check_one_table().map_err(exception)?;
     let (report, gap, _) = outcome(&diff, None)?;
     Ok((
         report,
@@ -128,6 +172,12 @@ impl PullArguments {
             job
         };
         job = if self.replace { job.replace() } else { job };
+        job = if self.all_tables {
+            job.all_tables()
+        } else {
+            job
+        };
+        job = self.like_source.into_iter().fold(job, PullJob::like_source);
         job = self.layer.into_iter().fold(job, PullJob::layer);
         job = self.clip.into_iter().fold(job, PullJob::clip);
         Ok(release.into_iter().fold(job, PullJob::release))

@@ -63,16 +63,17 @@ impl PythonTable {
             .and_then(|it| crs(serde_json::from_str(it).ok()?)))
     }
 
-    /// Returns all columns but the last one, which has the boxes. The geometry is then the last.
+    /// Returns all columns but that with the boxes. The geometry is then the last, if there is one.
     fn stream(&self) -> Result<FFI_ArrowArrayStream, ParquetError> {
         let file = ParquetRecordBatchReaderBuilder::try_new(self.parquet.clone())?;
-        let count = file.schema().fields().len() - 1;
+        let has_geometry = has_geometry(file.schema());
+        let count = file.schema().fields().len() - usize::from(has_geometry);
         let mut fields = Vec::from_iter(
             file.schema().fields()[..count]
                 .iter()
                 .map(|it| Field::clone(it)),
         );
-        if let Some(geometry) = fields.last_mut() {
+        if let Some(geometry) = fields.last_mut().filter(|_| has_geometry) {
             let system = match self.projjson()? {
                 None => WGS_84.to_owned(),
                 Some(Value::Null) => "{}".to_owned(),
@@ -127,8 +128,14 @@ impl PythonTable {
         let file = ParquetRecordBatchReaderBuilder::try_new(self.parquet.clone());
         let file = file.map_err(unreadable)?;
         let mut names = Vec::from_iter(file.schema().fields().iter().map(|it| it.name().clone()));
-        names.pop();
+        names.pop_if(|_| has_geometry(file.schema()));
         Ok(names)
+    }
+
+    /// Returns whether the last of these columns has geometries.
+    fn has_geometry(&self) -> PyResult<bool> {
+        let file = ParquetRecordBatchReaderBuilder::try_new(self.parquet.clone());
+        Ok(has_geometry(file.map_err(unreadable)?.schema()))
     }
 
     /// Returns the reference system as pyproj takes it; `None` if it is unknown.
@@ -155,6 +162,10 @@ impl PythonTable {
             }
         }))
     }
+}
+
+fn has_geometry(schema: &Schema) -> bool {
+    schema.metadata().contains_key("geo")
 }
 
 fn unreadable(why: ParquetError) -> PyErr {

@@ -45,6 +45,8 @@ struct AreaArguments {
     aoi_where: Option<String>,
     #[pyo3(item("where"))]
     filter: Option<String>,
+    table_filters: BTreeMap<String, String>,
+    tables: Option<Vec<String>>,
     columns: Option<Vec<String>>,
     to_crs: Option<String>,
 }
@@ -71,6 +73,10 @@ impl AreaArguments {
         job = parsed(self.to_crs.as_ref())?
             .into_iter()
             .fold(job, PullJob::to_crs);
+        for (table, filter) in &self.table_filters {
+            job = job.table_filter(table, filter.parse().map_err(exception)?);
+        }
+        job = self.tables.iter().fold(job, PullJob::tables);
         Ok(self.columns.iter().fold(job, PullJob::columns))
     }
 
@@ -105,11 +111,19 @@ impl AreaArguments {
         job = parsed(self.to_crs.as_ref())?
             .into_iter()
             .fold(job, ReadJob::to_crs);
+        for (table, filter) in &self.table_filters {
+            job = job.table_filter(table, filter.parse().map_err(exception)?);
+        }
+        job = self.tables.iter().fold(job, ReadJob::tables);
         job = self.columns.iter().fold(job, ReadJob::columns);
         Ok(if self.clip { job.clip() } else { job })
     }
 
     fn of_sink(&self, connection: &Connection, sink: SinkArguments) -> PyResult<ConsumeJob> {
+        if !self.table_filters.is_empty() {
+            let detail = "cannot use where=: a stream has no tables; give one filter as text";
+            return Err(exception(Fault::configuration(detail)));
+        }
         let mut job = connection.consume(sink.sink.as_str());
         job = self.read()?.into_iter().fold(job, ConsumeJob::areas);
         job = parsed(self.filter.as_ref())?
@@ -187,7 +201,8 @@ impl PythonTopic {
     fn dataset(&self) -> PyResult<Connection> {
         let of_store = || Some(Connection::dataset(&self.store, self.topic.as_ref()?));
         let connection = self.connection.clone().or_else(of_store);
-        connection.ok_or_else(|| exception(misuse("a dataset needs a name; give topic=")))
+        connection
+            .ok_or_else(|| exception(misuse("a dataset needs a name; give dataset= or topic=")))
     }
 
     fn settings(&self) -> ConsumeSettings {
@@ -247,7 +262,7 @@ impl PythonTopic {
 
     fn push(
         &self,
-        data: &Bound<'_, PyAny>,
+        data: Vec<(Option<String>, Bound<'_, PyAny>)>,
         arguments: PublishArguments,
         release: ReleaseArguments,
     ) -> PyResult<PythonJob> {

@@ -53,7 +53,7 @@ impl FilterGuard {
         };
         let release = self.files.release(&pointer.sha256).await?;
         Ok(Some((
-            filter_for(filter, &release.table.schema)?,
+            filter_for(filter, &release.first_table().schema)?,
             pointer.sha256,
         )))
     }

@@ -47,6 +47,15 @@ pub struct Verified {
     /// For a pulled layer, its name.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub layer: Option<String>,
+    /// In one of [`Self::tables`], the name of the table.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub table: Option<String>,
+    /// What is wrong with that layer as a whole, if anything.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub layer_flaw: Option<String>,
+    /// The layers of a dataset with named tables. The counts here are their sums.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub tables: Vec<Verified>,
     /// Columns that the user has added to a pulled layer. They are no difference, and a repair keeps them.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub own_columns: Vec<String>,
@@ -84,6 +93,8 @@ impl Verified {
         self.missing + self.extra + self.different + self.foreign + self.unreadable == 0
             && self.index_flaw.is_none()
             && self.column_flaws.is_empty()
+            && self.layer_flaw.is_none()
+            && self.tables.iter().all(Self::is_equal)
     }
 }
 

@@ -314,7 +314,13 @@ pub(super) fn between<'s>(
         system_of(old, new),
         shape.losses(shape, Destination::GeoJson, false),
     );
+    table.describe_shape(
+        shape.lacks_geometry && old.is_none_or(|it| it.table.schema.lacks_geometry),
+        Default::default(),
+    );
     Ok(TableDiff {
+        name: Some(new.table.name.clone()).filter(|it| !it.is_empty()),
+        tables: Vec::new(),
         from: old.and_then(|it| it.number),
         to: new.number,
         added: counts.added,
@@ -331,6 +337,8 @@ pub(super) fn between<'s>(
 
 fn schema_changes(old: &ReleasedTable, new: &ReleasedTable) -> Vec<String> {
     let is_exact = !old.has_values_of_format_1() && !new.has_values_of_format_1();
+    let of_descriptions =
+        (old.description != new.description).then(|| "the descriptions differ".to_owned());
     let old = &old.schema;
     let new = &new.schema;
     let kind_in = |shape: &TableShape, name: &str| {
@@ -373,5 +381,9 @@ fn schema_changes(old: &ReleasedTable, new: &ReleasedTable) -> Vec<String> {
     };
     let of_edges = (is_exact && edges(old) != edges(new))
         .then(|| format!("the edges were {}, and are {}", edges(old), edges(new)));
-    of_columns.chain(of_system).chain(of_edges).collect()
+    of_columns
+        .chain(of_system)
+        .chain(of_edges)
+        .chain(of_descriptions)
+        .collect()
 }

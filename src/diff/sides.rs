@@ -19,7 +19,7 @@ use crate::{
     selection::TableChoice,
     state::{
         Worker,
-        release::{BatchTaker, LazyBatches, Release, ReleaseFiles, ReleasedTable},
+        release::{BatchTaker, LazyBatches, ReleaseFiles, ReleasedTable, lazy},
     },
 };
 
@@ -37,17 +37,26 @@ pub(crate) struct TableSide {
 impl TableSide {
     pub(crate) fn of(
         files: &ReleaseFiles,
-        release: &Release,
+        (number, table): (u64, &ReleasedTable),
         reading: &RowReading,
     ) -> Result<Self, Fault> {
         let files = files.clone();
-        let table = release.table.clone();
+        let table = table.clone();
         let areas = table.areas_for(reading.areas.as_ref())?;
         Ok(Self {
-            number: Some(release.number),
+            number: Some(number),
             table: table.clone(),
             rows: Box::new(move |worker| files.region(&table, areas.as_ref(), worker)),
         })
+    }
+
+    /// Returns a side without rows: for a table that is gone, or that is known to be equal to the other side.
+    pub(crate) fn empty(number: Option<u64>, table: &ReleasedTable) -> Self {
+        Self {
+            number,
+            table: table.clone(),
+            rows: Box::new(|_| Ok(lazy(std::iter::empty()))),
+        }
     }
 
     /// Returns the rows whose digests the other side lacks.

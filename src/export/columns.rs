@@ -7,6 +7,7 @@ use std::{
 };
 
 use geoclaim_common::{
+    description::TableDescription,
     system::{ReferenceSystem, WGS_84},
     table::{
         CellType, Column, GeometryKind, Losses, Precision, Rows, TimeKind,
@@ -37,6 +38,9 @@ pub(super) struct TableSchema {
     /// What the geometries have lost before they were sorted.
     pub(super) geometry_losses: Losses,
     pub(super) bounds: Option<[f64; 4]>,
+    /// Whether the table has no geometry column.
+    pub(super) lacks_geometry: bool,
+    pub(super) description: Arc<TableDescription>,
 }
 
 /// What the values need in a column that Arrow has as text, although they are numbers or times.
@@ -192,6 +196,8 @@ impl ColumnSurvey {
             columns: columns.into(),
             losses,
             has_changes: false,
+            lacks_geometry: false,
+            description: Arc::default(),
             has_others,
             geometry_types: self.geometry_types,
             system: ReferenceSystem::of_code(WGS_84),

@@ -146,8 +146,10 @@ impl<'a> FileLayout<'a> {
         fields.extend(table.has_changes.then(|| CellType::Text.field(&change)));
         fields.extend(table.columns.iter().map(|it| it.field()));
         fields.extend(table.has_others.then(|| CellType::Json.field(&others)));
-        fields.push(CellType::Binary.field(&geometry));
-        fields.push(Field::new(&bbox, DataType::Struct(edge_fields()), true));
+        if !table.lacks_geometry {
+            fields.push(CellType::Binary.field(&geometry));
+            fields.push(Field::new(&bbox, DataType::Struct(edge_fields()), true));
+        }
         let mut layout = Self {
             table,
             arrow: Arc::new(Schema::empty()),
@@ -156,9 +158,17 @@ impl<'a> FileLayout<'a> {
             bbox,
         };
         // Arrow's readers take the metadata from the schema that the writer adds to the file.
-        let metadata = HashMap::from([("geo".to_owned(), layout.geo())]);
+        let metadata = HashMap::from_iter(layout.metadata());
         layout.arrow = Arc::new(Schema::new_with_metadata(fields, metadata));
         layout
+    }
+
+    /// Returns the keys and values of the file.
+    fn metadata(&self) -> Vec<(String, String)> {
+        let mut all =
+            Vec::from_iter((!self.table.lacks_geometry).then(|| ("geo".to_owned(), self.geo())));
+        all.extend(self.table.description.parquet_metadata());
+        all
     }
 
     /// Returns the metadata of GeoParquet.
@@ -187,13 +197,18 @@ impl<'a> FileLayout<'a> {
     }
 
     fn properties(&self) -> Result<WriterProperties, ParquetError> {
+        let metadata = self.metadata().into_iter();
         let mut properties = WriterProperties::builder()
             .set_compression(Compression::ZSTD(ZstdLevel::try_new(1)?))
             .set_write_batch_size(VALUES_AT_ONCE)
             .set_column_dictionary_enabled(self.id.as_str().into(), false)
             .set_column_dictionary_enabled(self.geometry.as_str().into(), false)
             .set_column_statistics_enabled(self.geometry.as_str().into(), EnabledStatistics::None)
-            .set_key_value_metadata(Some(vec![KeyValue::new("geo".to_owned(), self.geo())]));
+            .set_key_value_metadata(Some(
+                metadata
+                    .map(|(key, value)| KeyValue::new(key, value))
+                    .collect(),
+            ));
         for edge in EDGES {
             properties = properties.set_column_dictionary_enabled(
                 vec![self.bbox.clone(), edge.to_owned()].into(),
@@ -237,6 +252,9 @@ impl<'a> FileLayout<'a> {
         arrays.extend(self.table.conformed(rows)?.cells);
         if self.table.has_others {
             arrays.push(Arc::new(self.others(rows)));
+        }
+        if self.table.lacks_geometry {
+            return Ok(arrays);
         }
         arrays.push(Arc::new(rows.geometries.clone()));
         let boxes = Vec::from_iter(rows.geometries.iter().map(|it| wkb::bounds(it?)?));

@@ -23,11 +23,10 @@ use geoclaim_common::{
     system::{NO_CODE, ReferenceSystem, WGS_84},
     table::{Destination, Losses},
 };
-use geoclaim_consumer::sink::table::TableShape;
 
 use crate::{
-    ReadJob, ReadReport, RegionFeature,
-    read::PropertyForm,
+    ReadJob, ReadReport, RegionFeature, StateProgress, TargetCrs,
+    read::{OpenedRead, PropertyForm},
     state::{Worker, release::straight_rows},
     topics::blocking,
 };
@@ -67,7 +66,7 @@ impl ExportFormat {
 
 impl ReadJob {
     /// Writes the features to a file, in the [format of its extension](ExportFormat::of_path), or with
-    /// the extension `.gpkg` to a GeoPackage. That has a dataset in its own reference system. The
+    /// the extension `.gpkg` to a GeoPackage. That has all chosen tables of a dataset, in their own reference systems. The
     /// file appears, or replaces an older one, only when it is written to its end. If the report
     /// fails its [check](ReadReport::check), the file has the features that could be read.
     ///
@@ -102,7 +101,11 @@ impl ReadJob {
         mut out: W,
     ) -> Result<(W, ExportTable, ReadReport), Fault> {
         let (started, progress) = (Stopwatch::start(), self.progress());
-        let (table, mut report, _) = self.table(order, Destination::GeoJson).await?;
+        let crs = self.crs;
+        let opened = self.opened(crs).await?;
+        let (table, mut report) = opened
+            .sorted(order, Destination::GeoJson, crs, &progress)
+            .await?;
         Worker::run(&progress, move |worker| {
             worker.begin("features written");
             worker.count_to(table.len());
@@ -116,44 +119,45 @@ impl ReadJob {
     }
 }
 
-impl ReadJob {
-    /// Reads and sorts all features. For another destination than a GeoPackage, they get straight edges. Also returns the shape of a dataset.
-    async fn table(
+impl OpenedRead {
+    /// Reads and sorts all features. For another destination than a GeoPackage, they get straight edges. `crs` is the
+    /// system that it was opened with.
+    async fn sorted(
         self,
         order: RowOrder,
         destination: Destination,
-    ) -> Result<(ExportTable, ReadReport, Option<TableShape>), Fault> {
-        let progress = self.progress();
+        crs: Option<TargetCrs>,
+        progress: &StateProgress,
+    ) -> Result<(ExportTable, ReadReport), Fault> {
         let is_exact = destination == Destination::GeoPackage;
-        let crs = self.crs.or(is_exact.then_some(crate::TargetCrs::Source));
-        let opened = self.opened(crs).await?;
-        let form = opened
+        let form = self
             .table
             .as_ref()
             .map_or(PropertyForm::Text, PropertyForm::of);
-        let columns = opened
+        let columns = self
             .table
             .as_ref()
             .map(|it| it.columns())
             .unwrap_or_default();
-        let shape = opened.table.as_ref().map(|it| it.schema.clone());
+        let description = self.description().await?;
+        let shape = self.table.as_ref().map(|it| it.schema.clone());
         let sorter = Arc::new(TableSorter::new(order, form, columns, progress.spool()));
         let shared = Arc::clone(&sorter);
-        let losses = opened.losses(destination);
+        let losses = self.losses(destination);
         let straight = shape.clone().filter(|_| !is_exact);
         let take = move |rows| match &straight {
             Some(shape) => shared.push(straight_rows(rows, shape)?),
             None => shared.push(rows),
         };
-        let report = opened.rows(Arc::new(take)).await?;
+        let report = self.rows(Arc::new(take)).await?;
         let mut table = blocking(move || sorter.finish()).await?;
-        let of_stream =
-            ReferenceSystem::of_code(crs.and_then(crate::TargetCrs::code).unwrap_or(WGS_84));
+        let of_stream = ReferenceSystem::of_code(crs.and_then(TargetCrs::code).unwrap_or(WGS_84));
         table.describe(
             shape.as_ref().map_or(of_stream, |it| it.system.clone()),
             losses,
         );
-        Ok((table, report, shape))
+        table.describe_shape(shape.is_some_and(|it| it.lacks_geometry), description);
+        Ok((table, report))
     }
 }
 

@@ -5,6 +5,7 @@ use std::{panic::AssertUnwindSafe, sync::Arc};
 
 use geoclaim_common::{
     Fault, Spool,
+    description::TableDescription,
     system::ReferenceSystem,
     table::{CellType, Column, Losses, RowKey, RowSort, Rows, SortedBatches, by_number},
 };
@@ -187,6 +188,12 @@ impl ExportTable {
     pub(crate) fn describe(&mut self, system: ReferenceSystem, losses: Losses) {
         self.schema.system = system;
         self.schema.geometry_losses = losses;
+    }
+
+    /// Says whether the table has no geometry column, and what explains it.
+    pub(crate) fn describe_shape(&mut self, lacks_geometry: bool, description: TableDescription) {
+        self.schema.lacks_geometry = lacks_geometry;
+        self.schema.description = Arc::new(description);
     }
 
     /// Returns the features in their order. An error is one of a temporary file.

@@ -112,7 +112,8 @@ impl KeptReleases {
 
     /// Returns whether a sweep with this rule makes one more release.
     fn needs_new(rule: KeepReleases, latest: &Release) -> bool {
-        matches!(rule, KeepReleases::Count(..=1)) && !latest.table.since_base().is_empty()
+        matches!(rule, KeepReleases::Count(..=1))
+            && latest.tables.iter().any(|it| !it.since_base().is_empty())
     }
 
     /// Returns what a sweep does to the dataset. One that only plans has not made its new release.
@@ -142,7 +143,7 @@ impl KeptReleases {
         if let Some(latest) = latest {
             let name = files.0.folder.filename().unwrap_or_default();
             let upgrade = latest
-                .table
+                .first_table()
                 .is_format_1
                 .then(|| crate::Notice::upgraded(name, latest.number + 1));
             let own = files.clone();
@@ -190,9 +191,9 @@ impl KeptReleases {
         Worker::run(progress, move |worker| {
             worker.begin("features of releases read");
             let (mut known, mut found) = (HashSet::new(), Vec::new());
-            for (release, mut parts) in kept.iter().zip(parts) {
+            for (table, mut parts) in kept.iter().flat_map(|it| &it.tables).zip(parts) {
                 parts.retain(|part| part.has_claims);
-                files.each_claim(&release.table, parts, worker, |envelope| {
+                files.each_claim(table, parts, worker, |envelope| {
                     if let Content::Claim(claim) = Envelope::decode(envelope)?.content
                         && known.insert(claim.digest)
                     {

@@ -21,13 +21,19 @@ impl PullJob {
         }
     }
 
-    pub(super) async fn statuses(&self, layer: Option<&str>) -> Result<Vec<TableStatus>, Fault> {
-        let (place, layer) = (self.place()?, layer.map(str::to_owned));
-        blocking(move || place.statuses(layer.as_deref())).await
+    pub(super) async fn statuses(
+        &self,
+        layers: Option<Vec<String>>,
+    ) -> Result<Vec<TableStatus>, Fault> {
+        let place = self.place()?;
+        blocking(move || place.statuses(layers.as_deref())).await
     }
 
     /// Gives a notice if a pull has made an empty layer, or has deleted its last rows.
     pub(super) async fn warn_if_empty(&self, pulled: &super::Pulled) {
+        if !pulled.tables.is_empty() {
+            return self.warn_if_all_empty(pulled).await;
+        }
         let is_new = pulled.release_before.is_none();
         if pulled.added + pulled.changed > 0 || !(is_new || pulled.deleted > 0) {
             return;
@@ -46,13 +52,40 @@ impl PullJob {
         }
     }
 
-    /// Gives a notice if the copy has other pulled layers than these.
+    /// Gives a notice if the first pull of several tables has found no feature in its areas. One empty layer is usual.
+    async fn warn_if_all_empty(&self, pulled: &super::Pulled) {
+        if pulled.release_before.is_some() || !matches!(self.areas, Some(Some(_))) {
+            return;
+        }
+        let layers = pulled.tables.iter().map(|it| it.layer.clone()).collect();
+        let statuses = self.statuses(Some(layers)).await.unwrap_or_default();
+        let mut spatial = pulled
+            .tables
+            .iter()
+            .zip(statuses)
+            .filter(|it| !it.1.shape.lacks_geometry)
+            .map(|it| it.0);
+        if let Some(first) = spatial.next().filter(|it| it.added == 0)
+            && spatial.all(|it| it.added == 0)
+        {
+            (self.on_notice)(&crate::Notice::EmptyLayer {
+                layer: first.layer.clone(),
+                release: pulled.release,
+            });
+        }
+    }
+
+    /// Gives a notice if the copy has other pulled layers than these, and than the groups of the dataset.
     async fn warn_of_others(&self, layers: &[&str]) {
         // The pull itself reports a copy that cannot be read.
         let all = self.statuses(None).await.unwrap_or_default().into_iter();
         let others = Vec::from_iter(
-            all.map(|it| it.layer)
-                .filter(|it| !layers.iter().any(|layer| it.eq_ignore_ascii_case(layer))),
+            all.filter(|it| {
+                !CopyNote::of(it)
+                    .is_ok_and(|it| it.layers.is_some() && Some(it.topic) == self.topic)
+            })
+            .map(|it| it.layer)
+            .filter(|it| !layers.iter().any(|layer| it.eq_ignore_ascii_case(layer))),
         );
         if !others.is_empty() {
             let layer = layers.join(", ");
@@ -60,30 +93,35 @@ impl PullJob {
         }
     }
 
-    /// Returns a job for each pulled layer of the copy that fits the layer and the dataset of this one.
+    /// Returns a job for each pulled layer of the copy that fits the layer and the dataset of this one. The layers
+    /// of a dataset with several tables share one job.
     ///
     /// # Errors
     /// Returns an error if the copy cannot be read.
     pub async fn for_pulled_layers(&self) -> Result<Vec<Self>, Fault> {
-        let mut jobs = Vec::new();
+        let mut jobs = Vec::<Self>::new();
         for status in self.statuses(None).await? {
-            let is_named = |name: &String| match self.copy {
-                SinkUrl::GeoPackage(_) => name.eq_ignore_ascii_case(&status.layer),
-                _ => {
-                    *name == status.layer
-                        || name.split_once('.').is_some_and(|it| it.1 == status.layer)
-                }
-            };
-            let has_topic = |name: &String| CopyNote::of(&status).is_ok_and(|it| it.topic == *name);
-            if self
-                .layer
+            let note = CopyNote::of(&status).ok();
+            let group = note
                 .as_ref()
-                .map_or_else(|| self.topic.as_ref().is_none_or(has_topic), is_named)
-            {
-                jobs.push(
-                    self.clone()
-                        .layer(self.layer.clone().unwrap_or(status.layer)),
-                );
+                .and_then(|it| self.group_of(&status.layer, it));
+            let has_topic = self
+                .topic
+                .as_ref()
+                .is_none_or(|name| note.is_some_and(|it| it.topic == *name));
+            let is_meant = match &self.layer {
+                Some(name) => {
+                    self.means(name, &status.layer)
+                        || (has_topic && group.as_ref().is_some_and(|it| *name == it.0))
+                }
+                None => has_topic,
+            };
+            if is_meant && (group.is_none() || jobs.iter().all(|it| it.group != group)) {
+                let layer = self.layer.clone().or(group.clone().map(|it| it.0));
+                jobs.push(Self {
+                    group,
+                    ..self.clone().layer(layer.unwrap_or(status.layer))
+                });
             }
         }
         Ok(jobs)
@@ -107,12 +145,7 @@ impl PullJob {
         }
         if self.layer.is_none() {
             let topic = self.topic_of_new_layer().await?;
-            // In PostgreSQL, a dot would begin the name of the table after that of its schema.
-            let layer = if matches!(self.copy, SinkUrl::Postgis(_)) {
-                topic.replace('.', "_")
-            } else {
-                topic.clone()
-            };
+            let layer = self.layer_for("*", &topic);
             if self.keeps_topic {
                 self.warn_of_others(&[&layer]).await;
             }

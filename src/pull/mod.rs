@@ -1,14 +1,21 @@
 //! Job that makes a table equal to a release, within some areas.
 //!
-//! `note.rs` is what a copy knows about itself, and `target.rs` finds the release that it should have.
-//! `run.rs` downloads what differs into temporary files, and only then changes the table, in one transaction.
+//! `note.rs` is what a layer knows about itself, and `group.rs` finds the layers of a dataset. `target.rs` finds the
+//! release that they should have, and `wanted.rs` plans each of them. `apply.rs` downloads what differs into temporary
+//! files, and only then changes all layers, in one transaction. `run.rs` takes these steps.
 
+#[warn(clippy::too_many_lines, clippy::match_bool)]
+mod apply;
+#[warn(clippy::too_many_lines, clippy::match_bool)]
+mod group;
 mod layers;
 mod note;
 mod plan;
 mod run;
 mod status;
 mod target;
+#[warn(clippy::too_many_lines, clippy::match_bool)]
+mod wanted;
 
 use std::{fmt, str::FromStr, sync::Arc, time::Duration};
 
@@ -33,7 +40,7 @@ pub use status::LayerStatus;
 ///
 /// The table has the columns, the reference system and the coordinates of the source. It changes wholly or
 /// not at all, so an incomplete result is always an error. The copy remembers its source and its selection:
-/// what a job does not set stays as it was.
+/// what a job does not set stays as it was. A dataset with several tables gets a layer for each, and all change together.
 ///
 /// Made by [`Connection::pull`] and [`PullJob::of_copy`]. To stop it, drop its future.
 #[derive(Clone)]
@@ -41,6 +48,10 @@ pub use status::LayerStatus;
 pub struct PullJob {
     copy: SinkUrl,
     layer: Option<String>,
+    /// Whether the caller has named that layer. Otherwise, it has the name of the dataset.
+    is_layer_named: bool,
+    /// The layers that the job was made for.
+    group: Option<group::GroupKey>,
     store: Option<String>,
     /// Store that is used instead of opening the URL.
     memory: Option<Store>,
@@ -52,7 +63,13 @@ pub struct PullJob {
     /// `Some(None)` for all features.
     areas: Option<Option<Arc<AreaSet>>>,
     filter: Option<Option<crate::FeatureFilter>>,
-    columns: Option<Option<Vec<String>>>,
+    table_filters: Vec<(String, crate::FeatureFilter)>,
+    columns: Option<Vec<String>>,
+    /// `Some(None)` for all tables.
+    tables: Option<Option<Vec<String>>>,
+    /// Whether the layers lose the filters and the columns that they remember.
+    forgets: bool,
+    is_like_source: Option<bool>,
     crs: Option<crate::TargetCrs>,
     is_clipping: Option<bool>,
     release: Option<ReleaseChoice>,
@@ -76,8 +93,14 @@ pub enum ReleaseChoice {
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
 #[non_exhaustive]
 pub struct Pulled {
-    /// Name of the layer.
+    /// Name of the layer. For a dataset with named tables, the pattern of their layers, such as `*`.
     pub layer: String,
+    /// In one of [`Self::tables`], the name of the table.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub table: Option<String>,
+    /// Whether that layer was dropped, because the copy no longer gets its table.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_dropped: bool,
     /// Name of the dataset.
     pub topic: String,
     /// Number of the release that the layer has now.
@@ -97,6 +120,9 @@ pub struct Pulled {
     /// For each column with values that the copy cannot hold as they are, what becomes of them in the written rows.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub losses: Vec<String>,
+    /// The layers of a dataset with named tables. The counts above are their sums; those below are not divided among them.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub tables: Vec<Pulled>,
     /// All bytes that were downloaded.
     pub bytes_downloaded: u64,
     /// The part of them that belongs to large bodies.
@@ -128,6 +154,8 @@ impl PullJob {
         Self {
             copy: copy.into(),
             layer: None,
+            is_layer_named: false,
+            group: None,
             store: None,
             memory: None,
             selection: None,
@@ -136,7 +164,11 @@ impl PullJob {
             keeps_topic: false,
             areas: None,
             filter: None,
+            table_filters: Vec::new(),
             columns: None,
+            tables: None,
+            forgets: false,
+            is_like_source: None,
             crs: None,
             is_clipping: None,
             release: None,
@@ -180,8 +212,13 @@ impl PullJob {
     }
 
     /// Sets the layer of a GeoPackage, or the `[SCHEMA.]TABLE` of PostGIS. Default: the name of the dataset.
+    ///
+    /// For a dataset with several tables, it is a pattern in which `*` stands for each table, such as `town.*`, or one of
+    /// the layers that the copy has. Default: `*`.
     pub fn layer(mut self, layer: impl Into<String>) -> Self {
         self.layer = Some(layer.into());
+        self.is_layer_named = true;
+        self.group = None;
         self
     }
 
@@ -198,11 +235,11 @@ impl PullJob {
         self
     }
 
-    /// Forgets the areas, the filter and the columns that the layer has, apart from those that this job sets.
+    /// Forgets the areas, the filters, the columns and the choice of tables that the copy has, apart from those that this job sets.
     pub fn everything(mut self) -> Self {
         self.areas.get_or_insert(None);
-        self.filter.get_or_insert(None);
-        self.columns.get_or_insert(None);
+        self.tables.get_or_insert(None);
+        self.forgets = true;
         self
     }
 
@@ -212,9 +249,35 @@ impl PullJob {
         self
     }
 
-    /// Takes only these columns, and the one with the ids. A change in another column rewrites no row.
+    /// Does the same for one table of a dataset that has several. The other tables keep their filters.
+    pub fn table_filter(mut self, table: impl Into<String>, filter: crate::FeatureFilter) -> Self {
+        self.table_filters.push((table.into(), filter));
+        self
+    }
+
+    /// Takes only these tables of a dataset that has several. The layers of the others are dropped.
+    pub fn tables(mut self, names: impl IntoIterator<Item = impl Into<String>>) -> Self {
+        self.tables = Some(Some(names.into_iter().map(Into::into).collect()));
+        self
+    }
+
+    /// Takes all tables again, also those of later releases. That is the default for a new copy.
+    pub fn all_tables(mut self) -> Self {
+        self.tables = Some(None);
+        self
+    }
+
+    /// Sets whether the layers have the source's name of the geometry column, and its widths of text. Default for a new
+    /// layer: `false`, with the column `geom` and no widths.
+    pub fn like_source(mut self, is_like_source: bool) -> Self {
+        self.is_like_source = Some(is_like_source);
+        self
+    }
+
+    /// Takes only these columns, and the one with the ids. A change in another column rewrites no row. With several
+    /// tables, each is `TABLE.COLUMN`, and a table that none names keeps its choice.
     pub fn columns(mut self, names: impl IntoIterator<Item = impl Into<String>>) -> Self {
-        self.columns = Some(Some(names.into_iter().map(Into::into).collect()));
+        self.columns = Some(names.into_iter().map(Into::into).collect());
         self
     }
 

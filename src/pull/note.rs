@@ -5,7 +5,6 @@ use std::sync::Arc;
 use geo_types::{LineString, Polygon};
 use geoclaim_common::{
     Fault, Setting,
-    schema::SchemaColumn,
     store::{has_token, lasting_url},
     system::ReferenceSystem,
     table::wkb,
@@ -16,7 +15,7 @@ use geoclaim_consumer::{
 };
 use serde::{Deserialize, Serialize};
 
-use crate::state::number_of;
+use crate::state::{number_of, release::ReleasedTable};
 
 /// Version of the note.
 const FORMAT: u32 = 1;
@@ -40,6 +39,25 @@ pub(super) struct CopyNote {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) id_rule: Option<String>,
     pub(super) is_pinned: bool,
+    /// Name of its table, if that has one, and its [version](ReleasedTable::version).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) table: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    version: Option<String>,
+    /// File with the descriptions that the layer has got.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) description: Option<String>,
+    /// Pattern of the layers of its [group](super::group), and their number.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) layers: Option<String>,
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub(super) layer_count: usize,
+    /// The tables that the group takes; `None` for all.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) tables: Option<Vec<String>>,
+    /// Whether it has the source's name of the geometry column, and its widths.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) is_like_source: bool,
     /// Whether the layer has kept its edges or its reference system, although the release has others.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) keeps_geometry_column: bool,
@@ -56,6 +74,10 @@ pub(super) struct CopyNote {
     pub(super) choice: crate::selection::TableChoice,
 }
 
+fn is_zero(count: &usize) -> bool {
+    *count == 0
+}
+
 impl CopyNote {
     pub(super) fn new(topic: String) -> Self {
         Self {
@@ -70,6 +92,25 @@ impl CopyNote {
             let layer = &status.layer;
             Fault::malformed(format!("cannot read the source of the layer {layer:?}: it is damaged, or of a later version; upgrade geoclaim"))
         })
+    }
+
+    /// Returns the note with what only one layer has, which it takes from that of the layer.
+    pub(super) fn for_layer(&self, own: Self) -> Self {
+        Self {
+            table: own.table,
+            version: own.version,
+            description: own.description,
+            id_rule: own.id_rule,
+            keeps_geometry_column: own.keeps_geometry_column,
+            filter_types: own.filter_types,
+            choice: own.choice,
+            ..self.clone()
+        }
+    }
+
+    /// Returns what a [change set](crate::state::release::ChangeSet::parent) calls the state of its table.
+    pub(super) fn state(&self) -> &str {
+        self.version.as_ref().unwrap_or(&self.release)
     }
 
     pub(super) fn text(&self) -> String {
@@ -101,7 +142,7 @@ impl CopyNote {
     pub(super) fn ids(&self, assumed: &str) -> IdOrigin {
         let rule = self.id_rule.as_deref().unwrap_or(assumed);
         IdOrigin {
-            rule: format!("{} {rule}", self.dataset),
+            rule: format!("{} {:?} {rule}", self.dataset, self.table),
             property: rule.strip_prefix("property:").map(str::to_owned),
         }
     }
@@ -182,9 +223,14 @@ impl CopyNote {
         self.choice.filter.is_some() && self.filter_types.is_none()
     }
 
-    /// Notes the columns of the release. With other types, a filter can select other rows among the same ones.
-    pub(super) fn note_filter_types(&mut self, columns: &[SchemaColumn]) {
-        let digest = || number_of(&serde_json::to_vec(columns).unwrap_or_default());
+    /// Notes the table of the release.
+    pub(super) fn note_table(&mut self, table: &ReleasedTable) {
+        self.table = Some(table.name.clone()).filter(|it| !it.is_empty());
+        self.version = table.version();
+        self.description.clone_from(&table.description);
+        self.id_rule = Some(table.rules.id.clone());
+        // With other types, a filter can select other rows among the same ones.
+        let digest = || number_of(&serde_json::to_vec(&table.schema.columns).unwrap_or_default());
         self.filter_types = self.choice.filter.as_ref().map(|_| digest());
     }
 

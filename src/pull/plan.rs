@@ -6,15 +6,17 @@ use geoclaim_common::{
     Fault,
     table::{BatchCursor, HeadBuilder, RowHead, RowSort, SortedBatches, by_id},
 };
-use geoclaim_consumer::sink::table::{IdOrigin, TablePlace, TableRow, TableShape, TableStatus};
+use geoclaim_consumer::sink::table::{
+    IdOrigin, RowScope, TablePlace, TableRow, TableShape, TableStatus,
+};
 
-use super::note::CopyNote;
+use super::{group::HeldLayer, note::CopyNote};
 use crate::{
     AreaSet,
     read::{FindHeld, RowOrigin},
     state::{
         Worker,
-        release::{BatchTaker, ChangeSet, Release, ReleaseFiles, digest_of_number},
+        release::{BatchTaker, ChangeSet, ReleaseFiles, ReleasedTable, digest_of_number},
     },
 };
 
@@ -36,13 +38,14 @@ pub(super) enum Way {
 pub(super) struct PullPlan {
     pub(super) place: TablePlace,
     pub(super) layer: String,
-    pub(super) status: Option<TableStatus>,
+    /// What the copy has under that name.
+    pub(super) held: Option<HeldLayer>,
     pub(super) note: CopyNote,
     /// Where the ids of the layer have come from, and where those of the release do.
     pub(super) ids_before: IdOrigin,
     pub(super) ids: IdOrigin,
     pub(super) files: ReleaseFiles,
-    pub(super) release: Release,
+    pub(super) table: ReleasedTable,
     pub(super) choice: crate::selection::TableChoice,
     pub(super) shape: TableShape,
     /// The areas of the note, for the table of the release.
@@ -51,11 +54,43 @@ pub(super) struct PullPlan {
     pub(super) is_straight: bool,
 }
 
+/// The layers of a dataset.
+pub(super) struct GroupPlan {
+    pub(super) layers: Vec<Arc<PullPlan>>,
+    /// Those whose tables the copy no longer gets.
+    pub(super) dropped: Vec<TableStatus>,
+    /// What the notes of all layers share.
+    pub(super) note: CopyNote,
+    /// Last line of their descriptions.
+    pub(super) stamp: String,
+}
+
 impl PullPlan {
+    /// Returns the shortest way for a run, and what its rows then stand for.
+    pub(super) fn way(&self, scope: RowScope) -> (Way, RowScope) {
+        let continues = |it: &&HeldLayer| {
+            it.status.is_intact && it.status.shape == self.shape && self.ids == self.ids_before
+        };
+        match (scope, self.held.as_ref().filter(continues)) {
+            (RowScope::Changes, Some(held)) => {
+                let sets = self.table.since(held.note.state(), self.note.state());
+                let sets = sets.filter(|_| held.note.has_selection_of(&self.note));
+                (
+                    sets.map_or(Way::Digests, |it| Way::Changes(it.to_vec())),
+                    scope,
+                )
+            }
+            (RowScope::Changes, None) => (Way::All, RowScope::Whole),
+            _ => (Way::All, scope),
+        }
+    }
+
     /// Returns where the rows of a way come from.
     pub(super) fn origin(self: &Arc<Self>, way: &Way) -> RowOrigin {
-        let mut origin = RowOrigin::of(&self.release.table);
-        if let (Way::Changes(_), Some(status)) = (way, self.status.clone()) {
+        let mut origin = RowOrigin::of(&self.table);
+        if let (Way::Changes(_), Some(status)) =
+            (way, self.held.as_ref().map(|it| it.status.clone()))
+        {
             let plan = Arc::clone(self);
             let find: Box<FindHeld> =
                 Box::new(move |id| plan.place.geometry(&plan.layer, &status, id));
@@ -72,7 +107,7 @@ impl PullPlan {
         worker: &Worker,
         taker: &mut dyn BatchTaker,
     ) -> Result<(), Fault> {
-        let table = &self.release.table;
+        let table = &self.table;
         match way {
             Way::All => self.files.each_in_region(table, areas, worker, taker),
             Way::Changes(sets) => self
@@ -89,15 +124,17 @@ impl PullPlan {
         worker: &Worker,
         taker: &mut dyn BatchTaker,
     ) -> Result<(), Fault> {
-        let region = self.files.region(&self.release.table, areas, worker)?;
+        let region = self.files.region(&self.table, areas, worker)?;
         worker.begin("features read");
         let mut held = HeldRows {
             cursor: BatchCursor::new(self.held(worker)?.all())?,
             lost: HeadBuilder::default(),
         };
         // With another selection, a feature that is unchanged can have left although its box still meets the areas.
-        let before = self.status.as_ref().and_then(|it| CopyNote::of(it).ok());
-        let is_selected = before.is_some_and(|it| it.has_selection_of(&self.note))
+        let is_selected = self
+            .held
+            .as_ref()
+            .is_some_and(|it| it.note.has_selection_of(&self.note))
             || (areas.is_none() && self.choice.filter.is_none());
         for rows in region {
             let rows = rows?()?;

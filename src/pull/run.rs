@@ -1,66 +1,79 @@
-//! Run of a pull: finds what differs, downloads it, and changes the table.
+//! Run of a pull: finds its layers and their release, and begins again if either changes meanwhile.
 
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
 
 use geoclaim_common::{
     Fault, FaultKind,
     clock::Stopwatch,
     store::{Traffic, open_source},
-    table::{Destination, Losses, RowSort, Rows, SortedBatches, by_number},
 };
 use geoclaim_consumer::sink::{
     ColumnFlaw,
-    table::{IdOrigin, RowScope, TableChange, TableDifferences, TablePlace, TableRow, TableRows},
+    table::{RowScope, TableDifferences, TablePlace},
 };
-use parking_lot::Mutex;
 
-use super::{
-    PullJob, Pulled, ReleaseChoice,
-    note::CopyNote,
-    plan::{PullPlan, Way},
-};
+use super::{PullJob, Pulled, apply::LayerOutcome, group::HeldLayer, note::CopyNote};
 use crate::{
-    Notice, Verified,
-    read::RowReading,
-    state::{
-        Worker,
-        release::{BatchTaker, Release, ReleaseFiles, check_name, no_dataset, straight_rows},
-    },
+    Verified,
+    state::release::{ReleaseFiles, ReleasePointer, check_name, no_dataset},
 };
 
 /// Number of times that a pull begins, while its release or its copy is replaced.
 const ATTEMPTS: usize = 10;
 
 /// What a run has done.
-#[derive(Default)]
 pub(super) struct PullOutcome {
     pub(super) pulled: Pulled,
-    differences: TableDifferences,
+    /// For its only layer, or for each of [`Pulled::tables`].
+    differences: Vec<TableDifferences>,
 }
 
-/// The rows that a table needs, in temporary files.
-struct StagedChange {
-    rows: SortedBatches,
-    /// Bytes that were downloaded for their large geometries.
-    body_bytes: u64,
-    /// What the table cannot hold of them.
-    losses: Losses,
-}
-
-/// Returns where the ids of a layer come from. A note of an earlier version does not say, but its release does.
-async fn ids_of(
-    held: Option<&CopyNote>,
-    files: &ReleaseFiles,
-    wanted: &Release,
-) -> Result<IdOrigin, Fault> {
-    let Some(held) = held else {
-        return Ok(IdOrigin::default());
-    };
-    let mut own = None;
-    if held.id_rule.is_none() && held.release != wanted.digest {
-        own = files.release_if_kept(&held.release).await?;
+impl PullOutcome {
+    /// `note` is the one that the layers share.
+    fn of(layers: Vec<LayerOutcome>, note: &CopyNote, topic: &str) -> Self {
+        let of_layer = |it: LayerOutcome| {
+            let pulled = Pulled {
+                topic: topic.to_owned(),
+                release: note.number,
+                is_pinned: note.is_pinned,
+                ..it.pulled
+            };
+            (pulled, it.differences)
+        };
+        let (mut tables, differences): (Vec<_>, _) = layers.into_iter().map(of_layer).unzip();
+        let sum = |count: fn(&Pulled) -> u64| tables.iter().map(count).sum();
+        let losses = tables.iter().flat_map(|it| {
+            it.losses
+                .iter()
+                .map(|loss| format!("in the layer {:?}, {loss}", it.layer))
+        });
+        let pulled = match &tables[..] {
+            [only] if only.table.is_none() => tables.remove(0),
+            _ => Pulled {
+                layer: note.layers.clone().unwrap_or_default(),
+                topic: topic.to_owned(),
+                release: note.number,
+                release_before: tables.iter().filter_map(|it| it.release_before).min(),
+                is_pinned: note.is_pinned,
+                added: sum(|it| it.added),
+                changed: sum(|it| it.changed),
+                deleted: sum(|it| it.deleted),
+                body_bytes: sum(|it| it.body_bytes),
+                losses: losses.collect(),
+                tables,
+                ..Pulled::default()
+            },
+        };
+        Self {
+            pulled,
+            differences,
+        }
     }
-    Ok(held.ids(&own.as_ref().unwrap_or(wanted).table.rules.id))
+}
+
+/// Returns the note of the layer with the latest release.
+fn leading(held: &[HeldLayer]) -> Option<&CopyNote> {
+    held.iter().map(|it| &it.note).max_by_key(|it| it.number)
 }
 
 impl PullJob {
@@ -109,16 +122,15 @@ impl PullJob {
         scope: RowScope,
         all_traffic: &mut Vec<Arc<Traffic>>,
     ) -> Result<Option<PullOutcome>, Fault> {
-        let layer = self.layer.clone().unwrap_or_default();
-        let status = self.statuses(Some(&layer)).await?.pop();
-        let held = status.as_ref().map(CopyNote::of).transpose()?;
-        if held.is_none() && scope == RowScope::Check {
+        let held = self.held().await?;
+        if held.is_empty() && scope == RowScope::Check {
+            let layer = self.layer.as_deref().unwrap_or_default();
             return Err(Fault::new(
                 FaultKind::Missing,
                 format!("cannot verify the layer {layer:?}: the copy lacks it; pull it first"),
             ));
         }
-        let mut note = self.wanted(held.clone()).await?;
+        let mut note = self.wanted(leading(&held).cloned()).await?;
         let url = self.store.clone().unwrap_or_else(|| note.store.clone());
         let topic = self.topic.clone().unwrap_or_else(|| note.topic.clone());
         check_name(&topic)?;
@@ -135,289 +147,63 @@ impl PullJob {
         if note.dataset != offered.dataset {
             note.topic.clone_from(&topic);
         }
-        let (mut pulled, watched) = (
-            Pulled {
-                layer,
-                topic,
-                ..Pulled::default()
-            },
-            files.clone(),
-        );
-        let work = async {
-            let release = self.target(&files, &offered, held.as_ref()).await?;
-            note.is_pinned &= note.dataset == offered.dataset || self.release.is_some();
-            if let Some(release) = &release {
-                (note.dataset, note.number, note.release) = (
-                    release.dataset.clone(),
-                    release.number,
-                    release.digest.clone(),
-                );
-            }
-            (pulled.release, pulled.is_pinned) = (note.number, note.is_pinned);
-            pulled.release_before = held.as_ref().map(|it| it.number);
-            let is_intact = status.as_ref().is_some_and(|it| it.is_intact);
-            if scope == RowScope::Changes
-                && is_intact
-                && held.as_ref() == Some(&note)
-                && !note.has_unbound_filter()
-            {
-                return Ok(Some(PullOutcome {
-                    pulled,
-                    ..PullOutcome::default()
-                }));
-            }
-            let release = match release {
-                Some(release) => release,
-                None if note.is_pinned => files.release_if_kept(&note.release).await?.ok_or_else(|| {
-                    let detail = format!("cannot read release {}: the layer stays at it, but the source no longer keeps it; choose another release", note.number);
-                    Fault::new(FaultKind::Missing, detail).about(crate::Setting::Release)
-                })?,
-                None => files.release(&note.release).await?,
-            };
-            note.id_rule = Some(release.table.rules.id.clone());
-            note.note_filter_types(&release.table.schema.columns);
-            let ids_before = ids_of(held.as_ref(), &files, &release).await?;
-            let chosen = note
-                .choice
-                .of_dataset(&release.table.upgraded().schema, note.clips());
-            let (choice, mut shape) = chosen.map_err(|fault| {
-                match held.as_ref().is_some_and(|it| it.choice == note.choice) {
-                    true => fault.advising(&format!(
-                        "the layer remembers this selection, which release {} no longer fits",
-                        release.number
-                    )),
-                    false => fault,
-                }
-            })?;
-            release.table.make_room_for_cuts(&mut shape);
-            let before = status
-                .as_ref()
-                .map(|it| &it.shape)
-                .filter(|_| self.crs != Some(crate::TargetCrs::Source));
-            let wanted = shape.clone();
-            let is_straight = before.is_some_and(|it| shape.stay_usable_as(it));
-            note.keeps_geometry_column = shape != wanted;
-            let plan = PullPlan {
-                areas: release.table.areas_for(note.areas().as_ref())?,
-                is_straight,
-                place: self.place()?,
-                layer: pulled.layer.clone(),
-                status,
-                ids: note.ids(""),
-                ids_before,
-                note,
-                files,
-                release,
-                choice,
-                shape: shape.of_copy(),
-            };
-            self.carry_out(Arc::new(plan), held.as_ref(), scope, pulled)
-                .await
-        };
         let done = tokio::select! {
-            done = work => done,
+            done = self.update(&held, note, (&files, &offered), scope) => done,
             outage = traffic.outage() => Err(outage),
         };
         match done {
             // A sweep can have deleted the release.
             Err(fault)
                 if fault.kind != FaultKind::Unavailable
-                    && watched
+                    && files
                         .pointer()
                         .await
                         .is_ok_and(|now| now.is_some_and(|it| it != offered)) =>
             {
                 Ok(None)
             }
-            done => done,
+            done => Ok(done?.map(|(layers, note)| PullOutcome::of(layers, &note, &topic))),
         }
     }
 
-    /// Returns the note with the source and the selection of this job.
-    async fn wanted(&self, held: Option<CopyNote>) -> Result<CopyNote, Fault> {
-        let is_new = held.is_none();
-        let mut note = match held {
-            Some(held) => held,
-            None => CopyNote::new(self.topic_of_new_layer().await?),
-        };
-        if let Some(url) = self.store.as_ref().filter(|_| is_new || !self.keeps_store) {
-            note.set_store(url);
-        }
-        if let Some(name) = self.topic.as_ref().filter(|_| !self.keeps_topic) {
-            note.topic.clone_from(name);
-        }
-        self.areas
-            .iter()
-            .for_each(|areas| note.set_areas(areas.as_deref()));
-        note.choice.filter = self.filter.clone().unwrap_or(note.choice.filter);
-        note.choice.columns = self.columns.clone().unwrap_or(note.choice.columns);
-        note.choice.epsg = self.crs.map_or(note.choice.epsg, crate::TargetCrs::code);
-        note.keeps_geometry_column &= self.crs != Some(crate::TargetCrs::Source);
-        note.is_clipping = self.is_clipping.unwrap_or(note.is_clipping);
-        note.is_pinned = self
-            .release
-            .map_or(note.is_pinned, |it| it != ReleaseChoice::Latest);
-        if note.clips() && cfg!(not(feature = "objects")) {
-            let detail = "cannot clip the features: it is not compiled in; build geoclaim with the feature objects";
-            return Err(Fault::configuration(detail).about(crate::Setting::CargoFeatures));
-        }
-        Ok(note)
-    }
-
-    async fn carry_out(
+    /// Brings the layers to their release, or compares them with it. Also returns the note that they share then.
+    async fn update(
         &self,
-        plan: Arc<PullPlan>,
-        held: Option<&CopyNote>,
+        held: &[HeldLayer],
+        mut note: CopyNote,
+        (files, offered): (&ReleaseFiles, &ReleasePointer),
         scope: RowScope,
-        mut pulled: Pulled,
-    ) -> Result<Option<PullOutcome>, Fault> {
-        let continues = plan.status.as_ref().is_some_and(|it| {
-            it.is_intact && it.shape == plan.shape && plan.ids == plan.ids_before
-        });
-        let sets = held
-            .filter(|it| it.has_selection_of(&plan.note))
-            .and_then(|it| plan.release.since(&it.release));
-        let (way, scope) = match scope {
-            RowScope::Changes if continues => (
-                sets.map_or(Way::Digests, |it| Way::Changes(it.to_vec())),
-                scope,
-            ),
-            RowScope::Changes => (Way::All, RowScope::Whole),
-            _ => (Way::All, scope),
-        };
-        let StagedChange {
-            rows,
-            body_bytes,
-            losses,
-        } = match (self.stage(&plan, way.clone()).await, way) {
-            // A sweep deletes the sets before the base, which the region does not need.
-            (Err(fault), Way::Changes(sets))
-                if fault.kind != FaultKind::Unavailable
-                    && sets.len() > plan.release.table.since_base().len() =>
-            {
-                self.stage(&plan, Way::Digests).await?
-            }
-            (staged, _) => staged?,
-        };
-        let on_notice = Arc::clone(&self.on_notice);
-        let applied = Worker::run(&self.progress, move |worker| {
-            let step = match scope {
-                RowScope::Check => "rows compared",
-                _ => "rows written",
-            };
-            let told = Mutex::new(String::new());
-            let on_wait = |holders: &str| {
-                if std::mem::replace(&mut *told.lock(), holders.to_owned()) != holders {
-                    let (layer, holders) = (plan.layer.clone(), holders.to_owned());
-                    on_notice(&Notice::WaitingForLock { layer, holders });
-                }
-                worker.count_many(0)
-            };
-            // The rows are read several times, and the count begins anew each time.
-            let counted = || -> TableRows<'_> {
-                worker.begin(step);
-                worker.count_to(rows.rows);
-                let count = |rows: Result<Rows, Fault>| {
-                    rows.and_then(|it| worker.count_many(it.len() as u64).map(|()| it))
-                };
-                TableRow::all(rows.all().map(count), plan.note.salt())
-            };
-            let change = TableChange {
-                expected: plan.status.as_ref().map(|it| &*it.note),
-                note: Some(&plan.note.text()),
-                shape: &plan.shape,
-                ids_before: &plan.ids_before,
-                ids: &plan.ids,
-                scope,
-                rows: &counted,
-                spool: worker.spool(),
-                on_wait: &on_wait,
-            };
-            match scope {
-                RowScope::Check => plan.place.compare(&plan.layer, &change),
-                _ => plan
-                    .place
-                    .write(|transaction| transaction.apply(&plan.layer, &change)),
-            }
-        });
-        Ok(applied.await?.map(|differences| {
-            let place = format!("the layer {:?}", pulled.layer);
-            pulled.losses = losses.sentences();
-            Notice::of_losses(&place, pulled.losses.clone()).for_each(|it| (self.on_notice)(&it));
-            (pulled.added, pulled.changed, pulled.deleted) = (
-                differences.missing,
-                differences.different,
-                differences.extra,
-            );
-            pulled.body_bytes = body_bytes;
-            PullOutcome {
-                pulled,
-                differences,
-            }
-        }))
-    }
-
-    /// Downloads, verifies and clips the rows that the table needs.
-    async fn stage(&self, plan: &Arc<PullPlan>, way: Way) -> Result<StagedChange, Fault> {
-        let areas = plan.areas.clone();
-        let mut reading = RowReading {
-            store: Arc::clone(&plan.files.0.store),
-            areas: areas.clone(),
-            is_clipping: plan.note.clips(),
-            choice: plan.choice.clone(),
-            passes_absent: !matches!(way, Way::All),
-            settings: self.settings.clone(),
-            cache: None,
-            progress: self.progress.clone(),
-        };
-        // A body of a release is stored before the release is.
-        (reading.settings.retry.fresh_window, reading.settings.topic) =
-            (Duration::ZERO, plan.note.topic.clone());
-        let destination = match plan.place {
-            TablePlace::GeoPackage(_) => Destination::GeoPackage,
-            TablePlace::Postgis(_) => Destination::Postgres,
-        };
-        let staging = Arc::new(Mutex::new((
-            RowSort::new(by_number, &self.settings.spool),
-            plan.release
-                .table
-                .schema
-                .losses(&plan.shape, destination, plan.note.clips()),
-        )));
-        let straight = plan.is_straight.then(|| plan.release.table.schema.clone());
-        let shared = Arc::clone(&staging);
-        let take = move |rows: Rows| {
-            let rows = match &straight {
-                Some(shape) => straight_rows(rows, shape)?,
-                None => rows,
-            };
-            let losses = Losses::of(&rows, destination);
-            let mut staging = shared.lock();
-            staging.1.merge(losses);
-            staging.0.push(rows)
-        };
-        let origin = plan.origin(&way);
-        let plan = Arc::clone(plan);
-        let produce = move |taker: &mut dyn BatchTaker, worker: &Worker| {
-            plan.each_needed(&way, areas.as_ref(), worker, taker)
-        };
-        let report = reading.run_table(origin, Arc::new(take), produce).await?;
-        if let Some(first) = report.first_unreadable {
-            let detail = format!(
-                "cannot read {} of the features, such as {first}; check that the server gives their bodies (IIS needs a MIME type for .zst), or let the publisher push all features again",
-                report.unreadable
-            );
-            return Err(Fault::new(FaultKind::Corrupt, detail).about(crate::Setting::Resend));
+    ) -> Result<Option<(Vec<LayerOutcome>, CopyNote)>, Fault> {
+        let release = self.target(files, offered, leading(held)).await?;
+        note.is_pinned &= note.dataset == offered.dataset || self.release.is_some();
+        if let Some(release) = &release {
+            note.dataset.clone_from(&release.dataset);
+            note.number = release.number;
+            note.release.clone_from(&release.digest);
         }
-        let finish = move |_: &Worker| {
-            let mut staging = staging.lock();
-            Ok(StagedChange {
-                rows: staging.0.finish()?,
-                body_bytes: report.bytes_fetched,
-                losses: std::mem::take(&mut staging.1),
-            })
+        if scope == RowScope::Changes && self.is_current(&note, held) {
+            let layers = held.iter().map(|it| match (&it.note.layers, &self.layer) {
+                (None, Some(named)) => LayerOutcome::unchanged(named, &it.note),
+                _ => LayerOutcome::unchanged(&it.status.layer, &it.note),
+            });
+            return Ok(Some((layers.collect(), note)));
+        }
+        let release = match release {
+            Some(release) => release,
+            None if note.is_pinned => files.release_if_kept(&note.release).await?.ok_or_else(|| {
+                let detail = format!("cannot read release {}: the layer stays at it, but the source no longer keeps it; choose another release", note.number);
+                Fault::new(FaultKind::Missing, detail).about(crate::Setting::Release)
+            })?,
+            None => files.release(&note.release).await?,
         };
-        Worker::run(&self.progress, finish).await
+        let Some(plan) = self.plan(note, held, (files, &release)).await? else {
+            return Ok(None);
+        };
+        let note = plan.note.clone();
+        Ok(self
+            .carry_out(plan, scope)
+            .await?
+            .map(|layers| (layers, note)))
     }
 
     pub(super) async fn verified(self, repairs: bool) -> Result<Verified, Fault> {
@@ -429,31 +215,75 @@ impl PullJob {
         };
         let PullOutcome {
             pulled,
-            differences,
+            mut differences,
         } = job.run(RowScope::Check).await?;
-        let flaw = |(name, has, needs): (String, Option<String>, Option<String>)| {
-            ColumnFlaw::of_table(name, has, needs)
+        let verified = if pulled.tables.is_empty() {
+            of_layer(
+                &pulled,
+                differences.pop().unwrap_or_default(),
+                Some(&repair),
+            )
+        } else {
+            let tables = pulled
+                .tables
+                .iter()
+                .zip(differences)
+                .map(|(layer, differences)| {
+                    of_layer(
+                        layer,
+                        differences,
+                        repair.tables.iter().find(|it| it.table == layer.table),
+                    )
+                });
+            let tables = Vec::from_iter(tables);
+            let sums = TableDifferences {
+                equal: tables.iter().map(|it| it.equal).sum(),
+                missing: pulled.added,
+                different: pulled.changed,
+                extra: pulled.deleted,
+                ..TableDifferences::default()
+            };
+            Verified {
+                tables,
+                ..of_layer(&pulled, sums, Some(&repair))
+            }
         };
         Ok(Verified {
-            behind: Some(
-                pulled
-                    .release
-                    .saturating_sub(pulled.release_before.unwrap_or(0)),
-            ),
-            release: Some(pulled.release),
-            layer: Some(pulled.layer),
-            own_columns: differences.own_columns,
-            equal: differences.equal,
-            missing: differences.missing,
-            extra: differences.extra,
-            different: differences.different,
-            index_flaw: differences.index_flaw,
-            column_flaws: differences.columns.into_iter().map(flaw).collect(),
-            examples: differences.examples,
-            repaired: repair.added + repair.changed + repair.deleted,
             snapshot_bytes: job.progress.bytes_read(),
             seconds: started.elapsed().as_secs_f64(),
-            ..Verified::default()
+            ..verified
         })
+    }
+}
+
+fn of_layer(pulled: &Pulled, differences: TableDifferences, repair: Option<&Pulled>) -> Verified {
+    let flaw = |(name, has, needs): (String, Option<String>, Option<String>)| {
+        ColumnFlaw::of_table(name, has, needs)
+    };
+    Verified {
+        behind: Some(
+            pulled
+                .release
+                .saturating_sub(pulled.release_before.unwrap_or(pulled.release)),
+        ),
+        release: Some(pulled.release),
+        layer: Some(pulled.layer.clone()),
+        table: pulled.table.clone(),
+        layer_flaw: match pulled.release_before {
+            None => Some("the copy lacks the layer".to_owned()),
+            _ => pulled
+                .is_dropped
+                .then(|| "the release no longer has its table".to_owned()),
+        },
+        own_columns: differences.own_columns,
+        equal: differences.equal,
+        missing: differences.missing,
+        extra: differences.extra,
+        different: differences.different,
+        index_flaw: differences.index_flaw,
+        column_flaws: differences.columns.into_iter().map(flaw).collect(),
+        examples: differences.examples,
+        repaired: repair.map_or(0, |it| it.added + it.changed + it.deleted),
+        ..Verified::default()
     }
 }

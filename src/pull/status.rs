@@ -1,12 +1,14 @@
 //! What the pulled layers of a copy hold, and how far behind they are.
 
+use std::collections::{BTreeMap, btree_map::Entry};
+
 use geoclaim_common::{
     Fault, FaultKind, FeatureFilter,
     store::{open_source, without_token},
 };
 use serde::Serialize;
 
-use super::{PullJob, note::CopyNote};
+use super::{PullJob, group::HeldLayer, note::CopyNote};
 use crate::state::release::{ReleaseFiles, no_dataset};
 
 /// A pulled layer, with its source and its selection.
@@ -19,6 +21,12 @@ pub struct LayerStatus {
     pub store: String,
     /// Name of the dataset.
     pub topic: String,
+    /// Name of its table, if that has one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub table: Option<String>,
+    /// Whether it has the source's name of the geometry column, and its widths of text.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub like_source: bool,
     /// Number of the release that it has.
     pub release: u64,
     /// Whether it stays at that release.
@@ -40,7 +48,7 @@ pub struct LayerStatus {
     pub filter: Option<FeatureFilter>,
     /// The columns that were chosen; `None` for all.
     pub columns: Option<Vec<String>>,
-    /// Its reference system, such as `EPSG:2056`.
+    /// Its reference system, such as `EPSG:2056`; empty for a table without geometry.
     pub crs: String,
 }
 
@@ -52,9 +60,20 @@ impl PullJob {
     /// Returns an error if the copy cannot be read. A source that cannot be read is a [`LayerStatus::problem`].
     pub async fn status(&self) -> Result<Vec<LayerStatus>, Fault> {
         let mut all = Vec::new();
-        for status in self.statuses(self.layer.as_deref()).await? {
-            let note = CopyNote::of(&status)?;
-            let latest = self.latest(&note).await;
+        let mut layers =
+            HeldLayer::all(self.statuses(self.layer.clone().map(|it| vec![it])).await?)?;
+        if layers.is_empty() && self.layer.is_some() {
+            layers = self.held().await?;
+        }
+        let mut answers = BTreeMap::new();
+        for HeldLayer { status, note } in layers {
+            let latest =
+                match answers.entry([&note.store, &note.topic, &note.release].map(String::clone)) {
+                    Entry::Occupied(known) => known.into_mut(),
+                    Entry::Vacant(new) => new.insert(self.latest(&note).await),
+                };
+            let latest = latest.clone();
+            let has_geometry = !status.shape.lacks_geometry;
             all.push(LayerStatus {
                 layer: status.layer,
                 behind: latest
@@ -63,10 +82,16 @@ impl PullJob {
                     .map(|it| it.saturating_sub(note.number)),
                 problem: latest.as_ref().err().map(|it| it.detail.clone()),
                 latest: latest.ok(),
-                areas: note.area_ids(),
-                extent: note.extent(),
-                clip: note.clips(),
-                crs: status.shape.system.to_string(),
+                areas: note.area_ids().filter(|_| has_geometry),
+                extent: note.extent().filter(|_| has_geometry),
+                clip: note.clips() && has_geometry,
+                crs: if has_geometry {
+                    status.shape.system.to_string()
+                } else {
+                    String::new()
+                },
+                table: note.table,
+                like_source: note.is_like_source,
                 store: note.store,
                 topic: note.topic,
                 release: note.number,

@@ -124,7 +124,7 @@ impl Acceptance<'_> {
     /// Adds the geometry of a row, and the one that GeoJSON gives it.
     fn add_geometry(&mut self, geometry: Option<&[u8]>, spelled: Option<&[u8]>, epsg: u16) {
         let has_place = geometry.is_some_and(|it| self.surveyor.add_geometry(it, epsg));
-        self.placeless += u64::from(!has_place);
+        self.placeless += u64::from(!has_place && !self.source.geometries.is_absent);
         self.spelled
             .iter_mut()
             .for_each(|it| it.append_option(spelled));
@@ -224,6 +224,7 @@ impl Acceptance<'_> {
             rows = rows.with_heads(heads);
         }
         self.surveyor.add_ids(&rows);
+        self.surveyor.add_widths(&rows);
         let before = self.problems.len();
         for (row, why) in oversized(&rows, self.reader.settings().body_bytes) {
             if !rows.id(row).is_empty() {

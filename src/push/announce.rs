@@ -168,7 +168,7 @@ impl Announcer {
                 false => note.tally.filter(|_| note.is_at(&state.span)),
             };
             let has = has.filter(|_| is_sound);
-            let was_announced = release.table.has_tally(note.tally);
+            let was_announced = release.first_table().has_tally(note.tally);
             if was_announced && has == note.tally && note.is_at(&state.span) {
                 return Ok(all);
             }
@@ -203,7 +203,7 @@ impl Announcer {
                     self.upkeep.complete().await?;
                 }
                 let note = Announced {
-                    tally: Some(release.table.tally),
+                    tally: Some(release.first_table().tally),
                     offsets: after.ends(),
                     topic_id: after.id,
                 };
@@ -220,7 +220,7 @@ impl Announcer {
     fn maker(&self, release: &Release) -> EnvelopeMaker {
         let store = &self.upkeep.store;
         EnvelopeMaker {
-            table: Arc::new(release.table.clone()),
+            table: Arc::new(release.first_table().clone()),
             store: Arc::clone(store),
             settings: self.settings.clone(),
             bodies: Some(BodyStorage::new(store, &self.settings, self.overwrites)),

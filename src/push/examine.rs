@@ -1,145 +1,173 @@
-//! Reads the input of a push, compares it with what was before, and applies the guards. Writes nothing.
+//! Reads one table of a push, and compares it with what was before. Writes nothing.
 
 use std::sync::Arc;
 
 use geoclaim_common::{
-    Fault, FaultKind, Setting, schema::ColumnType, store::Store, system::WGS_84, table::RowHead,
+    Fault, FaultKind, Setting, schema::ColumnType, system::WGS_84, table::RowHead,
 };
 use geoclaim_geometry::Bbox;
-use geoclaim_producer::{
-    IdRule, publish::table::TableReader, read::InputNote, source::EarlierData,
-};
+use geoclaim_producer::{publish::table::TableReader, read::InputNote, source::EarlierData};
 
 use super::{
     PushJob,
     announce::features_of_topic,
+    guards::Objection,
     input::{Input, InputFacts},
     shape::{ShapeFacts, breaks, renamed_secret},
+    tables::{InputTable, token_of},
 };
 use crate::{
     Notice, Source,
     notice::NoticeList,
+    selection::in_table,
     state::{
         CurrentState, Worker,
         release::{
-            Basis, Comparer, InputRules, Release, ReleaseFiles, ReleasedTable, RowProblem,
-            StagedTable, TableComparison, digest_of_entry, no_dataset,
+            Basis, Comparer, DatasetRules, InputRules, Release, ReleaseFiles, ReleasedTable,
+            RowProblem, StagedTable, TableComparison, digest_of_entry,
         },
     },
 };
 
-/// An input in temporary files.
+/// A table in temporary files.
 pub(super) struct StagedInput {
-    /// Its table, without files.
+    /// Its description in the manifest, without files.
     pub(super) table: ReleasedTable,
     pub(super) rows: StagedTable,
     pub(super) facts: InputFacts,
     pub(super) notes: Vec<InputNote>,
 }
 
-/// An input that was compared with the features before it.
-pub(super) struct ExaminedInput {
-    pub(super) input: StagedInput,
+/// A table that was compared with the features before it.
+pub(super) struct ExaminedTable {
+    pub(super) table: ReleasedTable,
+    /// `None` if it keeps the files that it has in the release before.
+    pub(super) rows: Option<ComparedRows>,
+    /// Text of its file of descriptions, unless a kept release has that.
+    pub(super) description: Option<Vec<u8>>,
+    /// Whether its source has a list of columns.
+    pub(super) is_declared: bool,
+    pub(super) objections: Vec<Objection>,
+    /// The refusal if a left-out column can be back under another name.
+    pub(super) leak: Option<Fault>,
+}
+
+pub(super) struct ComparedRows {
+    pub(super) staged: StagedTable,
     pub(super) comparison: TableComparison,
-    /// Why the guards refuse it.
-    pub(super) refusal: Option<Fault>,
-    /// Whether those features were the rows of the release before.
+    /// Whether the features before them were the rows of the release before.
     pub(super) has_parent: bool,
 }
 
 /// What an input is compared with.
-struct Predecessor {
-    files: ReleaseFiles,
-    release: Option<Release>,
+pub(super) struct Predecessor {
+    pub(super) files: ReleaseFiles,
+    pub(super) release: Option<Release>,
     /// The topic of a dataset without a release.
-    topic: Option<CurrentState>,
+    pub(super) topic: Option<CurrentState>,
+}
+
+impl Predecessor {
+    fn table(&self, name: &str) -> Option<&ReleasedTable> {
+        self.release.as_ref()?.table(name)
+    }
 }
 
 impl PushJob {
-    /// Reads the input, compares it, and applies the guards.
-    pub(super) async fn examine(
-        self: &Arc<Self>,
-        store: &Store,
-        before: Option<&Release>,
-        notices: &NoticeList,
-    ) -> Result<ExaminedInput, Fault> {
-        let place = self.connection.place();
-        let name = self.connection.topic_name();
-        let mut before = Predecessor {
-            files: ReleaseFiles::of(store, name),
-            release: before.cloned(),
-            topic: None,
-        };
-        if before.release.is_none() && !place.is_nowhere() && place.has_topic(name).await? {
-            before.topic = Some(
-                CurrentState::find(&self.connection, store)
-                    .await?
-                    .tied()
-                    .await?,
-            );
-        }
-        let job = Arc::clone(self);
-        let notices = notices.clone();
-        Worker::run(&self.progress, move |worker| {
-            let input = match job.restored {
-                Some(number) => job.restore(number, &before, worker)?,
-                None => job.read(&before, &notices, worker)?,
-            };
-            job.judge(input, before, worker)
+    /// Returns a named table with the files that it has had, if its tally shows that its rows are the same.
+    fn unchanged(
+        &self,
+        table: &ReleasedTable,
+        with_details: bool,
+        before: &Predecessor,
+    ) -> Option<ExaminedTable> {
+        let earlier = before
+            .table(&table.name)
+            .filter(|_| !table.name.is_empty() && !self.resends)?;
+        (earlier.tally == table.tally && earlier.describes(table, with_details)).then(|| {
+            ExaminedTable {
+                table: ReleasedTable {
+                    schema: table.schema.clone(),
+                    description: table.description.clone(),
+                    ..earlier.unchanged()
+                },
+                rows: None,
+                description: None,
+                is_declared: false,
+                objections: Vec::new(),
+                leak: None,
+            }
         })
-        .await
     }
 
-    fn judge(
+    pub(super) fn judge(
         &self,
-        mut input: StagedInput,
-        before: Predecessor,
+        input: StagedInput,
+        with_details: bool,
+        before: &Predecessor,
         worker: &Worker,
-    ) -> Result<ExaminedInput, Fault> {
-        let earlier = before.release.as_ref().map(|it| &it.table);
+    ) -> Result<ExaminedTable, Fault> {
+        let StagedInput {
+            mut table,
+            rows,
+            facts,
+            ..
+        } = input;
+        table.tally = rows.tally;
+        if let Some(unchanged) = self.unchanged(&table, with_details, before) {
+            return Ok(unchanged);
+        }
+        let earlier = before.table(&table.name);
         let mut has_parent = earlier.is_some();
-        let comparison = match self.compare(&input.rows, &before, worker) {
+        let comparison = match self.compare(&rows, earlier, before, worker) {
             Err(fault) if fault.kind == FaultKind::Corrupt && self.resends => {
                 has_parent = false;
                 // Only the number of the earlier features is known.
-                let mut comparison = Comparer::new(&input.rows, worker)?.finish()?;
+                let mut comparison = Comparer::new(&rows, worker)?.finish()?;
                 comparison.existing = earlier.map_or(0, |it| it.tally.features);
-                comparison.counts.deleted = comparison
-                    .existing
-                    .saturating_sub(input.rows.tally.features);
+                comparison.counts.deleted = comparison.existing.saturating_sub(rows.tally.features);
                 comparison
             }
             comparison => comparison?,
         };
-        let table = &mut input.table;
-        table.tally = input.rows.tally;
         table.counts = comparison.counts;
         let same = earlier.filter(|_| has_parent && comparison.counts.sum() == 0);
         table.earlier_tally = same.and_then(ReleasedTable::tally_of_format_1);
-        let breaks = earlier.map(|it| breaks(&it.schema, &table.schema, &input.facts.excused(it)));
-        let leak = earlier
-            .and_then(|it| renamed_secret(&it.schema, &table.schema, &input.facts.gone_columns));
-        Ok(ExaminedInput {
-            refusal: leak.or_else(|| self.guards.refusal(&comparison, breaks.unwrap_or_default())),
-            input,
-            comparison,
-            has_parent,
+        let breaks = earlier.map(|it| breaks(&it.schema, &table.schema, &facts.excused(it)));
+        let leak =
+            earlier.and_then(|it| renamed_secret(&it.schema, &table.schema, &facts.gone_columns));
+        Ok(ExaminedTable {
+            objections: self.guards.objections(
+                &table.name,
+                &comparison,
+                breaks.unwrap_or_default(),
+            ),
+            leak: leak.map(|it| in_table(&table.name, it)),
+            is_declared: facts.sources.iter().any(|it| it.schema.is_some()),
+            description: None,
+            rows: Some(ComparedRows {
+                staged: rows,
+                comparison,
+                has_parent,
+            }),
+            table,
         })
     }
 
     fn compare(
         &self,
         rows: &StagedTable,
+        earlier: Option<&ReleasedTable>,
         before: &Predecessor,
         worker: &Worker,
     ) -> Result<TableComparison, Fault> {
         let files = &before.files;
-        match &before.release {
+        match earlier.zip(before.release.as_ref()) {
             // Its digests are those of other bytes.
-            Some(release) if release.table.is_format_1 => {
-                return rows.compare_with(&files.staged(release, worker)?, worker);
+            Some((table, release)) if table.is_format_1 => {
+                return rows.compare_with(&files.staged(table, release.number, worker)?, worker);
             }
-            Some(release) => return rows.compare_with_index(files, &release.table, worker),
+            Some((table, _)) => return rows.compare_with_index(files, table, worker),
             None => {}
         }
         let mut comparer = Comparer::for_topic(rows, worker)?;
@@ -158,37 +186,40 @@ impl PushJob {
         comparer.finish()
     }
 
-    /// Takes the rows of a kept release.
-    fn restore(
+    /// Takes a table of the kept release with a number.
+    pub(super) fn restore(
         &self,
+        table: &ReleasedTable,
         number: u64,
         before: &Predecessor,
         worker: &Worker,
-    ) -> Result<StagedInput, Fault> {
-        let missing = || {
-            no_dataset(
-                self.connection.store_url(),
-                Some(self.connection.topic_name()),
-            )
-        };
-        let latest = before.release.clone().ok_or_else(missing)?;
-        let release = worker.wait(before.files.numbered(latest, number))?;
-        Ok(StagedInput {
-            table: release.table.upgraded(),
-            rows: before.files.staged(&release, worker)?,
+    ) -> Result<ExaminedTable, Fault> {
+        if let Some(unchanged) = self.unchanged(table, true, before) {
+            return Ok(unchanged);
+        }
+        let input = StagedInput {
+            table: table.upgraded(),
+            rows: before.files.staged(table, number, worker)?,
             facts: InputFacts::default(),
             notes: Vec::new(),
-        })
+        };
+        self.judge(input, true, before, worker)
     }
 
-    fn read(
+    pub(super) fn read(
         &self,
+        input: InputTable,
+        of_dataset: &DatasetRules,
         before: &Predecessor,
         notices: &NoticeList,
         worker: &Worker,
     ) -> Result<StagedInput, Fault> {
-        let earlier = before.release.as_ref().map(|it| &it.table);
-        let (reader, sources, rules) = self.by_rules(earlier)?;
+        let earlier = before.table(&input.name);
+        let remembered = earlier
+            .map(|it| &it.rules)
+            .or(of_dataset.gone.get(&token_of(&input.name)));
+        let name = input.name.clone();
+        let (reader, sources, rules) = self.by_rules(input, remembered)?;
         let basis = match earlier {
             Some(table) if table.has_values_of_format_1() => Basis::Format1(table.schema.clone()),
             None if before.topic.is_some() => Basis::Topic(Box::new(reader.settings().clone())),
@@ -207,7 +238,11 @@ impl PushJob {
             text_columns: texts.collect(),
             has_geojson: !matches!(basis, Basis::Rows)
                 && before.topic.as_ref().is_none_or(|it| !it.is_empty()),
-            assumes_wgs84: has_topic || earlier.is_some_and(|it| it.schema.system.epsg == WGS_84),
+            assumes_wgs84: has_topic
+                || earlier
+                    .is_some_and(|it| it.schema.system.epsg == WGS_84 && !it.schema.lacks_geometry),
+            is_new: earlier.is_none(),
+            descriptions: self.descriptions.need(of_dataset, before.release.is_none()),
         };
         let read =
             Input::new(basis, self.on_problem.as_ref(), worker).read(&reader, sources, so_far);
@@ -222,7 +257,8 @@ impl PushJob {
             before: earlier.map(|it| &it.schema),
             infers_anew,
         };
-        let table = ReleasedTable::new(shape.shape()?, rules);
+        let mut table = ReleasedTable::new(shape.shape()?, rules);
+        table.name = name;
         if let Err(cause) = table.schema.system.check_transformable()
             && has_topic
         {
@@ -250,20 +286,16 @@ impl PushJob {
     /// Gives the sources the rules of the release before, unless the job has others.
     fn by_rules(
         &self,
-        before: Option<&ReleasedTable>,
+        input: InputTable,
+        before: Option<&InputRules>,
     ) -> Result<(Arc<TableReader>, Vec<Source>, InputRules), Fault> {
-        let mut rules = before.map(|it| it.rules.clone()).unwrap_or_default();
-        let of_settings = Some(self.settings.id_rule.clone()).filter(|it| *it != IdRule::Member);
-        let id_rule = self
-            .id_rule
-            .clone()
-            .or(of_settings)
-            .unwrap_or_else(|| rules.id_rule());
+        let mut rules = before.cloned().unwrap_or_default();
+        let mut sources = input.sources;
+        let id_rule = input.id_rule.unwrap_or_else(|| rules.id_rule());
         rules.set_id_rule(&id_rule);
-        let mut sources = std::mem::take(&mut *self.sources.lock());
         match sources.iter().find_map(|it| it.column_choice()) {
             Some(choice) => (rules.kept, rules.dropped) = choice,
-            None if self.forgets_columns || (rules.kept.is_none() && rules.dropped.is_empty()) => {
+            None if input.forgets_columns || (rules.kept.is_none() && rules.dropped.is_empty()) => {
                 (rules.kept, rules.dropped) = (None, Vec::new())
             }
             None => {

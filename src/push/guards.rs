@@ -7,6 +7,9 @@ use crate::{DeleteLimit, state::release::TableComparison};
 /// Number of columns that an error names.
 const NAMED: usize = 10;
 
+/// Why a release is refused, and the setting that allows it.
+pub(super) type Objection = (String, Setting);
+
 /// What a release may do.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Guards {
@@ -16,21 +19,32 @@ pub(super) struct Guards {
 }
 
 impl Guards {
-    /// Returns why they refuse an input. `breaks` is what its shape loses.
-    pub(super) fn refusal(
+    /// Returns their objections to a table. `breaks` is what its shape loses.
+    pub(super) fn objections(
         self,
+        table: &str,
         comparison: &TableComparison,
         breaks: Vec<String>,
-    ) -> Option<Fault> {
+    ) -> Vec<Objection> {
         let all = [
-            (self.of_schema(breaks), Setting::SchemaChange),
-            (self.of_deletions(comparison), Setting::MaxDelete),
-            (self.of_changes(comparison), Setting::MaxChange),
+            self.of_schema(breaks),
+            self.of_deletions(comparison)
+                .map(|it| (it, Setting::MaxDelete)),
+            self.of_changes(comparison)
+                .map(|it| (it, Setting::MaxChange)),
         ];
-        let found = all
-            .into_iter()
-            .filter_map(|(cause, setting)| Some((cause?, setting)));
-        let (causes, settings): (Vec<_>, Vec<_>) = found.unzip();
+        let named = |(cause, setting): Objection| match table {
+            "" => (cause, setting),
+            _ => (format!("in the table {table:?}, {cause}"), setting),
+        };
+        all.into_iter().flatten().map(named).collect()
+    }
+
+    /// Returns the error for some objections.
+    pub(super) fn refusal(objections: Vec<Objection>) -> Option<Fault> {
+        let (mut causes, settings): (Vec<_>, Vec<_>) = objections.into_iter().unzip();
+        let others = causes.split_off(causes.len().min(NAMED)).len();
+        causes.extend((others > 0).then(|| format!("{others} more limits are exceeded")));
         if causes.is_empty() {
             return None;
         }
@@ -45,13 +59,13 @@ impl Guards {
         )
     }
 
-    fn of_schema(self, mut breaks: Vec<String>) -> Option<String> {
+    pub(super) fn of_schema(self, mut breaks: Vec<String>) -> Option<Objection> {
         if breaks.is_empty() || self.allows_schema_change {
             return None;
         }
         let others = breaks.split_off(breaks.len().min(NAMED)).len();
-        breaks.extend((others > 0).then(|| format!("{others} more columns differ")));
-        Some(breaks.join(", "))
+        breaks.extend((others > 0).then(|| format!("{others} more columns or tables differ")));
+        Some((breaks.join(", "), Setting::SchemaChange))
     }
 
     fn of_deletions(

@@ -1,12 +1,17 @@
 //! Job that makes a release of a dataset.
 //!
-//! `input.rs` reads the whole input into temporary files, and `shape.rs` and `geometries.rs` find its shape.
-//! `examine.rs` counts its changes, and `guards.rs` judges them. Only then does `write.rs` store anything. `announce.rs`
+//! `tables.rs` finds the tables of the input. For each, `input.rs` reads the rows into temporary files, `shape.rs` and
+//! `geometries.rs` find its shape, `describe.rs` its descriptions, and `examine.rs` counts its changes. `candidate.rs`
+//! takes all tables together, and `guards.rs` judges them. Only then does `write.rs` store anything. `announce.rs`
 //! brings the topic to the release, if there is one. `run.rs` takes these steps in the turn of the dataset.
 
 #[warn(clippy::too_many_lines, clippy::match_bool)]
 mod accept;
 mod announce;
+#[warn(clippy::too_many_lines, clippy::match_bool)]
+mod candidate;
+#[warn(clippy::too_many_lines, clippy::match_bool)]
+mod describe;
 #[warn(clippy::too_many_lines, clippy::match_bool)]
 mod examine;
 #[warn(clippy::too_many_lines, clippy::match_bool)]
@@ -21,6 +26,8 @@ mod run;
 mod shape;
 mod survey;
 #[warn(clippy::too_many_lines, clippy::match_bool)]
+mod tables;
+#[warn(clippy::too_many_lines, clippy::match_bool)]
 mod write;
 
 use std::{fmt, sync::Arc};
@@ -28,7 +35,7 @@ use std::{fmt, sync::Arc};
 use parking_lot::Mutex;
 use serde::Serialize;
 
-use self::guards::Guards;
+use self::{describe::DescriptionRequest, guards::Guards, tables::TableRequest};
 use crate::{
     Connection, DeleteLimit, Fault, IdRule, InputNote, JobFuture, Notice, Problem, PublishSettings,
     Source, StateProgress, publish::ProblemHandler,
@@ -66,7 +73,11 @@ pub struct PushJob {
     /// The mutex makes the job `Sync`, which its futures need to be `Send`.
     sources: Mutex<Vec<Source>>,
     settings: PublishSettings,
-    id_rule: Option<IdRule>,
+    /// Of two for one table, the later one counts.
+    id_rules: Vec<IdRule>,
+    tables: TableRequest,
+    added_tables: Vec<String>,
+    descriptions: DescriptionRequest,
     message: String,
     guards: Guards,
     forgets_columns: bool,
@@ -85,6 +96,12 @@ pub struct PushJob {
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
 #[non_exhaustive]
 pub struct Pushed {
+    /// In one of [`Self::tables`], the name of the table.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub table: Option<String>,
+    /// Whether only the release before has that table.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_dropped: bool,
     /// Number of the latest release. After a dry run, that of the release that would be made.
     pub release: u64,
     /// Whether the input makes a release. One without changes does not.
@@ -106,6 +123,9 @@ pub struct Pushed {
     /// What was changed or left out while the input was read.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub input_notes: Vec<InputNote>,
+    /// The counts of each table, if the tables have names. The counts above are their sums.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub tables: Vec<Pushed>,
     /// Notices of the job, in order.
     #[serde(skip)]
     pub notices: Vec<Notice>,
@@ -128,7 +148,7 @@ impl Connection {
         }
     }
 
-    /// Makes these sources, as one table, the next release of the dataset.
+    /// Makes these sources the next release of the dataset: as one table, or as [several](PushJob::all_tables).
     ///
     /// With a topic, the job then sends an envelope for each change. The first push turns a topic into a
     /// dataset, which [`Connection::publish`] refuses from then on.
@@ -137,7 +157,10 @@ impl Connection {
             connection: self.clone(),
             sources: Mutex::new(Source::of_one_dataset(sources.into_iter().collect())),
             settings: PublishSettings::default(),
-            id_rule: None,
+            id_rules: Vec::new(),
+            tables: TableRequest::default(),
+            added_tables: Vec::new(),
+            descriptions: DescriptionRequest::default(),
             message: String::new(),
             guards: Guards {
                 max_delete: DeleteLimit::Percent(50.0),
@@ -164,14 +187,68 @@ impl PushJob {
         self
     }
 
-    /// Takes the id of each feature from a property. Default: as in [`PushJob::id_rule`].
+    /// Takes the id of each feature from a property. With several tables, `TABLE.COLUMN` names that of one, and
+    /// each call adds a rule. Default: as in [`PushJob::id_rule`].
     pub fn id_property(self, name: impl Into<String>) -> Self {
         self.id_rule(IdRule::Property(name.into()))
     }
 
     /// Sets the source of a feature's id. Default: that of the release before, or else the member `id`.
     pub fn id_rule(mut self, id_rule: IdRule) -> Self {
-        self.id_rule = Some(id_rule);
+        self.id_rules.push(id_rule);
+        self
+    }
+
+    /// Releases all tables of the sources, which are those of [`Source::file`] and [`Source::tables`]. A dataset that has
+    /// named tables keeps to them, unless the job [allows a change of the schema](Self::allow_schema_change).
+    ///
+    /// A choice of columns then names them as `TABLE.COLUMN`.
+    pub fn all_tables(mut self) -> Self {
+        self.tables = TableRequest::All;
+        self
+    }
+
+    /// Releases these tables of the sources. Default: those of the release before.
+    pub fn tables(mut self, names: impl IntoIterator<Item = impl Into<String>>) -> Self {
+        self.tables = TableRequest::Named(names.into_iter().map(Into::into).collect());
+        self
+    }
+
+    /// Releases these tables beside the others.
+    pub fn add_tables(mut self, names: impl IntoIterator<Item = impl Into<String>>) -> Self {
+        self.added_tables.extend(names.into_iter().map(Into::into));
+        self
+    }
+
+    /// Sets whether the release has the descriptions of its sources: titles, licence, aliases, comments, coded values
+    /// and QGIS styles. `false` also forgets the texts that earlier jobs have set. Default: as in the release before.
+    pub fn describe(mut self, describes: bool) -> Self {
+        self.descriptions.describes = Some(describes);
+        self
+    }
+
+    /// Sets the title of the dataset, instead of that of its source. The dataset remembers it, until an empty one is set.
+    pub fn title(self, text: impl Into<String>) -> Self {
+        self.with_text(0, text.into())
+    }
+
+    /// Does the same for the description.
+    pub fn description(self, text: impl Into<String>) -> Self {
+        self.with_text(1, text.into())
+    }
+
+    /// Does the same for the licence, which applies to each table.
+    pub fn licence(self, text: impl Into<String>) -> Self {
+        self.with_text(2, text.into())
+    }
+
+    /// Does the same for the attribution, which applies to each table.
+    pub fn attribution(self, text: impl Into<String>) -> Self {
+        self.with_text(3, text.into())
+    }
+
+    fn with_text(mut self, at: usize, text: String) -> Self {
+        self.descriptions.texts[at] = Some(text);
         self
     }
 
@@ -187,7 +264,7 @@ impl PushJob {
         self
     }
 
-    /// Accepts a release that loses a column, gives one another type, or has another reference system.
+    /// Accepts a release that loses a table or a column, gives a column another type, or has another reference system.
     pub fn allow_schema_change(mut self) -> Self {
         self.guards.allows_schema_change = true;
         self

@@ -3,11 +3,11 @@
 use geoclaim_common::{
     Fault,
     clock::Stopwatch,
-    table::{RowSort, SortedBatches, by_id},
+    table::{RowSort, SortedBatches},
 };
 use geoclaim_producer::publish::table::unfit_problem;
 
-use super::{PushJob, Pushed, examine::StagedInput};
+use super::{PushJob, Pushed, examine::ExaminedTable};
 use crate::{
     ConsumeSettings, TableDiff,
     diff::{TableSide, compare},
@@ -15,7 +15,7 @@ use crate::{
     read::RowReading,
     state::{
         Worker,
-        release::{ReleaseFiles, RowProblem, lazy},
+        release::{ReleaseFiles, ReleasedTable, RowProblem, StagedTable, lazy},
     },
 };
 
@@ -50,15 +50,6 @@ impl PushJob {
         }
         let (job, store, before, candidate) = Box::pin(self.try_out(&notices)).await?;
         let pushed = job.report(&candidate, before.as_ref());
-        let refusal = candidate.refusal;
-        let table = candidate.input.table.clone();
-        let input = candidate.input;
-        let rows = Worker::run(&job.progress, move |worker| input.by_id(worker)).await?;
-        let new = TableSide {
-            number: None,
-            table,
-            rows: Box::new(move |_| Ok(lazy(rows.all()))),
-        };
         let files = ReleaseFiles::of(&store, job.connection.topic_name());
         let mut settings = ConsumeSettings {
             body_bytes: job.settings.body_bytes,
@@ -76,10 +67,38 @@ impl PushJob {
             cache: None,
             progress: job.progress(),
         };
-        let old = before
-            .map(|it| TableSide::of(&files, &it, &reading))
-            .transpose()?;
-        let diff = Box::pin(compare(old, new, reading)).await?;
+        let mut diffs = Vec::new();
+        for ExaminedTable { table, rows, .. } in candidate.tables {
+            let earlier = before
+                .as_ref()
+                .and_then(|it| Some((it.number, it.table(&table.name)?)));
+            let (old, new) = match rows {
+                Some(rows) => {
+                    let own = table.clone();
+                    let sort = move |worker: &Worker| by_id(&rows.staged, &own, worker);
+                    let rows = Worker::run(&job.progress, sort).await?;
+                    let old =
+                        earlier.map(|(number, it)| TableSide::of(&files, (number, it), &reading));
+                    let new = TableSide {
+                        number: None,
+                        table,
+                        rows: Box::new(move |_| Ok(lazy(rows.all()))),
+                    };
+                    (old.transpose()?, new)
+                }
+                None => (
+                    earlier.map(|(number, it)| TableSide::empty(Some(number), it)),
+                    TableSide::empty(None, &table),
+                ),
+            };
+            diffs.push(Box::pin(compare(old, new, reading.again())).await?);
+        }
+        let mut diff = TableDiff::of_tables(before.as_ref().map(|it| it.number), None, diffs)?;
+        let lost = candidate
+            .lost
+            .iter()
+            .map(|it| format!("the table {:?} is gone", it.name));
+        diff.schema_changes.extend(lost);
         let pushed = Pushed {
             notices: notices.all(),
             seconds: started.elapsed().as_secs_f64(),
@@ -88,25 +107,27 @@ impl PushJob {
         Ok(PushPreview {
             pushed,
             diff,
-            refusal,
+            refusal: candidate.refusal,
         })
     }
 }
 
-impl StagedInput {
-    /// Returns the rows with the types of their table, in the order of the ids.
-    fn by_id(&self, worker: &Worker) -> Result<SortedBatches, Fault> {
-        let columns = self.table.columns();
-        let mut sorter = RowSort::new(by_id, worker.spool());
-        for batch in self.rows.batches.iter() {
-            let rows = self.rows.read(batch)?;
-            worker.count_many(rows.len() as u64)?;
-            let typed = rows.conformed(&columns);
-            let problem = |(row, unfit)| {
-                RowProblem::Row(batch.problem(row, rows.id(row), &unfit_problem(&columns, &unfit)))
-            };
-            sorter.push(typed.map_err(problem)?)?;
-        }
-        sorter.finish()
+/// Returns rows with the types of their table, in the order of the ids.
+fn by_id(
+    staged: &StagedTable,
+    table: &ReleasedTable,
+    worker: &Worker,
+) -> Result<SortedBatches, Fault> {
+    let columns = table.columns();
+    let mut sorter = RowSort::new(geoclaim_common::table::by_id, worker.spool());
+    for batch in staged.batches.iter() {
+        let rows = staged.read(batch)?;
+        worker.count_many(rows.len() as u64)?;
+        let typed = rows.conformed(&columns);
+        let problem = |(row, unfit)| {
+            RowProblem::Row(batch.problem(row, rows.id(row), &unfit_problem(&columns, &unfit)))
+        };
+        sorter.push(typed.map_err(problem)?)?;
     }
+    sorter.finish()
 }

@@ -12,7 +12,10 @@ use geoclaim_common::{
 use geoclaim_consumer::sink::table::TableKey;
 use geoclaim_producer::IdRule;
 
-use super::{PushJob, Pushed, announce::Announcer, examine::ExaminedInput};
+use super::{
+    PushJob, Pushed, announce::Announcer, candidate::ReleaseDraft, examine::ExaminedTable,
+    tables::several_with_topic,
+};
 use crate::{
     Notice,
     notice::NoticeList,
@@ -45,7 +48,7 @@ impl PushJob {
                 let pushed = job.report(&candidate, before.as_ref());
                 let progress = job.progress();
                 let prepare = move |worker: &Worker| {
-                    job.prepare_rows(candidate, before.as_ref(), false, worker)
+                    job.prepare_rows(candidate.tables, before.as_ref(), false, worker)
                         .map(drop)
                 };
                 if pushed.is_new {
@@ -75,6 +78,7 @@ impl PushJob {
                 "the message has more than {MESSAGE_BYTES} bytes; shorten it"
             )));
         }
+        self.check_input().await?;
         self.settings.version_property = None;
         self.settings.zstd_level.get_or_insert(LEVEL);
         #[cfg(feature = "kafka")]
@@ -92,7 +96,7 @@ impl PushJob {
     pub(super) async fn try_out(
         self,
         notices: &NoticeList,
-    ) -> Result<(Arc<Self>, Store, Option<Release>, ExaminedInput), Fault> {
+    ) -> Result<(Arc<Self>, Store, Option<Release>, ReleaseDraft), Fault> {
         let store = match self.connection.open_store(store::open_existing) {
             Err(_) if !store::is_remote(self.connection.store_url())? => store::open("memory://")?,
             store => store?,
@@ -191,6 +195,9 @@ impl PushJob {
         let (store, before, mut sent) = (&files.0.store, files.recovered().await?, 0);
         let mut unannounced = None;
         if let Some((announcer, before)) = announcer.zip(before.as_ref()) {
+            if before.has_names() {
+                return Err(several_with_topic());
+            }
             sent += match announcer.announce(before, None).await {
                 Err(fault) if fault.kind == FaultKind::Corrupt && self.resends => 0,
                 // No envelope can be made of a row. The next release may lack it.
@@ -207,19 +214,16 @@ impl PushJob {
         if !pushed.is_new {
             return unannounced.map_or(Ok(Pushed { sent, ..pushed }), Err);
         }
-        let is_table = candidate
-            .input
-            .facts
-            .sources
-            .iter()
-            .any(|it| it.schema.is_some());
+        let introduction = before.is_none().then(|| self.introduction(&candidate));
         bar_sweeps_without_releases(store).await?;
         if announcer.is_some() && files.announced().await?.is_none() {
             files.note_announced(&Announced::default()).await?;
         }
         #[cfg(feature = "gpkg")]
         let bodies = crate::maintenance::PublisherLock::share(&self.connection).await?;
-        let is_upgrade = before.as_ref().is_some_and(|it| it.table.is_format_1);
+        let is_upgrade = before
+            .as_ref()
+            .is_some_and(|it| it.first_table().is_format_1);
         let (job, own, has_topic) = (Arc::clone(&self), files.clone(), announcer.is_some());
         let write = move |worker: &Worker| job.write(candidate, (&own, before), has_topic, worker);
         let written = Worker::run(&self.progress, write).await?;
@@ -232,9 +236,10 @@ impl PushJob {
                 release.number,
             ));
         }
-        if release.parent.is_none() {
-            self.introduce(&release, is_table, notices);
-        }
+        introduction
+            .into_iter()
+            .flatten()
+            .for_each(|it| notices.give(it));
         if let Some(announcer) = announcer {
             let announced = announcer.announce(&release, written.events).await;
             let advice = format!(
@@ -248,33 +253,45 @@ impl PushJob {
     }
 
     /// Tells of a first release, because a wrong name or a forgotten source of the ids is no error in it.
-    fn introduce(&self, release: &Release, is_table: bool, notices: &NoticeList) {
+    fn introduction(&self, candidate: &ReleaseDraft) -> Vec<Notice> {
         let name = self.connection.topic_name().to_owned();
-        notices.give(Notice::NewDataset { name });
-        let is_chosen = self.id_rule.is_some() || release.table.rules.id_rule() != IdRule::Member;
-        if let TableKey::Whole(key) = &release.table.schema.key
-            && is_table
-            && !is_chosen
+        let mut all = vec![Notice::NewDataset { name }];
+        for ExaminedTable {
+            table, is_declared, ..
+        } in &candidate.tables
         {
-            notices.give(Notice::NumberedIds { key: key.clone() });
+            let is_chosen =
+                self.id_rules.contains(&IdRule::Member) || table.rules.id_rule() != IdRule::Member;
+            if let TableKey::Whole(key) = &table.schema.key
+                && *is_declared
+                && !is_chosen
+            {
+                let notice = Notice::NumberedIds { key: key.clone() };
+                if !all.contains(&notice) {
+                    all.push(notice);
+                }
+            }
         }
+        all
     }
 
-    pub(super) fn report(&self, candidate: &ExaminedInput, before: Option<&Release>) -> Pushed {
-        let table = &candidate.input.table;
-        let (counts, tally) = (table.counts, table.tally);
-        let is_same = |it: &Release| counts.sum() == 0 && it.table.describes(table);
-        let is_new = self.resends || !before.is_some_and(is_same);
-        Pushed {
-            release: before.map_or(0, |it| it.number) + u64::from(is_new),
-            is_new,
-            features: tally.features,
-            added: counts.added,
-            changed: counts.changed,
-            deleted: counts.deleted,
-            unchanged: tally.features - counts.added - counts.changed,
-            input_notes: candidate.input.notes.clone(),
-            ..Pushed::default()
+    /// Returns the refusal of an input that is not one table, unless the release is going to have named ones.
+    async fn check_input(&self) -> Result<(), Fault> {
+        let refusal = self
+            .sources
+            .lock()
+            .iter()
+            .find_map(|it| it.refusal().cloned());
+        let Some(refusal) = refusal.filter(|_| !self.names_tables()) else {
+            return Ok(());
+        };
+        let Ok(store) = self.connection.open_store(store::open_existing) else {
+            return Err(refusal);
+        };
+        let files = ReleaseFiles::of(&store, self.connection.topic_name());
+        match files.committed().await? {
+            Some(release) if release.has_names() => Ok(()),
+            _ => Err(refusal),
         }
     }
 }

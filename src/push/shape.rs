@@ -1,6 +1,9 @@
 //! Finds the shape of the table that an input is, and how it breaks with that of the release before.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use geoclaim_common::{
     Fault, FaultKind, Setting,
@@ -38,18 +41,47 @@ impl ShapeFacts<'_> {
             return Err(Fault::malformed(detail).about(Setting::Columns));
         }
         let columns = self.columns();
-        let system = self.system()?;
+        let absent = self.sources.iter().filter(|it| it.geometries.is_absent);
+        let lacks_geometry = absent.clone().count() == self.sources.len();
+        if let Some(source) = absent.clone().next().filter(|_| !lacks_geometry) {
+            return Err(Fault::malformed(format!(
+                "cannot push the input: {} has no geometry, unlike the other files of its table; leave it out, or push each file as a table",
+                source.name
+            ))
+            .about(Setting::AllTables));
+        }
+        // What a table without geometry had before says nothing about the geometries that it gets.
+        let before = self
+            .before
+            .filter(|it| !it.lacks_geometry && !lacks_geometry);
+        let of_geometries = ShapeFacts { before, ..*self };
+        let system = of_geometries.system()?;
+        let name = only(self.sources.iter().map(|it| it.geometries.column.clone())).flatten();
         Ok(TableShape {
             key: self.key(&columns),
             binary: self.binary(&columns),
+            widths: self.widths(&columns),
             columns,
-            geometry_type: self.geometry_type(),
-            heights: self.ordinate(|it| it.has_heights, self.before.map(|it| it.heights)),
-            measures: self.ordinate(|it| it.has_measures, self.before.map(|it| it.measures)),
-            extended_types: self.extended_types(),
+            lacks_geometry,
+            geometry_name: name.filter(|it| !["", "geom"].contains(&&**it)),
+            geometry_type: of_geometries.geometry_type(),
+            heights: self.ordinate(|it| it.has_heights, before.map(|it| it.heights)),
+            measures: self.ordinate(|it| it.has_measures, before.map(|it| it.measures)),
+            extended_types: of_geometries.extended_types(),
             edges: self.edges(&system)?,
             system,
         })
+    }
+
+    /// Returns the widths that all sources declare, and that their values keep to.
+    fn widths(&self, columns: &[SchemaColumn]) -> BTreeMap<String, u32> {
+        let width = |column: &SchemaColumn| {
+            let name = &column.name;
+            let declared = only(self.sources.iter().map(|it| it.widths.get(name))).flatten()?;
+            (column.kind == ColumnType::Text && !self.survey.overlong.contains(name))
+                .then(|| (name.clone(), *declared))
+        };
+        columns.iter().filter_map(width).collect()
     }
 
     /// Returns how a topic has bytes and floats. Once it has had some, that stays.
@@ -209,6 +241,15 @@ pub(super) fn breaks(before: &TableShape, now: &TableShape, excused: &[String]) 
         (TableKey::Whole(_), TableKey::Text)
     ) {
         found.push("the ids were whole numbers, and are texts".to_owned());
+    }
+    if before.lacks_geometry != now.lacks_geometry {
+        let cause = if now.lacks_geometry {
+            "the geometries are missing"
+        } else {
+            "it had no geometries, and has some"
+        };
+        found.push(cause.to_owned());
+        return found;
     }
     let [was, is] = [&before.system, &now.system];
     // Earlier versions have not recorded a definition beside the code.

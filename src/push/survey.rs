@@ -4,7 +4,9 @@ use std::collections::BTreeSet;
 
 use geoclaim_common::{
     system::NO_CODE,
-    table::{Cell, GeometryKind, GeometryTree, JsonWriter, Rows, wkb},
+    table::{
+        Cell, GeometryKind, GeometryTree, JsonWriter, Rows, arrow_array::cast::AsArray as _, wkb,
+    },
     values::{PropertySurvey, members},
 };
 use geoclaim_geometry::geojson::scalar_text;
@@ -28,6 +30,8 @@ pub(super) struct RowSurvey {
     pub(super) id_columns: BTreeSet<Option<String>>,
     /// Whether an id is no whole number from 0 on.
     pub(super) has_text_ids: bool,
+    /// Columns with a text that is longer than they declare.
+    pub(super) overlong: BTreeSet<String>,
 }
 
 /// Adds the rows of one source to a survey.
@@ -103,6 +107,21 @@ impl<'a> Surveyor<'a> {
         }
     }
 
+    /// Checks typed rows against the widths of their source. SQLite does not enforce these.
+    pub(super) fn add_widths(&mut self, rows: &Rows) {
+        for (column, values) in rows.columns.iter().zip(&rows.cells) {
+            let width = self.source.widths.get(&column.name);
+            let Some((texts, width)) = values.as_string_opt::<i32>().zip(width) else {
+                continue;
+            };
+            let is_longer =
+                |text: &str| text.len() > *width as usize && text.chars().count() > *width as usize;
+            if texts.iter().flatten().any(is_longer) {
+                self.survey.overlong.insert(column.name.clone());
+            }
+        }
+    }
+
     /// Adds the ids of typed rows.
     pub(super) fn add_ids(&mut self, rows: &Rows) {
         let column = rows.columns.iter().position(|it| it.name == self.id_column);
@@ -153,5 +172,6 @@ impl RowSurvey {
         self.systems.extend(other.systems);
         self.id_columns.extend(other.id_columns);
         self.has_text_ids |= other.has_text_ids;
+        self.overlong.extend(other.overlong);
     }
 }

@@ -3,10 +3,18 @@
 use geoclaim_common::{Clock as _, Fault, clock::SystemClock};
 use geoclaim_producer::identity::new_run;
 
-use super::{PushJob, announce::ReleaseEvents, examine::ExaminedInput};
-use crate::state::{
-    Worker,
-    release::{BodyStorage, Release, ReleaseFiles, Rewrite, TableWriter},
+use super::{
+    PushJob,
+    announce::ReleaseEvents,
+    candidate::ReleaseDraft,
+    examine::{ComparedRows, ExaminedTable},
+};
+use crate::{
+    selection::in_table,
+    state::{
+        Worker,
+        release::{BodyStorage, Release, ReleaseFiles, ReleasedTable, Rewrite, TableWriter},
+    },
 };
 
 /// A release whose files are stored, and that is not committed yet.
@@ -17,57 +25,99 @@ pub(super) struct WrittenRelease {
     pub(super) bytes: u64,
 }
 
+/// A table that is ready to be stored.
+pub(super) struct PreparedTable {
+    table: ReleasedTable,
+    /// `None` if it keeps its files.
+    writer: Option<TableWriter>,
+    /// The table that its rows were compared with.
+    parent: Option<ReleasedTable>,
+    /// Text of its file of descriptions, if the store lacks that.
+    description: Option<Vec<u8>>,
+}
+
 impl PushJob {
     /// Prepares the rows of the next release. That finds the last faults of the input, and stores nothing.
     pub(super) fn prepare_rows(
         &self,
-        examined: ExaminedInput,
+        tables: Vec<ExaminedTable>,
         before: Option<&Release>,
         has_topic: bool,
         worker: &Worker,
-    ) -> Result<TableWriter, Fault> {
-        let ExaminedInput {
-            input,
-            comparison,
-            has_parent,
+    ) -> Result<Vec<PreparedTable>, Fault> {
+        let mut all = Vec::<PreparedTable>::new();
+        for ExaminedTable {
+            table,
+            rows,
+            description,
             ..
-        } = examined;
-        let place = (
-            before.map_or(1, |it| it.number + 1),
-            before.filter(|_| has_parent),
-        );
-        let mut writer = TableWriter::new(input.table, place, self.resends, &self.settings, worker);
-        if has_topic {
-            writer.collect_events(worker);
+        } in tables
+        {
+            if let Some(writer) = all.last_mut().and_then(|it| it.writer.as_mut()) {
+                writer.rest()?;
+            }
+            let earlier = before.and_then(|it| it.table(&table.name));
+            let is_stored =
+                !self.resends && earlier.is_some_and(|it| it.description == table.description);
+            let parent = earlier.filter(|_| rows.as_ref().is_some_and(|it| it.has_parent));
+            let prepare = |ComparedRows {
+                               staged, comparison, ..
+                           }| {
+                let place = (
+                    before.map_or(1, |it| it.number + 1),
+                    before.zip(parent).map(|(release, it)| release.parent(it)),
+                );
+                let mut writer =
+                    TableWriter::new(table.clone(), place, self.resends, &self.settings, worker);
+                if has_topic {
+                    writer.collect_events(worker);
+                }
+                let rewrite = Rewrite::new(
+                    staged,
+                    comparison,
+                    writer.table(),
+                    &self.settings,
+                    !self.resends,
+                );
+                let done = rewrite.run(&mut writer, worker);
+                done.map(|()| writer)
+                    .map_err(|it| in_table(&table.name, self.told(it)))
+            };
+            all.push(PreparedTable {
+                writer: rows.map(prepare).transpose()?,
+                parent: parent.cloned(),
+                description: description.filter(|_| !is_stored),
+                table,
+            });
         }
-        let rewrite = Rewrite::new(
-            input.rows,
-            comparison,
-            writer.table(),
-            &self.settings,
-            !self.resends,
-        );
-        rewrite
-            .run(&mut writer, worker)
-            .map_err(|it| self.told(it))?;
-        Ok(writer)
+        Ok(all)
     }
 
-    /// Stores the bodies and the parts of the next release.
+    /// Stores the bodies, the parts and the descriptions of the next release.
     pub(super) fn write(
         &self,
-        examined: ExaminedInput,
+        candidate: ReleaseDraft,
         (files, before): (&ReleaseFiles, Option<Release>),
         has_topic: bool,
         worker: &Worker,
     ) -> Result<WrittenRelease, Fault> {
-        let parent = before
-            .as_ref()
-            .filter(|_| examined.has_parent)
-            .map(|it| it.table.clone());
-        let writer = self.prepare_rows(examined, before.as_ref(), has_topic, worker)?;
         let bodies = BodyStorage::new(&files.0.store, &self.settings, self.resends);
-        let stored = writer.store(files, &bodies, worker)?;
+        let (mut tables, mut events, mut bytes) = (Vec::new(), None, 0);
+        for prepared in self.prepare_rows(candidate.tables, before.as_ref(), has_topic, worker)? {
+            if let Some(text) = prepared.description {
+                bytes += text.len() as u64;
+                worker.wait(files.put(text))?;
+            }
+            let Some(writer) = prepared.writer else {
+                tables.push(prepared.table);
+                continue;
+            };
+            let stored = writer.store(files, &bodies, worker)?;
+            let before = prepared.parent;
+            events = stored.events.map(|rows| ReleaseEvents { rows, before });
+            bytes += stored.bytes;
+            tables.push(stored.table);
+        }
         let release = Release {
             digest: String::new(),
             dataset: before
@@ -77,15 +127,14 @@ impl PushJob {
             parent: before.map(|it| it.digest),
             written_ms: SystemClock.now().as_millis(),
             message: self.message.clone(),
-            table: stored.table,
+            about: candidate.about,
+            rules: candidate.rules,
+            tables,
         };
         Ok(WrittenRelease {
             release,
-            events: stored.events.map(|rows| ReleaseEvents {
-                rows,
-                before: parent,
-            }),
-            bytes: stored.bytes,
+            events,
+            bytes,
         })
     }
 }

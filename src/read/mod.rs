@@ -19,9 +19,13 @@ use geoclaim_consumer::{ConsumeSettings, areas::AreaSet, resolve::BodyCache};
 use serde::Serialize;
 
 use crate::{
-    Connection, Fault, FaultKind, StateProgress, notice::COMPLETING, selection::TableChoice,
+    Connection, Fault, FaultKind, StateProgress,
+    notice::COMPLETING,
+    selection::{TableChoice, TableSelection},
 };
 pub use feature::{FeatureChange, RegionFeature};
+#[cfg(feature = "parquet")]
+pub(crate) use run::OpenedRead;
 pub use stream::FeatureStream;
 pub(crate) use {
     batches::PropertyForm,
@@ -67,6 +71,7 @@ pub struct ReadJob {
     areas: Option<Arc<AreaSet>>,
     is_clipping: bool,
     pub(crate) choice: TableChoice,
+    pub(crate) tables: TableSelection,
     pub(crate) crs: Option<crate::TargetCrs>,
     release: Option<u64>,
     settings: ConsumeSettings,
@@ -78,6 +83,12 @@ pub struct ReadJob {
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
 #[non_exhaustive]
 pub struct ReadReport {
+    /// In one of [`Self::tables`], the name of the table.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub table: Option<String>,
+    /// The report of each table, if a GeoPackage has got named ones. The numbers below are their sums.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub tables: Vec<ReadReport>,
     /// Number of features that were read.
     pub features: u64,
     /// Time of the snapshot in RFC 3339, if the job had no topic and so lacks the later events.
@@ -146,6 +157,7 @@ impl ReadJob {
             areas: None,
             is_clipping: false,
             choice: TableChoice::default(),
+            tables: TableSelection::default(),
             crs: None,
             release: None,
             settings: ConsumeSettings::default(),
@@ -173,7 +185,20 @@ impl ReadJob {
         self
     }
 
-    /// Reads only these properties, and the column with the ids. For a dataset, an unknown column is an error.
+    /// Does the same for one table of a dataset that has several.
+    pub fn table_filter(mut self, table: impl Into<String>, filter: crate::FeatureFilter) -> Self {
+        self.tables.filters.push((table.into(), filter));
+        self
+    }
+
+    /// Reads only these tables of a dataset. Only a diff and an export to a GeoPackage take more than one. Default: all.
+    pub fn tables(mut self, names: impl IntoIterator<Item = impl Into<String>>) -> Self {
+        self.tables.names = Some(names.into_iter().map(Into::into).collect());
+        self
+    }
+
+    /// Reads only these properties, and the column with the ids. For a dataset, an unknown column is an error. With
+    /// several tables, each is `TABLE.COLUMN`, and a table that none names has all.
     pub fn columns(mut self, names: impl IntoIterator<Item = impl Into<String>>) -> Self {
         self.choice.columns = Some(names.into_iter().map(Into::into).collect());
         self

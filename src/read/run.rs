@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+#[cfg(feature = "parquet")]
+use geoclaim_common::description::TableDescription;
 use geoclaim_common::{
     Fault, FaultKind, Timestamp,
     clock::Stopwatch,
@@ -19,6 +21,7 @@ use super::{
     stored::last_snapshot,
     table::TakeRows,
 };
+use crate::selection::{in_table, needs_one_table};
 use crate::state::{
     CurrentState, Manifest, Region, Snapshots, Worker, near_rows,
     release::{BatchTaker, Release, ReleaseFiles, ReleasedTable, released, straight_rows},
@@ -29,7 +32,13 @@ use crate::state::{
 enum StateRows {
     Region(Box<Region>),
     Snapshot(Snapshots, Box<Manifest>),
-    Release(ReleaseFiles, Box<Release>, Arc<Traffic>),
+    Table(ReleaseFiles, Box<ReleasedTable>, Arc<Traffic>),
+}
+
+/// What a job has found.
+enum FoundState {
+    Stream(StateRows),
+    Dataset(ReleaseFiles, Box<Release>, Arc<Traffic>),
 }
 
 /// A job that has found its rows.
@@ -40,6 +49,9 @@ pub(crate) struct OpenedRead {
     source: Option<TableShape>,
     rows: StateRows,
     reading: RowReading,
+    /// For a dataset, the line that names its release in a description.
+    #[cfg_attr(not(all(feature = "parquet", feature = "gpkg")), allow(dead_code))]
+    pub(crate) stamp: String,
     /// What the report says about the state.
     facts: ReadReport,
     started: Stopwatch,
@@ -52,6 +64,22 @@ impl OpenedRead {
         let is_clipped = self.reading.clip_bytes().is_some();
         both.map(|(source, result)| source.losses(&result.schema, destination, is_clipped))
             .unwrap_or_default()
+    }
+
+    /// Returns what explains the table of a dataset, as far as it concerns the columns of the result.
+    #[cfg(feature = "parquet")]
+    pub(crate) async fn description(&self) -> Result<TableDescription, Fault> {
+        let (StateRows::Table(files, table, _), Some(result)) = (&self.rows, &self.table) else {
+            return Ok(TableDescription::default());
+        };
+        let has = |table: &ReleasedTable, name: &String| {
+            table.schema.columns.iter().any(|it| it.name == *name)
+        };
+        let mut description = files.description(table).await?;
+        description
+            .columns
+            .retain(|name, _| has(result, name) || !has(table, name));
+        Ok(description)
     }
 
     /// Passes all rows to `take`, in no particular order. Those of a stream are untyped.
@@ -69,7 +97,7 @@ impl OpenedRead {
     ) -> Result<ReadReport, Fault> {
         let Self { reading, facts, .. } = self;
         let progress = reading.progress.clone();
-        let areas = reading.areas.clone();
+        let (areas, read_before) = (reading.areas.clone(), progress.bytes_read());
         let report = match self.rows {
             StateRows::Region(region) => {
                 let produce = move |take: &mut TakeRow<'_>, worker: &Worker| {
@@ -84,10 +112,10 @@ impl OpenedRead {
                 };
                 Box::pin(reading.run(of_stream, produce)).await?
             }
-            StateRows::Release(files, release, traffic) => {
-                let origin = RowOrigin::of(&release.table);
+            StateRows::Table(files, table, traffic) => {
+                let origin = RowOrigin::of(&table);
                 let produce = move |taker: &mut dyn BatchTaker, worker: &Worker| {
-                    files.each_in_region(&release.table, areas.as_ref(), worker, taker)
+                    files.each_in_region(&table, areas.as_ref(), worker, taker)
                 };
                 tokio::select! {
                     report = Box::pin(reading.run_table(origin, of_dataset, produce)) => report?,
@@ -99,7 +127,12 @@ impl OpenedRead {
             snapshot_time: facts.snapshot_time,
             release: facts.release,
             state_complete: facts.state_complete,
-            snapshot_bytes: progress.bytes_read(),
+            snapshot_bytes: progress.bytes_read()
+                - if facts.release.is_some() {
+                    read_before
+                } else {
+                    0
+                },
             seconds: self.started.elapsed().as_secs_f64(),
             ..report
         })
@@ -138,39 +171,77 @@ impl ReadJob {
         Ok(ReadReport { losses, ..report })
     }
 
-    /// Finds the rows, to read them in a reference system, by default WGS 84.
-    pub(crate) async fn opened(
+    /// Finds the rows of one table, to read them in a reference system, by default WGS 84.
+    pub(crate) async fn opened(self, crs: Option<crate::TargetCrs>) -> Result<OpenedRead, Fault> {
+        let all = self.opened_tables(crs).await?;
+        match <[_; 1]>::try_from(all) {
+            Ok([only]) => Ok(only),
+            Err(all) => {
+                let names = all.iter().filter_map(|it| Some(&it.table.as_ref()?.name));
+                Err(needs_one_table(
+                    "read the dataset as one table",
+                    &Vec::from_iter(names),
+                ))
+            }
+        }
+    }
+
+    /// Does the same for each chosen table of one release.
+    pub(crate) async fn opened_tables(
         mut self,
         crs: Option<crate::TargetCrs>,
-    ) -> Result<OpenedRead, Fault> {
+    ) -> Result<Vec<OpenedRead>, Fault> {
         let started = Stopwatch::start();
         self.settings.validate()?;
         let mut facts = ReadReport::default();
-        let (store, rows) = self.open(&mut facts).await?;
-        let mut table = None;
-        let mut source = None;
+        let (store, found) = self.open(&mut facts).await?;
         self.choice.epsg = crs.map_or(Some(4326), crate::TargetCrs::code);
-        if let StateRows::Release(_, release, _) = &rows {
-            let table = table.insert(release.table.upgraded());
-            let is_clipping = self.is_clipping && self.areas.is_some();
-            (self.choice, table.schema) = self.choice.of_dataset(&table.schema, is_clipping)?;
-            release.table.make_room_for_cuts(&mut table.schema);
-            self.areas = release.table.areas_for(self.areas.as_ref())?;
-            source = Some(release.table.schema.clone());
-            // A body of a release is stored before the release is.
-            self.settings.retry.fresh_window = std::time::Duration::ZERO;
-        } else if let Some(areas) = &self.areas {
-            areas.check_wgs84()?;
-        }
-        let reading = self.reading(store);
-        Ok(OpenedRead {
-            table,
-            source,
-            rows,
-            reading,
-            facts,
-            started,
-        })
+        let selection = self.tables.clone();
+        let mut reading = self.reading(store);
+        let (files, release, traffic) = match found {
+            FoundState::Dataset(files, release, traffic) => (files, release, traffic),
+            FoundState::Stream(rows) => {
+                reading.areas.iter().try_for_each(|it| it.check_wgs84())?;
+                return Ok(vec![OpenedRead {
+                    table: None,
+                    source: None,
+                    stamp: String::new(),
+                    rows,
+                    reading,
+                    facts,
+                    started,
+                }]);
+            }
+        };
+        // A body of a release is stored before the release is.
+        reading.settings.retry.fresh_window = std::time::Duration::ZERO;
+        let choices = selection.choices(&reading.choice, &release.names())?;
+        let chosen = choices
+            .iter()
+            .filter_map(|(name, choice)| Some((release.table(name)?, choice)));
+        let open = |(source, choice): (&ReleasedTable, &crate::selection::TableChoice)| {
+            let (mut table, mut reading) = (source.upgraded(), reading.again());
+            reading.areas = source.areas_for(reading.areas.as_ref())?;
+            let is_clipping = reading.clip_bytes().is_some();
+            (reading.choice, table.schema) = choice.of_dataset(&table.schema, is_clipping)?;
+            source.make_room_for_cuts(&mut table.schema);
+            Ok(OpenedRead {
+                table: Some(table),
+                source: Some(source.schema.clone()),
+                stamp: release.stamp(files.0.folder.filename().unwrap_or_default()),
+                rows: StateRows::Table(
+                    files.clone(),
+                    Box::new(source.clone()),
+                    Arc::clone(&traffic),
+                ),
+                reading,
+                facts: facts.clone(),
+                started,
+            })
+        };
+        chosen
+            .map(|it| open(it).map_err(|fault| in_table(&it.0.name, fault)))
+            .collect()
     }
 
     /// Opens the dataset. Returns its latest release, and how its rows become the features of this job.
@@ -203,7 +274,7 @@ impl ReadJob {
     }
 
     /// Opens the store and the state, and notes in the report what that lacks.
-    async fn open(&mut self, report: &mut ReadReport) -> Result<(Store, StateRows), Fault> {
+    async fn open(&mut self, report: &mut ReadReport) -> Result<(Store, FoundState), Fault> {
         let (url, topic, memory) = self.origin.address();
         let source = store::open_source(url, memory.clone());
         if let Ok((store, traffic)) = &source
@@ -217,10 +288,11 @@ impl ReadJob {
             (report.state_complete, report.release) = (true, Some(release.number));
             return Ok((
                 Arc::clone(store),
-                StateRows::Release(files, Box::new(release), Arc::clone(traffic)),
+                FoundState::Dataset(files, Box::new(release), Arc::clone(traffic)),
             ));
         }
-        if self.release.is_some() {
+        if self.release.is_some() || self.tables.names.is_some() || !self.tables.filters.is_empty()
+        {
             return Err(source
                 .err()
                 .unwrap_or_else(|| crate::state::release::no_dataset(url, topic)));
@@ -235,7 +307,10 @@ impl ReadJob {
                 let state = CurrentState::find(connection, &store).await?;
                 let region = Region::read_within(state, self.areas.clone(), &self.progress).await?;
                 report.state_complete = region.reader.is_complete();
-                Ok((store, StateRows::Region(Box::new(region))))
+                Ok((
+                    store,
+                    FoundState::Stream(StateRows::Region(Box::new(region))),
+                ))
             }
             _ if source.is_ok() && url.starts_with("http") && url.contains("://") => {
                 Err(crate::state::release::no_dataset(url, topic))
@@ -249,7 +324,10 @@ impl ReadJob {
                 report.state_complete = manifest.complete;
                 report.snapshot_time =
                     Some(Timestamp::from_millis(manifest.written_ms).to_rfc3339());
-                Ok((store, StateRows::Snapshot(snapshots, Box::new(manifest))))
+                Ok((
+                    store,
+                    FoundState::Stream(StateRows::Snapshot(snapshots, Box::new(manifest))),
+                ))
             }
         }
     }

@@ -2,6 +2,7 @@
 
 mod handle;
 mod table;
+mod tables;
 
 pub use handle::SelectionHandle;
 pub use table::TargetCrs;
@@ -92,3 +93,6 @@ impl Selection {
         )
     }
 }
+pub(crate) use tables::{
+    TableSelection, columns_by_table, in_table, listed, needs_one_table, split_column,
+};

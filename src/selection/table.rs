@@ -69,7 +69,8 @@ impl TableChoice {
         is_clipping: bool,
     ) -> Result<(Self, TableShape), Fault> {
         let mut shape = source.clone();
-        if self.epsg.is_some_and(|it| it != source.system.epsg) {
+        let epsg = self.epsg.filter(|_| !source.lacks_geometry);
+        if epsg.is_some_and(|it| it != source.system.epsg) {
             self.system()?;
             source.system.check_transformable().map_err(|cause| {
                 Fault::configuration(format!("{cause}; keep the system of the dataset, and transform the result with ogr2ogr -t_srs")).about(Setting::ToCrs)
@@ -79,7 +80,7 @@ impl TableChoice {
                 ..shape.straight()
             };
         }
-        shape.system = self.epsg.map_or(shape.system, ReferenceSystem::of_code);
+        shape.system = epsg.map_or(shape.system, ReferenceSystem::of_code);
         if let Some(names) = &self.columns {
             let key = match &source.key {
                 TableKey::Column(name) if !names.contains(name) => Some(name),
@@ -92,6 +93,7 @@ impl TableChoice {
                     Some(column) => shape.columns.push(column.clone()),
                     // Each table has these.
                     None if matches!(&**name, "" | "geom" | "geometry")
+                        || source.geometry_name.as_ref() == Some(name)
                         || id_columns(source).iter().any(|it| it.name == *name) => {}
                     None => {
                         let cause = no_such_column(name, &source.columns);
@@ -114,7 +116,14 @@ impl TableChoice {
                 .map(|_| shape.columns.iter().map(|it| it.name.clone()).collect()),
             epsg: Some(shape.system.epsg),
         };
-        Ok((chosen, if is_clipping { shape.clipped() } else { shape }))
+        Ok((
+            chosen,
+            if is_clipping && !source.lacks_geometry {
+                shape.clipped()
+            } else {
+                shape
+            },
+        ))
     }
 
     /// Returns the chosen system, unless that is WGS 84.

@@ -116,7 +116,7 @@ impl Region {
             ..Default::default()
         };
         let maker = EnvelopeMaker {
-            table: Arc::new(ahead.release.table.clone()),
+            table: Arc::new(ahead.release.first_table().clone()),
             store: Arc::clone(&ahead.files.0.store),
             settings,
             bodies: None,

@@ -4,11 +4,12 @@ use std::path::Path;
 
 use clap::Args;
 use geoclaim::{
-    FeatureFilter,
+    FeatureFilter, PullJob,
     consumer::areas::{Area, AreaForms, AreaSet, parse_typed},
     producer::source::split_layer,
 };
 
+use super::Given as _;
 use crate::failure::Failure;
 
 /// Reads the value of --aoi.
@@ -67,15 +68,54 @@ pub(crate) struct FilterArgs {
     /// Take only the areas of the file whose properties match this filter, such as "name = 'ZH'"
     #[arg(long, value_name = "CQL2", requires = "aoi")]
     aoi_where: Option<String>,
-    /// Take only the features that match this filter, such as "status = 'active' AND area > 100"
-    #[arg(long = "where", value_name = "CQL2", allow_hyphen_values = true)]
-    filter: Option<String>,
+    /// Take only the features that match this filter, such as "status = 'active' AND area > 100". For one of several tables of a dataset, "TABLE: FILTER"
+    #[arg(long = "where", value_name = "CQL2", allow_hyphen_values = true, action = clap::ArgAction::Set)]
+    filter: Vec<String>,
+}
+
+/// Returns the table and the filter of a value of --where that names one. No filter begins like that: a colon can be
+/// part of a column's name, as in `addr:street`, but not its end.
+fn split_table(value: &str) -> Option<(&str, &str)> {
+    let (table, filter) = value.split_once(": ")?;
+    let is_name = !table.contains(['\'', '"']) && value.parse::<FeatureFilter>().is_err();
+    is_name.then_some((table.trim(), filter))
 }
 
 impl FilterArgs {
     /// Returns the filter of --where.
     pub(crate) fn of_features(&self) -> Result<Option<FeatureFilter>, Failure> {
-        Ok(self.filter.as_deref().map(str::parse).transpose()?)
+        let mut tables = std::collections::BTreeSet::new();
+        if !self
+            .filter
+            .iter()
+            .all(|it| tables.insert(split_table(it).map(|it| it.0)))
+        {
+            return Err(Failure::misuse(
+                "cannot use --where twice for one table; join the filters with AND",
+            ));
+        }
+        let general = self.filter.iter().find(|it| split_table(it).is_none());
+        Ok(general.map(|it| it.parse()).transpose()?)
+    }
+
+    /// Returns the filters of --where that name a table.
+    pub(crate) fn of_tables(&self) -> Result<Vec<(&str, FeatureFilter)>, Failure> {
+        let named = self.filter.iter().filter_map(|it| split_table(it));
+        named
+            .map(|(table, filter)| Ok((table, filter.parse()?)))
+            .collect()
+    }
+
+    /// Returns the filter of --where for a stream, which has no tables.
+    pub(crate) fn of_stream(&self) -> Result<Option<FeatureFilter>, Failure> {
+        Ok(self.filter.last().map(|it| it.parse()).transpose()?)
+    }
+
+    /// Gives a pull the filters of --where.
+    pub(crate) fn applied_to(&self, job: PullJob) -> Result<PullJob, Failure> {
+        let named = self.of_tables()?.into_iter();
+        let job = named.fold(job, |job, (table, filter)| job.table_filter(table, filter));
+        Ok(job.given(self.of_features()?, PullJob::filter))
     }
 
     /// Returns the filter of --aoi-where.
@@ -110,7 +150,15 @@ pub(crate) struct SelectionArgs {
     aoi: Option<String>,
     #[command(flatten)]
     pub(crate) filters: FilterArgs,
-    /// Take only these columns, and the one with the ids
+    /// Take only these tables of a dataset that has several
+    #[arg(
+        long,
+        value_name = "NAME,…",
+        value_delimiter = ',',
+        visible_alias = "table"
+    )]
+    pub(crate) tables: Option<Vec<String>>,
+    /// Take only these columns, and the one with the ids. With several tables, each is TABLE.COLUMN
     #[arg(long, value_name = "NAME,…", value_delimiter = ',')]
     pub(crate) columns: Option<Vec<String>>,
 }
@@ -126,9 +174,11 @@ impl SelectionArgs {
     /// Lets a job read this selection.
     #[cfg(feature = "parquet")]
     pub(crate) fn applied_to(&self, job: geoclaim::ReadJob) -> Result<geoclaim::ReadJob, Failure> {
-        use super::Given as _;
         use geoclaim::ReadJob;
-        Ok(job
+        let named = self.filters.of_tables()?.into_iter();
+        Ok(named
+            .fold(job, |job, (table, filter)| job.table_filter(table, filter))
+            .given(self.tables.as_ref(), ReadJob::tables)
             .given(self.filters.of_features()?, ReadJob::filter)
             .given(self.areas()?, ReadJob::areas)
             .given(self.columns.as_ref(), ReadJob::columns))

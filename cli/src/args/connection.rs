@@ -229,6 +229,11 @@ impl ConnectionArgs {
         match &self.topic {
             Some(topic) => Ok(topic),
             None if self.local.is_some() => Ok(Connection::LOCAL_TOPIC),
+            None if crate::failure::is_of_datasets() && self.brokers.is_none() => {
+                Err(Failure::misuse(
+                    "cannot choose a dataset: none is named; give --dataset NAME, or set GEOCLAIM_TOPIC",
+                ))
+            }
             None => Err(Failure::misuse(
                 "cannot connect: no topic; give --topic NAME, or set GEOCLAIM_TOPIC",
             )),

@@ -74,8 +74,8 @@ pub(crate) struct InputArgs {
     )]
     pub(crate) unit: EventUnit,
     /// Property that contains the id of a feature
-    #[arg(long, value_name = "NAME", conflicts_with = "id")]
-    id_property: Option<String>,
+    #[arg(long, value_name = "NAME", conflicts_with = "id", action = clap::ArgAction::Set)]
+    id_property: Vec<String>,
     /// Source of a feature's id [default: member]
     #[arg(long, value_enum, value_name = "RULE")]
     id: Option<IdRule>,
@@ -137,6 +137,35 @@ impl InputArgs {
     pub(crate) fn sources(&self, within: Option<Bbox>) -> Result<Vec<Source>, Failure> {
         let mut options = FileOptions::default();
         options.within = within;
+        self.sources_by(options, |path, options| Source::files(path, options))
+    }
+
+    /// Does the same for a push, whose input can have several tables. `schema` is for a database.
+    pub(crate) fn tables(
+        &self,
+        within: Option<Bbox>,
+        schema: Option<String>,
+    ) -> Result<Vec<Source>, Failure> {
+        let mut options = FileOptions::default();
+        options.within = within;
+        options.schema = schema;
+        let general = self
+            .id_property
+            .iter()
+            .filter(|it| !it.contains(['.', ':']));
+        if general.count() + usize::from(self.id.is_some()) > 1 {
+            return Err(Failure::misuse(
+                "cannot use two sources of the ids for one table; give --id-property or --id once, or write TABLE.COLUMN",
+            ));
+        }
+        self.sources_by(options, |path, options| Source::tables(path, options))
+    }
+
+    fn sources_by(
+        &self,
+        mut options: FileOptions,
+        open: sources::OpenPath,
+    ) -> Result<Vec<Source>, Failure> {
         options.layer.clone_from(&self.input_layer);
         options.bucket.region.clone_from(&self.input_region);
         options.bucket.endpoint.clone_from(&self.input_endpoint);
@@ -145,7 +174,7 @@ impl InputArgs {
         options.encoding.clone_from(&self.input_encoding);
         options.decimal_mark = self.decimal_mark;
         options.text_columns.clone_from(&self.text_columns);
-        let sources = sources::sources(&self.files, &options)?.into_iter();
+        let sources = sources::sources(&self.files, &options, open)?.into_iter();
         let named = |names: &[String]| (!names.is_empty()).then(|| names.to_vec());
         Ok(sources
             .map(|source| source.identified_by(self.id_rule()))
@@ -178,14 +207,16 @@ impl InputArgs {
     }
 
     pub(crate) fn given_id_rule(&self) -> Option<IdRule> {
-        self.id_property
-            .clone()
-            .map(IdRule::Property)
-            .or(self.id.clone())
+        self.given_id_rules().last()
+    }
+
+    pub(crate) fn given_id_rules(&self) -> impl Iterator<Item = IdRule> {
+        let properties = self.id_property.iter().cloned().map(IdRule::Property);
+        self.id.clone().into_iter().chain(properties)
     }
 
     pub(crate) fn id_property(&self) -> Option<&str> {
-        self.id_property.as_deref()
+        self.id_property.last().map(String::as_str)
     }
 
     pub(crate) fn measure(&self) -> MeasureOptions {

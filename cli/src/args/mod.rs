@@ -6,6 +6,7 @@ pub(crate) mod input;
 pub(crate) mod referrers;
 pub(crate) mod secrets;
 pub(crate) mod sources;
+pub(crate) mod tables;
 pub(crate) mod time;
 
 use std::{path::PathBuf, time::Duration};

@@ -19,22 +19,29 @@ const DOWNLOADS: [(&str, &str, &str); 5] = [
     ("az://", "az storage blob download --blob-url ", ""),
 ];
 
+/// Function that returns the sources of a path.
+pub(super) type OpenPath = fn(&Path, &FileOptions) -> Result<Vec<Source>, geoclaim::Fault>;
+
 /// Returns the named sources. Without names it returns standard input, unless that is a terminal.
-pub(crate) fn sources(files: &[PathBuf], options: &FileOptions) -> Result<Vec<Source>, Failure> {
+pub(crate) fn sources(
+    files: &[PathBuf],
+    options: &FileOptions,
+    open: OpenPath,
+) -> Result<Vec<Source>, Failure> {
     if files.is_empty() && std::io::stdin().is_terminal() {
         return Err(Failure::misuse(
             "cannot read features: no file is named; name a GeoJSON file, or - for standard input",
         ));
     }
     if files.is_empty() {
-        return sources_of(Path::new("-"), options);
+        return sources_of(Path::new("-"), options, open);
     }
-    let each = files.iter().map(|file| sources_of(file, options));
+    let each = files.iter().map(|file| sources_of(file, options, open));
     let each = each.collect::<Result<Vec<_>, _>>()?;
     Ok(Source::of_one_dataset(each.into_iter().flatten().collect()))
 }
 
-fn sources_of(file: &Path, options: &FileOptions) -> Result<Vec<Source>, Failure> {
+fn sources_of(file: &Path, options: &FileOptions, open: OpenPath) -> Result<Vec<Source>, Failure> {
     let url = file.to_string_lossy();
     let is_store = ["s3://", "gs://", "az://"]
         .iter()
@@ -65,7 +72,7 @@ fn sources_of(file: &Path, options: &FileOptions) -> Result<Vec<Source>, Failure
             "it is a URL; pipe it:\n  {command} | {}",
             with_stdin(file)
         )),
-        None if url != "-" => Ok(Source::files(file, options)?),
+        None if url != "-" => Ok(open(file, options)?),
         None if options.within.is_some() => {
             cannot("a box selects only from GeoParquet files; leave it out (--bbox)")
         }

@@ -12,7 +12,7 @@ const SHARED: [&str; 19] = [
     "aoi: Areas: WEST,SOUTH,EAST,NORTH, WKT or a file",
     "local: Directory instead of Kafka and a store",
     "brokers: Kafka brokers, HOST:PORT",
-    "topic: Topic of the dataset",
+    "topic: Name of the dataset, or of its topic",
     "store: Store of large features, such as s3://BUCKET",
     "sink: FILE.gpkg, postgres://…, kafka:TOPIC, stdout:",
     "layer: Layer or table in the sink",
@@ -35,16 +35,17 @@ const COMMANDS: [Brief; 25] = [
         "files: Your files, instead of the sample", "aoi", "crs", "dir: Directory for the results",
     ]),
     ("push", "Make a table the next release of a dataset", &[
-        "files", "store: Directory or bucket of the dataset", "topic: Name of the dataset", "local", "brokers", "id_property",
+        "files", "store: Directory or bucket of the dataset", "topic: Name of the dataset", "id_property",
+        "all_tables: Take all tables of the input", "describe: Also take licence, coded values and styles",
         "message: Text that describes the release", "max_delete: Refuse more deletions [default: 50%]", "max_change: Refuse more changes",
         "allow_schema_change: Accept a lost or retyped column", "dry_run: Only count the changes",
     ]),
     ("pull", "Make a copy equal to the latest release, in your areas", &[
-        "copy: FILE.gpkg or postgres://…", "store: Directory, bucket or https://… of the dataset", "topic: Name of the dataset", "local",
-        "aoi", "filter", "columns", "to_crs", "layer", "clip", "follow: Keep running",
+        "copy: FILE.gpkg or postgres://…", "store: Directory, bucket or https://… of the dataset", "topic: Name of the dataset",
+        "aoi", "tables: Only these tables", "filter", "columns", "to_crs", "layer", "clip", "follow: Keep running",
     ]),
     ("status", "Describe a store, a dataset with its releases, or a copy", &[
-        "store: Directory, bucket or https://… of the datasets", "topic: Describe this dataset", "sink: Describe this copy", "local", "brokers", "report",
+        "store: Directory, bucket or https://… of the datasets", "topic: Describe this dataset", "copy: Describe this copy", "local", "brokers", "report",
     ]),
     ("diff", "Show what has changed between two releases", &[
         "from: Old release [default: the one before the latest]", "to: New release [default: the latest]", "output: FILE.geojson, FILE.parquet, or a map: FILE.html",

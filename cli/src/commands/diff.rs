@@ -95,6 +95,14 @@ pub(crate) async fn run(args: DiffArgs) -> Result<ExitCode, Failure> {
             output::strong(title(&diff)),
             summary(&diff)
         ));
+        for table in diff
+            .tables
+            .iter()
+            .filter(|it| it.added + it.changed + it.deleted > 0)
+        {
+            let name = output::one_line(table.name.as_deref().unwrap_or_default());
+            output::line(&format!("  {name}: {}", summary(table)));
+        }
         print_columns(&diff);
     }
     Ok(ExitCode::SUCCESS)
@@ -139,6 +147,7 @@ pub(super) fn print_columns(diff: &TableDiff) {
 /// Writes the file of --output.
 #[cfg(feature = "parquet")]
 pub(super) fn write(diff: &TableDiff, path: &Path) -> Result<(), Failure> {
+    diff.check_one_table()?;
     let name = output::shell_word(path);
     if extension(path) == "html" {
         diff.table.check_wgs84()?;

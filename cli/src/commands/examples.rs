@@ -5,26 +5,26 @@ pub(super) const DEMO: &str = "Examples:
   geoclaim demo countries.geojson --aoi=5,45,11,48";
 
 pub(super) const PUSH: &str = "Examples:
-  geoclaim push countries.geojson --store store --topic countries -m March
-  geoclaim push parcels.gpkg --store s3://bucket/prefix --topic parcels
+  geoclaim push countries.geojson --store store --dataset countries -m March
+  geoclaim push town.gpkg --all-tables --describe --store store --dataset town
   geoclaim push postgres://me@db/gis --input-layer parcels --local data";
 
 pub(super) const PULL: &str = "Examples:
-  geoclaim pull alps.gpkg --store store --topic countries --aoi=5,45,11,48
+  geoclaim pull alps.gpkg --store store --dataset countries --aoi=5,45,11,48
   geoclaim pull alps.gpkg
-  geoclaim pull postgres://me@db/gis --store https://example.org --topic roads";
+  geoclaim pull postgres://me@db/gis --store https://example.org --dataset town";
 
 pub(super) const STATUS: &str = "Examples:
-  geoclaim status --store store --topic countries
-  geoclaim status --sink alps.gpkg
+  geoclaim status --store store --dataset countries
+  geoclaim status alps.gpkg
   geoclaim status --local data";
 
 pub(super) const DIFF: &str = "Examples:
-  geoclaim diff --store store --topic countries --output changes.html
+  geoclaim diff --store store --dataset countries --output changes.html
   geoclaim diff 3 7 --local data --aoi=5,45,11,48 --output changes.geojson";
 
 pub(super) const ROLLBACK: &str = "Examples:
-  geoclaim rollback 6 --store store --topic countries";
+  geoclaim rollback 6 --store store --dataset countries";
 
 pub(super) const PUBLISH: &str = "Examples:
   geoclaim publish countries.geojson --local data --delete-missing

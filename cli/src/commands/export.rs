@@ -91,7 +91,10 @@ pub(crate) async fn run(args: ExportArgs) -> Result<ExitCode, Failure> {
 }
 
 fn print(report: &ReadReport, name: &str) {
-    let features = output::strong(output::counted(report.features, "feature", "features"));
+    let mut features = output::strong(output::counted(report.features, "feature", "features"));
+    if report.tables.len() > 1 {
+        features += &format!(" of {} tables", report.tables.len());
+    }
     output::line(&format!(
         "wrote {features} to {name} in {:.1} s; downloaded {}",
         report.seconds,

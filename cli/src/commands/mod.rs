@@ -32,7 +32,7 @@ use std::process::ExitCode;
 
 use clap::Subcommand;
 
-use crate::{failure::Failure, output::logging::LogArgs};
+use crate::{args::tables::for_datasets, failure::Failure, output::logging::LogArgs};
 
 // The help lists a command only if `groups.rs` has it.
 #[derive(Debug, Subcommand)]
@@ -44,13 +44,13 @@ pub(crate) enum Command {
     #[command(after_help = examples::PUSH, mut_args(push::of_dataset))]
     Push(push::PushArgs),
     /// Make a GeoPackage or PostGIS table equal to the latest release, within your areas
-    #[command(after_help = examples::PULL)]
+    #[command(after_help = examples::PULL, mut_args(for_datasets))]
     Pull(pull::PullArgs),
     /// Describe the datasets of a store, one dataset with its releases, or the layers of a copy
-    #[command(after_help = examples::STATUS)]
+    #[command(after_help = examples::STATUS, mut_args(push::naming_dataset))]
     Status(status::StatusArgs),
     /// Show what has changed between two releases
-    #[command(after_help = examples::DIFF)]
+    #[command(after_help = examples::DIFF, mut_args(push::naming_dataset))]
     Diff(diff::DiffArgs),
     /// Make a new release with the features and the schema of an earlier one
     #[command(after_help = examples::ROLLBACK, mut_args(push::of_dataset))]
@@ -65,7 +65,7 @@ pub(crate) enum Command {
     #[command(after_help = examples::VERIFY, mut_args(consume::verify::without_effect))]
     Verify(consume::verify::VerifyArgs),
     /// Write the features that a region has now to a GeoPackage, GeoParquet or GeoJSON file
-    #[command(after_help = examples::EXPORT)]
+    #[command(after_help = examples::EXPORT, mut_args(push::naming_dataset))]
     Export(export::ExportArgs),
     /// Show the envelopes of a topic on a live map, in a browser
     #[command(after_help = examples::WATCH)]
@@ -89,7 +89,7 @@ pub(crate) enum Command {
     #[command(after_help = examples::SNAPSHOT)]
     Snapshot(snapshot::SnapshotArgs),
     /// Find the releases, records, snapshots and bodies that nothing needs, and with --delete, delete them
-    #[command(after_help = examples::SWEEP, mut_arg("spool", |spool| {
+    #[command(after_help = examples::SWEEP, mut_arg("topic", |topic| topic.visible_alias("dataset")), mut_arg("spool", |spool| {
         spool.help("Directory for temporary lists: 57 bytes per body and 17 per reference [default: TMPDIR, or /var/tmp]")
     }))]
     Sweep(sweep::SweepArgs),
@@ -144,6 +144,14 @@ fn without_local(option: clap::Arg) -> clap::Arg {
 }
 
 impl Command {
+    /// Returns whether the command is mainly for datasets, so that its messages advise `--dataset`.
+    pub(crate) fn is_of_datasets(&self) -> bool {
+        matches!(
+            self,
+            Self::Push(_) | Self::Pull(_) | Self::Status(_) | Self::Diff(_) | Self::Rollback(_)
+        )
+    }
+
     /// Runs the command and returns its exit status.
     pub(crate) async fn run(self, log: &LogArgs) -> Result<ExitCode, Failure> {
         match self {

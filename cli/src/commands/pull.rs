@@ -37,14 +37,23 @@ pub(crate) struct PullArgs {
     /// Name of the dataset [default: the only one in the store]
     #[arg(long, env = "GEOCLAIM_TOPIC")]
     topic: Option<String>,
-    /// Layer of a GeoPackage, or TABLE or SCHEMA.TABLE of PostGIS [default: the name of the dataset; without --topic, each pulled layer]
+    /// Layer of a GeoPackage, or TABLE or SCHEMA.TABLE of PostGIS; for several tables, a pattern such as 'town.*' [default: the name of the dataset, or of each table; without --dataset, each pulled layer]
     #[arg(long, value_name = "NAME", env = "GEOCLAIM_LAYER")]
     layer: Option<String>,
     #[command(flatten)]
     selection: SelectionArgs,
-    /// Forget the areas, the filter and the columns that the copy has, apart from those that are given now
+    /// Forget the areas, the filters, the columns and the choice of tables that the copy has, apart from those that are given now
     #[arg(long)]
     all: bool,
+    /// Take all tables again
+    #[arg(long, conflicts_with = "tables")]
+    all_tables: bool,
+    /// Give the layers the source's name of the geometry column, and its widths of text
+    #[arg(long)]
+    like_source: bool,
+    /// Name the geometry column geom again, and declare no widths
+    #[arg(long, conflicts_with = "like_source")]
+    no_like_source: bool,
     /// Reference system of the table: EPSG:N, or source for that of the dataset [default: source]
     #[arg(long, value_name = "CRS")]
     to_crs: Option<TargetCrs>,
@@ -92,7 +101,7 @@ pub(super) fn of_source(copy: SinkUrl, store: Option<String>, topic: Option<&str
         true => job.given(store, PullJob::store),
         false => job.given(store, PullJob::store_once),
     };
-    match is_typed("--topic") {
+    match is_typed("--topic") || is_typed("--dataset") {
         true => job.given(topic, PullJob::topic),
         false => job.given(topic, PullJob::topic_once),
     }
@@ -103,30 +112,39 @@ fn job(args: &PullArgs) -> Result<PullJob, Failure> {
         .local
         .as_ref()
         .map(|it| LocalDirectory::new(it).store());
-    Ok(of_source(
+    let job = of_source(
         args.copy.clone(),
         args.store.clone().or(of_directory),
         args.topic.as_deref(),
-    )
-    .given(args.layer.as_ref(), PullJob::layer)
-    .given(args.selection.filters.of_features()?, PullJob::filter)
-    .given(args.selection.areas()?, PullJob::areas)
-    .given(args.selection.columns.as_ref(), PullJob::columns)
-    .given(args.to_crs, PullJob::to_crs)
-    .when(args.all, PullJob::everything)
-    .given(
-        (args.clip || args.no_clip).then_some(!args.no_clip),
-        PullJob::clip,
-    )
-    .given(args.release, PullJob::release)
-    .when(args.replace, PullJob::replace)
-    .on_notice(output::notice)
-    .settings(ConsumeSettings {
-        budget_bytes: args.memory_budget.as_u64(),
-        body_bytes: args.max_body.as_u64(),
-        spool: args.spool.spool()?,
-        ..ConsumeSettings::default()
-    }))
+    );
+    Ok(args
+        .selection
+        .filters
+        .applied_to(job)?
+        .given(args.layer.as_ref(), PullJob::layer)
+        .given(args.selection.tables.as_ref(), PullJob::tables)
+        .when(args.all_tables, PullJob::all_tables)
+        .given(
+            (args.like_source || args.no_like_source).then_some(args.like_source),
+            PullJob::like_source,
+        )
+        .given(args.selection.areas()?, PullJob::areas)
+        .given(args.selection.columns.as_ref(), PullJob::columns)
+        .given(args.to_crs, PullJob::to_crs)
+        .when(args.all, PullJob::everything)
+        .given(
+            (args.clip || args.no_clip).then_some(!args.no_clip),
+            PullJob::clip,
+        )
+        .given(args.release, PullJob::release)
+        .when(args.replace, PullJob::replace)
+        .on_notice(output::notice)
+        .settings(ConsumeSettings {
+            budget_bytes: args.memory_budget.as_u64(),
+            body_bytes: args.max_body.as_u64(),
+            spool: args.spool.spool()?,
+            ..ConsumeSettings::default()
+        }))
 }
 
 pub(crate) async fn run(args: PullArgs) -> Result<ExitCode, Failure> {
@@ -167,6 +185,24 @@ pub(crate) async fn run(args: PullArgs) -> Result<ExitCode, Failure> {
     }
 }
 
+/// Returns the line for one of several layers, unless it is as it was.
+fn news_of(pulled: &Pulled) -> Option<String> {
+    let Pulled {
+        added,
+        changed,
+        deleted,
+        ..
+    } = pulled;
+    let layer = output::one_line(&pulled.layer);
+    if pulled.is_dropped {
+        return Some(format!(
+            "  {layer}: dropped, because the copy no longer gets its table"
+        ));
+    }
+    (added + changed + deleted > 0 || pulled.release_before.is_none())
+        .then(|| format!("  {layer}: {added} added, {changed} changed, {deleted} deleted"))
+}
+
 fn print(pulled: &Pulled, args: &PullArgs) -> Result<(), Failure> {
     if args.report.is_json() {
         return output::json(pulled);
@@ -180,18 +216,25 @@ fn print(pulled: &Pulled, args: &PullArgs) -> Result<(), Failure> {
         ..
     } = pulled;
     let (layer, bytes) = (
-        output::printable(&pulled.layer),
+        output::printable(if pulled.layer == "*" {
+            &pulled.topic
+        } else {
+            &pulled.layer
+        }),
         output::bytes(pulled.bytes_downloaded),
     );
-    output::line(
-        &match pulled.release_before == Some(*release) && added + changed + deleted == 0 {
-            true => format!("{layer} has release {release} already"),
-            false => format!(
-                "{layer} has {}: {added} added, {changed} changed, {deleted} deleted; downloaded {bytes} in {seconds:.1} s",
-                output::strong(format_args!("release {release}"))
-            ),
-        },
-    );
+    let news = Vec::from_iter(pulled.tables.iter().filter_map(news_of));
+    output::line(&match pulled.release_before == Some(*release)
+        && added + changed + deleted == 0
+        && news.is_empty()
+    {
+        true => format!("{layer} has release {release} already"),
+        false => format!(
+            "{layer} has {}: {added} added, {changed} changed, {deleted} deleted; downloaded {bytes} in {seconds:.1} s",
+            output::strong(format_args!("release {release}"))
+        ),
+    });
+    news.iter().for_each(|line| output::line(line));
     if pulled.is_pinned {
         output::note("it stays at this release until you give --release latest");
     }

@@ -11,7 +11,11 @@ use geoclaim::{
 
 use super::publish::{form, parse_box, print_problems};
 use crate::{
-    args::{ConnectionArgs, Given as _, InlineLimitArgs, ReportArgs, input::InputArgs},
+    args::{
+        ConnectionArgs, Given as _, InlineLimitArgs, ReportArgs,
+        input::InputArgs,
+        tables::{DescribeArgs, PushTableArgs, for_datasets},
+    },
     failure::Failure,
     output::{self, progress::ProgressLine},
     signals,
@@ -32,6 +36,10 @@ pub(crate) struct PushArgs {
     all_columns: bool,
     #[command(flatten)]
     release: ReleaseArgs,
+    #[command(flatten)]
+    tables: PushTableArgs,
+    #[command(flatten)]
+    descriptions: DescribeArgs,
     /// Create the Kafka topic if it does not exist. A topic of --local is always created
     #[arg(long, help_heading = "Topic and store")]
     create_topic: bool,
@@ -61,7 +69,7 @@ struct ReleaseArgs {
     /// Refuse a release that adds, changes and deletes more features than this [default: no limit]
     #[arg(long, value_name = "N|N%")]
     max_change: Option<DeleteLimit>,
-    /// Accept a release that loses a column, gives one another type, or has another reference system
+    /// Accept a release that loses a table or a column, gives a column another type, or has another reference system
     #[arg(long)]
     allow_schema_change: bool,
     /// Take the rows that row-level security shows to the role as the whole table. Later pushes remember it
@@ -83,14 +91,27 @@ struct ReleaseArgs {
     envelope: EnvelopeForm,
 }
 
+/// Changes the options of a command that reads a dataset, or else a stream.
+pub(crate) fn naming_dataset(option: Arg) -> Arg {
+    let option = for_datasets(option);
+    match option.get_id().as_str() {
+        "topic" => option
+            .help("Name of the dataset, or topic of a stream [default with --local: features]"),
+        _ => option,
+    }
+}
+
 /// Changes the help of the options that mean something else for a dataset.
 pub(crate) fn of_dataset(option: Arg) -> Arg {
+    let option = for_datasets(option);
     match option.get_id().as_str() {
         "topic" => option.help("Name of the dataset, and of its topic if it has one [default with --local: features]"),
         "store" => option.help("Store of the releases: a directory, s3://BUCKET/PREFIX, gs://… or az://… [default with --local: DIR/bodies]. It is enough without --brokers"),
         "id" => option.help("Source of a feature's id [default: that of the release before, or else member]"),
-        "columns" => option.help("Keep only these properties, and that of --id-property. Later pushes remember it"),
-        "drop_columns" => option.help("Leave out these properties. Later pushes remember it"),
+        // Each table can have its own rule.
+        "id_property" => option.conflicts_with(clap::builder::Resettable::<clap::Id>::Reset).help("Property that contains the id of a feature. With several tables, TABLE.COLUMN, once for each. Later pushes remember it"),
+        "columns" => option.help("Keep only these properties, and that of --id-property. With several tables, each is TABLE.COLUMN. Later pushes remember it"),
+        "drop_columns" => option.help("Leave out these properties. With several tables, each is TABLE.COLUMN. Later pushes remember it"),
         _ => option,
     }
 }
@@ -123,12 +144,20 @@ pub(crate) async fn run(args: PushArgs) -> Result<ExitCode, Failure> {
         ..PublishSettings::default()
     };
     let connection = args.connection.connect_to_dataset()?;
-    let sources = input.sources(args.bbox)?;
-    let line = ProgressLine::of_input(input.size(&sources, args.bbox));
-    let job = connection
-        .push(sources)
+    let sources = input.tables(args.bbox, args.tables.input_schema.clone())?;
+    let is_one_table = !args.tables.is_given() && sources.iter().all(|it| it.refusal().is_none());
+    let line = ProgressLine::of_input(
+        is_one_table
+            .then(|| input.size(&sources, args.bbox))
+            .flatten(),
+    );
+    let job = args
+        .descriptions
+        .applied_to(args.tables.applied_to(connection.push(sources)));
+    let job = input
+        .given_id_rules()
+        .fold(job, PushJob::id_rule)
         .settings(settings)
-        .given(input.given_id_rule(), PushJob::id_rule)
         .given(release.message.as_ref(), PushJob::message)
         .max_delete(release.max_delete)
         .given(release.max_change, PushJob::max_change)
@@ -244,19 +273,27 @@ async fn preview(job: PushJob, line: &ProgressLine, args: &PushArgs) -> Result<E
     refusal.map_or(Ok(ExitCode::SUCCESS), |fault| Err(fault.into()))
 }
 
-fn print(pushed: &Pushed, is_dry_run: bool) {
+fn counts(pushed: &Pushed) -> String {
     let Pushed {
-        release,
         added,
         changed,
         unchanged,
         deleted,
-        seconds,
         ..
     } = pushed;
-    let features = output::counted(pushed.features, "feature", "features");
-    let changes =
-        format!("{added} added, {changed} changed, {unchanged} unchanged, {deleted} deleted");
+    format!("{added} added, {changed} changed, {unchanged} unchanged, {deleted} deleted")
+}
+
+fn print(pushed: &Pushed, is_dry_run: bool) {
+    let Pushed {
+        release, seconds, ..
+    } = pushed;
+    let mut features = output::counted(pushed.features, "feature", "features");
+    if !pushed.tables.is_empty() {
+        let count = pushed.tables.iter().filter(|it| !it.is_dropped).count();
+        features += &format!(" of {}", output::counted(count as u64, "table", "tables"));
+    }
+    let changes = counts(pushed);
     output::line(&match (pushed.is_new, is_dry_run) {
         (false, _) => format!("no changes: release {release} has these {features}"),
         (true, true) => format!(
@@ -268,6 +305,13 @@ fn print(pushed: &Pushed, is_dry_run: bool) {
             output::bytes(pushed.bytes_stored)
         ),
     });
+    for table in pushed.tables.iter().filter(|it| it.is_new) {
+        let name = output::one_line(table.table.as_deref().unwrap_or_default());
+        output::line(&match table.is_dropped {
+            true => format!("  {name}: no longer in the dataset"),
+            false => format!("  {name}: {}", counts(table)),
+        });
+    }
     if pushed.sent > 0 {
         output::line(&format!(
             "sent {} to the topic",

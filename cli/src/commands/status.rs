@@ -86,25 +86,48 @@ fn print_heading(dataset: &DatasetStatus) {
     ));
 }
 
+fn print_table(table: &DatasetStatus, indent: &str) {
+    let kind = one_line(table.geometry_type.as_deref().unwrap_or("any type"));
+    let extent = table
+        .extent
+        .map(|it| format!(", within {}", it.map(|edge| format!("{edge:.4}")).join(",")));
+    output::line(&match &table.crs {
+        Some(crs) => format!(
+            "{indent}geometry: {kind} in {crs}{}",
+            extent.unwrap_or_default()
+        ),
+        None => format!("{indent}geometry: none"),
+    });
+    output::line(&format!("{indent}columns:"));
+    for it in &table.columns {
+        output::line(&format!(
+            "{indent}  {}: {}",
+            one_line(&it.name),
+            one_line(&it.type_name())
+        ));
+    }
+}
+
 fn print_dataset(dataset: &DatasetStatus) {
     print_heading(dataset);
-    if let Some(crs) = &dataset.crs {
-        let kind = one_line(dataset.geometry_type.as_deref().unwrap_or("any type"));
-        let extent = dataset
-            .extent
-            .map(|it| format!(", within {}", it.map(|edge| format!("{edge:.4}")).join(",")));
-        output::line(&format!(
-            "geometry: {kind} in {crs}{}",
-            extent.unwrap_or_default()
-        ));
-        output::line("columns:");
-        dataset.columns.iter().for_each(|it| {
-            output::line(&format!(
-                "  {}: {}",
-                one_line(&it.name),
-                one_line(&it.type_name())
-            ))
-        });
+    let names = ["title", "description", "licence", "attribution"];
+    for (name, text) in names
+        .iter()
+        .zip(dataset.about.texts())
+        .filter(|it| !it.1.is_empty())
+    {
+        output::line(&format!("{name}: {}", one_line(text)));
+    }
+    for table in &dataset.tables {
+        let name = one_line(table.table.as_deref().unwrap_or_default());
+        let features = output::counted(table.features.unwrap_or(0), "feature", "features");
+        output::line(&format!("table {}: {features}", output::strong(name)));
+        print_table(table, "  ");
+    }
+    if dataset.release.is_some() {
+        if dataset.tables.is_empty() {
+            print_table(dataset, "");
+        }
         output::line("releases:");
     }
     for it in &dataset.releases {
@@ -162,10 +185,14 @@ fn print_layer(layer: &LayerStatus) {
             "source",
             Some(format!("{} in {}", layer.topic, layer.store)),
         ),
+        ("table", layer.table.clone()),
         (if layer.clip { "clipped to" } else { "areas" }, areas),
         ("where", layer.filter.as_ref().map(ToString::to_string)),
         ("columns", layer.columns.as_ref().map(|it| it.join(", "))),
-        ("system", Some(layer.crs.clone())),
+        (
+            "system",
+            Some(layer.crs.clone()).filter(|it| !it.is_empty()),
+        ),
         (
             "problem",
             layer

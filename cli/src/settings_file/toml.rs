@@ -124,7 +124,10 @@ impl SettingsFile {
                 names.iter().any(|known| known == name)
                     || short.as_ref().is_some_and(|short| arg.starts_with(short))
             };
-            !matches!(argument.get_action(), ArgAction::Append) && typed.iter().any(is_named)
+            // These can be repeated only to name several tables.
+            let is_single = ["filter", "id_property"].contains(&argument.get_id().as_str());
+            (is_single || !matches!(argument.get_action(), ArgAction::Append))
+                && typed.iter().any(is_named)
         };
         let settings = self.settings(command);
         let has_brokers = settings
@@ -139,7 +142,7 @@ impl SettingsFile {
             let is_replaced = setting
                 .argument
                 .get_long()
-                .is_some_and(|name| replaced.contains(&name));
+                .is_some_and(|name| replaced.contains(&general_name(name)));
             variable.and_then(env::var_os).is_none() && !is_typed(setting.argument) && !is_replaced
         };
         let given = settings.into_iter().filter(is_free);
@@ -267,7 +270,16 @@ fn boxes_as_text(table: &mut Table) {
 /// command can be another option in the next one.
 fn general_argument<'a>(command: &'a Command, name: &str) -> Option<&'a Arg> {
     let mut arguments = command.get_arguments();
-    arguments.find(|argument| argument.get_long() == Some(name))
+    arguments.find(|argument| {
+        argument
+            .get_long()
+            .is_some_and(|long| long == name || general_name(long) == name)
+    })
+}
+
+/// Returns the name of an option in the commands that have not renamed it.
+fn general_name(long: &str) -> &str {
+    if long == "dataset" { "topic" } else { long }
 }
 
 /// Returns the option for a key in the table of a command.

@@ -1,6 +1,15 @@
 //! Temporary file that stays in memory while it is small.
 
-use std::{fs::File, io, os::unix::fs::FileExt as _, path::PathBuf, sync::OnceLock};
+use std::{
+    fs::File,
+    io,
+    os::unix::fs::FileExt as _,
+    path::PathBuf,
+    sync::{
+        OnceLock,
+        atomic::{AtomicUsize, Ordering},
+    },
+};
 
 use crate::Spool;
 
@@ -9,6 +18,30 @@ const SMALL_BYTES: usize = 4 << 20;
 
 /// Size of the writes after that, in bytes.
 const WRITE_BYTES: usize = 256 << 10;
+
+/// Size of all small files of the process from which each gets a file earlier, in bytes. A job has some for each table.
+const ALL_SMALL_BYTES: usize = 64 << 20;
+
+static ALL_SMALL: AtomicUsize = AtomicUsize::new(0);
+
+/// The bytes that one file adds to [`ALL_SMALL`].
+#[derive(Debug, Default)]
+struct MemoryShare(usize);
+
+impl MemoryShare {
+    /// Adds bytes. Returns whether they may stay in memory.
+    fn grow(&mut self, bytes: usize) -> bool {
+        self.0 += bytes;
+        let all = ALL_SMALL.fetch_add(bytes, Ordering::Relaxed) + bytes;
+        self.0 <= WRITE_BYTES || (self.0 <= SMALL_BYTES && all <= ALL_SMALL_BYTES)
+    }
+}
+
+impl Drop for MemoryShare {
+    fn drop(&mut self) {
+        ALL_SMALL.fetch_sub(self.0, Ordering::Relaxed);
+    }
+}
 
 static DIRECTORY: OnceLock<PathBuf> = OnceLock::new();
 
@@ -28,6 +61,7 @@ pub struct ScratchFile {
     written: u64,
     /// The bytes after these.
     tail: Vec<u8>,
+    share: MemoryShare,
 }
 
 impl ScratchFile {
@@ -52,7 +86,8 @@ impl ScratchFile {
         self.tail.extend_from_slice(bytes);
         let file = match &self.file {
             Some(file) if self.tail.len() >= WRITE_BYTES => file,
-            None if self.tail.len() > SMALL_BYTES => {
+            None if !self.share.grow(bytes.len()) => {
+                self.share = MemoryShare::default();
                 let file = tempfile::tempfile_in(self.directory());
                 self.file = Some(file.map_err(|error| self.advised(&error))?);
                 return self.append(&[]);

@@ -22,15 +22,18 @@ use rusqlite::{
     Connection, ErrorCode, OpenFlags, Transaction, TransactionBehavior, config::DbConfig,
 };
 
-use super::system::connect;
+use super::{rename_table, system::connect};
 use crate::{lock::FileLock, telemetry};
 
-const TABLE: &str = "CREATE TABLE IF NOT EXISTS geoclaim_stamp (
-  one INTEGER PRIMARY KEY, mark TEXT, earlier BLOB, latest BLOB)";
+const TABLE: &str = "geoclaim_stamp";
+
+/// Its name in a GeoPackage in which GDAL must not list it.
+const HIDDEN_TABLE: &str = "gpkgext_geoclaim_stamp";
+
+const COLUMNS: &str = "(one INTEGER PRIMARY KEY, mark TEXT, earlier BLOB, latest BLOB)";
 
 /// Replaces the stamp. The only row of a table is at the end of its page.
-const STAMP: &str =
-    "INSERT INTO geoclaim_stamp VALUES (1, 'geoclaim stamp', zeroblob(8), randomblob(8))
+const STAMP: &str = "VALUES (1, 'geoclaim stamp', zeroblob(8), randomblob(8))
   ON CONFLICT DO UPDATE SET mark = excluded.mark, earlier = latest, latest = excluded.latest";
 
 /// Stamp of a file before its first transaction.
@@ -47,10 +50,30 @@ type Stamp = [u8; 8];
 /// Returns an error if the file is busy or cannot be written.
 pub fn begin(connection: &Connection) -> rusqlite::Result<Transaction<'_>> {
     let transaction = Transaction::new_unchecked(connection, TransactionBehavior::Immediate)?;
-    for statement in [TABLE, STAMP] {
-        transaction.prepare_cached(statement)?.execute([])?;
+    let is_hidden = transaction.table_exists(None, HIDDEN_TABLE)?;
+    let table = if is_hidden { HIDDEN_TABLE } else { TABLE };
+    for statement in [
+        format!("CREATE TABLE IF NOT EXISTS {table} {COLUMNS}"),
+        format!("INSERT INTO {table} {STAMP}"),
+    ] {
+        transaction.prepare_cached(&statement)?.execute([])?;
     }
     Ok(transaction)
+}
+
+/// Gives the table of the stamp a name that GDAL does not list. It keeps its page.
+///
+/// # Errors
+/// Returns an error if the file cannot be written.
+#[doc(hidden)]
+pub fn hide_stamp(connection: &Connection) -> rusqlite::Result<()> {
+    if connection.table_exists(None, HIDDEN_TABLE)? {
+        Ok(())
+    } else if connection.table_exists(None, TABLE)? {
+        rename_table(connection, TABLE, HIDDEN_TABLE)
+    } else {
+        connection.execute_batch(&format!("CREATE TABLE {HIDDEN_TABLE} {COLUMNS}"))
+    }
 }
 
 /// Returns the path of the log of a file. SQLite follows symbolic links.

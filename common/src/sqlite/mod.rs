@@ -18,7 +18,7 @@ use rusqlite::{Connection, ErrorCode, OpenFlags};
 
 use crate::{Fault, FaultKind, clock::Stopwatch, descriptors::peek, task::blocking, telemetry};
 #[doc(hidden)]
-pub use leftover::{begin, discard_if_foreign, log_of};
+pub use leftover::{begin, discard_if_foreign, hide_stamp, log_of};
 #[doc(hidden)]
 pub use system::connect;
 
@@ -407,4 +407,16 @@ fn advice_for(error: &rusqlite::Error) -> &'static str {
         }
         _ => "",
     }
+}
+
+/// Renames a table, even if the file has a broken view. The names must be quoted where SQL needs that.
+///
+/// # Errors
+/// Returns an error if the file cannot be written.
+#[doc(hidden)]
+pub fn rename_table(connection: &Connection, old: &str, new: &str) -> rusqlite::Result<()> {
+    connection.pragma_update(None, "writable_schema", true)?;
+    let renamed = connection.execute_batch(&format!("ALTER TABLE {old} RENAME TO {new}"));
+    connection.pragma_update(None, "writable_schema", false)?;
+    renamed
 }

@@ -123,6 +123,18 @@ impl RowSort {
         Ok(())
     }
 
+    /// Writes the rows that wait in memory, for a sorter that is put aside.
+    ///
+    /// # Errors
+    /// Returns an error if the temporary file cannot be written.
+    pub fn rest(&mut self) -> Result<(), Fault> {
+        let mut runs = self.take_runs()?;
+        runs.add(&std::mem::take(&mut self.waiting))?;
+        self.waiting_bytes = 0;
+        self.runs = Some(runs);
+        Ok(())
+    }
+
     fn take_runs(&mut self) -> Result<BatchRuns, Fault> {
         match self.writer.take() {
             Some(writer) => writer

@@ -11,7 +11,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use geoclaim_common::{Digest, Fault, Setting};
 use parking_lot::Mutex;
 
-use super::{DEFAULT_LAYER, attributes::quoted};
+use super::{DEFAULT_LAYER, attributes::quoted, table::PeerColumns};
 
 /// Bookkeeping tables, without their prefix. That is `geoclaim_` for the default layer, and
 /// `geoclaim_LAYER_` for others.
@@ -28,6 +28,9 @@ pub(super) const BOOKKEEPING: [&str; 8] = [
 
 /// The same for a layer that is pulled.
 const PULL_BOOKKEEPING: [&str; 2] = ["pull", "rows"];
+
+/// Start of the names of tables that QGIS does not list in a GeoPackage.
+const HIDDEN: &str = "gpkgext_";
 
 /// Indexes and constraints, without that prefix. Their names never have a schema.
 const INDEXES: [&str; 3] = ["ledger_pkey", "ledger_ages", "features_entered"];
@@ -52,6 +55,10 @@ pub(crate) struct LayerTables {
     /// Names of the primary key and of the geometry column in a GeoPackage.
     key: String,
     geometry: String,
+    /// Whether the bookkeeping of a pull has the prefix [`HIDDEN`].
+    is_hidden: bool,
+    /// The related layers that change in the same transaction.
+    peers: Arc<[PeerColumns]>,
     /// Statements by the address and length of their templates.
     statements: Arc<Mutex<FilledTemplates>>,
 }
@@ -75,6 +82,8 @@ impl LayerTables {
             catalog_name: name.to_owned(),
             key: "fid".to_owned(),
             geometry: "geom".to_owned(),
+            is_hidden: false,
+            peers: Arc::default(),
             statements: Arc::default(),
         })
     }
@@ -104,6 +113,8 @@ impl LayerTables {
             catalog_name: qualified(schema, name),
             key: "fid".to_owned(),
             geometry: "geom".to_owned(),
+            is_hidden: false,
+            peers: Arc::default(),
             statements: Arc::default(),
         })
     }
@@ -118,12 +129,42 @@ impl LayerTables {
         }
     }
 
-    /// Returns the same tables with other names for the key and the geometry. The second needs no quotes.
+    /// Returns the same tables with other names for the key and the geometry.
     pub(super) fn with_columns(&self, key: &str, geometry: &str) -> Self {
         Self {
             key: key.to_owned(),
             geometry: geometry.to_owned(),
             ..self.clone()
+        }
+    }
+
+    /// Returns the same tables of a GeoPackage, with the bookkeeping of a pull under names that QGIS does not list.
+    pub(super) fn hidden(&self) -> Self {
+        Self {
+            is_hidden: true,
+            statements: Arc::default(),
+            ..self.clone()
+        }
+    }
+
+    pub(super) fn among(self, peers: Arc<[PeerColumns]>) -> Self {
+        Self { peers, ..self }
+    }
+
+    /// Returns whether a pull writes a column of a related layer of a GeoPackage.
+    pub(super) fn is_of_peer(&self, table: &str, column: &str) -> bool {
+        let mut peers = self
+            .peers
+            .iter()
+            .filter(|it| it.0.eq_ignore_ascii_case(table));
+        peers.any(|it| it.1.iter().any(|name| name.eq_ignore_ascii_case(column)))
+    }
+
+    /// Returns the name of the geometry column for a statement.
+    pub(super) fn quoted_geometry(&self) -> String {
+        match &*self.geometry {
+            "geom" => self.geometry.clone(),
+            name => quoted(name),
         }
     }
 
@@ -151,6 +192,9 @@ impl LayerTables {
     /// Returns the name of a table without schema and quotes. `table` is its name in the default layer.
     pub(crate) fn name_of(&self, table: &str) -> String {
         match table.strip_prefix("geoclaim_") {
+            Some(kind) if self.is_hidden && PULL_BOOKKEEPING.contains(&kind) => {
+                format!("{HIDDEN}{}{kind}", self.prefix)
+            }
             Some(kind) => format!("{}{kind}", self.prefix),
             None => self.name.clone(),
         }

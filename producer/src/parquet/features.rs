@@ -164,7 +164,10 @@ impl<'a> LineWriter<'a> {
     }
 
     fn geometry(&self, row: usize) -> Cell<'a> {
-        Cell::at(&self.rows.geometries, &self.file.geometry.column.kind, row)
+        let column = self.file.geometry.as_ref();
+        column.map_or(Cell::Null, |it| {
+            Cell::at(&self.rows.geometries, &it.column.kind, row)
+        })
     }
 
     /// Appends the line of a row, unless it is outside of the box.

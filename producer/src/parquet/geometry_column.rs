@@ -27,6 +27,7 @@ const USUAL_NAMES: [&str; 4] = ["geometry", "geom", "wkb_geometry", "wkb"];
 /// Column with the geometries.
 #[derive(Debug, Default)]
 pub(super) struct GeometryColumn {
+    /// Empty if the file has none.
     name: String,
     /// Code of the reference system, such as `EPSG:2056`; `None` for longitude and latitude.
     crs: Option<String>,
@@ -85,11 +86,11 @@ struct CoveringPaths {
 }
 
 impl GeometryColumn {
-    /// Finds the column by the metadata of GeoParquet, or by its type.
-    pub(super) fn find(metadata: &ParquetMetaData) -> Result<Self> {
+    /// Finds the column by the metadata of GeoParquet, or by its type. Unless it `is_needed`, a file may have none.
+    pub(super) fn find(metadata: &ParquetMetaData, is_needed: bool) -> Result<Self> {
         match value_of(metadata, "geo") {
             Some(geo) => Self::of_geoparquet(geo, metadata),
-            None => Self::of_type(metadata),
+            None => Self::of_type(metadata, is_needed),
         }
     }
 
@@ -145,7 +146,7 @@ impl GeometryColumn {
         })
     }
 
-    fn of_type(metadata: &ParquetMetaData) -> Result<Self> {
+    fn of_type(metadata: &ParquetMetaData, is_needed: bool) -> Result<Self> {
         let fields = metadata.file_metadata().schema().get_fields().iter();
         let mut fields = fields.filter(|field| field.is_primitive());
         let mut typed = fields.clone().filter_map(|field| {
@@ -180,7 +181,8 @@ impl GeometryColumn {
             is_guessed: true,
             ..Self::default()
         });
-        typed.or(usual).ok_or_else(|| ParquetError::General(
+        let absent = (!is_needed).then(Self::default);
+        typed.or(usual).or(absent).ok_or_else(|| ParquetError::General(
             "the file has no geometry: neither GeoParquet metadata nor a column of the type GEOMETRY; write it with GeoDataFrame.to_parquet".into(),
         ))
     }

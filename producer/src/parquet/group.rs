@@ -8,7 +8,10 @@ use std::{
     thread::JoinHandle,
 };
 
-use geoclaim_common::table::{Column, arrow_array::ArrayRef};
+use geoclaim_common::table::{
+    Column,
+    arrow_array::{ArrayRef, NullArray},
+};
 use geoclaim_geometry::Bbox;
 use parking_lot::Mutex;
 use parquet::{
@@ -41,7 +44,7 @@ pub(super) struct FileContext {
     pub(super) metadata: ArrowReaderMetadata,
     /// The columns that become properties.
     pub(super) columns: Vec<FileColumn>,
-    pub(super) geometry: FileColumn,
+    pub(super) geometry: Option<FileColumn>,
     pub(super) column: GeometryColumn,
     /// Member with the reference system of that column; empty for WGS 84.
     pub(super) crs_member: String,
@@ -112,8 +115,9 @@ impl FileContext {
         let mut fields = Vec::from_iter(
             wanted
                 .iter()
-                .chain([&&self.geometry])
-                .filter_map(|it| it.field()),
+                .copied()
+                .chain(&self.geometry)
+                .filter_map(FileColumn::field),
         );
         fields.sort_unstable();
 
@@ -129,7 +133,10 @@ impl FileContext {
             let decoded = DecodedRows {
                 columns: Arc::clone(&columns),
                 cells: cells.collect::<Result<_>>()?,
-                geometries: self.geometry.values(rows.clone(), read)?,
+                geometries: match &self.geometry {
+                    Some(column) => column.values(rows.clone(), read)?,
+                    None => Arc::new(NullArray::new(batch.num_rows())),
+                },
             };
             if !visit(decoded)? {
                 return Ok(());

@@ -25,7 +25,10 @@ use std::{
     sync::Arc,
 };
 
-use geoclaim_common::schema::{Schema, SchemaColumn};
+use geoclaim_common::{
+    description::TableDescription,
+    schema::{Schema, SchemaColumn},
+};
 use geoclaim_geometry::Bbox;
 use parquet::{
     arrow::arrow_reader::{ArrowReaderMetadata, ArrowReaderOptions},
@@ -67,6 +70,8 @@ pub(crate) struct ParquetReading<'a> {
     pub(crate) carries_system: bool,
     /// See [`GeodesicEdges::wraps`](crate::wkb::GeodesicEdges::wraps).
     pub(crate) wraps_longitudes: bool,
+    /// Whether a file without geometry is refused.
+    pub(crate) needs_geometry: bool,
     /// Column that the user has named for the ids.
     pub(crate) id_column: Option<&'a str>,
     /// Keys of the path that are text in other files of the dataset.
@@ -129,6 +134,7 @@ impl ParquetFeatures {
             is_in_wgs84: true,
             carries_system: false,
             wraps_longitudes: false,
+            needs_geometry: true,
             id_column: None,
             path_columns: &Default::default(),
             notes: &InputNotes::default(),
@@ -149,7 +155,8 @@ impl ParquetFeatures {
         let metadata = ParquetMetaDataReader::new()
             .parse_and_finish(&file)
             .map_err(damaged)?;
-        let mut column = GeometryColumn::find(&metadata)?;
+        let mut column =
+            GeometryColumn::find(&metadata, reading.needs_geometry || within.is_some())?;
         column
             .edges
             .iter_mut()
@@ -199,11 +206,15 @@ impl ParquetFeatures {
         let at = columns
             .iter()
             .position(|it| it.column.name == column.name());
-        let geometry = columns.remove(at.ok_or_else(|| {
-            damaged(ParquetError::General(
-                "its geometry is an empty group".into(),
-            ))
-        })?);
+        let geometry = match at {
+            _ if column.name().is_empty() => None,
+            Some(at) => Some(columns.remove(at)),
+            None => {
+                return Err(damaged(ParquetError::General(
+                    "its geometry is an empty group".into(),
+                )));
+            }
+        };
         columns.retain(|FileColumn { column: it, .. }| {
             let is_index =
                 pandas::is_unnamed_index(&it.name) && Some(&*it.name) != reading.id_column;
@@ -248,8 +259,15 @@ impl ParquetFeatures {
             system: column.system.clone(),
             kind: column.kind(),
             edges: column.edges().map(|it| it.name),
+            is_absent: column.name().is_empty(),
+            column: Some(column.name().to_owned()),
             ..GeometryFacts::default()
         }
+    }
+
+    pub(crate) fn description(&self) -> TableDescription {
+        let metadata = self.groups.context.metadata.metadata();
+        TableDescription::of_parquet(|key| geometry_column::value_of(metadata, key))
     }
 
     /// Returns whether the features outside a box are left out.

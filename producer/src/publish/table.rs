@@ -1,10 +1,11 @@
 //! Reads sources as one table, in batches that any thread can look at. Stores and sends nothing.
 
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
 use bytes::Bytes;
 use geoclaim_common::{
     Body, Envelope, Fault, Timestamp,
+    description::TableDescription,
     schema::Schema,
     table::{Rows, Spelling},
 };
@@ -43,6 +44,12 @@ pub struct SourceFacts {
     pub geometries: GeometryFacts,
     /// Whether the index of a row is its number in a table.
     pub has_all_rows: bool,
+    /// Most characters in the columns that declare a limit.
+    pub widths: BTreeMap<String, u32>,
+    /// What explains it, if that is wanted.
+    pub description: TableDescription,
+    /// Its columns that are not chosen.
+    pub left_out: Vec<String>,
 }
 
 impl SourceFacts {
@@ -137,6 +144,15 @@ impl TableReader {
             let source = source.in_own_crs().in_run(run.clone());
             let bodies = source.bodies(self.settings.read_options(), &self.notes);
             if let Some((table, (schema, has_types))) = bodies.table().zip(bodies.declared()) {
+                let is_left_out =
+                    |name: &&String| schema.columns.iter().all(|it| it.name != **name);
+                facts.left_out = table
+                    .property_names()
+                    .filter(is_left_out)
+                    .cloned()
+                    .collect();
+                facts.widths.clone_from(&table.widths);
+                facts.description.clone_from(&table.description);
                 facts.schema = Some(schema);
                 facts.has_types = has_types;
                 facts.guessed_columns.clone_from(&table.guessed_columns);

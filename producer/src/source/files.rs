@@ -18,25 +18,35 @@ use super::{
 };
 use crate::read::{OtherFormat, Remedy, file_start};
 
+fn cannot(path: &Path, cause: String) -> Fault {
+    Fault::configuration(format!("cannot read {}: {cause}", path.display()))
+}
+
+fn is_pattern(path: &Path) -> bool {
+    !split_layer(path).0.exists() && path.to_string_lossy().contains(['*', '?', '['])
+}
+
+/// Returns the paths that match a pattern; for any other path, itself.
+pub(super) fn expanded(path: &Path) -> Result<Vec<PathBuf>, Fault> {
+    if !is_pattern(path) {
+        return Ok(vec![path.to_owned()]);
+    }
+    let found = matching(&path.to_string_lossy()).map_err(|cause| cannot(path, cause))?;
+    if found.is_empty() {
+        return Err(cannot(path, "no file matches; check the path".to_owned()));
+    }
+    Ok(found)
+}
+
 /// Returns the sources of a file, a directory or a pattern.
 pub(super) fn all(path: &Path, options: &FileOptions) -> Result<Vec<Source>, Fault> {
-    let cannot = |path: &Path, cause: String| {
-        Fault::configuration(format!("cannot read {}: {cause}", path.display()))
-    };
     let pattern = path.to_string_lossy();
     if is_database(&pattern) && !path.exists() {
         return database(&pattern, options).map(|source| vec![source]);
     }
-    let is_pattern = !split_layer(path).0.exists() && pattern.contains(['*', '?', '[']);
-    let named = match is_pattern {
-        true => matching(&pattern).map_err(|cause| cannot(path, cause))?,
-        false => vec![path.to_owned()],
-    };
-    if named.is_empty() {
-        return Err(cannot(path, "no file matches; check the path".to_owned()));
-    }
+    let is_pattern = is_pattern(path);
     let mut sources = Vec::new();
-    for path in named {
+    for path in expanded(path)? {
         let is_listed = is_pattern || path.is_dir();
         let files = match path.is_dir() && !is_geodatabase(&path) {
             true => files_of_dataset(&path).map_err(|cause| cannot(&path, cause))?,
@@ -222,7 +232,13 @@ pub(super) fn single(path: &Path, options: &FileOptions) -> Result<Source, Strin
         Remedy::Gdal => {
             let layers = layers::of(&file, format.name)?;
             let (layer, options) = (
-                chosen(layers, |it| it.name(), &file, options)?,
+                chosen(
+                    layers,
+                    |it| it.name(),
+                    layers::FileLayer::rank,
+                    &file,
+                    options,
+                )?,
                 options.clone(),
             );
             Ok(Source::of_layer(name, move |opening| {
@@ -236,7 +252,7 @@ pub(super) fn single(path: &Path, options: &FileOptions) -> Result<Source, Strin
 }
 
 /// Returns the format of a file that is not GeoJSON.
-fn format_of(file: &Path) -> Option<OtherFormat> {
+pub(super) fn format_of(file: &Path) -> Option<OtherFormat> {
     let by_name = |name, remedy| Some(OtherFormat { name, remedy });
     if is_geodatabase(file) {
         return by_name("File Geodatabase", Remedy::Gdal);

@@ -12,15 +12,17 @@ use std::{
 
 use geoclaim_common::{
     Setting,
+    description::is_table_of_qgis,
     schema::SchemaColumn,
     system::{ReferenceSystem, WGS_84},
 };
 use tempfile::TempDir;
 
 use super::{
-    FileOptions, OpenedText, Opening, Purpose,
-    gdal::{self, GdalLayer},
-    gpkg::{self, GpkgTable, LayerRows, RowIds},
+    FileOptions, LAYER_SEPARATOR, OpenedText, Opening, Purpose, Source,
+    gdal::{self, FileState, GdalLayer},
+    gpkg::{self, FileMoment, GpkgTable, LayerRows, RowIds},
+    names::LayerRank,
 };
 use crate::{
     identity::IdRule,
@@ -28,24 +30,67 @@ use crate::{
     table::{BatchBuilder, GeometryFacts, TableFacts},
 };
 
-/// Layer with geometries.
+/// Layer of a file.
 #[derive(Debug)]
 pub(super) enum FileLayer {
-    /// The table with this name in a GeoPackage.
-    Table(PathBuf, String),
+    Table(GpkgLayer),
     Gdal(GdalLayer),
 }
 
-/// Returns the layers of a file that have geometries, empty ones last. `format` is its name for messages.
+/// A table of a GeoPackage.
+#[derive(Debug)]
+pub(super) struct GpkgLayer {
+    file: PathBuf,
+    name: String,
+    rank: LayerRank,
+    /// The transaction that it shares with other tables, and the state of the file before that began.
+    moment: Option<(Arc<FileMoment>, FileState)>,
+}
+
+/// Returns the layers of a file, empty ones last. `format` is its name for messages.
 pub(super) fn of(file: &Path, format: &str) -> Result<Vec<FileLayer>, String> {
+    listed(file, format, false)
+}
+
+/// Returns the name of each layer of a file, whether it is one of all, and its source. Those of a GeoPackage share one transaction.
+pub(super) fn sources(
+    file: &Path,
+    format: &str,
+    options: &FileOptions,
+) -> Result<Vec<(String, bool, Source)>, String> {
+    let table = |layer: FileLayer| {
+        let (name, is_listed) = (layer.name().clone(), layer.rank() != LayerRank::Hidden);
+        let shown = format!("{}{LAYER_SEPARATOR}{name}", file.display());
+        let options = options.clone();
+        let source = Source::of_layer(shown, move |opening| layer.open(&options, opening, None));
+        (name, is_listed, source)
+    };
+    Ok(listed(file, format, true)?.into_iter().map(table).collect())
+}
+
+fn listed(file: &Path, format: &str, are_together: bool) -> Result<Vec<FileLayer>, String> {
     // An absolute path is neither an option nor the address of a database.
     let file = std::path::absolute(file).map_err(|error| error.to_string())?;
-    let names = gpkg::layers(&file).map_err(|cause| format!("it is a {format}, and {cause}"))?;
-    let Some(names) = names else {
+    let cannot = |cause| format!("it is a {format}, and {cause}");
+    let state = gdal::last_writes(&file);
+    let moment = (are_together && gpkg::is_sqlite(&file)).then(|| FileMoment::of(&file));
+    let moment = moment.transpose().map_err(cannot)?;
+    let names = match &moment {
+        Some(moment) => gpkg::layers_in(&moment.lend()).map_err(gpkg::damaged),
+        None => gpkg::layers(&file),
+    };
+    let Some(names) = names.map_err(cannot)? else {
         let layers = gdal::layers(&file, format)?;
         return Ok(layers.into_iter().map(FileLayer::Gdal).collect());
     };
-    let table = |name| FileLayer::Table(file.clone(), name);
+    let table = |(name, rank)| {
+        FileLayer::Table(GpkgLayer {
+            file: file.clone(),
+            name,
+            rank,
+            moment: moment.clone().map(|it| (it, state.clone())),
+        })
+    };
     Ok(names.into_iter().map(table).collect())
 }
 
@@ -53,8 +98,17 @@ impl FileLayer {
     /// Returns the name by which a user selects the layer.
     pub(super) fn name(&self) -> &String {
         match self {
-            Self::Table(_, name) => name,
+            Self::Table(layer) => &layer.name,
             Self::Gdal(layer) => &layer.name,
+        }
+    }
+
+    pub(super) fn rank(&self) -> LayerRank {
+        match self {
+            Self::Table(layer) => layer.rank,
+            Self::Gdal(layer) if layer.has_geometry() => LayerRank::Spatial,
+            Self::Gdal(layer) if is_table_of_qgis(&layer.name) => LayerRank::Hidden,
+            Self::Gdal(_) => LayerRank::Plain,
         }
     }
 
@@ -72,10 +126,23 @@ impl FileLayer {
         } else {
             rows.table.system.clone()
         };
-        let (crs, system) = opening.system_of(declared).map_err(io::Error::other)?;
+        let is_absent = rows.table.geometry.is_empty();
+        let (crs, system) = if is_absent {
+            (opening.rule.declared, None)
+        } else {
+            opening.system_of(declared).map_err(io::Error::other)?
+        };
+        let mut description = opening.described(|| rows.table.description())?;
+        // GDAL also writes what changes with each export, such as the date of a Shapefile.
+        if rows.is_of_gdal {
+            description.about = description.full_about();
+            description.documents.clear();
+        }
         let geometries = GeometryFacts {
             system,
             kind: rows.table.kind,
+            is_absent,
+            column: rows.geometry_name.clone(),
             ..GeometryFacts::default()
         };
         if is_transformed {
@@ -84,7 +151,7 @@ impl FileLayer {
         rows.ids = ids_of(&mut rows, options, opening).map_err(io::Error::other)?;
         let mut schema = rows.table.schema();
         schema.id_column = match &rows.ids {
-            RowIds::Column(_) => Some("id".to_owned()),
+            RowIds::Column(at) => Some(rows.table.columns[*at].1.name.clone()),
             _ => rows.has_stored_keys.then(|| rows.table.key_name.clone()),
         };
         let (mut builder, mut guessed_columns) = (None, Vec::new());
@@ -105,6 +172,8 @@ impl FileLayer {
             other_columns: vec![rows.table.geometry.clone(), rows.table.key_name.clone()],
             unreadable_columns: Vec::new(),
             guessed_columns,
+            widths: rows.table.widths.clone(),
+            description,
         };
         Ok(OpenedText::of_table(
             rows.start(opening, builder, folder)?,
@@ -113,20 +182,28 @@ impl FileLayer {
     }
 
     fn rows(self, options: &FileOptions, opening: &Opening) -> Result<LayerRows, String> {
-        let (file, name) = match self {
+        let GpkgLayer {
+            file, name, moment, ..
+        } = match self {
             Self::Gdal(layer) => return layer.copied(options, opening).map(LayerRows::of_copy),
-            Self::Table(file, name) => (file, name),
+            Self::Table(layer) => layer,
         };
         // Before the reading begins, so that GDAL is known to read the same state.
         let layer = GdalLayer::of_geopackage(&file, &name);
-        if let Some(table) = GpkgTable::open(&file, &name)? {
+        let (moment, state) = moment.unzip();
+        let moment = moment.map_or_else(|| FileMoment::of(&file), Ok)?;
+        if let Some(table) = GpkgTable::open(moment.lend(), &name)? {
             return Ok(LayerRows::new(table, layer.converter(options, opening)));
         }
         // A view can need the functions of GDAL.
         let mut layers = gdal::layers(&file, "GeoPackage with a view")?.into_iter();
         let layer = layers.find(|layer| layer.name == name);
         let layer = layer.ok_or("GDAL cannot read this layer; check it with ogrinfo")?;
-        layer.copied(options, opening).map(LayerRows::of_copy)
+        let copy = layer.copied(options, opening)?;
+        if state.is_some_and(|it| it != gdal::last_writes(&file)) {
+            return Err("GDAL must read this layer, and the file has changed since the other tables were read; push again".to_owned());
+        }
+        Ok(LayerRows::of_copy(copy))
     }
 }
 
@@ -146,7 +223,7 @@ fn ids_of(
     opening: &Opening,
 ) -> Result<RowIds, String> {
     let (name, notes, table) = (&opening.name, &opening.notes, &mut rows.table);
-    let id_column = table.column("id");
+    let id_column = table.column(table.natural_key.as_deref().unwrap_or("id"));
     if options.as_areas {
         return Ok(RowIds::Absent);
     }

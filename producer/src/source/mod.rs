@@ -19,13 +19,16 @@ mod run;
 mod schema;
 mod size;
 mod system;
+mod tables;
 mod text;
 mod zip;
 
 use std::{io, path::Path, sync::Arc};
 
 use bytes::Bytes;
-use geoclaim_common::{Fault, Setting, Spool, limits, system::ReferenceSystem};
+use geoclaim_common::{
+    Fault, Setting, Spool, description::TableDescription, limits, system::ReferenceSystem,
+};
 use geoclaim_geometry::{Bbox, geojson::BodyCrs};
 
 pub use crate::read::is_compressed;
@@ -39,11 +42,13 @@ pub use bodies::SourceBodies;
 #[doc(hidden)]
 pub use database::is_database;
 pub use names::{DecimalMark, FileOptions, LAYER_SEPARATOR, split_layer};
-#[doc(hidden)]
-pub use run::EarlierData;
 pub(crate) use run::InputRun;
 #[doc(hidden)]
+pub use run::{DescriptionNeed, EarlierData};
+#[doc(hidden)]
 pub use size::InputSize;
+#[doc(hidden)]
+pub use tables::TableSet;
 #[cfg(feature = "parquet")]
 pub(crate) use {files::check_folder, names::is_data};
 
@@ -69,6 +74,10 @@ pub struct Source {
     /// Whether a row that it lacks counts as deleted.
     needs_all_rows: bool,
     run: InputRun,
+    /// What a push lists if its dataset has several tables.
+    origin: Option<Arc<tables::InputOrigin>>,
+    /// Table of a push that it belongs to.
+    table: Option<String>,
 }
 
 type Opener = dyn FnOnce(&Opening) -> io::Result<OpenedText> + Send;
@@ -106,6 +115,20 @@ struct Opening {
 }
 
 impl Opening {
+    /// Returns the description of a table if a push wants it, and otherwise an empty one.
+    fn described(
+        &self,
+        read: impl FnOnce() -> Result<TableDescription, String>,
+    ) -> io::Result<TableDescription> {
+        match self.run.earlier.descriptions {
+            DescriptionNeed::None => Ok(TableDescription::default()),
+            DescriptionNeed::IfReadable => Ok(read().unwrap_or_default()),
+            DescriptionNeed::Required => read().map_err(|cause| {
+                io::Error::other(format!("its descriptions cannot be read: {cause}"))
+            }),
+        }
+    }
+
     /// Returns what a push wants of a table in a system; `None` for any other reader.
     fn batch_request(&self, crs: BodyCrs, geometries: &GeometryFacts) -> Option<BatchRequest> {
         self.run.wants_batches.then(|| {
@@ -163,11 +186,24 @@ impl Source {
     /// databases.
     pub fn file(path: impl AsRef<Path>) -> Self {
         let path = path.as_ref().to_owned();
+        let mut options = FileOptions {
+            is_for_push: true,
+            ..FileOptions::default()
+        };
+        let origin = tables::InputOrigin {
+            path: path.clone(),
+            options: options.clone(),
+            refusal: None,
+        };
         let source = Self::opened_by(files::shown(&path), move |opening| {
-            let source = files::single(&path, &FileOptions::default());
+            options.is_for_push = opening.run.wants_batches;
+            let source = files::single(&path, &options);
             (source.map_err(io::Error::other)?.open)(opening)
         });
-        source.of_file()
+        Self {
+            origin: Some(Arc::new(origin)),
+            ..source.of_file()
+        }
     }
 
     /// Returns the sources that a user means by a path: a file as for [`Source::file`], a directory of
@@ -266,6 +302,8 @@ impl Source {
             path_columns: PathColumns::default(),
             needs_all_rows: false,
             run: InputRun::default(),
+            origin: None,
+            table: None,
         }
     }
 

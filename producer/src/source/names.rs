@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use geoclaim_common::store::InputBucket;
+use geoclaim_common::{Setting, store::InputBucket};
 use geoclaim_geometry::Bbox;
 
 /// Text between the path of a file and the name of one of its layers, as QGIS writes it.
@@ -35,6 +35,10 @@ pub struct FileOptions {
     pub decimal_mark: Option<DecimalMark>,
     /// Columns of a CSV file that stay text although they look like numbers. Default: none.
     pub text_columns: Vec<String>,
+    /// Schema of a database whose tables a push takes. Default: that of the release before, or the only one with tables.
+    pub schema: Option<String>,
+    /// Whether the caller takes a table without geometry, and can take several tables.
+    pub(crate) is_for_push: bool,
 }
 
 /// Sign between the whole part of a number and its decimals.
@@ -56,13 +60,38 @@ pub fn split_layer(path: &Path) -> (&Path, Option<&str>) {
     parts.map_or((path, None), |(file, layer)| (Path::new(file), Some(layer)))
 }
 
-/// Returns the layer that the options name, or the only one.
+/// How a user can choose a layer of a file.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum LayerRank {
+    Spatial,
+    /// It has no geometry, so only a push takes it.
+    Plain,
+    /// The same, and only by its name.
+    Hidden,
+}
+
+/// Returns the layer that the options name, or the only one. One without geometry counts only if there is no other.
 pub(super) fn chosen<L>(
     mut layers: Vec<L>,
     name: impl Fn(&L) -> &String,
+    rank: impl Fn(&L) -> LayerRank,
     file: &Path,
     options: &FileOptions,
 ) -> Result<L, String> {
+    let is_named = |layer: &L| options.layer.as_ref() == Some(name(layer));
+    if !options.is_for_push
+        && layers
+            .iter()
+            .any(|it| is_named(it) && rank(it) != LayerRank::Spatial)
+    {
+        return Err("the layer has no geometries; only push takes such a table".to_owned());
+    }
+    let has_spatial = layers.iter().any(|it| rank(it) == LayerRank::Spatial);
+    layers.retain(|layer| match rank(layer) {
+        LayerRank::Spatial => true,
+        LayerRank::Plain => options.is_for_push && (options.layer.is_some() || !has_spatial),
+        LayerRank::Hidden => is_named(layer),
+    });
     let names = Vec::from_iter(layers.iter().map(|layer| &**name(layer)));
     let is_wanted = |at: &usize| options.layer.as_ref().is_none_or(|it| it == names[*at]);
     let wanted = Vec::from_iter((0..names.len()).filter(is_wanted));
@@ -77,10 +106,11 @@ pub(super) fn chosen<L>(
         _ => format!("it has several layers: {names:?}"),
     };
     let example = format!("{}{LAYER_SEPARATOR}{first}", file.display());
-    Err(format!(
-        "{cause}; name one, as in {}",
-        shell_word(example.as_ref())
-    ))
+    let problem = format!("{cause}; name one, as in {}", shell_word(example.as_ref()));
+    if options.is_for_push && options.layer.is_none() {
+        return Err(Setting::AllTables.after(problem + ", or take all tables"));
+    }
+    Err(problem)
 }
 
 /// Returns whether a file or folder of a dataset has data, unlike `_SUCCESS` or `.part-0.crc`.

@@ -10,7 +10,7 @@ use super::{FileOptions, OpenedText, Source};
 use crate::{
     identity::IdRule,
     parquet::{ParquetFeatures, ParquetReading, RemoteFile, cause_of, files_in_bucket},
-    read::with_conversion,
+    read::{NoteKind, with_conversion},
     table::{TableFacts, TableOutput},
 };
 
@@ -82,6 +82,7 @@ impl Source {
                 is_in_wgs84: !matches!(rule.declared, BodyCrs::Epsg(_)),
                 wraps_longitudes: opening.run.wraps_longitudes(),
                 carries_system: rule.takes_any,
+                needs_geometry: !opening.run.wants_batches,
                 id_column: match &opening.run.id_rule {
                     IdRule::Property(name) => Some(name),
                     _ => None,
@@ -92,6 +93,13 @@ impl Source {
             let features = ParquetFeatures::at_path(open()?, &reading);
             let features = features.map_err(|error| io::Error::other(cause_of(error)))?;
             let mut geometries = features.geometries();
+            if geometries.is_absent && opening.run.earlier.is_new {
+                let choice = format!(
+                    "{} has neither GeoParquet metadata nor a column of the type GEOMETRY, so it is a table without geometry",
+                    opening.name
+                );
+                opening.notes.add(NoteKind::Choice, choice);
+            }
             // WGS 84 is also what a file has by default, so the settings can overrule it.
             let named = geometries
                 .system
@@ -114,6 +122,8 @@ impl Source {
                 other_columns: vec![features.geometry_column().to_owned()],
                 unreadable_columns: Vec::new(),
                 guessed_columns: Vec::new(),
+                widths: Default::default(),
+                description: opening.described(|| Ok(features.description()))?,
             };
             let rows = match opening.batch_request(table.crs, &table.geometries) {
                 Some(request) => TableOutput::Batches(features.batches(request)),

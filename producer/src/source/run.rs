@@ -31,6 +31,22 @@ pub struct EarlierData {
     pub has_geojson: bool,
     /// Whether a source without a reference system counts as WGS 84, whatever its coordinates are.
     pub assumes_wgs84: bool,
+    /// Whether the dataset lacks the table so far.
+    pub is_new: bool,
+    /// Whether the descriptions of its tables are read.
+    pub descriptions: DescriptionNeed,
+}
+
+/// Whether a push needs the descriptions of its sources.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum DescriptionNeed {
+    /// They are not read.
+    #[default]
+    None,
+    /// They are only mentioned.
+    IfReadable,
+    /// They are released.
+    Required,
 }
 
 /// What the sources so far have had.

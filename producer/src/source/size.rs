@@ -72,7 +72,7 @@ fn lines_of(file: &Path) -> Option<u64> {
 /// Counts the rows of a table, but not those of a view, which can take as long as reading them.
 fn rows_of_geopackage(file: &Path, layer: Option<&str>) -> Option<u64> {
     let layers = gpkg::layers(file).ok()??;
-    let layer = layer.or(layers.first().map(String::as_str))?;
+    let layer = layer.or(layers.first().map(|it| &*it.0))?;
     let connection = gpkg::connect(file).ok()?;
     connection
         .table_exists(None, layer)

@@ -14,7 +14,7 @@ use super::{
     FileOptions, Source,
     decompress::Expansion,
     layers::{self, FileLayer},
-    names::{chosen, extension, is_data, shell_word},
+    names::{LAYER_SEPARATOR, LayerRank, chosen, extension, is_data, shell_word},
 };
 use crate::{read::START_BYTES, table::Batches};
 
@@ -59,8 +59,60 @@ pub(super) fn source(name: String, file: &Path, options: &FileOptions) -> Result
             ),
         });
     }
+    let layer = chosen(layers, |it| &it.0, |it| it.1.rank(), file, options)?.1;
+    Ok(source_of(name, layer, listing, options))
+}
+
+/// Returns the name of each table of an archive, whether it is one of all, and its source.
+pub(super) fn sources(
+    file: &Path,
+    options: &FileOptions,
+) -> Result<Vec<(String, bool, Source)>, String> {
+    let listing = ZipListing::of(file).map_err(damaged)?;
+    let mut layers = listing.layers(None)?;
+    for (index, member) in listing.names.iter().enumerate() {
+        let is_table = extension(member.as_ref()) == "csv" && member.split('/').all(is_data);
+        if is_table && layers.iter().all(|it| it.0 != *member) {
+            layers.push((member.clone(), ZippedLayer::Text(index)));
+        }
+    }
+    let table = |(name, layer): (String, ZippedLayer)| {
+        let shown = format!("{}{LAYER_SEPARATOR}{name}", file.display());
+        let name = match layer {
+            ZippedLayer::Text(_) => Path::new(&name)
+                .file_stem()
+                .unwrap_or_default()
+                .display()
+                .to_string(),
+            _ => name,
+        };
+        let is_listed = layer.rank() != LayerRank::Hidden;
+        (
+            name,
+            is_listed,
+            source_of(shown, layer, listing.clone(), options),
+        )
+    };
+    Ok(layers.into_iter().map(table).collect())
+}
+
+impl ZippedLayer {
+    fn rank(&self) -> LayerRank {
+        match self {
+            Self::Unpacked(layer, _) => layer.rank(),
+            _ => LayerRank::Spatial,
+        }
+    }
+}
+
+fn source_of(
+    name: String,
+    layer: ZippedLayer,
+    listing: ZipListing,
+    options: &FileOptions,
+) -> Source {
     let options = options.clone();
-    Ok(match chosen(layers, |(name, _)| name, file, &options)?.1 {
+    match layer {
         ZippedLayer::Text(index) => Source::of_text(name, &options, move |max_bytes| {
             let path = listing.path.clone();
             let unzip =
@@ -72,7 +124,8 @@ pub(super) fn source(name: String, file: &Path, options: &FileOptions) -> Result
             let (file, _folder) = listing.unpack(&member, &opening.spool.directory)?;
             let layer = layers::of(&file, "Shapefile")
                 .map_err(io::Error::other)?
-                .pop();
+                .pop()
+                .filter(|it| options.is_for_push || it.rank() == LayerRank::Spatial);
             let layer =
                 layer.ok_or_else(|| io::Error::other("it has no geometries; check the file"))?;
             layer.open(&options, opening, None)
@@ -80,7 +133,7 @@ pub(super) fn source(name: String, file: &Path, options: &FileOptions) -> Result
         ZippedLayer::Unpacked(layer, folder) => Source::of_layer(name, move |opening| {
             layer.open(&options, opening, Some(folder))
         }),
-    })
+    }
 }
 
 fn damaged(error: io::Error) -> String {
@@ -156,7 +209,10 @@ impl ZipListing {
         {
             others.retain(|(name, _)| extension(name.as_ref()) == "csv");
         }
-        Ok(if layers.is_empty() { others } else { layers })
+        if layers.iter().all(|it| it.1.rank() != LayerRank::Spatial) {
+            layers.extend(others);
+        }
+        Ok(layers)
     }
 
     /// Returns whether a file of JSON begins like GeoJSON, and not like metadata.

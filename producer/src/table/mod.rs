@@ -11,7 +11,11 @@ pub(crate) use typed::{BATCH, BatchHeads};
 pub(crate) use typed::{BatchBuilder, BatchRequest, TypedBatch, TypedBatches};
 pub(crate) use writer::{FeatureWriter, KeptGeometries, TableOutput};
 
-use geoclaim_common::{schema::Schema, system::ReferenceSystem, table::GeometryKind};
+use std::collections::BTreeMap;
+
+use geoclaim_common::{
+    description::TableDescription, schema::Schema, system::ReferenceSystem, table::GeometryKind,
+};
 use geoclaim_geometry::geojson::BodyCrs;
 
 /// What is known about lines of GeoJSON that were made from a table.
@@ -35,6 +39,10 @@ pub(crate) struct TableFacts {
     pub(crate) unreadable_columns: Vec<String>,
     /// See [`SourceFacts::guessed_columns`](crate::publish::table::SourceFacts::guessed_columns).
     pub(crate) guessed_columns: Vec<String>,
+    /// Most characters in the columns that declare a limit.
+    pub(crate) widths: BTreeMap<String, u32>,
+    /// Empty unless a push wants it.
+    pub(crate) description: TableDescription,
 }
 
 /// What a table says about its geometries, beyond what GeoJSON can hold.
@@ -46,6 +54,10 @@ pub struct GeometryFacts {
     pub kind: Option<GeometryKind>,
     /// Name of geodesic edges in GeoParquet; `None` for straight ones.
     pub edges: Option<&'static str>,
+    /// Whether the table has no geometry column. Only a push takes such a table.
+    pub is_absent: bool,
+    /// Name of that column.
+    pub column: Option<String>,
     /// The exact geometries of a table that gives only lines.
     pub(crate) kept: KeptGeometries,
 }

@@ -73,7 +73,7 @@ impl ReleaseFiles {
             self.release(&pointer.sha256).await?,
             next.unwrap_or_else(|| span.ends()),
         );
-        let is_there = release.table.has_tally(announced.tally)
+        let is_there = release.first_table().has_tally(announced.tally)
             && announced.is_at(span)
             && next == announced.offsets;
         Ok((!is_there).then(|| ReleaseAhead {

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use futures_util::TryStreamExt as _;
 use geoclaim_common::{
     Digest, Fault, FaultKind, Setting,
+    description::TableDescription,
     store::{self, Store, layout::RELEASES},
 };
 use object_store::{
@@ -19,7 +20,7 @@ use super::{
         manifest::PartFile,
         snapshots::{MANIFEST_BYTES, damaged, missing},
     },
-    manifest::{self, Release},
+    manifest::{self, Release, ReleasedTable},
 };
 
 /// Maximum size of the pointer and of other notes, in bytes.
@@ -254,8 +255,21 @@ impl ReleaseFiles {
             .collect())
     }
 
-    /// Stores a manifest or a list. Returns its digest.
-    pub(super) async fn put(&self, text: Vec<u8>) -> Result<String, Fault> {
+    /// Returns the descriptions of a table, which can be empty.
+    pub(crate) async fn description(
+        &self,
+        table: &ReleasedTable,
+    ) -> Result<TableDescription, Fault> {
+        let Some(digest) = &table.description else {
+            return Ok(TableDescription::default());
+        };
+        let (key, text) = self.verified(digest).await?;
+        let text = text.ok_or_else(|| missing(&key))?;
+        serde_json::from_slice(&text).map_err(|why| damaged(&key, &why))
+    }
+
+    /// Stores a manifest, a list or descriptions. Returns the digest.
+    pub(crate) async fn put(&self, text: Vec<u8>) -> Result<String, Fault> {
         let digest = Digest::of(&text).to_string();
         self.0
             .put(&self.0.by_digest(&digest, "json")?, text.into())
@@ -367,9 +381,8 @@ impl ReleaseFiles {
         }
     }
 
-    /// Returns the keys of all files that some releases need, the newest first, and for each the parts that
-    /// no later one has. The
-    /// change sets up to a base are needed only between these releases.
+    /// Returns the keys of all files that some releases need, the newest first, and for each of their tables the parts that
+    /// no later one has. The change sets up to a base are needed only between these releases.
     pub(crate) async fn keys_of(
         &self,
         releases: &[Release],
@@ -381,22 +394,27 @@ impl ReleaseFiles {
                 self.0.key(release.number),
                 self.0.by_digest(&release.digest, "json")?,
             ]);
-            let (table, mut parts) = (&release.table, Vec::new());
-            let sets = table
-                .changes
-                .iter()
-                .filter(|it| it.number > table.base.number.min(oldest));
-            for list in [&table.base.parts, &table.base.index]
-                .into_iter()
-                .chain(sets.map(|it| &it.parts))
-            {
-                if keys.insert(self.0.by_digest(list, "json")?) {
-                    for part in self.parts(list).await? {
-                        parts.extend(keys.insert(self.0.key_of(&part)?).then_some(part));
+            for table in &release.tables {
+                if let Some(digest) = &table.description {
+                    keys.insert(self.0.by_digest(digest, "json")?);
+                }
+                let mut parts = Vec::new();
+                let sets = table
+                    .changes
+                    .iter()
+                    .filter(|it| it.number > table.base.number.min(oldest));
+                for list in [&table.base.parts, &table.base.index]
+                    .into_iter()
+                    .chain(sets.map(|it| &it.parts))
+                {
+                    if keys.insert(self.0.by_digest(list, "json")?) {
+                        for part in self.parts(list).await? {
+                            parts.extend(keys.insert(self.0.key_of(&part)?).then_some(part));
+                        }
                     }
                 }
+                all.push(parts);
             }
-            all.push(parts);
         }
         Ok((keys, all))
     }

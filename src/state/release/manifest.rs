@@ -1,9 +1,13 @@
 //! Manifest of a release.
 
-use std::sync::Arc;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use geoclaim_common::{
-    Fault, FaultKind, Setting,
+    Digest, Fault, FaultKind, Setting, Timestamp,
+    description::{self, About, TableDescription},
     schema::SchemaColumn,
     system::{ReferenceSystem, WGS_84},
     table::{BinaryText, Column, RowDigest, Rows, Spelling},
@@ -11,6 +15,8 @@ use geoclaim_common::{
 use geoclaim_consumer::{areas::AreaSet, sink::table::TableShape};
 use geoclaim_producer::IdRule;
 use serde::{Deserialize, Serialize};
+
+use super::super::snapshots::MANIFEST_BYTES;
 
 /// Version of the manifest and its files.
 const FORMAT: u32 = 2;
@@ -34,7 +40,31 @@ pub(crate) struct Release {
     /// Time of writing, in milliseconds since 1970.
     pub(crate) written_ms: i64,
     pub(crate) message: String,
-    pub(crate) table: ReleasedTable,
+    pub(crate) about: About,
+    pub(crate) rules: DatasetRules,
+    /// At least one. Each has another name.
+    pub(crate) tables: Vec<ReleasedTable>,
+}
+
+/// What the next push remembers for all tables.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct DatasetRules {
+    /// Whether the descriptions of the source are released.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) describes: bool,
+    /// The texts that the publisher has given.
+    #[serde(skip_serializing_if = "About::is_empty")]
+    pub(crate) given: About,
+    /// Schema of the tables that come from a database.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) schema: Option<String>,
+    /// A short digest of the name of each table that the publisher has left out.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) passed: Vec<String>,
+    /// By such a digest, the rules of each table that has gone, and that had left-out columns.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) gone: BTreeMap<String, InputRules>,
 }
 
 /// A release as its file has it. In format 1, the members of its only table stand beside these.
@@ -46,6 +76,10 @@ struct StoredRelease {
     parent: Option<String>,
     written_ms: i64,
     message: String,
+    #[serde(default, skip_serializing_if = "About::is_empty")]
+    about: About,
+    #[serde(default, skip_serializing_if = "DatasetRules::is_empty")]
+    dataset_rules: DatasetRules,
     #[serde(default)]
     tables: Vec<ReleasedTable>,
 }
@@ -56,10 +90,13 @@ pub(crate) struct ReleasedTable {
     /// Whether its parts have envelopes instead of typed columns.
     #[serde(skip)]
     pub(crate) is_format_1: bool,
-    /// Empty for the only table of a dataset, which has the name of that.
+    /// Empty if the whole input is this table. It then goes by the name of its dataset.
     #[serde(default)]
     pub(crate) name: String,
     pub(crate) schema: TableShape,
+    /// File with its descriptions, if it has any.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) description: Option<String>,
     /// Whether a rollback or a sweep has taken its rows from a release of format 1.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_from_format_1: bool,
@@ -129,7 +166,7 @@ pub(crate) struct Base {
 pub(crate) struct ChangeSet {
     /// Number of the later release.
     pub(crate) number: u64,
-    /// Manifest of the earlier one.
+    /// What the table was before: its [version](ReleasedTable::version), or without one the manifest of the earlier release.
     pub(crate) parent: String,
     /// List of the parts, in spatial order.
     pub(crate) parts: String,
@@ -192,7 +229,9 @@ impl Release {
             parent: self.parent.clone(),
             written_ms: self.written_ms,
             message: self.message.clone(),
-            tables: vec![self.table.clone()],
+            about: self.about.clone(),
+            dataset_rules: self.rules.clone(),
+            tables: self.tables.clone(),
         };
         serde_json::to_vec(&stored).unwrap_or_default()
     }
@@ -210,12 +249,15 @@ impl Release {
                 ..decode(text, &damaged)?
             }];
         }
-        let table = match <[_; 1]>::try_from(stored.tables) {
-            Ok([only]) => only,
-            Err(all) if all.is_empty() => return Err(damaged(&"it has no table")),
-            Err(_) => return Err(needs_upgrade("it has several tables")),
-        };
-        if let Some(column) = table.columns().iter().find(|it| !it.kind.is_valid()) {
+        let names = BTreeSet::from_iter(stored.tables.iter().map(|it| &*it.name));
+        if names.is_empty() {
+            return Err(damaged(&"it has no table"));
+        }
+        if names.len() < stored.tables.len() || (names.len() > 1 && names.contains("")) {
+            return Err(damaged(&"its tables lack names of their own"));
+        }
+        let mut columns = stored.tables.iter().flat_map(|it| it.columns().to_vec());
+        if let Some(column) = columns.find(|it| !it.kind.is_valid()) {
             return Err(damaged(&format_args!(
                 "the type of the column {:?} is impossible",
                 column.name
@@ -228,17 +270,41 @@ impl Release {
             parent: stored.parent,
             written_ms: stored.written_ms,
             message: stored.message,
-            table,
+            about: stored.about,
+            rules: stored.dataset_rules,
+            tables: stored.tables,
         })
     }
 
-    /// Returns the change sets after an earlier release, if the manifest has them.
-    pub(crate) fn since(&self, digest: &str) -> Option<&[ChangeSet]> {
-        let changes = &self.table.changes;
-        let first = changes.iter().position(|it| it.parent == digest);
-        first
-            .map(|at| &changes[at..])
-            .or((self.digest == digest).then_some(&[]))
+    /// Returns the table of a dataset that has only one, as each one with a topic has.
+    pub(crate) fn first_table(&self) -> &ReleasedTable {
+        &self.tables[0]
+    }
+
+    pub(crate) fn table(&self, name: &str) -> Option<&ReleasedTable> {
+        self.tables.iter().find(|it| it.name == name)
+    }
+
+    pub(crate) fn has_names(&self) -> bool {
+        !self.first_table().name.is_empty()
+    }
+
+    pub(crate) fn names(&self) -> Vec<String> {
+        self.tables.iter().map(|it| it.name.clone()).collect()
+    }
+
+    /// Returns one of its tables as the [parent](ChangeSet::parent) of the next change set.
+    pub(crate) fn parent<'a>(&self, table: &'a ReleasedTable) -> (&'a ReleasedTable, String) {
+        (
+            table,
+            table.version().unwrap_or_else(|| self.digest.clone()),
+        )
+    }
+
+    /// Returns the line with which the description of a layer names this release.
+    pub(crate) fn stamp(&self, dataset: &str) -> String {
+        let time = Timestamp::from_millis(self.written_ms).to_rfc3339();
+        description::stamp(dataset, self.number, &time)
     }
 }
 
@@ -250,6 +316,7 @@ impl ReleasedTable {
             has_own_boxes: schema.system.check_transformable().is_err(),
             name: String::new(),
             schema,
+            description: None,
             is_from_format_1: false,
             rules,
             tally: ReleaseTally::default(),
@@ -281,9 +348,19 @@ impl ReleasedTable {
             .cloned()
             .map(SchemaColumn::of)
             .collect();
+        table.name.clone_from(&self.name);
+        table.description.clone_from(&self.description);
         table.has_own_boxes = self.has_own_boxes;
         table.is_from_format_1 = self.has_values_of_format_1();
         table
+    }
+
+    /// Returns the table for a later release that leaves it alone.
+    pub(crate) fn unchanged(&self) -> Self {
+        Self {
+            counts: ReleaseCounts::default(),
+            ..self.clone()
+        }
     }
 
     /// Lets a result in WGS 84 hold the parts of projected features that are cut at the antimeridian.
@@ -296,12 +373,13 @@ impl ReleasedTable {
         }
     }
 
-    /// Returns the form of some areas that its rows are compared with.
+    /// Returns the form of some areas that its rows are compared with; `None` if it is taken whole.
     pub(crate) fn areas_for(
         &self,
         areas: Option<&Arc<AreaSet>>,
     ) -> Result<Option<Arc<AreaSet>>, Fault> {
         areas
+            .filter(|_| !self.schema.lacks_geometry)
             .map(|it| it.for_table(&self.schema.system, self.has_own_boxes))
             .transpose()
     }
@@ -311,8 +389,9 @@ impl ReleasedTable {
         self.is_format_1 || self.is_from_format_1
     }
 
-    /// Returns whether it has the shape and the rules of another table, as far as its format records them.
-    pub(crate) fn describes(&self, other: &Self) -> bool {
+    /// Returns whether it has the shape and the rules of another table, as far as its format records them. The name of
+    /// the geometry column and the widths count only `with_details`, because the same table has others in each format.
+    pub(crate) fn describes(&self, other: &Self, with_details: bool) -> bool {
         let is_same = if self.has_values_of_format_1() {
             let mut recorded = other.schema.of_copy().straight();
             recorded.system = ReferenceSystem::of_code(recorded.system.epsg);
@@ -324,8 +403,10 @@ impl ReleasedTable {
                 recorded.heights = self.schema.heights;
             }
             self.schema.of_copy() == recorded
-        } else {
+        } else if with_details {
             self.schema == other.schema
+        } else {
+            self.schema.without_details() == other.schema.without_details()
         };
         is_same && self.rules == other.rules
     }
@@ -342,11 +423,60 @@ impl ReleasedTable {
         tally.is_some_and(|it| it == self.tally || Some(it) == self.earlier_tally)
     }
 
+    /// Returns a digest that changes with the files of a named table. Such a table gets no change set from a release
+    /// that leaves it alone.
+    pub(crate) fn version(&self) -> Option<String> {
+        let sets = self.since_base().iter().map(|it| &*it.parts);
+        let lists = String::from_iter(std::iter::once(&*self.base.parts).chain(sets));
+        (!self.name.is_empty()).then(|| Digest::of(lists.as_bytes()).to_string())
+    }
+
+    /// Names the file for some descriptions, and returns its text; `None` if they are empty.
+    pub(crate) fn describe(
+        &mut self,
+        description: &TableDescription,
+    ) -> Result<Option<Vec<u8>>, Fault> {
+        let text =
+            (!description.is_empty()).then(|| serde_json::to_vec(description).unwrap_or_default());
+        if text
+            .as_ref()
+            .is_some_and(|it| it.len() as u64 > MANIFEST_BYTES)
+        {
+            return Err(Fault::malformed(format!(
+                "cannot push the descriptions of a table: they have more than {MANIFEST_BYTES} bytes; remove its largest styles"
+            )));
+        }
+        self.description = text.as_ref().map(|it| Digest::of(it).to_string());
+        Ok(text)
+    }
+
+    /// Returns the change sets that lead from one [state](ChangeSet::parent) to the present one, `now`, if it has them.
+    pub(crate) fn since(&self, earlier: &str, now: &str) -> Option<&[ChangeSet]> {
+        if earlier == now {
+            return Some(&[]);
+        }
+        let first = self.changes.iter().rposition(|it| it.parent == earlier)?;
+        Some(&self.changes[first..])
+    }
+
     /// Returns the change sets after the base.
     pub(crate) fn since_base(&self) -> &[ChangeSet] {
         &self.changes[self
             .changes
             .partition_point(|it| it.number <= self.base.number)..]
+    }
+}
+
+impl DatasetRules {
+    fn is_empty(&self) -> bool {
+        *self == Self::default()
+    }
+
+    /// Returns whether they differ in nothing that is worth a release.
+    pub(crate) fn is_like(&self, other: &Self) -> bool {
+        self.describes == other.describes
+            && self.given == other.given
+            && self.schema == other.schema
     }
 }
 

@@ -44,7 +44,7 @@ pub(crate) use files::{ReleaseFiles, ReleasePointer, check_name, datasets, no_da
 pub(crate) use from_geojson::{feature_head, scan_feature, spelled, typed, untyped, with_spelled};
 pub(crate) use lazy::{BatchTaker, LazyBatch};
 pub(crate) use manifest::{
-    ChangeSet, InputRules, Release, ReleaseTally, ReleasedTable, spelling_of,
+    ChangeSet, DatasetRules, InputRules, Release, ReleaseTally, ReleasedTable, spelling_of,
 };
 pub(crate) use place::{feature_of_geometry, straight, straight_rows, widened};
 pub(crate) use rewrite::{LARGE_BYTES, Rewrite, RowProblem};

@@ -115,6 +115,9 @@ fn boxes_of(rows: &Rows, kind: &CellType) -> Result<ArrayRef> {
 /// Returns the metadata of GeoParquet, unless the rows have curves or measures, which that does not allow. It names no
 /// covering, because a row without a geometry can have a box.
 fn geo(rows: &Rows, shape: &TableShape, name: &str) -> Option<String> {
+    if shape.lacks_geometry {
+        return None;
+    }
     let kinds = BTreeSet::from_iter(
         rows.geometries
             .iter()

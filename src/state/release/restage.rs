@@ -15,7 +15,7 @@ use super::{
     files::ReleaseFiles,
     format_1::FeatureBatch,
     lazy::{BatchTaker, LazyBatch},
-    manifest::{Release, ReleasedTable},
+    manifest::ReleasedTable,
     staged::{Basis, StagedRows, StagedTable, Staging},
 };
 
@@ -91,15 +91,20 @@ impl Restaging {
 }
 
 impl ReleaseFiles {
-    /// Stages all features of a release.
-    pub(crate) fn staged(&self, release: &Release, worker: &Worker) -> Result<StagedTable, Fault> {
+    /// Stages all features of a table in the release with a number.
+    pub(crate) fn staged(
+        &self,
+        table: &ReleasedTable,
+        number: u64,
+        worker: &Worker,
+    ) -> Result<StagedTable, Fault> {
         let source = SourceFacts {
-            name: format!("release {}", release.number),
+            name: format!("release {number}"),
             ..SourceFacts::default()
         };
         let shared = Restaging {
             files: self.clone(),
-            table: release.table.clone(),
+            table: table.clone(),
             source: Arc::new(source),
             spool: worker.spool().clone(),
         };
@@ -108,7 +113,7 @@ impl ReleaseFiles {
             working: OrderedWork::new(worker),
             staging: Staging::new(worker),
         };
-        self.each_in_region(&release.table, None, worker, &mut restager)?;
+        self.each_in_region(table, None, worker, &mut restager)?;
         restager.flush()?;
         restager.staging.finish()
     }

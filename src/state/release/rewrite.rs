@@ -239,24 +239,12 @@ fn take_until(earlier: &mut BatchCursor<'_>, end: u64) -> Result<Vec<EarlierRow>
 }
 
 impl ReleaseFiles {
-    /// Writes the features of a release as a new base. Returns the release after it, which needs no older file.
+    /// Writes the features of a release as new bases. Returns the release after it, which needs no older file.
     pub(crate) fn compacted(&self, release: &Release, worker: &Worker) -> Result<Release, Fault> {
-        let settings = PublishSettings {
-            zstd_level: Some(geoclaim_common::encoding::LEVEL),
-            body_bytes: u64::MAX,
-            spool: worker.spool().clone(),
-            ..PublishSettings::default()
-        };
-        let staged = self.staged(release, worker)?;
-        let comparison = staged.compare_with(&staged, worker)?;
-        let mut table = release.table.upgraded();
-        table.tally = staged.tally;
-        table.counts = Default::default();
-        table.earlier_tally = release.table.tally_of_format_1();
-        let mut writer = TableWriter::of_compaction(table, release, &settings, worker);
-        Rewrite::new(staged, comparison, writer.table(), &settings, true)
-            .run(&mut writer, worker)?;
-        let bodies = BodyStorage::new(&self.0.store, &settings, false);
+        let tables = release.tables.iter().map(|table| match table.since_base() {
+            [] => Ok(table.unchanged()),
+            _ => self.compacted_table(table, release, worker),
+        });
         Ok(Release {
             number: release.number + 1,
             parent: Some(release.digest.clone()),
@@ -264,8 +252,33 @@ impl ReleaseFiles {
                 "the features of release {}, without older data",
                 release.number
             ),
-            table: writer.store(self, &bodies, worker)?.table,
+            tables: tables.collect::<Result<_, _>>()?,
             ..release.clone()
         })
+    }
+
+    fn compacted_table(
+        &self,
+        old: &ReleasedTable,
+        release: &Release,
+        worker: &Worker,
+    ) -> Result<ReleasedTable, Fault> {
+        let settings = PublishSettings {
+            zstd_level: Some(geoclaim_common::encoding::LEVEL),
+            body_bytes: u64::MAX,
+            spool: worker.spool().clone(),
+            ..PublishSettings::default()
+        };
+        let staged = self.staged(old, release.number, worker)?;
+        let comparison = staged.compare_with(&staged, worker)?;
+        let mut table = old.upgraded();
+        table.tally = staged.tally;
+        table.earlier_tally = old.tally_of_format_1();
+        let place = (release.number + 1, release.parent(old));
+        let mut writer = TableWriter::of_compaction(table, place, &settings, worker);
+        Rewrite::new(staged, comparison, writer.table(), &settings, true)
+            .run(&mut writer, worker)?;
+        let bodies = BodyStorage::new(&self.0.store, &settings, false);
+        Ok(writer.store(self, &bodies, worker)?.table)
     }
 }

@@ -24,7 +24,7 @@ use super::{
     },
     claims::{BodyStorage, GeometryClaim, large_bytes},
     files::ReleaseFiles,
-    manifest::{Base, ChangeSet, Release, ReleasedTable},
+    manifest::{Base, ChangeSet, ReleasedTable},
     part,
     place::{by_place, edges_of, for_box, joined},
 };
@@ -62,7 +62,7 @@ struct PartList {
 pub(crate) struct TableWriter {
     /// It has the base and the change sets that stay.
     table: ReleasedTable,
-    /// Number of the release, and the digest of the one before.
+    /// Number of the release, and the [parent](ChangeSet::parent) of its change set.
     number: u64,
     parent: String,
     settings: PublishSettings,
@@ -95,17 +95,18 @@ fn extends(before: &ReleasedTable, now: &ReleasedTable) -> bool {
     !before.is_format_1
         && before.is_from_format_1 == now.is_from_format_1
         && before.schema.system == now.schema.system
+        && before.schema.lacks_geometry == now.schema.lacks_geometry
         && before.schema.edges == now.schema.edges
         && before.has_own_boxes == now.has_own_boxes
         && before.columns().iter().all(stays)
 }
 
 impl TableWriter {
-    /// Creates the writer of a table, which has its counts and its tally. `parent` is the release that its rows were
-    /// compared with. Without `needs_base`, a new base is made only if it pays.
+    /// Creates the writer of a table, which has its counts and its tally. `parent` is the table that its rows were
+    /// compared with, and its [state](ChangeSet::parent). Without `needs_base`, a new base is made only if it pays.
     pub(crate) fn new(
         mut table: ReleasedTable,
-        (number, parent): (u64, Option<&Release>),
+        (number, parent): (u64, Option<(&ReleasedTable, String)>),
         needs_base: bool,
         settings: &PublishSettings,
         worker: &Worker,
@@ -113,22 +114,24 @@ impl TableWriter {
         let changes = table.counts.sum();
         let features = table.tally.features;
         // With more changes, a copy reads its whole region for little more, and the set is saved.
-        let parent = parent.filter(|it| 2 * changes <= features && extends(&it.table, &table));
+        let (parent, state) = parent
+            .filter(|it| 2 * changes <= features && extends(it.0, &table))
+            .unzip();
         let keeps_base = parent.is_some_and(|parent| {
-            let sets = parent.table.since_base();
+            let sets = parent.since_base();
             !needs_base
                 && sets.len() < SETS
                 && 4 * (changes + sets.iter().map(|it| it.rows).sum::<u64>()) <= features
         });
-        let earlier = parent.map_or(&[][..], |it| &it.table.changes);
+        let earlier = parent.map_or(&[][..], |it| &it.changes);
         table.changes = earlier[earlier.len().saturating_sub(SETS - 1)..].to_vec();
-        table.base = parent.map(|it| it.table.base.clone()).unwrap_or_default();
+        table.base = parent.map(|it| it.base.clone()).unwrap_or_default();
         table.extent = None;
         table.body_bytes = 0;
         Self {
             table,
             number,
-            parent: parent.map(|it| it.digest.clone()).unwrap_or_default(),
+            parent: state.unwrap_or_default(),
             settings: settings.clone(),
             base: (!keeps_base).then(|| {
                 (
@@ -145,17 +148,11 @@ impl TableWriter {
     /// Creates the writer of a base for the features of a release, with an empty change set after it.
     pub(super) fn of_compaction(
         table: ReleasedTable,
-        release: &Release,
+        (number, parent): (u64, (&ReleasedTable, String)),
         settings: &PublishSettings,
         worker: &Worker,
     ) -> Self {
-        let mut writer = Self::new(
-            table,
-            (release.number + 1, Some(release)),
-            true,
-            settings,
-            worker,
-        );
+        let mut writer = Self::new(table, (number, Some(parent)), true, settings, worker);
         writer.table.changes.clear();
         writer
     }
@@ -163,6 +160,16 @@ impl TableWriter {
     /// Also collects the changes for a topic.
     pub(crate) fn collect_events(&mut self, worker: &Worker) {
         self.events = Some(RowSort::new(by_id, worker.spool()));
+    }
+
+    /// Moves the rows that wait in memory to its temporary files, while other tables are prepared.
+    pub(crate) fn rest(&mut self) -> Result<(), Fault> {
+        let base = self
+            .base
+            .iter_mut()
+            .flat_map(|(parts, index)| [&mut parts.sorter, index]);
+        let set = self.set.iter_mut().map(|it| &mut it.sorter);
+        base.chain(set).try_for_each(RowSort::rest)
     }
 
     pub(crate) fn table(&self) -> &ReleasedTable {

@@ -113,7 +113,7 @@ fn job(args: &ConsumeArgs, connection: &Connection) -> Result<ConsumeJob, Failur
         .areas(areas)
         .given(args.areas.file(), ConsumeJob::reload_areas)
         .given(args.filters.of_areas()?, ConsumeJob::reload_areas_where)
-        .given(args.filters.of_features()?, ConsumeJob::filter)
+        .given(args.filters.of_stream()?, ConsumeJob::filter)
         .given(args.group.as_ref(), ConsumeJob::group)
         .given(args.consumer.as_ref(), ConsumeJob::name)
         .when(args.until_end, ConsumeJob::until_end)

@@ -1,6 +1,6 @@
 //! `geoclaim verify`.
 
-use std::process::ExitCode;
+use std::{path::Path, process::ExitCode};
 
 use clap::{Arg, Args};
 use geoclaim::{
@@ -35,6 +35,7 @@ pub(crate) struct VerifyArgs {
 /// Hides an option of `consume` that has no effect here. It is accepted, so that one command line
 /// serves both commands.
 pub(crate) fn without_effect(option: Arg) -> Arg {
+    let option = crate::args::tables::for_datasets(option);
     let headings = ["Replay", "Clipped copies", "Another topic"];
     let names = [
         "until_end",
@@ -100,6 +101,13 @@ pub(crate) async fn run(args: VerifyArgs) -> Result<ExitCode, Failure> {
     }
     if pulled.is_empty() {
         if consume.areas.value().is_none() {
+            if let SinkUrl::GeoPackage(file) = &consume.sink
+                && !Path::new(file).exists()
+            {
+                return Err(Failure::misuse(format!(
+                    "cannot verify {file}: no such file; check the path"
+                )));
+            }
             consume.areas.read()?;
         }
         let connection = consume.connection.connect()?;
@@ -125,12 +133,14 @@ async fn pulled_layers(args: &ConsumeArgs) -> Result<Vec<PullJob>, Failure> {
         args.sink.clone(),
         args.connection.optional_store(),
         topic,
-    )
-    .given(args.layer.as_deref().or(default), PullJob::layer)
-    .given(args.filters.of_features()?, PullJob::filter)
-    .when(args.clip, |job| job.clip(true))
-    .settings(args.settings()?)
-    .on_notice(output::notice);
+    );
+    let job = args
+        .filters
+        .applied_to(job)?
+        .given(args.layer.as_deref().or(default), PullJob::layer)
+        .when(args.clip, |job| job.clip(true))
+        .settings(args.settings()?)
+        .on_notice(output::notice);
     let jobs = match job.for_pulled_layers().await {
         // The verification of a consumer reports what is wrong with its sink.
         Err(_) if aoi.is_some() => Vec::new(),
@@ -151,12 +161,21 @@ fn report(mut verified: Verified, consume: &ConsumeArgs, repair: bool) -> Result
             is_equal,
             verified: &verified,
         })?,
-        false => print(&verified, repair),
+        false if verified.tables.is_empty() => print(&verified, repair),
+        false => {
+            verified.tables.iter().for_each(print_differences);
+            print_advice(&verified, repair);
+        }
     }
     Ok(is_equal)
 }
 
 fn print(verified: &Verified, repair: bool) {
+    print_differences(verified);
+    print_advice(verified, repair);
+}
+
+fn print_differences(verified: &Verified) {
     let features = |count| output::counted(count, "feature", "features");
     let copy = match &verified.layer {
         Some(layer) => format!("the layer {}", output::one_line(layer)),
@@ -207,6 +226,10 @@ fn print(verified: &Verified, repair: bool) {
             output::line(&format!("{} {what}", features(count)));
         }
     }
+    verified
+        .layer_flaw
+        .iter()
+        .for_each(|flaw| output::line(flaw));
     if let Some(flaw) = &verified.index_flaw {
         let flaw = output::printable(flaw);
         output::line(&format!("the spatial index is wrong: {flaw}"));
@@ -220,6 +243,9 @@ fn print(verified: &Verified, repair: bool) {
             "columns of your own, which are not compared: {names}"
         ));
     }
+}
+
+fn print_advice(verified: &Verified, repair: bool) {
     if let Some(release) = verified.release {
         let advice = match verified.behind {
             Some(0) if verified.is_equal() => String::new(),

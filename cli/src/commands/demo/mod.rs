@@ -69,7 +69,9 @@ impl DemoArgs {
                 "cannot read standard input: the demo reads its input twice; name a file",
             ));
         }
-        sources(&self.files, &FileOptions::default())
+        sources(&self.files, &FileOptions::default(), |path, options| {
+            geoclaim::Source::files(path, options)
+        })
     }
 }
 

@@ -20,7 +20,11 @@ pub(super) fn each_box(
     mut visit: impl FnMut(i64, Edges) -> Result<()>,
 ) -> Result<()> {
     let LayerConnection { file, tables } = connection;
-    let (features, key, geom) = (connection.features(), tables.key(), tables.geometry());
+    let (features, key, geom) = (
+        connection.features(),
+        tables.key(),
+        tables.quoted_geometry(),
+    );
     // Of a large geometry, only the header is read: it can have hundreds of megabytes.
     let select = format!(
         "SELECT {key}, CASE WHEN length({geom}) < 8192 THEN {geom} END FROM {features}
@@ -33,7 +37,8 @@ pub(super) fn each_box(
         let blob = match row.get_ref(1)?.as_blob_or_null()? {
             Some(blob) => blob,
             None => {
-                let blob = file.blob_open(MAIN_DB, tables.name(), geom, number, true)?;
+                let blob =
+                    file.blob_open(MAIN_DB, tables.name(), tables.geometry(), number, true)?;
                 blob.read_at_exact(&mut header, 0)?;
                 &header
             }

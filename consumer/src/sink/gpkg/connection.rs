@@ -68,6 +68,12 @@ impl<'c> LayerConnection<'c> {
         self.query_row(has, [self.tables.name_of(table)], |row| row.get(0))
     }
 
+    /// Returns whether the layer is pulled, and has its bookkeeping under [hidden](LayerTables::hidden) names.
+    pub(super) fn has_hidden_bookkeeping(self) -> Result<bool> {
+        let name = self.tables.hidden().name_of("geoclaim_pull");
+        self.file.table_exists(None, &*name)
+    }
+
     pub(super) fn has_column(self, table: &str, column: &str) -> Result<bool> {
         let has = "SELECT count(*) > 0 FROM pragma_table_xinfo(?1) WHERE name = ?2 COLLATE NOCASE";
         self.query_row(has, [&self.tables.name_of(table), column], |row| row.get(0))

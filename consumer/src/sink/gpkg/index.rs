@@ -223,9 +223,11 @@ fn create_trigger(
     let trigger = quoted(&format!("{name}_{end}"));
     // Names of users come last, because they can contain the words that are replaced.
     let filled = |text: String, (word, table): (&str, &str)| {
-        let text = text.replace("geom", tables.geometry());
-        let pieces = text.split("fid").map(|it| it.replace(word, table));
-        Vec::from_iter(pieces).join(&tables.key())
+        let with_key = |text: &str| {
+            let pieces = text.split("fid").map(|it| it.replace(word, table));
+            Vec::from_iter(pieces).join(&tables.key())
+        };
+        Vec::from_iter(text.split("geom").map(with_key)).join(&tables.quoted_geometry())
     };
     let event = filled(event.replace("PLACED", PLACED), ("LAYER", &layer));
     let action = filled(action.replace("ENTER", ENTER), ("RTREE", &rtree));

@@ -176,7 +176,7 @@ pub(super) fn prepare(
     };
     if !connection.has_table("features")? {
         create(connection)?;
-    } else if connection.has_table("geoclaim_pull")? {
+    } else if connection.has_table("geoclaim_pull")? || connection.has_hidden_bookkeeping()? {
         return Ok(Err(tables.kept_by("pull")));
     } else if !is_our_layer(connection)? {
         return Ok(Err(tables.taken()));
@@ -221,7 +221,14 @@ pub(super) fn make_room(connection: LayerConnection<'_>) -> Result<()> {
         file.pragma_update(None, "user_version", USER_VERSION)?;
     }
     file.execute_batch(&tables.dropping_bookkeeping())?;
+    file.execute_batch(&tables.hidden().dropping_bookkeeping())?;
     index::remove(connection)?;
+    forget_layer(connection)
+}
+
+/// Removes a layer from the tables of the standard.
+pub(super) fn forget_layer(connection: LayerConnection<'_>) -> Result<()> {
+    let LayerConnection { file, tables } = connection;
     for catalog in CATALOGS {
         if file.table_exists(None, catalog)? {
             let forget = format!("DELETE FROM {catalog} WHERE table_name = ?1 COLLATE NOCASE");

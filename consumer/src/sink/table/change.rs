@@ -8,7 +8,10 @@ use geoclaim_common::{
 };
 use serde::{Deserialize, Serialize};
 
-use super::shape::{TableKey, TableShape};
+use super::{
+    described::{LayerDescription, WrittenDescriptions},
+    shape::{TableKey, TableShape},
+};
 use crate::sink::RowDifference;
 
 /// Number of features of each kind that a comparison names.
@@ -47,6 +50,9 @@ pub struct TableStatus {
     pub shape: TableShape,
     /// Text that changes when the table or its bookkeeping is replaced.
     pub(in crate::sink) identity: String,
+    /// The descriptions that it has written.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(in crate::sink) described: WrittenDescriptions,
     /// Whether both are still those of the last writer, and the table has all its columns.
     #[serde(skip)]
     pub is_intact: bool,
@@ -150,6 +156,12 @@ pub struct TableChange<'a> {
     pub scope: RowScope,
     /// Returns the rows, each time it is called.
     pub rows: &'a (dyn Fn() -> TableRows<'a> + Sync),
+    /// Whether there are any.
+    pub has_rows: bool,
+    /// What explains the table.
+    pub description: LayerDescription<'a>,
+    /// Whether the bookkeeping of a GeoPackage gets names that GDAL never lists.
+    pub hides_bookkeeping: bool,
     /// Place for temporary files.
     pub spool: &'a Spool,
     /// Is told again and again who keeps the table locked. An error ends the wait.
@@ -175,6 +187,8 @@ pub struct TableDifferences {
     pub own_columns: Vec<String>,
     /// What is wrong with the spatial index.
     pub index_flaw: Option<String>,
+    /// After a write, a sentence for each description that the table has not got.
+    pub remarks: Vec<String>,
 }
 
 impl TableDifferences {
@@ -206,12 +220,18 @@ impl TableChange<'_> {
     }
 
     /// Returns the text of the status after the change.
-    pub(in crate::sink) fn status(&self, layer: &str, identity: String) -> Option<String> {
+    pub(in crate::sink) fn status(
+        &self,
+        layer: &str,
+        identity: String,
+        described: WrittenDescriptions,
+    ) -> Option<String> {
         let status = TableStatus {
             layer: layer.to_owned(),
             note: self.note?.to_owned(),
             shape: self.shape.clone(),
             identity,
+            described,
             is_intact: true,
         };
         serde_json::to_string(&status).ok()

@@ -86,7 +86,10 @@ impl TableColumns {
     pub(in crate::sink) fn renamings(&self, old: &TableLayout, new: &TableLayout) -> Vec<Renaming> {
         let old_id = &old.id_column().name;
         let new_id = &new.id_column().name;
-        let mut jobs = vec![(&old.geometry, &new.geometry), (&old.key.0, &new.key.0)];
+        let geometry =
+            (old.has_geometry && new.has_geometry).then_some((&old.geometry, &new.geometry));
+        let mut jobs = Vec::from_iter(geometry);
+        jobs.push((&old.key.0, &new.key.0));
         if *old_id != old.key.0 {
             jobs.push((old_id, new_id));
         }

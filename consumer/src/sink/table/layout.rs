@@ -1,9 +1,10 @@
 //! Names and types that the columns of a shape have in a database, and the values of a row for them.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet};
 
 use geoclaim_common::{
     Fault, FaultKind,
+    description::{ColumnDescription, TableDescription},
     schema::ColumnType,
     table::{Cell, JsonWriter, Spelling, TimeStyle},
 };
@@ -15,6 +16,9 @@ use super::{
 
 /// Maximum length of a name in PostgreSQL, in bytes.
 const NAME_BYTES: usize = 63;
+
+/// Largest width of text that PostgreSQL takes.
+const MOST_WIDTH: u32 = 10 << 20;
 
 /// Columns that each table of PostgreSQL has.
 const SYSTEM_COLUMNS: [&str; 6] = ["tableoid", "xmin", "cmin", "xmax", "cmax", "ctid"];
@@ -31,7 +35,7 @@ pub(in crate::sink) struct TableColumn {
     pub(in crate::sink) name: String,
     pub(in crate::sink) kind: ColumnType,
     /// Its type, as the catalog of the database writes it.
-    pub(in crate::sink) declared: &'static str,
+    pub(in crate::sink) declared: String,
 }
 
 /// Columns of a table.
@@ -41,8 +45,9 @@ pub(in crate::sink) struct TableLayout {
     pub(in crate::sink) columns: Vec<TableColumn>,
     /// Name of the primary key, and its index in `columns` unless the database fills it.
     pub(in crate::sink) key: (String, Option<usize>),
-    /// Name of the geometry column. It needs no quotes.
+    /// Name of the geometry column, or the one that it would have.
     pub(in crate::sink) geometry: String,
+    pub(in crate::sink) has_geometry: bool,
     /// Index of the column with the ids.
     id: usize,
     /// Whether that is no column of the source.
@@ -127,10 +132,23 @@ impl TableLayout {
         let mut column = |name: &str, kind| TableColumn {
             name: dialect.free_name(name, &mut taken),
             kind,
-            declared: dialect.declared(kind),
+            declared: dialect.declared(kind).to_owned(),
         };
         let mut columns = Vec::from_iter(shape.columns.iter().map(|it| column(&it.name, it.kind)));
         let is_sqlite = dialect == Dialect::Sqlite;
+        for (column, of_source) in columns.iter_mut().zip(&shape.columns) {
+            match shape.widths.get(&of_source.name) {
+                Some(width @ 1..=MOST_WIDTH) if column.kind == ColumnType::Text => {
+                    let name = if is_sqlite {
+                        "TEXT"
+                    } else {
+                        "character varying"
+                    };
+                    column.declared = format!("{name}({width})");
+                }
+                _ => {}
+            }
+        }
         let own = match &shape.key {
             TableKey::Column(name) => shape.columns.iter().position(|it| it.name == *name),
             _ => None,
@@ -158,10 +176,15 @@ impl TableLayout {
             false => (column("fid", ColumnType::Int64).name, None),
         };
         if is_sqlite && key.1.is_some() {
-            columns[at].declared = "INTEGER";
+            "INTEGER".clone_into(&mut columns[at].declared);
         }
         Self {
-            geometry: column("geom", ColumnType::Binary).name,
+            geometry: column(
+                shape.geometry_name.as_deref().unwrap_or("geom"),
+                ColumnType::Binary,
+            )
+            .name,
+            has_geometry: !shape.lacks_geometry,
             places: shape
                 .columns
                 .iter()
@@ -174,6 +197,11 @@ impl TableLayout {
             columns,
             key,
         }
+    }
+
+    /// Returns the name of the geometry column, if the table has one.
+    pub(in crate::sink) fn geometry_name(&self) -> Option<&str> {
+        self.has_geometry.then_some(&self.geometry)
     }
 
     pub(in crate::sink) fn id_column(&self) -> &TableColumn {
@@ -227,5 +255,18 @@ impl TableLayout {
             Fault::new(FaultKind::Mismatch, detail)
         })?;
         Ok(Cell::Whole(number.into()))
+    }
+
+    /// Returns the descriptions of the columns that the table has, by the names that they have here.
+    pub(in crate::sink) fn described(
+        &self,
+        description: &TableDescription,
+    ) -> BTreeMap<String, ColumnDescription> {
+        let here = |(name, column): (&String, &ColumnDescription)| {
+            let is_added = *name == self.key.0 || self.geometry_name() == Some(name);
+            let own = self.place_of(name).map(|at| &self.columns[at].name);
+            Some((own.or(is_added.then_some(name))?.clone(), column.clone()))
+        };
+        description.columns.iter().filter_map(here).collect()
     }
 }

@@ -1,6 +1,6 @@
 //! A table that has the columns of its source, in a GeoPackage or in PostGIS.
 //!
-//! It changes in a transaction of the caller, together with two tables of bookkeeping: `…_pull` has a note of the
+//! It changes in one transaction with the other tables of its [group](GroupChange), and with two tables of bookkeeping: `…_pull` has a note of the
 //! caller, and `…_rows` the id and the digest of each row. All functions block.
 //!
 //! What a user adds to the table is safe, by the same steps in both kinds of database:
@@ -9,6 +9,7 @@
 //! 2. The rows that go are deleted, while the table has its old columns and the user's triggers.
 //! 3. The columns change, as `columns.rs` says. Tables that refer to a row follow its key.
 //! 4. The other rows are written. A unique index of the user must hold at the end, and not in between.
+//! 5. Its descriptions follow, as `described.rs` says.
 //!
 //! A step that would lose something of the user fails, and with it the transaction.
 
@@ -17,6 +18,8 @@
 
 mod change;
 mod columns;
+mod described;
+mod group;
 mod layout;
 mod place;
 mod shape;
@@ -28,11 +31,17 @@ pub use change::{
 };
 #[cfg(feature = "postgis")]
 pub(super) use columns::renamed;
-pub use place::{TablePlace, TableTransaction};
+pub use described::LayerDescription;
+#[cfg(any(feature = "gpkg", feature = "postgis"))]
+pub(super) use group::PeerColumns;
+pub use group::{GroupChange, GroupOutcome};
+pub use place::TablePlace;
 pub use shape::{TableHeights, TableKey, TableShape};
 #[cfg(any(feature = "gpkg", feature = "postgis"))]
 pub(super) use {
     columns::{ColumnList, TableColumns, blocked},
+    described::{DescriptionMerge, text_of_style},
+    group::needed,
     layout::{Dialect, TableLayout},
     succession::{Succession, Successors},
 };

@@ -4,7 +4,10 @@ use std::path::PathBuf;
 
 use geoclaim_common::{Fault, Setting};
 
-use super::change::{HeldGeometry, TableChange, TableDifferences, TableStatus};
+use super::{
+    change::{HeldGeometry, TableChange, TableDifferences, TableStatus},
+    group::{GroupChange, GroupOutcome},
+};
 
 /// File or database with tables.
 #[derive(Clone)]
@@ -16,7 +19,7 @@ pub enum TablePlace {
 }
 
 impl TablePlace {
-    /// Returns the status of one layer, or of all that are pulled. Changes nothing.
+    /// Returns the status of some layers, or of all that are pulled. Changes nothing.
     ///
     /// # Errors
     /// Returns an error if the place cannot be read.
@@ -24,12 +27,12 @@ impl TablePlace {
         not(any(feature = "gpkg", feature = "postgis")),
         allow(unused_variables)
     )]
-    pub fn statuses(&self, layer: Option<&str>) -> Result<Vec<TableStatus>, Fault> {
+    pub fn statuses(&self, layers: Option<&[String]>) -> Result<Vec<TableStatus>, Fault> {
         match self {
             #[cfg(feature = "gpkg")]
-            Self::GeoPackage(file) => crate::sink::gpkg::pulled::statuses(file, layer),
+            Self::GeoPackage(file) => crate::sink::gpkg::pulled::statuses(file, layers),
             #[cfg(feature = "postgis")]
-            Self::Postgis(url) => wait(crate::sink::postgis::pulled::statuses(url, layer)),
+            Self::Postgis(url) => wait(crate::sink::postgis::pulled::statuses(url, layers)),
             #[allow(unreachable_patterns)]
             _ => Err(not_compiled()),
         }
@@ -110,68 +113,25 @@ impl TablePlace {
         }
     }
 
-    /// Runs `work` in one transaction, and commits that if it returns a value. The result is also `None`
-    /// if another writer has created the file meanwhile.
+    /// Applies changes in one transaction. Returns `None` if another writer has changed one of the layers since they
+    /// were made, or has created the file meanwhile.
     ///
     /// # Errors
-    /// Returns an error if the place cannot be written, and the errors of `work`.
+    /// Returns an error if the place cannot be written, or if a layer is somebody else's, or refuses its change.
     #[cfg_attr(
         not(any(feature = "gpkg", feature = "postgis")),
         allow(unused_variables)
     )]
-    pub fn write<T>(
-        &self,
-        work: impl FnOnce(&TableTransaction<'_>) -> Result<Option<T>, Fault>,
-    ) -> Result<Option<T>, Fault> {
+    pub fn apply(&self, group: &GroupChange<'_>) -> Result<Option<GroupOutcome>, Fault> {
+        group.check_names()?;
         match self {
             #[cfg(feature = "gpkg")]
-            Self::GeoPackage(path) => crate::sink::gpkg::pulled::in_transaction(path, |file| {
-                work(&TableTransaction(&|layer, change| {
-                    crate::sink::gpkg::pulled::apply(path, file, layer, change)
-                }))
-            }),
+            Self::GeoPackage(path) => crate::sink::gpkg::pulled::apply(path, group),
             #[cfg(feature = "postgis")]
-            Self::Postgis(url) => {
-                use crate::sink::postgis::pulled::{Session, apply};
-                let session = wait(Session::begin(url))?;
-                let done = work(&TableTransaction(&|layer, change| {
-                    wait(apply(&session, layer, change))
-                }))?;
-                if done.is_some() {
-                    wait(session.commit())?;
-                }
-                Ok(done)
-            }
+            Self::Postgis(url) => wait(crate::sink::postgis::pulled::apply(url, group)),
             #[allow(unreachable_patterns)]
             _ => Err(not_compiled()),
         }
-    }
-}
-
-type ApplyChange<'a> =
-    dyn Fn(&str, &TableChange<'_>) -> Result<Option<TableDifferences>, Fault> + 'a;
-
-/// Transaction that changes layers of one place.
-pub struct TableTransaction<'a>(&'a ApplyChange<'a>);
-
-impl TableTransaction<'_> {
-    /// Applies a change. Returns `None` if another writer has changed the layer since the change was made.
-    ///
-    /// # Errors
-    /// Returns an error if the layer is somebody else's, or refuses the change. The transaction must then
-    /// not be committed.
-    pub fn apply(
-        &self,
-        layer: &str,
-        change: &TableChange<'_>,
-    ) -> Result<Option<TableDifferences>, Fault> {
-        (self.0)(layer, change)
-    }
-}
-
-impl std::fmt::Debug for TableTransaction<'_> {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("TableTransaction")
     }
 }
 

@@ -1,6 +1,9 @@
 //! Shape of a table: all that decides its columns. Releases and copies store it as JSON.
 
-use std::{borrow::Cow, collections::BTreeSet};
+use std::{
+    borrow::Cow,
+    collections::{BTreeMap, BTreeSet},
+};
 
 use geoclaim_common::{
     schema::SchemaColumn,
@@ -34,6 +37,15 @@ pub struct TableShape {
     pub system: ReferenceSystem,
     /// How GeoJSON has its bytes. With hexadecimal digits, it also has its floats as GDAL writes them.
     pub binary: BinaryText,
+    /// Whether the table has no geometry column.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub lacks_geometry: bool,
+    /// Name of that column; `None` for the usual one of a copy.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub geometry_name: Option<String>,
+    /// Most characters in the columns of text that have a limit.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub widths: BTreeMap<String, u32>,
 }
 
 /// Place of the ids.
@@ -84,7 +96,29 @@ impl TableShape {
                 .map(|it| SchemaColumn::new(&it.name, it.kind))
                 .collect(),
             binary: BinaryText::default(),
+            ..self.without_details()
+        }
+    }
+
+    /// Returns the shape without the name of its geometry column and the widths of its texts.
+    #[must_use]
+    pub fn without_details(&self) -> Self {
+        Self {
+            geometry_name: None,
+            widths: BTreeMap::new(),
             ..self.clone()
+        }
+    }
+
+    /// Does what [`Self::of_copy`] does, but keeps those details.
+    #[must_use]
+    pub fn like_source(&self) -> Self {
+        let mut widths = self.widths.clone();
+        widths.retain(|name, _| self.columns.iter().any(|it| it.name == *name));
+        Self {
+            geometry_name: self.geometry_name.clone(),
+            widths,
+            ..self.of_copy()
         }
     }
 

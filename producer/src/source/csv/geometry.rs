@@ -35,6 +35,8 @@ pub(super) enum GeometryPlace {
     Point([usize; 2]),
     /// WKT, WKB in hexadecimal, or GeoJSON.
     Text(usize),
+    /// The table has no geometry.
+    Absent,
 }
 
 /// A place, and what had to be chosen.
@@ -138,7 +140,7 @@ impl GeometryPlace {
                 && USUAL_PARTS.iter().any(|it| name.contains(it))
         };
         match self {
-            Self::Point(_) => false,
+            Self::Point(_) | Self::Absent => false,
             Self::Text(at) => row.get(*at).is_some_and(is_usual),
         }
     }
@@ -153,6 +155,7 @@ impl GeometryPlace {
         match self {
             Self::Point(columns) => columns,
             Self::Text(column) => std::slice::from_ref(column),
+            Self::Absent => &[],
         }
     }
 
@@ -170,7 +173,7 @@ impl GeometryPlace {
         let fits = |text: &str| match self {
             _ if is_missing(text) => true,
             Self::Point(_) => is_coordinate(text),
-            Self::Text(_) => wkb::is_text(text) || wkb::is_geojson(text),
+            Self::Text(_) | Self::Absent => wkb::is_text(text) || wkb::is_geojson(text),
         };
         let mut own = self.columns().iter().map(|at| cells.get(*at));
         own.all(|cell| cell.is_some_and(|it| fits(it.as_ref())))
@@ -186,6 +189,7 @@ impl GeometryPlace {
             return Ok(None);
         }
         let bytes = match *self {
+            Self::Absent => return Ok(None),
             Self::Text(at) => wkb::of_text(cells[at].trim()),
             Self::Point([x, y]) => {
                 let [x, y] = [coordinate(cells[x], mark)?, coordinate(cells[y], mark)?];

@@ -62,7 +62,12 @@ impl CsvLayout {
         let columns = |it: &Result<Self, String>| it.as_ref().map_or(0, |it| it.names.len());
         // A wrong separator splits the header into fewer names. Of equals, the last counts.
         let found = samples.iter().filter_map(find).max_by_key(columns);
-        found.unwrap_or_else(|| {
+        let takes_plain = options.is_for_push && options.geometry_columns.is_empty();
+        let plain = || {
+            let all = samples.iter().filter_map(CsvSample::plain_layout);
+            all.max_by_key(|it| it.names.len()).filter(|_| takes_plain)
+        };
+        found.or_else(|| plain().map(Ok)).unwrap_or_else(|| {
             let headers = samples.iter().filter_map(CsvSample::widest);
             let names = headers.max_by_key(|names| names.len()).unwrap_or_default();
             let wanted = match &options.geometry_columns[..] {
@@ -97,6 +102,23 @@ impl CsvSample {
             separator,
             rows: rows.take(SAMPLE_ROWS).collect(),
         }
+    }
+
+    /// Returns the layout of a table without geometry. Its header is the first row, because no value can confirm another.
+    fn plain_layout(&self) -> Option<CsvLayout> {
+        let ((start, header), below) = self.rows.split_first()?;
+        let below = Vec::from_iter(below.iter().map(|it| &it.1[..]));
+        let (names, unnamed) = names_of(header);
+        mostly(&below, |cells| cells.len() == header.len()).then(|| CsvLayout {
+            separator: self.separator,
+            start: *start,
+            is_padded: is_padded(header),
+            names,
+            unnamed,
+            place: GeometryPlace::Absent,
+            choice: None,
+            wide_title: None,
+        })
     }
 
     /// Returns the names in the row that looks most like a header.
@@ -137,7 +159,7 @@ impl CsvSample {
             let layout = CsvLayout {
                 separator: self.separator,
                 start: *start,
-                is_padded: header.len() > 1 && header[1..].iter().all(|it| it.starts_with(' ')),
+                is_padded: is_padded(header),
                 names,
                 unnamed,
                 place,
@@ -151,6 +173,10 @@ impl CsvSample {
         }
         Ok(unconfirmed)
     }
+}
+
+fn is_padded(header: &[String]) -> bool {
+    header.len() > 1 && header[1..].iter().all(|it| it.starts_with(' '))
 }
 
 /// Returns whether at least half of some rows fit.

@@ -25,6 +25,7 @@ use crate::{
     table::{FeatureWriter, GeometryFacts, TableFacts},
 };
 use declared::DeclaredType;
+use geometry::GeometryPlace;
 pub(super) use layout::CsvLayout;
 use records::CsvRecords;
 use types::{CsvType, TypeSurvey};
@@ -66,6 +67,10 @@ pub(super) fn open(
     options: &FileOptions,
     opening: &Opening,
 ) -> io::Result<OpenedText> {
+    let options = &FileOptions {
+        is_for_push: opening.run.wants_batches,
+        ..options.clone()
+    };
     let layout = CsvLayout::of(reopen()?, options).map_err(io::Error::other)?;
     let (name, notes, max_bytes) = (&opening.name, &opening.notes, opening.max_bytes);
     let mut survey = TypeSurvey::new(&layout);
@@ -120,6 +125,12 @@ pub(super) fn open(
             columns.push((at, column.clone(), kind));
         }
     }
+    if layout.place == GeometryPlace::Absent && opening.run.earlier.is_new {
+        let choice = format!(
+            "{name} has no columns for longitude and latitude, or with WKT, so it is a table without geometry; if it has some, name them"
+        );
+        notes.add(NoteKind::Choice, Setting::GeometryColumns.after(choice));
+    }
     if let Some(choice) = &layout.choice {
         notes.add(
             NoteKind::Choice,
@@ -160,6 +171,11 @@ pub(super) fn open(
         chosen.map_err(|cause| io::Error::other(format!("by its .prj file, {cause}")))?;
     let geometries = GeometryFacts {
         system,
+        is_absent: layout.place == GeometryPlace::Absent,
+        column: match layout.place {
+            GeometryPlace::Text(at) => Some(layout.names[at].clone()),
+            _ => None,
+        },
         ..GeometryFacts::default()
     };
     let request = opening.batch_request(crs, &geometries);
@@ -224,6 +240,8 @@ pub(super) fn open(
         other_columns,
         unreadable_columns: Vec::new(),
         guessed_columns,
+        widths: Default::default(),
+        description: Default::default(),
     };
     Ok(OpenedText::of_table(lines, table))
 }

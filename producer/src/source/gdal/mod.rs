@@ -16,7 +16,11 @@ use tempfile::TempDir;
 
 pub(super) use shapefile::ShapefileFacts;
 
-use super::{FileOptions, Opening, gpkg::GpkgTable, names::extension};
+use super::{
+    FileOptions, Opening,
+    gpkg::{FileMoment, GpkgTable},
+    names::extension,
+};
 use crate::{identity::IdRule, read::NoteKind};
 use program::GdalRun;
 use summary::LayerSummary;
@@ -26,7 +30,7 @@ const KEY: &str = "geoclaim_row_key";
 const GEOMETRY: &str = "geoclaim_row_geometry";
 const PLACEMARK_ID: &str = "geoclaim_placemark_id";
 
-/// Layer with geometries.
+/// Layer of a dataset.
 #[derive(Clone, Debug)]
 pub(super) struct GdalLayer {
     /// Name by which a user selects it.
@@ -36,8 +40,11 @@ pub(super) struct GdalLayer {
     is_alone: bool,
     summary: LayerSummary,
     /// Result of [`last_writes`] before the layer was first read.
-    written: Vec<(u64, i64, i64)>,
+    written: FileState,
 }
+
+/// Sizes and times of the files of a dataset.
+pub(super) type FileState = Vec<(u64, i64, i64)>;
 
 /// Layer in a temporary GeoPackage.
 pub(super) struct LayerCopy {
@@ -47,6 +54,7 @@ pub(super) struct LayerCopy {
     /// Whether a null stands for an absent value.
     pub(super) omits_nulls: bool,
     pub(super) shapefile: Option<ShapefileFacts>,
+    pub(super) geometry_name: Option<String>,
     pub(super) converter: GeometryConverter,
 }
 
@@ -58,7 +66,7 @@ pub(super) struct GeometryConverter {
     as_areas: bool,
 }
 
-/// Returns the layers of a dataset that have geometries. `format` is its name for messages.
+/// Returns the layers of a dataset. `format` is its name for messages.
 pub(super) fn layers(dataset: &Path, format: &str) -> Result<Vec<GdalLayer>, String> {
     let mut command = program::command("ogrinfo");
     command
@@ -76,8 +84,7 @@ pub(super) fn layers(dataset: &Path, format: &str) -> Result<Vec<GdalLayer>, Str
         summary,
         written: Vec::new(),
     };
-    let layers = summaries.into_iter().filter(|it| it.geometry_columns > 0);
-    let mut layers = Vec::from_iter(layers.map(layer));
+    let mut layers = Vec::from_iter(summaries.into_iter().map(layer));
     // An error proposes the first.
     layers.sort_by_key(|layer| layer.summary.features == Some(0));
     Ok(layers)
@@ -97,9 +104,20 @@ pub(super) fn wkt_of(system: &str) -> Option<String> {
     })
 }
 
-/// Returns the sizes and times of a file and of its log, unless that is empty.
-fn last_writes(dataset: &Path) -> Vec<(u64, i64, i64)> {
-    let files = [dataset.to_owned(), geoclaim_common::sqlite::log_of(dataset)];
+/// Returns the sizes and times of a file with its log and its table of values, or of the files in a folder. Empty ones do not count.
+pub(super) fn last_writes(dataset: &Path) -> FileState {
+    let mut files = vec![
+        dataset.to_owned(),
+        geoclaim_common::sqlite::log_of(dataset),
+        dataset.with_extension("dbf"),
+    ];
+    let inner = dataset.read_dir().into_iter().flatten().flatten();
+    files.extend(
+        inner
+            .map(|it| it.path())
+            .filter(|it| extension(it) != "lock"),
+    );
+    files.sort();
     let about = files.iter().filter_map(|file| file.metadata().ok());
     let about = about.filter(|it| it.is_file() && it.len() > 0);
     about
@@ -108,6 +126,10 @@ fn last_writes(dataset: &Path) -> Vec<(u64, i64, i64)> {
 }
 
 impl GdalLayer {
+    pub(super) fn has_geometry(&self) -> bool {
+        self.summary.geometry_columns > 0
+    }
+
     /// Returns a layer of a GeoPackage, without starting GDAL.
     pub(super) fn of_geopackage(file: &Path, name: &str) -> Self {
         Self {
@@ -183,6 +205,7 @@ impl GdalLayer {
                 format!("{name} has several geometry columns, and only the first is taken");
             opening.notes.add(NoteKind::Choice, choice);
         }
+        table.widths.clone_from(&self.summary.widths);
         let key = self.summary.key.clone();
         table.key_name = key.clone().unwrap_or_else(|| KEY.to_owned());
         // GDAL prints no member for a value that is not set, and an id from the content depends on that.
@@ -193,6 +216,7 @@ impl GdalLayer {
             has_stored_keys: key.is_some(),
             omits_nulls: has_unset || ["kml", "gpx"].contains(&&*end),
             shapefile,
+            geometry_name: self.summary.geometry_name.clone(),
             converter: self.converter(options, opening),
         })
     }
@@ -249,7 +273,7 @@ impl GdalLayer {
         }
         let run = GdalRun::of(&mut command)?;
         // The folder is removed at once, so that a killed process leaves nothing. The open file stays.
-        let table = GpkgTable::open(&file, "layer");
+        let table = FileMoment::of(&file).and_then(|it| GpkgTable::open(it.lend(), "layer"));
         let table = table.and_then(|it| it.ok_or_else(|| "GDAL has written no table".to_owned()));
         Ok((run, table))
     }

@@ -8,6 +8,9 @@ pub(super) struct LayerSummary {
     pub(super) features: Option<u64>,
     /// Column with a number for each feature. Without one, GDAL counts them.
     pub(super) key: Option<String>,
+    pub(super) geometry_name: Option<String>,
+    /// Most characters in the columns of text that have a limit.
+    pub(super) widths: std::collections::BTreeMap<String, u32>,
 }
 
 impl LayerSummary {
@@ -33,6 +36,13 @@ impl LayerSummary {
                 (layer.features, has_count) = (value.parse().ok(), true);
             } else if let Some(column) = line.strip_prefix("FID Column = ") {
                 layer.key = Some(column.to_owned());
+            } else if let Some(rest) = line.strip_prefix("Geometry Column") {
+                let name = rest.split_once(" = ").map(|it| it.1.to_owned());
+                layer.geometry_name = layer.geometry_name.or(name);
+            } else if let Some((column, rest)) = line.split_once(": String (")
+                && let Some(Ok(width @ 1..)) = rest.split('.').next().map(str::parse)
+            {
+                layer.widths.insert(column.to_owned(), width);
             }
         }
         layer

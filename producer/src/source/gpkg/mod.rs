@@ -1,17 +1,22 @@
 //! Reads the features of a GeoPackage with SQLite.
 
 mod cells;
+mod description;
+mod moment;
 mod rows;
 mod table;
 mod typed;
 
 use std::path::Path;
 
+use geoclaim_common::description::is_table_of_qgis;
 use rusqlite::{Connection, config::DbConfig};
 
+pub(super) use moment::FileMoment;
 pub(super) use rows::{LayerRows, RowIds};
 pub(super) use table::GpkgTable;
 
+use super::names::LayerRank;
 use crate::{
     read::file_start,
     table::quoted,
@@ -31,34 +36,88 @@ pub(super) fn damaged(error: impl std::fmt::Display) -> String {
     format!("SQLite fails: {error}; check that the file is whole, and that no program locks it")
 }
 
-/// Returns the names of the layers, empty ones last; `None` if the file is no GeoPackage.
-pub(super) fn layers(file: &Path) -> Result<Option<Vec<String>>, String> {
-    if !file_start(file).is_some_and(|start| start.starts_with(b"SQLite format 3\0")) {
+pub(super) fn is_sqlite(file: &Path) -> bool {
+    file_start(file).is_some_and(|start| start.starts_with(b"SQLite format 3\0"))
+}
+
+/// Returns the names of the layers: first those with geometries and rows. The result is `None` if the file is no GeoPackage.
+pub(super) fn layers(file: &Path) -> Result<Option<Vec<(String, LayerRank)>>, String> {
+    if !is_sqlite(file) {
         return Ok(None);
     }
-    let connection = connect(file)?;
-    let has = |table| connection.table_exists(None, table).map_err(damaged);
-    if !has("gpkg_geometry_columns")? {
-        return Ok(has("gpkg_contents")?.then(Vec::new));
-    }
+    layers_in(&connect(file)?).map_err(damaged)
+}
+
+/// Does the same in a transaction.
+pub(super) fn layers_in(
+    connection: &Connection,
+) -> rusqlite::Result<Option<Vec<(String, LayerRank)>>> {
     // A table that was dropped with plain SQL is still registered.
-    let list = "SELECT c.table_name, s.type = 'table' FROM gpkg_contents c
+    const SPATIAL: &str = "SELECT c.table_name, s.type = 'table' FROM gpkg_contents c
         JOIN gpkg_geometry_columns g ON g.table_name = c.table_name COLLATE NOCASE
         JOIN sqlite_schema s ON s.name = c.table_name COLLATE NOCASE AND s.type IN ('table', 'view')
         ORDER BY c.rowid";
-    let layers = connection.prepare(list).and_then(|mut list| {
-        let layers = list.query_map([], |row| Ok((row.get(0)?, row.get(1)?)))?;
-        layers.collect::<rusqlite::Result<Vec<(String, bool)>>>()
-    });
-    let mut layers = layers.map_err(damaged)?;
-    layers.sort_by_cached_key(|(name, is_table)| {
+    let has_geometries = connection.table_exists(None, "gpkg_geometry_columns")?;
+    if !has_geometries && !connection.table_exists(None, "gpkg_contents")? {
+        return Ok(None);
+    }
+    let mut spatial = Vec::<(String, bool)>::new();
+    if has_geometries {
+        let mut list = connection.prepare(SPATIAL)?;
+        spatial = list
+            .query_map([], |row| row.try_into())?
+            .collect::<Result<_, _>>()?;
+    }
+    spatial.sort_by_cached_key(|(name, is_table)| {
         let query = format!("SELECT NOT EXISTS (SELECT 1 FROM {})", quoted(name));
         *is_table
             && connection
                 .query_row(&query, [], |row| row.get(0))
                 .unwrap_or(false)
     });
-    Ok(Some(layers.into_iter().map(|(name, _)| name).collect()))
+    let mut others = plain_tables(connection)?;
+    others.retain(|other| !spatial.iter().any(|it| it.0.eq_ignore_ascii_case(&other.0)));
+    let spatial = spatial.into_iter().map(|it| (it.0, LayerRank::Spatial));
+    Ok(Some(spatial.chain(others).collect()))
+}
+
+/// Returns the tables without geometries. As in GDAL, one that is not registered is hidden if others are.
+fn plain_tables(connection: &Connection) -> rusqlite::Result<Vec<(String, LayerRank)>> {
+    const TABLES: &str = "SELECT name, data_type NOT NULL FROM sqlite_schema LEFT JOIN gpkg_contents ON table_name = name COLLATE NOCASE
+        WHERE type IN ('table', 'view') AND coalesce(data_type, 'attributes') IN ('attributes', 'aspatial')
+        ORDER BY gpkg_contents.rowid IS NULL, gpkg_contents.rowid, name";
+    const RESERVED: [&str; 6] = [
+        "gpkg_",
+        "gpkgext_",
+        "vgpkg_",
+        "rtree_",
+        "sqlite_",
+        "geoclaim_",
+    ];
+    if !connection.column_exists(None, "gpkg_contents", "data_type")? {
+        return Ok(Vec::new());
+    }
+    let mut list = connection.prepare(TABLES)?;
+    let mut all: Vec<(String, bool)> = list
+        .query_map([], |row| row.try_into())?
+        .collect::<Result<_, _>>()?;
+    all.retain(|(name, _)| {
+        !RESERVED
+            .iter()
+            .any(|it| name.to_lowercase().starts_with(it))
+    });
+    let marked =
+        connection.prepare("SELECT 1 FROM gpkg_extensions WHERE extension_name = 'gdal_aspatial'");
+    let registers =
+        all.iter().any(|it| it.1) || marked.is_ok_and(|mut it| it.exists([]).unwrap_or(false));
+    let ranked = |(name, is_registered): (String, bool)| {
+        if (is_registered || !registers) && name != "ogr_empty_table" && !is_table_of_qgis(&name) {
+            (name, LayerRank::Plain)
+        } else {
+            (name, LayerRank::Hidden)
+        }
+    };
+    Ok(all.into_iter().map(ranked).collect())
 }
 
 /// Returns the WKB after the header in a value of a geometry column.

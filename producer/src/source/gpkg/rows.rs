@@ -42,6 +42,10 @@ pub(in crate::source) struct LayerRows {
     /// Whether the format has no null, and such a value stands for an absent one.
     omits_nulls: bool,
     shapefile: Option<ShapefileFacts>,
+    /// Whether the table is a temporary copy that GDAL has made.
+    pub(in crate::source) is_of_gdal: bool,
+    /// Name of the geometry column in the source.
+    pub(in crate::source) geometry_name: Option<String>,
     pub(in crate::source) ids: RowIds,
     geometries: LayerGeometries,
 }
@@ -66,10 +70,12 @@ impl LayerRows {
     pub(in crate::source) fn new(table: GpkgTable, converter: GeometryConverter) -> Self {
         let is_projected = table.system.epsg != WGS_84 && table.system.is_projected();
         Self {
+            has_stored_keys: !table.key_name.is_empty(),
+            geometry_name: Some(table.geometry.clone()),
             table,
-            has_stored_keys: true,
             omits_nulls: false,
             shapefile: None,
+            is_of_gdal: false,
             ids: RowIds::Absent,
             geometries: LayerGeometries {
                 converter,
@@ -86,6 +92,8 @@ impl LayerRows {
             has_stored_keys: copy.has_stored_keys,
             omits_nulls: copy.omits_nulls,
             shapefile: copy.shapefile,
+            is_of_gdal: true,
+            geometry_name: copy.geometry_name,
             ..Self::new(copy.table, copy.converter)
         }
     }

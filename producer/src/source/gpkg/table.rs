@@ -1,26 +1,33 @@
 //! Describes a table of a GeoPackage: its key, its columns and its geometries.
 
-use std::{collections::HashMap, path::Path};
+use std::collections::{BTreeMap, HashMap};
 
 use geoclaim_common::{
     schema::{ColumnType, Schema, SchemaColumn},
-    system::{NO_CODE, ReferenceSystem},
+    system::{NO_CODE, ReferenceSystem, WGS_84},
     table::GeometryKind,
 };
 use rusqlite::{Connection, OptionalExtension as _, Result};
 
-use super::{cells, connect, damaged};
+use super::{cells, damaged, moment::LentConnection};
 use crate::table::{geometry_type, quoted};
 
-/// Open table with geometries.
+/// Open table.
 #[derive(Debug)]
 pub(in crate::source) struct GpkgTable {
-    pub(super) connection: Connection,
+    pub(super) connection: LentConnection,
     pub(super) name: String,
-    /// Column with the primary key.
+    /// Expression for the primary key, or else for the number of a row.
     key: String,
+    /// Column with that key; empty if there is none.
+    key_column: String,
     /// Name that this column has in the source.
     pub(in crate::source) key_name: String,
+    /// A primary key of another type, in a table without geometry.
+    pub(in crate::source) natural_key: Option<String>,
+    /// Most characters in the columns that declare a limit.
+    pub(in crate::source) widths: BTreeMap<String, u32>,
+    /// Empty for a table without geometry.
     pub(in crate::source) geometry: String,
     /// The other columns, each with its name in the table.
     pub(in crate::source) columns: Vec<(String, SchemaColumn)>,
@@ -31,60 +38,60 @@ pub(in crate::source) struct GpkgTable {
 }
 
 impl GpkgTable {
-    /// Opens a layer. Returns `None` if it is a view, or has no whole numbers as its primary key.
-    pub(in crate::source) fn open(file: &Path, name: &str) -> Result<Option<Self>, String> {
-        Self::describe(connect(file)?, name).map_err(damaged)
+    /// Opens a layer. Returns `None` if it has geometries, and is a view or has no whole numbers as its primary key.
+    pub(in crate::source) fn open(
+        connection: LentConnection,
+        name: &str,
+    ) -> Result<Option<Self>, String> {
+        Self::describe(connection, name).map_err(damaged)
     }
 
-    fn describe(connection: Connection, name: &str) -> Result<Option<Self>> {
-        // Some programs leave out this column.
-        let has_column = connection.column_exists(None, "gpkg_geometry_columns", "m")?;
-        let measures = if has_column { "m IS 1" } else { "0" };
-        let about = &format!(
-            "SELECT column_name, upper(geometry_type_name), z = 1, {measures}, srs_id
-            FROM gpkg_geometry_columns WHERE table_name = ?1 COLLATE NOCASE"
-        );
-        let (geometry, kind, has_heights, has_measures, srs_id): (String, String, bool, bool, i64) =
-            connection.query_row(about, [name], |row| row.try_into())?;
+    fn describe(connection: LentConnection, name: &str) -> Result<Option<Self>> {
+        let none = || (String::new(), None, ReferenceSystem::of_code(WGS_84));
+        let (geometry, kind, system) = geometry_column(&connection, name)?.unwrap_or_else(none);
         let list = "SELECT name, upper(type), pk > 0 FROM pragma_table_xinfo(?1) WHERE hidden <> 1";
         let all = connection
             .prepare(list)?
             .query_map([name], |row| row.try_into())?
             .collect::<Result<Vec<(String, String, bool)>>>()?;
         let keys = Vec::from_iter(all.iter().filter(|(.., is_key)| *is_key));
-        let key = match keys[..] {
-            [(key, kind, _)] if kind == "INTEGER" => key.clone(),
-            _ => return Ok(None),
+        let (key_column, natural_key) = match keys[..] {
+            [(key, kind, _)] if kind == "INTEGER" => (key.clone(), None),
+            _ if !geometry.is_empty() || all.is_empty() => return Ok(None),
+            [(key, ..)] => (String::new(), Some(key.clone())),
+            _ => (String::new(), None),
         };
-        if !all
-            .iter()
-            .any(|(name, ..)| name.eq_ignore_ascii_case(&geometry))
-        {
+        if !geometry.is_empty() && !all.iter().any(|it| it.0.eq_ignore_ascii_case(&geometry)) {
             // SQLite would take its name in quotes for a text.
             return Err(rusqlite::Error::InvalidColumnName(geometry));
         }
         let mut table = Self {
-            system: system_of(&connection, srs_id)?,
-            kind: GeometryKind::named(&kind).map(|it| GeometryKind {
-                has_heights,
-                has_measures,
-                ..it
-            }),
+            system,
+            kind,
             name: name.to_owned(),
             columns: Vec::new(),
             affinities: HashMap::new(),
+            widths: BTreeMap::new(),
             connection,
-            key_name: key.clone(),
-            key,
+            key: match &*key_column {
+                "" => "row_number() OVER ()".to_owned(),
+                column => quoted(column),
+            },
+            key_name: key_column.clone(),
+            key_column,
+            natural_key,
             geometry,
         };
-        for (column, declared, is_key) in all {
-            if !is_key && !column.eq_ignore_ascii_case(&table.geometry) {
+        for (column, declared, _) in all {
+            if column != table.key_column && !column.eq_ignore_ascii_case(&table.geometry) {
                 let kind = table.type_of(&column, &declared)?;
                 if let Some(found) =
                     cells::by_affinity(&declared).filter(|_| kind == ColumnType::Text)
                 {
                     table.affinities.insert(column.clone(), found);
+                }
+                if let Some(width) = width_of(&declared) {
+                    table.widths.insert(column.clone(), width);
                 }
                 table
                     .columns
@@ -133,7 +140,10 @@ impl GpkgTable {
         };
         schema.columns = self.columns.iter().map(column).collect();
         schema.geometry_type = geometry_type(self.kind);
-        schema.crs = self.system.description();
+        schema.crs = self
+            .system
+            .description()
+            .filter(|_| !self.geometry.is_empty());
         schema
     }
 
@@ -144,7 +154,7 @@ impl GpkgTable {
 
     pub(in crate::source) fn add_key_as_column(&mut self) {
         let column = SchemaColumn::new(&self.key_name, ColumnType::Int64);
-        self.columns.insert(0, (self.key.clone(), column));
+        self.columns.insert(0, (self.key_column.clone(), column));
     }
 
     /// Returns whether a column has a different value in each row.
@@ -165,7 +175,7 @@ impl GpkgTable {
         &self,
         is_wanted: impl Fn(i64) -> bool,
     ) -> Result<bool, String> {
-        let query = format!("SELECT {} FROM {}", quoted(&self.key), quoted(&self.name));
+        let query = format!("SELECT {} FROM {}", self.key, quoted(&self.name));
         let mut query = self.connection.prepare(&query).map_err(damaged)?;
         let mut keys = query.query_map([], |row| row.get(0)).map_err(damaged)?;
         let found = keys.find(|key| key.as_ref().map_or(true, |key| is_wanted(*key)));
@@ -174,17 +184,59 @@ impl GpkgTable {
 
     /// Returns the query for the key, the geometry and the columns of all rows.
     pub(super) fn all_rows(&self) -> String {
-        let columns = self.columns.iter().map(|(name, _)| name);
-        let names = [&self.key, &self.geometry].into_iter().chain(columns);
-        let names = Vec::from_iter(names.map(|name| quoted(name))).join(", ");
-        format!("SELECT {names} FROM {} ORDER BY 1", quoted(&self.name))
+        let geometry = match &*self.geometry {
+            "" => "NULL".to_owned(),
+            name => quoted(name),
+        };
+        let columns = self.columns.iter().map(|(name, _)| quoted(name));
+        let names = Vec::from_iter([self.key.clone(), geometry].into_iter().chain(columns));
+        format!(
+            "SELECT {} FROM {} ORDER BY 1",
+            names.join(", "),
+            quoted(&self.name)
+        )
     }
 
     /// Returns the query for the geometry of the row with some key.
     pub(super) fn one_geometry(&self) -> String {
-        let [geometry, table, key] = [&self.geometry, &self.name, &self.key].map(|it| quoted(it));
-        format!("SELECT {geometry} FROM {table} WHERE {key} = ?1")
+        let [geometry, table] = [&self.geometry, &self.name].map(|it| quoted(it));
+        format!("SELECT {geometry} FROM {table} WHERE {} = ?1", self.key)
     }
+}
+
+/// Returns the name of the geometry column of a table, its type and its system.
+fn geometry_column(
+    connection: &Connection,
+    table: &str,
+) -> Result<Option<(String, Option<GeometryKind>, ReferenceSystem)>> {
+    if !connection.table_exists(None, "gpkg_geometry_columns")? {
+        return Ok(None);
+    }
+    // Some programs leave out this column.
+    let has_column = connection.column_exists(None, "gpkg_geometry_columns", "m")?;
+    let measures = if has_column { "m IS 1" } else { "0" };
+    let about = &format!(
+        "SELECT column_name, upper(geometry_type_name), z = 1, {measures}, srs_id
+        FROM gpkg_geometry_columns WHERE table_name = ?1 COLLATE NOCASE"
+    );
+    let found = connection.query_row(about, [table], |row| {
+        <(String, String, bool, bool, i64)>::try_from(row)
+    });
+    let Some((name, kind, has_heights, has_measures, srs_id)) = found.optional()? else {
+        return Ok(None);
+    };
+    let kind = GeometryKind::named(&kind).map(|it| GeometryKind {
+        has_heights,
+        has_measures,
+        ..it
+    });
+    Ok(Some((name, kind, system_of(connection, srs_id)?)))
+}
+
+/// Returns the number in a type such as `TEXT(40)`.
+fn width_of(declared: &str) -> Option<u32> {
+    let (_, rest) = declared.split_once('(')?;
+    rest.strip_suffix(')')?.trim().parse().ok()
 }
 
 fn system_of(connection: &Connection, srs_id: i64) -> Result<ReferenceSystem> {

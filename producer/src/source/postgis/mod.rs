@@ -3,15 +3,18 @@
 //! One statement in a read-only transaction returns all rows, so they belong to one moment. They are
 //! converted as they arrive. A connection that breaks is an error of the source, and never its end.
 
+mod access;
 mod cells;
+mod description;
 mod query;
 mod relations;
+mod schema;
 
 use geoclaim_common::{
     schema::SchemaColumn,
     table::{Cell, Column},
 };
-use std::{borrow::Cow, io, pin::pin};
+use std::{borrow::Cow, io, pin::pin, sync::Arc};
 
 use futures_util::TryStreamExt as _;
 use geoclaim_common::{
@@ -31,83 +34,55 @@ use crate::{
     table::{BatchBuilder, FeatureWriter, GeometryFacts, TableFacts, TableOutput},
     wkb::{self, ConvertedGeometry, GeodesicEdges},
 };
+use access::DatabaseAccess;
 use query::TableQuery;
-
-/// The server writes values in the same way whatever its settings are.
-const SETTINGS: &str =
-    "SET LOCAL TimeZone = 'UTC'; SET LOCAL DateStyle = 'ISO'; SET LOCAL IntervalStyle = 'iso_8601';
-  SET LOCAL extra_float_digits = 3; SET LOCAL bytea_output = 'hex'; SET LOCAL row_security = on";
+pub(super) use schema::SchemaTables;
 
 /// As for `pg_dump`, a query then fails if a policy could hide rows.
 const WITHOUT_POLICIES: &str = "SET LOCAL row_security = off";
 
+fn unreadable(name: &DatabaseName, fault: Fault) -> Fault {
+    let detail = format!("cannot read {}: {}", name.shown, fault.detail);
+    Fault::new(fault.kind, detail)
+}
+
 /// Returns the source of a database, after it has found the table there.
 pub(super) fn source(name: &DatabaseName, options: &FileOptions) -> Result<Source, Fault> {
-    let cannot = |fault: Fault| {
-        let detail = format!("cannot read {}: {}", name.shown, fault.detail);
-        Fault::new(fault.kind, detail)
-    };
-    let database = Database::parse(&name.url).map_err(cannot)?;
+    let cannot = |fault| unreadable(name, fault);
+    let access = DatabaseAccess::Separate(Arc::new(Database::parse(&name.url).map_err(cannot)?));
     let layer = options.layer.as_deref().or(name.table.as_deref());
     let named = match options.geometry_columns.is_empty() {
         true => name.geometry_column.as_slice(),
         false => &options.geometry_columns,
     };
-    let in_schema = name
-        .schema
-        .as_ref()
-        .zip(layer.filter(|it| !it.contains('.')));
+    let schema = options.schema.as_ref().or(name.schema.as_ref());
+    let in_schema = schema.zip(layer.filter(|it| !it.contains('.')));
     let in_schema = in_schema.map(|(schema, table)| format!("{schema}.{table}"));
     let layer = in_schema.as_deref().or(layer);
-    let described = blocking(async || {
-        let client = begin(&database).await?;
-        let (sql, table) = match (&options.sql, layer) {
-            (Some(_), Some(_)) => {
-                let problem = "both a table and a query are named; leave out one";
-                return Err(Fault::configuration(problem).about(Setting::Sql));
-            }
-            (Some(sql), None) => (
-                sql.trim_end_matches([';', ' ', '\t', '\r', '\n'])
-                    .to_owned(),
-                None,
-            ),
-            (None, layer) => {
-                let table = relations::chosen(&client, layer).await?;
-                (table.sql.clone(), Some(table))
-            }
-        };
-        let mut query = TableQuery::of(&client, sql, named).await?;
-        let name = table.map(|table| {
-            query.unreadable = table.unreadable;
-            table.name
-        });
-        Ok((query, name))
+    let described = access.run(async |client| match (&options.sql, layer) {
+        (Some(_), Some(_)) => {
+            let problem = "both a table and a query are named; leave out one";
+            Err(Fault::configuration(problem).about(Setting::Sql))
+        }
+        (Some(sql), None) => {
+            let sql = sql.trim_end_matches([';', ' ', '\t', '\r', '\n']);
+            // A query without geometry is more likely a mistake than a table.
+            TableQuery::of(client, sql.to_owned(), named, true).await
+        }
+        (None, layer) => {
+            let relation = relations::chosen(client, layer, options.is_for_push).await?;
+            relation.query(client, named).await
+        }
     });
-    let (query, table) = described.map_err(cannot)?;
-    let shown = table.map_or(name.shown.clone(), |table| {
-        format!("{} ({table})", name.shown)
-    });
-    Ok(Source::opened_by(shown, move |opening| {
-        open(database, query, opening)
-    }))
+    Ok(source_of(name, access, described.map_err(cannot)?))
 }
 
-/// Runs work on a runtime of its own. The caller can be on a thread of another one.
-fn blocking<T: Send>(work: impl AsyncFnOnce() -> Result<T, Fault> + Send) -> Result<T, Fault> {
-    let run = || {
-        let runtime = tokio::runtime::Builder::new_current_thread()
-            .enable_all()
-            .build();
-        runtime
-            .map_err(|error| Fault::unavailable(error.to_string()))?
-            .block_on(work())
+fn source_of(name: &DatabaseName, access: DatabaseAccess, query: TableQuery) -> Source {
+    let shown = match &query.relation {
+        Some((_, table)) => format!("{} ({table})", name.shown),
+        None => name.shown.clone(),
     };
-    let ended = std::thread::scope(|scope| scope.spawn(run).join());
-    ended.unwrap_or_else(|panic| std::panic::resume_unwind(panic))
-}
-
-async fn begin(database: &Database) -> Result<Client, Fault> {
-    database.begin("REPEATABLE READ READ ONLY", SETTINGS).await
+    Source::opened_by(shown, move |opening| open(access, query, opening))
 }
 
 /// Refuses to leave out rows or columns that are wanted.
@@ -126,13 +101,14 @@ fn check_rights(query: &TableQuery, opening: &Opening) -> Result<(), String> {
     }
 }
 
-fn open(database: Database, query: TableQuery, opening: &Opening) -> io::Result<OpenedText> {
+fn open(access: DatabaseAccess, query: TableQuery, opening: &Opening) -> io::Result<OpenedText> {
     check_rights(&query, opening).map_err(io::Error::other)?;
     let rule = opening.rule;
     let mut system = query.system.clone();
     // A release has one system, and needs its definition.
-    if system.is_none() && rule.takes_any && !rule.ignores_names {
-        let found = blocking(async || query.system_of_rows(&begin(&database).await?).await);
+    let is_absent = query.geometry_column().is_empty();
+    if system.is_none() && rule.takes_any && !rule.ignores_names && !is_absent {
+        let found = access.run(async |client| query.system_of_rows(client).await);
         system = found.map_err(|fault| io::Error::other(fault.detail))?;
     }
     let (srid, system) = system.unzip();
@@ -162,7 +138,11 @@ fn open(database: Database, query: TableQuery, opening: &Opening) -> io::Result<
             .add(NoteKind::Choice, Setting::GeometryColumns.after(choice));
     }
     let unknown = rule.takes_any.then_some(ReferenceSystem::of_code(NO_CODE));
-    let (crs, carried) = match system.clone().or(unknown).filter(|_| !is_transformed) {
+    let (crs, carried) = match system
+        .clone()
+        .or(unknown)
+        .filter(|_| !is_transformed && !is_absent)
+    {
         Some(system) => opening.system_of(system).map_err(io::Error::other)?,
         None => (rule.declared, None),
     };
@@ -174,8 +154,18 @@ fn open(database: Database, query: TableQuery, opening: &Opening) -> io::Result<
         system: carried,
         kind: query.kind,
         edges: edges.as_ref().map(|it| it.name),
+        is_absent,
+        column: Some(query.geometry_column().to_owned()),
         ..GeometryFacts::default()
     };
+    let description = opening.described(|| {
+        let Some((oid, _)) = query.relation else {
+            return Ok(Default::default());
+        };
+        let is_of_schema = matches!(access, DatabaseAccess::Together(_));
+        let found = access.run(async |client| Ok(description::of(client, oid, is_of_schema).await));
+        found.flatten().map_err(|fault| fault.detail)
+    })?;
     let mut table = TableFacts {
         crs,
         geometries,
@@ -187,6 +177,8 @@ fn open(database: Database, query: TableQuery, opening: &Opening) -> io::Result<
         other_columns: vec![query.geometry_column().to_owned()],
         unreadable_columns: query.unreadable.clone(),
         guessed_columns: Vec::new(),
+        widths: query.widths(),
+        description,
     };
     if opening.purpose == Purpose::Schema {
         return Ok(OpenedText::of_table(
@@ -196,11 +188,8 @@ fn open(database: Database, query: TableQuery, opening: &Opening) -> io::Result<
     }
     let (mut builder, mut columns) = (None, Vec::new());
     if let Some(request) = opening.batch_request(crs, &table.geometries) {
-        let found = blocking(async || {
-            query
-                .typed_columns(&begin(&database).await?, |it| request.wants(it))
-                .await
-        });
+        let found =
+            access.run(async |client| query.typed_columns(client, |it| request.wants(it)).await);
         columns = found.map_err(|fault| io::Error::other(fault.detail))?;
         table.schema.columns = columns.iter().cloned().map(SchemaColumn::of).collect();
         builder = Some(BatchBuilder::new(request, columns.clone()));
@@ -215,7 +204,7 @@ fn open(database: Database, query: TableQuery, opening: &Opening) -> io::Result<
         rule,
     };
     let write = move |to: &mut FeatureWriter<'_>| {
-        let written = blocking(async || rows.write_all(&database, is_transformed, to).await);
+        let written = access.run(async |client| rows.write_all(client, is_transformed, to).await);
         written.map_err(|fault| io::Error::other(fault.detail))
     };
     let names = table.schema.columns.iter().map(|it| &*it.name);
@@ -239,11 +228,10 @@ struct DatabaseRows {
 impl DatabaseRows {
     async fn write_all(
         &mut self,
-        database: &Database,
+        client: &Client,
         is_transformed: bool,
         to: &mut FeatureWriter<'_>,
     ) -> Result<(), Fault> {
-        let client = begin(database).await?;
         if self.needs_all_rows {
             client
                 .batch_execute(WITHOUT_POLICIES)
@@ -251,7 +239,7 @@ impl DatabaseRows {
                 .map_err(fault_of)?;
         }
         // From here on, the table is locked against changes of its columns.
-        if !self.query.is_current(&client).await? {
+        if !self.query.is_current(client).await? {
             return Err(Fault::unavailable(
                 "its columns have just changed; publish it again",
             ));

@@ -30,7 +30,9 @@ pub(super) struct TableQuery {
     /// Names and types of all its columns.
     shape: Vec<(String, u32, i32)>,
     /// Index of the column with the geometries.
-    geometry: usize,
+    geometry: Option<usize>,
+    /// OID and name of the table or view, unless the user has written the query.
+    pub(super) relation: Option<(u32, String)>,
     pub(super) is_geography: bool,
     pub(super) kind: Option<GeometryKind>,
     /// The SRID in the type of the column, and its system; `None` if each row has its own.
@@ -70,13 +72,19 @@ fn refused(error: tokio_postgres::Error) -> Fault {
 
 impl TableQuery {
     /// Describes a query. `named` can name the column with the geometries; otherwise it is the first.
-    pub(super) async fn of(client: &Client, sql: String, named: &[String]) -> Result<Self, Fault> {
+    pub(super) async fn of(
+        client: &Client,
+        sql: String,
+        named: &[String],
+        needs_geometry: bool,
+    ) -> Result<Self, Fault> {
         // Alone first, so that it is known to be one whole statement.
         let statement = client.prepare(&sql).await.map_err(refused)?;
         let columns = statement.columns();
         let is_wanted =
             |it: &Column| is_spatial(it.type_()) && (named.is_empty() || named == [it.name()]);
-        let Some(geometry) = columns.iter().position(is_wanted) else {
+        let geometry = columns.iter().position(is_wanted);
+        if geometry.is_none() && needs_geometry {
             let fault = match named {
                 [] => Fault::configuration("the query has no column with geometries; select one")
                     .about(Setting::Sql),
@@ -87,8 +95,13 @@ impl TableQuery {
                 .about(Setting::GeometryColumns),
             };
             return Err(fault);
-        };
-        let others = Vec::from_iter(columns.iter().enumerate().filter(|(at, _)| *at != geometry));
+        }
+        let others = Vec::from_iter(
+            columns
+                .iter()
+                .enumerate()
+                .filter(|(at, _)| Some(*at) != geometry),
+        );
         let mut names = std::collections::HashSet::new();
         if let Some((_, twice)) = others.iter().find(|(_, it)| !names.insert(it.name())) {
             let problem = format!(
@@ -112,7 +125,9 @@ impl TableQuery {
             .ok()
             .map(|[at]| schema.columns[at].name.clone());
         let mut query = Self {
-            is_geography: base_of(columns[geometry].type_()).name() == "geography",
+            is_geography: geometry
+                .is_some_and(|at| base_of(columns[at].type_()).name() == "geography"),
+            relation: None,
             kind: None,
             system: None,
             others: others
@@ -129,9 +144,11 @@ impl TableQuery {
             unreadable: Vec::new(),
             policy: None,
         };
-        query
-            .describe_geometries(client, columns[geometry].type_modifier())
-            .await?;
+        if let Some(at) = geometry {
+            query
+                .describe_geometries(client, columns[at].type_modifier())
+                .await?;
+        }
         // A missing right shows only when a statement runs.
         let trial = format!("{} LIMIT 0", query.statement(false, true));
         client.query(&trial, &[]).await.map_err(refused)?;
@@ -179,7 +196,7 @@ impl TableQuery {
         &self,
         client: &Client,
     ) -> Result<Option<(u32, ReferenceSystem)>, Fault> {
-        let srid = format!("ST_SRID(c{}::geometry)", self.geometry);
+        let srid = format!("ST_SRID(c{}::geometry)", self.geometry.unwrap_or(0));
         let first = format!(
             "SELECT {srid} FROM ({}\n) source ({}) WHERE {srid} <> 0 LIMIT 1",
             self.sql,
@@ -198,14 +215,28 @@ impl TableQuery {
         Ok(shape_of(statement.columns()) == self.shape)
     }
 
+    /// Returns an empty name for a table without geometry.
     pub(super) fn geometry_column(&self) -> &str {
-        &self.shape[self.geometry].0
+        self.geometry.map_or("", |at| &self.shape[at].0)
     }
 
-    /// Returns the statement for all rows: the geometry, what PostGIS makes of it, and each property as JSON.
-    /// It straightens a curve if that `is_spelled`.
-    pub(super) fn statement(&self, is_transformed: bool, is_spelled: bool) -> String {
-        let geometry = format!("c{}::geometry", self.geometry);
+    /// Returns the most characters in the columns that declare a limit.
+    pub(super) fn widths(&self) -> std::collections::BTreeMap<String, u32> {
+        // The modifier counts the header of a value.
+        const HEADER_BYTES: i32 = 4;
+        let limited = [Type::VARCHAR.oid(), Type::BPCHAR.oid()];
+        let all = self.shape.iter().filter(|it| limited.contains(&it.1));
+        all.filter_map(|it| Some((it.0.clone(), (it.2 - HEADER_BYTES).try_into().ok()?)))
+            .collect()
+    }
+
+    /// Returns the expressions for the geometry, and for what PostGIS makes of it.
+    fn geometries(&self, is_transformed: bool, is_spelled: bool) -> [String; 2] {
+        // The database need not have PostGIS.
+        let Some(at) = self.geometry else {
+            return ["NULL::bytea"; 2].map(str::to_owned);
+        };
+        let geometry = format!("c{at}::geometry");
         let linear = format!("ST_CurveToLine({geometry})");
         let has_curves = format!(
             "NOT ST_IsEmpty({geometry}) AND (ST_GeometryType({geometry}) ~ 'Curve|Circular|MultiSurface' OR ST_HasArc({geometry}))"
@@ -217,11 +248,22 @@ impl TableQuery {
             false if is_spelled => format!("CASE WHEN {has_curves} THEN {linear} END"),
             false => "NULL::geometry".to_owned(),
         };
+        [geometry, made]
+    }
+
+    /// Returns the statement for all rows: the geometry, what PostGIS makes of it, and each property as JSON.
+    /// It straightens a curve if that `is_spelled`.
+    pub(super) fn statement(&self, is_transformed: bool, is_spelled: bool) -> String {
         let values = self
             .properties
             .iter()
             .map(|(at, kind)| kind.as_json(&format!("c{at}")));
-        let selected = Vec::from_iter([geometry, made].into_iter().chain(values)).join(", ");
+        let selected = Vec::from_iter(
+            self.geometries(is_transformed, is_spelled)
+                .into_iter()
+                .chain(values),
+        )
+        .join(", ");
         let names = self.aliases();
         // The line break ends a comment. Without the offset, the server would compute a column twice.
         format!(

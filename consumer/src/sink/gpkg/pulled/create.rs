@@ -10,6 +10,7 @@ use super::{
 use crate::sink::{
     attributes::quoted,
     table::{ColumnList, Dialect, TableColumns, TableLayout, TableShape},
+    tables::LayerTables,
 };
 
 /// What follows the type of the key.
@@ -31,8 +32,8 @@ CREATE TABLE IF NOT EXISTS gpkg_geometry_columns (
   srs_id INTEGER NOT NULL REFERENCES gpkg_spatial_ref_sys(srs_id), z TINYINT NOT NULL, m TINYINT NOT NULL,
   CONSTRAINT pk_geom_cols PRIMARY KEY (table_name, column_name), CONSTRAINT uk_gc_table_name UNIQUE (table_name));";
 
-/// The extension of the standard with which a column says that it has JSON.
-const DESCRIPTIONS: &str = "
+/// The extension of the standard with which a column says that it has JSON, an alias, a comment or a domain.
+pub(super) const DESCRIPTIONS: &str = "
 CREATE TABLE IF NOT EXISTS gpkg_data_columns (
   table_name TEXT NOT NULL, column_name TEXT NOT NULL, name TEXT, title TEXT, description TEXT, mime_type TEXT,
   constraint_name TEXT, CONSTRAINT pk_gdc PRIMARY KEY (table_name, column_name), CONSTRAINT gdc_tn UNIQUE (table_name, name));
@@ -46,14 +47,14 @@ INSERT INTO gpkg_extensions SELECT column1, NULL, 'gpkg_schema', 'http://www.geo
 /// Returns the names and types that a table needs, in their order.
 fn wanted_columns(shape: &TableShape) -> ColumnList {
     let layout = TableLayout::of(shape, Dialect::Sqlite);
-    let first = [
-        (layout.key.0.clone(), "INTEGER".to_owned()),
-        (layout.geometry.clone(), shape.type_name().to_uppercase()),
-    ];
+    let key = (layout.key.0.clone(), "INTEGER".to_owned());
+    let geometry = layout
+        .geometry_name()
+        .map(|it| (it.to_owned(), shape.type_name().to_uppercase()));
     let others = layout.columns.iter().filter(|it| it.name != layout.key.0);
-    first
-        .into_iter()
-        .chain(others.map(|it| (it.name.clone(), it.declared.to_owned())))
+    std::iter::once(key)
+        .chain(geometry)
+        .chain(others.map(|it| (it.name.clone(), it.declared.clone())))
         .collect()
 }
 
@@ -112,6 +113,26 @@ pub(super) fn bookkeeping(connection: LayerConnection<'_>) -> Result<()> {
     connection.execute_batch(BOOKKEEPING)
 }
 
+/// Gives the bookkeeping its hidden names, and returns the tables with these.
+pub(super) fn hide_bookkeeping(connection: LayerConnection<'_>) -> Result<LayerTables> {
+    let (file, hidden) = (connection.file, connection.tables.hidden());
+    for table in ["geoclaim_pull", "geoclaim_rows"] {
+        let (old, new) = (connection.tables.table(table), hidden.table(table));
+        if old != new && connection.has_table(table)? {
+            geoclaim_common::sqlite::rename_table(file, &old, &new)?;
+        }
+    }
+    geoclaim_common::sqlite::hide_stamp(file)?;
+    Ok(hidden)
+}
+
+/// Deletes the rows of `gpkg_data_columns` that say nothing about their column.
+pub(super) fn forget_undescribed(connection: LayerConnection<'_>) -> Result<()> {
+    const EMPTY: &str = "DELETE FROM gpkg_data_columns WHERE table_name = {features_name}
+      AND coalesce(name, title, description, mime_type, constraint_name) IS NULL";
+    connection.execute(EMPTY, []).map(drop)
+}
+
 /// Adds the [mark](has_mark) if it is missing.
 pub(super) fn mark(connection: LayerConnection<'_>) -> Result<()> {
     if has_mark(connection)? {
@@ -153,25 +174,32 @@ pub(super) fn describe(
     const TYPE: &str = "INSERT INTO gpkg_extensions VALUES ({features_name}, ?1, ?2, 'http://www.geopackage.org/spec120/#extension_geometry_types', 'read-write')";
     const CONTENTS: &str = "INSERT INTO gpkg_contents (table_name, data_type, identifier, srs_id)
       VALUES ({features_name}, ?2, (SELECT {features_name} EXCEPT SELECT identifier FROM gpkg_contents), ?1)
-      ON CONFLICT (table_name) DO UPDATE SET srs_id = ?1";
+      ON CONFLICT (table_name) DO UPDATE SET srs_id = ?1, data_type = ?2";
     const GEOMETRY: &str =
         "INSERT OR REPLACE INTO gpkg_geometry_columns VALUES ({features_name}, ?1, ?2, ?3, ?4, ?5)";
+    const NO_GEOMETRY: &str = "DELETE FROM gpkg_geometry_columns WHERE table_name = {features_name};
+      UPDATE gpkg_contents SET (min_x, min_y, max_x, max_y) = (NULL, NULL, NULL, NULL) WHERE table_name = {features_name}";
     const JSON: &str = "INSERT INTO gpkg_data_columns (table_name, column_name, mime_type) VALUES ({features_name}, ?1, 'application/json')
       ON CONFLICT DO UPDATE SET mime_type = excluded.mime_type";
     let file = connection.file;
     let srs_id = srs_id(shape);
-    add_system(file, shape)?;
-    connection.execute(CONTENTS, params![srs_id, "features"])?;
-    connection.execute(
-        GEOMETRY,
-        params![
-            layout.geometry,
-            shape.type_name().to_uppercase(),
-            srs_id,
-            shape.heights as u8,
-            shape.measures as u8
-        ],
-    )?;
+    if layout.has_geometry {
+        add_system(file, shape)?;
+        connection.execute(CONTENTS, params![srs_id, "features"])?;
+        connection.execute(
+            GEOMETRY,
+            params![
+                layout.geometry,
+                shape.type_name().to_uppercase(),
+                srs_id,
+                shape.heights as u8,
+                shape.measures as u8
+            ],
+        )?;
+    } else {
+        connection.execute(CONTENTS, params![None::<i32>, "attributes"])?;
+        connection.execute_batch(NO_GEOMETRY)?;
+    }
     connection.execute("DELETE FROM gpkg_extensions WHERE table_name = {features_name} AND extension_name GLOB 'gpkg_geom_*'", [])?;
     for name in &shape.extended_types {
         connection.execute(
@@ -183,7 +211,8 @@ pub(super) fn describe(
         )?;
     }
     if file.table_exists(None, "gpkg_data_columns")? {
-        connection.execute("DELETE FROM gpkg_data_columns WHERE table_name = {features_name} AND mime_type = 'application/json'", [])?;
+        connection.execute("UPDATE gpkg_data_columns SET mime_type = NULL WHERE table_name = {features_name} AND mime_type = 'application/json'", [])?;
+        forget_undescribed(connection)?;
     }
     for column in layout
         .columns

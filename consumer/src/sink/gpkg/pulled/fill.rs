@@ -15,7 +15,7 @@ use super::{
         connection::LayerConnection,
         index::{self, IndexCells},
     },
-    rows::{RowFailure, blob, sql_value, value_names},
+    rows::{RowFailure, after_commas, blob, sql_value, value_names},
 };
 use crate::sink::table::{TableChange, TableDifferences, TableLayout};
 
@@ -107,7 +107,7 @@ pub(super) fn fill(
 ) -> Result<TableDifferences, RowFailure> {
     let (file, tables, names) = (connection.file, connection.tables, value_names(layout));
     let (table, key) = (connection.features(), tables.key());
-    let insert = format!("INSERT INTO {table} ({key}, {})", names.join(", "));
+    let insert = format!("INSERT INTO {table} ({key}{})", after_commas(&names));
     let mut features = BlockInserter::new(file, &insert, 1 + names.len())?;
     let insert = format!("INSERT OR REPLACE INTO {}", tables.table("geoclaim_rows"));
     let notes = change.note.map(|_| BlockInserter::new(file, &insert, 3));
@@ -123,7 +123,9 @@ pub(super) fn fill(
             .join()
             .unwrap_or_else(|it| std::panic::resume_unwind(it))
     })?;
-    index::create_of(connection, cells, change.spool)?;
+    if layout.has_geometry {
+        index::create_of(connection, cells, change.spool)?;
+    }
     bounds::extend(connection, edges)?;
     Ok(TableDifferences {
         missing,
@@ -151,7 +153,9 @@ fn convert(
         };
         (count, last_key) = (count + 1, last_key.max(key));
         features.push(ValueRef::Integer(key));
-        features.push(blob(&row, change.shape).as_deref().into());
+        if layout.has_geometry {
+            features.push(blob(&row, change.shape).as_deref().into());
+        }
         values.iter().for_each(|it| features.push(sql_value(it)));
         for value in [
             row.id.as_str().into(),

@@ -2,6 +2,8 @@
 
 mod create;
 mod definitions;
+mod departure;
+mod described;
 mod fill;
 mod referrers;
 mod removal;
@@ -13,6 +15,7 @@ use std::{
     fs::{self, File},
     io,
     path::{Path, PathBuf},
+    sync::Arc,
 };
 
 use geoclaim_common::{
@@ -30,14 +33,14 @@ use super::{
 use crate::sink::{
     attributes::quoted,
     table::{
-        Dialect, HeldGeometry, RowScope, TableChange, TableDifferences, TableLayout, TableStatus,
+        DescriptionMerge, Dialect, GroupChange, GroupOutcome, HeldGeometry, RowScope, TableChange,
+        TableDifferences, TableLayout, TableStatus,
     },
     tables::LayerTables,
 };
 use rows::RowFailure;
 
-const STATUS_TABLES: &str =
-    "SELECT name FROM sqlite_schema WHERE type = 'table' AND name GLOB 'geoclaim_*pull' ORDER BY 1";
+const STATUS_TABLES: &str = "SELECT name FROM sqlite_schema WHERE type = 'table' AND (name GLOB 'geoclaim_*pull' OR name GLOB 'gpkgext_geoclaim_*pull') ORDER BY 1";
 
 impl RowFailure {
     fn in_file(self, path: &Path) -> Fault {
@@ -69,21 +72,28 @@ fn read<T>(
 }
 
 fn tables_of(file: &Connection, layer: &str) -> Result<LayerTables, RowFailure> {
-    Ok(LayerTables::of_gpkg(layer, &layer_names(file)?)?)
+    let tables = LayerTables::of_gpkg(layer, &layer_names(file)?)?;
+    let is_hidden = LayerConnection {
+        file,
+        tables: &tables,
+    }
+    .has_hidden_bookkeeping()?;
+    Ok(if is_hidden { tables.hidden() } else { tables })
 }
 
 pub(in crate::sink) fn statuses(
     path: &Path,
-    layer: Option<&str>,
+    named: Option<&[String]>,
 ) -> Result<Vec<TableStatus>, Fault> {
+    let mut layers = named.unwrap_or_default().to_vec();
     if !path.exists() {
-        return layer
-            .map_or(Ok(()), |it| LayerTables::of_gpkg(it, &[]).map(drop))
-            .map(|()| Vec::new());
+        let checked = layers
+            .iter()
+            .try_for_each(|it| LayerTables::of_gpkg(it, &[]).map(drop));
+        return checked.map(|()| Vec::new());
     }
     read(path, |file| {
-        let mut layers = Vec::from_iter(layer.map(str::to_owned));
-        if layer.is_none() {
+        if named.is_none() {
             for table in file
                 .prepare(STATUS_TABLES)?
                 .query_map([], |row| row.get::<_, String>(0))?
@@ -170,7 +180,7 @@ pub(in crate::sink) fn geometry(
         let tables = &tables_of(file, layer)?;
         let query = format!(
             "SELECT CAST(layer.{} AS BLOB) FROM {} AS notes LEFT JOIN {} AS layer ON layer._rowid_ = notes.key WHERE notes.id = ?1",
-            TableLayout::of(&status.shape, Dialect::Sqlite).geometry,
+            quoted(&TableLayout::of(&status.shape, Dialect::Sqlite).geometry),
             tables.table("geoclaim_rows"),
             LayerConnection { file, tables }.features()
         );
@@ -183,7 +193,7 @@ pub(in crate::sink) fn geometry(
 }
 
 /// Runs `work` in a transaction, and commits that if it returns a value.
-pub(in crate::sink) fn in_transaction<T>(
+fn in_transaction<T>(
     path: &Path,
     work: impl FnOnce(&Connection) -> Result<Option<T>, Fault>,
 ) -> Result<Option<T>, Fault> {
@@ -309,6 +319,9 @@ fn compare_in(
     if flaws.iter().all(|it| it.1.is_some()) && connection.has_table("geoclaim_rows")? {
         // The index must fit the table at any moment, so another transaction can check it meanwhile.
         let check = |file: &Connection| {
+            if !layout.has_geometry {
+                return Ok(None);
+            }
             Ok(check::index_flaw(
                 LayerConnection { file, tables },
                 change.spool,
@@ -336,37 +349,82 @@ fn compare_in(
     }))
 }
 
-/// Makes a change within the transaction of [`in_transaction`].
+/// Applies a change. Returns `None` if another writer has changed a layer since it was made.
 pub(in crate::sink) fn apply(
     path: &Path,
+    group: &GroupChange<'_>,
+) -> Result<Option<GroupOutcome>, Fault> {
+    in_transaction(path, |file| {
+        write_all(file, group).map_err(|failure| failure.in_file(path))
+    })
+}
+
+fn write_all(
     file: &Connection,
-    layer: &str,
-    change: &TableChange<'_>,
-) -> Result<Option<TableDifferences>, Fault> {
-    let written = write(file, layer, change).map_err(|failure| match failure.is_constraint() {
-        true => failure.breaking(layer, "constraint or trigger that you have added"),
-        false => failure,
-    });
-    written.map_err(|failure| failure.in_file(path))
+    group: &GroupChange<'_>,
+) -> Result<Option<GroupOutcome>, RowFailure> {
+    let status_of = |layer: &str| {
+        let tables = &tables_of(file, layer)?;
+        status(LayerConnection { file, tables })
+    };
+    let mut before = Vec::new();
+    for (layer, change) in group.changes {
+        let status = status_of(layer)?;
+        if !change.fits(status.as_ref()) {
+            return Ok(None);
+        }
+        before.push(status);
+    }
+    let peers: Arc<[_]> = group.peers(&before, Dialect::Sqlite).into();
+    for dropped in group.dropped {
+        if status_of(&dropped.layer)?.is_none_or(|it| it.note != dropped.note) {
+            return Ok(None);
+        }
+        let tables = &tables_of(file, &dropped.layer)?.among(Arc::clone(&peers));
+        departure::drop_layer(LayerConnection { file, tables }, dropped)?;
+    }
+    let mut outcome = GroupOutcome::default();
+    for ((layer, change), status) in group.changes.iter().zip(before) {
+        let tables = tables_of(file, layer)?.among(Arc::clone(&peers));
+        let written =
+            write(file, tables, change, status).map_err(|failure| match failure.is_constraint() {
+                true => failure.breaking(layer, "constraint or trigger that you have added"),
+                false => failure,
+            });
+        outcome.differences.push(written?);
+    }
+    Ok(Some(outcome))
 }
 
 fn write(
     file: &Connection,
-    layer: &str,
+    mut tables: LayerTables,
     change: &TableChange<'_>,
-) -> Result<Option<TableDifferences>, RowFailure> {
+    status: Option<TableStatus>,
+) -> Result<TableDifferences, RowFailure> {
     let layout = TableLayout::of(change.shape, Dialect::Sqlite);
-    let tables = &tables_of(file, layer)?.with_columns(&layout.key.0, &layout.geometry);
-    let connection = LayerConnection { file, tables };
-    let status = status(connection)?;
-    if !change.fits(status.as_ref()) {
-        return Ok(None);
+    if change.hides_bookkeeping {
+        tables = create::hide_bookkeeping(LayerConnection {
+            file,
+            tables: &tables,
+        })?;
     }
+    let tables = &tables.with_columns(&layout.key.0, &layout.geometry);
+    let connection = LayerConnection { file, tables };
+    let mut merge = DescriptionMerge::after(
+        status
+            .as_ref()
+            .map(|it| it.described.clone())
+            .unwrap_or_default(),
+    );
     let is_new = !connection.has_table("features")?;
     if change.scope == RowScope::Whole {
         create::complete_file(connection)?;
     }
     let differences = match status.filter(|_| !is_new) {
+        Some(_) if change.scope == RowScope::Changes && !change.has_rows => {
+            TableDifferences::default()
+        }
         Some(_) if change.scope == RowScope::Changes => {
             update::with_changes(connection, &layout, change)?
         }
@@ -386,17 +444,25 @@ fn write(
             fill::fill(connection, &layout, change)?
         }
     };
-    if !index::exists(connection)? {
-        index::create(connection, change.spool)?;
+    if layout.has_geometry {
+        if !index::exists(connection)? {
+            index::create(connection, change.spool)?;
+        }
+        index::migrate(connection)?;
     }
-    index::migrate(connection)?;
     if is_new || differences.missing + differences.different + differences.extra > 0 {
         bounds::extend(connection, None)?;
-        bounds::fit(connection)?;
+        if layout.has_geometry {
+            bounds::fit(connection)?;
+        }
     }
-    if let Some(status) = change.status(tables.name(), identity(connection)?) {
+    described::write(connection, &layout, change.description, &mut merge)?;
+    if let Some(status) = change.status(tables.name(), identity(connection)?, merge.written) {
         connection.execute("DELETE FROM {geoclaim_pull}", [])?;
         connection.execute("INSERT INTO {geoclaim_pull} VALUES (?1)", [status])?;
     }
-    Ok(Some(differences))
+    Ok(TableDifferences {
+        remarks: merge.remarks,
+        ..differences
+    })
 }

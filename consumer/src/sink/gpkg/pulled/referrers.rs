@@ -13,22 +13,29 @@ use crate::sink::{attributes::quoted, table::blocked};
 
 /// Foreign key to the layer. Its columns have quotes.
 pub(super) struct Referrer {
-    table: String,
+    pub(super) table: String,
     columns: Vec<String>,
     targets: Vec<String>,
 }
 
-/// Returns the foreign keys to the layer. A change of its columns keeps their order.
+/// Returns the foreign keys to the layer, apart from those whose values a pull writes. A change of its columns keeps their order.
 pub(super) fn of(connection: LayerConnection<'_>) -> Result<Vec<Referrer>> {
     const KEYS: &str = r#"SELECT tables.name, seq, "from", "to"
       FROM sqlite_schema AS tables, pragma_foreign_key_list(tables.name)
       WHERE tables.type = 'table' AND "table" = {features_name} COLLATE NOCASE ORDER BY tables.name, id, seq"#;
     let mut all = Vec::<Referrer>::new();
+    let mut are_pulled = Vec::new();
     for row in connection
         .prepare_cached(KEYS)?
         .query_map([], |row| row.try_into())?
     {
         let (table, place, column, target): (String, u32, String, Option<String>) = row?;
+        if place == 0 {
+            are_pulled.push(true);
+        }
+        if let Some(is_pulled) = are_pulled.last_mut() {
+            *is_pulled &= connection.tables.is_of_peer(&table, &column);
+        }
         let column = quoted(&column);
         let target = target.map_or_else(|| connection.tables.key(), |it| quoted(&it));
         match all.last_mut().filter(|_| place > 0) {
@@ -43,7 +50,12 @@ pub(super) fn of(connection: LayerConnection<'_>) -> Result<Vec<Referrer>> {
             }),
         }
     }
-    Ok(all)
+    Ok(all
+        .into_iter()
+        .zip(are_pulled)
+        .filter(|it| !it.1)
+        .map(|it| it.0)
+        .collect())
 }
 
 /// Gives a column that is no longer the key the unique index that a foreign key to it needs.

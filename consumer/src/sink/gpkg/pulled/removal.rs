@@ -98,7 +98,7 @@ pub(super) fn successors(
     let texts = compared
         .iter()
         .map(|it| format!(", CAST({} AS TEXT)", of_layer(it)));
-    let geometry = match columns.has(&layout.geometry) {
+    let geometry = match layout.has_geometry && columns.has(&layout.geometry) {
         true => of_layer(&layout.geometry),
         false => "NULL".to_owned(),
     };

@@ -253,7 +253,7 @@ fn strictly<T>(file: &Connection, work: impl FnOnce() -> T) -> Result<T> {
     allow(true).map(|()| done)
 }
 
-fn working_views(file: &Connection) -> Result<Vec<String>> {
+pub(super) fn working_views(file: &Connection) -> Result<Vec<String>> {
     let mut all = file.prepare("SELECT name FROM sqlite_schema WHERE type = 'view'")?;
     let mut views: Vec<String> = all
         .query_map([], |row| row.get(0))?

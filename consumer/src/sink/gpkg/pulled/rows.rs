@@ -133,16 +133,24 @@ pub(super) fn sql_value<'a>(value: &'a Cell<'_>) -> ValueRef<'a> {
 pub(super) fn value_names(layout: &TableLayout) -> Vec<String> {
     let others = layout.columns.iter().filter(|it| it.name != layout.key.0);
     let others = others.map(|it| quoted(&it.name));
-    [layout.geometry.clone()]
+    layout
+        .geometry_name()
+        .map(quoted)
         .into_iter()
         .chain(others)
         .collect()
 }
 
+/// Returns the items of a list after its first.
+pub(super) fn after_commas(items: &[String]) -> String {
+    items.iter().map(|it| format!(", {it}")).collect()
+}
+
 /// Statements that take the key, the geometry and the columns of a row.
 struct PulledStatements<'c> {
     compare: CachedStatement<'c>,
-    update: CachedStatement<'c>,
+    /// `None` for a table that has only its key.
+    update: Option<CachedStatement<'c>>,
     /// Leaves the geometry alone, and so the spatial index. `None` without columns.
     update_values: Option<CachedStatement<'c>>,
     insert: CachedStatement<'c>,
@@ -154,23 +162,27 @@ impl<'c> PulledStatements<'c> {
         let names = value_names(layout);
         let marks = Vec::from_iter((0..names.len()).map(|at| format!("?{}", at + 2)));
         let prepare = |sql: String| connection.file.prepare_cached(&sql);
-        let update_values = (names.len() > 1).then(|| {
-            let (names, marks) = (names[1..].join(", "), marks[1..].join(", "));
-            prepare(format!(
-                "UPDATE {table} SET ({names}) = ({marks}) WHERE {key} = ?1"
-            ))
-        });
-        let (geometry, names, marks) = (&layout.geometry, names.join(", "), marks.join(", "));
+        let update_from = |first: usize| {
+            let update = (names.len() > first).then(|| {
+                let (names, marks) = (names[first..].join(", "), marks[first..].join(", "));
+                prepare(format!(
+                    "UPDATE {table} SET ({names}) = ({marks}) WHERE {key} = ?1"
+                ))
+            });
+            update.transpose()
+        };
+        let has_geometry = layout
+            .geometry_name()
+            .map_or("TRUE".to_owned(), |it| format!("{} IS ?2", quoted(it)));
+        let (all_names, all_marks) = (after_commas(&names), after_commas(&marks));
         Ok(Self {
             compare: prepare(format!(
-                "SELECT ({names}) IS ({marks}), {geometry} IS ?2 FROM {table} WHERE {key} = ?1"
+                "SELECT ({key}{all_names}) IS (?1{all_marks}), {has_geometry} FROM {table} WHERE {key} = ?1"
             ))?,
-            update_values: update_values.transpose()?,
-            update: prepare(format!(
-                "UPDATE {table} SET ({names}) = ({marks}) WHERE {key} = ?1"
-            ))?,
+            update_values: update_from(layout.has_geometry.into())?,
+            update: update_from(0)?,
             insert: prepare(format!(
-                "INSERT INTO {table} ({key}, {names}) VALUES (?1, {marks})"
+                "INSERT INTO {table} ({key}{all_names}) VALUES (?1{all_marks})"
             ))?,
         })
     }
@@ -180,7 +192,8 @@ impl<'c> PulledStatements<'c> {
 struct BoundRow<'a> {
     /// `None` if the table has no key for its id.
     key: Option<i64>,
-    geometry: Option<Vec<u8>>,
+    /// `None` in a table without geometry.
+    geometry: Option<Option<Vec<u8>>>,
     values: Vec<Cell<'a>>,
 }
 
@@ -198,14 +211,14 @@ impl<'a> BoundRow<'a> {
         };
         Ok(Self {
             key,
-            geometry: blob(row, shape),
+            geometry: layout.has_geometry.then(|| blob(row, shape)),
             values,
         })
     }
 
     fn params(&self) -> impl Params {
         let key = self.key.map_or(ValueRef::Null, ValueRef::Integer);
-        let all = [key, self.geometry.as_deref().into()].into_iter();
+        let all = std::iter::once(key).chain(self.geometry.as_ref().map(|it| it.as_deref().into()));
         let all = all.chain(self.values.iter().map(sql_value));
         rusqlite::params_from_iter(all.map(ToSqlOutput::Borrowed))
     }
@@ -252,10 +265,12 @@ pub(super) fn write(
             Some((true, _)) => differences.equal += 1,
             Some((false, has_same_geometry)) => {
                 let of_values = statements.update_values.as_mut();
-                let update = of_values.filter(|_| has_same_geometry);
-                update
-                    .unwrap_or(&mut statements.update)
-                    .execute(bound.params())?;
+                if let Some(update) = of_values
+                    .filter(|_| has_same_geometry)
+                    .or(statements.update.as_mut())
+                {
+                    update.execute(bound.params())?;
+                }
                 differences.different += 1;
             }
             None => {

@@ -125,9 +125,9 @@ fn wanted_columns(shape: &TableShape) -> ColumnList {
     let columns = layout
         .columns
         .iter()
-        .map(|it| (it.name.clone(), it.declared.to_owned()));
+        .map(|it| (it.name.clone(), it.declared.clone()));
     columns
-        .chain([(layout.geometry.clone(), geometry)])
+        .chain(layout.geometry_name().map(|it| (it.to_owned(), geometry)))
         .collect()
 }
 
@@ -248,12 +248,12 @@ pub(super) async fn complete(
     const CHECK: &str =
         "SELECT FROM pg_constraint WHERE conrelid = to_regclass($1) AND conname = $2::text";
     let (table, notes) = (tables.table("features"), tables.table("geoclaim_rows"));
-    let (geometry, shape) = (&layout.geometry, change.shape);
+    let (geometry, shape) = (quoted(&layout.geometry), change.shape);
     add_key(session, tables, layout, change).await?;
     if primary_key(session, &notes).await?.is_none() {
         session.run(&tables.sql(KEY_OF_NOTES)).await?;
     }
-    if !has_spatial_index(session, tables, layout).await? {
+    if layout.has_geometry && !has_spatial_index(session, tables, layout).await? {
         session
             .run(&format!("CREATE INDEX ON {table} USING gist ({geometry})"))
             .await?;

@@ -1,6 +1,9 @@
 //! A [table of the user](crate::sink::table) in PostGIS: its status and its transaction.
 
 mod create;
+mod described;
+mod foreign_keys;
+mod group;
 mod removal;
 mod reshape;
 mod rows;
@@ -8,16 +11,18 @@ mod session;
 mod update;
 mod values;
 
-use geoclaim_common::{Fault, FaultKind};
+use geoclaim_common::Fault;
 
 use crate::sink::{
     RowDifference,
     table::{
-        Dialect, HeldGeometry, RowScope, TableChange, TableDifferences, TableLayout, TableStatus,
+        DescriptionMerge, Dialect, HeldGeometry, RowScope, TableChange, TableDifferences,
+        TableLayout, TableStatus,
     },
     tables::LayerTables,
 };
-pub(in crate::sink) use session::Session;
+pub(in crate::sink) use group::apply;
+use session::Session;
 
 /// Tables with a status that the user may read: the name, the schema unless the name finds it, and
 /// whether the user may write.
@@ -33,11 +38,11 @@ const IDENTITY: &str = "SELECT coalesce(string_agg(concat(oid, '/', relfilenode)
 
 pub(in crate::sink) async fn statuses(
     url: &str,
-    layer: Option<&str>,
+    named: Option<&[String]>,
 ) -> Result<Vec<TableStatus>, Fault> {
     let session = Session::begin(url).await?;
-    let mut layers = Vec::from_iter(layer.map(str::to_owned));
-    if layer.is_none() {
+    let mut layers = named.unwrap_or_default().to_vec();
+    if named.is_none() {
         let all = session.query(STATUS_TABLES, &[]).await?;
         // The layers of other users count only for one who has none.
         let has_own = all.iter().any(|row| row.get(2));
@@ -102,14 +107,10 @@ async fn status(session: &Session, tables: &LayerTables) -> Result<Option<TableS
     Ok(Some(status))
 }
 
-/// Waits until no other pull works on the layer, and then returns its status.
-async fn status_in_turn(
-    session: &Session,
-    tables: &LayerTables,
-) -> Result<Option<TableStatus>, Fault> {
+/// Waits until no other pull works on the layer.
+async fn take_turn(session: &Session, tables: &LayerTables) -> Result<(), Fault> {
     let lock = "SELECT FROM pg_advisory_xact_lock(hashtext('geoclaim pull'), hashtext($1))";
-    session.query(lock, &[&tables.name()]).await?;
-    status(session, tables).await
+    session.query(lock, &[&tables.name()]).await.map(drop)
 }
 
 pub(in crate::sink) async fn each_digest(
@@ -133,7 +134,7 @@ pub(in crate::sink) async fn geometry(
     let key = layout.id_column();
     let query = format!(
         "SELECT (SELECT ST_AsBinary(held.{}, 'NDR') FROM {} AS held WHERE held.{} = notes.id::{}) FROM {} AS notes WHERE notes.id = $1",
-        layout.geometry,
+        crate::sink::attributes::quoted(&layout.geometry),
         tables.table("features"),
         crate::sink::attributes::quoted(&key.name),
         key.declared,
@@ -150,34 +151,6 @@ pub(in crate::sink) async fn geometry(
     session.end(held).await
 }
 
-/// Makes a change within the transaction of a session.
-pub(in crate::sink) async fn apply(
-    session: &Session,
-    layer: &str,
-    change: &TableChange<'_>,
-) -> Result<Option<TableDifferences>, Fault> {
-    let tables = LayerTables::of_postgis(layer)?;
-    let status = status_in_turn(session, &tables).await?;
-    if !change.fits(status.as_ref()) {
-        return Ok(None);
-    }
-    let written = write(session, &tables, change, status).await;
-    written.map(Some).map_err(|fault| {
-        if !fault.detail.starts_with("PostgreSQL") {
-            return fault;
-        }
-        let advice = match fault.kind {
-            FaultKind::Unavailable => "pull again",
-            _ => "remove the cause, and pull again",
-        };
-        let detail = format!(
-            "cannot write the layer {layer:?}: {}; {advice}",
-            fault.detail
-        );
-        Fault::new(fault.kind, detail)
-    })
-}
-
 async fn write(
     session: &Session,
     tables: &LayerTables,
@@ -189,14 +162,25 @@ async fn write(
     let layout = &TableLayout::of(change.shape, Dialect::Postgres);
     let has_table = create::has_table(session, &tables.table("features")).await?;
     create::migrate_status(session, tables, change).await?;
-    if !has_table
-        || status
+    let mut merge = DescriptionMerge::after(
+        status
             .as_ref()
-            .is_none_or(|it| it.shape.system != change.shape.system)
-    {
+            .map(|it| it.described.clone())
+            .unwrap_or_default(),
+    );
+    let before = TableLayout::of(
+        status.as_ref().map_or(change.shape, |it| &it.shape),
+        Dialect::Postgres,
+    );
+    let has_system =
+        |it: &TableStatus| it.shape.system == change.shape.system && !it.shape.lacks_geometry;
+    if layout.has_geometry && !(has_table && status.as_ref().is_some_and(has_system)) {
         create::system(session, change.shape).await?;
     }
     let differences = match status.filter(|_| has_table) {
+        Some(_) if change.scope == RowScope::Changes && !change.has_rows => {
+            TableDifferences::default()
+        }
         Some(_) if change.scope == RowScope::Changes => {
             update::with_changes(session, tables, layout, change).await?
         }
@@ -209,9 +193,24 @@ async fn write(
     if change.scope != RowScope::Changes {
         create::complete(session, tables, layout, change).await?;
     }
-    let status = change.status(tables.name(), identity(session, tables).await?);
+    described::write(
+        session,
+        tables,
+        [&before, layout],
+        change.description,
+        &mut merge,
+    )
+    .await?;
+    let status = change.status(
+        tables.name(),
+        identity(session, tables).await?,
+        merge.written,
+    );
     session.query(&tables.sql(STORE), &[&status]).await?;
-    Ok(differences)
+    Ok(TableDifferences {
+        remarks: merge.remarks,
+        ..differences
+    })
 }
 
 pub(in crate::sink) async fn compare(
@@ -220,7 +219,8 @@ pub(in crate::sink) async fn compare(
     change: &TableChange<'_>,
 ) -> Result<Option<TableDifferences>, Fault> {
     let (session, tables) = (Session::begin(url).await?, &LayerTables::of_postgis(layer)?);
-    let status = status_in_turn(&session, tables).await?;
+    take_turn(&session, tables).await?;
+    let status = status(&session, tables).await?;
     let Some(status) = status.filter(|it| change.fits(Some(it))) else {
         return session.end(None).await;
     };
@@ -240,7 +240,8 @@ pub(in crate::sink) async fn compare(
             differences.add(&id?, RowDifference::Extra);
         }
         let has_index = create::has_spatial_index(&session, tables, layout).await?;
-        differences.index_flaw = (!has_index).then(|| "it is missing".to_owned());
+        differences.index_flaw =
+            (layout.has_geometry && !has_index).then(|| "it is missing".to_owned());
     } else {
         for row in (change.rows)() {
             differences.add(&row?.id, RowDifference::Different);

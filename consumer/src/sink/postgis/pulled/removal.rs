@@ -223,8 +223,8 @@ pub(super) async fn successors(
         return Err(super::create::lacks_key(tables, layout));
     };
     let id = held_id(layout, columns);
-    let geometry = match columns.has(&layout.geometry) {
-        true => format!("ST_AsBinary({}::geometry, 'NDR')", layout.geometry),
+    let geometry = match layout.has_geometry && columns.has(&layout.geometry) {
+        true => format!("ST_AsBinary({}::geometry, 'NDR')", quoted(&layout.geometry)),
         false => "NULL::bytea".to_owned(),
     };
     let compared = succession.columns();

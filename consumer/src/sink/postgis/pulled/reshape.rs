@@ -23,12 +23,15 @@ const REFERRERS: &str = "SELECT conrelid::regclass::text, conname::text, child.a
   JOIN pg_attribute AS parent ON parent.attrelid = confrelid AND confkey = ARRAY[parent.attnum]
   WHERE confrelid = to_regclass($1) AND parent.attname = $2::text AND conparentid = 0";
 
-/// Indexes and constraints that PostgreSQL would drop with a column, without a word.
+/// Indexes and constraints that PostgreSQL would drop with a column, without a word. If `$3` says that it has the
+/// geometries, its plain spatial index and the check `$4` are those of the pull.
 const DEPENDENTS: &str = "SELECT pg_describe_object(classid, objid, 0) FROM pg_depend
   JOIN pg_attribute ON (attrelid, attnum) = (refobjid, refobjsubid)
   WHERE refclassid = 'pg_class'::regclass AND attrelid = to_regclass($1) AND attname = $2::text AND (
-    (classid = 'pg_class'::regclass AND objid IN (SELECT indexrelid FROM pg_index)) OR
-    (classid = 'pg_constraint'::regclass AND objid IN (SELECT oid FROM pg_constraint WHERE contype NOT IN ('n', 'p'))))";
+    (classid = 'pg_class'::regclass AND objid IN (SELECT indexrelid FROM pg_index
+      WHERE NOT ($3 AND indnatts = 1 AND indexprs IS NULL AND indpred IS NULL AND NOT indisunique))) OR
+    (classid = 'pg_constraint'::regclass AND objid IN (SELECT oid FROM pg_constraint
+      WHERE contype NOT IN ('n', 'p') AND NOT ($3 AND conname = $4::text))))";
 
 /// Tables with a foreign key to the column `$2`, also among others.
 const ONWARD: &str = "SELECT conrelid::regclass::text FROM pg_constraint JOIN pg_attribute
@@ -134,7 +137,7 @@ impl Reshaping<'_, '_> {
     async fn move_key(&self, from: &str) -> Result<Vec<String>, Fault> {
         let (session, table) = (self.session, self.tables.table("features"));
         let key = self.layout.id_column();
-        let (name, kind) = (quoted(&key.name), key.declared);
+        let (name, kind) = (quoted(&key.name), &*key.declared);
         let present = self.present().await?.present;
         let type_of = |name: &str| present.iter().find(|it| it.0 == name).map(|it| &*it.1);
         let is_elsewhere = from != key.name;
@@ -231,8 +234,11 @@ impl Reshaping<'_, '_> {
                     steps.push(format!("ALTER {column} TYPE {kind} USING {value}"));
                 }
                 (_, None) => {
-                    if let Some(object) = session.texts(DEPENDENTS, &[&table, &name]).await?.first()
-                    {
+                    let is_geometry = self.old.has_geometry && name == self.old.geometry;
+                    let found = session
+                        .texts(DEPENDENTS, &[&table, &name, &is_geometry, &SYSTEM_CHECK])
+                        .await?;
+                    if let Some(object) = found.first() {
                         return Err(blocked(self.tables.name(), object));
                     }
                     steps.push(format!("DROP {column}"));

@@ -60,9 +60,9 @@ fn names(layout: &TableLayout) -> Vec<String> {
     let columns = layout
         .columns
         .iter()
-        .map(|it| &it.name)
-        .chain([&layout.geometry]);
-    columns.map(|name| quoted(name)).collect()
+        .map(|it| &*it.name)
+        .chain(layout.geometry_name());
+    columns.map(quoted).collect()
 }
 
 /// Fills an empty table.
@@ -142,12 +142,15 @@ async fn in_batches(
 ) -> Result<u64, Fault> {
     let each =
         |item: &dyn Fn(usize) -> String| String::from_iter((0..layout.columns.len()).map(item));
+    let geometry = layout
+        .has_geometry
+        .then(|| format!(", shape::geometry AS c{}", layout.columns.len()));
     let statement = format!(
-        "WITH geoclaim_staged AS MATERIALIZED (SELECT id, digest{}, shape::geometry AS c{}
+        "WITH geoclaim_staged AS MATERIALIZED (SELECT id, digest{}{}
            FROM ROWS FROM (unnest($1::text[]), unnest($2::bigint[]), unnest($3::bytea[]){}) AS sent (id, digest, shape{}))
          {statement}",
         each(&|at| format!(", c{at}::{}", layout.columns[at].declared)),
-        layout.columns.len(),
+        geometry.unwrap_or_default(),
         each(&|at| format!(", unnest(${}::text[])", at + 4)),
         each(&|at| format!(", c{at}")),
     );

@@ -20,6 +20,12 @@ const SETTINGS: &str =
 /// One attempt to lock tables. Autovacuum gives way after one second.
 const ATTEMPT: &str = "SAVEPOINT geoclaim_lock; SET LOCAL lock_timeout = '1200ms'";
 
+/// Ends of an attempt that another session has caused. A reader can lock several tables in another order.
+const BLOCKED: [SqlState; 2] = [
+    SqlState::LOCK_NOT_AVAILABLE,
+    SqlState::T_R_DEADLOCK_DETECTED,
+];
+
 /// Time between two attempts, in which readers can begin.
 const PAUSE: Duration = Duration::from_secs(1);
 
@@ -46,15 +52,15 @@ pub(super) fn has_code(fault: &Fault, code: &SqlState) -> bool {
 }
 
 /// Connection with one open transaction. Without a commit, it changes nothing.
-pub(in crate::sink) struct Session(pub(super) Client);
+pub(super) struct Session(pub(super) Client);
 
 impl Session {
-    pub(in crate::sink) async fn begin(url: &str) -> Result<Self, Fault> {
+    pub(super) async fn begin(url: &str) -> Result<Self, Fault> {
         let database = Database::parse(url)?;
         Ok(Self(database.begin("READ COMMITTED", SETTINGS).await?))
     }
 
-    pub(in crate::sink) async fn commit(self) -> Result<(), Fault> {
+    pub(super) async fn commit(self) -> Result<(), Fault> {
         self.run("COMMIT").await
     }
 
@@ -93,21 +99,39 @@ impl Session {
         Ok(rows.iter().map(|row| row.get(0)).collect())
     }
 
+    /// Runs some work, and undoes it if the server refuses. The inner error is that refusal; the transaction goes on.
+    pub(super) async fn trial<T>(
+        &self,
+        work: impl Future<Output = Result<T, Fault>>,
+    ) -> Result<Result<T, Fault>, Fault> {
+        self.run("SAVEPOINT geoclaim_trial").await?;
+        let done = work.await;
+        let end = match &done {
+            Ok(_) => "RELEASE geoclaim_trial",
+            Err(fault) if fault.kind == FaultKind::Unavailable && !has_code(fault, &BLOCKED[0]) => {
+                return done.map(Ok);
+            }
+            Err(_) => "ROLLBACK TO geoclaim_trial; RELEASE geoclaim_trial",
+        };
+        self.run(end).await.map(|()| done)
+    }
+
+    /// Does the same for work that is not worth a long wait for a lock.
+    pub(super) async fn attempt(
+        &self,
+        work: impl Future<Output = Result<(), Fault>>,
+    ) -> Result<Result<(), Fault>, Fault> {
+        self.trial(async {
+            self.run("SET LOCAL lock_timeout = '5s'").await?;
+            work.await?;
+            self.run("SET LOCAL lock_timeout = '10min'").await
+        })
+        .await
+    }
+
     /// Returns whether the server runs a query without an error. The transaction goes on in any case.
     pub(super) async fn accepts(&self, sql: &str) -> Result<bool, Fault> {
-        match self
-            .run(&format!(
-                "SAVEPOINT geoclaim_trial; {sql}; RELEASE geoclaim_trial"
-            ))
-            .await
-        {
-            Err(fault) if fault.kind != FaultKind::Unavailable => {
-                self.run("ROLLBACK TO geoclaim_trial; RELEASE geoclaim_trial")
-                    .await?;
-                Ok(false)
-            }
-            done => done.map(|()| true),
-        }
+        Ok(self.trial(self.run(sql)).await?.is_ok())
     }
 
     /// Locks tables for a change of their definitions. New readers queue behind a request for that lock, so
@@ -124,7 +148,7 @@ impl Session {
         let started = Stopwatch::start();
         loop {
             match self.run(&attempt).await {
-                Err(fault) if has_code(&fault, &SqlState::LOCK_NOT_AVAILABLE) => {}
+                Err(fault) if BLOCKED.iter().any(|it| has_code(&fault, it)) => {}
                 done => return done,
             }
             self.run(

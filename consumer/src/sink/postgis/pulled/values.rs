@@ -96,6 +96,7 @@ pub(super) fn write_row(
         to.push(b'\t');
     }
     match ewkb(row, shape) {
+        _ if !layout.has_geometry => drop(to.pop()),
         Some(geometry) => write_hexadecimal(&geometry, to),
         None => to.extend(br"\N"),
     }

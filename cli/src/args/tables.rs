@@ -1,0 +1,82 @@
+//! Options for the tables of a dataset, and for what describes them.
+
+use clap::{Arg, ArgAction, Args};
+use geoclaim::PushJob;
+
+use super::Given as _;
+
+/// Changes the options that the commands of datasets share with those of streams.
+pub(crate) fn for_datasets(option: Arg) -> Arg {
+    match option.get_id().as_str() {
+        "topic" => option
+            .long("dataset")
+            .visible_alias("topic")
+            .value_name("NAME"),
+        // Once for each table.
+        "filter" | "id_property" => option.action(ArgAction::Append),
+        _ => option,
+    }
+}
+
+#[derive(Debug, Args)]
+#[command(next_help_heading = "Several tables")]
+pub(crate) struct PushTableArgs {
+    /// Release all tables of the input. The dataset remembers their names; with --allow-schema-change, they are taken anew
+    #[arg(long, conflicts_with = "tables")]
+    all_tables: bool,
+    /// Release these tables. Later pushes remember them
+    #[arg(long, value_name = "NAME,…", value_delimiter = ',', alias = "table")]
+    tables: Option<Vec<String>>,
+    /// Release these tables beside those that the dataset has
+    #[arg(long, value_name = "NAME,…", value_delimiter = ',')]
+    add_tables: Vec<String>,
+    /// Schema of a database that has the tables [default: that of the release before, or the only one with tables]
+    #[arg(long, value_name = "NAME")]
+    pub(crate) input_schema: Option<String>,
+}
+
+impl PushTableArgs {
+    pub(crate) fn is_given(&self) -> bool {
+        self.all_tables || self.tables.is_some() || !self.add_tables.is_empty()
+    }
+
+    pub(crate) fn applied_to(&self, job: PushJob) -> PushJob {
+        job.when(self.all_tables, PushJob::all_tables)
+            .given(self.tables.as_ref(), PushJob::tables)
+            .add_tables(&self.add_tables)
+    }
+}
+
+#[derive(Debug, Args)]
+#[command(next_help_heading = "Descriptions")]
+pub(crate) struct DescribeArgs {
+    /// Also release the titles, licence, aliases, comments, coded values and QGIS styles of the source. Later pushes remember it
+    #[arg(long)]
+    describe: bool,
+    /// Release no descriptions any more, also none of the options below
+    #[arg(long, conflicts_with = "describe")]
+    no_describe: bool,
+    /// Title of the dataset, instead of that of the source. Later pushes remember it and the options below; an empty text forgets one
+    #[arg(long, value_name = "TEXT")]
+    title: Option<String>,
+    /// Text that says what the dataset is
+    #[arg(long, value_name = "TEXT")]
+    description: Option<String>,
+    /// Licence of all tables
+    #[arg(long, value_name = "TEXT", alias = "license")]
+    licence: Option<String>,
+    /// Whom the users of the tables must credit
+    #[arg(long, value_name = "TEXT")]
+    attribution: Option<String>,
+}
+
+impl DescribeArgs {
+    pub(crate) fn applied_to(&self, job: PushJob) -> PushJob {
+        let describes = (self.describe || self.no_describe).then_some(self.describe);
+        job.given(describes, PushJob::describe)
+            .given(self.title.as_ref(), PushJob::title)
+            .given(self.description.as_ref(), PushJob::description)
+            .given(self.licence.as_ref(), PushJob::licence)
+            .given(self.attribution.as_ref(), PushJob::attribution)
+    }
+}

@@ -1,0 +1,189 @@
+//! The documents of metadata in a GeoPackage. Those of GDAL and of QGIS are understood, and all others only carried.
+
+use serde::{Deserialize, Serialize};
+
+use super::{
+    About, TableDescription,
+    xml::{self, XmlElement, escape},
+};
+
+const GDAL: &str = "http://gdal.org";
+const QGIS: &str = "http://mrcc.com/qgis.dtd";
+
+/// For each of the [texts](About::texts), the keys that GDAL's metadata can have for it. The first one is written.
+pub(super) const GDAL_KEYS: [&[&str]; 4] = [
+    &["TITLE"],
+    &["DESCRIPTION", "ABSTRACT"],
+    &["LICENSE", "LICENCE"],
+    &["ATTRIBUTION", "COPYRIGHT", "RIGHTS"],
+];
+
+/// The elements of QGIS for the same texts.
+const QGIS_ELEMENTS: [&str; 4] = ["title", "abstract", "license", "rights"];
+
+/// A row of `gpkg_metadata`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct MetadataDocument {
+    /// Whether it describes the whole file, and not one table.
+    pub is_of_file: bool,
+    /// Its `md_scope`.
+    pub scope: String,
+    /// Its `md_standard_uri`.
+    pub standard: String,
+    /// Its `mime_type`.
+    pub mime_type: String,
+    /// The document itself.
+    pub text: String,
+}
+
+/// Start of a document that geoclaim has made for QGIS.
+const START_OF_OWN: &str =
+    "<!DOCTYPE qgis PUBLIC 'http://mrcc.com/qgis.dtd' 'SYSTEM'>\n<qgis generator=\"geoclaim\">";
+
+impl MetadataDocument {
+    /// Returns the text of a document with another stamp in its abstract, which QGIS shows instead of the description.
+    /// A document of the source or of the user stays as it is.
+    pub fn restamped(text: &str, stamp: &str) -> String {
+        let stamped = || {
+            let (before, rest) = text.split_once("<abstract>")?;
+            let (own, after) = rest.split_once("</abstract>")?;
+            let own = super::with_stamp(super::without_stamp(own), &escape(stamp));
+            Some(format!("{before}<abstract>{own}</abstract>{after}"))
+        };
+        let stamped = text.starts_with(START_OF_OWN).then(stamped).flatten();
+        stamped.unwrap_or_else(|| text.to_owned())
+    }
+
+    /// Takes the metadata that QGIS has written for a table.
+    pub fn of_qgis(text: String) -> Self {
+        Self {
+            text,
+            ..Self::empty(QGIS, false)
+        }
+    }
+
+    fn empty(standard: &str, is_of_file: bool) -> Self {
+        let text = match standard {
+            GDAL => "<GDALMultiDomainMetadata><Metadata></Metadata></GDALMultiDomainMetadata>",
+            _ => &format!("{START_OF_OWN}<abstract></abstract></qgis>"),
+        };
+        Self {
+            is_of_file,
+            scope: "dataset".to_owned(),
+            standard: standard.to_owned(),
+            mime_type: "text/xml".to_owned(),
+            text: text.to_owned(),
+        }
+    }
+
+    /// Returns its elements, and the index of the one that holds the texts.
+    fn parsed(&self) -> Option<(Vec<XmlElement>, usize)> {
+        let all = [GDAL, QGIS].contains(&&*self.standard);
+        let all = all.then(|| xml::elements(&self.text))??;
+        let holder = match &*self.standard {
+            GDAL => all
+                .iter()
+                .position(|it| it.name == "Metadata" && it.get("domain").is_empty())?,
+            _ => 0,
+        };
+        Some((all, holder))
+    }
+
+    fn has_text(&self, element: &XmlElement, holder: usize, text: usize) -> bool {
+        let is_key = |key: &&str| key.eq_ignore_ascii_case(element.get("key"));
+        element.parent == Some(holder)
+            && match &*self.standard {
+                GDAL => GDAL_KEYS[text].iter().any(is_key),
+                _ => element.name == QGIS_ELEMENTS[text],
+            }
+    }
+
+    fn about(&self) -> About {
+        let Some((all, holder)) = self.parsed() else {
+            return About::default();
+        };
+        About::of(std::array::from_fn(|at| {
+            let found = all.iter().filter(|it| self.has_text(it, holder, at));
+            let texts = found.map(|it| it.text.trim()).filter(|it| !it.is_empty());
+            Vec::from_iter(texts).join("; ")
+        }))
+    }
+
+    /// Replaces its texts by those that are not empty here.
+    fn set(&mut self, about: &About) {
+        let Some((all, holder)) = self.parsed().filter(|_| !about.is_empty()) else {
+            return;
+        };
+        let mut edits = Vec::new();
+        let mut added = String::new();
+        for (at, text) in about.texts().into_iter().enumerate() {
+            if text.is_empty() {
+                continue;
+            }
+            let old = all.iter().filter(|it| self.has_text(it, holder, at));
+            edits.extend(old.map(XmlElement::removal));
+            added += &match &*self.standard {
+                GDAL => format!(r#"<MDI key="{}">{}</MDI>"#, GDAL_KEYS[at][0], escape(text)),
+                _ => format!("<{0}>{1}</{0}>", QGIS_ELEMENTS[at], escape(text)),
+            };
+        }
+        edits.push(all[holder].addition(&added));
+        self.text = xml::edited(&self.text, edits);
+    }
+}
+
+impl TableDescription {
+    /// Returns the texts in the documents of the table, or in those of its file.
+    pub fn stated(&self, is_of_file: bool) -> About {
+        let own = self.documents.iter();
+        let own = own.filter(|it| it.is_of_file == is_of_file);
+        own.fold(About::default(), |about, it| about.or(&it.about()))
+    }
+
+    /// Replaces texts in those documents.
+    pub(super) fn restate(&mut self, is_of_file: bool, about: &About) {
+        for document in &mut self.documents {
+            if document.is_of_file != is_of_file {
+                continue;
+            }
+            // GDAL has the title and the description of a table in `gpkg_contents`.
+            if document.standard == GDAL && !is_of_file {
+                document.set(&about.rights());
+            } else {
+                document.set(about);
+            }
+        }
+    }
+
+    /// Does the same, and adds the documents of GDAL and QGIS that are missing for that.
+    pub fn state(&mut self, is_of_file: bool, about: &About) {
+        let standards = if is_of_file {
+            &[GDAL][..]
+        } else {
+            &[GDAL, QGIS]
+        };
+        for standard in standards.iter().filter(|_| !about.is_empty()) {
+            let is_it =
+                |it: &MetadataDocument| it.is_of_file == is_of_file && it.standard == *standard;
+            if !self.documents.iter().any(is_it) {
+                let mut document = MetadataDocument::empty(standard, is_of_file);
+                // Once a table has this document, QGIS takes all texts from it.
+                if *standard == QGIS {
+                    document.set(&self.about);
+                }
+                self.documents.push(document);
+            }
+        }
+        self.restate(is_of_file, about);
+    }
+
+    /// Puts the licence and the attribution into documents, unless they are there.
+    pub fn state_rights(&mut self) {
+        let rights = self.about.rights();
+        let stated = self.stated(false).or(&self.stated(true)).rights();
+        if rights.or(&stated) != stated {
+            self.state(false, &rights);
+        }
+    }
+}

@@ -1,0 +1,86 @@
+//! Drops a layer whose table the copy no longer gets.
+
+use geoclaim_common::description::TableDescription;
+
+use super::{
+    super::{connection::LayerConnection, schema},
+    create, definitions, described, referrers,
+    reshape::working_views,
+    rows::RowFailure,
+};
+use crate::sink::{
+    attributes::quoted,
+    table::{DescriptionMerge, Dialect, LayerDescription, TableLayout, TableStatus, needed},
+};
+
+/// Drops the layer with its bookkeeping and its descriptions, unless that would lose or break something of the user.
+pub(super) fn drop_layer(
+    connection: LayerConnection<'_>,
+    status: &TableStatus,
+) -> Result<(), RowFailure> {
+    let layout = TableLayout::of(&status.shape, Dialect::Sqlite);
+    let tables = &connection
+        .tables
+        .with_columns(&layout.key.0, &layout.geometry);
+    let connection = LayerConnection {
+        tables,
+        ..connection
+    };
+    let (file, layer, table) = (connection.file, tables.name(), connection.features());
+    let views = working_views(file)?;
+    if connection.has_table("features")? {
+        if !create::has_mark(connection)? {
+            return Err(needed(layer, "a table that has replaced it").into());
+        }
+        let own = create::columns(connection, &status.shape, &status.shape)?.own();
+        for column in definitions::of(connection)?.columns {
+            let filled = format!(
+                "SELECT 1 FROM {table} WHERE {} NOT NULL",
+                quoted(&column.name)
+            );
+            if !column.is_generated
+                && own.contains(&column.name)
+                && file.prepare(&filled)?.exists([])?
+            {
+                return Err(needed(
+                    layer,
+                    &format!("your values in the column {:?}", column.name),
+                )
+                .into());
+            }
+        }
+        if let Some(referrer) = referrers::of(connection)?.first() {
+            return Err(needed(
+                layer,
+                &format!("the foreign key of the table {}", referrer.table),
+            )
+            .into());
+        }
+    }
+    // A document of the whole file stays for the other layers.
+    let mut written = status.described.clone();
+    written.retain(|key, _| !key.starts_with("metadata geopackage"));
+    let nothing = LayerDescription {
+        stamp: "",
+        content: Some(&TableDescription::default()),
+    };
+    described::write(
+        connection,
+        &layout,
+        nothing,
+        &mut DescriptionMerge::after(written),
+    )?;
+    // A renamed layer can still have the triggers and the name of this index.
+    if connection.has_table("features")? {
+        schema::make_room(connection)?;
+        file.execute_batch(&format!("DROP TABLE {table}"))?;
+    } else {
+        file.execute_batch(&tables.dropping_bookkeeping())?;
+        schema::forget_layer(connection)?;
+    }
+    let working = working_views(file)?;
+    match views.iter().find(|view| !working.contains(view)) {
+        Some(view) => Err(needed(layer, &format!("the view {view}")).into()),
+        None => Ok(()),
+    }
+}

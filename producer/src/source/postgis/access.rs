@@ -1,0 +1,122 @@
+//! The transactions in which a source reads its database: one for each step, or one for several tables.
+
+use std::sync::Arc;
+
+use geoclaim_common::{
+    Fault,
+    postgres::{Database, fault_of},
+};
+use tokio::runtime::{Builder, Runtime};
+use tokio_postgres::Client;
+
+/// The server writes values in the same way whatever its settings are.
+const SETTINGS: &str =
+    "SET LOCAL TimeZone = 'UTC'; SET LOCAL DateStyle = 'ISO'; SET LOCAL IntervalStyle = 'iso_8601';
+  SET LOCAL extra_float_digits = 3; SET LOCAL bytea_output = 'hex'; SET LOCAL row_security = on";
+
+/// The locked relations that were created, truncated or rewritten after the snapshot. These would look empty.
+const REPLACED: &str = "SELECT FROM pg_locks LEFT JOIN pg_class ON pg_class.oid = relation
+  WHERE pid = pg_backend_pid() AND locktype = 'relation'
+    AND (pg_class.oid IS NULL OR (relkind IN ('r', 'm') AND relfilenode NOT IN (0, pg_relation_filenode(relation))))";
+
+/// Number of times that a transaction for several tables begins, while another session replaces them.
+const ATTEMPTS: usize = 10;
+
+/// A read-only transaction, with the runtime of its connection.
+pub(super) struct OpenTransaction {
+    client: Client,
+    runtime: OwnRuntime,
+}
+
+/// A runtime that any thread can use and drop, also one of another runtime.
+struct OwnRuntime(Option<Runtime>);
+
+#[derive(Clone)]
+pub(super) enum DatabaseAccess {
+    Separate(Arc<Database>),
+    Together(Arc<OpenTransaction>),
+}
+
+impl OwnRuntime {
+    fn new() -> Result<Self, Fault> {
+        let runtime = Builder::new_current_thread().enable_all().build();
+        let runtime = runtime.map_err(|error| Fault::unavailable(error.to_string()))?;
+        Ok(Self(Some(runtime)))
+    }
+
+    fn run<T: Send>(
+        &self,
+        work: impl AsyncFnOnce() -> Result<T, Fault> + Send,
+    ) -> Result<T, Fault> {
+        let runtime = self.0.as_ref();
+        let runtime = runtime.ok_or_else(|| Fault::unavailable("the connection has ended"))?;
+        let ended = std::thread::scope(|scope| scope.spawn(|| runtime.block_on(work())).join());
+        ended.unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+    }
+}
+
+impl Drop for OwnRuntime {
+    fn drop(&mut self) {
+        self.0
+            .take()
+            .into_iter()
+            .for_each(Runtime::shutdown_background);
+    }
+}
+
+impl OpenTransaction {
+    fn begin(database: &Database) -> Result<Self, Fault> {
+        let runtime = OwnRuntime::new()?;
+        let client =
+            runtime.run(async || database.begin("REPEATABLE READ READ ONLY", SETTINGS).await)?;
+        Ok(Self { client, runtime })
+    }
+
+    fn run<T: Send>(
+        &self,
+        work: impl AsyncFnOnce(&Client) -> Result<T, Fault> + Send,
+    ) -> Result<T, Fault> {
+        self.runtime.run(async || work(&self.client).await)
+    }
+}
+
+impl DatabaseAccess {
+    /// Begins one transaction for some relations, which are named as in SQL. Until it ends, none of them can be
+    /// truncated or altered.
+    pub(super) fn together(database: &Database, relations: &[&str]) -> Result<Self, Fault> {
+        let lock = |it: &&str| format!("SELECT FROM {it} LIMIT 0;");
+        let locks = String::from_iter(relations.iter().map(lock));
+        for _ in 0..ATTEMPTS {
+            let transaction = OpenTransaction::begin(database)?;
+            let replaced = transaction.run(async |client| {
+                client.batch_execute(&locks).await.map_err(fault_of)?;
+                client.query(REPLACED, &[]).await.map_err(fault_of)
+            });
+            if replaced?.is_empty() {
+                return Ok(Self::Together(Arc::new(transaction)));
+            }
+        }
+        Err(Fault::unavailable(
+            "another session keeps replacing its tables; push again",
+        ))
+    }
+
+    /// Runs one step. Its settings end with it, and so does a statement that has failed without failing the step.
+    pub(super) fn run<T: Send>(
+        &self,
+        work: impl AsyncFnOnce(&Client) -> Result<T, Fault> + Send,
+    ) -> Result<T, Fault> {
+        match self {
+            Self::Separate(database) => OpenTransaction::begin(database)?.run(work),
+            Self::Together(transaction) => transaction.run(async move |client| {
+                client
+                    .batch_execute("SAVEPOINT step")
+                    .await
+                    .map_err(fault_of)?;
+                let done = work(client).await?;
+                let end = client.batch_execute("ROLLBACK TO step; RELEASE step").await;
+                end.map(|()| done).map_err(fault_of)
+            }),
+        }
+    }
+}

@@ -1,0 +1,124 @@
+//! Reads what explains a table of PostgreSQL: its comments, the labels of its enums, and what QGIS has stored.
+
+use geoclaim_common::{
+    Fault,
+    description::{
+        About, ColumnDescription, DomainRule, LayerStyle, MetadataDocument, TableDescription,
+        ValueDomain,
+    },
+    postgres::fault_of,
+};
+use serde_json::Value;
+use tokio_postgres::Client;
+
+const COMMENTS: &str = "SELECT coalesce(obj_description(c.oid, 'pg_class'), ''), coalesce(obj_description(n.oid, 'pg_namespace'), ''),
+    nspname::text, relname::text
+  FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace WHERE c.oid = $1";
+
+const COLUMNS: &str = "SELECT attname::text, coalesce(col_description(attrelid, attnum), ''), typname::text,
+    coalesce(obj_description(atttypid, 'pg_type'), ''),
+    ARRAY(SELECT enumlabel::text FROM pg_enum WHERE enumtypid = atttypid ORDER BY enumsortorder)
+  FROM pg_attribute JOIN pg_type ON pg_type.oid = atttypid WHERE attrelid = $1 AND attnum > 0 AND NOT attisdropped";
+
+/// Tables with the name `$1`, in the schema `$2` or where QGIS looks, and whether the role may read them.
+const OF_QGIS: &str = "SELECT format('%I.%I', nspname, relname), has_schema_privilege(n.oid, 'USAGE') AND has_table_privilege(c.oid, 'SELECT')
+  FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace
+  WHERE relname = $1::text AND (nspname IN ('public', $2::text) OR pg_table_is_visible(c.oid)) ORDER BY pg_table_is_visible(c.oid), nspname";
+
+/// Returns the rows that a table of QGIS has for a relation, as JSON. Its columns depend on the version of QGIS.
+async fn rows_of_qgis(
+    client: &Client,
+    name: &str,
+    [schema, table]: [&str; 2],
+    unreadable: &mut Vec<String>,
+) -> Result<Vec<Value>, Fault> {
+    let mut all = Vec::new();
+    for found in client
+        .query(OF_QGIS, &[&name, &schema])
+        .await
+        .map_err(fault_of)?
+    {
+        if !found.get::<_, bool>(1) {
+            unreadable.push(found.get(0));
+            continue;
+        }
+        let query = format!(
+            "SELECT to_jsonb(t)::text FROM {} t WHERE (f_table_schema, f_table_name) = ($1::text, $2::text) ORDER BY 1",
+            found.get::<_, &str>(0)
+        );
+        let rows = client
+            .query(&query, &[&schema, &table])
+            .await
+            .map_err(fault_of)?;
+        all.extend(
+            rows.iter()
+                .filter_map(|row| serde_json::from_str::<Value>(row.get(0)).ok()),
+        );
+    }
+    Ok(all)
+}
+
+fn text(row: &Value, column: &str) -> String {
+    row[column].as_str().unwrap_or_default().to_owned()
+}
+
+/// Describes the relation with an OID. `with_schema` takes the comment of its schema for that of the dataset.
+pub(super) async fn of(
+    client: &Client,
+    oid: u32,
+    with_schema: bool,
+) -> Result<TableDescription, Fault> {
+    let row = client
+        .query_one(COMMENTS, &[&oid])
+        .await
+        .map_err(fault_of)?;
+    let names = [row.get(2), row.get(3)];
+    let mut description = TableDescription {
+        about: About::of_comment(row.get(0)),
+        ..TableDescription::default()
+    };
+    if with_schema && row.get::<_, &str>(1) != "standard public schema" {
+        description.state(true, &About::of_comment(row.get(1)));
+    }
+    for row in client.query(COLUMNS, &[&oid]).await.map_err(fault_of)? {
+        let rule = |label: String| DomainRule {
+            kind: "enum".to_owned(),
+            value: Some(label.clone()),
+            label: Some(label),
+            ..DomainRule::default()
+        };
+        let rules = Vec::from_iter(row.get::<_, Vec<String>>(4).into_iter().map(rule));
+        let column = ColumnDescription {
+            comment: row.get(1),
+            domain: (!rules.is_empty()).then(|| ValueDomain {
+                name: row.get(2),
+                description: row.get(3),
+                rules,
+            }),
+            ..ColumnDescription::default()
+        };
+        if column != ColumnDescription::default() {
+            description.columns.insert(row.get(0), column);
+        }
+    }
+    for row in rows_of_qgis(client, "layer_styles", names, &mut description.unreadable).await? {
+        description.styles.push(LayerStyle {
+            name: text(&row, "stylename"),
+            description: text(&row, "description"),
+            is_default: row["useasdefault"] == true,
+            qml: text(&row, "styleqml"),
+            sld: text(&row, "stylesld"),
+        });
+    }
+    let metadata = rows_of_qgis(
+        client,
+        "qgis_layer_metadata",
+        names,
+        &mut description.unreadable,
+    )
+    .await?
+    .pop();
+    let document = metadata.map(|row| MetadataDocument::of_qgis(text(&row, "qmd")));
+    description.documents.extend(document);
+    Ok(description)
+}
