@@ -3,11 +3,13 @@
 import pytest
 
 pytest.register_assert_rewrite("annotations", "choices", "copies", "dataset", "follower", "history", "mishaps")
+pytest.register_assert_rewrite("database_history", "town")
 
 from copies import GeoPackage, PostGis  # noqa: E402
 from dataset import Dataset  # noqa: E402
 from places import Directory  # noqa: E402
 from program import Program  # noqa: E402
+from town import Database, Town  # noqa: E402
 from web import WebServer  # noqa: E402
 
 
@@ -44,3 +46,20 @@ def web(program):
     """Serves the folder `store`."""
     with WebServer(program.folder / "store") as server:
         yield server
+
+
+@pytest.fixture
+def town(program):
+    """Five tables in a GeoPackage, which are not yet pushed."""
+    return Town(program)
+
+
+@pytest.fixture(params=["gpkg", pytest.param("postgis", marks=pytest.mark.postgis)])
+def office(request, file):
+    """A copy for the town."""
+    return file if request.param == "gpkg" else Database()
+
+
+@pytest.fixture(params=["from_gpkg", pytest.param("from_postgis", marks=pytest.mark.postgis)])
+def any_town(request, program):
+    return Town(program, Database() if request.param == "from_postgis" else None)

@@ -38,7 +38,7 @@ def test_what_format_1_could_not_record_trips_no_guard_and_sends_nothing(program
     assert changes(program.pull(file))[::2] == (0, 0)
     assert file.query(f"SELECT rowid FROM {name}") == keys
     if name == "arcs":
-        geometries = [tool("ogrinfo", "-q", "-al", "-fields=NO", it, name) for it in [file, LOSSY[name]]]
+        geometries = [tool("ogrinfo", "-q", "-al", "-nomd", "-fields=NO", it, name) for it in [file, LOSSY[name]]]
         assert "CIRCULARSTRING" in geometries[0] and geometries[0] == geometries[1]
 
 

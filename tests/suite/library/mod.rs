@@ -13,6 +13,7 @@ mod recovery;
 mod selection;
 #[cfg(feature = "servers")]
 mod service;
+mod tables;
 mod typed;
 
 use std::path::Path;

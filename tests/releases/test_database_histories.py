@@ -1,0 +1,23 @@
+"""A few of the histories with several tables that `tests/long/release-histories` runs. Each has every kind of step."""
+
+from random import Random
+
+import pytest
+
+from database_history import WEIGHTS, DatabaseHistory
+from town import Database
+
+
+def shuffled(seed):
+    steps = [*WEIGHTS, "pull", "pull"]
+    return Random(seed).sample(steps, len(steps))
+
+
+@pytest.mark.parametrize("seed", range(2))
+def test_a_copy_is_the_offered_release_whatever_tables_came_and_went(seed, program, file):
+    DatabaseHistory(seed, program, [file]).play(shuffled(seed))
+
+
+@pytest.mark.postgis
+def test_so_is_a_copy_in_postgis(program):
+    DatabaseHistory(3, program, [Database()]).play(shuffled(3))
