@@ -52,13 +52,14 @@ def test_the_examples_run(place: dict[str, str], parcels: geopandas.GeoDataFrame
 
 def test_the_examples_of_datasets_run(place: dict[str, str], parcels: geopandas.GeoDataFrame) -> None:
     code = "".join(re.findall(r"```py\n(.*?)```", PAGE.read_text(), re.DOTALL))
-    local = 'store="store", topic="cadastre"'
+    local = 'store="store", dataset="cadastre"'
     assert local in code
     canton = geopandas.GeoSeries([shapely.box(7, 45, 10, 47)], crs=4326).to_crs(2056)
     names = {"gdf": parcels.assign(status=["active", "planned"] * 6), "canton": canton, "place": place}
     exec(code if "local" in place else code.replace(local, "**place"), names)
     assert sorted(geopandas.read_file("canton.gpkg", layer=names["pulled"].layer).owner) == ["owner 7", "owner 8", "owner 9"]
     assert list(names["active"].owner) == ["owner 8"]
+    assert sorted(names["owners"].owner) == sorted(parcels.owner)
 
 
 def test_the_examples_of_the_readme_run(place: dict[str, str]) -> None:
