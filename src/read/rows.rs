@@ -85,7 +85,6 @@ impl<F: FnMut(FeatureRow) -> Result<(), Fault>> RowExaminer<'_, F> {
 
 impl RowReading {
     /// Returns the same reading for other rows. The cache stays with this one.
-    #[cfg(feature = "parquet")]
     pub(crate) fn again(&self) -> Self {
         Self {
             store: Arc::clone(&self.store),
