@@ -125,11 +125,15 @@ mod read;
 #[cfg(any(feature = "kafka", feature = "gpkg"))]
 mod selection;
 #[cfg(any(feature = "kafka", feature = "gpkg"))]
+mod site;
+#[cfg(any(feature = "kafka", feature = "gpkg"))]
 mod state;
 #[cfg(any(feature = "kafka", feature = "gpkg"))]
 mod status;
 #[cfg(any(feature = "kafka", feature = "gpkg"))]
 pub mod topics;
+#[cfg(any(feature = "kafka", feature = "gpkg"))]
+mod turn;
 #[cfg(any(feature = "kafka", feature = "gpkg"))]
 mod typed;
 
@@ -138,7 +142,7 @@ pub use {
     changes::{ChangeBatch, ChangeBatches},
     connection::Connection,
     consume::{ConsumeJob, ConsumeStatus, Consumed, OpenConsume, Verified, VerifyJob},
-    maintenance::{KeepReleases, LayerOwners, ReleaseSweep, SweptDataset, SweptReleases},
+    maintenance::{LayerOwners, ReleaseSweep, SweptDataset, SweptReleases},
     publish::{
         ChangeCounts, Compression, DeleteLimit, FeedReceipt, FeedSender, OpenPublish, PublishJob,
         PublishStatus, Published,
@@ -147,7 +151,10 @@ pub use {
     push::{PushJob, Pushed},
     read::{FeatureChange, FeatureStream, ReadJob, ReadReport, RegionFeature},
     selection::{SelectionHandle, TargetCrs},
-    state::{SnapshotJob, SnapshotReport, StateProgress},
+    state::{
+        SnapshotJob, SnapshotReport, StateProgress,
+        release::{DatasetDownload, DownloadFormat, KeepReleases},
+    },
     status::{DatasetStatus, GroupLag, ReleaseSummary, StoreStatus},
     typed::NewFeature,
 };

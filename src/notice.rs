@@ -196,6 +196,26 @@ pub enum Notice {
         /// Why.
         cause: String,
     },
+    /// The store has a page or a list that geoclaim has not written, at a place where it would write one.
+    #[non_exhaustive]
+    ForeignPage {
+        /// Its path in the store.
+        path: String,
+    },
+    /// A page or a download of a dataset could not be written.
+    #[non_exhaustive]
+    SiteBehind {
+        /// Why.
+        cause: String,
+    },
+    /// The format of a new download cannot hold some values as they are.
+    #[non_exhaustive]
+    DownloadDiffers {
+        /// Its path in the store.
+        path: String,
+        /// What has become of the values.
+        cause: String,
+    },
     /// The topic of a dataset had records of another writer, which a push has overruled.
     #[non_exhaustive]
     ForeignRecords {
@@ -484,6 +504,7 @@ impl Notice {
                 | Self::NewDataset { .. }
                 | Self::NumberedIds { .. }
                 | Self::Undescribed { .. }
+                | Self::ForeignPage { .. }
                 | Self::PlainTopic
                 | Self::WaitingForPublisher
                 | Self::WaitingForLoad
@@ -543,6 +564,9 @@ impl fmt::Display for Notice {
             Self::IncompleteState => Setting::DeleteMissing.after(format!("the state may lack features, because the topic was recreated or has lost events that no snapshot has; until it is complete, all features are sent, and no new copy is right; {COMPLETING}")),
             Self::NoSnapshot { cause } => format!("a snapshot is due, but was not written: {cause}"),
             Self::NotCleaned { cause } => format!("the events are published, but old data stay in the directory: {cause}"),
+            Self::ForeignPage { path } => format!("{path} in the store stays as it is, because geoclaim has not written it or it was edited; delete it to get that of geoclaim"),
+            Self::SiteBehind { cause } => format!("the release is in the store, but a page or a download lacks it until the next push: {cause}"),
+            Self::DownloadDiffers { path, cause } => format!("the download {path} differs from its release: {cause}"),
             Self::ForeignRecords { features } => format!("another writer has changed features in the topic of this dataset: {features}; they have the values of the release again; stop that writer"),
             Self::StaleSource { offered, held } => format!("the source offers release {offered}, which is older than release {held} of the copy, so the copy stays; check its cache"),
             Self::OtherTables { names } => Setting::AddTables.after(format!("the input also has the tables {names:?}, which the dataset does not know, and which are not released; to release one, add it")),

@@ -1,5 +1,7 @@
 //! Overview of a store and its datasets. It reads manifests, and no features.
 
+use std::collections::BTreeSet;
+
 use futures_util::{StreamExt as _, TryStreamExt as _};
 use geoclaim_common::{
     Fault, FaultKind, Timestamp,
@@ -13,7 +15,10 @@ use serde::Serialize;
 
 use crate::{
     Connection,
-    state::release::{Release, ReleaseFiles, ReleasedTable, no_dataset, released},
+    state::release::{
+        DatasetDownload, DatasetList, KeepReleases, Release, ReleaseFiles, ReleasedTable,
+        check_name, no_dataset, released,
+    },
     topics::blocking,
 };
 
@@ -63,6 +68,15 @@ pub struct DatasetStatus {
     pub tables: Vec<DatasetStatus>,
     /// The kept releases, the newest first.
     pub releases: Vec<ReleaseSummary>,
+    /// Which releases a sweep keeps, if the dataset remembers that.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub keep_releases: Option<KeepReleases>,
+    /// Path of its web page below the address of the store, if it has one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub page: Option<String>,
+    /// The plain files that it offers, those of the newest release first.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub downloads: Vec<DatasetDownload>,
     /// The consumer groups that have read its topic.
     pub groups: Vec<GroupLag>,
 }
@@ -98,17 +112,29 @@ pub struct GroupLag {
 }
 
 impl StoreStatus {
-    /// Lists the store at a URL. That needs the right to list it, which no web server gives.
+    /// Lists the store at a URL. That needs the right to list it. Of a web server, returns the datasets that have pages.
     ///
     /// # Errors
     /// Returns an error if the store cannot be read.
     pub async fn of(url: &str) -> Result<Self, Fault> {
         let (store, _) = open_source(url, None)?;
+        let mut states_found = BTreeSet::new();
         let names = match released(&store).await {
-            Err(fault) if fault.kind == FaultKind::Configuration && url.starts_with("http") => {
-                return Err(no_dataset(url, None));
+            Err(fault) if fault.kind == FaultKind::Configuration => {
+                let Some(list) = DatasetList::of(&store).await? else {
+                    return Err(if url.starts_with("http") {
+                        no_dataset(url, None)
+                    } else {
+                        fault
+                    });
+                };
+                let names = list.datasets.into_iter().map(|it| it.name);
+                names.filter(|it| check_name(it).is_ok()).collect()
             }
-            names => names?,
+            names => {
+                states_found = states(&store).await?;
+                names?
+            }
         };
         let mut found = Vec::new();
         for name in names {
@@ -124,7 +150,7 @@ impl StoreStatus {
                 .map_or(&*state, |it| it.0)
                 .to_owned()
         };
-        let mut streams = Vec::from_iter(states(&store).await?.into_iter().map(name_of));
+        let mut streams = Vec::from_iter(states_found.into_iter().map(name_of));
         streams.retain(|name| found.iter().all(|it| it.topic != *name));
         streams.dedup();
         Ok(Self {
@@ -142,11 +168,30 @@ impl DatasetStatus {
             return Ok(None);
         };
         let latest = files.release(&pointer.sha256).await?;
-        let each = Vec::from_iter(latest.tables.iter().map(|it| Self::of_table(&files, it)));
-        let tables = futures_util::stream::iter(each)
+        let releases = files.history(latest, first).await?;
+        let (mut status, summary) =
+            tokio::try_join!(Self::of_releases(&files, &releases), files.summary())?;
+        // A server need not offer the settings, and can answer with anything then.
+        status.keep_releases = files.settings().await.unwrap_or_default().keep_releases;
+        if let Some(summary) = summary {
+            status.page = summary.page;
+            status.downloads = summary.downloads;
+        }
+        Ok(Some(status))
+    }
+
+    /// Describes the first of some releases, and lists all.
+    pub(crate) async fn of_releases(
+        files: &ReleaseFiles,
+        releases: &[Release],
+    ) -> Result<Self, Fault> {
+        let name = files.0.folder.filename().unwrap_or_default();
+        let latest = &releases[0];
+        let each = Vec::from_iter(latest.tables.iter().map(|it| Self::of_table(files, it)));
+        let mut tables: Vec<_> = futures_util::stream::iter(each)
             .buffered(TABLES_AT_ONCE)
-            .try_collect::<Vec<_>>();
-        let (mut tables, history) = tokio::try_join!(tables, files.history(latest.clone(), first))?;
+            .try_collect()
+            .await?;
         for table in &mut tables {
             name.clone_into(&mut table.topic);
             table.release = Some(latest.number);
@@ -166,9 +211,9 @@ impl DatasetStatus {
         tables.retain(|it| it.table.is_some());
         status.table = None;
         status.tables = tables;
-        status.about = latest.about;
-        status.releases = history.into_iter().map(summary).collect();
-        Ok(Some(status))
+        status.about = latest.about.clone();
+        status.releases = releases.iter().map(summary).collect();
+        Ok(status)
     }
 
     async fn of_table(files: &ReleaseFiles, table: &ReleasedTable) -> Result<Self, Fault> {
@@ -195,7 +240,7 @@ impl DatasetStatus {
     }
 }
 
-fn summary(release: Release) -> ReleaseSummary {
+fn summary(release: &Release) -> ReleaseSummary {
     let sum = |count: fn(&ReleasedTable) -> u64| release.tables.iter().map(count).sum();
     ReleaseSummary {
         number: release.number,
@@ -204,7 +249,7 @@ fn summary(release: Release) -> ReleaseSummary {
         added: sum(|it| it.counts.added),
         changed: sum(|it| it.counts.changed),
         deleted: sum(|it| it.counts.deleted),
-        message: release.message,
+        message: release.message.clone(),
     }
 }
 

@@ -25,6 +25,8 @@ pub mod cover;
 pub mod extent;
 pub mod geojson;
 pub mod hilbert;
+#[doc(hidden)]
+pub mod land;
 pub mod limits;
 pub mod reproject;
 mod vectors;

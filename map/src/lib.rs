@@ -14,6 +14,8 @@ mod page;
 mod report;
 mod shape;
 
+use geoclaim_geometry::land::LAND;
+
 pub use outline::{Line, Outline};
 pub use report::{FeatureResult, MapFeature, MapReport};
 
@@ -22,6 +24,3 @@ const SCRIPT: &str = include_str!("../built/map.js");
 
 /// Style sheet of all pages.
 const STYLE: &str = include_str!("../built/map.css");
-
-/// Coasts and borders of the world. `make_land.py` describes the format.
-const LAND: &[u8] = include_bytes!("land.bin");

@@ -232,6 +232,9 @@ class Connection:
         description: str | None = None,
         licence: str | None = None,
         attribution: str | None = None,
+        pages: bool | None = None,
+        download: Literal["parquet", "gpkg", "none"] | None = None,
+        keep_releases: int | str | None = None,
     ) -> Pushed:
         """Makes a whole table, or several, the next release of the dataset: all of it, or nothing.
 
@@ -250,6 +253,9 @@ class Connection:
             description: The same for its description.
             licence: The same for the licence of all tables.
             attribution: The same for their attribution.
+            pages: Whether the dataset has a web page in the store. It remembers this and the next two settings.
+            download: Format in which the store offers the last two releases as plain files.
+            keep_releases: Which releases a sweep keeps: `"forever"`, their number, or a time such as `"365d"`.
             message: Text that describes the release.
             max_delete: Refuse a release that deletes more features than this: a number, or a share such as `"10%"`.
             max_change: Refuse a release that adds, changes and deletes more features than this.
@@ -293,6 +299,9 @@ class Connection:
             "description": description,
             "licence": licence,
             "attribution": attribution,
+            "pages": pages,
+            "download": download,
+            "keep_releases": None if keep_releases is None else str(keep_releases),
         }
         return self._run(self._topic.push(source, arguments, release), Pushed)
 
@@ -405,6 +414,7 @@ class Connection:
             "all_tables": False,
             "add_tables": [],
             **dict.fromkeys(["input_schema", "describe", "title", "description", "licence", "attribution"]),
+            **dict.fromkeys(["pages", "download", "keep_releases"]),
         }
         return self._changes_of(self._topic.push(source, {**arguments, **options}, release))
 

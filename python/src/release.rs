@@ -1,6 +1,9 @@
 //! Jobs that push and pull a dataset.
 
-use std::sync::{Arc, OnceLock};
+use std::{
+    str::FromStr,
+    sync::{Arc, OnceLock},
+};
 
 use geoclaim::{Connection, Fault, FaultKind, ProblemKind, PullJob, PushJob, Source, Spool};
 use pyo3::prelude::*;
@@ -33,6 +36,9 @@ pub(crate) struct ReleaseArguments {
     description: Option<String>,
     licence: Option<String>,
     attribution: Option<String>,
+    pages: Option<bool>,
+    download: Option<String>,
+    keep_releases: Option<String>,
 }
 
 /// Options of `pull`.
@@ -63,6 +69,8 @@ pub(crate) fn push(
     options.schema.clone_from(&release.input_schema);
     let max_delete = limit_of("max_delete", arguments.max_delete.as_deref())?;
     let max_change = limit_of("max_change", release.max_change.as_deref())?;
+    let download = parsed("download", release.download.as_deref())?;
+    let keep_releases = parsed("keep_releases", release.keep_releases.as_deref())?;
     PythonJob::start(async move |control| {
         control.show(|| "reading the input".to_owned());
         let (mut sources, mut files) = (Vec::new(), Vec::new());
@@ -103,6 +111,9 @@ pub(crate) fn push(
             .attribution
             .into_iter()
             .fold(job, PushJob::attribution);
+        job = release.pages.into_iter().fold(job, PushJob::pages);
+        job = download.into_iter().fold(job, PushJob::download);
+        job = keep_releases.into_iter().fold(job, PushJob::keep_releases);
         job = max_delete.into_iter().fold(job, PushJob::max_delete);
         job = max_change.into_iter().fold(job, PushJob::max_change);
         job = arguments
@@ -144,6 +155,12 @@ pub(crate) fn push(
             Err(fault) => Err(exception(fault)),
         }
     })
+}
+
+/// Reads the text of the argument with a name.
+fn parsed<T: FromStr<Err = Fault>>(name: &str, text: Option<&str>) -> PyResult<Option<T>> {
+    let wrong = |why: Fault| exception(Fault::configuration(format!("cannot use {name}: {why}")));
+    text.map(str::parse).transpose().map_err(wrong)
 }
 
 pub(crate) fn of_diff(diff: geoclaim::TableDiff) -> PyResult<crate::job::JobOutcome> {

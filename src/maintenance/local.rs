@@ -20,7 +20,7 @@ use geoclaim_common::{
 use object_store::{ObjectStore as _, ObjectStoreExt as _, path::Path};
 
 use super::kept::{DAY, KeepRule, KeptSnapshots, SnapshotClaim};
-use super::releases::{KeepReleases, KeptReleases};
+use super::releases::{KeepRequest, KeptReleases};
 use crate::state::release::{ReleaseFiles, datasets};
 use crate::{
     Connection,
@@ -133,7 +133,7 @@ pub(crate) async fn clean_local_releases(
         return Ok(());
     }
     let files = ReleaseFiles::of(store, connection.topic_name());
-    let kept = KeptReleases::find(files, KeepReleases::default()).await?;
+    let kept = KeptReleases::find(files, KeepRequest::Remembered).await?;
     if !kept.has_obsolete() {
         return Ok(());
     }
@@ -269,11 +269,7 @@ async fn unreferenced(
 ) -> Result<HashSet<Digest>, Fault> {
     let (mut other_topics, mut other_states) = (topics(store).await?, states(store).await?);
     for name in datasets(store).await? {
-        let kept = KeptReleases::find(
-            ReleaseFiles::of(store, &name),
-            KeepReleases::Count(u64::MAX),
-        )
-        .await?;
+        let kept = KeptReleases::find(ReleaseFiles::of(store, &name), KeepRequest::ALL).await?;
         let claims = kept.claims(&StateProgress::default()).await?;
         unused.retain(|digest| !claims.contains(digest));
     }

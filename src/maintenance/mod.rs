@@ -31,5 +31,5 @@ pub use {
 };
 pub use {
     release_sweep::ReleaseSweep,
-    releases::{KeepReleases, SweptDataset, SweptReleases},
+    releases::{SweptDataset, SweptReleases},
 };

@@ -11,17 +11,18 @@ use parking_lot::Mutex;
 use tokio::runtime::Handle;
 
 use super::{
-    releases::{KeepReleases, KeptReleases},
+    releases::{KeepRequest, KeptReleases},
     state_log::StateCounters,
 };
-use crate::state::release::ReleaseFiles;
+use crate::{site::DatasetSite, state::release::ReleaseFiles};
 
 /// The kept releases of a dataset whose turn the sweep has.
 #[derive(Debug)]
 pub(super) struct ReleaseLog {
     pub(super) name: String,
     pub(super) files: ReleaseFiles,
-    pub(super) rule: KeepReleases,
+    pub(super) rule: KeepRequest,
+    pub(super) site: DatasetSite,
     pub(super) deletes: bool,
     pub(super) notices: crate::notice::NoticeList,
     pub(super) runtime: Handle,
@@ -77,6 +78,6 @@ impl ReferenceLog for ReleaseLog {
         self.counters
             .releases_deleted
             .fetch_add(kept.obsolete.len() as u64, Relaxed);
-        Ok(())
+        self.runtime.block_on(self.site.refresh()).map(drop)
     }
 }

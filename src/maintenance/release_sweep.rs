@@ -10,10 +10,12 @@ use geoclaim_common::{
 };
 use object_store::{ObjectStore as _, ObjectStoreExt as _, path::Path};
 
-use super::releases::{DatasetTurns, KeepReleases, KeptReleases, SweptReleases};
+use super::releases::{DatasetTurns, KeepRequest, KeptReleases, SweptReleases};
 use crate::{
     Connection, JobFuture, StateProgress,
-    state::release::{ReleaseFiles, datasets, no_dataset},
+    notice::NoticeList,
+    site::DatasetSite,
+    state::release::{KeepReleases, ReleaseFiles, datasets, no_dataset},
 };
 
 /// Job that deletes the old releases of a dataset. It waits for running pushes, and they for it.
@@ -23,7 +25,7 @@ use crate::{
 #[must_use = "a job does nothing until it is awaited"]
 pub struct ReleaseSweep {
     connection: Connection,
-    rule: KeepReleases,
+    rule: Option<KeepReleases>,
     deletes: bool,
     takes_all: bool,
     progress: StateProgress,
@@ -35,7 +37,7 @@ impl Connection {
     pub fn sweep_releases(&self) -> ReleaseSweep {
         ReleaseSweep {
             connection: self.clone(),
-            rule: KeepReleases::default(),
+            rule: None,
             deletes: false,
             takes_all: false,
             progress: StateProgress::default(),
@@ -44,9 +46,12 @@ impl Connection {
 }
 
 impl ReleaseSweep {
-    /// Sets which releases stay. Default: those of 30 days, and at least two.
+    /// Sets which releases stay, for this sweep. Default: those that the dataset [remembers](crate::PushJob::keep_releases),
+    /// or else those of 30 days, and at least two.
+    ///
+    /// A sweep of [all datasets](Self::all_datasets) also keeps those that each one remembers, unless the rule keeps only one.
     pub fn keep(mut self, rule: KeepReleases) -> Self {
-        self.rule = rule;
+        self.rule = Some(rule);
         self
     }
 
@@ -102,6 +107,12 @@ impl ReleaseSweep {
     async fn sweep(&self, store: &Store, names: Vec<String>) -> Result<SweptReleases, Fault> {
         let (mut swept, mut needed, mut all) =
             (SweptReleases::default(), HashSet::new(), Vec::new());
+        let notices = NoticeList::new(self.connection.notice_handler());
+        let request = match self.rule {
+            None => KeepRequest::Remembered,
+            Some(rule) if self.takes_all => KeepRequest::AtLeast(rule),
+            Some(rule) => KeepRequest::Exactly(rule),
+        };
         // All are read first, so that a damaged dataset stops the sweep before it deletes.
         for name in names {
             let (files, is_own) = (
@@ -110,15 +121,14 @@ impl ReleaseSweep {
             );
             let kept = match is_own {
                 true if self.deletes => {
-                    let notices = crate::notice::NoticeList::new(self.connection.notice_handler());
-                    KeptReleases::prepare(files, self.rule, &self.progress, &notices).await?
+                    KeptReleases::prepare(files, request, &self.progress, &notices).await?
                 }
-                true => KeptReleases::find(files, self.rule).await?,
-                false => KeptReleases::find(files, KeepReleases::Count(u64::MAX)).await?,
+                true => KeptReleases::find(files, request).await?,
+                false => KeptReleases::find(files, KeepRequest::ALL).await?,
             };
             needed.extend(kept.claims(&self.progress).await?);
             if is_own && !kept.kept.is_empty() {
-                swept.datasets.push(kept.summary(name, self.rule));
+                swept.datasets.push(kept.summary(name));
             }
             // Any sweep removes what a failed first push has left.
             all.extend((is_own || kept.kept.is_empty()).then_some(kept));
@@ -127,6 +137,15 @@ impl ReleaseSweep {
         swept.releases_deleted = swept.datasets.iter().map(|it| it.releases_deleted).sum();
         for kept in all {
             swept.bytes_deleted += kept.remove_others(self.deletes).await?;
+            if self.deletes {
+                let site = DatasetSite::new(
+                    &self.connection,
+                    &kept.files,
+                    self.progress.spool(),
+                    &notices,
+                );
+                Box::pin(site.refresh()).await?;
+            }
         }
         let mut bodies: Vec<_> = store.list(Some(&Path::from(BODIES))).try_collect().await?;
         bodies.retain(|body| {

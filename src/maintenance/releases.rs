@@ -1,10 +1,6 @@
 //! The releases of a dataset that stay, and the removal of all others.
 
-use std::{
-    collections::{BTreeSet, HashSet},
-    fmt,
-    time::Duration,
-};
+use std::collections::{BTreeSet, HashSet};
 
 use geoclaim_common::{
     Clock as _, Digest, Envelope, Fault, Timestamp, clock::SystemClock, envelope::Content,
@@ -12,34 +8,60 @@ use geoclaim_common::{
 };
 use serde::Serialize;
 
-use super::kept::DAY;
 use crate::{
     Connection, StateProgress,
     notice::NoticeList,
-    publish::Turn,
     state::{
         Worker,
-        release::{Release, ReleaseFiles},
+        release::{KeepReleases, Release, ReleaseFiles},
     },
+    turn::Turn,
 };
 
-/// Which releases of a dataset stay. The default keeps those of 30 days.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum KeepReleases {
-    /// Those that were the latest within this time, and at least two.
-    Age(Duration),
-    /// This number of the newest ones, and at least one. With one, the files of the releases keep no
-    /// value that the latest release lacks. The sweep makes one more release for that, with the same
-    /// features. If the dataset has a topic, older values stay in its records, its snapshots and the bodies
-    /// that these refer to, until those are deleted by their own rules.
-    Count(u64),
+/// Which releases a sweep is told to keep.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum KeepRequest {
+    /// Those that the dataset says.
+    Remembered,
+    /// These, whatever the dataset says.
+    Exactly(KeepReleases),
+    /// These, and those that the dataset says, unless old values are to be erased. A rule for a whole store
+    /// must not cut the history of one dataset by accident.
+    AtLeast(KeepReleases),
 }
 
-impl Default for KeepReleases {
-    fn default() -> Self {
-        Self::Age(30 * DAY)
+impl KeepRequest {
+    pub(super) const ALL: Self = Self::Exactly(KeepReleases::Forever);
+
+    /// Returns the rule for a dataset with these releases.
+    async fn rule(self, files: &ReleaseFiles, releases: &[Release]) -> Result<KeepReleases, Fault> {
+        let given = match self {
+            Self::Exactly(rule) => return Ok(rule),
+            Self::AtLeast(rule) if rule.erases() => return Ok(rule),
+            Self::AtLeast(rule) => Some(rule),
+            Self::Remembered => None,
+        };
+        let rules = given
+            .into_iter()
+            .chain(files.settings().await?.keep_releases);
+        Ok(rules
+            .max_by_key(|it| (count_kept(*it, releases), !it.erases()))
+            .unwrap_or_default())
     }
+}
+
+/// Returns how many of some releases a rule keeps. The newest comes first.
+fn count_kept(rule: KeepReleases, releases: &[Release]) -> usize {
+    let count = match rule {
+        KeepReleases::Forever => usize::MAX,
+        KeepReleases::Count(count) => usize::try_from(count.max(1)).unwrap_or(usize::MAX),
+        KeepReleases::Age(age) => {
+            let now = SystemClock.now();
+            let is_young = |it: &&Release| now.since(Timestamp::from_millis(it.written_ms)) < age;
+            releases.iter().take_while(is_young).count().max(1) + 1
+        }
+    };
+    count.min(releases.len())
 }
 
 /// Result of a sweep of releases. If the sweep only plans, it has what would be deleted.
@@ -71,12 +93,15 @@ pub struct SweptDataset {
     pub releases_deleted: u64,
     /// Number of the release that the sweep makes with the same features, so that no file has an older value.
     pub new_release: Option<u64>,
+    /// The rule that has decided which releases stay.
+    pub keep_releases: KeepReleases,
 }
 
 /// The releases of one dataset, the newest first.
 #[derive(Clone, Debug)]
 pub(super) struct KeptReleases {
-    files: ReleaseFiles,
+    pub(super) files: ReleaseFiles,
+    rule: KeepReleases,
     pub(super) kept: Vec<Release>,
     pub(super) obsolete: Vec<Release>,
     /// Number of the release that the sweep has made.
@@ -84,81 +109,75 @@ pub(super) struct KeptReleases {
 }
 
 impl KeptReleases {
-    pub(super) async fn find(files: ReleaseFiles, rule: KeepReleases) -> Result<Self, Fault> {
+    pub(super) async fn find(files: ReleaseFiles, request: KeepRequest) -> Result<Self, Fault> {
         let mut kept = match files.committed().await? {
             Some(latest) => files.whole_history(latest).await?,
             None => Vec::new(),
         };
-        let count = match rule {
-            KeepReleases::Count(count) => usize::try_from(count.max(1)).unwrap_or(usize::MAX),
-            KeepReleases::Age(age) => {
-                let is_young = |it: &&Release| {
-                    SystemClock
-                        .now()
-                        .since(Timestamp::from_millis(it.written_ms))
-                        < age
-                };
-                kept.iter().take_while(is_young).count().max(1) + 1
-            }
-        };
-        let obsolete = kept.split_off(count.min(kept.len()));
+        let rule = request.rule(&files, &kept).await?;
+        let obsolete = kept.split_off(count_kept(rule, &kept));
         Ok(Self {
             files,
+            rule,
             kept,
             obsolete,
             new_release: None,
         })
     }
 
-    /// Returns whether a sweep with this rule makes one more release.
-    fn needs_new(rule: KeepReleases, latest: &Release) -> bool {
-        matches!(rule, KeepReleases::Count(..=1))
-            && latest.tables.iter().any(|it| !it.since_base().is_empty())
+    /// Returns the latest release if the sweep must make one more.
+    fn to_compact(&self) -> Option<&Release> {
+        let has_old_values = |it: &&Release| it.tables.iter().any(|it| !it.since_base().is_empty());
+        self.kept
+            .first()
+            .filter(has_old_values)
+            .filter(|_| self.rule.erases())
     }
 
     /// Returns what a sweep does to the dataset. One that only plans has not made its new release.
-    pub(super) fn summary(&self, topic: String, rule: KeepReleases) -> SweptDataset {
-        let planned = self.kept.first().filter(|it| Self::needs_new(rule, it));
+    pub(super) fn summary(&self, topic: String) -> SweptDataset {
+        let planned = self.to_compact();
         SweptDataset {
             topic,
             releases_kept: self.kept.len() as u64,
             releases_deleted: self.obsolete.len() as u64 + u64::from(planned.is_some()),
             new_release: self.new_release.or(planned.map(|it| it.number + 1)),
+            keep_releases: self.rule,
         }
     }
 
     /// Does the same for a sweep that has the turn and deletes. Finishes the work of a killed push first.
     pub(super) async fn prepare(
         files: ReleaseFiles,
-        rule: KeepReleases,
+        request: KeepRequest,
         progress: &StateProgress,
         notices: &NoticeList,
     ) -> Result<Self, Fault> {
-        let latest = match files.committed().await? {
-            Some(_) => files.recovered().await?,
-            None => None,
-        };
-        let latest = latest.filter(|it| Self::needs_new(rule, it));
-        let new_release = latest.as_ref().map(|it| it.number + 1);
-        if let Some(latest) = latest {
-            let name = files.0.folder.filename().unwrap_or_default();
-            let upgrade = latest
-                .first_table()
-                .is_format_1
-                .then(|| crate::Notice::upgraded(name, latest.number + 1));
-            let own = files.clone();
-            let next = Worker::run(progress, move |worker| own.compacted(&latest, worker)).await?;
-            files
-                .commit(Release {
-                    written_ms: SystemClock.now().as_millis(),
-                    ..next
-                })
-                .await?;
-            upgrade.into_iter().for_each(|it| notices.give(it));
+        if files.committed().await?.is_some() {
+            files.recovered().await?;
         }
+        let found = Self::find(files.clone(), request).await?;
+        let Some(latest) = found.to_compact().cloned() else {
+            return Ok(found);
+        };
+        let number = latest.number + 1;
+        let name = files.0.folder.filename().unwrap_or_default();
+        let upgrade = latest
+            .first_table()
+            .is_format_1
+            .then(|| crate::Notice::upgraded(name, number));
+        let own = files.clone();
+        let next = Worker::run(progress, move |worker| own.compacted(&latest, worker)).await?;
+        files
+            .commit(Release {
+                written_ms: SystemClock.now().as_millis(),
+                ..next
+            })
+            .await?;
+        upgrade.into_iter().for_each(|it| notices.give(it));
         Ok(Self {
-            new_release,
-            ..Self::find(files, rule).await?
+            new_release: Some(number),
+            ..Self::find(files, KeepRequest::Exactly(found.rule)).await?
         })
     }
 
@@ -268,14 +287,5 @@ impl DatasetTurns {
         end.send_replace(true);
         while held.next().await.is_some() {}
         done
-    }
-}
-
-impl fmt::Display for KeepReleases {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Age(age) => f.write_str(&geoclaim_common::clock::short_duration(*age)),
-            Self::Count(count) => count.fmt(f),
-        }
     }
 }

@@ -22,12 +22,13 @@ use super::{
     Referrers,
     kept::{KeepRule, KeptSnapshots},
     release_log::ReleaseLog,
-    releases::{DatasetTurns, KeepReleases},
+    releases::{DatasetTurns, KeepRequest},
     state_log::{StateCounters, StateLog},
 };
-use crate::state::release::{ReleaseFiles, datasets};
+use crate::state::release::{KeepReleases, ReleaseFiles, datasets};
 use crate::{
     Connection,
+    site::DatasetSite,
     state::{Snapshots, StateProgress},
 };
 use futures_util::FutureExt as _;
@@ -232,17 +233,21 @@ impl OpenSweep {
         shutdown: impl Future<Output = ()>,
     ) -> Result<SweepReport, Fault> {
         for name in datasets {
-            let is_own = self.releases.0.contains(name);
+            let rule = match self.releases.1 {
+                _ if !self.releases.0.contains(name) => KeepRequest::ALL,
+                rule if rule == KeepReleases::default() => KeepRequest::Remembered,
+                rule => KeepRequest::Exactly(rule),
+            };
+            let files = ReleaseFiles::of(&self.sweep.store, name);
+            let notices = crate::notice::NoticeList::new(self.connection.notice_handler());
+            let site = DatasetSite::new(&self.connection, &files, &self.sweep.spool(), &notices);
             self.sweep.logs.push(Arc::new(ReleaseLog {
                 name: format!("releases/{name}"),
-                files: ReleaseFiles::of(&self.sweep.store, name),
-                rule: if is_own {
-                    self.releases.1
-                } else {
-                    KeepReleases::Count(u64::MAX)
-                },
+                files,
+                rule,
+                site,
                 deletes: self.sweep.settings.delete,
-                notices: crate::notice::NoticeList::new(self.connection.notice_handler()),
+                notices,
                 runtime: Handle::current(),
                 counters: Arc::clone(&self.status.states),
                 plan: Default::default(),

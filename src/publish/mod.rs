@@ -9,7 +9,6 @@ mod plain;
 mod run;
 #[cfg(feature = "kafka")]
 mod source_topic;
-mod turn;
 mod upkeep;
 
 use std::{fmt, sync::Arc};
@@ -25,7 +24,7 @@ pub use limit::DeleteLimit;
 pub use run::{OpenPublish, PublishStatus, Published};
 #[cfg(feature = "kafka")]
 pub use source_topic::SourceTopic;
-pub(crate) use {run::ProblemHandler, turn::Turn, upkeep::Upkeep};
+pub(crate) use {run::ProblemHandler, upkeep::Upkeep};
 
 /// Compression of stored bodies. A consumer that clips can fetch only a part of a compressed body.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -17,10 +17,8 @@ use geoclaim_producer::{
 };
 use serde::Serialize;
 
-use super::{
-    ChangeCounts, SourceList, changes::ChangeGate, deletions::Deletions, turn::Turn, upkeep::Upkeep,
-};
-use crate::{Notice, StateProgress, notice::NoticeList, state::CurrentState};
+use super::{ChangeCounts, SourceList, changes::ChangeGate, deletions::Deletions, upkeep::Upkeep};
+use crate::{Notice, StateProgress, notice::NoticeList, state::CurrentState, turn::Turn};
 
 /// Function that receives each feature that is not published.
 pub(crate) type ProblemHandler = Arc<dyn Fn(&Problem) + Send + Sync>;

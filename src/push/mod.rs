@@ -38,7 +38,9 @@ use serde::Serialize;
 use self::{describe::DescriptionRequest, guards::Guards, tables::TableRequest};
 use crate::{
     Connection, DeleteLimit, Fault, IdRule, InputNote, JobFuture, Notice, Problem, PublishSettings,
-    Source, StateProgress, publish::ProblemHandler,
+    Source, StateProgress,
+    publish::ProblemHandler,
+    state::release::{DatasetDownload, DatasetSettings, DownloadFormat, KeepReleases},
 };
 
 #[cfg(feature = "parquet")]
@@ -78,6 +80,7 @@ pub struct PushJob {
     tables: TableRequest,
     added_tables: Vec<String>,
     descriptions: DescriptionRequest,
+    dataset_settings: DatasetSettings,
     message: String,
     guards: Guards,
     forgets_columns: bool,
@@ -126,6 +129,12 @@ pub struct Pushed {
     /// The counts of each table, if the tables have names. The counts above are their sums.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub tables: Vec<Pushed>,
+    /// Path of the web page of the dataset below the address of the store, if it has one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub page: Option<String>,
+    /// The plain files that the dataset offers, those of the newest release first.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub downloads: Vec<DatasetDownload>,
     /// Notices of the job, in order.
     #[serde(skip)]
     pub notices: Vec<Notice>,
@@ -161,6 +170,7 @@ impl Connection {
             tables: TableRequest::default(),
             added_tables: Vec::new(),
             descriptions: DescriptionRequest::default(),
+            dataset_settings: DatasetSettings::default(),
             message: String::new(),
             guards: Guards {
                 max_delete: DeleteLimit::Percent(50.0),
@@ -249,6 +259,26 @@ impl PushJob {
 
     fn with_text(mut self, at: usize, text: String) -> Self {
         self.descriptions.texts[at] = Some(text);
+        self
+    }
+
+    /// Sets whether the dataset has a web page in the store, and is on the page and the list of the store.
+    ///
+    /// The dataset remembers this and the next two settings, also after a rollback. They make no release.
+    pub fn pages(mut self, has_pages: bool) -> Self {
+        self.dataset_settings.pages = Some(has_pages);
+        self
+    }
+
+    /// Sets the format in which the store offers the last two releases as plain files. Needs the feature `parquet`.
+    pub fn download(mut self, format: DownloadFormat) -> Self {
+        self.dataset_settings.download = Some(format);
+        self
+    }
+
+    /// Sets which releases a [sweep](Connection::sweep_releases) keeps. At first, it keeps those of 30 days.
+    pub fn keep_releases(mut self, rule: KeepReleases) -> Self {
+        self.dataset_settings.keep_releases = Some(rule);
         self
     }
 

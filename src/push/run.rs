@@ -19,11 +19,13 @@ use super::{
 use crate::{
     Notice,
     notice::NoticeList,
-    publish::{Turn, Upkeep},
+    publish::Upkeep,
+    site::DatasetSite,
     state::{
         CurrentState, Worker,
         release::{Announced, Release, ReleaseFiles, check_name, no_dataset},
     },
+    turn::Turn,
 };
 
 /// Maximum length of a message, in bytes.
@@ -77,6 +79,14 @@ impl PushJob {
             return Err(cannot(&format!(
                 "the message has more than {MESSAGE_BYTES} bytes; shorten it"
             )));
+        }
+        #[cfg(not(feature = "parquet"))]
+        if self
+            .dataset_settings
+            .download
+            .is_some_and(|it| it != crate::DownloadFormat::None)
+        {
+            return Err(crate::site::without_downloads());
         }
         self.check_input().await?;
         self.settings.version_property = None;
@@ -166,9 +176,16 @@ impl PushJob {
                 None if files.announced().await?.is_none() => None,
                 None => return Err(lacks_topic(topic)),
             };
-            let pushed = Arc::new(self)
+            let given = self.dataset_settings;
+            let site = DatasetSite::new(&connection, &files, &self.settings.spool, notices);
+            let mut pushed = Arc::new(self)
                 .release(&files, announcer.as_ref(), notices)
                 .await?;
+            let advice = format!("release {} is in the store", pushed.release);
+            files
+                .change_settings(given)
+                .await
+                .map_err(|fault| fault.advising(&advice))?;
             if let Some(announcer) = announcer {
                 announcer.upkeep.keep().await;
             }
@@ -178,6 +195,16 @@ impl PushJob {
                 notices.give(Notice::NotCleaned {
                     cause: fault.one_line(),
                 });
+            }
+            match Box::pin(site.refresh()).await {
+                Ok(None) => {}
+                Ok(Some(summary)) => {
+                    pushed.page = summary.page;
+                    pushed.downloads = summary.downloads;
+                }
+                Err(fault) => notices.give(Notice::SiteBehind {
+                    cause: fault.one_line(),
+                }),
             }
             Ok(pushed)
         };

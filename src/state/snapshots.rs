@@ -13,7 +13,9 @@ use geoclaim_common::{
     retention::bar_old_sweeps,
     store::{self, Store, layout::STATE},
 };
-use object_store::{Error, ObjectStore as _, ObjectStoreExt as _, PutMode, path::Path};
+use object_store::{
+    Attribute, Attributes, Error, ObjectStore as _, ObjectStoreExt as _, PutMode, path::Path,
+};
 
 use super::{
     FeatureRow, Manifest, Worker,
@@ -134,6 +136,29 @@ impl Snapshots {
         let text =
             text.map_err(|error| Fault::unavailable(format!("cannot write {key}: {error}")))?;
         self.create(&key, text).await
+    }
+
+    /// Writes a page or a JSON file that changes. A content delivery network would keep one without a header for up to a day.
+    pub(crate) async fn put_uncached(&self, key: &Path, text: Bytes) -> Result<(), Fault> {
+        let kind = match key.extension() {
+            Some("html") => "text/html; charset=utf-8",
+            _ => "application/json",
+        };
+        let headers = Attributes::from_iter([
+            (Attribute::CacheControl, "no-cache"),
+            (Attribute::ContentType, kind),
+        ]);
+        match self
+            .store
+            .put_opts(key, text.clone().into(), headers.into())
+            .await
+        {
+            // A directory has no headers.
+            Err(Error::NotImplemented { .. } | Error::NotSupported { .. }) => {
+                self.put(key, text).await
+            }
+            written => Ok(written.map(drop)?),
+        }
     }
 
     /// Writes a manifest on the condition that its key is free. Returns `false` if another one has it.

@@ -27,6 +27,14 @@ def require_program(name: str) -> None:
         raise UnavailableError(f"{name}: the program is not installed; run tests/setup as root")
 
 
+def with_duckdb() -> dict[str, str]:
+    """Returns TEST_DUCKDB, a DuckDB that can read from a web server."""
+    program = cache_folder() / "duckdb/bin/duckdb"
+    if not program.exists():
+        raise UnavailableError(f"duckdb: {program} does not exist; install micromamba, and run tests/setup")
+    return {"TEST_DUCKDB": str(program)}
+
+
 def with_newest_gdal() -> dict[str, str]:
     """Returns a `PATH` that begins with the GDAL of conda-forge. Without it, that of the system stands in."""
     programs = cache_folder() / "gdal/bin"

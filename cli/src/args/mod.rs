@@ -5,6 +5,7 @@ mod connection;
 pub(crate) mod input;
 pub(crate) mod referrers;
 pub(crate) mod secrets;
+pub(crate) mod settings;
 pub(crate) mod sources;
 pub(crate) mod tables;
 pub(crate) mod time;

@@ -14,6 +14,7 @@ use crate::{
     args::{
         ConnectionArgs, Given as _, InlineLimitArgs, ReportArgs,
         input::InputArgs,
+        settings::DatasetSettingArgs,
         tables::{DescribeArgs, PushTableArgs, for_datasets},
     },
     failure::Failure,
@@ -40,6 +41,8 @@ pub(crate) struct PushArgs {
     tables: PushTableArgs,
     #[command(flatten)]
     descriptions: DescribeArgs,
+    #[command(flatten)]
+    remembered: DatasetSettingArgs,
     /// Create the Kafka topic if it does not exist. A topic of --local is always created
     #[arg(long, help_heading = "Topic and store")]
     create_topic: bool,
@@ -154,6 +157,7 @@ pub(crate) async fn run(args: PushArgs) -> Result<ExitCode, Failure> {
     let job = args
         .descriptions
         .applied_to(args.tables.applied_to(connection.push(sources)));
+    let job = args.remembered.applied_to(job);
     let job = input
         .given_id_rules()
         .fold(job, PushJob::id_rule)
@@ -312,6 +316,7 @@ fn print(pushed: &Pushed, is_dry_run: bool) {
             false => format!("  {name}: {}", counts(table)),
         });
     }
+    super::status::print_offer(pushed.page.as_deref(), &pushed.downloads);
     if pushed.sent > 0 {
         output::line(&format!(
             "sent {} to the topic",

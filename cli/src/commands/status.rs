@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 
 use clap::Args;
-use geoclaim::{DatasetStatus, LayerStatus, PullJob, StoreStatus, sink::SinkUrl};
+use geoclaim::{DatasetDownload, DatasetStatus, LayerStatus, PullJob, StoreStatus, sink::SinkUrl};
 use serde_json::json;
 
 use crate::{
@@ -86,6 +86,20 @@ fn print_heading(dataset: &DatasetStatus) {
     ));
 }
 
+/// Prints the paths of the page and of the newest downloads.
+pub(super) fn print_offer(page: Option<&str>, downloads: &[DatasetDownload]) {
+    if let Some(page) = page {
+        output::line(&format!("page: {}", one_line(page)));
+    }
+    for file in downloads
+        .iter()
+        .filter(|it| it.release == downloads[0].release)
+    {
+        let size = output::bytes(file.bytes);
+        output::line(&format!("download: {} ({size})", one_line(&file.path)));
+    }
+}
+
 fn print_table(table: &DatasetStatus, indent: &str) {
     let kind = one_line(table.geometry_type.as_deref().unwrap_or("any type"));
     let extent = table
@@ -127,6 +141,10 @@ fn print_dataset(dataset: &DatasetStatus) {
     if dataset.release.is_some() {
         if dataset.tables.is_empty() {
             print_table(dataset, "");
+        }
+        print_offer(dataset.page.as_deref(), &dataset.downloads);
+        if let Some(rule) = dataset.keep_releases {
+            output::line(&format!("keeps releases: {rule}"));
         }
         output::line("releases:");
     }

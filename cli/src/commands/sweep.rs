@@ -4,7 +4,7 @@ use std::{process::ExitCode, time::Duration};
 
 use crate::args::Given as _;
 use clap::{ArgMatches, Args, Command, FromArgMatches, parser::ValueSource};
-use geoclaim::{Connection, KeepReleases, ReleaseSweep};
+use geoclaim::{Connection, KeepReleases, ReleaseSweep, SweptReleases};
 #[cfg(feature = "kafka")]
 use geoclaim::{
     Swept,
@@ -36,10 +36,11 @@ pub(crate) struct SweepArgs {
     /// only if the broker keeps the records forever
     #[arg(long, value_name = "TIME", value_parser = time::duration, default_value = "7d")]
     keep_events: Duration,
-    /// Releases of a dataset that stay: their number, or a time, which keeps at least two. With 1, no
-    /// release has an older value; the records and snapshots of a topic keep theirs until they are deleted
-    #[arg(long, value_name = "N|TIME", value_parser = kept_releases, default_value = "30d")]
-    keep_releases: KeepReleases,
+    /// Releases of a dataset that stay in this sweep: forever, their number, or a time, which keeps at least two. Without a name, each
+    /// dataset also keeps what it remembers, except with 1. With 1, no release, download or page has an older value; the records and
+    /// snapshots of a topic keep theirs until they are deleted [default: what push --keep-releases has set, or else 30d]
+    #[arg(long, value_name = "N|TIME|forever")]
+    keep_releases: Option<KeepReleases>,
     /// Maximum share of the bodies that a run may delete. If more are due, none is deleted
     #[arg(long, value_name = "PERCENT", default_value_t = 50, value_parser = clap::value_parser!(u8).range(0..=100))]
     max_share: u8,
@@ -131,14 +132,6 @@ impl Args for KafkaOnly {
     }
 }
 
-fn kept_releases(text: &str) -> Result<KeepReleases, String> {
-    match text.parse() {
-        Ok(0) => Err("expected at least 1, because the latest release stays".to_owned()),
-        Ok(count) => Ok(KeepReleases::Count(count)),
-        Err(_) => time::duration(text).map(KeepReleases::Age),
-    }
-}
-
 pub(crate) async fn run(args: SweepArgs) -> Result<ExitCode, Failure> {
     let has_no_brokers = args.connection.is_empty() || args.connection.local().is_some();
     match args.connection.optional_store().filter(|_| has_no_brokers) {
@@ -159,7 +152,7 @@ async fn sweep_releases(args: &SweepArgs, store: String) -> Result<ExitCode, Fai
     };
     let job = connection
         .sweep_releases()
-        .keep(args.keep_releases)
+        .given(args.keep_releases, ReleaseSweep::keep)
         .when(args.delete, ReleaseSweep::delete)
         .when(topic.is_none(), ReleaseSweep::all_datasets);
     let swept = tokio::select! {
@@ -179,6 +172,9 @@ async fn sweep_releases(args: &SweepArgs, store: String) -> Result<ExitCode, Fai
             output::one_line(&dataset.topic),
             new.unwrap_or_default()
         ));
+    }
+    if let Some(given) = args.keep_releases {
+        note_other_rules(given, &swept);
     }
     let releases = output::counted(swept.releases_deleted, "old release", "old releases");
     let bodies = swept
@@ -201,6 +197,22 @@ async fn sweep_releases(args: &SweepArgs, store: String) -> Result<ExitCode, Fai
     Ok(ExitCode::SUCCESS)
 }
 
+/// Says where the rule of the command line is not the one that counts, now or in later sweeps.
+fn note_other_rules(given: KeepReleases, swept: &SweptReleases) {
+    for dataset in swept.datasets.iter().filter(|it| it.keep_releases != given) {
+        output::note(&format!(
+            "{} keeps releases by its own rule, {}; to overrule that, name it with --dataset",
+            output::one_line(&dataset.topic),
+            dataset.keep_releases
+        ));
+    }
+    if given != KeepReleases::Count(1) {
+        output::note(
+            "--keep-releases applies only to this sweep; a dataset remembers that of push",
+        );
+    }
+}
+
 #[cfg(feature = "kafka")]
 async fn sweep_with_kafka(args: SweepArgs) -> Result<ExitCode, Failure> {
     let connection = args.connection.connect_to_kafka()?;
@@ -217,7 +229,7 @@ async fn sweep_with_kafka(args: SweepArgs) -> Result<ExitCode, Failure> {
     let spool = args.spool.spool()?;
     let mut referrers = args.referrers.referrers();
     referrers.forgotten_topics.clone_from(&args.forget_topic);
-    referrers.keep_releases = args.keep_releases;
+    referrers.keep_releases = args.keep_releases.unwrap_or_default();
     referrers.keep_events = Some(args.keep_events);
     let sweep = connection.sweep(settings, &referrers).await?;
     let sweep = sweep.spool_directory(spool.directory);

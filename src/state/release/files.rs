@@ -9,9 +9,7 @@ use geoclaim_common::{
     description::TableDescription,
     store::{self, Store, layout::RELEASES},
 };
-use object_store::{
-    Attribute, Attributes, Error, ObjectStore as _, ObjectStoreExt as _, path::Path,
-};
+use object_store::{ObjectStore as _, ObjectStoreExt as _, path::Path};
 use serde::{Deserialize, Serialize};
 
 use super::{
@@ -28,6 +26,9 @@ pub(super) const NOTE_BYTES: u64 = 1 << 20;
 
 /// Name of the empty file that a first push writes before all others.
 const RESERVATION: &str = "dataset";
+
+/// Name of the folder with the plain files of whole releases.
+pub(crate) const DOWNLOADS: &str = "downloads";
 
 /// Files of one dataset. A damaged or missing one is a [`FaultKind::Corrupt`].
 #[derive(Clone, Debug)]
@@ -61,7 +62,9 @@ pub(crate) fn no_dataset(url: &str, name: Option<&str>) -> Fault {
             "cannot find the dataset {name} in {url}: it has no file {RELEASES}/{name}/latest.json; check the name, and that the store is the folder above {RELEASES}/; if it is a stream, use consume, or push it"
         ),
         None => {
-            format!("cannot choose a dataset in {url}: a web server has no list of them; name one")
+            format!(
+                "cannot choose a dataset in {url}: a web server lists only those with pages; name one"
+            )
         }
     };
     let fault = Fault::new(FaultKind::Missing, detail);
@@ -364,21 +367,7 @@ impl ReleaseFiles {
         if store::exists(&self.0.store, &later).await? {
             return Ok(());
         }
-        let pointer = Bytes::from(pointer);
-        // A content delivery network keeps a file without this header for up to a day.
-        let uncached = Attributes::from_iter([(Attribute::CacheControl, "no-cache")]);
-        match self
-            .0
-            .store
-            .put_opts(&key, pointer.clone().into(), uncached.into())
-            .await
-        {
-            // A directory has no headers.
-            Err(Error::NotImplemented { .. } | Error::NotSupported { .. }) => {
-                self.0.put(&key, pointer).await
-            }
-            written => Ok(written.map(drop)?),
-        }
+        self.0.put_uncached(&key, pointer.into()).await
     }
 
     /// Returns the keys of all files that some releases need, the newest first, and for each of their tables the parts that
@@ -428,9 +417,12 @@ impl ReleaseFiles {
         deletes: bool,
     ) -> Result<u64, Fault> {
         let store = &self.0.store;
+        let downloads = self.0.below(DOWNLOADS);
         let is_managed = |key: &Path| {
-            key.filename()
-                .is_some_and(|it| it.len() > 64 || it.starts_with(|it: char| it.is_ascii_digit()))
+            !key.prefix_matches(&downloads)
+                && key.filename().is_some_and(|it| {
+                    it.len() > 64 || it.starts_with(|it: char| it.is_ascii_digit())
+                })
         };
         let mut others: Vec<_> = store.list(Some(&self.0.folder)).try_collect().await?;
         others.retain(|it| is_managed(&it.location) && !kept.contains(&it.location));

@@ -7,6 +7,7 @@
 //! - `staged.rs` keeps a whole table in temporary files, and `compare.rs` finds how it differs from another.
 //! - `write.rs` and `claims.rs` store rows, and `rows.rs` reads them.
 //! - `from_geojson.rs` and `to_geojson.rs` are the only ways between rows and features.
+//! - `settings.rs` has what a dataset remembers beside its releases, and `listing.rs` what it tells a web server's clients.
 //! - `format_1.rs` reads the releases that have envelopes as their rows. Nothing writes these any more.
 //!
 //! Invariants:
@@ -27,12 +28,14 @@ mod files;
 mod format_1;
 mod from_geojson;
 mod lazy;
+mod listing;
 mod manifest;
 mod part;
 mod place;
 mod restage;
 mod rewrite;
 mod rows;
+mod settings;
 mod staged;
 mod to_geojson;
 mod write;
@@ -40,14 +43,20 @@ mod write;
 pub(crate) use announced::{Announced, ReleaseAhead};
 pub(crate) use claims::{BodyStorage, GeometryClaim, fetch_body};
 pub(crate) use compare::{Comparer, TableComparison};
-pub(crate) use files::{ReleaseFiles, ReleasePointer, check_name, datasets, no_dataset, released};
+pub(crate) use files::{
+    DOWNLOADS, ReleaseFiles, ReleasePointer, check_name, datasets, no_dataset, released,
+};
 pub(crate) use from_geojson::{feature_head, scan_feature, spelled, typed, untyped, with_spelled};
 pub(crate) use lazy::{BatchTaker, LazyBatch};
+pub use listing::DatasetDownload;
+pub(crate) use listing::{DatasetList, ListedDataset};
 pub(crate) use manifest::{
     ChangeSet, DatasetRules, InputRules, Release, ReleaseTally, ReleasedTable, spelling_of,
 };
 pub(crate) use place::{feature_of_geometry, straight, straight_rows, widened};
 pub(crate) use rewrite::{LARGE_BYTES, Rewrite, RowProblem};
+pub(crate) use settings::DatasetSettings;
+pub use settings::{DownloadFormat, KeepReleases};
 pub(crate) use staged::{
     Basis, StagedRows, StagedTable, Staging, digest_of_entry, digest_of_number,
 };

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Creates land.bin, the coasts and borders behind both maps.
+"""Creates land.bin, the coasts and borders behind all maps.
 
     npm pack world-atlas@2.0.2 && tar xzf world-atlas-2.0.2.tgz
     python3 make_land.py package/countries-50m.json

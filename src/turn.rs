@@ -27,7 +27,7 @@ pub(crate) enum Turn {
 
 impl Turn {
     /// Waits for the turn.
-    pub(super) async fn take(
+    pub(crate) async fn take(
         connection: &Connection,
         store: &Store,
         notices: &NoticeList,

@@ -1,0 +1,147 @@
+//! Map that shows the extent of a dataset between coasts and borders, as SVG.
+
+use std::fmt::Write as _;
+
+use geoclaim_geometry::land::{self, LandLine};
+
+/// Size of the picture, in its own units.
+const WIDTH: f64 = 900.0;
+const HEIGHT: f64 = 540.0;
+
+/// Fewest degrees of latitude that the map shows. A smaller one often has no coast or border.
+const LEAST_DEGREES: f64 = 10.0;
+
+/// Length of the shortest edge that is drawn.
+const STEP: i32 = 3;
+
+/// Least width and height of the mark for the extent.
+const MARK: f64 = 12.0;
+
+/// Width of the hidden strip around the picture, along which lines go that leave it.
+const MARGIN: f64 = 10.0;
+
+/// Equirectangular projection.
+struct LocatorView {
+    centre: [f64; 2],
+    /// Units for a degree of longitude, and of latitude.
+    scale: [f64; 2],
+}
+
+impl LocatorView {
+    fn around([west, south, east, north]: [f64; 4]) -> Self {
+        let latitude = (south + north) / 2.0;
+        let is_regional = east - west < 120.0;
+        let squeeze = if is_regional {
+            latitude.to_radians().cos().max(0.3)
+        } else {
+            1.0
+        };
+        let for_width = (east - west) * squeeze * HEIGHT / WIDTH;
+        let degrees = (1.4 * for_width.max(north - south)).max(LEAST_DEGREES);
+        let scale = HEIGHT / degrees;
+        if scale * squeeze * 360.0 <= WIDTH {
+            return Self {
+                centre: [(west + east) / 2.0, 0.0],
+                scale: [WIDTH / 360.0; 2],
+            };
+        }
+        Self {
+            centre: [(west + east) / 2.0, latitude],
+            scale: [scale * squeeze, scale],
+        }
+    }
+
+    fn place(&self, [longitude, latitude]: [f64; 2]) -> [f64; 2] {
+        [
+            WIDTH / 2.0 + (longitude - self.centre[0]) * self.scale[0],
+            HEIGHT / 2.0 - (latitude - self.centre[1]) * self.scale[1],
+        ]
+    }
+
+    /// Returns the data of a path with the visible parts of some lines. `end` follows each line.
+    fn path(&self, lines: &[LandLine], end: &str) -> String {
+        let mut data = String::new();
+        for line in lines {
+            for turn in [-360.0, 0.0, 360.0] {
+                let points = self.visible(line, turn);
+                let [[x, y], _, ..] = points[..] else {
+                    continue;
+                };
+                let _ = write!(data, "M{x} {y}l");
+                for pair in points.windows(2) {
+                    let _ = write!(
+                        data,
+                        "{} {} ",
+                        pair[1][0] - pair[0][0],
+                        pair[1][1] - pair[0][1]
+                    );
+                }
+                data += end;
+            }
+        }
+        data
+    }
+
+    /// Returns the points that are worth drawing. Those outside move to the margin, so a ring still has the right inside.
+    fn visible(&self, line: &LandLine, turn: f64) -> Vec<[i32; 2]> {
+        let is_hidden = |at: usize, value: i32| {
+            let value = f64::from(value);
+            value <= -MARGIN || value >= [WIDTH, HEIGHT][at] + MARGIN
+        };
+        let mut points: Vec<[i32; 2]> = Vec::new();
+        for [longitude, latitude] in line {
+            let [x, y] = self.place([longitude + turn, *latitude]);
+            let point = [
+                x.clamp(-MARGIN, WIDTH + MARGIN),
+                y.clamp(-MARGIN, HEIGHT + MARGIN),
+            ];
+            let point = point.map(|it| it.round() as i32);
+            let is_near = |last: &[i32; 2]| (0..2).all(|at| (last[at] - point[at]).abs() < STEP);
+            if points.last().is_some_and(is_near) {
+                continue;
+            }
+            if let [.., first, second] = points[..]
+                && (0..2).any(|at| {
+                    is_hidden(at, point[at]) && first[at] == point[at] && second[at] == point[at]
+                })
+            {
+                points.pop();
+            }
+            points.push(point);
+        }
+        if (0..2).any(|at| {
+            points
+                .iter()
+                .all(|it| is_hidden(at, it[at]) && it[at] == points[0][at])
+        }) {
+            points.clear();
+        }
+        points
+    }
+}
+
+/// Returns the map for a box in WGS 84, with a caption.
+pub(super) fn figure([west, south, east, north]: [f64; 4]) -> String {
+    let unwrapped_east = if east < west { east + 360.0 } else { east };
+    let view = LocatorView::around([west, south, unwrapped_east, north]);
+    let [left, top] = view.place([west, north]);
+    let [right, bottom] = view.place([unwrapped_east, south]);
+    let width = (right - left).max(MARK);
+    let height = (bottom - top).max(MARK);
+    let x = (left + right - width) / 2.0;
+    let y = (top + bottom - height) / 2.0;
+    let [rings, borders] = land::lines();
+    format!(
+        r#"<figure>
+<svg viewBox="0 0 {WIDTH} {HEIGHT}" role="img" aria-label="Map of the extent">
+<path class="land" d="{}"/>
+<path class="borders" d="{}"/>
+<rect class="extent" x="{x:.1}" y="{y:.1}" width="{width:.1}" height="{height:.1}"/>
+</svg>
+<figcaption>Longitude {west:.4} to {east:.4}, latitude {south:.4} to {north:.4}. Coasts and borders: Natural Earth.</figcaption>
+</figure>
+"#,
+        view.path(&rings, "z"),
+        view.path(&borders, "")
+    )
+}

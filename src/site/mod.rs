@@ -1,0 +1,236 @@
+//! Pages and downloads of a store, for those without geoclaim.
+//!
+//! All of them are derived from the releases and the settings. Each push and each deleting sweep compares them with
+//! what they should be, so it mends what a killed one has left.
+//!
+//! - `downloads.rs` makes the plain files.
+//! - `dataset_page.rs` and `store_page.rs` make the pages, with the frame of `html.rs` and the map of `locator.rs`.
+//! - `own_file.rs` writes and removes them, and leaves the files of others alone.
+
+#![warn(clippy::too_many_lines, clippy::match_bool)]
+
+mod dataset_page;
+mod downloads;
+mod html;
+mod locator;
+mod own_file;
+mod store_page;
+
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use geoclaim_common::{
+    Fault, Spool,
+    store::{self, layout::RELEASES},
+};
+use object_store::{ObjectStoreExt as _, path::Path};
+
+use self::{dataset_page::DatasetPage, own_file::OwnFile};
+use crate::{
+    Connection, Notice,
+    connection::directory_of,
+    notice::NoticeList,
+    state::{
+        TRANSFERS,
+        release::{
+            DatasetDownload, DatasetList, DatasetSettings, DownloadFormat, ListedDataset, Release,
+            ReleaseFiles, datasets,
+        },
+    },
+    status::DatasetStatus,
+    turn::Turn,
+};
+#[cfg(not(feature = "parquet"))]
+pub(crate) use downloads::without_downloads;
+
+/// Name of each page in its folder.
+const PAGE: &str = "index.html";
+
+/// Most releases on a page. Each costs a request in each push.
+const RELEASES_SHOWN: u64 = 100;
+
+/// Number of releases that have downloads. A reader of the earlier one can finish after a push.
+const RELEASES_OFFERED: usize = 2;
+
+/// Name of the turn to write the list and the pages of the store. No dataset can have it.
+const LIST_TURN: &str = ".list";
+
+/// The pages and downloads of one dataset, for a job that has its turn.
+#[derive(Clone, Debug)]
+pub(crate) struct DatasetSite {
+    connection: Connection,
+    files: ReleaseFiles,
+    spool: Spool,
+    notices: NoticeList,
+}
+
+impl DatasetSite {
+    /// `connection` gives only the address of the store.
+    pub(crate) fn new(
+        connection: &Connection,
+        files: &ReleaseFiles,
+        spool: &Spool,
+        notices: &NoticeList,
+    ) -> Self {
+        let name = files.0.folder.filename().unwrap_or_default();
+        Self {
+            connection: Connection::dataset(connection.store_url(), name)
+                .object_store(files.0.store.clone()),
+            files: files.clone(),
+            spool: spool.clone(),
+            notices: notices.clone(),
+        }
+    }
+
+    fn name(&self) -> &str {
+        self.connection.topic_name()
+    }
+
+    /// Makes the pages and downloads agree with the releases and the settings. Returns the summary, if the dataset offers
+    /// anything. A download that cannot be made is only a notice, because the pages must lose their old entries anyway.
+    pub(crate) async fn refresh(&self) -> Result<Option<ListedDataset>, Fault> {
+        let settings = self.files.settings().await?;
+        if settings.pages.is_none() && settings.download.is_none() {
+            return Ok(None);
+        }
+        let Some(pointer) = self.files.pointer().await? else {
+            return Ok(None);
+        };
+        self.remove_staging_files()?;
+        let latest = self.files.release(&pointer.sha256).await?;
+        let first = first_shown(&settings, latest.number);
+        let releases = self.files.history(latest, first).await?;
+        let format = settings.download.unwrap_or(DownloadFormat::None);
+        let offered = &releases[..releases.len().min(RELEASES_OFFERED)];
+        let downloads = self.provide_downloads(offered, format).await?;
+
+        let has_page = settings.pages == Some(true);
+        let summary = self.describe(&releases, downloads, has_page).await?;
+        let offers = has_page || format != DownloadFormat::None;
+        self.keep_summary(Some(&summary).filter(|_| offers)).await?;
+        let mut listed = Ok(());
+        if settings.pages.is_some() {
+            listed = self.refresh_list().await;
+        }
+        // After the pages that have named them, but also if the store refuses one of these.
+        self.remove_other_downloads(&summary.downloads).await?;
+        listed?;
+        Ok(Some(summary).filter(|_| offers))
+    }
+
+    /// Writes or removes the page of the dataset. `releases` begin with the latest.
+    async fn describe(
+        &self,
+        releases: &[Release],
+        downloads: Vec<DatasetDownload>,
+        has_page: bool,
+    ) -> Result<ListedDataset, Fault> {
+        let status = DatasetStatus::of_releases(&self.files, releases).await?;
+        let key = self.files.0.below(PAGE);
+        let summary = ListedDataset {
+            name: self.name().to_owned(),
+            about: status.about.clone(),
+            release: releases[0].number,
+            time: status.releases[0].time.clone(),
+            features: status.releases[0].features,
+            extent: dataset_page::extent_of(&releases[0]),
+            page: has_page.then(|| key.to_string()),
+            downloads,
+        };
+        let mut text = None;
+        if has_page {
+            let each = Vec::from_iter(
+                releases[0]
+                    .tables
+                    .iter()
+                    .map(|it| self.files.description(it)),
+            );
+            let descriptions: Vec<_> = stream::iter(each).buffered(TRANSFERS).try_collect().await?;
+            let page = DatasetPage {
+                summary: &summary,
+                status: &status,
+                descriptions: &descriptions,
+            };
+            text = Some(page.html());
+        }
+        self.keep(OwnFile::Page(key), text).await?;
+        Ok(summary)
+    }
+
+    async fn keep_summary(&self, summary: Option<&ListedDataset>) -> Result<(), Fault> {
+        let key = self.files.summary_key();
+        let Some(summary) = summary else {
+            return store::found(self.files.0.store.delete(&key).await).map(drop);
+        };
+        if self.files.summary().await?.as_ref() == Some(summary) {
+            return Ok(());
+        }
+        let text = serde_json::to_vec(summary).unwrap_or_default();
+        self.files.0.put_uncached(&key, text.into()).await
+    }
+
+    /// Makes the list and the pages of the store from the summaries. Pushes of different datasets take turns for that.
+    async fn refresh_list(&self) -> Result<(), Fault> {
+        let store = &self.files.0.store;
+        let url = self.connection.store_url();
+        let turn = Turn::of_dataset(url, store, Some(LIST_TURN), &self.notices).await?;
+        let work = async {
+            let names = datasets(store).await?;
+            let all = Vec::from_iter(names.iter().map(|it| ReleaseFiles::of(store, it)));
+            let each = Vec::from_iter(all.iter().map(ReleaseFiles::summary));
+            let summaries: Vec<_> = stream::iter(each).buffered(TRANSFERS).try_collect().await?;
+            // A folder that was copied or renamed has the summary of another dataset until its next push.
+            let listed = names.iter().zip(summaries).filter_map(|(name, summary)| {
+                summary.filter(|it| it.page.is_some() && it.name == *name)
+            });
+            let list =
+                Some(DatasetList::new(listed.collect())).filter(|it| !it.datasets.is_empty());
+            let text = list.as_ref().and_then(|it| serde_json::to_string(it).ok());
+            self.keep(OwnFile::List, text).await?;
+            // Some servers offer only the folder of the releases.
+            for (key, root) in [
+                (Path::from_iter([RELEASES, PAGE]), "../"),
+                (Path::from(PAGE), ""),
+            ] {
+                let text = list.as_ref().map(|it| store_page::html(it, root));
+                self.keep(OwnFile::Page(key), text).await?;
+            }
+            Ok(())
+        };
+        turn.during(Box::pin(work)).await
+    }
+
+    /// Gives a file this text, or removes it.
+    async fn keep(&self, file: OwnFile, text: Option<String>) -> Result<(), Fault> {
+        if let Some(path) = file.keep(&self.files.0, text).await? {
+            self.notices.give(Notice::ForeignPage { path });
+        }
+        Ok(())
+    }
+
+    /// Removes what killed writes have left in a directory, because it can have old values.
+    fn remove_staging_files(&self) -> Result<(), Fault> {
+        let Some(directory) = directory_of(self.connection.store_url()) else {
+            return Ok(());
+        };
+        let folder = directory.join(RELEASES).join(self.name());
+        let remove = || {
+            let files = store::staging_files(&folder, &|_| true)?;
+            files
+                .iter()
+                .try_for_each(|(file, _)| std::fs::remove_file(file))
+        };
+        remove().map_err(|error| {
+            let name = folder.display();
+            Fault::configuration(format!(
+                "cannot clean {name}: {error}; check its permissions"
+            ))
+        })
+    }
+}
+
+/// Returns the number of the oldest release that the dataset shows.
+fn first_shown(settings: &DatasetSettings, latest: u64) -> u64 {
+    if settings.keep_releases.is_some_and(|it| it.erases()) {
+        return latest;
+    }
+    latest.saturating_sub(RELEASES_SHOWN - 1)
+}
