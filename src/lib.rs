@@ -101,6 +101,8 @@ mod owner;
 pub mod sink;
 
 #[cfg(any(feature = "kafka", feature = "gpkg"))]
+mod address;
+#[cfg(any(feature = "kafka", feature = "gpkg"))]
 mod changes;
 #[cfg(any(feature = "kafka", feature = "gpkg"))]
 mod connection;
@@ -122,6 +124,8 @@ mod pull;
 mod push;
 #[cfg(any(feature = "kafka", feature = "gpkg"))]
 mod read;
+#[cfg(any(feature = "kafka", feature = "gpkg"))]
+mod release_number;
 #[cfg(any(feature = "kafka", feature = "gpkg"))]
 mod selection;
 #[cfg(any(feature = "kafka", feature = "gpkg"))]
@@ -147,13 +151,13 @@ pub use {
         ChangeCounts, Compression, DeleteLimit, FeedReceipt, FeedSender, OpenPublish, PublishJob,
         PublishStatus, Published,
     },
-    pull::{LayerStatus, PullJob, Pulled, ReleaseChoice},
+    pull::{LayerStatus, PullJob, Pulled},
     push::{PushJob, Pushed},
     read::{FeatureChange, FeatureStream, ReadJob, ReadReport, RegionFeature},
     selection::{SelectionHandle, TargetCrs},
     state::{
         SnapshotJob, SnapshotReport, StateProgress,
-        release::{DatasetDownload, DownloadFormat, KeepReleases},
+        release::{DatasetDownload, DownloadFormat, KeepReleases, ReleaseChoice},
     },
     status::{DatasetStatus, GroupLag, ReleaseSummary, StoreStatus},
     typed::NewFeature,
@@ -171,6 +175,9 @@ pub use {
     publish::SourceTopic,
 };
 
+#[cfg(any(feature = "kafka", feature = "gpkg"))]
+#[doc(hidden)]
+pub use address::DatasetAddress;
 #[doc(hidden)]
 pub use areas_file::read_area_forms;
 pub use areas_file::{read_area_set, read_areas, read_areas_where, reload_areas};

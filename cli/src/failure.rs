@@ -1,8 +1,9 @@
-//! Failure of a command: a message and an exit status.
+//! Failure of a command: a message, a cause and an exit status.
 
 use std::{process::ExitCode, sync::OnceLock};
 
 use geoclaim::{Fault, FaultKind, Setting};
+use serde::Serialize;
 
 /// Exit status if something was rejected, dead-lettered, failed or found wrong.
 const SOMETHING_WRONG: u8 = 1;
@@ -101,9 +102,46 @@ pub(crate) fn with_options(text: &str) -> String {
     }
 }
 
+/// Why a command has failed. Scripts depend on the names, which `docs/reports.md` lists.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum FailureCause {
+    Usage,
+    Unavailable,
+    Interrupted,
+    Refused,
+    BadInput,
+    NotFound,
+    Mismatch,
+    Damaged,
+    Other,
+}
+
+impl FailureCause {
+    fn of(fault: &Fault) -> Self {
+        match fault.kind {
+            FaultKind::Configuration if fault.is_full_disk() => Self::Unavailable,
+            FaultKind::Configuration => Self::Usage,
+            FaultKind::Unavailable => Self::Unavailable,
+            FaultKind::Fenced => Self::Interrupted,
+            FaultKind::Rejected => Self::Refused,
+            FaultKind::Malformed | FaultKind::TooLarge | FaultKind::Hostile => Self::BadInput,
+            FaultKind::Missing => Self::NotFound,
+            FaultKind::Mismatch => Self::Mismatch,
+            FaultKind::Truncated | FaultKind::Lengthened | FaultKind::Corrupt => Self::Damaged,
+            _ => Self::Other,
+        }
+    }
+
+    /// Returns whether the same command can succeed later, although nobody has changed anything.
+    pub(crate) fn can_retry(self) -> bool {
+        matches!(self, Self::Unavailable | Self::Interrupted)
+    }
+}
+
 #[derive(Debug)]
 pub(crate) struct Failure {
-    status: u8,
+    pub(crate) cause: FailureCause,
     pub(crate) message: String,
 }
 
@@ -111,7 +149,15 @@ impl Failure {
     /// Creates a failure of the work itself.
     pub(crate) fn wrong(message: impl Into<String>) -> Self {
         Self {
-            status: SOMETHING_WRONG,
+            cause: FailureCause::Other,
+            message: message.into(),
+        }
+    }
+
+    /// Creates the failure of work that a signal has stopped.
+    pub(crate) fn interrupted(message: impl Into<String>) -> Self {
+        Self {
+            cause: FailureCause::Interrupted,
             message: message.into(),
         }
     }
@@ -119,7 +165,7 @@ impl Failure {
     /// Creates a failure of the command line or of a setting.
     pub(crate) fn misuse(message: impl Into<String>) -> Self {
         Self {
-            status: MISUSED,
+            cause: FailureCause::Usage,
             message: message.into(),
         }
     }
@@ -136,16 +182,18 @@ impl Failure {
     }
 
     pub(crate) fn exit_code(&self) -> ExitCode {
-        ExitCode::from(self.status)
+        ExitCode::from(match self.cause {
+            FailureCause::Usage => MISUSED,
+            _ => SOMETHING_WRONG,
+        })
     }
 }
 
 impl From<Fault> for Failure {
     fn from(fault: Fault) -> Self {
-        let message = with_options(&fault.detail);
-        match fault.kind {
-            FaultKind::Configuration if !fault.is_full_disk() => Self::misuse(message),
-            _ => Self::wrong(message),
+        Self {
+            cause: FailureCause::of(&fault),
+            message: with_options(&fault.detail),
         }
     }
 }

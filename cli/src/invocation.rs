@@ -6,14 +6,30 @@ use std::{env, ffi::OsString, io, process::Command, sync::OnceLock};
 /// The command that starts an embedded program, and its arguments.
 static EMBEDDED: OnceLock<[Vec<OsString>; 2]> = OnceLock::new();
 
+/// The arguments with options in place of the address of a dataset, if they have had one.
+static WITHOUT_ADDRESS: OnceLock<Vec<OsString>> = OnceLock::new();
+
 pub(crate) fn set(launcher: Vec<OsString>, arguments: Vec<OsString>) {
     let _ = EMBEDDED.set([launcher, arguments]);
 }
 
+/// Replaces the arguments by those with options in place of the address of a dataset.
+pub(crate) fn replace_address(arguments: Vec<OsString>) {
+    let _ = WITHOUT_ADDRESS.set(arguments);
+}
+
+/// Returns whether the user has typed the address of a dataset.
+pub(crate) fn has_address() -> bool {
+    WITHOUT_ADDRESS.get().is_some()
+}
+
 /// Returns the name of the program and its arguments.
 pub(crate) fn arguments() -> std::vec::IntoIter<OsString> {
-    let embedded = EMBEDDED.get().map(|[_, arguments]| arguments.clone());
-    embedded
+    let embedded = EMBEDDED.get().map(|[_, arguments]| arguments);
+    WITHOUT_ADDRESS
+        .get()
+        .or(embedded)
+        .cloned()
         .unwrap_or_else(|| env::args_os().collect())
         .into_iter()
 }

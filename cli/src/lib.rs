@@ -41,7 +41,7 @@ use clap::{CommandFactory as _, FromArgMatches as _, Parser};
 
 use args::secrets::refuse_secrets;
 use commands::Command;
-use failure::Failure;
+use failure::{Failure, FailureCause};
 use output::logging::LogArgs;
 use settings_file::{home::expand_arguments, toml::SettingsFile};
 
@@ -104,9 +104,8 @@ pub fn run_embedded(launcher: Vec<OsString>, arguments: Vec<OsString>) -> ExitCo
 /// process has other threads.
 pub fn main() -> ExitCode {
     output::start_waiting();
-    // Before the options are parsed: their defaults come from the environment.
-    let ended = settings_file::env::load(&program()).and_then(|()| {
-        let cli = parse(arguments()?);
+    let ended = arguments().and_then(|args| {
+        let cli = parse(args);
         allocator::return_large_blocks(match cli.command {
             Command::Push(_) | Command::Pull(_) | Command::Export(_) => {
                 allocator::LARGE_BYTES_IN_TABLES
@@ -122,10 +121,11 @@ pub fn main() -> ExitCode {
         misspelled
             .iter()
             .for_each(|warning| output::warning(warning));
-        run(cli)
+        run(cli).map_err(with_advice_for_address)
     });
     ended.unwrap_or_else(|failure| {
         output::error(&failure.message);
+        output::failures::json_of(&failure);
         failure.exit_code()
     })
 }
@@ -134,11 +134,39 @@ pub fn main() -> ExitCode {
 fn parse(args: Vec<OsString>) -> Cli {
     if args.iter().any(|arg| arg == "-h") {
         // If it is the value of an option, this returns.
-        commands::brief::shortened(Cli::command()).get_matches_from(&args);
+        commands::brief::shortened(Cli::command())
+            .try_get_matches_from(&args)
+            .unwrap_or_else(|error| exit(&error));
     }
-    let mut matches = commands::groups::grouped(Cli::command()).get_matches_from(args);
+    let mut matches = commands::groups::grouped(Cli::command())
+        .try_get_matches_from(args)
+        .unwrap_or_else(|error| exit(&error));
     Cli::from_arg_matches_mut(&mut matches)
-        .unwrap_or_else(|error| error.format(&mut Cli::command()).exit())
+        .unwrap_or_else(|error| exit(&error.format(&mut Cli::command())))
+}
+
+/// Prints the help or a mistake in the arguments, and exits.
+fn exit(error: &clap::Error) -> ! {
+    if error.use_stderr() {
+        let text = error.to_string();
+        // The usage follows after an empty line.
+        let mistake = text.split("\n\n").next().unwrap_or_default();
+        let mistake = mistake.strip_prefix("error: ").unwrap_or(mistake);
+        let lines = Vec::from_iter(mistake.lines().map(str::trim));
+        output::failures::json_of(&Failure::misuse(lines.join(" ")));
+    }
+    error.exit()
+}
+
+/// Explains a failure to find a dataset if `--store` has its address. A store can have such a path too.
+fn with_advice_for_address(mut failure: Failure) -> Failure {
+    let store = settings_file::env::typed("--store").unwrap_or_default();
+    let is_address = geoclaim::DatasetAddress::split(&store.to_string_lossy()).is_some();
+    if failure.cause == FailureCause::NotFound && is_address && !invocation::has_address() {
+        failure.message +=
+            "; if --store has the address of a dataset, give it as the first argument instead";
+    }
+    failure
 }
 
 /// Returns the commands with all their options, also those that all commands share.
@@ -148,16 +176,23 @@ fn program() -> clap::Command {
     program
 }
 
-/// Returns the arguments of the process, with the settings of the TOML file.
+/// Returns the arguments of the process, with the settings of the TOML file. Also sets the variables of the
+/// environment file, from which the options take their defaults.
 fn arguments() -> Result<Vec<OsString>, Failure> {
-    let args: Vec<OsString> = invocation::arguments().collect();
-    refuse_secrets(&args)?;
-    let program = program();
-    let args = expand_arguments(&program, args)?;
-    match SettingsFile::load(&args)? {
-        Some(file) => expand_arguments(&program, file.apply(&program, args)?),
-        None => Ok(args),
+    let typed: Vec<OsString> = invocation::arguments().collect();
+    output::failures::note_format(&typed);
+    refuse_secrets(&typed)?;
+    if let Some(args) = args::address::with_options(&program(), &typed)? {
+        invocation::replace_address(args);
     }
+    settings_file::env::load(&program())?;
+    let program = program();
+    let mut args = expand_arguments(&program, invocation::arguments().collect())?;
+    if let Some(file) = SettingsFile::load(&args)? {
+        args = expand_arguments(&program, file.apply(&program, args)?)?;
+        output::failures::note_format(&args);
+    }
+    Ok(args)
 }
 
 fn run(cli: Cli) -> Result<ExitCode, Failure> {

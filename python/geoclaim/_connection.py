@@ -14,6 +14,7 @@ from ._errors import ConfigurationError, Error, IncompleteError, InputError
 from ._features import Features, Rows
 from ._inputs import Area, Data, FilePath, area_of, data_of, is_database, path_of
 from ._json import is_of
+from ._releases import Release, optional_text_of, sides_of, text_of
 from ._reports import Consumed, Published, Pulled, Pushed, R, ReadReport, Verified
 
 if TYPE_CHECKING:
@@ -26,6 +27,7 @@ Columns = Union[Iterable[str], Mapping[str, Iterable[str]]]
 
 
 def connect(
+    address: FilePath | None = None,
     *,
     local: FilePath | None = None,
     brokers: str | None = None,
@@ -38,10 +40,11 @@ def connect(
 ) -> Connection:
     """Names a topic and its store. This sends no request.
 
-    Without `local`, `brokers` and `store`, the environment names them, as for the command: `GEOCLAIM_LOCAL`,
+    Without `address`, `local`, `brokers` and `store`, the environment names them, as for the command: `GEOCLAIM_LOCAL`,
     `GEOCLAIM_BROKERS`, `GEOCLAIM_TOPIC` and `GEOCLAIM_STORE`. Credentials of the store always come from the environment.
 
     Args:
+        address: Address of a dataset, `STORE/releases/NAME/`, instead of `store` and `dataset`.
         local: Directory with the topic and the store, instead of Kafka.
         brokers: Addresses of Kafka or Redpanda: `HOST:PORT[,HOST:PORT]`.
         topic: Name of the topic. Default with `local`: `features`.
@@ -59,6 +62,13 @@ def connect(
     if dataset is not None and topic not in (None, dataset):
         raise ConfigurationError("cannot connect: dataset= and topic= are both set; give one of them")
     topic = topic if dataset is None else dataset
+    if address is not None:
+        own_store, name = _native.split_address(path_of(address))
+        if local is not None or topic not in (None, name) or (store is not None and path_of(store).rstrip("/") != own_store):
+            raise ConfigurationError(
+                "cannot connect: the address names its own store and dataset; leave out local=, store= and dataset="
+            )
+        store, topic = own_store, name
     if local is None and brokers is None and store is None:
         local, brokers, store, topic = variable("LOCAL"), variable("BROKERS"), variable("STORE"), topic or variable("TOPIC")
     spool = variable("SPOOL") if spool is None else spool
@@ -89,12 +99,6 @@ def _names_of(names: Columns) -> list[str]:
 
 def _chosen(names: Columns | None) -> list[str] | None:
     return None if names is None else _names_of(names)
-
-
-def _number_of(release: int | None) -> int | None:
-    if release is not None and not (isinstance(release, numbers.Integral) and 0 <= release < 2**63):
-        raise ConfigurationError(f"cannot find release {release!r}: that is no number of a release; give one from 1 on")
-    return release
 
 
 def _input_options(
@@ -140,6 +144,9 @@ class Connection:
     `where` is a filter in the text form of CQL2, such as `"status = 'active' AND area > 100"`, and `aoi_where` chooses
     areas from a file in the same way. `columns` keeps only these properties and the ids. `to_crs` is an EPSG code, a
     name such as `"EPSG:2056"`, or `"source"`.
+
+    A release is a number, or a date for the last release up to the end of that day in UTC, or a time with its zone. Dates
+    and times are objects of `datetime`, or texts such as `"2026-03-01"`.
 
     For a dataset with several tables, `where` and `columns` are mappings with an entry for each table that they apply to.
     """
@@ -312,7 +319,7 @@ class Connection:
         *,
         clip: bool | None = None,
         layer: str | None = None,
-        release: int | Literal["latest"] | None = None,
+        release: Release | None = None,
         everything: bool = False,
         replace: bool = False,
         where: str | Mapping[str, str] | None = None,
@@ -325,12 +332,12 @@ class Connection:
     ) -> Pulled:
         """Makes a layer of a GeoPackage, or a table of PostGIS, equal to the latest release: wholly, or not at all.
 
-        The copy remembers its selection and a release by its number, so a later call needs none of them.
+        The copy remembers its selection and the release that was named, so a later call needs none of them.
 
         Args:
             copy: Path of a GeoPackage, or a `postgres://` URL.
             layer: Layer, or `SCHEMA.TABLE`. Default: the name of the dataset. For several tables, a pattern such as `town.*`.
-            release: Number of a kept release, at which the copy stays until it is told `"latest"`.
+            release: Number or date of a kept release, at which the copy stays until it is told `"latest"`.
             everything: Forget the areas, the filter and the columns of the copy, apart from those of this call.
             replace: Let the layer follow another dataset than so far.
             tables: Take only these tables of a dataset that has several. Each becomes a layer.
@@ -341,7 +348,7 @@ class Connection:
             "copy": path_of(copy),
             "layer": layer,
             "clip": clip,
-            "release": None if release is None else str(release),
+            "release": optional_text_of(release),
             "everything": everything,
             "replace": replace,
             "all_tables": all_tables,
@@ -352,30 +359,40 @@ class Connection:
         )
         return self._run(self._topic.pull(arguments, chosen), Pulled)
 
-    def rollback(self, release: int, *, message: str | None = None) -> Pushed:
+    def rollback(self, release: Release, *, message: str | None = None) -> Pushed:
         """Makes a new release with the features and the schema of a kept one. All copies and consumers follow it."""
-        _number_of(release)
-        return self._run(self._topic.rollback(release, message), Pushed)
+        return self._run(self._topic.rollback(text_of(release), message), Pushed)
 
     def diff(
         self,
-        old: int | None = None,
-        new: int | None = None,
+        old: Release | None = None,
+        new: Release | None = None,
         aoi: Area | None = None,
         *,
         where: str | None = None,
         aoi_where: str | None = None,
         columns: Iterable[str] | None = None,
         table: str | None = None,
+        since: int | None = None,
+        copy: FilePath | None = None,
+        layer: str | None = None,
     ) -> geopandas.GeoDataFrame:
         """Returns the changes between two releases, by default the last two, in EPSG:4326.
 
         The index has the ids. The first columns are `change` (`added`, `changed` or `deleted`), `side` (`old` or `new`),
         and `changed`, a list of columns. A changed feature has a row for each side. `attrs` has the counts. Of several
         tables, `table` chooses one.
+
+        Args:
+            old: Release with the old values. With 0, all features are added.
+            new: Release with the new values.
+            since: Number of the release that you have, or 0. The frame has the later changes, and `attrs["to"]` is the
+                number for the next call.
+            copy: A pulled copy. The frame has what its next `pull` will change, within its selection.
+            layer: Layer of that copy. Default: the name of the dataset.
         """
         chosen = area_of(aoi, clip=False, tables=_chosen(table), aoi_where=aoi_where, where=where, columns=_chosen(columns))
-        return self._changes_of(self._topic.diff(_number_of(old), _number_of(new), chosen))
+        return self._changes_of(self._topic.diff(sides_of(old, new, since, copy, layer), chosen))
 
     def preview(
         self,
@@ -513,7 +530,7 @@ class Connection:
         where: str | None = None,
         aoi_where: str | None = None,
         columns: Iterable[str] | None = None,
-        release: int | None = None,
+        release: Release | None = None,
         to_crs: str | int | None = None,
         table: str | None = None,
     ) -> Features:
@@ -527,7 +544,7 @@ class Connection:
         chosen = area_of(
             aoi, clip=clip, tables=_chosen(table), aoi_where=aoi_where, where=where, columns=_chosen(columns), to_crs=to_crs
         )
-        report, gap, rows = _jobs.run(self._topic.read(chosen, _number_of(release)), progress=self._progress)
+        report, gap, rows = _jobs.run(self._topic.read(chosen, optional_text_of(release)), progress=self._progress)
         assert rows is not None
         return _complete(Features(rows, ReadReport._parse(report)), gap)
 
@@ -541,7 +558,7 @@ class Connection:
         aoi_where: str | None = None,
         columns: Columns | None = None,
         to_crs: str | int | None = None,
-        release: int | None = None,
+        release: Release | None = None,
         tables: Iterable[str] | None = None,
     ) -> ReadReport:
         """Writes what `read` would return to a `.gpkg`, `.parquet`, `.geojson` or `.geojsonl` file, in bounded memory.
@@ -551,7 +568,7 @@ class Connection:
         chosen = area_of(
             aoi, clip=clip, tables=_chosen(tables), aoi_where=aoi_where, where=where, columns=_chosen(columns), to_crs=to_crs
         )
-        return self._run(self._topic.export(path_of(path), chosen, _number_of(release)), ReadReport)
+        return self._run(self._topic.export(path_of(path), chosen, optional_text_of(release)), ReadReport)
 
     def consume(
         self,

@@ -34,5 +34,6 @@ fn _native(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_class::<changes::PythonChanges>()?;
     module.add_class::<table::PythonTable>()?;
     module.add_function(wrap_pyfunction!(log::take_log, module)?)?;
+    module.add_function(wrap_pyfunction!(release::split_address, module)?)?;
     module.add_function(wrap_pyfunction!(run_program, module)?)
 }

@@ -5,7 +5,10 @@ use std::{
     sync::{Arc, OnceLock},
 };
 
-use geoclaim::{Connection, Fault, FaultKind, ProblemKind, PullJob, PushJob, Source, Spool};
+use geoclaim::{
+    Connection, DatasetAddress, Fault, FaultKind, ProblemKind, PullJob, PushJob, ReleaseChoice,
+    Source, Spool,
+};
 use pyo3::prelude::*;
 
 use crate::{
@@ -53,6 +56,29 @@ pub(crate) struct PullArguments {
     replace: bool,
     all_tables: bool,
     like_source: Option<bool>,
+}
+
+/// Options of `diff` that say what it compares.
+#[derive(FromPyObject)]
+#[pyo3(from_item_all)]
+pub(crate) struct DiffArguments {
+    pub(crate) old: Option<String>,
+    pub(crate) new: Option<String>,
+    pub(crate) since: Option<u64>,
+    pub(crate) copy: Option<String>,
+    pub(crate) layer: Option<String>,
+}
+
+/// Returns the store and the name of the dataset at an address.
+#[pyfunction]
+pub(crate) fn split_address(address: &str) -> PyResult<(String, String)> {
+    let DatasetAddress { store, name } = address.parse().map_err(exception)?;
+    Ok((store, name))
+}
+
+pub(crate) fn choice_of(release: &str) -> PyResult<ReleaseChoice> {
+    let wrong = |why: Fault| exception(Fault::configuration(format!("cannot use release: {why}")));
+    release.parse().map_err(wrong)
 }
 
 pub(crate) fn push(
@@ -175,14 +201,7 @@ pub(crate) fn of_diff(diff: geoclaim::TableDiff) -> PyResult<crate::job::JobOutc
 
 impl PullArguments {
     pub(crate) fn applied_to(self, mut job: PullJob) -> PyResult<PullJob> {
-        let wrong =
-            |why: Fault| exception(Fault::configuration(format!("cannot use release: {why}")));
-        let release = self
-            .release
-            .as_deref()
-            .map(str::parse)
-            .transpose()
-            .map_err(wrong)?;
+        let release = self.release.as_deref().map(choice_of).transpose()?;
         job = if self.everything {
             job.everything()
         } else {

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, path::PathBuf};
 
 use geoclaim::{
     AreaSet, Connection, ConsumeJob, ConsumeSettings, ExportFormat, Fault, PullJob, ReadJob,
-    ReadReport, RowOrder, Spool,
+    ReadReport, ReleaseChoice, RowOrder, Spool,
     consumer::areas::AreaForms,
     kafka::{KafkaProperties, KafkaSettings},
 };
@@ -15,7 +15,7 @@ use crate::{
     error::{exception, with_arguments},
     job::{JobControl, JobOutcome, PythonJob, outcome},
     publish::{self, PublishArguments},
-    release::{self, PullArguments, ReleaseArguments},
+    release::{self, DiffArguments, PullArguments, ReleaseArguments},
     table::PythonTable,
 };
 
@@ -225,6 +225,13 @@ impl PythonTopic {
         job.settings(self.settings())
     }
 
+    fn release_job(&self, release: Option<&str>) -> PyResult<ReadJob> {
+        let choice = release.map(release::choice_of).transpose()?;
+        Ok(choice
+            .into_iter()
+            .fold(self.read_job(), ReadJob::choose_release))
+    }
+
     fn read_job(&self) -> ReadJob {
         let of_store = || ReadJob::of_store(&self.store, self.topic.as_deref());
         self.connection
@@ -274,28 +281,42 @@ impl PythonTopic {
         )
     }
 
-    fn rollback(&self, number: u64, message: Option<String>) -> PyResult<PythonJob> {
-        let job = self
-            .dataset()?
-            .rollback(number)
-            .settings(publish::settings(self.spool.clone()));
-        let job = message.into_iter().fold(job, geoclaim::PushJob::message);
-        PythonJob::start(async move |control| outcome(&control.run(job).await?, None))
+    fn rollback(&self, release: &str, message: Option<String>) -> PyResult<PythonJob> {
+        let choice = release::choice_of(release)?;
+        let dataset = self.dataset()?;
+        let settings = publish::settings(self.spool.clone());
+        PythonJob::start(async move |control| {
+            let number = match choice {
+                ReleaseChoice::Number(number) => number,
+                choice => control.run(dataset.find_release(choice)).await?,
+            };
+            let job = dataset.rollback(number).settings(settings);
+            let job = message.into_iter().fold(job, geoclaim::PushJob::message);
+            outcome(&control.run(job).await?, None)
+        })
     }
 
-    fn diff(
-        &self,
-        old: Option<u64>,
-        new: Option<u64>,
-        areas: AreaArguments,
-    ) -> PyResult<PythonJob> {
+    fn diff(&self, sides: DiffArguments, areas: AreaArguments) -> PyResult<PythonJob> {
+        let old = sides.old.as_deref().map(release::choice_of).transpose()?;
+        let new = sides.new.as_deref().map(release::choice_of).transpose()?;
+        if let Some(copy) = &sides.copy {
+            let job = sides.layer.iter().fold(self.pull_job(copy), PullJob::layer);
+            let job = new.into_iter().fold(job, PullJob::release);
+            return PythonJob::start(async move |control| {
+                let job = areas.of_pull(job)?;
+                let progress = job.progress();
+                control.show(move || progress.to_string());
+                release::of_diff(control.run(job.diff()).await?)
+            });
+        }
         let job = self.read_job();
         PythonJob::start(async move |control| {
-            release::of_diff(
-                control
-                    .run(areas.of_read(job, control)?.diff(old, new))
-                    .await?,
-            )
+            let job = areas.of_read(job, control)?;
+            let job = match sides.since {
+                Some(number) => job.diff_since(number),
+                None => job.diff_between(old, new),
+            };
+            release::of_diff(control.run(job).await?)
         })
     }
 
@@ -328,8 +349,8 @@ impl PythonTopic {
         PythonJob::start(async move |control| publish::run(job, false, control).await)
     }
 
-    fn read(&self, areas: AreaArguments, release: Option<u64>) -> PyResult<PythonJob> {
-        let job = release.into_iter().fold(self.read_job(), ReadJob::release);
+    fn read(&self, areas: AreaArguments, release: Option<&str>) -> PyResult<PythonJob> {
+        let job = self.release_job(release)?;
         PythonJob::start(async move |control| {
             let job = areas.of_read(job, control)?;
             let written = job.write(ExportFormat::GeoParquet, RowOrder::Id, Vec::new());
@@ -343,9 +364,9 @@ impl PythonTopic {
         &self,
         path: PathBuf,
         areas: AreaArguments,
-        release: Option<u64>,
+        release: Option<&str>,
     ) -> PyResult<PythonJob> {
-        let job = release.into_iter().fold(self.read_job(), ReadJob::release);
+        let job = self.release_job(release)?;
         PythonJob::start(async move |control| {
             of_read(
                 &control

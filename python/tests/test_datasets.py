@@ -1,10 +1,12 @@
 """Push, pull, diff and rollback, with the frames as the oracle."""
 
+import datetime
 import subprocess
 import sys
 from pathlib import Path
 
 import geopandas
+import pandas
 import pytest
 from geopandas import GeoDataFrame
 
@@ -74,3 +76,40 @@ def test_a_frame_gets_the_box_that_the_command_has_given(parcels: GeoDataFrame) 
         dataset.push(parcels.to_crs(3857))
     assert len(dataset.preview(parcels, no_bbox=True)) == len(parcels) - inside
     assert dataset.push(parcels, no_bbox=True).features == len(parcels)
+
+
+def test_an_address_names_the_dataset(dataset: geoclaim.Connection, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("GEOCLAIM_LOCAL", "elsewhere")
+    assert geoclaim.connect(Path("store/releases/parcels")).pull("copy.gpkg").added == 12
+    assert geoclaim.connect(Path("store/releases/parcels/index.html").absolute().as_uri()).status()["topic"] == "parcels"
+    with pytest.raises(geoclaim.ConfigurationError, match="does not end with releases/NAME/"):
+        geoclaim.connect("store")
+    with pytest.raises(geoclaim.ConfigurationError, match="names its own store and dataset"):
+        geoclaim.connect("store/releases/parcels", dataset="other")
+
+
+def test_a_time_names_a_release(dataset: geoclaim.Connection, parcels: GeoDataFrame) -> None:
+    dataset.push(bad_night(parcels), id="parcel_id")
+    second, first = (it["time"] for it in dataset.status()["releases"])
+    moment = pandas.Timestamp(first).tz_convert("Asia/Tokyo").to_pydatetime()
+    assert len(dataset.read(release=moment)) == dataset.export("out.gpkg", release=first).features == 12
+    assert dataset.pull("copy.gpkg", release=moment).release == 1
+    assert dataset.diff(moment, datetime.date.fromisoformat(second[:10])).attrs["deleted"] == 1
+    assert dataset.rollback(moment).features == 12
+    with pytest.raises(geoclaim.Error, match="none is that old"):
+        dataset.read(release=datetime.date(2001, 1, 1))
+    with pytest.raises(geoclaim.ConfigurationError, match="no zone"):
+        dataset.read(release=moment.replace(tzinfo=None))
+
+
+def test_a_copy_and_a_job_get_their_changes(dataset: geoclaim.Connection, parcels: GeoDataFrame) -> None:
+    dataset.pull("copy.gpkg", (4, 40, 20, 50))
+    everything = dataset.diff(since=0)
+    assert list(everything.change) == ["added"] * 12
+    dataset.push(bad_night(parcels), id="parcel_id")
+    news = dataset.diff(since=everything.attrs["to"])
+    assert list(news.index) == ["3", "5", "5"]
+    assert dataset.diff(since=news.attrs["to"]).empty
+    assert list(dataset.diff(copy="copy.gpkg").owner) == ["owner 5", "nobody"]
+    with pytest.raises(geoclaim.ConfigurationError, match="give one of them"):
+        dataset.diff(1, since=1)

@@ -319,10 +319,16 @@ pub(super) fn between<'s>(
         Default::default(),
     );
     Ok(TableDiff {
+        topic: None,
+        layer: None,
         name: Some(new.table.name.clone()).filter(|it| !it.is_empty()),
         tables: Vec::new(),
         from: old.and_then(|it| it.number),
         to: new.number,
+        from_time: None,
+        from_message: None,
+        to_time: None,
+        to_message: None,
         added: counts.added,
         changed: counts.changed,
         deleted: counts.deleted,

@@ -8,7 +8,7 @@ mod sides;
 
 use std::{collections::BTreeMap, path::Path};
 
-use geoclaim_common::{Fault, FaultKind};
+use geoclaim_common::{Fault, FaultKind, Timestamp};
 use serde::Serialize;
 
 use crate::{
@@ -16,7 +16,7 @@ use crate::{
     export::{draft_of, persist},
     read::RowReading,
     selection::{in_table, needs_one_table},
-    state::release::{Release, ReleaseFiles},
+    state::release::{Release, ReleaseChoice, ReleaseFiles, ReleasedTable},
 };
 pub(crate) use sides::{TableSide, compare};
 
@@ -25,14 +25,30 @@ pub(crate) use sides::{TableSide, compare};
 #[must_use = "a job does nothing until it is awaited"]
 pub struct DiffJob {
     read: ReadJob,
-    from: Option<u64>,
-    to: Option<u64>,
+    from: DiffStart,
+    to: ReleaseChoice,
+}
+
+/// Release with the old values of a diff.
+#[derive(Clone, Copy, Debug)]
+enum DiffStart {
+    /// The one before that with the new values.
+    Parent,
+    Chosen(ReleaseChoice),
+    /// The number of the one that the caller has.
+    Held(u64),
 }
 
 /// How a table differs from an earlier one.
 #[derive(Clone, Debug, Serialize)]
 #[non_exhaustive]
 pub struct TableDiff {
+    /// Name of the dataset; `None` in one of [`Self::tables`].
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub topic: Option<String>,
+    /// In the [diff of a copy](crate::PullJob::diff), the name of the layer, or the pattern of several.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub layer: Option<String>,
     /// In one of [`Self::tables`], the name of the table.
     #[serde(rename = "table", skip_serializing_if = "Option::is_none")]
     pub name: Option<String>,
@@ -40,6 +56,18 @@ pub struct TableDiff {
     pub from: Option<u64>,
     /// Number of the release with the new values; `None` for an input that is not pushed.
     pub to: Option<u64>,
+    /// Time of the push of the old release, in RFC 3339. [`Self::tables`] lack it, and the next three fields.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub from_time: Option<String>,
+    /// Text that describes the old release.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub from_message: Option<String>,
+    /// Time of the push of the new release, in RFC 3339.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub to_time: Option<String>,
+    /// Text that describes the new release.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub to_message: Option<String>,
     /// Features that only the new table has.
     pub added: u64,
     /// Features that have other values in it.
@@ -67,12 +95,32 @@ impl ReadJob {
     /// Compares two releases, instead of reading one. By default, `to` is the latest, and `from` the one before `to`.
     ///
     /// The areas, the filter and the columns of this job apply to both. So a feature that leaves them is deleted,
-    /// and a change in another column is none.
+    /// and a change in another column is none. From release 0, all features are added.
     pub fn diff(self, from: Option<u64>, to: Option<u64>) -> DiffJob {
+        self.diff_between(
+            from.map(ReleaseChoice::Number),
+            to.map(ReleaseChoice::Number),
+        )
+    }
+
+    /// Does the same for releases that are named in any way, such as by dates.
+    pub fn diff_between(self, from: Option<ReleaseChoice>, to: Option<ReleaseChoice>) -> DiffJob {
         DiffJob {
             read: self,
-            from,
-            to,
+            from: from.map_or(DiffStart::Parent, DiffStart::Chosen),
+            to: to.unwrap_or(ReleaseChoice::Latest),
+        }
+    }
+
+    /// Compares the release that the caller has with the latest one. Begin with 0, which gives all features as added.
+    ///
+    /// Give [`TableDiff::to`] to the next call, and no change comes twice. Without a new release, the diff is empty.
+    /// The job fails with [`FaultKind::Missing`] if the source does not keep that release.
+    pub fn diff_since(self, number: u64) -> DiffJob {
+        DiffJob {
+            read: self,
+            from: DiffStart::Held(number),
+            to: ReleaseChoice::Latest,
         }
     }
 }
@@ -86,17 +134,8 @@ impl DiffJob {
     async fn run(self) -> Result<TableDiff, Fault> {
         let selection = self.read.tables.clone();
         let (files, latest, reading, traffic) = self.read.open_dataset().await?;
-        let new = files
-            .numbered(latest.clone(), self.to.unwrap_or(latest.number))
-            .await?;
-        let old = match (self.from, &new.parent) {
-            (Some(number), _) => Some(files.numbered(latest, number).await?),
-            (None, Some(parent)) => Some(files.release_if_kept(parent).await?.ok_or_else(|| {
-                let detail = format!("cannot compare release {} with the one before: that is no longer kept; keep more releases", new.number);
-                Fault::new(FaultKind::Missing, detail)
-            })?),
-            (None, None) => None,
-        };
+        let new = files.chosen(latest.clone(), self.to).await?;
+        let old = self.from.find(&files, latest, &new).await?;
         let mut names = new.names();
         names.extend(
             old.iter()
@@ -110,16 +149,60 @@ impl DiffJob {
                     choice,
                     ..reading.again()
                 };
-                let diff = compare_table(&files, (old.as_ref(), &new), &name, reading).await;
+                let before = (old.as_ref(), old.as_ref().and_then(|it| it.table(&name)));
+                let diff = compare_table(&files, before, (&new, new.table(&name)), reading).await;
                 diffs.extend(diff.map_err(|it| in_table(&name, it))?);
             }
             TableDiff::of_tables(old.as_ref().map(|it| it.number), Some(new.number), diffs)
         };
-        tokio::select! {
-            diff = Box::pin(each_table) => diff,
-            outage = traffic.outage() => Err(outage),
-        }
+        let mut diff = tokio::select! {
+            diff = Box::pin(each_table) => diff?,
+            outage = traffic.outage() => return Err(outage),
+        };
+        diff.note_releases(&files, old.as_ref(), Some(&new));
+        Ok(diff)
     }
+}
+
+impl DiffStart {
+    /// Returns the release; `None` for the empty state before the first one.
+    async fn find(
+        self,
+        files: &ReleaseFiles,
+        latest: Release,
+        new: &Release,
+    ) -> Result<Option<Release>, Fault> {
+        let release = match (self, &new.parent) {
+            (Self::Parent, None) | (Self::Chosen(ReleaseChoice::Number(0)) | Self::Held(0), _) => {
+                return Ok(None);
+            }
+            (Self::Parent, Some(parent)) => files.release_if_kept(parent).await?.ok_or_else(|| {
+                let detail = format!("cannot compare release {} with the one before: that is no longer kept; keep more releases", new.number);
+                Fault::new(FaultKind::Missing, detail)
+            })?,
+            (Self::Chosen(choice), _) => files.chosen(latest, choice).await?,
+            (Self::Held(number), _) => {
+                let found = files.history(latest, number).await?.pop();
+                found.filter(|it| it.number == number).ok_or_else(|| lacks_held(number, new.number))?
+            }
+        };
+        Ok(Some(release))
+    }
+}
+
+/// Returns the error for a source that lacks the release which the caller has.
+fn lacks_held(number: u64, latest: u64) -> Fault {
+    let cause = if number > latest {
+        format!(
+            "the latest one is {latest}; if no cache is behind, the dataset was restored or made anew"
+        )
+    } else {
+        "it is no longer kept".to_owned()
+    };
+    let detail = format!(
+        "cannot give the changes since release {number}: {cause}; discard what you have, and begin again with 0, which gives all features as added"
+    );
+    Fault::new(FaultKind::Missing, detail)
 }
 
 impl IntoFuture for DiffJob {
@@ -132,17 +215,19 @@ impl IntoFuture for DiffJob {
 }
 
 /// Compares one table of two releases. At least one of them has it.
-async fn compare_table(
+pub(crate) async fn compare_table(
     files: &ReleaseFiles,
-    (old, new): (Option<&Release>, &Release),
-    name: &str,
+    (old, before): (Option<&Release>, Option<&ReleasedTable>),
+    (new, now): (&Release, Option<&ReleasedTable>),
     reading: RowReading,
 ) -> Result<Option<TableDiff>, Fault> {
-    let before = old.and_then(|it| Some((it.number, it.table(name)?)));
+    let is_same_release = old.is_some_and(|it| it.digest == new.digest);
+    let before = old.map(|it| it.number).zip(before);
     let side = |it| TableSide::of(files, it, &reading);
-    let (sides, news) = match (before, new.table(name)) {
+    let (sides, news) = match (before, now) {
         (Some((number, before)), Some(now))
-            if now.version().is_some() && before.version() == now.version() =>
+            if before.version() == now.version()
+                && (now.version().is_some() || is_same_release) =>
         {
             (
                 (
@@ -175,6 +260,21 @@ async fn compare_table(
 }
 
 impl TableDiff {
+    /// Notes the dataset, and the times and messages of the releases.
+    pub(crate) fn note_releases(
+        &mut self,
+        files: &ReleaseFiles,
+        old: Option<&Release>,
+        new: Option<&Release>,
+    ) {
+        let time = |it: &Release| Timestamp::from_millis(it.written_ms).to_rfc3339();
+        self.topic = files.0.folder.filename().map(str::to_owned);
+        self.from_time = old.map(time);
+        self.from_message = old.map(|it| it.message.clone());
+        self.to_time = new.map(time);
+        self.to_message = new.map(|it| it.message.clone());
+    }
+
     /// Returns the diff of a dataset from those of its tables.
     pub(crate) fn of_tables(
         from: Option<u64>,
@@ -199,9 +299,15 @@ impl TableDiff {
                 .map(|change| format!("{}: {change}", name_of(it)))
         });
         Ok(Self {
+            topic: None,
+            layer: None,
             name: None,
             from,
             to,
+            from_time: None,
+            from_message: None,
+            to_time: None,
+            to_message: None,
             added: sum(|it| it.added),
             changed: sum(|it| it.changed),
             deleted: sum(|it| it.deleted),

@@ -11,6 +11,12 @@ use crate::{
 };
 
 impl PullJob {
+    /// Returns the layer, or the pattern of layers, that the job is for, if that is known.
+    #[doc(hidden)]
+    pub fn layer_name(&self) -> Option<&str> {
+        self.layer.as_deref()
+    }
+
     pub(super) fn place(&self) -> Result<TablePlace, Fault> {
         match &self.copy {
             SinkUrl::GeoPackage(file) => Ok(TablePlace::GeoPackage(file.into())),

@@ -2,7 +2,8 @@
 //!
 //! `note.rs` is what a layer knows about itself, and `group.rs` finds the layers of a dataset. `target.rs` finds the
 //! release that they should have, and `wanted.rs` plans each of them. `apply.rs` downloads what differs into temporary
-//! files, and only then changes all layers, in one transaction. `run.rs` takes these steps.
+//! files, and only then changes all layers, in one transaction. `run.rs` takes these steps, and `preview.rs` shows
+//! what they would change.
 
 #[warn(clippy::too_many_lines, clippy::match_bool)]
 mod apply;
@@ -11,13 +12,16 @@ mod group;
 mod layers;
 mod note;
 mod plan;
+#[cfg(feature = "parquet")]
+#[warn(clippy::too_many_lines, clippy::match_bool)]
+mod preview;
 mod run;
 mod status;
 mod target;
 #[warn(clippy::too_many_lines, clippy::match_bool)]
 mod wanted;
 
-use std::{fmt, str::FromStr, sync::Arc, time::Duration};
+use std::{fmt, sync::Arc, time::Duration};
 
 use futures_util::future::OptionFuture;
 use geoclaim_common::{
@@ -32,6 +36,7 @@ use crate::{
     StateProgress, Verified,
     notice::{NoticeHandler, log},
     sink::SinkUrl,
+    state::release::ReleaseChoice,
 };
 
 pub use status::LayerStatus;
@@ -79,16 +84,6 @@ pub struct PullJob {
     progress: StateProgress,
 }
 
-/// Which release a copy has. Its text is `latest` or a number.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum ReleaseChoice {
-    /// The one that the source offers, even if the copy has a later one.
-    Latest,
-    /// A kept release. The copy stays at it until it is told otherwise.
-    Number(u64),
-}
-
 /// Result of a [`PullJob`].
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
 #[non_exhaustive]
@@ -107,7 +102,7 @@ pub struct Pulled {
     pub release: u64,
     /// Number of the release that it had; `None` for a new layer.
     pub release_before: Option<u64>,
-    /// Whether the layer stays at its release, because that was chosen by its number.
+    /// Whether the layer stays at its release, because that was chosen by its number or by a time.
     pub is_pinned: bool,
     /// Rows that were added.
     pub added: u64,
@@ -295,7 +290,7 @@ impl PullJob {
         self
     }
 
-    /// Chooses the release. Default: the latest, unless the layer has a later one or stays at a number.
+    /// Chooses the release. Default: the latest, unless the layer has a later one or stays at one.
     pub fn release(mut self, choice: ReleaseChoice) -> Self {
         self.release = Some(choice);
         self
@@ -403,20 +398,6 @@ impl IntoFuture for PullJob {
             job.warn_if_empty(&pulled).await;
             Ok(pulled)
         })
-    }
-}
-
-impl FromStr for ReleaseChoice {
-    type Err = Fault;
-
-    fn from_str(text: &str) -> Result<Self, Fault> {
-        match text {
-            "latest" => Ok(Self::Latest),
-            _ => text
-                .parse()
-                .map(Self::Number)
-                .map_err(|_| Fault::configuration("expected latest, or the number of a release")),
-        }
     }
 }
 

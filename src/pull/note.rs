@@ -246,6 +246,16 @@ impl CopyNote {
             && self.clips() == other.clips()
     }
 
+    /// Returns whether both have the same areas, filter and columns, whatever their releases are.
+    #[cfg(feature = "parquet")]
+    pub(super) fn selects_like(&self, other: &Self) -> bool {
+        self.areas == other.areas
+            && self.written == other.written
+            && self.clips() == other.clips()
+            && self.choice.filter == other.choice.filter
+            && self.choice.columns == other.choice.columns
+    }
+
     /// Returns the number that enters the digest of each row. A row that is not clipped is the same in all areas.
     pub(super) fn salt(&self) -> i64 {
         match &self.written {

@@ -72,7 +72,7 @@ impl PullOutcome {
 }
 
 /// Returns the note of the layer with the latest release.
-fn leading(held: &[HeldLayer]) -> Option<&CopyNote> {
+pub(super) fn leading(held: &[HeldLayer]) -> Option<&CopyNote> {
     held.iter().map(|it| &it.note).max_by_key(|it| it.number)
 }
 

@@ -2,10 +2,10 @@
 
 use geoclaim_common::{Fault, FaultKind, Setting};
 
-use super::{PullJob, ReleaseChoice, note::CopyNote};
+use super::{PullJob, note::CopyNote};
 use crate::{
     Notice,
-    state::release::{Release, ReleaseFiles, ReleasePointer},
+    state::release::{Release, ReleaseChoice, ReleaseFiles, ReleasePointer},
 };
 
 impl PullJob {
@@ -27,9 +27,9 @@ impl PullJob {
         let held = held.filter(|_| is_same_dataset);
         let has_offered = held.is_some_and(|it| it.release == offered.sha256);
         match (self.release, held) {
-            (Some(ReleaseChoice::Number(number)), _) => {
+            (Some(choice), _) if choice != ReleaseChoice::Latest => {
                 let release = files
-                    .numbered(files.release(&offered.sha256).await?, number)
+                    .chosen(files.release(&offered.sha256).await?, choice)
                     .await?;
                 Ok(Some(release)
                     .filter(|release| held.is_none_or(|it| it.release != release.digest)))

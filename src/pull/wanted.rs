@@ -6,7 +6,7 @@ use geoclaim_common::{Fault, Setting};
 use geoclaim_consumer::sink::table::IdOrigin;
 
 use super::{
-    PullJob, ReleaseChoice,
+    PullJob,
     group::HeldLayer,
     note::CopyNote,
     plan::{GroupPlan, PullPlan},
@@ -14,7 +14,7 @@ use super::{
 use crate::{
     TargetCrs,
     selection::{TableChoice, TableSelection, in_table},
-    state::release::{Release, ReleaseFiles, ReleasedTable},
+    state::release::{Release, ReleaseChoice, ReleaseFiles, ReleasedTable},
 };
 
 /// Returns where the ids of a layer come from. A note of an earlier version does not say, but its release does.

@@ -94,6 +94,7 @@ impl PushJob {
             diffs.push(Box::pin(compare(old, new, reading.again())).await?);
         }
         let mut diff = TableDiff::of_tables(before.as_ref().map(|it| it.number), None, diffs)?;
+        diff.note_releases(&files, before.as_ref(), None);
         let lost = candidate
             .lost
             .iter()

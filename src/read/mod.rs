@@ -22,6 +22,7 @@ use crate::{
     Connection, Fault, FaultKind, StateProgress,
     notice::COMPLETING,
     selection::{TableChoice, TableSelection},
+    state::release::ReleaseChoice,
 };
 pub use feature::{FeatureChange, RegionFeature};
 #[cfg(feature = "parquet")]
@@ -73,7 +74,7 @@ pub struct ReadJob {
     pub(crate) choice: TableChoice,
     pub(crate) tables: TableSelection,
     pub(crate) crs: Option<crate::TargetCrs>,
-    release: Option<u64>,
+    release: Option<ReleaseChoice>,
     settings: ConsumeSettings,
     cache: Option<BodyCache>,
     progress: StateProgress,
@@ -212,8 +213,14 @@ impl ReadJob {
     }
 
     /// Reads a kept release of a dataset. Default: the latest.
-    pub fn release(mut self, number: u64) -> Self {
-        self.release = Some(number);
+    pub fn release(self, number: u64) -> Self {
+        self.choose_release(ReleaseChoice::Number(number))
+    }
+
+    /// Does the same for a release that is named in any way, such as by a date.
+    pub fn choose_release(mut self, choice: ReleaseChoice) -> Self {
+        // A stream has no releases, but its latest state can be read.
+        self.release = Some(choice).filter(|it| *it != ReleaseChoice::Latest);
         self
     }
 

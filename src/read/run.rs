@@ -281,7 +281,7 @@ impl ReadJob {
             && let Some((files, release)) = latest_release(store, topic).await?
         {
             let release = match self.release {
-                Some(number) => files.numbered(release, number).await?,
+                Some(choice) => files.chosen(release, choice).await?,
                 None => release,
             };
             self.settings.topic = files.0.folder.to_string();

@@ -17,6 +17,7 @@ async function use(page) {
   const opened = Math.round(await page.evaluate(() => performance.now()));
   const drawn = [];
   for (const kind of ["added", "changed", "deleted"]) if (await hasColour(page, kind)) drawn.push(kind);
+  const scale = await page.locator(".leaflet-control-scale").textContent();
   await page.locator("#list tr:has(td.changed) button").first().press("Enter");
   await page.keyboard.press("Escape");
   await page.click("#map");
@@ -26,6 +27,7 @@ async function use(page) {
   return {
     milliseconds_to_open: opened,
     drawn,
+    has_scale: /^\d+ k?m$/.test(scale),
     legend: await page.locator("#legend li").allTextContents(),
     selected: await page.locator("#details h2").allTextContents(),
     differences: await page.locator("#details tr.differs").evaluateAll(cells),

@@ -1,5 +1,6 @@
 //! Command-line options that several commands share.
 
+pub(crate) mod address;
 pub(crate) mod areas;
 mod connection;
 pub(crate) mod input;
@@ -43,7 +44,7 @@ impl<T> Given for T {}
 pub(crate) enum ReportFormat {
     /// Text on standard error
     Text,
-    /// One JSON object as the last line of standard output
+    /// JSON on standard output, also for a failure: one object on each line, and with a copy one for each layer
     Json,
 }
 

@@ -42,18 +42,18 @@ const COMMANDS: [Brief; 25] = [
         "pages: Give the dataset a web page",
     ]),
     ("pull", "Make a copy equal to the latest release, in your areas", &[
-        "copy: FILE.gpkg or postgres://…", "store: Directory, bucket or https://… of the dataset", "topic: Name of the dataset",
+        "copy: FILE.gpkg or postgres://…", "store: Directory, bucket or https://… of the dataset", "topic: Name, or ADDRESS: STORE/releases/NAME/",
         "aoi", "tables: Only these tables", "filter", "columns", "to_crs", "layer", "clip", "follow: Keep running",
     ]),
     ("status", "Describe a store, a dataset with its releases, or a copy", &[
-        "store: Directory, bucket or https://… of the datasets", "topic: Describe this dataset", "copy: Describe this copy", "local", "brokers", "report",
+        "store: Directory, bucket or https://… of the datasets", "topic: Name, or ADDRESS: STORE/releases/NAME/", "copy: Describe this copy", "local", "brokers", "report",
     ]),
-    ("diff", "Show what has changed between two releases", &[
-        "from: Old release [default: the one before the latest]", "to: New release [default: the latest]", "output: FILE.geojson, FILE.parquet, or a map: FILE.html",
-        "store: Directory, bucket or https://… of the dataset", "topic: Name of the dataset", "local", "aoi", "filter", "columns",
+    ("diff", "Show the changes between releases, or of the next pull", &[
+        "from: Old release: a number or a date; or a pulled copy", "to: New release [default: the latest]", "since: From this release to the latest; 0 for all", "output: FILE.geojson, FILE.parquet, or a map: FILE.html",
+        "store: Directory, bucket or https://… of the dataset", "topic: Name, or ADDRESS: STORE/releases/NAME/", "local", "aoi", "filter", "columns",
     ]),
     ("rollback", "Make an earlier release the latest again", &[
-        "release: Number of that release", "store: Directory or bucket of the dataset", "topic: Name of the dataset", "local", "brokers",
+        "release: Number or date of that release", "store: Directory or bucket of the dataset", "topic: Name of the dataset", "local", "brokers",
         "message: Text that describes the release",
     ]),
     ("publish", "Send the features of files, or only what has changed", &[
@@ -66,11 +66,12 @@ const COMMANDS: [Brief; 25] = [
         "until_end: Stop at the end of the topic",
     ]),
     ("verify", "Check that a copy is complete and current", &[
-        "aoi", "sink", "layer", "group", "clip", "local", "brokers", "topic", "store",
+        "aoi", "sink", "layer", "group", "clip", "local", "brokers", "topic: Name, or ADDRESS: STORE/releases/NAME/", "store",
         "repair: Make the copy equal",
     ]),
     ("export", "Write the features of a region to a file", &[
-        "file: FILE.gpkg, FILE.parquet or FILE.geojson", "aoi", "filter", "columns", "to_crs", "clip", "local", "brokers", "topic", "store",
+        "file: FILE.gpkg, FILE.parquet or FILE.geojson", "aoi", "filter", "columns", "to_crs", "clip", "local", "brokers",
+        "topic: Name, or ADDRESS: STORE/releases/NAME/", "store",
     ]),
     ("watch", "Show the events of a topic on a live map", &[
         "aoi", "group: Consumer group whose progress is shown", "listen: Address of the page",

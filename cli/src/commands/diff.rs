@@ -9,15 +9,17 @@ use std::{
 };
 
 use bytesize::ByteSize;
-use clap::Args;
+use clap::{Arg, Args};
+use geoclaim::{ConsumeSettings, ReleaseChoice, common::limits, sink::SinkUrl};
 #[cfg(feature = "parquet")]
-use geoclaim::TableDiff;
-use geoclaim::{ConsumeSettings, common::limits};
+use geoclaim::{PullJob, TableDiff};
 
 use crate::{
-    args::{ConnectionArgs, ReportArgs, SpoolArgs, areas::SelectionArgs},
+    args::{
+        ConnectionArgs, Given as _, ReportArgs, SpoolArgs, address::is_copy, areas::SelectionArgs,
+    },
     failure::Failure,
-    output::{self, progress::ProgressLine},
+    output::{self, failures::LayerFailures, progress::ProgressLine},
     signals,
 };
 
@@ -36,10 +38,17 @@ const FORMATS: [&str; 9] = [
 
 #[derive(Debug, Args)]
 pub(crate) struct DiffArgs {
-    /// Release with the old values [default: the one before the latest]
-    from: Option<u64>,
-    /// Release with the new values [default: the latest]
-    to: Option<u64>,
+    /// Release with the old values: a number, 0 for all features as added, or a date for the last release up to the end of that day in UTC. Or a pulled copy, FILE.gpkg or postgres://USER@HOST/DATABASE, for what its next pull will change [default: the one before the latest]
+    #[arg(value_name = "FROM|COPY", value_parser = old_side)]
+    from: Option<OldSide>,
+    /// Release with the new values: a number or a date [default: the latest]
+    to: Option<ReleaseChoice>,
+    /// Give the changes from this release to the latest one, and none if there is no later one. 0 gives all features. In the JSON report, "to" is the number for the next run
+    #[arg(long, value_name = "N", conflicts_with = "from")]
+    since: Option<u64>,
+    /// Layer of the copy, or the pattern of its layers [default: each pulled layer]
+    #[arg(long, value_name = "NAME", env = "GEOCLAIM_LAYER")]
+    layer: Option<String>,
     /// Write the changes with their old and new values to NAME.geojson or NAME.parquet, or draw them in NAME.html
     #[arg(short, long, value_name = "FILE", value_parser = output_file)]
     output: Option<PathBuf>,
@@ -54,6 +63,30 @@ pub(crate) struct DiffArgs {
     connection: ConnectionArgs,
     #[command(flatten)]
     report: ReportArgs,
+}
+
+/// What has the old values.
+#[derive(Clone, Debug)]
+enum OldSide {
+    Release(ReleaseChoice),
+    Copy(SinkUrl),
+}
+
+fn old_side(text: &str) -> Result<OldSide, &'static str> {
+    if is_copy(text) {
+        return Ok(OldSide::Copy(text.into()));
+    }
+    text.parse().map(OldSide::Release).map_err(|_| {
+        "expected the number of a release, a date such as 2026-03-01, a time such as 2026-03-01T12:00:00Z, a copy such as FILE.gpkg, or an address such as STORE/releases/NAME/"
+    })
+}
+
+/// Changes the help of the store in a command that only reads it.
+pub(super) fn naming_sources(option: Arg) -> Arg {
+    match option.get_id().as_str() {
+        "store" => option.help("Store to read: a directory, file:///DIR, s3://BUCKET/PREFIX, gs://…, az://…, or for a dataset https://HOST/FOLDER [default with --local: DIR/bodies]. Credentials come from the environment, and those of a web server from ~/.netrc"),
+        _ => option,
+    }
 }
 
 fn extension(path: &Path) -> String {
@@ -78,34 +111,114 @@ pub(crate) async fn run(args: DiffArgs) -> Result<ExitCode, Failure> {
         spool: args.spool.spool()?,
         ..ConsumeSettings::default()
     };
-    let job = args
-        .selection
-        .applied_to(super::export::read_job(&args.connection)?)?;
-    let job = job.settings(settings).diff(args.from, args.to);
-    let diff = tokio::select! {
-        diff = ProgressLine::of_state(job.progress(), job) => diff?,
-        () = signals::shutdown() => return Err(Failure::wrong("cannot finish the diff: interrupted; run the command again")),
-    };
-    args.output.iter().try_for_each(|path| write(&diff, path))?;
-    if args.report.is_json() {
-        output::json(&diff)?;
-    } else {
-        output::line(&format!(
-            "{}: {}",
-            output::strong(title(&diff)),
-            summary(&diff)
-        ));
-        for table in diff
-            .tables
-            .iter()
-            .filter(|it| it.added + it.changed + it.deleted > 0)
-        {
-            let name = output::one_line(table.name.as_deref().unwrap_or_default());
-            output::line(&format!("  {name}: {}", summary(table)));
+    let compare = async {
+        match &args.from {
+            Some(OldSide::Copy(copy)) => compare_copy(&args, copy, settings).await,
+            Some(OldSide::Release(from)) => compare_releases(&args, Some(*from), settings).await,
+            None => compare_releases(&args, None, settings).await,
         }
-        print_columns(&diff);
+    };
+    tokio::select! {
+        ended = compare => ended.map(|()| ExitCode::SUCCESS),
+        () = signals::shutdown() => Err(Failure::interrupted("cannot finish the diff: interrupted; run the command again")),
     }
-    Ok(ExitCode::SUCCESS)
+}
+
+#[cfg(feature = "parquet")]
+async fn compare_releases(
+    args: &DiffArgs,
+    from: Option<ReleaseChoice>,
+    settings: ConsumeSettings,
+) -> Result<(), Failure> {
+    if crate::settings_file::env::is_typed("--layer") {
+        return Err(Failure::misuse(
+            "cannot use --layer: no copy is given; name a copy, or choose tables of the dataset with --tables",
+        ));
+    }
+    let job = super::export::read_job(&args.connection)?;
+    let job = args.selection.applied_to(job)?.settings(settings);
+    let job = match args.since {
+        Some(number) => job.diff_since(number),
+        None => job.diff_between(from, args.to),
+    };
+    show(&ProgressLine::of_state(job.progress(), job).await?, args)
+}
+
+#[cfg(feature = "parquet")]
+async fn compare_copy(
+    args: &DiffArgs,
+    copy: &SinkUrl,
+    settings: ConsumeSettings,
+) -> Result<(), Failure> {
+    let selection = &args.selection;
+    let store = args.connection.optional_store();
+    // With a source, the next pull would create the file.
+    if let (SinkUrl::GeoPackage(file), None) = (copy, &store)
+        && !Path::new(file).exists()
+    {
+        return Err(Failure::misuse(format!(
+            "cannot compare {file}: no such file; check the path"
+        )));
+    }
+    let job = super::pull::of_source(copy.clone(), store, args.connection.given_topic());
+    let jobs = selection
+        .filters
+        .applied_to(job)?
+        .given(args.layer.as_ref(), PullJob::layer)
+        .given(selection.tables.as_ref(), PullJob::tables)
+        .given(selection.areas()?, PullJob::areas)
+        .given(selection.columns.as_ref(), PullJob::columns)
+        .given(args.to, PullJob::release)
+        .on_notice(output::notice)
+        .settings(settings)
+        .for_each_layer()
+        .await?;
+    if jobs.len() > 1 && args.output.is_some() {
+        let layers = Vec::from_iter(jobs.iter().filter_map(PullJob::layer_name));
+        return Err(Failure::misuse(format!(
+            "cannot write the changes to one file: the copy has the layers {}; name one (--layer)",
+            layers.join(", ")
+        )));
+    }
+    let mut failures = LayerFailures::default();
+    for job in jobs {
+        let layer = job.layer_name().map(str::to_owned);
+        match ProgressLine::of_state(job.progress(), job.diff()).await {
+            Ok(diff) => show(&diff, args)?,
+            Err(fault) => failures.add(layer.as_deref(), fault.into(), args.report.is_json())?,
+        }
+    }
+    failures.check()
+}
+
+/// Writes the file of --output, and then prints the report.
+#[cfg(feature = "parquet")]
+fn show(diff: &TableDiff, args: &DiffArgs) -> Result<(), Failure> {
+    args.output.iter().try_for_each(|path| write(diff, path))?;
+    if args.report.is_json() {
+        return output::json(diff);
+    }
+    let layer = match diff.layer.as_deref() {
+        Some("*") => diff.topic.as_deref(),
+        layer => layer,
+    };
+    let layer = layer.map(|it| format!("{}, ", output::one_line(it)));
+    output::line(&format!(
+        "{}{}: {}",
+        layer.unwrap_or_default(),
+        output::strong(title(diff)),
+        summary(diff)
+    ));
+    for table in diff
+        .tables
+        .iter()
+        .filter(|it| it.added + it.changed + it.deleted > 0)
+    {
+        let name = output::one_line(table.name.as_deref().unwrap_or_default());
+        output::line(&format!("  {name}: {}", summary(table)));
+    }
+    print_columns(diff);
+    Ok(())
 }
 
 #[cfg(feature = "parquet")]
@@ -115,6 +228,42 @@ fn title(diff: &TableDiff) -> String {
         .map_or("the input".to_owned(), |it| format!("release {it}"));
     diff.from
         .map_or(to.clone(), |from| format!("release {from} to {to}"))
+}
+
+/// Returns a map that names the dataset and the releases, and has no changes yet.
+#[cfg(feature = "parquet")]
+fn empty_map(diff: &TableDiff) -> geoclaim_map::diff::DiffMap {
+    let table = diff.tables.first().and_then(|it| it.name.as_deref());
+    let names = Vec::from_iter(diff.topic.as_deref().into_iter().chain(table));
+    let heading = output::one_line(&format!("{}: {}", names.join(", "), title(diff)));
+    let mut lines = vec![summary(diff)];
+    for (number, time, message) in [
+        (diff.from, &diff.from_time, &diff.from_message),
+        (diff.to, &diff.to_time, &diff.to_message),
+    ] {
+        let Some((number, time)) = number.zip(time.as_ref()) else {
+            continue;
+        };
+        let minute = time.get(.."2026-03-01T12:00".len()).unwrap_or(time);
+        let mut line = format!("Release {number} of {} UTC", minute.replace('T', ", "));
+        if let Some(message) = message.as_ref().filter(|it| !it.is_empty()) {
+            line += &format!(": {}", output::one_line(message));
+        }
+        lines.push(line);
+    }
+    lines.dedup();
+    if let Some(layer) = &diff.layer {
+        lines.push(format!(
+            "These are the changes of the next pull into the layer {}.",
+            output::one_line(
+                diff.tables
+                    .first()
+                    .and_then(|it| it.layer.as_ref())
+                    .unwrap_or(layer)
+            )
+        ));
+    }
+    geoclaim_map::diff::DiffMap::new(&heading, &lines.join("\n"))
 }
 
 #[cfg(feature = "parquet")]
@@ -153,10 +302,8 @@ pub(super) fn write(diff: &TableDiff, path: &Path) -> Result<(), Failure> {
         diff.table.check_wgs84()?;
         let cannot =
             |error| Failure::misuse(format!("cannot write {name}: {error}; check the path"));
-        let (mut map, mut text) = (
-            geoclaim_map::diff::DiffMap::new(&title(diff), &summary(diff)),
-            Vec::new(),
-        );
+        let mut map = empty_map(diff);
+        let mut text = Vec::new();
         for feature in diff.table.features() {
             text.clear();
             feature?.write_geojson(&mut text).map_err(cannot)?;

@@ -10,21 +10,27 @@ pub(super) const PUSH: &str = "Examples:
   geoclaim push postgres://me@db/gis --input-layer parcels --local data";
 
 pub(super) const PULL: &str = "Examples:
-  geoclaim pull alps.gpkg --store store --dataset countries --aoi=5,45,11,48
+  geoclaim pull https://example.org/releases/trees/ alps.gpkg --aoi=5,45,11,48
   geoclaim pull alps.gpkg
+  geoclaim pull alps.gpkg --store store --dataset countries --release 2026-03-01
   geoclaim pull postgres://me@db/gis --store https://example.org --dataset town";
 
 pub(super) const STATUS: &str = "Examples:
-  geoclaim status --store store --dataset countries
+  geoclaim status https://example.org/releases/trees/
   geoclaim status alps.gpkg
+  geoclaim status --store store --dataset countries
   geoclaim status --local data";
 
 pub(super) const DIFF: &str = "Examples:
-  geoclaim diff --store store --dataset countries --output changes.html
+  geoclaim diff https://example.org/releases/trees/ --output changes.html
+  geoclaim diff alps.gpkg
+  geoclaim diff 2026-03-01 2026-03-31 --store store --dataset countries
+  geoclaim diff store/releases/trees --since 7 -o new.parquet --report json
   geoclaim diff 3 7 --local data --aoi=5,45,11,48 --output changes.geojson";
 
 pub(super) const ROLLBACK: &str = "Examples:
-  geoclaim rollback 6 --store store --dataset countries";
+  geoclaim rollback 6 --store store --dataset countries
+  geoclaim rollback 2026-03-01 --store store --dataset countries";
 
 pub(super) const PUBLISH: &str = "Examples:
   geoclaim publish countries.geojson --local data --delete-missing
@@ -40,10 +46,12 @@ pub(super) const CONSUME: &str = "Examples:
 pub(super) const VERIFY: &str = "Examples:
   geoclaim verify --sink pulled.gpkg
   geoclaim verify --local data --aoi=5,45,11,48 --sink alps.gpkg
+  geoclaim verify https://example.org/releases/trees/ pulled.gpkg
   geoclaim verify --aoi areas.geojson --sink postgres://me@db/gis --repair";
 
 pub(super) const EXPORT: &str = "Examples:
   geoclaim export --local data --aoi=5,45,11,48 alps.parquet
+  geoclaim export https://example.org/releases/trees/ trees.gpkg
   geoclaim export --aoi areas.geojson --clip alps.geojson
   geoclaim export --store s3://bucket/prefix --aoi=5,45,11,48 alps.parquet";
 
@@ -132,7 +140,10 @@ mod tests {
                     .next()
                     .unwrap_or_default()
                     .split_whitespace();
-                let parsed = Cli::command().try_get_matches_from(words);
+                let words = Vec::from_iter(words.map(std::ffi::OsString::from));
+                let rewritten = crate::args::address::with_options(&crate::program(), &words);
+                let parsed =
+                    Cli::command().try_get_matches_from(rewritten.unwrap().unwrap_or(words));
                 assert!(parsed.is_ok(), "{example}: {}", parsed.unwrap_err());
             }
         }

@@ -26,8 +26,8 @@ pub(crate) struct ExportArgs {
     /// Reference system of the file: EPSG:N, or source for that of the dataset [default: source for a GeoPackage, otherwise EPSG:4326]
     #[arg(long, value_name = "CRS")]
     to_crs: Option<TargetCrs>,
-    /// Kept release to write [default: latest]
-    #[arg(long, value_name = "N|latest")]
+    /// Kept release to write: a number, or a date for the last release up to the end of that day in UTC [default: latest]
+    #[arg(long, value_name = "N|DATE|latest")]
     release: Option<ReleaseChoice>,
     /// Write only the part of each feature that lies in the areas
     #[arg(long, env = "GEOCLAIM_CLIP")]
@@ -59,11 +59,8 @@ pub(super) fn read_job(connection: &ConnectionArgs) -> Result<ReadJob, Failure> 
 #[cfg(feature = "parquet")]
 pub(crate) async fn run(args: ExportArgs) -> Result<ExitCode, Failure> {
     let job = args.selection.applied_to(read_job(&args.connection)?)?;
-    let job = match args.release {
-        Some(ReleaseChoice::Number(number)) => job.release(number),
-        _ => job,
-    };
     let job = job
+        .given(args.release, ReadJob::choose_release)
         .given(args.to_crs, ReadJob::to_crs)
         .when(args.clip, ReadJob::clip)
         .given(args.cache.open()?, ReadJob::cache)
@@ -77,17 +74,18 @@ pub(crate) async fn run(args: ExportArgs) -> Result<ExitCode, Failure> {
     let mut report = tokio::select! {
         report = ProgressLine::of_state(job.progress(), job.export(&args.file)) => report?,
         () = stop => {
-            return Err(Failure::wrong(format!("cannot write {name}: interrupted; run the command again")));
+            return Err(Failure::interrupted(format!("cannot write {name}: interrupted; run the command again")));
         }
     };
     geoclaim::Notice::of_losses(&name, report.losses.clone()).for_each(|it| output::notice(&it));
     report.seconds = output::seconds_waited();
-    match args.report.is_json() {
-        true => output::json(&report)?,
-        false => print(&report, &name),
+    let failure = report.check().err().map(Failure::from);
+    if args.report.is_json() {
+        output::failures::json_with(&report, failure.as_ref())?;
+    } else {
+        print(&report, &name);
     }
-    report.check()?;
-    Ok(ExitCode::SUCCESS)
+    failure.map_or(Ok(ExitCode::SUCCESS), Err)
 }
 
 fn print(report: &ReadReport, name: &str) {

@@ -32,7 +32,11 @@ use std::process::ExitCode;
 
 use clap::Subcommand;
 
-use crate::{args::tables::for_datasets, failure::Failure, output::logging::LogArgs};
+use crate::{
+    args::{address, tables::for_datasets},
+    failure::Failure,
+    output::logging::LogArgs,
+};
 
 // The help lists a command only if `groups.rs` has it.
 #[derive(Debug, Subcommand)]
@@ -44,13 +48,16 @@ pub(crate) enum Command {
     #[command(after_help = examples::PUSH, mut_args(push::of_dataset))]
     Push(push::PushArgs),
     /// Make a GeoPackage or PostGIS table equal to the latest release, within your areas
-    #[command(after_help = examples::PULL, mut_args(for_datasets))]
+    #[command(after_help = examples::PULL, mut_args(for_datasets), mut_args(address::described))]
+    #[command(override_usage = "geoclaim pull [OPTIONS] [ADDRESS] <COPY>")]
     Pull(pull::PullArgs),
     /// Describe the datasets of a store, one dataset with its releases, or the layers of a copy
-    #[command(after_help = examples::STATUS, mut_args(push::naming_dataset))]
+    #[command(after_help = examples::STATUS, mut_args(push::naming_dataset), mut_args(address::described))]
+    #[command(override_usage = "geoclaim status [OPTIONS] [ADDRESS | COPY]")]
     Status(status::StatusArgs),
-    /// Show what has changed between two releases
-    #[command(after_help = examples::DIFF, mut_args(push::naming_dataset))]
+    /// Show what has changed between two releases, or what the next pull will change in a copy
+    #[command(after_help = examples::DIFF, mut_args(push::naming_dataset), mut_args(diff::naming_sources), mut_args(address::described))]
+    #[command(override_usage = "geoclaim diff [OPTIONS] [ADDRESS] [FROM | COPY] [TO]")]
     Diff(diff::DiffArgs),
     /// Make a new release with the features and the schema of an earlier one
     #[command(after_help = examples::ROLLBACK, mut_args(push::of_dataset))]
@@ -62,10 +69,12 @@ pub(crate) enum Command {
     #[command(after_help = examples::CONSUME)]
     Consume(consume::ConsumeArgs),
     /// Check that a regional copy is complete and current, and with --repair, make it so
-    #[command(after_help = examples::VERIFY, mut_args(consume::verify::without_effect))]
+    #[command(after_help = examples::VERIFY, mut_args(consume::verify::without_effect), mut_args(address::described))]
+    #[command(override_usage = "geoclaim verify [OPTIONS] [ADDRESS] [COPY]")]
     Verify(consume::verify::VerifyArgs),
     /// Write the features that a region has now to a GeoPackage, GeoParquet or GeoJSON file
-    #[command(after_help = examples::EXPORT, mut_args(push::naming_dataset))]
+    #[command(after_help = examples::EXPORT, mut_args(push::naming_dataset), mut_args(diff::naming_sources), mut_args(address::described))]
+    #[command(override_usage = "geoclaim export [OPTIONS] [ADDRESS] <FILE>")]
     Export(export::ExportArgs),
     /// Show the envelopes of a topic on a live map, in a browser
     #[command(after_help = examples::WATCH)]

@@ -13,7 +13,7 @@ use crate::{
     args::{Given as _, ReportArgs, SpoolArgs, areas::SelectionArgs, time},
     failure::{Failure, status},
     monitoring::MonitoringArgs,
-    output::{self, progress::ProgressLine},
+    output::{self, failures::LayerFailures, progress::ProgressLine},
     settings_file::env::is_typed,
     signals,
 };
@@ -23,7 +23,7 @@ pub(crate) struct PullArgs {
     /// Copy to create or update: FILE.gpkg, or postgres://USER@HOST/DATABASE (password in PGPASSWORD). It remembers the options below
     #[arg(value_name = "COPY")]
     copy: SinkUrl,
-    /// Address of the dataset: a directory, s3://BUCKET/PREFIX, gs://…, az://… or https://HOST/FOLDER. A web server gets its password from ~/.netrc
+    /// Store of the dataset: a directory, s3://BUCKET/PREFIX, gs://…, az://… or https://HOST/FOLDER. A web server gets its password from ~/.netrc
     #[arg(
         long,
         env = "GEOCLAIM_STORE",
@@ -63,8 +63,8 @@ pub(crate) struct PullArgs {
     /// Keep whole features again
     #[arg(long)]
     no_clip: bool,
-    /// Release to pull. The copy stays at a number until it is told latest. latest also goes back, after a restore of the store
-    #[arg(long, value_name = "N|latest")]
+    /// Release to pull: a number, or a date for the last release up to the end of that day in UTC. The copy stays at it until it is told latest. latest also goes back, after a restore of the store
+    #[arg(long, value_name = "N|DATE|latest")]
     release: Option<ReleaseChoice>,
     /// Let the layer follow another dataset than so far
     #[arg(long)]
@@ -163,25 +163,26 @@ pub(crate) async fn run(args: PullArgs) -> Result<ExitCode, Failure> {
         };
     }
     let each_layer = async {
-        let (mut failure, mut needs_log) = (None, false);
-        // One layer that fails does not hold back the others.
+        let mut failures = LayerFailures::default();
+        let mut needs_log = false;
         for job in job.for_each_layer().await? {
+            let layer = job.layer_name().map(str::to_owned);
             match ProgressLine::of_state(job.progress(), job).await {
                 Ok(pulled) => {
                     needs_log = pulled.needs_log;
                     print(&pulled, &args)?;
                 }
-                Err(fault) => failure
-                    .replace(Failure::from(fault))
-                    .iter()
-                    .for_each(|it| output::error(&it.message)),
+                Err(fault) => {
+                    failures.add(layer.as_deref(), fault.into(), args.report.is_json())?
+                }
             }
         }
-        failure.map_or(Ok(status(needs_log && args.require_whole_file)), Err)
+        failures.check()?;
+        Ok(status(needs_log && args.require_whole_file))
     };
     tokio::select! {
         ended = each_layer => ended,
-        () = stop => Err(Failure::wrong("cannot finish the pull: interrupted; run the command again")),
+        () = stop => Err(Failure::interrupted("cannot finish the pull: interrupted; run the command again")),
     }
 }
 

@@ -4,7 +4,7 @@ use std::process::ExitCode;
 
 use clap::{Arg, Args};
 use geoclaim::{
-    DeleteLimit, EnvelopeForm, PublishSettings, PushJob, Pushed,
+    DeleteLimit, EnvelopeForm, PublishSettings, PushJob, Pushed, ReleaseChoice,
     common::limits,
     geometry::{Bbox, extent::MeasureOptions},
 };
@@ -189,9 +189,9 @@ pub(crate) async fn run(args: PushArgs) -> Result<ExitCode, Failure> {
 
 #[derive(Debug, Args)]
 pub(crate) struct RollbackArgs {
-    /// Kept release whose features and schema the new one gets
-    #[arg(value_name = "N")]
-    release: u64,
+    /// Kept release whose features and schema the new one gets: a number, or a date for the last release up to the end of that day in UTC
+    #[arg(value_name = "N|DATE")]
+    release: ReleaseChoice,
     /// Text that describes the new release [default: rollback to release N]
     #[arg(short, long, value_name = "TEXT")]
     message: Option<String>,
@@ -204,7 +204,11 @@ pub(crate) struct RollbackArgs {
 }
 
 pub(crate) async fn roll_back(args: RollbackArgs) -> Result<ExitCode, Failure> {
-    let job = args.connection.connect_to_dataset()?.rollback(args.release);
+    let dataset = args.connection.connect_to_dataset()?;
+    let job = dataset.rollback(match args.release {
+        ReleaseChoice::Number(number) => number,
+        choice => dataset.find_release(choice).await?,
+    });
     let job = job.settings(PublishSettings {
         spool: args.spool.spool()?,
         ..PublishSettings::default()
@@ -226,7 +230,7 @@ async fn watched<T>(
 ) -> Result<T, Failure> {
     tokio::select! {
         done = line.with_steps(progress, work) => Ok(done?),
-        () = signals::shutdown() => Err(Failure::wrong("cannot finish the push: interrupted; run the command again")),
+        () = signals::shutdown() => Err(Failure::interrupted("cannot finish the push: interrupted; run the command again")),
     }
 }
 
@@ -265,16 +269,18 @@ async fn preview(job: PushJob, line: &ProgressLine, args: &PushArgs) -> Result<E
         .iter()
         .try_for_each(|path| super::diff::write(&diff, path))?;
     pushed.seconds = output::seconds_waited();
+    let refusal = refusal.map(Failure::from);
     if args.report.is_json() {
-        output::json(&DryRun {
+        let report = DryRun {
             pushed: &pushed,
             diff: &diff,
-        })?;
+        };
+        output::failures::json_with(&report, refusal.as_ref())?;
     } else {
         print(&pushed, true);
         super::diff::print_columns(&diff);
     }
-    refusal.map_or(Ok(ExitCode::SUCCESS), |fault| Err(fault.into()))
+    refusal.map_or(Ok(ExitCode::SUCCESS), Err)
 }
 
 fn counts(pushed: &Pushed) -> String {

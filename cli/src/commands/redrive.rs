@@ -98,16 +98,15 @@ pub(crate) async fn run(args: RedriveArgs) -> Result<ExitCode, Failure> {
     };
     let (report, ended) = tokio::select! {
         done = progress.during(connection.redrive(settings, args.send, print_letter), |_| ()) => done?,
-        () = signals::shutdown() => return Err(Failure::wrong("cannot finish the redrive: interrupted; run the command again to send the rest")),
+        () = signals::shutdown() => return Err(Failure::interrupted("cannot finish the redrive: interrupted; run the command again to send the rest")),
     };
+    let failure = ended.err().map(Failure::from);
     if args.report.is_json() {
-        output::json(&report)?;
+        output::failures::json_with(&report, failure.as_ref())?;
     } else {
         print(&args, &report, args.connection.topic()?);
     }
-    ended
-        .map(|()| status(report.kept() > 0))
-        .map_err(Failure::from)
+    failure.map_or(Ok(status(report.kept() > 0)), Err)
 }
 
 fn print(args: &RedriveArgs, report: &RedriveReport, topic: &str) {

@@ -157,7 +157,7 @@ async fn sweep_releases(args: &SweepArgs, store: String) -> Result<ExitCode, Fai
         .when(topic.is_none(), ReleaseSweep::all_datasets);
     let swept = tokio::select! {
         swept = ProgressLine::of_state(job.progress(), job) => swept?,
-        () = signals::shutdown() => return Err(Failure::wrong("cannot finish the sweep: interrupted; run it again to continue")),
+        () = signals::shutdown() => return Err(Failure::interrupted("cannot finish the sweep: interrupted; run it again to continue")),
     };
     if args.report.is_json() {
         return output::json(&swept).map(|()| ExitCode::SUCCESS);

@@ -1,6 +1,7 @@
 //! Output for people: styled lines on standard error, results on standard output.
 
 pub(crate) mod escape;
+pub(crate) mod failures;
 pub(crate) mod logging;
 pub(crate) mod progress;
 #[cfg(feature = "opentelemetry")]

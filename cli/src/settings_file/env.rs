@@ -44,13 +44,14 @@ pub(crate) fn load(program: &Command) -> Result<(), Failure> {
 }
 
 /// Returns the options whose settings do not apply, because the command line names another kind of
-/// connection: `--local` instead of Kafka, or `--brokers` instead of a directory. `has_brokers` is
-/// whether the settings name brokers.
+/// connection: `--local` instead of Kafka, `--brokers` instead of a directory, or the address of a
+/// dataset instead of both. `has_brokers` is whether the settings name brokers.
 pub(super) fn replaced(args: &[OsString], has_brokers: bool) -> &'static [&'static str] {
     let is_typed = |name: &str| option(args.iter().cloned(), name).is_some();
     match (is_typed("--local"), is_typed("--brokers")) {
         (true, false) if has_brokers => &OF_KAFKA,
         (false, true) => &["local"],
+        (false, false) if crate::invocation::has_address() => &["local", "brokers"],
         _ => &[],
     }
 }
@@ -103,7 +104,12 @@ fn named(args: impl Iterator<Item = OsString>) -> Option<PathBuf> {
 
 /// Returns whether the command line has an option, and not only the environment or a settings file.
 pub(crate) fn is_typed(name: &str) -> bool {
-    option(crate::invocation::arguments(), name).is_some()
+    typed(name).is_some()
+}
+
+/// Returns the value that the command line has for an option.
+pub(crate) fn typed(name: &str) -> Option<OsString> {
+    option(crate::invocation::arguments(), name)
 }
 
 /// Returns the value of an option, before the options are parsed. The first argument is the

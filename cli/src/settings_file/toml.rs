@@ -269,6 +269,10 @@ fn boxes_as_text(table: &mut Table) {
 /// Returns the option for a key outside all tables. Aliases do not count, because an alias in one
 /// command can be another option in the next one.
 fn general_argument<'a>(command: &'a Command, name: &str) -> Option<&'a Arg> {
+    // The other commands take a time for it, and this one a release.
+    if name == "since" && command.get_name() == "diff" {
+        return None;
+    }
     let mut arguments = command.get_arguments();
     arguments.find(|argument| {
         argument

@@ -145,8 +145,9 @@ impl Database {
                 "cannot connect to PostgreSQL: no answer for {} s",
                 most.as_secs()
             ))
-        })?;
-        let (client, connection) = connected.map_err(refusal::refused)?;
+        });
+        let connected = connected.and_then(|it| it.map_err(refusal::refused));
+        let (client, connection) = connected.map_err(|it| refusal::naming_servers(it, &config))?;
         tokio::spawn(async move {
             if let Err(error) = connection.await {
                 telemetry::minor_failure("keep the connection to PostgreSQL", &error);

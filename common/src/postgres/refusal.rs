@@ -4,7 +4,7 @@ use std::{error::Error as _, io};
 
 use crate::{Fault, FaultKind};
 use rustls::CertificateError;
-use tokio_postgres::{Error, error::SqlState};
+use tokio_postgres::{Config, Error, config::Host, error::SqlState};
 
 use super::fault_of;
 
@@ -27,6 +27,24 @@ pub(super) fn refused(error: Error) -> Fault {
         kind,
         format!("cannot connect to PostgreSQL: {cause}; {advice}"),
     )
+}
+
+/// Names the servers in the fault of a connection attempt that has reached none of them.
+pub(super) fn naming_servers(fault: Fault, config: &Config) -> Fault {
+    let ports = config.get_ports();
+    let server = |(at, host): (usize, &Host)| match (host, ports.get(at).or(ports.first())) {
+        (Host::Tcp(name), Some(port)) => format!("{name}:{port}"),
+        (Host::Tcp(name), None) => name.clone(),
+        (Host::Unix(folder), _) => folder.display().to_string(),
+    };
+    let servers = Vec::from_iter(config.get_hosts().iter().enumerate().map(server)).join(", ");
+    // After a password with an unescaped @, the host is a part of that password.
+    let is_secret = servers.contains('@') || config.get_dbname().is_some_and(|it| it.contains('@'));
+    if fault.kind != FaultKind::Unavailable || servers.is_empty() || is_secret {
+        return fault;
+    }
+    let named = format!("PostgreSQL at {servers}:");
+    Fault::unavailable(fault.detail.replacen("PostgreSQL:", &named, 1))
 }
 
 fn advice(error: &Error) -> Option<&'static str> {

@@ -155,15 +155,28 @@ const CAUSES: [(&str, &str); 22] = [
         "the proxy refuses the user or the password; correct them in HTTPS_PROXY, as in http://USER:PASSWORD@HOST:PORT",
     ),
     ("(Connect)", UNREACHABLE),
-    (
-        "operation timed out",
-        "the transfer makes no progress (timeout); check the network and the server",
-    ),
+    ("operation timed out", STALLED),
     ("error sending request", UNREACHABLE),
 ];
 
 const UNREACHABLE: &str =
     "the server cannot be reached; check the endpoint, and that the server runs";
+
+const STALLED: &str = "the transfer makes no progress (timeout); check the network and the server";
+
+/// Adds the server of the first URL in the text of an error to a cause, before its advice.
+fn naming_server(cause: &str, text: &str) -> String {
+    let mut words = text.split([' ', '(', ')', '"']);
+    let url = words.find(|it| it.starts_with("http://") || it.starts_with("https://"));
+    match url.and_then(|it| url::Url::parse(it).ok()) {
+        Some(url) => cause.replacen(
+            ';',
+            &format!(" at {};", url.origin().ascii_serialization()),
+            1,
+        ),
+        None => cause.to_owned(),
+    }
+}
 
 /// Returns the variables that name a proxy. Their values can have a password.
 fn proxy_variables() -> Vec<&'static str> {
@@ -199,9 +212,11 @@ pub(super) fn explained(text: &str) -> String {
         (Some((_, UNREACHABLE)), None) if !proxy_variables().is_empty() => {
             let variable = proxy_variables().join(" or ");
             format!(
-                "{UNREACHABLE}; unless NO_PROXY has its host, also check the proxy in {variable}"
+                "{}; unless NO_PROXY has its host, also check the proxy in {variable}",
+                naming_server(UNREACHABLE, text)
             )
         }
+        (Some((_, cause @ (UNREACHABLE | STALLED))), None) => naming_server(cause, text),
         (Some((_, cause)), None) => (*cause).to_owned(),
         (None, Some(words)) => {
             let request = text.split('<').next().unwrap_or_default();

@@ -48,6 +48,11 @@ export class WorldMap {
     matchMedia("(prefers-color-scheme: dark)").addEventListener("change", () => this.redraw());
   }
 
+  /** Adds a scale, which holds along the parallel through the centre of the map. */
+  addScale() {
+    this.leaflet.addControl(L.control.scale({ position: "bottomright", imperial: false, maxWidth: 140 }));
+  }
+
   /** Adds a layer above the others. `draw` receives the context of its canvas and a view. Returns a function that draws it again. */
   addLayer(draw) {
     const canvas = document.createElement("canvas");

@@ -22,6 +22,7 @@
 #![warn(clippy::too_many_lines, clippy::match_bool)]
 
 mod announced;
+mod choice;
 mod claims;
 mod compare;
 mod files;
@@ -41,6 +42,7 @@ mod to_geojson;
 mod write;
 
 pub(crate) use announced::{Announced, ReleaseAhead};
+pub use choice::ReleaseChoice;
 pub(crate) use claims::{BodyStorage, GeometryClaim, fetch_body};
 pub(crate) use compare::{Comparer, TableComparison};
 pub(crate) use files::{

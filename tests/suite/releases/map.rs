@@ -60,6 +60,7 @@ fn the_map_of_a_diff_shows_old_and_new_values_as_text() {
     let page: Value = serde_json::from_slice(&browser.stdout).unwrap();
     let expected = json!({
         "drawn": ["added", "changed", "deleted"],
+        "has_scale": true,
         "legend": ["1 added", "1 changed", "1 deleted"],
         "selected": ["b: changed"],
         "differences": [["name", "B", HOSTILE], ["size", "9007199254740992", "9007199254740993"]],

@@ -66,7 +66,7 @@ pub(crate) async fn run(args: ConsumeArgs) -> Result<ExitCode, Failure> {
         is_different || !consumed.is_complete() || (consumed.needs_log && args.require_whole_file);
     consumed.report.seconds = output::seconds_waited();
     if args.report.is_json() {
-        output::json(&ConsumeOutput {
+        let report = ConsumeOutput {
             notices: consumed.notices.iter().filter_map(Notice::reason).collect(),
             other_owners: consumed
                 .notices
@@ -80,7 +80,8 @@ pub(crate) async fn run(args: ConsumeArgs) -> Result<ExitCode, Failure> {
             interrupted: consumed.interrupted,
             needs_log: consumed.needs_log,
             compared,
-        })?;
+        };
+        output::failures::json_with(&report, failure.as_ref())?;
     } else {
         let snapshot_bytes = job_status.state().bytes_read();
         report::print(

@@ -99,7 +99,7 @@ pub(crate) async fn run(args: DemoArgs) -> Result<ExitCode, Failure> {
     let stop = Stop::listen();
     let publish = pipeline::publish_all(sources, crs, &directory, &stop).await?;
     if publish.interrupted {
-        return Err(Failure::wrong(INTERRUPTED));
+        return Err(Failure::interrupted(INTERRUPTED));
     }
     let envelopes = survey::Envelopes::read(&directory.topic()?)?;
     let areas = match given {
@@ -125,7 +125,7 @@ pub(crate) async fn run(args: DemoArgs) -> Result<ExitCode, Failure> {
     let releases = match args.files.is_empty() {
         true => tokio::select! {
             done = Box::pin(DemoReleases::run(&areas, &directory)) => Some(done?),
-            () = stop.requested() => return Err(Failure::wrong(INTERRUPTED)),
+            () = stop.requested() => return Err(Failure::interrupted(INTERRUPTED)),
         },
         false => None,
     };

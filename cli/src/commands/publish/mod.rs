@@ -176,7 +176,7 @@ pub(crate) async fn run(args: PublishArgs) -> Result<ExitCode, Failure> {
     let (mut published, failure) = publish(job, &progress, signals::shutdown()).await;
     published.report.seconds = output::seconds_waited();
     if args.report.is_json() {
-        output::json(&published)?;
+        output::failures::json_with(&published, failure.as_ref())?;
     } else {
         report::print(&published, args.events.dry_run);
     }

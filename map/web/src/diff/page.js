@@ -24,6 +24,7 @@ export function showDiff({ counts, unplaced, marks, dots }) {
   const ofKind = (changes, kind) => changes.filter((change) => change.kind === kind);
   const layer = new ChangeLayer(map, KINDS.map((kind) => [kind, ofKind(placed, kind)]));
   map.show(extent);
+  map.addScale();
   document.getElementById("everything").addEventListener("click", () => map.show(extent));
 
   const panel = document.getElementById("details");

@@ -1,0 +1,162 @@
+//! The address of a dataset on the command line.
+//!
+//! The address becomes `--store` and `--dataset` before the arguments are parsed. So it has their precedence over the
+//! environment and the settings files, and each command sees only these options.
+
+use std::ffi::OsString;
+
+use clap::{Arg, Command};
+use geoclaim::{DatasetAddress, sink::SinkUrl};
+
+use crate::failure::Failure;
+
+/// Commands that take an address.
+const COMMANDS: [&str; 5] = ["pull", "export", "diff", "status", "verify"];
+
+/// Adds the address to the help of `--dataset`.
+pub(crate) fn described(option: Arg) -> Arg {
+    if option.get_id() != "topic" {
+        return option;
+    }
+    let help = option.get_help().unwrap_or_default().to_string();
+    option.help(format!(
+        "{help}. The ADDRESS of a dataset, STORE/releases/NAME/, also names its store. Give it here, or as the first argument"
+    ))
+}
+
+/// Returns whether a text names a copy, wherever that lies.
+pub(crate) fn is_copy(text: &str) -> bool {
+    matches!(text.into(), SinkUrl::GeoPackage(_) | SinkUrl::Postgis(_))
+}
+
+/// An argument, or an option with its value.
+struct TypedWord<'a> {
+    /// `None` for an argument without a name.
+    option: Option<&'a Arg>,
+    value: String,
+    /// Its places among all arguments.
+    places: std::ops::Range<usize>,
+}
+
+impl TypedWord<'_> {
+    fn is_option(&self, id: &str) -> bool {
+        self.option.is_some_and(|it| it.get_id() == id)
+    }
+}
+
+/// Returns the option that a word begins, and the value that the word itself has.
+fn option_of<'a, 't>(command: &'a Command, word: &'t str) -> Option<(&'a Arg, Option<&'t str>)> {
+    if let Some(long) = word.strip_prefix("--") {
+        let name = long.split('=').next().unwrap_or_default();
+        let has_name = |it: &&Arg| {
+            it.get_long() == Some(name) || it.get_all_aliases().unwrap_or_default().contains(&name)
+        };
+        let option = command.get_arguments().find(has_name)?;
+        return Some((option, long.split_once('=').map(|it| it.1)));
+    }
+    word.char_indices().skip(1).find_map(|(at, letter)| {
+        let has_letter =
+            |it: &&Arg| it.get_short() == Some(letter) && it.get_action().takes_values();
+        let option = command.get_arguments().find(has_letter)?;
+        let rest = &word[at + letter.len_utf8()..];
+        Some((option, Some(rest).filter(|it| !it.is_empty())))
+    })
+}
+
+/// Returns the arguments from the place `first` on, as a command reads them.
+fn words<'a>(command: &'a Command, args: &[OsString], first: usize) -> Vec<TypedWord<'a>> {
+    let mut words = Vec::new();
+    let mut has_options = true;
+    let mut rest = args
+        .iter()
+        .map(|it| it.to_string_lossy())
+        .enumerate()
+        .skip(first);
+    while let Some((at, text)) = rest.next() {
+        if !has_options || !text.starts_with('-') || text == "-" {
+            words.push(TypedWord {
+                option: None,
+                value: text.into_owned(),
+                places: at..at + 1,
+            });
+        } else if text == "--" {
+            has_options = false;
+        } else if let Some((option, own)) = option_of(command, &text) {
+            let is_apart = own.is_none() && option.get_action().takes_values();
+            let next = is_apart.then(|| rest.next()).flatten();
+            words.push(TypedWord {
+                option: Some(option),
+                places: at..at + 1 + usize::from(next.is_some()),
+                value: next.map_or(own.unwrap_or_default().to_owned(), |it| it.1.into_owned()),
+            });
+        }
+    }
+    words
+}
+
+/// Returns the word that is meant as an address, also if it is a wrong one.
+fn find_address<'w, 'a>(command: &str, words: &'w [TypedWord<'a>]) -> Option<&'w TypedWord<'a>> {
+    let unnamed = Vec::from_iter(words.iter().filter(|it| it.option.is_none()));
+    let is_meant = |first: &&TypedWord<'_>| {
+        let text = &*first.value;
+        let is_web = text.starts_with("http://") || text.starts_with("https://");
+        let has_form = DatasetAddress::split(text).is_some();
+        match command {
+            _ if is_copy(text) => false,
+            // Any path can be the file to write.
+            "export" if unnamed.len() == 1 => is_web || has_form && text.ends_with('/'),
+            _ => is_web || has_form || (unnamed.len() > 1 && text.contains('/')),
+        }
+    };
+    // No name of a dataset has a slash.
+    let is_in_option =
+        |it: &&TypedWord<'_>| it.is_option("topic") && DatasetAddress::split(&it.value).is_some();
+    let first = unnamed.first().copied().filter(is_meant);
+    first.or_else(|| words.iter().find(is_in_option))
+}
+
+/// Returns the arguments with options in place of the address; `None` if they have no address.
+pub(crate) fn with_options(
+    program: &Command,
+    args: &[OsString],
+) -> Result<Option<Vec<OsString>>, Failure> {
+    let name = words(program, args, 1)
+        .into_iter()
+        .find(|it| it.option.is_none());
+    let Some(name) = name.filter(|it| COMMANDS.contains(&&*it.value)) else {
+        return Ok(None);
+    };
+    let Some(command) = program.find_subcommand(&name.value) else {
+        return Ok(None);
+    };
+    let words = words(command, args, name.places.end);
+    let Some(given) = find_address(&name.value, &words) else {
+        return Ok(None);
+    };
+    let address: DatasetAddress = given.value.parse()?;
+    let mut dropped = vec![given.places.clone()];
+    for word in words.iter().filter(|it| it.places != given.places) {
+        let (option, is_same) = match word.option.map(|it| it.get_id().as_str()) {
+            Some("store") => ("--store", word.value.trim_end_matches('/') == address.store),
+            Some("topic") => ("--dataset", word.value == address.name),
+            Some("local") => ("--local", false),
+            _ => continue,
+        };
+        if !is_same {
+            return Err(Failure::misuse(format!(
+                "cannot use both the address of a dataset and {option}: the address names its own store and dataset; leave out one of them"
+            )));
+        }
+        dropped.push(word.places.clone());
+    }
+    let is_kept = |at: &usize| !dropped.iter().any(|it| it.contains(at));
+    let mut rewritten = args[..name.places.end].to_vec();
+    rewritten.push(format!("--store={}", address.store).into());
+    rewritten.push(format!("--dataset={}", address.name).into());
+    rewritten.extend(
+        (name.places.end..args.len())
+            .filter(is_kept)
+            .map(|at| args[at].clone()),
+    );
+    Ok(Some(rewritten))
+}

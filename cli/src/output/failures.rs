@@ -1,0 +1,98 @@
+//! Prints failures: as text on standard error, and for `--report json` also on standard output.
+
+use std::{
+    ffi::OsString,
+    sync::atomic::{AtomicBool, Ordering::Relaxed},
+};
+
+use serde::Serialize;
+
+use crate::failure::{Failure, FailureCause};
+
+/// Whether the failure of the command still needs its JSON.
+static NEEDS_JSON: AtomicBool = AtomicBool::new(false);
+
+/// The member `error` of a report.
+#[derive(Serialize)]
+struct ErrorMember<'a> {
+    message: &'a str,
+    cause: FailureCause,
+    can_retry: bool,
+}
+
+#[derive(Serialize)]
+struct FailedReport<'a, T> {
+    #[serde(flatten)]
+    report: Option<&'a T>,
+    error: ErrorMember<'a>,
+}
+
+/// Notes whether some arguments ask for JSON. It does not parse them, because they can be wrong.
+pub(crate) fn note_format(args: &[OsString]) {
+    let has = |word: &str| args.iter().any(|it| it == word);
+    let is_json = has("--report=json")
+        || args
+            .windows(2)
+            .any(|it| it[0] == "--report" && it[1] == "json")
+        || has("owners") && has("--json");
+    NEEDS_JSON.store(is_json, Relaxed);
+}
+
+fn print_json<T: Serialize>(report: Option<&T>, failure: &Failure) -> Result<(), Failure> {
+    NEEDS_JSON.store(false, Relaxed);
+    let error = ErrorMember {
+        message: &failure.message,
+        cause: failure.cause,
+        can_retry: failure.cause.can_retry(),
+    };
+    super::json(&FailedReport { report, error })
+}
+
+/// Prints a report in JSON, with the failure that ends its work. So the last line still has the counts.
+pub(crate) fn json_with<T: Serialize>(
+    report: &T,
+    failure: Option<&Failure>,
+) -> Result<(), Failure> {
+    match failure {
+        Some(failure) => print_json(Some(report), failure),
+        None => super::json(report),
+    }
+}
+
+/// Prints the failure of the command in JSON, if that is wanted and no report has it.
+pub(crate) fn json_of(failure: &Failure) {
+    if NEEDS_JSON.load(Relaxed) {
+        // Standard output itself can be what has failed.
+        let _ = print_json(None::<&()>, failure);
+    }
+}
+
+/// The failures of the layers of a copy. One layer that fails does not hold back the others.
+#[derive(Default)]
+pub(crate) struct LayerFailures {
+    /// The failure that ends the command, which prints its text.
+    last: Option<Failure>,
+}
+
+impl LayerFailures {
+    /// Takes the failure of a layer. In JSON, it has the place of the report of that layer.
+    pub(crate) fn add(
+        &mut self,
+        layer: Option<&str>,
+        failure: Failure,
+        is_json: bool,
+    ) -> Result<(), Failure> {
+        if is_json {
+            print_json(Some(&serde_json::json!({ "layer": layer })), &failure)?;
+        }
+        if let Some(earlier) = self.last.replace(failure) {
+            super::error(&earlier.message);
+        }
+        Ok(())
+    }
+
+    /// Returns the last failure.
+    pub(crate) fn check(self) -> Result<(), Failure> {
+        self.last.map_or(Ok(()), Err)
+    }
+}
