@@ -125,6 +125,8 @@ impl FailureCause {
             FaultKind::Unavailable => Self::Unavailable,
             FaultKind::Fenced => Self::Interrupted,
             FaultKind::Rejected => Self::Refused,
+            // The limit of a publisher is a guard too.
+            FaultKind::Malformed if fault.settings().contains(&Setting::MaxDelete) => Self::Refused,
             FaultKind::Malformed | FaultKind::TooLarge | FaultKind::Hostile => Self::BadInput,
             FaultKind::Missing => Self::NotFound,
             FaultKind::Mismatch => Self::Mismatch,

@@ -23,8 +23,8 @@ class Program:
         return run.stdout.decode()
 
     def publish(self, *args, **more):
-        """Returns the report; None if the command has not begun."""
-        return json.loads(self.run("publish", "--report=json", *args, **more) or "null")
+        """Returns the report; it has only `error` if the command has not begun."""
+        return json.loads(self.run("publish", "--report=json", *args, **more))
 
     def changes(self, *args, **more):
         report = self.publish("--delete-missing", *args, **more)

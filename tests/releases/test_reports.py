@@ -83,6 +83,11 @@ def test_a_report_keeps_its_counts_beside_the_failure(dataset):
     dataset.rows = {"p1": dataset.rows["p1"]}
     [report] = dataset.refuses("--dry-run", "--report=json").reports
     assert (report["deleted"], report["error"]["cause"]) == (9, "refused")
+    publish = ["publish", "--local=data", "--delete-missing", "--max-delete=0", "--report=json"]
+    dataset.program.run(*publish, dataset.write())
+    dataset.rows = {"other": dataset.rows["p1"]}
+    [report] = dataset.program.run(*publish, dataset.write(), code=1).reports
+    assert (report["added"], report["error"]["cause"]) == (1, "refused")
 
 
 def test_each_layer_has_its_report_or_its_failure(dataset, file):
