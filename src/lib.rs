@@ -77,7 +77,7 @@
 //! | `gpkg` | `Connection::local`, and GeoPackage files as sinks |
 //! | `postgis` | PostGIS databases as sinks |
 //! | `objects` | clipping to the areas, and clipped copies in an object store as sinks |
-//! | `http` | `pull` and `read` from a web server; the features of the clouds include it |
+//! | `http` | `pull` and `read` from a web server, and web addresses as input; the features of the clouds include it |
 //! | `aws`, `gcp`, `azure` | stores in the cloud: `s3://`, `gs://`, `az://` |
 //! | `parquet` | GeoParquet files as input of a publisher, and `ReadJob::export` |
 //! | `contract` | the module `contract`: tests for sinks, leases and stores that you write |

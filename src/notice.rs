@@ -154,6 +154,12 @@ pub enum Notice {
         /// Number of features before the job.
         existing: u64,
     },
+    /// A push deletes features that a pipe lacks. A pipe cannot prove that it is complete.
+    #[non_exhaustive]
+    PipedDeletion {
+        /// Number of these features.
+        deleted: u64,
+    },
     /// Something in the input was changed or left out.
     Input(InputNote),
     /// The input is only a part of a server's answer.
@@ -556,6 +562,10 @@ impl fmt::Display for Notice {
             Self::CreatingTopic { topic, partitions } => format!("creating the topic {topic} with {partitions} partitions, as the input has"),
             Self::UnregisteredTopic { topic, cause } => Setting::AlsoTopics.after(format!("cannot register the topic {topic} in the store: {cause}; name it to each sweep")),
             Self::LargeDeletion { deleted, existing } => Setting::MaxDelete.after(format!("deleting {deleted} of {existing} features, because the input lacks them; if it was not whole, publish the whole input, and set a limit")),
+            Self::PipedDeletion { deleted } => {
+                let what = if *deleted == 1 { "feature" } else { "features" };
+                format!("the input lacks {deleted} {what} of the dataset, and a pipe cannot prove that it is complete; write it into a file, and push that only if its writer succeeds")
+            }
             Self::Input(note) => note.to_string(),
             Self::MissingPages { cause } => format!("{cause}; the other features are not published"),
             Self::UnreadableState { cause } => format!("cannot list the snapshots of the topic: {cause}; allow this client to list and read the folder state/ of the store"),

@@ -474,7 +474,8 @@ class Connection:
         """Publishes features. With a local topic or `delete_missing`, only changes are sent.
 
         Args:
-            data: A GeoDataFrame, Arrow data with a geometry column, GeoJSON dicts, paths of files, or a `postgres://` URL.
+            data: A GeoDataFrame, Arrow data with a geometry column, GeoJSON dicts, paths of files, a web address, or a
+                `postgres://` URL.
             id: Column or property with the ids. Default: the column or member `id`, or else the named index of a frame.
                 A frame that was read keeps its ids.
             delete_missing: Also delete the features that `data` does not have.

@@ -9,7 +9,9 @@ use arrow_array::ffi_stream::RecordBatchStreamReader;
 use arrow_pyarrow::FromPyArrow as _;
 use geoclaim::{
     Connection, DecimalMark, Fault, FaultKind, FileOptions, Problem, ProblemKind, PublishJob,
-    PublishSettings, Source, Spool, producer::source::is_database, topics::blocking,
+    PublishSettings, Source, Spool,
+    producer::source::{is_address, is_database},
+    topics::blocking,
 };
 use pyo3::{prelude::*, types::PyBytes};
 use tempfile::NamedTempFile;
@@ -95,7 +97,7 @@ impl PythonInput {
     pub(crate) async fn open(
         self,
         directory: PathBuf,
-        (options, of_path): (FileOptions, PathOpener),
+        (mut options, of_path): (FileOptions, PathOpener),
         control: &JobControl,
     ) -> Result<(Vec<Source>, Option<NamedTempFile>), Fault> {
         let paths = match self {
@@ -109,12 +111,13 @@ impl PythonInput {
                 return Ok((vec![Source::parquet(&file, None)], Some(file)));
             }
         };
+        options.download_directory = Some(directory);
         let mut sources = Vec::new();
         for path in paths {
             sources.extend(
                 match path
                     .to_str()
-                    .filter(|url| url.contains("://") && !is_database(url))
+                    .filter(|url| url.contains("://") && !is_database(url) && !is_address(url))
                 {
                     Some(url) => Source::remote_files(url, &options).await?,
                     None => {

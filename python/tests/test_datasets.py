@@ -3,6 +3,8 @@
 import datetime
 import subprocess
 import sys
+import threading
+from http.server import HTTPServer, SimpleHTTPRequestHandler
 from pathlib import Path
 
 import geopandas
@@ -113,3 +115,16 @@ def test_a_copy_and_a_job_get_their_changes(dataset: geoclaim.Connection, parcel
     assert list(dataset.diff(copy="copy.gpkg").owner) == ["owner 5", "nobody"]
     with pytest.raises(geoclaim.ConfigurationError, match="give one of them"):
         dataset.diff(1, since=1)
+
+
+def test_a_web_address_is_an_input(parcels: GeoDataFrame, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("NO_PROXY", "127.0.0.1")
+    parcels.to_file("served.gpkg")
+    with HTTPServer(("127.0.0.1", 0), SimpleHTTPRequestHandler) as server:
+        threading.Thread(target=server.serve_forever, args=[0.01], daemon=True).start()
+        try:
+            address = f"http://127.0.0.1:{server.server_port}/served.gpkg"
+            assert geoclaim.connect(store="store", dataset="parcels").push(address, id="parcel_id").added == 12
+            assert geoclaim.connect(local="stream").publish(address, id="parcel_id").published == 12
+        finally:
+            server.shutdown()

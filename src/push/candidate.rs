@@ -13,7 +13,7 @@ use super::{
     tables::{several_with_topic, token_of},
 };
 use crate::{
-    Notice,
+    Notice, Source,
     notice::NoticeList,
     selection::{in_table, listed},
     state::{
@@ -80,6 +80,7 @@ impl PushJob {
         before: Option<&Release>,
         notices: &NoticeList,
     ) -> Result<ReleaseDraft, Fault> {
+        self.download_addresses().await?;
         let place = self.connection.place();
         let name = self.connection.topic_name();
         let mut topic = None;
@@ -162,14 +163,18 @@ impl PushJob {
             candidate
                 .chooses_columns
                 .extend(input.chooses_columns().then(|| name.clone()));
+            let is_piped = input.sources.iter().any(Source::is_pipe);
             let staged = self.read(input, &rules, before, notices, worker);
             let mut staged = staged.map_err(|it| in_table(&name, it))?;
             sources.push(SourceDescription::of(&staged.facts, &staged.table.rules));
             candidate.notes.append(&mut staged.notes);
             let examined = self.judge(staged, rules.describes, before, worker);
-            candidate
-                .tables
-                .push(examined.map_err(|it| in_table(&name, it))?);
+            let examined = examined.map_err(|it| in_table(&name, it))?;
+            let deleted = examined.table.counts.deleted;
+            if is_piped && deleted > 0 {
+                notices.give(Notice::PipedDeletion { deleted });
+            }
+            candidate.tables.push(examined);
         }
         set.check_unchanged()?;
         candidate.rules = rules;

@@ -9,7 +9,7 @@ use geoclaim_common::{
 use geoclaim_producer::{
     Problem, ProblemKind, Source,
     publish::table::{SourceFacts, TableReader, unfit_problem},
-    source::EarlierData,
+    source::{EarlierData, advice_for_pages, is_address},
 };
 
 use super::{
@@ -163,8 +163,12 @@ impl<'a> Input<'a> {
             return Err(refusal(reader, first, *faulty, self.valid + faulty));
         }
         if let Some(cause) = reader.notes.missing_pages(0) {
+            let advice = match &self.facts.sources[..] {
+                [only] if is_address(&only.name) => advice_for_pages(&only.name),
+                _ => "name all pages in one command".to_owned(),
+            };
             return Err(Fault::malformed(format!(
-                "cannot push the input: {cause}; name all pages in one command"
+                "cannot push the input: {cause}; {advice}"
             )));
         }
         // In a pipe, that shows only now. A dropped column can be there under another name.

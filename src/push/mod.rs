@@ -22,6 +22,8 @@ mod guards;
 mod input;
 #[cfg(feature = "parquet")]
 mod preview;
+#[warn(clippy::too_many_lines, clippy::match_bool)]
+mod remembered_source;
 mod run;
 mod shape;
 mod survey;
@@ -74,6 +76,7 @@ pub struct PushJob {
     connection: Connection,
     /// The mutex makes the job `Sync`, which its futures need to be `Send`.
     sources: Mutex<Vec<Source>>,
+    addresses: Mutex<remembered_source::AddressFacts>,
     settings: PublishSettings,
     /// Of two for one table, the later one counts.
     id_rules: Vec<IdRule>,
@@ -165,6 +168,7 @@ impl Connection {
         PushJob {
             connection: self.clone(),
             sources: Mutex::new(Source::of_one_dataset(sources.into_iter().collect())),
+            addresses: Mutex::default(),
             settings: PublishSettings::default(),
             id_rules: Vec::new(),
             tables: TableRequest::default(),

@@ -133,6 +133,7 @@ impl PushJob {
                 return Err(no_dataset(url, Some(topic)));
             }
         }
+        self.ask_addresses().await?;
         let mut writer = None;
         if !place.is_nowhere() {
             let opened = writer.insert(
@@ -178,9 +179,11 @@ impl PushJob {
             };
             let given = self.dataset_settings;
             let site = DatasetSite::new(&connection, &files, &self.settings.spool, notices);
-            let mut pushed = Arc::new(self)
+            let job = Arc::new(self);
+            let mut pushed = Arc::clone(&job)
                 .release(&files, announcer.as_ref(), notices)
                 .await?;
+            job.remember_addresses(&files, pushed.release).await;
             let advice = format!("release {} is in the store", pushed.release);
             files
                 .change_settings(given)
@@ -234,6 +237,9 @@ impl PushJob {
                 }
                 sent => sent?,
             };
+        }
+        if let Some(pushed) = self.report_of_known_files(before.as_ref()) {
+            return unannounced.map_or(Ok(Pushed { sent, ..pushed }), Err);
         }
         let candidate = self.examine(store, before.as_ref(), notices).await?;
         candidate.refusal.clone().map_or(Ok(()), Err)?;
@@ -303,7 +309,7 @@ impl PushJob {
     }
 
     /// Returns the refusal of an input that is not one table, unless the release is going to have named ones.
-    async fn check_input(&self) -> Result<(), Fault> {
+    pub(super) async fn check_input(&self) -> Result<(), Fault> {
         let refusal = self
             .sources
             .lock()

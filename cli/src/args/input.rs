@@ -28,11 +28,12 @@ use crate::failure::Failure;
 #[command(next_help_heading = "Input")]
 pub(crate) struct InputArgs {
     /// Files, or - for standard input: GeoJSON or CSV, also with gzip, zstd or ZIP; GeoPackage; GeoParquet,
-    /// also a directory or s3://BUCKET/FOLDER/*.parquet; with GDAL also Shapefile and FlatGeobuf; or a
-    /// database, postgres://USER@HOST/DATABASE
+    /// also a directory or s3://BUCKET/FOLDER/*.parquet; with GDAL also Shapefile and FlatGeobuf; the
+    /// web address of such a file, or of a layer of an ArcGIS FeatureServer or MapServer; or a PostGIS
+    /// database, postgres://USER@HOST/DATABASE. --input-layer chooses one of several layers or tables
     #[arg(value_name = "FILE", help_heading = None::<&'static str>)]
     pub(crate) files: Vec<PathBuf>,
-    /// Layer to read of a file that has several, or SCHEMA.TABLE of a database
+    /// Layer to read of a file or an ArcGIS service that has several, or SCHEMA.TABLE of a database
     #[arg(long, value_name = "NAME", visible_alias = "layer")]
     input_layer: Option<String>,
     /// Query whose rows are read from a database, instead of a table
@@ -169,6 +170,7 @@ impl InputArgs {
         options.layer.clone_from(&self.input_layer);
         options.bucket.region.clone_from(&self.input_region);
         options.bucket.endpoint.clone_from(&self.input_endpoint);
+        options.download_directory = Some(self.spool.spool()?.directory);
         options.sql.clone_from(&self.sql);
         options.geometry_columns.clone_from(&self.geometry_columns);
         options.encoding.clone_from(&self.input_encoding);

@@ -1,4 +1,4 @@
-//! Input files of a command. For a URL that cannot be read, the error shows the command that
+//! Input files of a command. For a file in a bucket that cannot be read, the error shows the command that
 //! downloads it.
 
 use std::{
@@ -11,9 +11,7 @@ use geoclaim::{FileOptions, Source};
 use crate::{failure::Failure, output::shell_word};
 
 /// Programs that write the content of a URL to standard output.
-const DOWNLOADS: [(&str, &str, &str); 5] = [
-    ("https://", "curl -fsSL ", ""),
-    ("http://", "curl -fsSL ", ""),
+const DOWNLOADS: [(&str, &str, &str); 3] = [
     ("s3://", "aws s3 cp ", " -"),
     ("gs://", "gcloud storage cat ", ""),
     ("az://", "az storage blob download --blob-url ", ""),
@@ -121,10 +119,8 @@ mod tests {
     #[test]
     fn the_error_for_a_url_has_the_command_that_downloads_it() {
         let command = |url: &str| download(url).unwrap();
-        assert_eq!(
-            command("https://a.example/x?y=1&z"),
-            "curl -fsSL 'https://a.example/x?y=1&z'"
-        );
+        assert_eq!(command("gs://b/k&l"), "gcloud storage cat 'gs://b/k&l'");
+        assert_eq!(download("https://a.example/x.geojson"), None);
         assert_eq!(command("s3://b/k.geojson"), "aws s3 cp s3://b/k.geojson -");
         assert_eq!(download("data/x.geojson"), None);
     }

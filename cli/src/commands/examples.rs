@@ -7,6 +7,7 @@ pub(super) const DEMO: &str = "Examples:
 pub(super) const PUSH: &str = "Examples:
   geoclaim push countries.geojson --store store --dataset countries -m March
   geoclaim push town.gpkg --all-tables --describe --store store --dataset town
+  geoclaim push https://example.org/Trees/FeatureServer/0 --local data
   geoclaim push postgres://me@db/gis --input-layer parcels --local data";
 
 pub(super) const PULL: &str = "Examples:

@@ -59,6 +59,7 @@ pub(crate) fn notice(notice: &Notice) {
         Notice::AreasKept { .. } => error(&text),
         Notice::UnregisteredTopic { .. }
         | Notice::LargeDeletion { .. }
+        | Notice::PipedDeletion { .. }
         | Notice::Input(_)
         | Notice::ForeignRecords { .. }
         | Notice::StaleSource { .. }

@@ -63,6 +63,13 @@ impl MetadataDocument {
         }
     }
 
+    /// Returns the metadata that GDAL would write for a table with these texts.
+    pub fn of_gdal(about: &About) -> Self {
+        let mut document = Self::empty(GDAL, false);
+        document.set(about);
+        document
+    }
+
     fn empty(standard: &str, is_of_file: bool) -> Self {
         let text = match standard {
             GDAL => "<GDALMultiDomainMetadata><Metadata></Metadata></GDALMultiDomainMetadata>",

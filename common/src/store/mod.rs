@@ -14,6 +14,8 @@
     allow(dead_code, unused_imports)
 )]
 
+#[cfg(feature = "cloud")]
+mod asking;
 mod bucket;
 mod busy;
 mod check;
@@ -51,8 +53,13 @@ mod traffic;
 mod update;
 #[cfg(feature = "cloud")]
 mod upload;
+mod validators;
 #[cfg(feature = "cloud")]
 mod web;
+#[cfg(feature = "cloud")]
+mod web_input;
+#[cfg(feature = "cloud")]
+mod web_transfer;
 
 use std::sync::Arc;
 
@@ -82,7 +89,11 @@ pub use {
     read::read_whole,
     source::{has_token, lasting_url, open_source, without_token},
     traffic::Traffic,
+    validators::Validators,
 };
+#[cfg(feature = "cloud")]
+#[doc(hidden)]
+pub use {web_input::WebInput, web_transfer::SavedFile};
 
 /// Stands for the URL of a store that a program has opened itself. Pulled copies keep it.
 #[doc(hidden)]

@@ -3,15 +3,7 @@
 //! The HTTP store of `object_store` needs a length in each answer, and a server that honours `Range`.
 //! This one also takes whole, compressed and chunked answers.
 
-use std::{
-    fmt,
-    io::Read as _,
-    ops::Range,
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering::Relaxed},
-    },
-};
+use std::{fmt, io::Read as _, ops::Range, sync::Arc};
 
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -26,19 +18,10 @@ use url::Url;
 
 use super::{
     Store,
-    fault::explained,
-    read::{BROKEN, PATIENCE},
+    asking::{Asking, cause_of, dismissal_of, encoding_of, header_of, login_for},
     traffic::{Traffic, unsupported},
 };
-use crate::{
-    Fault, FaultKind,
-    clock::Stopwatch,
-    fault::{RetrySettings, pause, with_sources},
-    limits,
-};
-
-/// Number of times that a request is repeated while the server has never answered.
-const RETRIES: u32 = 3;
+use crate::{Fault, FaultKind, limits};
 
 type Pieces = BoxStream<'static, Result<Bytes>>;
 
@@ -46,7 +29,7 @@ struct WebStore {
     folder: Url,
     /// Query of the address, such as a shared access signature of Azure. No message has it.
     token: Option<String>,
-    has_answered: AtomicBool,
+    asking: Asking,
     client: reqwest::Client,
     login: Option<(String, String)>,
     traffic: Arc<Traffic>,
@@ -63,13 +46,10 @@ pub(super) fn open(url: &str, traffic: Arc<Traffic>) -> Result<Store, Fault> {
     }
     let token = folder.query().map(str::to_owned);
     folder.set_query(None);
-    let host = folder.host_str().unwrap_or_default();
-    let is_private =
-        folder.scheme() == "https" || matches!(host, "localhost" | "127.0.0.1" | "[::1]");
     Ok(super::resume::resuming(WebStore {
-        login: super::netrc::login(host).filter(|_| is_private),
+        login: login_for(&folder),
         client: super::http::web_client(folder.scheme() == "https")?,
-        has_answered: AtomicBool::new(false),
+        asking: Asking::new(u32::MAX),
         folder,
         token,
         traffic,
@@ -86,23 +66,11 @@ fn failed(kind: FaultKind, detail: String) -> Error {
 
 /// Converts the error of a request, or of its answer.
 fn broken(url: &Url, error: reqwest::Error, has_answered: bool) -> Error {
-    let has_begun = !error.is_connect() && !error.is_timeout();
-    let cause = with_sources(&error.without_url());
-    let cause = match (has_begun, has_answered) {
-        (true, true) => format!("{BROKEN}; check the network, the server and any proxy before it"),
-        (true, false) => {
-            format!("{cause}; check the port, and whether the address begins with https://")
-        }
-        (false, _) => explained(&cause).replace("AWS_CA_BUNDLE", "SSL_CERT_FILE"),
-    };
+    let cause = cause_of(error, has_answered);
     failed(
         FaultKind::Unavailable,
         format!("cannot read {url}: {cause}"),
     )
-}
-
-fn header_of(answer: &Response, name: header::HeaderName) -> Option<&str> {
-    answer.headers().get(name)?.to_str().ok()
 }
 
 impl WebStore {
@@ -118,8 +86,7 @@ impl WebStore {
     async fn send(&self, path: &Path, options: &GetOptions) -> reqwest::Result<Response> {
         let mut url = self.url_of(path);
         url.set_query(self.token.as_deref());
-        let (started, mut failures) = (Stopwatch::start(), 0);
-        loop {
+        let request = || {
             let mut request = self
                 .client
                 .get(url.clone())
@@ -135,22 +102,9 @@ impl WebStore {
                 request = request.header(header::CACHE_CONTROL, "no-cache");
             }
             self.traffic.add_request();
-            let answer = request.send().await;
-            if answer.is_ok() {
-                self.has_answered.store(true, Relaxed);
-            }
-            let is_final = match &answer {
-                Ok(answer) if !is_busy(answer.status()) => true,
-                // The address is probably wrong.
-                Err(_) if failures == RETRIES && !self.has_answered.load(Relaxed) => true,
-                _ => started.elapsed() > PATIENCE,
-            };
-            if is_final {
-                return answer;
-            }
-            failures += 1;
-            tokio::time::sleep(pause(failures.min(6), &RetrySettings::default())).await;
-        }
+            request
+        };
+        self.asking.send(request).await
     }
 
     /// Returns an answer with the status 200 or 206.
@@ -159,7 +113,11 @@ impl WebStore {
         let answer = self
             .send(path, options)
             .await
-            .map_err(|error| broken(&url, error, self.has_answered.load(Relaxed)))?;
+            .map_err(|error| broken(&url, error, self.asking.has_answered()))?;
+        if let Some(cause) = dismissal_of(&answer) {
+            let detail = format!("cannot read {url}: {cause}");
+            return Err(failed(FaultKind::Unavailable, detail));
+        }
         let status = answer.status();
         let (kind, advice) = match status.as_u16() {
             200 | 206 => return Ok(answer),
@@ -203,24 +161,6 @@ impl WebStore {
             kind,
             format!("cannot read {url}: the server answers {status}{target}; {advice}"),
         ))
-    }
-}
-
-fn is_busy(status: StatusCode) -> bool {
-    matches!(status.as_u16(), 408 | 429 | 500 | 502..=504 | 506..)
-}
-
-/// Returns the encoding of an answer. Some S3 servers also name that of the upload, which they have undone.
-fn encoding_of(answer: &Response) -> String {
-    let all = header_of(answer, header::CONTENT_ENCODING)
-        .unwrap_or_default()
-        .to_lowercase();
-    let applied = all.split(',').map(str::trim);
-    let applied =
-        Vec::from_iter(applied.filter(|it| !matches!(*it, "" | "identity" | "aws-chunked")));
-    match applied.is_empty() {
-        true => "identity".to_owned(),
-        false => applied.join(", "),
     }
 }
 

@@ -62,6 +62,8 @@ pub enum NoteKind {
     UndefinedSystem,
     /// Features of a table with an open ring, which was closed.
     MendedGeometry,
+    /// Fields of an ArcGIS layer that are left out, because they are binary, or because the layer does not declare them.
+    FieldLeftOut,
 }
 
 impl From<Flaw> for NoteKind {
@@ -118,6 +120,7 @@ impl fmt::Display for InputNote {
             NoteKind::PrefixedIds => Setting::IdRule.after(format!("the ids of {first}, because an earlier input has the same numbers; for ids that do not depend on the other inputs, take them from a property")),
             NoteKind::UndefinedSystem => Setting::Crs.after(format!("{first}; if you know the system, name it")),
             NoteKind::MendedGeometry => format!("{features} with an open ring; databases refuse that, so it is closed"),
+            NoteKind::FieldLeftOut => format!("the field {first} is left out, because the service does not send its values, or does not declare it"),
             NoteKind::Converter => format!("GDAL warns: {first}"),
         })
     }

@@ -152,7 +152,9 @@ impl OtherFormat {
             Download => format!("it is a {name}: {:?}; check the download", words_of(start)),
             Csv => format!("it is a {name}; read it as a file"),
             Gdal | Parquet | Zip => {
-                format!("it is a {name}; save it without compression, and name that file")
+                format!(
+                    "it is a {name}, which cannot be read from a pipe, or through gzip or zstd; save it as a plain file, and name that file"
+                )
             }
         }
     }

@@ -8,7 +8,7 @@ use std::{
 
 use bytes::Bytes;
 use geoclaim_common::{
-    Setting, limits,
+    Fault, FaultKind, Setting, limits,
     system::ReferenceSystem,
     table::{HeadBuilder, RowHead, Rows, wkb},
 };
@@ -38,6 +38,8 @@ pub struct SourceBodies {
     reader: Option<Reader<Box<dyn io::Read + Send>>>,
     /// The rows of a table for a push. It then has no reader.
     batches: Option<TypedBatches>,
+    /// The empty text beside these rows. It keeps the download that they come from.
+    _beside_batches: Option<Box<dyn io::Read + Send>>,
     /// The problem that ends the source, until it is returned.
     last: Option<ReadProblem>,
     rule: CrsRule,
@@ -71,6 +73,7 @@ impl Source {
         let mut bodies = SourceBodies {
             reader: None,
             batches: None,
+            _beside_batches: None,
             last: None,
             rule,
             notes: notes.clone(),
@@ -108,6 +111,7 @@ impl Source {
         match opened.unwrap_or_else(|_| Err(io::Error::other(DAMAGED))) {
             Ok(opened) if opened.batches.is_some() => {
                 bodies.batches = opened.batches;
+                bodies._beside_batches = Some(opened.text);
                 bodies.table = opened.table;
             }
             Ok(opened) => {
@@ -119,7 +123,11 @@ impl Source {
             Err(error) => {
                 self.run.so_far().broken.get_or_insert(bodies.name.clone());
                 let problem = format!("cannot open the source: {error}");
-                bodies.last = Some(ReadProblem::new(Default::default(), problem));
+                let fault = error.get_ref().and_then(|it| it.downcast_ref::<Fault>());
+                bodies.last = Some(ReadProblem {
+                    is_failure: fault.is_some_and(|it| it.kind == FaultKind::Unavailable),
+                    ..ReadProblem::new(Default::default(), problem)
+                });
             }
         }
         bodies

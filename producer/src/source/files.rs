@@ -18,7 +18,7 @@ use super::{
 };
 use crate::read::{OtherFormat, Remedy, file_start};
 
-fn cannot(path: &Path, cause: String) -> Fault {
+pub(super) fn cannot(path: &Path, cause: String) -> Fault {
     Fault::configuration(format!("cannot read {}: {cause}", path.display()))
 }
 

@@ -120,6 +120,10 @@ impl FileLayer {
         folder: Option<Arc<TempDir>>,
     ) -> io::Result<OpenedText> {
         let mut rows = self.rows(options, opening).map_err(io::Error::other)?;
+        if options.id_column.is_some() {
+            rows.table.natural_key.clone_from(&options.id_column);
+            rows.has_stored_keys = false;
+        }
         let is_transformed = is_transformed(&rows.table, opening);
         let declared = if is_transformed {
             ReferenceSystem::of_code(WGS_84)

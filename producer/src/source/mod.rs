@@ -1,5 +1,6 @@
-//! Inputs of a publisher: files in any supported format, tables of a database, pipes and bytes.
+//! Inputs of a publisher: files in any supported format, web addresses, tables of a database, pipes and bytes.
 
+mod addresses;
 mod bodies;
 mod columns;
 mod csv;
@@ -21,6 +22,7 @@ mod size;
 mod system;
 mod tables;
 mod text;
+mod web;
 mod zip;
 
 use std::{io, path::Path, sync::Arc};
@@ -49,6 +51,8 @@ pub use run::{DescriptionNeed, EarlierData};
 pub use size::InputSize;
 #[doc(hidden)]
 pub use tables::TableSet;
+#[doc(hidden)]
+pub use web::{WebDownload, WebRequest, advice_for_pages, is_address};
 #[cfg(feature = "parquet")]
 pub(crate) use {files::check_folder, names::is_data};
 
@@ -61,6 +65,8 @@ pub struct Source {
     declares_wgs84: bool,
     /// Whether it is a whole file, and no part of a feed.
     is_file: bool,
+    /// Whether it is a pipe, whose end does not show that its writer has succeeded.
+    is_pipe: bool,
     /// Whether it is a layer, whose ids can be row numbers, and whether its dataset has one among others.
     is_layer: bool,
     is_beside_layers: bool,
@@ -184,19 +190,32 @@ impl Source {
     /// Creates a source from a file: GeoJSON, CSV, a GeoPackage, GeoParquet with the feature `parquet`, or
     /// a format of GDAL if `ogr2ogr` is installed. [`Source::files`] also takes directories, patterns and
     /// databases.
+    ///
+    /// With the feature `http`, the path can be the web address of such a file, or of a layer of an ArcGIS service. It is
+    /// downloaded when its turn comes.
     pub fn file(path: impl AsRef<Path>) -> Self {
-        let path = path.as_ref().to_owned();
-        let mut options = FileOptions {
-            is_for_push: true,
-            ..FileOptions::default()
-        };
+        Self::unopened(path.as_ref().to_owned(), FileOptions::default())
+    }
+
+    /// Creates a source that does not look at its file or its address before it is opened.
+    fn unopened(path: std::path::PathBuf, mut options: FileOptions) -> Self {
+        options.is_for_push = true;
         let origin = tables::InputOrigin {
             path: path.clone(),
             options: options.clone(),
             refusal: None,
+            download: None,
         };
-        let source = Self::opened_by(files::shown(&path), move |opening| {
+        let name = match path.to_str().filter(|it| is_address(it)) {
+            Some(address) => web::shown(address),
+            None => files::shown(&path),
+        };
+        let source = Self::opened_by(name, move |opening| {
             options.is_for_push = opening.run.wants_batches;
+            options.download_directory = Some(opening.spool.directory.clone());
+            if let Some(request) = WebRequest::of(&path, &options) {
+                return (Self::of_address(request).map_err(io::Error::other)?.open)(opening);
+            }
             let source = files::single(&path, &options);
             (source.map_err(io::Error::other)?.open)(opening)
         });
@@ -208,22 +227,27 @@ impl Source {
 
     /// Returns the sources that a user means by a path: a file as for [`Source::file`], a directory of
     /// GeoParquet files, or a pattern with `*`. `FILE|layername=NAME` selects a layer. With the feature
-    /// `postgis`, it can be a database: `postgres://USER@HOST/DATABASE`, or a `PG:` string of GDAL.
+    /// `postgis`, it can be a database: `postgres://USER@HOST/DATABASE`, or a `PG:` string of GDAL. With the feature `http`,
+    /// it can be a web address.
     ///
-    /// Blocks while it looks at the files, which can start `ogrinfo`, or at the database.
+    /// Blocks while it looks at the files, which can start `ogrinfo`, or at the database. An address is downloaded now.
     ///
     /// # Errors
     /// - [`geoclaim_common::FaultKind::Configuration`] if a file or table is missing or cannot be read.
     ///   The error has the command that converts it.
-    /// - [`geoclaim_common::FaultKind::Unavailable`] if the database does not answer.
+    /// - [`geoclaim_common::FaultKind::Unavailable`] if the database does not answer, or if a download is incomplete.
     pub fn files(path: impl AsRef<Path>, options: &FileOptions) -> Result<Vec<Self>, Fault> {
+        if let Some(request) = WebRequest::of(path.as_ref(), options) {
+            return Ok(Self::of_one_dataset(vec![Self::of_address(request)?]));
+        }
         files::all(path.as_ref(), options).map(Self::of_one_dataset)
     }
 
     /// Tells sources that they are one dataset. Each key in their paths then has one type, and row numbers
     /// of one are kept apart from the ids of another.
     #[doc(hidden)]
-    pub fn of_one_dataset(sources: Vec<Self>) -> Vec<Self> {
+    pub fn of_one_dataset(mut sources: Vec<Self>) -> Vec<Self> {
+        Self::name_addresses_apart(&mut sources);
         #[cfg(feature = "parquet")]
         let found =
             crate::parquet::hive::of_dataset(&Vec::from_iter(sources.iter().map(Self::name)));
@@ -293,6 +317,7 @@ impl Source {
             ignores_crs: false,
             declares_wgs84: false,
             is_file: false,
+            is_pipe: false,
             is_layer: false,
             is_beside_layers: false,
             purpose: Purpose::Events,

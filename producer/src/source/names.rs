@@ -1,6 +1,6 @@
 //! Names of input files and of their layers, and the options that choose among them.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use geoclaim_common::{Setting, store::InputBucket};
 use geoclaim_geometry::Bbox;
@@ -37,6 +37,10 @@ pub struct FileOptions {
     pub text_columns: Vec<String>,
     /// Schema of a database whose tables a push takes. Default: that of the release before, or the only one with tables.
     pub schema: Option<String>,
+    /// Directory for the download of a web address. Default: that of [`geoclaim_common::Spool`]. A push takes that of its settings.
+    pub download_directory: Option<PathBuf>,
+    /// Column of a GeoPackage that identifies its rows, whose primary key then only counts them.
+    pub(crate) id_column: Option<String>,
     /// Whether the caller takes a table without geometry, and can take several tables.
     pub(crate) is_for_push: bool,
 }

@@ -16,6 +16,7 @@ use super::{
     gdal::{FileState, last_writes},
     layers,
     names::{extension, is_data, split_layer},
+    web::{WebDownload, is_address},
     zip,
 };
 use crate::read::Remedy;
@@ -46,6 +47,8 @@ pub(super) struct InputOrigin {
     pub(super) options: FileOptions,
     /// Why it is not one table.
     pub(super) refusal: Option<Fault>,
+    /// The download that has the file, if the user has named an address.
+    pub(super) download: Option<Arc<WebDownload>>,
 }
 
 enum TableOrigin {
@@ -74,6 +77,7 @@ pub struct TableSet {
     watched: Vec<(PathBuf, FileState)>,
     /// Whether the sources ignore the system that they name, and whether they declare WGS 84.
     crs_flags: (bool, bool),
+    downloads: Vec<Arc<WebDownload>>,
 }
 
 /// Returns the name of the table that a file or a folder is.
@@ -93,7 +97,8 @@ fn unreadable(path: &Path, cause: impl std::fmt::Display) -> Fault {
 
 impl Source {
     /// Returns the sources for a push of a path, as [`Source::files`] does. The path may also have several tables, or
-    /// one without geometry. Which tables are read is decided by the push, and by what its dataset remembers.
+    /// one without geometry. Which tables are read is decided by the push, and by what its dataset remembers. A web address is
+    /// downloaded by the push, and only if it has changed.
     ///
     /// # Errors
     /// Returns an error if a database does not answer. The push has the other errors of [`Source::files`].
@@ -101,6 +106,9 @@ impl Source {
         let path = path.as_ref().to_owned();
         let mut options = options.clone();
         options.is_for_push = true;
+        if path.to_str().is_some_and(is_address) {
+            return Ok(vec![Self::unopened(path, options)]);
+        }
         let (sources, refusal) = match Self::files(&path, &options) {
             Ok(sources) => (sources, None),
             Err(fault) if fault.kind == FaultKind::Unavailable => return Err(fault),
@@ -117,6 +125,7 @@ impl Source {
             path,
             options,
             refusal,
+            download: None,
         });
         let with_origin = |source| Self {
             origin: Some(Arc::clone(&origin)),
@@ -163,7 +172,11 @@ impl TableSet {
                 }
                 (None, Some(origin))
                     if last.as_ref().is_some_and(|it| Arc::ptr_eq(it, &origin)) => {}
-                (None, Some(origin)) => set.add_input(last.insert(origin), schema)?,
+                (None, Some(origin)) => {
+                    set.downloads.extend(origin.download.clone());
+                    let added = set.add_input(last.insert(origin), schema);
+                    added.map_err(|fault| set.with_addresses(fault))?;
+                }
                 // The files of a folder in a bucket are the parts of one table.
                 (None, None) if !source.is_named => {
                     let folders = Path::new(&source.name).ancestors().skip(1);
@@ -177,6 +190,12 @@ impl TableSet {
             }
         }
         Ok(set)
+    }
+
+    /// Replaces the files of downloads in an error by their addresses.
+    fn with_addresses(&self, fault: Fault) -> Fault {
+        let downloads = self.downloads.iter();
+        downloads.fold(fault, |fault, it| it.named(fault))
     }
 
     fn add(&mut self, name: String, origin: TableOrigin) {
@@ -326,7 +345,9 @@ impl TableSet {
             };
             let sources = match table.origin {
                 TableOrigin::Sources(sources) => sources,
-                TableOrigin::File(path, options) => Source::files(path, &options)?,
+                TableOrigin::File(path, options) => {
+                    Source::files(path, &options).map_err(|it| self.with_addresses(it))?
+                }
                 #[cfg(feature = "postgis")]
                 TableOrigin::Relation => Vec::from_iter(relations.remove(name)),
             };
@@ -338,9 +359,14 @@ impl TableSet {
                     ..source
                 },
             };
-            all.push(Source::of_one_dataset(
-                sources.into_iter().map(with_flags).collect(),
-            ));
+            let downloads = self.downloads.iter();
+            let adopted = |source| {
+                downloads
+                    .clone()
+                    .fold(source, |source, it| it.adopt(source))
+            };
+            let sources = sources.into_iter().map(with_flags).map(adopted);
+            all.push(Source::of_one_dataset(sources.collect()));
         }
         // The other tables would keep the transaction of their file open.
         self.tables.clear();

@@ -50,7 +50,7 @@ impl Source {
         open: impl FnOnce() -> io::Result<R> + Send + 'static,
     ) -> Self {
         let options = options.clone();
-        Self::opened_by(name, move |opening| {
+        let source = Self::opened_by(name, move |opening| {
             let (is_csv, mut text) = is_csv(plain(open()?, &options, opening.max_bytes)?)?;
             if !is_csv {
                 return Ok(OpenedText::once(text));
@@ -63,7 +63,17 @@ impl Source {
                 again.rewind().map(|()| Box::new(again) as PlainText)
             };
             csv::open(Arc::new(reopen), &options, opening)
-        })
+        });
+        Self {
+            is_pipe: true,
+            ..source
+        }
+    }
+
+    /// Returns whether it is a pipe, whose end does not show that its writer has succeeded.
+    #[doc(hidden)]
+    pub fn is_pipe(&self) -> bool {
+        self.is_pipe
     }
 
     /// Creates a source from text that can be read again. `open` gets the maximum size of a body.

@@ -285,10 +285,7 @@ fn input_that_cannot_be_read_leads_to_the_command_that_helps() {
         ("x.shp", "it is a Shapefile"),
         ("x.fgb", "it is a FlatGeobuf file"),
         ("x.kml", "it is a KML or other XML file; convert it first"),
-        (
-            "https://example.org/x.geojson",
-            "curl -fsSL https://example.org/x.geojson | geoclaim publish - --local data",
-        ),
+        ("WFS:http://127.0.0.1:1/wfs", "&& geoclaim push layer.gpkg"),
         (
             "s3://bucket/x.geojson",
             "aws s3 cp s3://bucket/x.geojson - | geoclaim publish - --local data",

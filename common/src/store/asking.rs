@@ -1,0 +1,174 @@
+//! Sends a request to a web server, and repeats it while the server is busy.
+
+use std::{
+    sync::atomic::{AtomicBool, Ordering::Relaxed},
+    time::Duration,
+};
+
+use reqwest::{
+    RequestBuilder, Response, StatusCode,
+    header::{self, HeaderMap, HeaderName},
+};
+use url::Url;
+
+use super::{
+    fault::explained,
+    read::{BROKEN, PATIENCE},
+};
+use crate::{
+    Clock as _, Timestamp,
+    clock::{Stopwatch, SystemClock},
+    fault::{RetrySettings, pause, with_sources},
+};
+
+/// Number of times that a request is repeated while the server has never answered.
+const RETRIES: u32 = 3;
+
+/// Maximum time for one request if the server asks for the pauses.
+const LONGEST_WAIT: Duration = Duration::from_secs(300);
+
+/// The requests to one server.
+#[derive(Debug)]
+pub(super) struct Asking {
+    /// Maximum number of times that one request is repeated.
+    most_retries: u32,
+    has_answered: AtomicBool,
+}
+
+impl Asking {
+    pub(super) fn new(most_retries: u32) -> Self {
+        Self {
+            most_retries,
+            has_answered: AtomicBool::new(false),
+        }
+    }
+
+    pub(super) fn has_answered(&self) -> bool {
+        self.has_answered.load(Relaxed)
+    }
+
+    /// Sends a request until the server gives an answer that is no passing failure.
+    pub(super) async fn send(
+        &self,
+        request: impl Fn() -> RequestBuilder,
+    ) -> reqwest::Result<Response> {
+        let settings = RetrySettings::default();
+        let started = Stopwatch::start();
+        let mut failures = 0;
+        loop {
+            let answer = request().send().await;
+            if answer.is_ok() {
+                self.has_answered.store(true, Relaxed);
+            }
+            let wanted = answer.as_ref().ok().and_then(|it| wait_of(it.headers()));
+            let is_final = match (&answer, wanted) {
+                (Ok(answer), _) if !is_busy(answer.status()) => true,
+                // The address is probably wrong.
+                (Err(_), _) if failures == RETRIES && !self.has_answered() => true,
+                _ if failures == self.most_retries => true,
+                (_, Some(wait)) if !wait.is_zero() => {
+                    started.elapsed().saturating_add(wait) > LONGEST_WAIT
+                }
+                _ => started.elapsed() > PATIENCE,
+            };
+            if is_final {
+                return answer;
+            }
+            drop(answer);
+            failures += 1;
+            let wait = wanted.unwrap_or_else(|| pause(failures.min(6), &settings));
+            tokio::time::sleep(wait.max(settings.first_pause / 2)).await;
+        }
+    }
+}
+
+pub(super) fn is_busy(status: StatusCode) -> bool {
+    matches!(status.as_u16(), 408 | 429 | 500 | 502..=504 | 506..)
+}
+
+/// Returns why geoclaim gives up, if the last answer of a busy server still asks for a pause.
+///
+/// The text has only the number of the status. For its name, [`super::outlast_busy`] would ask again too early.
+pub(super) fn dismissal_of(answer: &Response) -> Option<String> {
+    let wait = wait_of(answer.headers()).filter(|it| is_busy(answer.status()) && !it.is_zero())?;
+    Some(format!(
+        "the server answers {}, and asks to wait {} s more; try again then",
+        answer.status().as_u16(),
+        wait.as_secs()
+    ))
+}
+
+/// Returns the user and the password for an address, if nobody can read them on their way.
+pub(super) fn login_for(url: &Url) -> Option<(String, String)> {
+    let host = url.host_str().unwrap_or_default();
+    let is_private = url.scheme() == "https" || matches!(host, "localhost" | "127.0.0.1" | "[::1]");
+    super::netrc::login(host).filter(|_| is_private)
+}
+
+/// Returns why a request or its answer has failed, and what to do.
+pub(super) fn cause_of(error: reqwest::Error, has_answered: bool) -> String {
+    let has_begun = !error.is_connect() && !error.is_timeout();
+    let cause = with_sources(&error.without_url());
+    match (has_begun, has_answered) {
+        (true, true) => format!("{BROKEN}; check the network, the server and any proxy before it"),
+        (true, false) => {
+            format!("{cause}; check the port, and whether the address begins with https://")
+        }
+        (false, _) => explained(&cause).replace("AWS_CA_BUNDLE", "SSL_CERT_FILE"),
+    }
+}
+
+pub(super) fn header_of(answer: &Response, name: HeaderName) -> Option<&str> {
+    answer.headers().get(name)?.to_str().ok()
+}
+
+/// Returns the encoding of an answer. Some S3 servers also name that of the upload, which they have undone.
+pub(super) fn encoding_of(answer: &Response) -> String {
+    let all = header_of(answer, header::CONTENT_ENCODING)
+        .unwrap_or_default()
+        .to_lowercase();
+    let applied = all.split(',').map(str::trim);
+    let applied =
+        Vec::from_iter(applied.filter(|it| !matches!(*it, "" | "identity" | "aws-chunked")));
+    if applied.is_empty() {
+        return "identity".to_owned();
+    }
+    applied.join(", ")
+}
+
+/// Returns the time in a header.
+pub(super) fn time_of(headers: &HeaderMap, name: HeaderName) -> Option<Timestamp> {
+    let text = headers.get(name)?.to_str().ok()?;
+    let time = jiff::fmt::rfc2822::DateTimeParser::new().parse_timestamp(text);
+    Some(Timestamp::from_millis(time.ok()?.as_millisecond()))
+}
+
+/// Returns the pause that `Retry-After` asks for. A date counts by the clock of the server.
+fn wait_of(headers: &HeaderMap) -> Option<Duration> {
+    let text = headers.get(header::RETRY_AFTER)?.to_str().ok()?;
+    if let Ok(seconds) = text.trim().parse() {
+        return Some(Duration::from_secs(seconds));
+    }
+    let now = time_of(headers, header::DATE).unwrap_or_else(|| SystemClock.now());
+    Some(time_of(headers, header::RETRY_AFTER)?.since(now))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_wait_is_a_number_of_seconds_or_a_date_of_the_server() {
+        let seconds = |text: &str| {
+            let mut headers = HeaderMap::new();
+            let date = "Sun, 06 Nov 1994 08:49:37 GMT";
+            headers.insert(header::DATE, date.parse().unwrap());
+            headers.insert(header::RETRY_AFTER, text.parse().unwrap());
+            wait_of(&headers).map(|it| it.as_secs())
+        };
+        assert_eq!(seconds("7"), Some(7));
+        assert_eq!(seconds("Sun, 06 Nov 1994 08:50:07 GMT"), Some(30));
+        assert_eq!(seconds("Sun, 06 Nov 1994 08:00:00 GMT"), Some(0));
+        assert_eq!(seconds("soon"), None);
+    }
+}

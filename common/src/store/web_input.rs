@@ -1,0 +1,273 @@
+//! Requests for an input at a web address. Unlike those for a store, they follow redirects.
+
+use std::{fmt, sync::OnceLock};
+
+use reqwest::{RequestBuilder, Response, StatusCode, header};
+use url::Url;
+
+use super::{
+    Validators,
+    asking::{Asking, cause_of, dismissal_of, header_of, is_busy, login_for},
+};
+use crate::{Digest, Fault, FaultKind};
+
+/// Maximum number of redirects of one request.
+const REDIRECTS: usize = 10;
+
+/// Maximum number of times that a request to a busy server is repeated.
+const RETRIES: u32 = 10;
+
+/// Length from which a value in a query can be a secret. Hiding shorter ones would garble a message.
+const SECRET_BYTES: usize = 8;
+
+/// Client for one input.
+pub struct WebInput {
+    address: Url,
+    client: reqwest::Client,
+    login: Option<(String, String)>,
+    asking: Asking,
+    /// Set once the server has asked for a longer pause than geoclaim makes. It then gets no further request.
+    dismissal: OnceLock<Fault>,
+}
+
+/// What is asked at each address to which a request is redirected.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct WebQuestion<'a> {
+    /// Body of a POST.
+    pub(super) form: Option<&'a str>,
+    pub(super) known: Option<&'a Validators>,
+    pub(super) accepts_gzip: bool,
+}
+
+/// Returns the [place](Validators::place) of a file. A signed query differs each time, so it counts only without an ETag.
+pub(super) fn place_of(url: &Url, has_etag: bool) -> String {
+    let end = if has_etag {
+        url::Position::AfterPath
+    } else {
+        url::Position::AfterQuery
+    };
+    Digest::of(url[..end].as_bytes()).to_string()
+}
+
+/// Returns whether an address is on the server that the user has named. A change from HTTP to HTTPS stays there.
+fn is_same_server(named: &Url, url: &Url) -> bool {
+    let is_upgrade = url.scheme() == "https" && url.port().is_none() && named.port().is_none();
+    url.origin() == named.origin() || (is_upgrade && url.host() == named.host())
+}
+
+/// Returns the address to which a redirect leads, or why it is not followed.
+fn redirected(named: &Url, from: &Url, location: &str) -> Result<Url, &'static str> {
+    let mut url = from
+        .join(location)
+        .map_err(|_| "it redirects to an invalid address")?;
+    match (from.scheme(), url.scheme()) {
+        (_, "https") | ("http", "http") => {}
+        (_, "http") => return Err("it redirects from HTTPS to plain HTTP"),
+        _ => return Err("it redirects to something that is no web address"),
+    }
+    // The client would send these as a login.
+    let _ = url.set_username("");
+    let _ = url.set_password(None);
+    // Many servers repeat the query in a redirect.
+    let parts = named.query().unwrap_or_default().split('&');
+    let tokens = Vec::from_iter(parts.filter(|it| it.to_lowercase().starts_with("token=")));
+    if let Some(query) = url.query().filter(|_| !is_same_server(named, &url)) {
+        let kept = Vec::from_iter(query.split('&').filter(|it| !tokens.contains(it))).join("&");
+        url.set_query(Some(&*kept).filter(|it| !it.is_empty()));
+    }
+    Ok(url)
+}
+
+impl WebInput {
+    /// Creates the client for an address without a user or a password.
+    ///
+    /// # Errors
+    /// Returns an error if the certificate authorities cannot be read.
+    pub fn new(address: &Url) -> Result<Self, Fault> {
+        Ok(Self {
+            client: super::http::web_client(address.scheme() == "https")?,
+            login: login_for(address),
+            address: address.clone(),
+            asking: Asking::new(RETRIES),
+            dismissal: OnceLock::new(),
+        })
+    }
+
+    /// Returns the address that the user has named.
+    pub fn address(&self) -> &Url {
+        &self.address
+    }
+
+    /// Returns an error of this input. It has no query, also if `cause` repeats the words of the server.
+    pub fn fault(&self, kind: FaultKind, cause: impl fmt::Display) -> Fault {
+        let mut cause = cause.to_string();
+        let parts = self.address.query().unwrap_or_default().split('&');
+        let written = parts.map(|it| it.split_once('=').map_or(it, |it| it.1).into());
+        for value in written.chain(self.address.query_pairs().map(|it| it.1)) {
+            if value.len() >= SECRET_BYTES {
+                cause = cause.replace(&*value, "…");
+            }
+        }
+        let shown = &self.address[..url::Position::AfterPath];
+        Fault::new(kind, format!("cannot read {shown}: {cause}"))
+    }
+
+    /// Converts the error of a request, or of its answer.
+    pub(super) fn broken(&self, url: &Url, error: reqwest::Error) -> Fault {
+        let cause = cause_of(error, self.asking.has_answered());
+        let kind = if cause.contains("certificate") {
+            FaultKind::Configuration
+        } else {
+            FaultKind::Unavailable
+        };
+        self.fault(kind, format_args!("{}{cause}", self.detour(url)))
+    }
+
+    /// Returns the start of a cause that lies with another server.
+    fn detour(&self, url: &Url) -> String {
+        if is_same_server(&self.address, url) {
+            return String::new();
+        }
+        let server = url.origin().ascii_serialization();
+        format!("it redirects to {server}, where ")
+    }
+
+    fn request(&self, url: &Url, question: WebQuestion<'_>) -> RequestBuilder {
+        let mut request = match question.form {
+            Some(form) => self
+                .client
+                .post(url.clone())
+                .header(header::CONTENT_TYPE, "application/x-www-form-urlencoded")
+                .body(form.to_owned()),
+            None => self.client.get(url.clone()),
+        };
+        let is_own = is_same_server(&self.address, url);
+        if let Some((user, password)) = self.login.as_ref().filter(|_| is_own) {
+            request = request.basic_auth(user, Some(password));
+        }
+        let is_here = |it: &&Validators| it.place == place_of(url, it.etag.is_some());
+        if let Some(known) = question.known.filter(is_here) {
+            request = match (&known.etag, &known.last_modified) {
+                (Some(etag), _) => request.header(header::IF_NONE_MATCH, etag),
+                (None, Some(time)) => request.header(header::IF_MODIFIED_SINCE, time),
+                (None, None) => request,
+            };
+        }
+        let encoding = if question.accepts_gzip {
+            "gzip"
+        } else {
+            "identity"
+        };
+        request
+            .header(header::ACCEPT_ENCODING, encoding)
+            .header(header::CACHE_CONTROL, "no-cache")
+    }
+
+    /// Returns an answer with the status 200, or with 304 for a file that is known.
+    pub(super) async fn ask(
+        &self,
+        url: &Url,
+        mut question: WebQuestion<'_>,
+    ) -> Result<Response, Fault> {
+        self.dismissal.get().cloned().map_or(Ok(()), Err)?;
+        let refused = |why: &str| {
+            let cause = format!("{why}; use the address of the data itself");
+            self.fault(FaultKind::Configuration, cause)
+        };
+        let mut url = url.clone();
+        for _ in 0..=REDIRECTS {
+            let answer = self.asking.send(|| self.request(&url, question)).await;
+            let answer = answer.map_err(|error| self.broken(&url, error))?;
+            let status = answer.status();
+            match (status.as_u16(), header_of(&answer, header::LOCATION)) {
+                (200, _) => return Ok(answer),
+                (304, _) if question.known.is_some() => return Ok(answer),
+                (301..=303 | 307 | 308, Some(location)) => {
+                    url = redirected(&self.address, &url, location).map_err(refused)?;
+                    question.form = question.form.filter(|_| status != StatusCode::SEE_OTHER);
+                }
+                _ => return Err(self.refusal(&answer)),
+            }
+        }
+        Err(refused(&format!(
+            "it redirects more than {REDIRECTS} times"
+        )))
+    }
+
+    fn refusal(&self, answer: &Response) -> Fault {
+        let status = answer.status();
+        let detour = self.detour(answer.url());
+        if let Some(cause) = dismissal_of(answer) {
+            let fault = || self.fault(FaultKind::Unavailable, format_args!("{detour}{cause}"));
+            return self.dismissal.get_or_init(fault).clone();
+        }
+        let advice = match status.as_u16() {
+            202 => "it is still preparing the file; try again later",
+            _ if is_busy(status) => "try again later",
+            401 | 403 if !is_same_server(&self.address, answer.url()) => {
+                "no credential follows a redirect, so use an address on that server"
+            }
+            401 if self.login.is_some() => {
+                "it refuses the user or the password; correct them in ~/.netrc, or in the file that NETRC names"
+            }
+            401 | 403 | 498 | 499 if self.address.query().is_some() => {
+                "check that you may read it, and that a token in the address has not expired"
+            }
+            401 => "use HTTPS, and write the user and the password for this host into ~/.netrc",
+            403 => "check that it exists, and that you may read it",
+            407 => {
+                "the proxy refuses the user or the password; correct them in HTTP_PROXY, as in http://USER:PASSWORD@HOST:PORT"
+            }
+            _ => "check the address",
+        };
+        let kind = match status.as_u16() {
+            404 | 410 => FaultKind::Missing,
+            202 => FaultKind::Unavailable,
+            _ if is_busy(status) => FaultKind::Unavailable,
+            _ => FaultKind::Configuration,
+        };
+        self.fault(
+            kind,
+            format_args!("{detour}the server answers {status}; {advice}"),
+        )
+    }
+}
+
+// Without the password and the query.
+impl fmt::Debug for WebInput {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "WebInput({})", &self.address[..url::Position::AfterPath])
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn url(text: &str) -> Url {
+        Url::parse(text).unwrap()
+    }
+
+    #[test]
+    fn only_the_named_server_gets_credentials() {
+        let is_same = |named, other| is_same_server(&url(named), &url(other));
+        assert!(is_same("https://a.test/x", "https://a.test/y"));
+        assert!(is_same("http://a.test/x", "https://a.test/x"));
+        assert!(!is_same("https://a.test/x", "http://a.test/x"));
+        assert!(!is_same("https://a.test/x", "https://a.test:8443/x"));
+        assert!(!is_same("https://a.test/x", "https://b.test/x"));
+    }
+
+    #[test]
+    fn a_redirect_keeps_tls_and_leaves_credentials_behind() {
+        let named = url("https://a.test/x?token=t&f=1");
+        let next = |location| redirected(&named, &named, location).map(String::from);
+        assert_eq!(next("/y?token=t").unwrap(), "https://a.test/y?token=t");
+        assert_eq!(
+            next("https://u:p@b.test/y?token=t&f=1").unwrap(),
+            "https://b.test/y?f=1"
+        );
+        assert!(next("http://a.test/x").unwrap_err().contains("plain HTTP"));
+        assert!(next("file:///x").unwrap_err().contains("no web address"));
+    }
+}

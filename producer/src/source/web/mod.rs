@@ -1,0 +1,41 @@
+//! Inputs at a web address. Each becomes a whole file in a temporary folder, which the readers of files then take.
+//!
+//! `file.rs` downloads a file. `arcgis.rs` fetches the rows of a layer, and `staging.rs` writes them into a GeoPackage.
+#![warn(clippy::too_many_lines, clippy::match_bool)]
+
+mod address;
+#[cfg(feature = "http")]
+mod arcgis;
+mod download;
+#[cfg(feature = "http")]
+mod esri_geometry;
+#[cfg(feature = "http")]
+mod esri_layer;
+#[cfg(feature = "http")]
+mod esri_service;
+#[cfg(feature = "http")]
+mod file;
+#[cfg(feature = "http")]
+mod staging;
+
+use std::path::PathBuf;
+
+use geoclaim_common::store::Validators;
+
+pub(super) use address::shown;
+pub use address::{advice_for_pages, is_address};
+pub use download::{WebDownload, WebRequest};
+
+/// The file that an address has become.
+#[derive(Debug)]
+#[cfg_attr(not(feature = "http"), allow(dead_code))]
+struct FetchedFile {
+    path: PathBuf,
+    validators: Option<Validators>,
+    /// Whether it has the one layer of a service that was asked for.
+    is_of_service: bool,
+    /// Column that identifies the rows, instead of the primary key.
+    id_column: Option<String>,
+    /// Fields of a service that the file lacks.
+    left_out: Vec<String>,
+}
