@@ -4,7 +4,7 @@
 #
 #   docker compose up --build    # http://localhost:8080 shows the topic, http://localhost:3000 the dashboard
 #
-# docs/deployment.md describes the services, and how to publish your own file from the host. The settings are in .env. This
+# docs/guides/deployment.md describes the services, and how to publish your own file from the host. The settings are in .env. This
 # file must not repeat values from there; tests/checks/deployment-files verifies this. Works with
 # Compose v2 and with docker-compose 1.29 (there with DOCKER_BUILDKIT=1 COMPOSE_DOCKER_CLI_BUILD=1).
 

@@ -225,5 +225,5 @@ struct ReadmeExamples;
 
 /// Compiles those examples of the manual of the library that are whole.
 #[cfg(all(doctest, feature = "gpkg"))]
-#[doc = include_str!("../docs/library.md")]
+#[doc = include_str!("../docs/reference/rust.md")]
 struct ManualExamples;

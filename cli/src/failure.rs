@@ -102,7 +102,7 @@ pub(crate) fn with_options(text: &str) -> String {
     }
 }
 
-/// Why a command has failed. Scripts depend on the names, which `docs/reports.md` lists.
+/// Why a command has failed. Scripts depend on the names, which `docs/reference/reports.md` lists.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum FailureCause {

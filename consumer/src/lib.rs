@@ -32,7 +32,7 @@
 //! # }
 //! ```
 //!
-//! `docs/architecture.md` in the repository describes the path of a record from the source to the
+//! `docs/internals/architecture.md` in the repository describes the path of a record from the source to the
 //! sink.
 
 // Helpers are shared by several sinks, and not every sink is compiled in.

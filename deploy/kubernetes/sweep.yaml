@@ -1,5 +1,5 @@
 # Each night, writes a snapshot if one is due, and deletes the records, snapshots and bodies that nothing needs any more. See
-# docs/retention.md.
+# docs/concepts/retention.md.
 
 apiVersion: batch/v1
 kind: CronJob

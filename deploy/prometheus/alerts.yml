@@ -1,4 +1,4 @@
-# Alerts for geoclaim consumers. docs/operations.md says for each one what it means and what to do.
+# Alerts for geoclaim consumers. docs/guides/monitoring.md says for each one what it means and what to do.
 #
 # The rules expect the job name "geoclaim". `tests/checks/deployment-files` checks them with promtool.
 
@@ -11,7 +11,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "Consumer {{ $labels.instance }} does not answer"
-          runbook_url: docs/operations.md#geoclaimdown
+          runbook_url: docs/guides/monitoring.md#geoclaimdown
 
       - alert: GeoclaimStuck
         # After a transaction, one record of a partition always counts as unread.
@@ -22,7 +22,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "Consumer {{ $labels.instance }} has unread records and finishes none"
-          runbook_url: docs/operations.md#geoclaimstuck
+          runbook_url: docs/guides/monitoring.md#geoclaimstuck
 
       - alert: GeoclaimLate
         expr: geoclaim_consumer_oldest_event_age_seconds > 600
@@ -30,14 +30,14 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "Consumer {{ $labels.instance }} processes events that are {{ $value | humanizeDuration }} old"
-          runbook_url: docs/operations.md#geoclaimlate
+          runbook_url: docs/guides/monitoring.md#geoclaimlate
 
       - alert: GeoclaimRecordsExpired
         expr: increase(geoclaim_consumer_expired_total[1h]) > 0
         labels: { severity: critical }
         annotations:
           summary: "Kafka deleted records before consumer {{ $labels.instance }} read them"
-          runbook_url: docs/operations.md#geoclaimrecordsexpired
+          runbook_url: docs/guides/monitoring.md#geoclaimrecordsexpired
 
       - alert: GeoclaimCopyIncomplete
         # A consumer repairs most gaps by itself, with a load of the state.
@@ -46,21 +46,21 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "The copy of consumer {{ $labels.instance }} may differ from the published state"
-          runbook_url: docs/operations.md#geoclaimcopyincomplete
+          runbook_url: docs/guides/monitoring.md#geoclaimcopyincomplete
 
       - alert: GeoclaimDeadLetters
         expr: increase(geoclaim_consumer_events_total{outcome="dead_lettered"}[15m]) > 0
         labels: { severity: warning }
         annotations:
           summary: "Consumer {{ $labels.instance }} could not apply {{ $value | humanize }} records"
-          runbook_url: docs/operations.md#geoclaimdeadletters
+          runbook_url: docs/guides/monitoring.md#geoclaimdeadletters
 
       - alert: GeoclaimRejected
         expr: increase(geoclaim_consumer_events_total{outcome="rejected"}[15m]) > 0
         labels: { severity: warning }
         annotations:
           summary: "The sink of consumer {{ $labels.instance }} rejected {{ $value | humanize }} features"
-          runbook_url: docs/operations.md#geoclaimrejected
+          runbook_url: docs/guides/monitoring.md#geoclaimrejected
 
       - alert: GeoclaimRetrying
         expr: sum by (job, instance, operation, reason) (rate(geoclaim_retries_total[5m])) > 0.05
@@ -68,11 +68,11 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} keeps retrying: {{ $labels.operation }} fails with {{ $labels.reason }}"
-          runbook_url: docs/operations.md#geoclaimretrying
+          runbook_url: docs/guides/monitoring.md#geoclaimretrying
 
       - alert: GeoclaimRebalancing
         expr: increase(geoclaim_consumer_rebalances_total{change="assigned"}[15m]) > 6
         labels: { severity: warning }
         annotations:
           summary: "The consumer group of {{ $labels.instance }} rebalances too often"
-          runbook_url: docs/operations.md#geoclaimrebalancing
+          runbook_url: docs/guides/monitoring.md#geoclaimrebalancing

@@ -1,4 +1,4 @@
-"""The examples of the README and of docs/python.md, locally and on Kafka with S3."""
+"""The examples of the README and of docs/reference/python.md, locally and on Kafka with S3."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ import shapely
 import geoclaim
 
 ROOT = Path(__file__).parents[2]
-PAGE = ROOT / "docs/python.md"
+PAGE = ROOT / "docs/reference/python.md"
 
 
 class EnoughError(Exception):

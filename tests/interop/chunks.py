@@ -3,7 +3,7 @@
 Usage: chunks.py FILE CHUNKS_BYTES CHUNKS_SHA256 WEST SOUTH EAST NORTH
 
 FILE is the stored object. Each call of `read` stands for one range request to a store. The other values come
-from the envelope. docs/partial-fetch.md describes the format."""
+from the envelope. docs/concepts/partial-fetch.md describes the format."""
 
 import hashlib, struct, sys
 from itertools import accumulate

@@ -39,16 +39,16 @@ def follow(program, page, address, replacement):
 
 @pytest.mark.nginx
 def test_offices_get_their_names_back_after_a_bad_night(program):
-    [locations] = blocks("offices.md", "nginx")
+    [locations] = blocks("guides/table-to-offices.md", "nginx")
     program.env["SSL_CERT_FILE"] = str(program.folder / "nginx/authority.pem")
     with nginx(program.folder / "nginx", locations.replace("/srv", str(program.folder))) as url:
-        printed = follow(program, "offices.md", "https://maps.example.org/data", url)
+        printed = follow(program, "guides/table-to-offices.md", "https://maps.example.org/data", url)
         tls = ssl.create_default_context(cafile=program.env["SSL_CERT_FILE"])
         client = urllib.request.build_opener(urllib.request.ProxyHandler({}), urllib.request.HTTPSHandler(context=tls))
         with client.open(f"{url}/releases/countries/latest.json", timeout=PATIENCE) as pointer:
             assert pointer.headers["Cache-Control"] == "no-cache"
 
-    [diff] = blocks("offices.md", "text")
+    [diff] = blocks("guides/table-to-offices.md", "text")
     assert diff in printed
     assert "refused with status 1" in printed
     assert printed.count("compared with release 4") == 2, printed
@@ -79,7 +79,7 @@ def write_buildings(month):
 def test_a_month_changes_only_the_buildings_of_the_city_that_differ(program):
     write_buildings(11)
     write_buildings(12)
-    printed = follow(program, "city.md", "s3://releases", "provider")
+    printed = follow(program, "guides/monthly-geoparquet.md", "s3://releases", "provider")
 
     assert "buildings has release 2: 0 added, 4 changed, 0 deleted" in printed
     assert Path("changes.html").exists()

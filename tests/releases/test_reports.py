@@ -1,4 +1,4 @@
-"""`--report json` tells a scheduler what has happened, and docs/reports.md has all its members."""
+"""`--report json` tells a scheduler what has happened, and docs/reference/reports.md has all its members."""
 
 import re
 import socket
@@ -9,7 +9,7 @@ import pytest
 
 from places import TOPIC
 
-PAGE = (Path(__file__).resolve().parents[2] / "docs/reports.md").read_text("utf-8")
+PAGE = (Path(__file__).resolve().parents[2] / "docs/reference/reports.md").read_text("utf-8")
 
 
 def failure(program, *args, code=1):

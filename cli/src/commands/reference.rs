@@ -1,4 +1,4 @@
-//! `geoclaim reference`: writes docs/reference.md from the definition of the command line.
+//! `geoclaim reference`: writes docs/reference/command-line.md from the definition of the command line.
 
 use std::{fmt::Write as _, process::ExitCode};
 
@@ -8,9 +8,9 @@ use crate::{failure::Failure, output};
 
 const START: &str = "# Command line
 
-<!-- Do not edit. Write it again with: geoclaim reference > docs/reference.md -->
+<!-- Do not edit. Write it again with: geoclaim reference > docs/reference/command-line.md -->
 
-Each option is also a key of [`geoclaim.toml`](usage.md#configure).
+Each option is also a key of [`geoclaim.toml`](settings.md#configure).
 ";
 
 const HEAD: &str = "\n| Option | Meaning | Default | Variable |\n| --- | --- | --- | --- |\n";

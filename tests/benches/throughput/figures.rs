@@ -1,4 +1,4 @@
-//! Figures of a run. They are printed as a table, saved as JSON, and written into `docs/benchmarks.md`.
+//! Figures of a run. They are printed as a table, saved as JSON, and written into `docs/reference/benchmarks.md`.
 
 use std::{fs, sync::Mutex};
 
@@ -93,7 +93,7 @@ pub(crate) fn is_saved() -> bool {
 }
 
 /// Prints the table of a benchmark. With `--save`, also writes `target/benchmarks.json`, and replaces that
-/// table in `docs/benchmarks.md`, if the page has one.
+/// table in `docs/reference/benchmarks.md`, if the page has one.
 pub(crate) fn finish(name: &str) {
     let figures = std::mem::take(&mut *FIGURES.lock().unwrap());
     let is_empty = figures.is_empty();
@@ -120,7 +120,7 @@ pub(crate) fn finish(name: &str) {
     };
     let json = serde_json::to_string_pretty(&report).unwrap();
     fs::write(workspace().join("target/benchmarks.json"), json).unwrap();
-    let page = workspace().join("docs/benchmarks.md");
+    let page = workspace().join("docs/reference/benchmarks.md");
     let text = fs::read_to_string(&page).unwrap();
     let begin = format!("<!-- Written by tests/bench {name}. -->\n");
     if let Some((before, rest)) = text.split_once(&begin) {

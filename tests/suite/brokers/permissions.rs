@@ -1,4 +1,4 @@
-//! Commands with exactly the rights that `docs/connections.md` lists, at a broker that denies all
+//! Commands with exactly the rights that `docs/reference/connections.md` lists, at a broker that denies all
 //! others.
 
 use std::{
@@ -64,7 +64,7 @@ fn broker() -> Option<Arc<(Kafka, String)>> {
 
 /// Returns the commands and the rights of each row of the table in the docs.
 fn table() -> Vec<(String, String)> {
-    let page = fs::read_to_string(workspace().join("docs/connections.md")).unwrap();
+    let page = fs::read_to_string(workspace().join("docs/reference/connections.md")).unwrap();
     let (_, table) = page.split_once("| Command | Rights in Kafka |").unwrap();
     let rows = table.lines().skip(2).take_while(|row| !row.is_empty());
     let cells = rows.filter_map(|row| row.trim_matches(['|', ' ']).split_once(" | "));

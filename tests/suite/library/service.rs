@@ -218,7 +218,7 @@ fn the_commands_of_the_guide_to_a_service_work() {
     let Some(site) = Deployment::new("service-guide") else {
         return;
     };
-    let page = fs::read_to_string(workspace().join("docs/service.md")).unwrap();
+    let page = fs::read_to_string(workspace().join("docs/guides/sharded-service.md")).unwrap();
     let blocks = page.split("```sh\n").skip(1);
     let blocks = Vec::from_iter(blocks.filter_map(|it| it.split("```").next()));
     // The first block builds the programs and starts the servers, which the suite has done.

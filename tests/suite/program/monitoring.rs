@@ -74,12 +74,15 @@ fn dashboard_and_alerts_use_only_metrics_that_exist_and_the_documentation_has_al
             used.difference(&known())
         );
     }
-    let documentation = file("docs/operations.md");
+    let documentation = file("docs/guides/monitoring.md");
     let missing: Vec<_> = known()
         .into_iter()
         .filter(|name| !documentation.contains(&format!("`{name}`")))
         .collect();
-    assert!(missing.is_empty(), "docs/operations.md lacks {missing:?}");
+    assert!(
+        missing.is_empty(),
+        "docs/guides/monitoring.md lacks {missing:?}"
+    );
     let rules = file("deploy/prometheus/alerts.yml");
     let alerts: Vec<&str> = rules
         .lines()
@@ -89,16 +92,19 @@ fn dashboard_and_alerts_use_only_metrics_that_exist_and_the_documentation_has_al
     for alert in alerts {
         assert!(
             documentation.contains(&format!("#### {alert}\n")),
-            "docs/operations.md does not explain {alert}"
+            "docs/guides/monitoring.md does not explain {alert}"
         );
-        let anchor = format!("runbook_url: docs/operations.md#{}\n", alert.to_lowercase());
+        let anchor = format!(
+            "runbook_url: docs/guides/monitoring.md#{}\n",
+            alert.to_lowercase()
+        );
         assert!(rules.contains(&anchor), "{anchor}");
     }
 }
 
 #[test]
 fn the_list_of_faults_names_tests_that_exist() {
-    let list = file("docs/faults.md");
+    let list = file("docs/internals/faults.md");
     let rows: Vec<&str> = list.lines().filter(|line| line.ends_with("` |")).collect();
     assert_eq!(rows.len(), 44);
     for row in rows {

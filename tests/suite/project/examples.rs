@@ -21,7 +21,7 @@ fn thirty_lines_without_json_publish_typed_features_and_follow_them() {
 
 #[test]
 fn the_envelopes_in_the_documentation_are_valid() {
-    let page = std::fs::read_to_string(workspace().join("docs/envelope.md")).unwrap();
+    let page = std::fs::read_to_string(workspace().join("docs/reference/envelope.md")).unwrap();
     let examples: Vec<&str> = page
         .split("```json\n")
         .skip(1)

@@ -65,7 +65,7 @@ fn the_commands_of_the_readme_work() {
 
 #[test]
 fn the_commands_of_the_guide_work() {
-    let text = run(&blocks(&page("docs/guide.md"), "sh"), &[]);
+    let text = run(&blocks(&page("docs/guides/first-stream.md"), "sh"), &[]);
     assert!(
         text.contains("0 added, 1 changed, 72 unchanged, 1 deleted"),
         "{text}"
@@ -84,14 +84,17 @@ fn the_examples_of_the_pages_on_datasets_work() {
         ("selection", "countries has release 1"),
         ("history", "countries has release 3"),
     ] {
-        let text = run(&blocks(&page(&format!("docs/{name}.md")), "sh"), &[]);
+        let text = run(
+            &blocks(&page(&format!("docs/concepts/{name}.md")), "sh"),
+            &[],
+        );
         assert!(text.contains(result), "{text}");
     }
 }
 
 #[test]
 fn the_ratios_of_the_readme_are_those_of_the_benchmarks() {
-    let (readme, benchmarks) = (page("README.md"), page("docs/benchmarks.md"));
+    let (readme, benchmarks) = (page("README.md"), page("docs/reference/benchmarks.md"));
     let section = readme.split("\n## ").find(|it| it.starts_with("Speed"));
     let words = section.unwrap().split_whitespace();
     let is_ratio = |word: &&str| word.len() == 4 && word.parse::<f64>().is_ok();
@@ -109,14 +112,18 @@ fn the_reference_is_current() {
         written.contains("| `--dead-letter-topic <TOPIC>` |"),
         "{written}"
     );
-    let is_current = written == page("docs/reference.md");
-    assert!(is_current, "run: geoclaim reference > docs/reference.md");
+    let is_current = written == page("docs/reference/command-line.md");
+    assert!(
+        is_current,
+        "run: geoclaim reference > docs/reference/command-line.md"
+    );
 }
 
 #[test]
 fn each_link_between_pages_has_its_target() {
-    let docs = fs::read_dir(workspace().join("docs")).unwrap();
-    let mut pages = Vec::from_iter(docs.map(|entry| entry.unwrap().path()));
+    let folders = ["", "guides", "concepts", "reference", "internals"];
+    let entries = folders.map(|it| fs::read_dir(workspace().join("docs").join(it)).unwrap());
+    let mut pages = Vec::from_iter(entries.into_iter().flatten().map(|it| it.unwrap().path()));
     pages.retain(|path| path.extension().is_some_and(|end| end == "md"));
     pages.extend(["README.md", "CHANGELOG.md", "CONTRIBUTING.md"].map(|it| workspace().join(it)));
     let (mut links, mut broken) = (0, Vec::new());

@@ -55,7 +55,7 @@ fn consumers_read_both_forms_and_the_schema_describes_them() {
     })
     .unwrap();
     assert!(values.iter().any(|value| value.contains("specversion")));
-    let schema = workspace().join("docs/envelope.schema.json");
+    let schema = workspace().join("docs/reference/envelope.schema.json");
     let schema = schema.to_str().unwrap();
     let Some(checked) = python("schema.py", &[schema], lines(&values).as_bytes()) else {
         return;
@@ -69,7 +69,7 @@ fn the_program_in_the_documentation_publishes_a_feature() {
         return;
     };
     let place = real.place("documented", 3);
-    let page = fs::read_to_string(workspace().join("docs/envelope.md")).unwrap();
+    let page = fs::read_to_string(workspace().join("docs/reference/envelope.md")).unwrap();
     let (_, program) = page.split_once("```python\n").unwrap();
     let (program, _) = program.split_once("```").unwrap();
     let status = Command::new(python)

@@ -1,4 +1,4 @@
-//! Each command with no more rights in the store and the database than `docs/connections.md` lists.
+//! Each command with no more rights in the store and the database than `docs/reference/connections.md` lists.
 
 use geoclaim_tests::{
     binary,

@@ -1,4 +1,4 @@
-//! Bar chart of times, for `docs/benchmarks.md`.
+//! Bar chart of times, for `docs/reference/benchmarks.md`.
 
 use std::fmt::Write as _;
 

@@ -1,5 +1,5 @@
 //! A table of a million buildings from each format to a copy, beside the fastest peer. With `--save`, draws
-//! `docs/buildings.svg`.
+//! `docs/images/buildings.svg`.
 //!
 //! Each round runs all steps of all programs. The figures compare the medians of the rounds.
 
@@ -330,7 +330,11 @@ impl Rounds<'_> {
             self.median(&["push of all", "pull of all"]) / self.median(&["push", "pull"]),
         );
         if is_saved() {
-            fs::write(workspace().join("docs/buildings.svg"), chart::draw(&drawn)).unwrap();
+            fs::write(
+                workspace().join("docs/images/buildings.svg"),
+                chart::draw(&drawn),
+            )
+            .unwrap();
         }
     }
 }
