@@ -1,7 +1,5 @@
 """A layer of an ArcGIS service becomes the right release, or none."""
 
-import json
-
 import pytest
 import shapely
 
@@ -73,10 +71,11 @@ def test_a_layer_arrives_with_its_types_and_descriptions(program, portal, file):
     assert {name: (table.columns[name], first[name]) for name in further} == {name: it[2:] for name, it in further.items()}
     assert (table.columns["species"], table.columns["name"]) == ("SMALLINT", "TEXT(40)")
     assert file.geometry_column("trees") == ("POINT", 3857)
-    described = json.loads(tool("ogrinfo", "-json", "-so", file, "trees"))
-    assert described["domains"]["Species"]["codedValues"] == {"1": "Oak", "2": "Lime"}
-    assert described["domains"]["Heights"]["maxValue"] == 80
-    assert all(it in json.dumps(described) for it in ["Name of the tree", "Trees of the town", "Parks & Gardens"])
+    assert all(it in tool("ogrinfo", "-so", file, "-fielddomain", "Species") for it in ["1: Oak", "2: Lime"])
+    assert "Maximum value: 80" in tool("ogrinfo", "-so", file, "-fielddomain", "Heights")
+    described = tool("ogrinfo", "-so", file, "trees")
+    assert all(it in described for it in ["domain name=Species", "Trees of the town", "Parks & Gardens"])
+    assert file.query("SELECT name FROM gpkg_data_columns WHERE column_name = 'name'") == [("Name of the tree",)]
 
 
 def test_a_reload_that_renumbers_the_rows_is_no_change(program, portal, file):

@@ -22,6 +22,25 @@ pub(super) fn cannot(path: &Path, cause: String) -> Fault {
     Fault::configuration(format!("cannot read {}: {cause}", path.display()))
 }
 
+/// Endings of the files in a folder that are tables, or have some.
+const ENDINGS: [&str; 15] = [
+    "csv",
+    "tsv",
+    "parquet",
+    "geoparquet",
+    "geojson",
+    "geojsonl",
+    "geojsons",
+    "shp",
+    "gpkg",
+    "fgb",
+    "gdb",
+    "tab",
+    "mif",
+    "zip",
+    "gz",
+];
+
 fn is_pattern(path: &Path) -> bool {
     !split_layer(path).0.exists() && path.to_string_lossy().contains(['*', '?', '['])
 }
@@ -179,6 +198,27 @@ fn files_of_dataset(directory: &Path) -> Result<Vec<PathBuf>, String> {
             }
         )),
     }
+}
+
+/// Returns the files and folders in a folder that are tables; for a file, itself. A folder with the parts of one table
+/// of Parquet is that table.
+pub(super) fn tables_in(path: &Path) -> io::Result<Vec<PathBuf>> {
+    if !path.is_dir() || extension(path) == "gdb" {
+        return Ok(vec![path.to_owned()]);
+    }
+    let mut found = Vec::new();
+    for entry in path.read_dir()? {
+        let entry = entry?;
+        let (name, inner) = (entry.file_name().display().to_string(), entry.path());
+        if name.contains('=') || name.starts_with("part-") {
+            return Ok(vec![path.to_owned()]);
+        }
+        if is_data(&name) && (inner.is_dir() || ENDINGS.contains(&&*extension(&inner))) {
+            found.push(inner);
+        }
+    }
+    found.sort();
+    Ok(found)
 }
 
 /// Returns the source of one file, or why it has none.

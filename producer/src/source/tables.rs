@@ -12,33 +12,14 @@ use super::postgis::SchemaTables;
 use super::{
     FileOptions, Source,
     database::is_database,
-    files,
+    files::{self, tables_in},
     gdal::{FileState, last_writes},
     layers,
-    names::{extension, is_data, split_layer},
+    names::{extension, split_layer},
     web::{WebDownload, is_address},
     zip,
 };
 use crate::read::Remedy;
-
-/// Endings of the files in a folder that are tables, or have some.
-const ENDINGS: [&str; 15] = [
-    "csv",
-    "tsv",
-    "parquet",
-    "geoparquet",
-    "geojson",
-    "geojsonl",
-    "geojsons",
-    "shp",
-    "gpkg",
-    "fgb",
-    "gdb",
-    "tab",
-    "mif",
-    "zip",
-    "gz",
-];
 
 /// What a user has named as an input.
 #[derive(Debug)]
@@ -386,27 +367,6 @@ impl TableSet {
             None => Ok(()),
         }
     }
-}
-
-/// Returns the files and folders in a folder that are tables; for a file, itself. A folder with the parts of one table
-/// of Parquet is that table.
-fn tables_in(path: &Path) -> std::io::Result<Vec<PathBuf>> {
-    if !path.is_dir() || extension(path) == "gdb" {
-        return Ok(vec![path.to_owned()]);
-    }
-    let mut found = Vec::new();
-    for entry in path.read_dir()? {
-        let entry = entry?;
-        let (name, inner) = (entry.file_name().display().to_string(), entry.path());
-        if name.contains('=') || name.starts_with("part-") {
-            return Ok(vec![path.to_owned()]);
-        }
-        if is_data(&name) && (inner.is_dir() || ENDINGS.contains(&&*extension(&inner))) {
-            found.push(inner);
-        }
-    }
-    found.sort();
-    Ok(found)
 }
 
 impl std::fmt::Debug for TableSet {
