@@ -126,5 +126,7 @@ def test_a_web_address_is_an_input(parcels: GeoDataFrame, monkeypatch: pytest.Mo
             address = f"http://127.0.0.1:{server.server_port}/served.gpkg"
             assert geoclaim.connect(store="store", dataset="parcels").push(address, id="parcel_id").added == 12
             assert geoclaim.connect(local="stream").publish(address, id="parcel_id").published == 12
+            with pytest.raises(geoclaim.ConfigurationError, match=r"read http://127.*it contains credentials"):
+                geoclaim.connect(store="store", dataset="parcels").push(address.replace("//", "//ann:two@"))
         finally:
             server.shutdown()

@@ -257,11 +257,6 @@ def test_credentials_stay_with_their_server(program, server):
     assert [(it.headers["Authorization"], it.query) for it in other.requests] == [(None, "signed=1")]
 
 
-def test_a_password_in_the_address_is_refused(program, server):
-    refusal(program, server.origin.replace("//", f"//ann:{SECRET}@"), code=2).says("~/.netrc")
-    assert server.requests == []
-
-
 @pytest.mark.parametrize(
     ("address", "command"),
     [
