@@ -37,12 +37,33 @@ impl PostgisLedger {
         Ok(Self { client, tables })
     }
 
+    /// Returns the source of all entries for a query: the ledger, and the last changes that stand for an
+    /// entry because a load has stored them.
+    async fn entries(&self) -> Result<String, Fault> {
+        const HAS_LOADED: &str =
+            "SELECT FROM pg_attribute WHERE attrelid = to_regclass($1) AND attname = 'loaded_at'
+          AND has_table_privilege(attrelid, 'SELECT')";
+        const WITH_LOADED: &str = "(SELECT consumer, event_id, feature_id, outcome, recorded_at FROM {geoclaim_ledger}
+          UNION ALL SELECT consumer, event_id COLLATE \"C\", feature_id COLLATE \"default\", 'applied', loaded_at FROM {geoclaim_features} AS last
+          WHERE loaded_at IS NOT NULL AND NOT EXISTS (SELECT FROM {geoclaim_ledger}
+            WHERE (consumer, event_id, feature_id) = (last.consumer, last.event_id, last.feature_id))) AS entries";
+        let changes = self.tables.table("geoclaim_features");
+        let found = self
+            .client
+            .rows("read the ledger", HAS_LOADED, &[&changes], |_: &Row| Ok(()))
+            .await?;
+        if found.is_empty() {
+            return Ok(self.tables.table("geoclaim_ledger"));
+        }
+        Ok(self.tables.sql(WITH_LOADED).to_string())
+    }
+
     async fn read(
         &self,
         condition: &str,
         parameters: &[&(dyn ToSql + Sync)],
     ) -> Result<Vec<LedgerEntry>, Fault> {
-        let ledger = self.tables.table("geoclaim_ledger");
+        let ledger = self.entries().await?;
         let sql = format!(
             "SELECT consumer, event_id, feature_id, outcome, (extract(epoch FROM recorded_at) * 1000)::bigint
              FROM {ledger} WHERE {condition}"

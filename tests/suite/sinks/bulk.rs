@@ -147,8 +147,12 @@ async fn a_loaded_event_stays_recorded_after_the_next_one(database: SinkDatabase
     };
     let first = [change("f", "1", None, 1)];
     for effect in [Effect::Applied, Effect::Duplicate] {
+        let is_first = effect == Effect::Applied;
         assert_eq!(overrule(&sink, &first).await, [effect]);
         assert_eq!(recorded().await, ["1applied"]);
+        if is_first {
+            assert_eq!(database.query("SELECT count(*) FROM geoclaim_ledger"), "0");
+        }
     }
     let mut later = [change("f", "2", None, 2), change("f", "1", None, 1)];
     (later[0].position.offset, later[1].position.offset) = (1 << 40, 1 << 41);
@@ -157,6 +161,30 @@ async fn a_loaded_event_stays_recorded_after_the_next_one(database: SinkDatabase
         [Effect::Applied, Effect::Duplicate]
     );
     assert_eq!(recorded().await, ["1applied", "2applied"]);
+
+    overrule(&sink, &[change("g", "3", None, 1)]).await;
+    let mut next = change("g", "4", None, 2);
+    next.position.offset = 1 << 42;
+    assert_eq!(apply(&sink, &[next]).await, [Effect::Applied]);
+    let events = "SELECT event_id FROM geoclaim_ledger WHERE feature_id = 'g' ORDER BY 1";
+    assert_eq!(database.query(events), "3\n4");
+}
+
+#[cfg(feature = "servers")]
+#[tokio::test(flavor = "multi_thread")]
+async fn a_load_writes_the_ledger_of_a_postgis_layer_that_an_earlier_release_has_made() {
+    let Some(database) = SinkDatabase::postgis() else {
+        return;
+    };
+    database.sink("c").await.close().await.unwrap();
+    database.query("ALTER TABLE geoclaim_features DROP COLUMN loaded_at");
+    let sink = database.sink("c").await;
+    enter(&sink, CopyPhase::Loading).await;
+    overrule(&sink, &[change("f", "1", None, 1)]).await;
+    assert_eq!(database.query("SELECT event_id FROM geoclaim_ledger"), "1");
+    let ledger = SinkUrl::from(&database.url()).ledger().await.unwrap();
+    let found = ledger.find(&LedgerKey::Event("1".into())).await.unwrap();
+    assert_eq!(found.len(), 1);
 }
 
 fn has_index(database: &SinkDatabase) -> bool {
@@ -166,7 +194,12 @@ fn has_index(database: &SinkDatabase) -> bool {
         }
         false => "SELECT count(*) FROM gpkg_extensions WHERE extension_name = 'gpkg_rtree_index'",
     };
-    database.query(find) == "1"
+    let has_index = database.query(find) == "1";
+    if database.is_postgis() {
+        let entered = "SELECT to_regclass('geoclaim_features_entered') IS NOT NULL";
+        assert_eq!(database.query(entered) == "t", has_index);
+    }
+    has_index
 }
 
 async fn the_index_is_built_after_a_load_also_after_a_killed_one(database: SinkDatabase) {

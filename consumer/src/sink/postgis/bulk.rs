@@ -1,6 +1,7 @@
 //! Writes new features with `COPY`, for a load.
 //!
-//! The rows are those that [`write`](super::write) would leave. Nothing is locked beforehand: if another
+//! The rows are those that [`write`](super::write) would leave, except that an applied event needs
+//! [no row in the ledger](super::loaded). Nothing is locked beforehand: if another
 //! writer adds one of the features meanwhile, a unique index makes `COPY` fail.
 
 use std::{collections::HashSet, fmt::Display, io::Write as _, pin::pin};
@@ -59,14 +60,22 @@ pub(super) async fn is_new(
 pub(super) async fn write(
     transaction: &Transaction<'_>,
     PreparedStatements {
-        tables, columns, ..
+        tables,
+        columns,
+        record_loaded,
+        ..
     }: &PreparedStatements,
     settings: &BatchSettings<'_>,
     batch: &[Change],
 ) -> Result<Vec<Effect>, BulkError> {
-    const CHANGES: &str = "{geoclaim_features} (consumer, feature_id, event_id, version, held, partition, record_offset,
-      record_time, near_areas, versioned, dataset)";
-    const LEDGER: &str = "{geoclaim_ledger} (consumer, event_id, feature_id, outcome)";
+    let spares_ledger = record_loaded.is_some() && settings.binding.is_some();
+    let changes = format!(
+        "{} (consumer, feature_id, event_id, version, held, partition, record_offset, record_time, near_areas,
+          versioned, dataset{})",
+        tables.table("geoclaim_features"),
+        if spares_ledger { ", loaded_at" } else { "" }
+    );
+    let ledger = tables.table("geoclaim_ledger") + " (consumer, event_id, feature_id, outcome)";
     let names = columns.iter().map(|(_, column)| quoted(&column.name));
     let features = tables.table("features");
     let features = format!(
@@ -78,7 +87,10 @@ pub(super) async fn write(
         let statement = format!("COPY {target} FROM STDIN");
         transaction.copy_in::<_, Bytes>(&statement).await
     };
-    let mut rows = CopyRows::default();
+    let mut rows = CopyRows {
+        spares_ledger,
+        ..CopyRows::default()
+    };
     let mut sink = pin!(copy(&features).await?);
     for part in batch.chunks(PART_CHANGES) {
         rows.add(part, settings, columns)
@@ -87,8 +99,11 @@ pub(super) async fn write(
             .await?;
     }
     sink.finish().await?;
-    for (target, text) in [(CHANGES, rows.changes), (LEDGER, rows.ledger)] {
-        let mut sink = pin!(copy(&tables.sql(target)).await?);
+    for (target, text) in [(changes, rows.changes), (ledger, rows.ledger)] {
+        if text.0.is_empty() {
+            continue;
+        }
+        let mut sink = pin!(copy(&target).await?);
         sink.send(text.0.into()).await?;
         sink.finish().await?;
     }
@@ -109,6 +124,8 @@ impl From<Error> for BulkError {
 /// Rows of the three tables, and the effects of their changes.
 #[derive(Default)]
 struct CopyRows {
+    /// Whether the last change of a feature stands for its row in the ledger, if that would say `applied`.
+    spares_ledger: bool,
     features: CopyText,
     changes: CopyText,
     ledger: CopyText,
@@ -141,6 +158,7 @@ impl CopyRows {
             to.state(state, encoded.wkb(place), columns);
             to.end_row();
         }
+        let outcome_of = |key| decision.outcomes.get(&key).copied().unwrap_or(CLAIMED);
         for (id, (last, event)) in &decision.last_changes {
             let to = &mut self.changes;
             to.texts([consumer, id, event]);
@@ -152,11 +170,17 @@ impl CopyRows {
             to.plain(last.near_areas);
             to.plain(Some(last.history.versions.is_of_last));
             to.plain(settings.binding.map(|binding| binding.dataset));
+            if self.spares_ledger {
+                to.text((outcome_of((*event, *id)) == CLAIMED).then_some("now"));
+            }
             to.end_row();
         }
         for change in part {
             let key = (&*change.event_id, &*change.feature_id);
-            let outcome = decision.outcomes.get(&key).unwrap_or(&CLAIMED);
+            let outcome = outcome_of(key);
+            if self.spares_ledger && outcome == CLAIMED {
+                continue;
+            }
             self.ledger.texts([consumer, key.0, key.1, outcome]);
             self.ledger.end_row();
         }

@@ -1,5 +1,9 @@
-//! Spatial index of the features. A load into an empty table does without it, because PostGIS builds
-//! it afterwards several times as fast. `geoclaim_schema.lacks_index` remembers that after a kill.
+//! Spatial index of the features, and the index by which consumers find new ones. A load into an empty
+//! table does without both, because PostgreSQL builds them afterwards several times as fast.
+//! `geoclaim_schema.lacks_index` remembers that after a kill.
+//!
+//! The unique keys stay. They keep other writers of the table right, a load appends to them in their
+//! order, and adding a primary key would have to wait for all readers.
 
 use geoclaim_common::{Fault, telemetry};
 use tokio_postgres::{Client, Error};
@@ -14,22 +18,25 @@ const CREATE: &str = "CREATE INDEX IF NOT EXISTS {features_geom} ON {features} U
 /// Gives the name of the index to one that costs nothing, unless the name is in use.
 const EMPTY: &str = "CREATE INDEX IF NOT EXISTS {features_geom} ON {features} (fid) WHERE false";
 
+const CREATE_ENTERED: &str = "CREATE INDEX IF NOT EXISTS {geoclaim_features_entered} ON {geoclaim_features} (consumer, entered)";
+
 const IS_BUILT: &str = "UPDATE {geoclaim_schema} SET lacks_index = false";
 
-fn qualified_name(tables: &LayerTables) -> String {
+fn qualified_name(tables: &LayerTables, index: &'static str) -> String {
     let schema = tables.schema().map(|schema| quoted(schema) + ".");
-    schema.unwrap_or_default() + &tables.sql("{features_geom}")
+    schema.unwrap_or_default() + &tables.sql(index)
 }
 
 /// Returns the statements that build the index anew.
 pub(super) fn rebuilding(tables: &LayerTables) -> String {
     // After the first statement, the name cannot lead to an index in a later schema of the search path.
-    let name = qualified_name(tables);
-    let [empty, create, is_built] = [EMPTY, CREATE, IS_BUILT].map(|it| tables.sql(it));
-    format!("{empty}; DROP INDEX {name}; {create}; {is_built}")
+    let name = qualified_name(tables, "{features_geom}");
+    // `lacks_index` stays, because it also stands for the other index.
+    let [empty, create] = [EMPTY, CREATE].map(|it| tables.sql(it));
+    format!("{empty}; DROP INDEX {name}; {create}")
 }
 
-/// Drops the index of an empty table. Does nothing if someone uses the table, or a privilege is missing.
+/// Drops the indexes of an empty table. Does nothing if someone uses the table, or a privilege is missing.
 pub(super) async fn defer(client: &mut Client, tables: &LayerTables) -> Result<(), Fault> {
     const IS_DUE: &str = "SELECT FROM {geoclaim_schema} WHERE NOT lacks_index
       AND NOT EXISTS (SELECT FROM {features})
@@ -38,7 +45,7 @@ pub(super) async fn defer(client: &mut Client, tables: &LayerTables) -> Result<(
         if client.query(&*tables.sql(IS_DUE), &[]).await?.is_empty() {
             return Ok(());
         }
-        let drop = format!("DROP INDEX {}", qualified_name(tables));
+        let drop = format!("DROP INDEX {}", qualified_name(tables, "{features_geom}"));
         let [version, features, create] =
             ["{geoclaim_schema}", "{features}", CREATE].map(|it| tables.sql(it));
         // Creating it once shows that this user can do so later.
@@ -46,8 +53,18 @@ pub(super) async fn defer(client: &mut Client, tables: &LayerTables) -> Result<(
             "LOCK {version}, {features} NOWAIT; {drop}; {create}; {drop};
              UPDATE {version} SET lacks_index = true"
         );
-        let transaction = client.transaction().await?;
+        let mut transaction = client.transaction().await?;
         transaction.batch_execute(&statements).await?;
+        let attempt = transaction.transaction().await?;
+        let drop_entered = format!(
+            "LOCK {} NOWAIT; DROP INDEX {}",
+            tables.table("geoclaim_features"),
+            qualified_name(tables, "{geoclaim_features_entered}")
+        );
+        match attempt.batch_execute(&drop_entered).await {
+            Ok(()) => attempt.commit().await?,
+            Err(_) => attempt.rollback().await?,
+        }
         transaction.commit().await
     };
     let deferred: Result<(), Error> = deferred.await;
@@ -57,12 +74,17 @@ pub(super) async fn defer(client: &mut Client, tables: &LayerTables) -> Result<(
     }
 }
 
-/// Creates the index if a load has dropped it.
+/// Creates the indexes if a load has dropped them.
 pub(super) async fn complete(client: &mut Client, tables: &LayerTables) -> Result<(), Fault> {
     const IS_DUE: &str = "SELECT FROM {geoclaim_schema} WHERE lacks_index";
     let completed = async {
         if client.query(&*tables.sql(IS_DUE), &[]).await?.is_empty() {
             return Ok(());
+        }
+        // In a transaction of its own, because writers take the two tables in either order.
+        let entered = client.batch_execute(&tables.sql(CREATE_ENTERED)).await;
+        if entered.is_err() {
+            return client.batch_execute(&tables.sql(CREATE)).await.and(entered);
         }
         let statements = [IS_BUILT, CREATE].map(|it| tables.sql(it)).join("; ");
         let transaction = client.transaction().await?;

@@ -33,6 +33,7 @@ mod decide;
 mod dependents;
 mod fence;
 mod index;
+mod loaded;
 mod lost_columns;
 mod notes;
 mod owners;
@@ -166,6 +167,16 @@ impl PostgisSink {
             own if own.is_empty() => Ok(()),
             own => reading::find(own, &wanted).map(drop),
         }
+    }
+
+    /// Returns the tables of a database that consumers have created; with `only`, just that one. Changes
+    /// nothing.
+    ///
+    /// # Errors
+    /// Returns an error if the database cannot be read.
+    #[doc(hidden)]
+    pub async fn layers(url: &str, only: Option<&str>) -> Result<Vec<String>, Fault> {
+        reading::names(&Database::parse(url)?.connect().await?, only).await
     }
 
     fn of(database: Database, connection: PreparedConnection, consumer: String) -> Self {

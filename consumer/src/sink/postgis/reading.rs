@@ -42,6 +42,16 @@ pub(super) async fn own_layers(client: &Client) -> Result<Vec<(String, LayerTabl
     find.await.map_err(fault_of)
 }
 
+/// Returns the names of those layers; with `only`, just that one.
+pub(super) async fn names(client: &Client, only: Option<&str>) -> Result<Vec<String>, Fault> {
+    let own = own_layers(client).await?;
+    let Some(only) = only else {
+        return Ok(own.into_iter().map(|(name, _)| name).collect());
+    };
+    let found = LayerTables::of_postgis(only).and_then(|wanted| find(own, &wanted));
+    Ok(Vec::from_iter(found.ok().map(|_| only.to_owned())))
+}
+
 /// Returns the tables of a layer with their schema, or the error that names the existing layers.
 pub(super) fn find(
     own: Vec<(String, LayerTables)>,

@@ -3,7 +3,10 @@
 use geoclaim_common::{Fault, Setting, telemetry};
 use tokio_postgres::{Client, Error, GenericClient, Transaction, error::SqlState};
 
-use super::dependents::{change_type, would_refresh};
+use super::{
+    dependents::{change_type, would_refresh},
+    loaded,
+};
 use crate::{
     postgres::{FIND_POSTGIS, cannot, fault_of},
     sink::{
@@ -173,7 +176,10 @@ pub(super) async fn prepare(
     if done == 0 {
         has_postgis(&transaction).await?;
     }
-    let migrated = migrate(&transaction, tables, done).await;
+    let mut migrated = migrate(&transaction, tables, done).await;
+    if done == 0 && migrated.is_ok() {
+        migrated = loaded::add_column(&transaction, tables).await;
+    }
     migrated.map_err(|error| cannot("create the tables", &error))?;
     let forgotten = forget_if_emptied(&transaction, tables, consumer).await;
     forgotten.map_err(|error| unusable(tables, &error))?;

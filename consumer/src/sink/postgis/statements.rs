@@ -8,7 +8,7 @@ use tokio_postgres::{Client, Statement};
 use super::{
     columns::{self, RefusedChanges},
     fence::Fence,
-    schema, upload,
+    loaded, schema, upload,
 };
 use crate::{
     postgres::{FIND_POSTGIS, fault_of},
@@ -66,6 +66,8 @@ impl PreparedConnection {
 /// Prepared statements of a connection.
 #[derive(Debug)]
 pub(super) struct PreparedStatements {
+    /// `None` if a load must write the ledger of this layer.
+    pub(super) record_loaded: Option<Statement>,
     pub(super) claim: Statement,
     pub(super) enter: Statement,
     pub(super) lock: Statement,
@@ -238,11 +240,17 @@ impl PreparedStatements {
     ) -> Result<Self, tokio_postgres::Error> {
         let prepare = |sql| async move { client.prepare(&tables.sql(sql)).await };
         let write = write_into(tables, &columns, false);
+        let record_loaded = loaded::prepare_recording(client, tables).await?;
+        let mut keep = tables.sql(KEEP).to_string();
+        if record_loaded.is_some() {
+            keep += ", loaded_at = NULL";
+        }
         Ok(Self {
+            record_loaded,
             claim: prepare(CLAIM).await?,
             enter: prepare(ENTER).await?,
             lock: prepare(LOCK).await?,
-            keep: prepare(KEEP).await?,
+            keep: client.prepare(&keep).await?,
             remove: prepare(REMOVE).await?,
             write: client.prepare(&write).await?,
             mark: prepare(MARK).await?,

@@ -1,7 +1,7 @@
 //! Writes a batch in one transaction, with a small fixed number of round trips.
 //!
-//! The isolation level is READ COMMITTED. The transaction passes the fence, and claims the events in
-//! the ledger, in order of their ids.
+//! The isolation level is READ COMMITTED. The transaction passes the fence, records the
+//! [loaded](super::loaded) events of its features, and claims its own in the ledger, each in order.
 //! A duplicate on another connection waits there until this transaction ends,
 //! and then finds its event recorded. After that, the transaction locks the rows of the features,
 //! also in order, so that two batches cannot deadlock.
@@ -68,6 +68,12 @@ pub(super) async fn apply(
     let ids: Vec<&str> = ids.into_iter().collect();
     let locking: [&(dyn ToSql + Sync); 2] = [&consumer, &ids];
     let pass = prepared.fence.pass(&transaction, consumer, binding);
+    let record_loaded = async {
+        match &prepared.record_loaded {
+            Some(record) => transaction.execute(record, &locking).await,
+            None => Ok(0),
+        }
+    };
     let claim = claim(&transaction, prepared, consumer, batch);
     let foreign = owners::foreign_entries(&transaction, prepared, (consumer, binding), &ids);
     let encode = |has_passed| match has_passed {
@@ -79,8 +85,9 @@ pub(super) async fn apply(
         WriteMode::Apply => {
             let enter = transaction.execute(&prepared.enter, &locking);
             let lock = transaction.query(&prepared.lock, &locking);
-            let (has_passed, recorded, _, locked, foreign) =
-                futures_util::try_join!(pass, claim, enter, lock, foreign).map_err(fault_of)?;
+            let (has_passed, _, recorded, _, locked, foreign) =
+                futures_util::try_join!(pass, record_loaded, claim, enter, lock, foreign)
+                    .map_err(fault_of)?;
             let written = encode(has_passed)?;
             let last_changes = last_changes(&locked).map_err(fault_of)?;
             let flaw = |place| written.flaw(place);
@@ -92,8 +99,9 @@ pub(super) async fn apply(
         WriteMode::Overrule => {
             let hold = transaction.execute(&prepared.hold, &locking);
             let stored = compare::stored_rows(&transaction, prepared, consumer, batch);
-            let (has_passed, recorded, _, mut stored, foreign) =
-                futures_util::try_join!(pass, claim, hold, stored, foreign).map_err(fault_of)?;
+            let (has_passed, _, recorded, _, mut stored, foreign) =
+                futures_util::try_join!(pass, record_loaded, claim, hold, stored, foreign)
+                    .map_err(fault_of)?;
             let written = encode(has_passed)?;
             compare::compare_values(&transaction, prepared, consumer, &written, &mut stored)
                 .await
