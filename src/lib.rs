@@ -145,7 +145,9 @@ mod typed;
 pub use {
     changes::{ChangeBatch, ChangeBatches},
     connection::Connection,
-    consume::{ConsumeJob, ConsumeStatus, Consumed, OpenConsume, Verified, VerifyJob},
+    consume::{
+        ConsumeJob, ConsumeStatus, Consumed, ConsumedLayer, OpenConsume, Verified, VerifyJob,
+    },
     maintenance::{LayerOwners, ReleaseSweep, SweptDataset, SweptReleases},
     publish::{
         ChangeCounts, Compression, DeleteLimit, FeedReceipt, FeedSender, OpenPublish, PublishJob,
@@ -194,8 +196,8 @@ pub use geoclaim_consumer::{
     resolve::{BodyBytes, BodyCache},
 };
 pub use geoclaim_producer::{
-    IdRule, Problem, ProblemKind, PublishReport, PublishSettings, Publisher, PublisherBuilder,
-    RunHistory, Source,
+    EventOrder, IdRule, Problem, ProblemKind, PublishReport, PublishSettings, Publisher,
+    PublisherBuilder, RunHistory, Source,
     read::{InputNote, NoteKind},
     source::{DecimalMark, FileOptions},
 };

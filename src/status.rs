@@ -1,4 +1,4 @@
-//! Overview of a store and its datasets. It reads manifests, and no features.
+//! Overview of a store and its datasets. Of a dataset, it reads only manifests; of a stream, also the tail.
 
 use std::collections::BTreeSet;
 
@@ -14,10 +14,13 @@ use geoclaim_common::{
 use serde::Serialize;
 
 use crate::{
-    Connection,
-    state::release::{
-        DatasetDownload, DatasetList, KeepReleases, Release, ReleaseFiles, ReleasedTable,
-        check_name, no_dataset, released,
+    Connection, StateProgress,
+    state::{
+        CurrentState, StateExtent,
+        release::{
+            DatasetDownload, DatasetList, KeepReleases, Release, ReleaseFiles, ReleasedTable,
+            check_name, no_dataset, released,
+        },
     },
     topics::blocking,
 };
@@ -35,7 +38,7 @@ pub struct StoreStatus {
     pub streams: Vec<String>,
 }
 
-/// A dataset at its latest release. Of a stream, only the name and the groups are known.
+/// A dataset at its latest release. Of a stream, only the name, the features, the extent and the groups are known.
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
 #[non_exhaustive]
 pub struct DatasetStatus {
@@ -49,9 +52,9 @@ pub struct DatasetStatus {
     pub about: About,
     /// Number of the latest release; `None` for a stream.
     pub release: Option<u64>,
-    /// Number of its features.
+    /// Number of its features; `None` for a stream without a complete state.
     pub features: Option<u64>,
-    /// West, south, east and north of all features, in WGS 84.
+    /// West, south, east and north of all features, in WGS 84. That of a stream shrinks only with its next snapshot.
     pub extent: Option<[f64; 4]>,
     /// Its reference system, such as `EPSG:2056`; `None` for a table without geometry, and for several tables.
     pub crs: Option<String>,
@@ -254,7 +257,8 @@ fn summary(release: &Release) -> ReleaseSummary {
 }
 
 impl Connection {
-    /// Describes the dataset with its kept releases, and the consumer groups of its topic. Changes nothing.
+    /// Describes the dataset with its kept releases, or the stream, and the consumer groups of its topic. Changes
+    /// nothing. To count the features of a stream, it reads the records after the last snapshot, and its index.
     ///
     /// # Errors
     /// Returns an error if there is neither a dataset nor a topic of this name, or one cannot be read.
@@ -264,10 +268,15 @@ impl Connection {
         let (store, _) = open_source(self.store_url(), self.held_store())?;
         let mut status = match DatasetStatus::of(&store, &name, 0).await? {
             Some(status) => status,
-            None if has_topic => DatasetStatus {
-                topic: name.clone(),
-                ..DatasetStatus::default()
-            },
+            None if has_topic => {
+                let extent = self.stream_extent(&store).await?;
+                DatasetStatus {
+                    topic: name.clone(),
+                    features: extent.as_ref().map(|it| it.features),
+                    extent: extent.and_then(|it| it.bbox),
+                    ..DatasetStatus::default()
+                }
+            }
             None => return Err(no_dataset(self.store_url(), Some(&name))),
         };
         if has_topic {
@@ -278,5 +287,23 @@ impl Connection {
                 .collect();
         }
         Ok(status)
+    }
+
+    /// Returns `None` for a plain topic, and if this client cannot read all of the state.
+    async fn stream_extent(&self, store: &Store) -> Result<Option<StateExtent>, Fault> {
+        let read = async {
+            let state = CurrentState::find(self, store).await?;
+            if !state.is_kept() {
+                return Ok(None);
+            }
+            state.read(&StateProgress::default(), StateExtent::of).await
+        };
+        match read.await {
+            Err(fault) if matches!(fault.kind, FaultKind::Configuration | FaultKind::Corrupt) => {
+                tracing::warn!("cannot count the features: {}", fault.one_line());
+                Ok(None)
+            }
+            extent => extent,
+        }
     }
 }

@@ -6,7 +6,7 @@
 use std::{f64::consts::TAU, io};
 
 use geoclaim::{
-    FeedReceipt, NewFeature,
+    EventOrder, FeedReceipt, NewFeature,
     geo_types::{MultiPolygon, Polygon},
 };
 use tokio::sync::mpsc;
@@ -27,7 +27,12 @@ struct Zone {
 /// Publishes the zones until the input ends, a line is wrong, or a signal comes.
 pub(crate) async fn run() -> Result<()> {
     let (job, feed) = connect()?.0.feed();
-    let job = job.create_topic(3).open().await?;
+    // A small zone does not wait for the upload of a large one.
+    let job = job
+        .order(EventOrder::Feature)
+        .create_topic(3)
+        .open()
+        .await?;
     let job = tokio::spawn(job.run_until(signalled()?));
 
     // The model blocks, so it has a thread. It waits whenever the feed does.

@@ -1,4 +1,4 @@
-//! The HTTP routes: health, metrics, and the areas of a shard. They have no authentication.
+//! The HTTP routes: health, metrics, and the areas and progress of a shard. They have no authentication.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -35,6 +35,7 @@ pub(crate) fn of(shards: Vec<Shard>, metrics: PrometheusHandle) -> Router {
         .route("/health", get(health))
         .route("/metrics", get(move |shards| render(shards, metrics)))
         .route("/shards/{name}", put(move_border))
+        .route("/shards/{name}/caught-up", get(caught_up))
         .with_state(Arc::new(shards))
 }
 
@@ -68,10 +69,7 @@ async fn move_border(
     text: String,
 ) -> (StatusCode, String) {
     let Some(shard) = shards.iter().find(|it| it.name == name) else {
-        return (
-            StatusCode::NOT_FOUND,
-            format!("no shard {name} runs here\n"),
-        );
+        return unknown(&name);
     };
     let moved = match text.parse() {
         Ok(areas) => shard.move_to(areas, text).await,
@@ -81,4 +79,20 @@ async fn move_border(
         Ok(()) => (StatusCode::ACCEPTED, format!("{name} is moving\n")),
         Err(error) => (StatusCode::SERVICE_UNAVAILABLE, format!("{error}\n")),
     }
+}
+
+/// Answers when the table has followed the last move, and has all events so far.
+async fn caught_up(State(shards): Shards, Path(name): Path<String>) -> (StatusCode, String) {
+    let Some(shard) = shards.iter().find(|it| it.name == name) else {
+        return unknown(&name);
+    };
+    match shard.caught_up().await {
+        Ok(()) => (StatusCode::OK, format!("{name} has caught up\n")),
+        Err(error) => (StatusCode::SERVICE_UNAVAILABLE, format!("{error}\n")),
+    }
+}
+
+fn unknown(name: &str) -> (StatusCode, String) {
+    let text = format!("no shard {name} runs here\n");
+    (StatusCode::NOT_FOUND, text)
 }

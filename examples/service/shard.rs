@@ -14,6 +14,9 @@ use crate::{Result, variable};
 /// Time without a poll of Kafka after which a shard counts as stuck.
 const STUCK: Duration = Duration::from_secs(120);
 
+/// Longest time for which a request waits for a shard to catch up.
+const PATIENCE: Duration = Duration::from_secs(30);
+
 pub(crate) struct Shard {
     pub(crate) name: String,
     pub(crate) status: ConsumeStatus,
@@ -70,6 +73,13 @@ impl Shard {
         self.bucket.put(&self.key, text.into()).await?;
         selection.set_areas(areas);
         Ok(())
+    }
+
+    /// Waits until the table has all that was published so far, within the latest areas.
+    pub(crate) async fn caught_up(&self) -> Result<()> {
+        let waited = tokio::time::timeout(PATIENCE, self.status.caught_up()).await;
+        let late = |_| format!("{} has not caught up yet; ask again", self.name);
+        Ok(waited.map_err(late)??)
     }
 
     /// Returns why the shard is not healthy, if it is not.

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use geoclaim_common::{Fault, FaultKind, Timestamp};
+use geoclaim_common::{Fault, FaultKind, Timestamp, limits};
 use geoclaim_consumer::ledger::LedgerReader;
 use hdrhistogram::Histogram;
 
@@ -93,6 +93,19 @@ pub(crate) async fn follow(
         }
         tokio::time::sleep(INTERVAL).await;
     }
+}
+
+/// Returns the latencies of the events whose GeoJSON is within the default inline limit.
+pub(crate) fn of_small_events(tables: &EventTables) -> Latencies {
+    let mut latencies = Latencies::default();
+    for event in tables.sent.values() {
+        if let Some(recorded) = event.recorded
+            && event.planned.bytes <= limits::INLINE_RECORD_BYTES as u64
+        {
+            latencies.record(recorded.since(event.planned.due));
+        }
+    }
+    latencies
 }
 
 /// Returns the latencies of all events, and of each second since `started`.

@@ -22,14 +22,15 @@ use geoclaim_consumer::{
     compare::FeatureReader,
     ledger::{LedgerReader, WriteLog},
 };
-use geoclaim_producer::{PublishSettings, Publisher, Source};
+use geoclaim_producer::{EventOrder, PublishSettings, Publisher, Source};
+use parking_lot::Mutex;
 use tokio::sync::mpsc;
 
 use crate::{
     ahead::{EventsAhead, ahead},
     check::check,
     deletions::{Deletion, send_all},
-    latency::{follow, summarize},
+    latency::{Latencies, follow, of_small_events, summarize},
     recording::RecordingWriter,
     report::LoadReport,
     sent::{EventTables, ExpectedState, LoadProgress, PlannedEvent, SentEvents},
@@ -73,8 +74,10 @@ pub struct LoadTarget {
 #[derive(Debug)]
 pub struct LoadTest {
     settings: LoadSettings,
+    order: EventOrder,
     target: LoadTarget,
     events: Arc<SentEvents>,
+    small_latencies: Arc<Mutex<Latencies>>,
 }
 
 impl LoadTest {
@@ -94,9 +97,23 @@ impl LoadTest {
         }
         Ok(Self {
             settings,
+            order: EventOrder::default(),
             target,
             events: Arc::default(),
+            small_latencies: Arc::default(),
         })
+    }
+
+    /// Sets the order in which the publisher sends the events. Default: [`EventOrder::Input`].
+    #[must_use]
+    pub fn order(self, order: EventOrder) -> Self {
+        Self { order, ..self }
+    }
+
+    /// Returns a function that reads the latencies of the events of up to 256 KiB, after the test.
+    pub fn small_latencies(&self) -> impl Fn() -> Latencies + Send + use<> {
+        let latencies = Arc::clone(&self.small_latencies);
+        move || latencies.lock().clone()
     }
 
     /// Returns a function that reads the progress while the test runs.
@@ -192,6 +209,7 @@ impl LoadTest {
         };
         let publisher = Publisher::builder(store, Arc::clone(&writer))
             .settings(settings)
+            .order(self.order)
             // No later run has this name, so the store need not keep its history.
             .history(geoclaim_producer::RunHistory::new(run))
             .build()?;
@@ -269,6 +287,7 @@ impl LoadTest {
             report.consume_megabytes_per_second = stored_bytes as f64 / 1e6 / consume_seconds;
         }
         report.set_latencies(&latencies);
+        *self.small_latencies.lock() = of_small_events(tables);
         report.seconds = seconds;
     }
 }

@@ -49,7 +49,7 @@ mod wkb;
 pub use history::RunHistory;
 pub use identity::IdRule;
 pub use publish::{
-    Problem, ProblemKind, PublishCounters, PublishReport, PublishSettings, Publisher,
+    EventOrder, Problem, ProblemKind, PublishCounters, PublishReport, PublishSettings, Publisher,
     PublisherBuilder, Source,
 };
 #[cfg(feature = "kafka")]

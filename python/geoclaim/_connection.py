@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import numbers
 import os
+import threading
 from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING, Any, Literal, TypeVar, Union
 
@@ -171,8 +172,8 @@ class Connection:
     def __setstate__(self, state: dict[str, Any]) -> None:
         vars(self).update(state, _topic=_native.Topic(state["_arguments"]))
 
-    def _run(self, job: _native.Job, kind: type[R]) -> R:
-        report, gap, _ = _jobs.run(job, progress=self._progress)
+    def _run(self, job: _native.Job, kind: type[R], stop: threading.Event | None = None) -> R:
+        report, gap, _ = _jobs.run(job, progress=self._progress, stop=stop)
         return _complete(kind._parse(report), gap)
 
     def _keeps_system(self, data: object, *, may_change: bool) -> bool:
@@ -470,6 +471,7 @@ class Connection:
         decimal_mark: Literal["point", "comma"] | None = None,
         text_columns: Iterable[str] = (),
         accept_row_security: bool = False,
+        order: Literal["input", "feature"] = "input",
     ) -> Published:
         """Publishes features. With a local topic or `delete_missing`, only changes are sent.
 
@@ -494,6 +496,7 @@ class Connection:
             decimal_mark: Decimal mark of the numbers in a CSV file. With it, separators of thousands are read too.
             text_columns: Columns of a CSV file that stay text although they look like numbers.
             accept_row_security: Take the rows that row-level security shows to the role as the whole table.
+            order: Order of the events. With `"feature"`, an event does not wait for the uploads of other features.
 
         Raises:
             InputError: If a row cannot be published, or missing features may not be deleted.
@@ -513,7 +516,7 @@ class Connection:
                 columns, drop_columns, input_layer, sql, geometry_columns, input_encoding, decimal_mark, text_columns
             ),
         }
-        return self._run(self._topic.publish(source, arguments), Published)
+        return self._run(self._topic.publish(source, arguments, order), Published)
 
     def delete(self, ids: str | int | Iterable[str | int]) -> Published:
         """Deletes the features with these ids. Consumers remove them from their copies."""
@@ -582,25 +585,27 @@ class Connection:
         layer: str | None = None,
         where: str | None = None,
         aoi_where: str | None = None,
+        stop: threading.Event | None = None,
     ) -> Consumed:
         """Keeps a regional copy up to date.
 
         Args:
             sink: A GeoPackage file, `postgres://USER@HOST/DATABASE`, or another sink of the command.
             aoi: Areas of the copy.
-            until_end: Return at the end of the topic. By default, the call runs until Ctrl-C.
+            until_end: Return at the end of the topic. By default, the call runs until Ctrl-C or `stop`.
             clip: Store only the part of each feature that lies in the areas.
             group: Consumer group. With Kafka, each copy needs its own. Default: `geoclaim`; locally, one for each sink.
             layer: Layer or table. Default: `features`.
             where: Filter on the properties of the features, in the text form of CQL2.
             aoi_where: Filter of the same form that chooses areas from a file.
+            stop: When another thread sets this event, the call finishes the changes in flight, and returns.
 
         Raises:
             IncompleteError: If the copy may differ from the published state.
         """
         target = {"sink": path_of(sink), "group": group, "layer": layer}
         return self._run(
-            self._topic.consume(target, area_of(aoi, clip=clip, aoi_where=aoi_where, where=where), until_end), Consumed
+            self._topic.consume(target, area_of(aoi, clip=clip, aoi_where=aoi_where, where=where), until_end), Consumed, stop
         )
 
     def verify(

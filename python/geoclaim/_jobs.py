@@ -6,6 +6,7 @@ import atexit
 import logging
 import os
 import sys
+import threading
 import time
 import weakref
 
@@ -76,11 +77,12 @@ class Running:
         self._width = len(text)
 
 
-def run(job: _native.Job, *, progress: bool) -> tuple[str, str | None, _native.Table | None]:
-    """Waits for a job. Returns its report, why it is incomplete if it is, and its features."""
+def run(job: _native.Job, *, progress: bool, stop: threading.Event | None = None) -> tuple[str, str | None, _native.Table | None]:
+    """Waits for a job, or until `stop` ends it. Returns its report, why it is incomplete if it is, and its features."""
     with Running(job, progress=progress) as running:
         while not running.has_ended():
-            pass
+            if stop is not None and stop.is_set():
+                break
     return job.result()
 
 

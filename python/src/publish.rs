@@ -8,8 +8,8 @@ use std::{
 use arrow_array::ffi_stream::RecordBatchStreamReader;
 use arrow_pyarrow::FromPyArrow as _;
 use geoclaim::{
-    Connection, DecimalMark, Fault, FaultKind, FileOptions, Problem, ProblemKind, PublishJob,
-    PublishSettings, Source, Spool,
+    Connection, DecimalMark, EventOrder, Fault, FaultKind, FileOptions, Problem, ProblemKind,
+    PublishJob, PublishSettings, Source, Spool,
     producer::source::{is_address, is_database},
     topics::blocking,
 };
@@ -162,12 +162,24 @@ pub(crate) fn limit_of(name: &str, text: Option<&str>) -> PyResult<Option<geocla
     text.map(str::parse).transpose().map_err(wrong)
 }
 
+fn order_of(name: &str) -> Result<EventOrder, Fault> {
+    match name {
+        "input" => Ok(EventOrder::Input),
+        "feature" => Ok(EventOrder::Feature),
+        _ => Err(Fault::configuration(format!(
+            "cannot use order={name:?}: it is unknown; give \"input\" or \"feature\""
+        ))),
+    }
+}
+
 pub(crate) fn start(
     connection: Connection,
     spool: Spool,
     data: &Bound<'_, PyAny>,
     arguments: PublishArguments,
+    order: &str,
 ) -> PyResult<PythonJob> {
+    let order = order_of(order).map_err(exception)?;
     let input = PythonInput::of(data)?;
     let limit = limit_of("max_delete", arguments.max_delete.as_deref())?;
     let options = arguments.file_options().map_err(exception)?;
@@ -186,7 +198,10 @@ pub(crate) fn start(
                 .into_iter()
                 .map(|it| arguments.with_chosen_columns(it)),
         );
-        let mut job = connection.publish(sources).settings(settings(spool));
+        let mut job = connection
+            .publish(sources)
+            .settings(settings(spool))
+            .order(order);
         job = arguments.id.into_iter().fold(job, PublishJob::id_property);
         job = limit.into_iter().fold(job, PublishJob::max_delete);
         job = arguments

@@ -3,8 +3,8 @@
 use std::{collections::BTreeMap, path::PathBuf};
 
 use geoclaim::{
-    AreaSet, Connection, ConsumeJob, ConsumeSettings, ExportFormat, Fault, PullJob, ReadJob,
-    ReadReport, ReleaseChoice, RowOrder, Spool,
+    AreaSet, Connection, ConsumeJob, ConsumeReport, ConsumeSettings, ConsumedLayer, ExportFormat,
+    Fault, PullJob, ReadJob, ReadReport, ReleaseChoice, RowOrder, Spool,
     consumer::areas::AreaForms,
     kafka::{KafkaProperties, KafkaSettings},
 };
@@ -263,8 +263,19 @@ impl PythonTopic {
         })
     }
 
-    fn publish(&self, data: &Bound<'_, PyAny>, arguments: PublishArguments) -> PyResult<PythonJob> {
-        publish::start(self.connection()?, self.spool.clone(), data, arguments)
+    fn publish(
+        &self,
+        data: &Bound<'_, PyAny>,
+        arguments: PublishArguments,
+        order: &str,
+    ) -> PyResult<PythonJob> {
+        publish::start(
+            self.connection()?,
+            self.spool.clone(),
+            data,
+            arguments,
+            order,
+        )
     }
 
     fn push(
@@ -324,10 +335,12 @@ impl PythonTopic {
         let dataset = self.topic.is_some().then(|| self.dataset()).transpose()?;
         let store = self.store.clone();
         PythonJob::start(async move |control| match (copy, dataset) {
-            (Some(copy), _) => outcome(
-                &serde_json::json!({ "layers": control.run(PullJob::of_copy(&*copy).status()).await? }),
-                None,
-            ),
+            (Some(copy), _) => {
+                let layers = control.run(PullJob::of_copy(&*copy).status()).await?;
+                let consumed = control.run(ConsumedLayer::all(&*copy, None)).await?;
+                let report = serde_json::json!({ "layers": layers, "consumed_layers": consumed });
+                outcome(&report, None)
+            }
             (None, Some(dataset)) => outcome(&control.run(dataset.status()).await?, None),
             (None, None) => outcome(&control.run(geoclaim::StoreStatus::of(&store)).await?, None),
         })
@@ -478,7 +491,15 @@ fn of_read(report: &ReadReport) -> PyResult<JobOutcome> {
 
 async fn consume(job: ConsumeJob, until_end: bool, control: &JobControl) -> PyResult<JobOutcome> {
     let job = if until_end { job.until_end() } else { job };
-    let job = control.run(job.open()).await?;
+    let job = match control.run(job.open()).await {
+        // Being stopped is the usual end of a job that has no other, also before its first event.
+        Err(_) if control.is_stopped() && !until_end => {
+            let mut report = serde_json::json!(ConsumeReport::default());
+            report["other_owners"] = serde_json::json!([]);
+            return outcome(&report, None);
+        }
+        opened => opened?,
+    };
     let status = job.status();
     control.show(move || match status.state().is_busy() {
         true => status.state().to_string(),
@@ -487,7 +508,9 @@ async fn consume(job: ConsumeJob, until_end: bool, control: &JobControl) -> PyRe
     let consumed = job.run_until(control.stopped()).await.map_err(exception)?;
     let failed = consumed.report.dead_lettered + consumed.report.rejected;
     let gap = consumed.gap.map(|gap| with_arguments(&gap.to_string()));
+    let stopped = "the call was stopped before the end of the topic; repeat it";
     let gap = gap
+        .or_else(|| consumed.interrupted.then(|| stopped.to_owned()))
         .unwrap_or_else(|| format!("{failed} events were dead-lettered or rejected; see the log"));
     let gap = format!("cannot apply all changes: {gap}");
     let mut report = serde_json::json!(consumed.report);

@@ -7,6 +7,9 @@ import signal
 import sqlite3
 import subprocess
 import sys
+import threading
+import time
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import geopandas
@@ -134,6 +137,31 @@ def test_a_waiting_call_shows_progress_lets_threads_run_and_ends_on_ctrl_c(
             process.send_signal(signal.SIGINT)
             assert "KeyboardInterrupt" in process.communicate(timeout=120)[1]
     assert topic.verify("a.gpkg")
+
+
+def test_an_event_stops_a_consumer_in_a_thread(topic: geoclaim.Connection, parcels: geopandas.GeoDataFrame) -> None:
+    assert topic.publish(parcels, id="parcel_id", order="feature").published == len(parcels)
+    with pytest.raises(geoclaim.ConfigurationError, match="order="):
+        topic.publish(parcels, id="parcel_id", order="any")  # type: ignore[arg-type]
+    stop = threading.Event()
+
+    def rows() -> list[int]:
+        try:
+            return [it["rows"] for it in topic.status("a.gpkg")["consumed_layers"]]
+        except geoclaim.Error:
+            # The consumer is creating the file.
+            return []
+
+    with ThreadPoolExecutor() as threads:
+        running = threads.submit(topic.consume, "a.gpkg", ALPS, stop=stop)
+        deadline = time.monotonic() + 120
+        while rows() != [6] and not running.done() and time.monotonic() < deadline:
+            time.sleep(0.05)
+        has_waited = not running.done()
+        stop.set()
+        assert (has_waited, running.result(timeout=120).applied) == (True, 6)
+    assert topic.verify("a.gpkg", ALPS)
+    assert topic.consume("a.gpkg", ALPS, stop=stop).applied == 0
 
 
 def test_verify_finds_and_repairs_an_edit_and_agrees_with_the_command(

@@ -5,9 +5,9 @@ use std::{
     time::Duration,
 };
 
-use geoclaim_common::{FaultKind, FeatureFilter, telemetry};
+use geoclaim_common::{Fault, FaultKind, FeatureFilter, telemetry};
 use geoclaim_consumer::areas::{AreaSet, LiveAreas, watch::Reload};
-use tokio::sync::Notify;
+use tokio::sync::{Notify, watch};
 
 use super::{ConsumeJob, filter::FilterGuard};
 use crate::{Notice, SelectionHandle, areas_file::reload_chosen, notice::NoticeList};
@@ -21,6 +21,8 @@ pub(super) struct LiveSelection {
     pub(super) areas: Arc<LiveAreas>,
     pub(super) changed: Notify,
     handle: SelectionHandle,
+    /// Version of the handle that was judged last, and why it was refused, if it was.
+    judged: watch::Sender<Option<(u64, Option<Fault>)>>,
     file: Option<(PathBuf, Option<FeatureFilter>)>,
     /// `None` if the selection cannot change.
     guard: Option<Arc<FilterGuard>>,
@@ -36,6 +38,7 @@ impl LiveSelection {
             areas: Arc::new(LiveAreas::sharing(Arc::clone(&job.areas))),
             changed: Notify::new(),
             handle: job.selection.clone().unwrap_or_else(own),
+            judged: watch::Sender::new(None),
             file: job.areas_file.clone().zip(Some(job.areas_filter.clone())),
             guard: job.guard.clone().filter(|_| can_change),
             first_filter: job.filter.clone(),
@@ -47,6 +50,21 @@ impl LiveSelection {
         let latest = self.areas.now();
         let digests = |areas: &AreaSet| BTreeSet::from_iter(areas.digests().iter().copied());
         !std::ptr::eq(&*latest, used) && digests(&latest) != digests(used)
+    }
+
+    /// Waits until the job has taken what the handle has now.
+    ///
+    /// # Errors
+    /// Returns why the job has kept its selection instead.
+    pub(super) async fn taken(&self) -> Result<(), Fault> {
+        if self.guard.is_none() {
+            return Ok(());
+        }
+        let version = self.handle.now().version;
+        let mut judged = self.judged.subscribe();
+        let latest = judged.wait_for(|it| it.as_ref().is_some_and(|it| it.0 >= version));
+        let refusal = latest.await.ok().and_then(|it| it.as_ref()?.1.clone());
+        refusal.map_or(Ok(()), Err)
     }
 
     /// Keeps the selection up to date.
@@ -84,6 +102,7 @@ impl LiveSelection {
                 true => Ok(self.areas.now().filter().cloned()),
                 false => guard.adopt(filter.clone()).await,
             };
+            let refusal = fitted.as_ref().err().cloned();
             match fitted {
                 Ok(fitted) => {
                     used = filter;
@@ -99,6 +118,7 @@ impl LiveSelection {
                     cause: fault.one_line(),
                 }),
             }
+            self.judged.send_replace(Some((wanted.version, refusal)));
             failures = 0;
             change.await;
         }

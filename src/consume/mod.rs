@@ -3,6 +3,7 @@
 //! A job repeats three things: `facts.rs` reads the log, the manifest, the group and the sink; `plan.rs`
 //! decides the next step from them; and `run.rs` takes that step, with `steps.rs`.
 
+mod catch_up;
 mod explain;
 mod facts;
 mod filter;
@@ -10,12 +11,14 @@ mod gaps;
 mod input;
 #[cfg(feature = "kafka")]
 mod kafka_topics;
+mod layers;
 mod live;
 mod loads;
 mod names;
 mod open;
 mod parts;
 mod plan;
+mod questions;
 mod replayed;
 mod run;
 mod start;
@@ -41,6 +44,7 @@ use crate::{
     changes::HeldFeatures,
     sink::{SinkOptions, SinkUrl},
 };
+pub use layers::ConsumedLayer;
 pub use run::OpenConsume;
 pub use status::{ConsumeStatus, Consumed};
 pub use verify::{Verified, VerifyJob};

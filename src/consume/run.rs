@@ -16,11 +16,13 @@ use geoclaim_consumer::{Bookmarks, ConsumerBuilder, DeadLetters};
 use tokio::sync::watch;
 
 use super::{
+    catch_up,
     facts::OtherBookmarks,
     gaps::GapWatch,
     live::LiveSelection,
     parts::JobParts,
     plan::{Reading, Step},
+    questions::QuestionsEnd,
     start::RunStart,
     status::{ConsumeStatus, Consumed},
 };
@@ -55,6 +57,7 @@ pub struct OpenConsume {
     parts: JobParts,
     start: RunStart,
     first: Step,
+    _questions: QuestionsEnd,
 }
 
 /// What can end a run from outside.
@@ -96,6 +99,7 @@ impl OpenConsume {
         }
         let (start, first) = prepare(&parts, start).await?;
         Ok(Self {
+            _questions: QuestionsEnd(parts.status.copy.questions.clone()),
             parts,
             start,
             first,
@@ -411,6 +415,11 @@ impl OpenConsume {
             pending::<Infallible>().await
         };
         let gap = OptionFuture::from(self.start.gaps.as_deref().map(GapWatch::gap));
+        let answering = Box::pin(catch_up::answer(
+            &self.parts,
+            &self.start,
+            &control.selection,
+        ));
         let mut interruption = None;
         let stop = async {
             tokio::select! {
@@ -418,6 +427,7 @@ impl OpenConsume {
                 Some(()) = gap => interruption = Some(Step::Restart),
                 () = outdated => interruption = Some(Step::Restart),
                 found = self.watch(), if !self.parts.has_end() => interruption = Some(found),
+                found = answering, if !self.parts.has_end() => interruption = Some(found),
                 never = waiting => match never {},
             }
         };

@@ -16,6 +16,7 @@ use geoclaim_common::{
 use geoclaim_consumer::{ConsumeCounters, ConsumeReport, Omissions};
 use parking_lot::Mutex;
 
+use super::questions::CatchUpQuestions;
 use crate::{Connection, CopyGap, Notice, StateProgress, notice::NoticeList};
 
 /// Result of a consume job. The copy can be incomplete although the job has no error, so
@@ -90,6 +91,9 @@ pub struct ConsumeStatus {
 #[derive(Debug, Default)]
 pub(super) struct CopyHealth {
     gap: Mutex<Option<CopyGap>>,
+    /// Whether a load has yet to tell if the copy is right.
+    is_unchecked: AtomicBool,
+    pub(super) questions: CatchUpQuestions,
     /// Whether the job is between two runs of its engine, and polls no broker.
     pub(super) is_paused: AtomicBool,
     pub(super) gauges: JobGauges,
@@ -100,6 +104,9 @@ impl ConsumeStatus {
     pub(super) fn show(&self, gap: Option<CopyGap>, is_unchecked: bool) {
         let incomplete = f64::from(gap.is_some() || is_unchecked);
         self.copy.gauges.set_in_max(COPY_INCOMPLETE, incomplete);
+        self.copy
+            .is_unchecked
+            .store(is_unchecked, Ordering::Relaxed);
         if is_unchecked {
             return;
         }
@@ -107,6 +114,22 @@ impl ConsumeStatus {
         if let Some(cause) = gap.filter(|_| gap != before) {
             self.notices.give(Notice::IncompleteCopy { cause });
         }
+    }
+
+    pub(super) fn is_unchecked(&self) -> bool {
+        self.copy.is_unchecked.load(Ordering::Relaxed)
+    }
+
+    /// Waits until the copy has all that was published before this call, for the selection that was
+    /// [set](crate::SelectionHandle) before it or a later one. So a service can tell when a moved border has
+    /// caught up. It waits through an outage; to limit that, drop the future.
+    ///
+    /// # Errors
+    /// - [`FaultKind::Missing`] if the copy has a [gap](Consumed::gap).
+    /// - [`FaultKind::Configuration`] if the job has refused the selection, or if its sink keeps no position.
+    /// - [`FaultKind::Fenced`] if the job ends first. A job that has an end gives no other answer.
+    pub async fn caught_up(&self) -> Result<(), Fault> {
+        self.copy.questions.ask().await
     }
 
     /// Returns the progress of reading the state of the topic.

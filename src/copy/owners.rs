@@ -156,7 +156,7 @@ fn place_of(connection: &Connection) -> i64 {
 /// Owner of a layer, with what the layer tells about its topic.
 pub(crate) struct KnownOwner {
     /// Has only the bookmarks in that topic.
-    stored: StoredOwner,
+    pub(crate) stored: StoredOwner,
     /// Texts are empty if they are unknown.
     origin: CopyOrigin,
 }
@@ -202,7 +202,7 @@ impl KnownOwner {
     }
 
     /// Returns the name of its topic, if the layer has it.
-    fn topic(&self) -> Option<&str> {
+    pub(crate) fn topic(&self) -> Option<&str> {
         let stamped = Some(&*self.origin.topic).filter(|topic| !topic.is_empty());
         stamped.or(self.topics().min().map(|(name, _)| name))
     }

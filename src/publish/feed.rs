@@ -17,7 +17,7 @@ const QUEUED_BYTES: u64 = 8 << 20;
 /// Sends the events of a live feed to its job. Made by [`Connection::feed`].
 ///
 /// Clones send to the same job, which ends when all of them are dropped. Events are published in the order
-/// in which they are accepted.
+/// in which they are accepted, unless the job has another [order](PublishJob::order).
 #[derive(Clone, Debug)]
 pub struct FeedSender {
     events: mpsc::Sender<FeedEvent>,
@@ -102,6 +102,9 @@ impl FeedSender {
 
 impl FeedReceipt {
     /// Waits until the store has the body, and the topic has acknowledged the envelope.
+    ///
+    /// With [`EventOrder::Feature`](crate::EventOrder::Feature), also waits until each earlier event is
+    /// durable or has failed. So no receipt is ahead of an unsent event, although consumers can be.
     ///
     /// # Errors
     /// [`FaultKind::Malformed`] if the feature is invalid. After any other error, the event may or may not

@@ -14,7 +14,9 @@ mod upkeep;
 use std::{fmt, sync::Arc};
 
 use geoclaim_common::Fault;
-use geoclaim_producer::{IdRule, Problem, PublishSettings, Source, publish::feed::FeedEvent};
+use geoclaim_producer::{
+    EventOrder, IdRule, Problem, PublishSettings, Source, publish::feed::FeedEvent,
+};
 use parking_lot::Mutex;
 
 use crate::{Connection, JobFuture};
@@ -74,6 +76,7 @@ pub struct PublishJob {
     connection: Connection,
     input: JobInput,
     settings: PublishSettings,
+    order: EventOrder,
     run: Option<String>,
     id_rule: Option<IdRule>,
     compression: Option<Compression>,
@@ -114,6 +117,7 @@ impl PublishJob {
             connection: connection.clone(),
             input,
             settings: PublishSettings::default(),
+            order: EventOrder::default(),
             run: None,
             id_rule: None,
             compression: None,
@@ -198,6 +202,13 @@ impl PublishJob {
     /// Only compares the sources with the state of the topic. Sends, stores and creates nothing.
     pub fn dry_run(mut self) -> Self {
         self.is_dry_run = true;
+        self
+    }
+
+    /// Sets the order in which events are sent. With [`EventOrder::Feature`], a small event does not wait for
+    /// the upload of another feature; a job that reads a topic refuses that. Default: [`EventOrder::Input`].
+    pub fn order(mut self, order: EventOrder) -> Self {
+        self.order = order;
         self
     }
 

@@ -115,6 +115,7 @@ impl PublishJob {
         };
         let publisher = Publisher::builder(store, Arc::clone(&deletions.writer))
             .settings(settings)
+            .order(self.order)
             .history(history)
             .without_registration();
         let publisher = match &gate {

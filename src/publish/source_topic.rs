@@ -4,7 +4,9 @@ use geoclaim_common::{
     Fault, Setting,
     kafka::{DEFAULT_MESSAGE_BYTES, KafkaTopic, TransactionalWriter, readable_partitions},
 };
-use geoclaim_producer::{IdRule, PublishReport, Publisher, publish::from_topic::FeatureTopic};
+use geoclaim_producer::{
+    EventOrder, IdRule, PublishReport, Publisher, publish::from_topic::FeatureTopic,
+};
 
 use super::{JobInput, PublishJob};
 use crate::{
@@ -128,6 +130,10 @@ impl SourceTopic {
         if *job.id_rule.as_ref().unwrap_or(&job.settings.id_rule) == IdRule::Index {
             let why = " with the index as the id: the first feature of each record would have the id 0; take the id from a property, or from the content";
             return cannot(why, Setting::IdRule);
+        }
+        if job.order != EventOrder::Input {
+            let why = " in the order of each feature: an envelope is committed with the offset of its record, so it cannot pass another one; keep the order of the input";
+            return cannot(why, Setting::Topic);
         }
         if job.is_dry_run {
             let why = " as a dry run: a topic is a feed, which is not compared with the state; publish files instead";

@@ -11,6 +11,7 @@ use tokio::sync::watch;
 /// Pass it to [`ConsumeJob::selection`](crate::ConsumeJob::selection) or
 /// [`PullJob::selection`](crate::PullJob::selection). Clones are the same handle, and any task or thread
 /// can use them. A change returns at once; a busy job skips to the latest one.
+/// [`ConsumeStatus::caught_up`](crate::ConsumeStatus::caught_up) tells when a copy has followed.
 ///
 /// ```no_run
 /// # async fn shard(zones: geoclaim::Connection) -> Result<(), geoclaim::Fault> {
@@ -29,6 +30,8 @@ pub(crate) struct WantedSelection {
     pub(crate) areas: Arc<AreaSet>,
     /// `None` while each job keeps its own filter.
     pub(crate) filter: Option<Option<FeatureFilter>>,
+    /// Number of changes so far.
+    pub(crate) version: u64,
 }
 
 impl SelectionHandle {
@@ -38,8 +41,11 @@ impl SelectionHandle {
     }
 
     pub(crate) fn sharing(areas: Arc<AreaSet>) -> Self {
-        let filter = None;
-        Self(watch::Sender::new(WantedSelection { areas, filter }))
+        Self(watch::Sender::new(WantedSelection {
+            areas,
+            filter: None,
+            version: 0,
+        }))
     }
 
     /// Returns the areas that were set last.
@@ -53,19 +59,28 @@ impl SelectionHandle {
     }
 
     pub(crate) fn share_areas(&self, areas: Arc<AreaSet>) {
-        self.0.send_modify(|wanted| wanted.areas = areas);
+        self.change(|wanted| wanted.areas = areas);
     }
 
     /// Replaces the filter; `None` removes it. If it does not fit the columns of a dataset, a running job
     /// keeps its selection, and gives a [`Notice`](crate::Notice), also for new areas, until the filter is replaced.
     pub fn set_filter(&self, filter: Option<FeatureFilter>) {
-        self.0.send_modify(|wanted| wanted.filter = Some(filter));
+        self.change(|wanted| wanted.filter = Some(filter));
     }
 
     /// Replaces both in one step, so that no job uses the new areas with the old filter.
     pub fn set(&self, areas: AreaSet, filter: Option<FeatureFilter>) {
-        let (areas, filter) = (Arc::new(areas), Some(filter));
-        self.0.send_replace(WantedSelection { areas, filter });
+        self.change(|wanted| {
+            wanted.areas = Arc::new(areas);
+            wanted.filter = Some(filter);
+        });
+    }
+
+    fn change(&self, change: impl FnOnce(&mut WantedSelection)) {
+        self.0.send_modify(|wanted| {
+            change(wanted);
+            wanted.version += 1;
+        });
     }
 
     pub(crate) fn now(&self) -> WantedSelection {

@@ -80,6 +80,21 @@ impl SinkUrl {
         }
     }
 
+    /// Returns the layers that consumers have created; with `only`, just that one. Changes nothing.
+    #[cfg_attr(not(feature = "postgis"), allow(clippy::unused_async))]
+    pub(crate) async fn consumed_layers(&self, only: Option<&str>) -> Result<Vec<String>, Fault> {
+        match self {
+            #[cfg(feature = "gpkg")]
+            Self::GeoPackage(file) if std::path::Path::new(file).exists() => {
+                check_file(file.as_ref())?;
+                GeoPackageSink::layers(file.as_ref(), only)
+            }
+            #[cfg(feature = "postgis")]
+            Self::Postgis(url) => PostgisSink::layers(url, only).await,
+            _ => Ok(Vec::new()),
+        }
+    }
+
     /// Opens the sink.
     pub(crate) async fn open(
         &self,

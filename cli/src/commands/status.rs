@@ -3,7 +3,9 @@
 use std::process::ExitCode;
 
 use clap::Args;
-use geoclaim::{DatasetDownload, DatasetStatus, LayerStatus, PullJob, StoreStatus, sink::SinkUrl};
+use geoclaim::{
+    ConsumedLayer, DatasetDownload, DatasetStatus, LayerStatus, PullJob, StoreStatus, sink::SinkUrl,
+};
 use serde_json::json;
 
 use crate::{
@@ -14,7 +16,7 @@ use crate::{
 
 #[derive(Debug, Args)]
 pub(crate) struct StatusArgs {
-    /// Describe the pulled layers of this copy, instead of a store: FILE.gpkg or postgres://USER@HOST/DATABASE
+    /// Describe the layers of this copy, instead of a store: FILE.gpkg or postgres://USER@HOST/DATABASE
     #[arg(value_name = "COPY", group = "copies")]
     copy: Option<SinkUrl>,
     /// The copy, as an option
@@ -32,19 +34,27 @@ pub(crate) struct StatusArgs {
 pub(crate) async fn run(args: StatusArgs) -> Result<ExitCode, Failure> {
     let is_json = args.report.is_json();
     if let Some(copy) = args.copy.or(args.sink) {
-        let layers = PullJob::of_copy(copy)
-            .given(args.connection.optional_store(), PullJob::store_once)
-            .given(args.layer, PullJob::layer)
-            .status()
-            .await?;
-        if layers.is_empty() {
+        let consumed = ConsumedLayer::all(copy.clone(), args.layer.as_deref()).await?;
+        // A pull refuses to look at a layer of a consumer.
+        let layers = if args.layer.is_some() && !consumed.is_empty() {
+            Vec::new()
+        } else {
+            PullJob::of_copy(copy)
+                .given(args.connection.optional_store(), PullJob::store_once)
+                .given(args.layer, PullJob::layer)
+                .status()
+                .await?
+        };
+        if layers.is_empty() && consumed.is_empty() {
             return Err(Failure::misuse(
-                "cannot describe the copy: it does not exist, or has no such pulled layer; check the names; for a layer of consume, use verify or owners",
+                "cannot describe the copy: it does not exist, or has no such layer of pull or consume; check the names",
             ));
         }
-        match is_json {
-            true => output::json(&json!({ "layers": layers }))?,
-            false => layers.iter().for_each(print_layer),
+        if is_json {
+            output::json(&json!({ "layers": layers, "consumed_layers": consumed }))?;
+        } else {
+            layers.iter().for_each(print_layer);
+            consumed.iter().for_each(print_consumed);
         }
     } else if args.connection.given_topic().is_some() {
         let dataset = args.connection.connect_to_dataset()?.status().await?;
@@ -76,7 +86,15 @@ fn print_store(store: &StoreStatus) {
 fn print_heading(dataset: &DatasetStatus) {
     let name = output::strong(one_line(&dataset.topic));
     let Some(latest) = dataset.releases.first() else {
-        return output::line(&format!("{name}: a stream, which has no releases"));
+        let features = dataset
+            .features
+            .map(|it| output::counted(it, "feature", "features"));
+        return output::line(&match features {
+            Some(features) => format!("{name}: a stream with {features}{}", within(dataset)),
+            None => format!(
+                "{name}: a stream without a complete state, so its features are not counted"
+            ),
+        });
     };
     let features = output::counted(latest.features, "feature", "features");
     let size = output::bytes(dataset.bytes + dataset.body_bytes);
@@ -100,16 +118,16 @@ pub(super) fn print_offer(page: Option<&str>, downloads: &[DatasetDownload]) {
     }
 }
 
+/// Returns the extent as the end of a line.
+fn within(table: &DatasetStatus) -> String {
+    let edges = table.extent.map(|it| it.map(|edge| format!("{edge:.4}")));
+    edges.map_or(String::new(), |it| format!(", within {}", it.join(",")))
+}
+
 fn print_table(table: &DatasetStatus, indent: &str) {
     let kind = one_line(table.geometry_type.as_deref().unwrap_or("any type"));
-    let extent = table
-        .extent
-        .map(|it| format!(", within {}", it.map(|edge| format!("{edge:.4}")).join(",")));
     output::line(&match &table.crs {
-        Some(crs) => format!(
-            "{indent}geometry: {kind} in {crs}{}",
-            extent.unwrap_or_default()
-        ),
+        Some(crs) => format!("{indent}geometry: {kind} in {crs}{}", within(table)),
         None => format!("{indent}geometry: none"),
     });
     output::line(&format!("{indent}columns:"));
@@ -169,6 +187,30 @@ fn print_dataset(dataset: &DatasetStatus) {
             one_line(&it.group),
             output::counted(it.lag, "event", "events")
         ));
+    }
+}
+
+fn print_consumed(copy: &ConsumedLayer) {
+    let topic = copy.topic.as_deref().map(one_line);
+    output::line(&format!(
+        "{}: {} of {}",
+        output::strong(one_line(&copy.layer)),
+        output::counted(copy.rows, "row", "rows"),
+        topic.map_or("a stream".to_owned(), |it| format!("the stream {it}"))
+    ));
+    output::line(&format!("  consumer: {}", one_line(&copy.consumer)));
+    if let Some(phase) = &copy.phase {
+        let meaning = match &**phase {
+            "current" => "right up to its position",
+            "loading" => "a consumer compares it with the stream, or was killed while it did",
+            _ => "it may differ from the stream; run consume",
+        };
+        output::line(&format!("  phase: {phase} ({meaning})"));
+    }
+    if !copy.offsets.is_empty() {
+        let offsets = copy.offsets.iter();
+        let offsets = Vec::from_iter(offsets.map(|(id, next)| format!("{id}:{next}")));
+        output::line(&format!("  next offsets: {}", offsets.join(", ")));
     }
 }
 

@@ -6,7 +6,7 @@ use geoclaim_common::{
     Clock, Fault, clock::SystemClock, retention::listed_name, store::Store, stream::EnvelopeWriter,
 };
 
-use super::{EventGate, Problem, PublishCounters, PublishSettings, Publisher};
+use super::{EventGate, EventOrder, Problem, PublishCounters, PublishSettings, Publisher};
 use crate::history::RunHistory;
 
 /// Builder for a [`Publisher`]. Made by [`Publisher::builder`].
@@ -15,6 +15,7 @@ pub struct PublisherBuilder {
     store: Store,
     writer: Arc<dyn EnvelopeWriter>,
     settings: PublishSettings,
+    order: EventOrder,
     history: Option<RunHistory>,
     gate: Option<Arc<dyn EventGate>>,
     registers_topic: bool,
@@ -29,6 +30,7 @@ impl PublisherBuilder {
             store,
             writer,
             settings: PublishSettings::default(),
+            order: EventOrder::default(),
             history: None,
             gate: None,
             registers_topic: true,
@@ -42,6 +44,13 @@ impl PublisherBuilder {
     /// [`PublishSettings::default`].
     pub fn settings(mut self, settings: PublishSettings) -> Self {
         self.settings = settings;
+        self
+    }
+
+    /// Sets the order in which events are sent. The features of a topic always keep their order. Default:
+    /// [`EventOrder::Input`].
+    pub fn order(mut self, order: EventOrder) -> Self {
+        self.order = order;
         self
     }
 
@@ -98,6 +107,7 @@ impl PublisherBuilder {
             history: self.history,
             gate: self.gate,
             settings,
+            order: self.order,
             listed_as: name.map(|name| listed_name(name, topic.cluster.as_deref())),
             topic: topic.name,
             store: self.store,

@@ -1,4 +1,4 @@
-//! Publishes the events of one run in the order of the input, and waits for their deliveries.
+//! Publishes the events of one run in their order, and waits for their deliveries.
 
 use std::{collections::HashSet, future::Future, pin::pin, sync::Arc, time::Duration};
 
@@ -18,11 +18,13 @@ use tokio::{
 };
 
 use super::{
-    DRAIN, GateDecision, Publisher,
-    event::{Prepared, PreparedEvent, UnpublishedEvent},
-    feed::{FeedInput, FeedReply},
+    DRAIN, EventOrder, GateDecision, Publisher,
+    event::{PreparedEvent, UnpublishedEvent},
+    feed::FeedInput,
     input::InputItem,
+    lanes::{FeatureLanes, ReleasedEvent},
     prepare::record_of,
+    receipts::{FeedReply, HeldReceipts},
     report::{ProblemKind, add},
 };
 use crate::{
@@ -44,6 +46,7 @@ pub(super) struct PublishRun<'a> {
     skipped: u64,
     /// Features with an event that was not published. Their later events are not sent.
     held_back: HashSet<String>,
+    receipts: HeldReceipts,
     deliveries: FuturesUnordered<BoxFuture<'static, Option<DeliveryOutcome>>>,
     /// Time since the last acknowledgement of a record.
     unacknowledged: Stopwatch,
@@ -62,19 +65,31 @@ pub(super) struct DeliveryOutcome {
     outcome: Result<Result<(), Fault>, Fault>,
 }
 
-/// Prepares the input concurrently, and returns the events in its order. This is not a method,
+/// Prepares the input concurrently, and returns the events in the order of sending. This is not a method,
 /// because the compiler then cannot prove that a run is `Send`.
 fn prepared<'a>(
     publisher: &'a Publisher,
     putter: &'a Arc<Putter>,
     input: mpsc::Receiver<InputItem>,
     shutdown: impl Future<Output = ()>,
-) -> impl Stream<Item = (Prepared, Option<FeedReply>)> {
-    Arc::new(publisher.clone())
-        .measured(input, shutdown)
-        .map(move |item| publisher.complete(item, putter))
-        .buffered(publisher.settings.concurrency)
-        .map(|event| (event, None))
+) -> impl Stream<Item = ReleasedEvent> {
+    let shared = Arc::new(publisher.clone());
+    let measured = Arc::clone(&shared).measured(input, shutdown);
+    let concurrency = publisher.settings.concurrency;
+    match publisher.order {
+        EventOrder::Input => measured
+            .map(move |item| publisher.complete(item, putter))
+            .buffered(concurrency)
+            .map(|event| (event, None))
+            .left_stream(),
+        EventOrder::Feature => {
+            let identified = measured
+                .map(move |item| shared.identify(item, putter))
+                .buffered(concurrency)
+                .map(|event| (event, None));
+            FeatureLanes::new(identified, concurrency).right_stream()
+        }
+    }
 }
 
 impl<'a> PublishRun<'a> {
@@ -92,6 +107,7 @@ impl<'a> PublishRun<'a> {
             history,
             skipped: 0,
             held_back,
+            receipts: HeldReceipts::default(),
             deliveries,
             unacknowledged,
             stopped: None,
@@ -132,7 +148,7 @@ impl<'a> PublishRun<'a> {
         }
     }
 
-    async fn send_all(&mut self, ready: impl Stream<Item = (Prepared, Option<FeedReply>)>) {
+    async fn send_all(&mut self, ready: impl Stream<Item = ReleasedEvent>) {
         let mut ready = pin!(ready);
         while self.stopped.is_none() {
             tokio::select! {
@@ -164,7 +180,7 @@ impl<'a> PublishRun<'a> {
 
     /// Sends the record of an event. First checks its body again if the last check expires before
     /// the delivery can end.
-    async fn send(&mut self, event: Box<PreparedEvent>, reply: Option<FeedReply>) {
+    async fn send(&mut self, event: Box<PreparedEvent>, mut reply: Option<FeedReply>) {
         let PreparedEvent {
             source,
             place,
@@ -183,6 +199,9 @@ impl<'a> PublishRun<'a> {
                 publisher.unready(&source, place, problem, Some(envelope.feature_id)),
                 reply,
             );
+        }
+        if let Some(reply) = &mut reply {
+            envelope.event_id = std::mem::take(&mut reply.event_id);
         }
         let decided = match &publisher.gate {
             Some(gate) => gate.decide_with_body(&mut envelope, text.as_ref()).await,
@@ -305,7 +324,7 @@ impl<'a> PublishRun<'a> {
                     }
                 }
                 if let Some(reply) = reply {
-                    let _ = reply.answer.send(Ok(()));
+                    self.receipts.confirm(reply);
                 }
                 return;
             }
@@ -362,7 +381,9 @@ impl<'a> PublishRun<'a> {
         }
         match reply {
             // The sender of a feed learns of the failure, and can send the feature again.
-            Some(reply) => reply.refuse(&problem, stop.as_ref(), counters),
+            Some(reply) => self
+                .receipts
+                .refuse(reply, &problem, stop.as_ref(), counters),
             None => self.held_back.extend(feature_id),
         }
         self.stopped = self.stopped.take().or(stop);

@@ -3,6 +3,7 @@
 //! They need no reader and no thread. Deletions keep their place among the other events.
 
 use std::{
+    future::ready,
     sync::{Arc, atomic::AtomicU64},
     task::Poll,
 };
@@ -10,19 +11,21 @@ use std::{
 use bytes::Bytes;
 use futures_util::{
     FutureExt as _, StreamExt as _,
+    future::Either,
     stream::{self, BoxStream},
 };
-use geoclaim_common::{
-    Budget, Envelope, Fault, FaultKind, Setting, budget::Reservation, telemetry::trace,
-};
+use geoclaim_common::{Envelope, Fault, Setting, budget::Reservation, telemetry::trace};
 use geoclaim_geometry::geojson::BodyCrs;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{Semaphore, mpsc, oneshot};
 
 use super::{
-    Publisher,
-    event::{Prepared, PreparedEvent},
+    EventOrder, Publisher,
+    event::PreparedEvent,
+    identify::IdentifiedEvent,
     input::InputItem,
-    report::{Problem, ProblemKind, PublishCounters, add},
+    lanes::{FeatureLanes, ReleasedEvent},
+    order::BodyRoom,
+    receipts::{FeedReply, ReceiptTurn, UNANSWERED_EVENTS},
 };
 use crate::{
     history::forget_deleted,
@@ -65,45 +68,68 @@ pub struct FeedInput {
     pub has_histories: bool,
 }
 
-/// Where the result of an event goes.
-pub(super) struct FeedReply {
-    pub(super) answer: oneshot::Sender<Result<(), Fault>>,
-    /// For a deletion, its counter.
-    pub(super) deleted: Option<Arc<AtomicU64>>,
-}
-
-impl FeedReply {
-    /// Says that the event is not published. `stop` is the fault that ends the run, if any.
-    pub(super) fn refuse(
-        self,
-        problem: &Problem,
-        stop: Option<&Fault>,
-        counters: &PublishCounters,
-    ) {
-        // Each failed event counts as read.
-        add(&counters.read, u64::from(self.deleted.is_some()));
-        let kind = match problem.kind {
-            ProblemKind::Failed => stop.map_or(FaultKind::Unavailable, |it| it.kind),
-            ProblemKind::NoId | ProblemKind::Invalid => FaultKind::Malformed,
-        };
-        let detail = format!("cannot publish the event: {}", problem.problem);
-        let _ = self.answer.send(Err(Fault::new(kind, detail)));
-    }
+/// Event that has left the queue.
+struct AdmittedEvent {
+    content: FeedContent,
+    place: SourceLocation,
+    share: Reservation,
+    reply: FeedReply,
 }
 
 impl FeedInput {
-    /// Prepares the events concurrently, and returns them in their order. When `closing` ends, the queue
-    /// takes no more, and the stream ends after those that it has.
+    /// Prepares the events concurrently, and returns them in the order of sending. When `closing` ends, the
+    /// queue takes no more, and the stream ends after those that it has.
     pub(super) fn prepared(
         self,
         publisher: Arc<Publisher>,
         putter: Arc<Putter>,
         closing: oneshot::Receiver<()>,
-    ) -> BoxStream<'static, (Prepared, Option<FeedReply>)> {
+    ) -> BoxStream<'static, ReleasedEvent> {
+        let has_histories = self.has_histories;
+        let order = publisher.order;
+        let concurrency = publisher.settings.concurrency;
+        let admitted = self.admitted(&publisher, closing);
+        let identify = move |event: AdmittedEvent| {
+            let AdmittedEvent {
+                content,
+                place,
+                share,
+                reply,
+            } = event;
+            let identifying = match content {
+                FeedContent::Body(bytes) => {
+                    let item = publisher.body_of_feed(RawBody { bytes, place });
+                    let begun = publisher.begin(InputItem {
+                        source: SOURCE.into(),
+                        item: item.map(|body| (body, share)),
+                    });
+                    publisher.identify(begun, &putter)
+                }
+                FeedContent::Deletion(id) => {
+                    Either::Left(ready(publisher.deletion(id, place, share, has_histories)))
+                }
+            };
+            identifying.map(move |event| (event, Some(reply)))
+        };
+        let identifying = admitted.map(identify);
+        match order {
+            EventOrder::Input => identifying.map(completed).buffered(concurrency).boxed(),
+            EventOrder::Feature => {
+                FeatureLanes::new(identifying.buffered(concurrency), concurrency).boxed()
+            }
+        }
+    }
+
+    /// Returns the events in their order, each when there is room for it.
+    fn admitted(
+        self,
+        publisher: &Publisher,
+        closing: oneshot::Receiver<()>,
+    ) -> BoxStream<'static, AdmittedEvent> {
         let Self {
             mut events,
             deleted,
-            has_histories,
+            ..
         } = self;
         let mut closing = closing.fuse();
         let queued = stream::poll_fn(move |context| {
@@ -112,40 +138,49 @@ impl FeedInput {
             }
             events.poll_recv(context)
         });
-        let budget = Budget::new(publisher.settings.in_flight_bytes);
-        let admit = move |event: FeedEvent| {
-            let budget = budget.clone();
+        let room = BodyRoom::new(&publisher.settings, publisher.order);
+        let unanswered = (publisher.order == EventOrder::Feature)
+            .then(|| Arc::new(Semaphore::new(UNANSWERED_EVENTS)));
+        let mut ids = EventIds::default();
+        let admit = move |(number, event): (usize, FeedEvent)| {
+            let number = number as u64;
+            let room = room.clone();
+            let unanswered = unanswered.clone();
+            let is_deletion = matches!(event.content, FeedContent::Deletion(_));
+            let mut reply = FeedReply {
+                answer: event.answer,
+                event_id: ids.take(),
+                deleted: is_deletion.then(|| Arc::clone(&deleted)),
+                turn: None,
+            };
             async move {
-                let share = budget.take(event.content.length()).await;
-                drop(event.room);
-                (event.content, event.answer, share)
-            }
-        };
-        let (concurrency, mut ids) = (publisher.settings.concurrency, EventIds::default());
-        let prepare = move |(index, (content, answer, share)): (usize, _)| {
-            let (publisher, putter) = (Arc::clone(&publisher), Arc::clone(&putter));
-            let (place, event_id) = (SourceLocation::in_table(index as u64, false), ids.take());
-            let deleted = matches!(content, FeedContent::Deletion(_)).then(|| Arc::clone(&deleted));
-            async move {
-                let mut prepared = match content {
-                    FeedContent::Body(bytes) => {
-                        let item = publisher.body_of_feed(RawBody { bytes, place });
-                        let (source, item) = (SOURCE.into(), item.map(|body| (body, share)));
-                        let begun = publisher.begin(InputItem { source, item });
-                        publisher.complete(begun, &putter).await
-                    }
-                    FeedContent::Deletion(id) => {
-                        publisher.deletion(id, place, share, has_histories).await
-                    }
-                };
-                if let Ok(event) = &mut prepared {
-                    event.envelope.event_id = event_id;
+                if let Some(unanswered) = unanswered {
+                    // The semaphore is never closed.
+                    let permit = unanswered.acquire_owned().await.ok();
+                    reply.turn = permit.map(|_room| ReceiptTurn { number, _room });
                 }
-                (prepared, Some(FeedReply { answer, deleted }))
+                let (budget, bytes) = room.share_of(event.content.length());
+                let share = budget.take(bytes).await;
+                drop(event.room);
+                AdmittedEvent {
+                    content: event.content,
+                    place: SourceLocation::in_table(number, false),
+                    share,
+                    reply,
+                }
             }
         };
-        let admitted = queued.then(admit).enumerate();
-        admitted.map(prepare).buffered(concurrency).boxed()
+        queued.enumerate().then(admit).boxed()
+    }
+}
+
+/// Does all work on an event.
+async fn completed(
+    identifying: impl Future<Output = (IdentifiedEvent, Option<FeedReply>)>,
+) -> ReleasedEvent {
+    match identifying.await {
+        (IdentifiedEvent::Ready(event), reply) => (event, reply),
+        (IdentifiedEvent::Pending(_, work), reply) => (work.await, reply),
     }
 }
 
@@ -183,25 +218,14 @@ impl Publisher {
         Ok(InputBody::new(raw, crs, CrsRule::of(crs)))
     }
 
-    async fn deletion(
-        &self,
+    fn deletion(
+        self: &Arc<Self>,
         id: String,
         place: SourceLocation,
         share: Reservation,
         has_histories: bool,
-    ) -> Prepared {
-        if has_histories
-            && let Err(fault) =
-                Box::pin(forget_deleted(&self.store, std::slice::from_ref(&id))).await
-        {
-            return Err(Box::new(self.unready(
-                SOURCE,
-                place,
-                fault.detail,
-                Some(id),
-            )));
-        }
-        Ok(Box::new(PreparedEvent {
+    ) -> IdentifiedEvent {
+        let event = Box::new(PreparedEvent {
             source: SOURCE.into(),
             place,
             envelope: Envelope {
@@ -212,6 +236,21 @@ impl Publisher {
             stored: None,
             share,
             span: trace::publish(SOURCE),
-        }))
+        });
+        if !has_histories {
+            return IdentifiedEvent::Ready(Ok(event));
+        }
+        let publisher = Arc::clone(self);
+        let work = async move {
+            let id = &event.envelope.feature_id;
+            match forget_deleted(&publisher.store, std::slice::from_ref(id)).await {
+                Ok(()) => Ok(event),
+                Err(fault) => {
+                    let unready = publisher.unready(SOURCE, place, fault.detail, Some(id.clone()));
+                    Err(Box::new(unready))
+                }
+            }
+        };
+        IdentifiedEvent::Pending(id, Box::pin(work))
     }
 }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use geoclaim_common::{Budget, budget::Reservation};
 use tokio::{runtime::Handle, sync::mpsc};
 
+use super::order::BodyRoom;
 use crate::{
     Source,
     read::{InputBody, InputNotes, ReadOptions, ReadProblem},
@@ -27,7 +28,7 @@ pub(super) fn read_all(
     sources: impl Iterator<Item = Source> + Send + 'static,
     options: ReadOptions,
     notes: InputNotes,
-    budget: Budget,
+    room: BodyRoom,
 ) -> mpsc::Receiver<InputItem> {
     let (sender, receiver) = mpsc::channel(4 * BATCH);
     let spool = options.spool.clone();
@@ -41,10 +42,10 @@ pub(super) fn read_all(
                     Ok(body) => {
                         let length = body.raw.bytes.len() as u64;
                         // A spooled body is in a file, so it does not count as memory.
-                        let budget = if spool.takes(length) {
-                            &spool_budget
+                        let (budget, length) = if spool.takes(length) {
+                            (&spool_budget, length)
                         } else {
-                            &budget
+                            room.share_of(length)
                         };
                         let share = runtime.block_on(async {
                             // Otherwise each acknowledgement would wake this thread.

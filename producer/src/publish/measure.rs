@@ -28,9 +28,12 @@ const BATCHES: usize = 4;
 /// several queues move them.
 pub(super) enum MeasuredItem {
     /// The body is large, and not measured yet.
-    Due(Box<(Arc<str>, InputBody, Reservation)>, usize),
+    Due(Box<UnmeasuredBody>, usize),
     Done(MeasuredEvent, usize),
 }
+
+/// Body with the name of its source, and its share of the memory.
+pub(super) type UnmeasuredBody = (Arc<str>, InputBody, Reservation);
 
 /// Event with the body that must be stored first, if any.
 pub(super) type MeasuredEvent =
@@ -72,12 +75,21 @@ impl Publisher {
         }
     }
 
-    pub(super) fn measure(
-        &self,
-        source: Arc<str>,
-        mut body: InputBody,
-        share: Reservation,
-    ) -> MeasuredEvent {
+    /// Counts an item as read.
+    pub(super) fn count_read(&self, item: &MeasuredItem) {
+        let (MeasuredItem::Done(_, bytes) | MeasuredItem::Due(_, bytes)) = item;
+        add(&self.counters.read, 1);
+        add(&self.counters.bytes_read, *bytes as u64);
+    }
+
+    /// Measures a large body on a thread of its own.
+    pub(super) async fn measure_apart(&self, due: Box<UnmeasuredBody>) -> MeasuredEvent {
+        let publisher = self.clone();
+        let (source, body, share) = *due;
+        off_thread(move || publisher.measure(source, body, share)).await
+    }
+
+    fn measure(&self, source: Arc<str>, mut body: InputBody, share: Reservation) -> MeasuredEvent {
         let span = trace::publish(&source);
         let now = self.clock.now();
         let measure = || {

@@ -2,7 +2,7 @@
 //!
 //! The publisher measures and stores bodies concurrently, within a memory budget. It sends the
 //! records in the order of the input, each only after its body is complete in the store. It waits
-//! for every delivery.
+//! for every delivery. With [`EventOrder::Feature`], a record can pass the uploads of other features.
 //!
 //! If an event fails, the publisher sends no later event of the same feature in this run. Otherwise
 //! a repeated run could publish the old state after the newer one. Later events that were already
@@ -16,11 +16,15 @@ pub mod feed;
 #[cfg(feature = "kafka")]
 pub mod from_topic;
 mod gate;
+mod identify;
 mod input;
+mod lanes;
 mod measure;
 mod missing_ids;
+mod order;
 mod other_members;
 mod prepare;
+mod receipts;
 mod report;
 mod settings;
 mod store;
@@ -35,18 +39,20 @@ use std::{
 
 use futures_util::FutureExt;
 use geoclaim_common::{
-    Budget, Clock, Fault, clock::Stopwatch, retention::add_topic, store::Store,
-    stream::EnvelopeWriter, telemetry,
+    Clock, Fault, clock::Stopwatch, retention::add_topic, store::Store, stream::EnvelopeWriter,
+    telemetry,
 };
 
 use crate::{history::RunHistory, identity::is_named, read::InputNotes, source::InputRun};
 use delivery::PublishRun;
 use input::read_all;
 use missing_ids::MissingIds;
+use order::BodyRoom;
 
 pub use crate::source::{Source, is_compressed};
 pub use builder::PublisherBuilder;
 pub use gate::{EventGate, GateDecision};
+pub use order::EventOrder;
 pub use prepare::{HashedBody, PreparedRecord, prepare, prepare_measured};
 pub use report::{Problem, ProblemKind, PublishCounters, PublishReport, at};
 pub use settings::PublishSettings;
@@ -70,6 +76,7 @@ enum RunInput {
 #[derive(Clone)]
 pub struct Publisher {
     settings: PublishSettings,
+    order: EventOrder,
     /// Name of the topic, if the writer knows it.
     topic: Option<String>,
     /// Name under which the topic is registered in the store. `None` if it is not registered.
@@ -189,9 +196,8 @@ impl Publisher {
         let publishing = async {
             match input {
                 RunInput::Sources(sources) => {
-                    let budget = Budget::new(self.settings.in_flight_bytes);
-                    let items =
-                        read_all(sources, self.settings.read_options(), self.notes(), budget);
+                    let room = BodyRoom::new(&self.settings, self.order);
+                    let items = read_all(sources, self.settings.read_options(), self.notes(), room);
                     run.publish(items, shutdown.clone()).await;
                 }
                 RunInput::Feed(feed) => run.publish_feed(feed, shutdown.clone()).await,

@@ -14,7 +14,7 @@ use tracing::{Instrument as _, Span};
 use super::{
     Problem, ProblemKind, Publisher,
     event::{Prepared, PreparedEvent, UnpublishedEvent},
-    measure::{MeasuredItem, off_thread},
+    measure::MeasuredItem,
     report::add,
 };
 use crate::{
@@ -41,9 +41,7 @@ impl Publisher {
         item: MeasuredItem,
         putter: &'a Putter,
     ) -> Either<Ready<Prepared>, BoxFuture<'a, Prepared>> {
-        let (MeasuredItem::Done(_, bytes) | MeasuredItem::Due(_, bytes)) = item;
-        add(&self.counters.read, 1);
-        add(&self.counters.bytes_read, bytes as u64);
+        self.count_read(&item);
         match item {
             MeasuredItem::Done(Ok((event, None)), _) => Either::Left(ready(Ok(event))),
             MeasuredItem::Done(Err(event), _) => Either::Left(ready(Err(event))),
@@ -51,8 +49,7 @@ impl Publisher {
                 Either::Right(Box::pin(self.store(event, *body, putter)))
             }
             MeasuredItem::Due(due, _) => Either::Right(Box::pin(async move {
-                let (publisher, (source, body, share)) = (self.clone(), *due);
-                match off_thread(move || publisher.measure(source, body, share)).await? {
+                match self.measure_apart(due).await? {
                     (event, Some(body)) => self.store(event, *body, putter).await,
                     (event, None) => Ok(event),
                 }
@@ -60,7 +57,12 @@ impl Publisher {
         }
     }
 
-    async fn store(&self, mut event: Box<PreparedEvent>, body: Body, putter: &Putter) -> Prepared {
+    pub(super) async fn store(
+        &self,
+        mut event: Box<PreparedEvent>,
+        body: Body,
+        putter: &Putter,
+    ) -> Prepared {
         let storing = trace::step(&event.span, "store body");
         match self.put(putter, &body).instrument(storing).await {
             Ok(seen) => {

@@ -2,6 +2,7 @@
 //! but `geoclaim`.
 
 mod consume;
+mod feature_order;
 mod feed;
 mod histories;
 #[cfg(feature = "servers")]

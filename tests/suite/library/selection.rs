@@ -3,14 +3,17 @@
 use std::{path::Path, time::Duration};
 
 use geoclaim::{
-    AreaSet, Connection, NewFeature, Notice, SelectionHandle, Setting, Source, geo_types::Point,
-    sink::gpkg::rusqlite,
+    AreaSet, Connection, FaultKind, NewFeature, Notice, SelectionHandle, Setting, Source,
+    geo_types::Point, sink::gpkg::rusqlite,
 };
 use metrics_exporter_prometheus::PrometheusBuilder;
 use serde_json::json;
 use tokio::sync::{mpsc, oneshot};
 
-use crate::support::site::wait_until;
+use crate::support::{
+    release::{Release, WEST, area},
+    site::{Site, wait_until},
+};
 
 /// Returns a point at each longitude from 1 to 6, which is also its property `n`.
 fn towns() -> [Source; 1] {
@@ -59,6 +62,8 @@ async fn a_consumer_follows_new_areas_and_filters_and_keeps_its_rows_at_a_wrong_
     handle.set(between(0.5, 1.5), Some("typo = 1".parse().unwrap()));
     let is_refusal =
         |it: &Notice| matches!(it, Notice::SelectionKept { cause, .. } if cause.contains("typo"));
+    let refusal = status.caught_up().await.unwrap_err();
+    assert!(refusal.detail.contains("typo"), "{refusal}");
     wait_until("a refusal", || status.now().notices.iter().any(is_refusal));
     assert_eq!(numbers(&file), "2345");
     // More changes in a row than a job accepts from a rival consumer.
@@ -80,6 +85,37 @@ async fn a_consumer_follows_new_areas_and_filters_and_keeps_its_rows_at_a_wrong_
     let (changes, _batches) = connection.changes("group", AreaSet::world());
     let refused = changes.selection(&handle).until_end().await.unwrap_err();
     assert_eq!(refused.settings(), [Setting::Group]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_copy_that_has_caught_up_has_its_new_areas_and_all_earlier_events() {
+    for site in Site::local_and_kafka("caught-up") {
+        let mut release = Release::of(20);
+        site.publish(&release).await;
+        let handle = SelectionHandle::new(area(WEST).parse().unwrap());
+        let open = site.job("c.gpkg").selection(&handle).open().await.unwrap();
+        let status = open.status();
+        let (running, stop) = oneshot::channel::<()>();
+        let consumer = tokio::spawn(open.run_until(async { stop.await.unwrap_or_default() }));
+        // The last move has no log to read again, so it needs a load.
+        for (strip, trims) in [(WEST, false), ((20, 30), false), ((0, 30), true)] {
+            release = release.edited([0, 1]).moved([2]);
+            site.publish(&release).await;
+            if trims {
+                site.snapshot_and_trim().await;
+            }
+            handle.set_areas(area(strip).parse().unwrap());
+            let answer = tokio::time::timeout(Duration::from_secs(120), status.caught_up());
+            answer.await.unwrap().unwrap();
+            assert_eq!(site.rows(), release.rows(strip, false));
+        }
+        drop(running);
+        consumer.await.unwrap().unwrap().check().unwrap();
+        assert_eq!(
+            status.caught_up().await.unwrap_err().kind,
+            FaultKind::Fenced
+        );
+    }
 }
 
 #[tokio::test]

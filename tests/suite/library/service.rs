@@ -191,10 +191,12 @@ async fn shards_end_right_after_a_kill_and_a_moved_border_and_fetch_only_their_b
         let verify = [
             "verify", "--sink", &url, "--layer", name, "--group", &group, "--aoi", areas,
         ];
-        // After a move, a shard can still be reading records that its group has passed.
-        shard.wait_until("an equal copy", || {
-            binary::run(&verify, &site.env, b"").code() == 0
+        let caught_up = format!("/shards/{name}/caught-up");
+        shard.wait_until("its answer", || {
+            ask(&shard, &caught_up, None).ends_with("200")
         });
+        let verified = binary::run(&verify, &site.env, b"");
+        assert_eq!(verified.code(), 0, "{verified:?}");
         shard.signal("TERM");
         let ended = shard.wait();
         assert_eq!(ended.code(), 0, "{ended:?}");

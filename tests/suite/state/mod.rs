@@ -20,6 +20,7 @@ mod snapshots;
 #[cfg(feature = "servers")]
 mod split_groups;
 mod spool;
+mod status;
 #[cfg(feature = "servers")]
 mod upgrades;
 mod verify;

@@ -19,7 +19,9 @@ use crate::{
     monitoring::MonitoringArgs,
 };
 
+// `consume` itself says what to give instead.
 #[derive(Debug, Args)]
+#[command(mut_arg("aoi", |aoi| aoi.required(false)))]
 pub(crate) struct ConsumeArgs {
     #[command(flatten)]
     pub(super) areas: AreaArgs,

@@ -25,6 +25,11 @@ use crate::{
 };
 
 pub(crate) async fn run(args: ConsumeArgs) -> Result<ExitCode, Failure> {
+    if args.areas.value().is_none() {
+        return Err(Failure::misuse(
+            "cannot consume: no areas are given; give --aoi, or --aoi=-180,-90,180,90 to take everything",
+        ));
+    }
     let health = args.monitoring.start().await?;
     let connection = args.connection.connect()?.on_notice(print_notice);
     let connection = args.dead_letters.apply(connection);

@@ -4,7 +4,7 @@ use std::{fs::OpenOptions, path::PathBuf, time::Duration};
 
 use bytesize::ByteSize;
 use clap::Args;
-use geoclaim::sink::SinkUrl;
+use geoclaim::{EventOrder, sink::SinkUrl};
 #[cfg(feature = "load-test")]
 use geoclaim_load::synthetic::{EventMix, SizeMix};
 
@@ -21,6 +21,9 @@ pub(crate) struct LoadTestArgs {
     /// How long events are sent
     #[arg(long, value_name = "TIME", value_parser = time::duration, default_value = "30s")]
     pub(super) duration: Duration,
+    /// Order in which the events are sent, as for publish
+    #[arg(long, value_name = "ORDER", default_value = "input")]
+    pub(super) order: EventOrder,
     /// Number of consumers to start. With 0, first start your own with the same --aoi, --sink and
     /// --group
     #[arg(long, value_name = "N", default_value_t = 1)]

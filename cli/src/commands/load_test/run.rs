@@ -106,7 +106,8 @@ pub(crate) async fn run(mut args: LoadTestArgs) -> Result<ExitCode, Failure> {
         ledger,
         check,
     };
-    let test = LoadTest::new(settings, target)?;
+    let test = LoadTest::new(settings, target)?.order(args.order);
+    let small_latencies = test.small_latencies();
     let progress = test.progress();
     let line = ProgressLine::of_work();
     let look = |bar: &indicatif::ProgressBar| bar.set_message(described(progress()));
@@ -141,6 +142,7 @@ pub(crate) async fn run(mut args: LoadTestArgs) -> Result<ExitCode, Failure> {
     let is_right = report.is_right() && regions.iter().all(|region| region.verified);
     let output = LoadTestOutput {
         report,
+        small_p99_ms: small_latencies().percentile(99.0),
         consumers,
         publisher_cpu_seconds,
         regions,
@@ -156,6 +158,8 @@ pub(crate) async fn run(mut args: LoadTestArgs) -> Result<ExitCode, Failure> {
 struct LoadTestOutput {
     #[serde(flatten)]
     report: LoadReport,
+    /// 99th percentile of the latencies of the events of up to 256 KiB, in milliseconds.
+    small_p99_ms: u64,
     /// `None` for consumers that the test has not started.
     #[serde(flatten)]
     consumers: Option<ConsumerUse>,
@@ -178,6 +182,7 @@ fn described(progress: LoadProgress) -> String {
 fn print(output: &LoadTestOutput) {
     let LoadTestOutput {
         report,
+        small_p99_ms,
         consumers,
         publisher_cpu_seconds,
         regions,
@@ -205,6 +210,7 @@ fn print(output: &LoadTestOutput) {
                 report.p50_ms, report.p99_ms, report.p999_ms, report.max_ms
             ),
         ),
+        ("small events", format!("{small_p99_ms} ms p99")),
         (
             "publish",
             format!(

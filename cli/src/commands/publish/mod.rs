@@ -8,7 +8,8 @@ use std::process::ExitCode;
 use bytesize::ByteSize;
 use clap::Args;
 use geoclaim::{
-    Compression, DeleteLimit, EnvelopeForm, OpenPublish, PublishJob, PublishSettings, Published,
+    Compression, DeleteLimit, EnvelopeForm, EventOrder, OpenPublish, PublishJob, PublishSettings,
+    Published,
     common::{
         Encoding,
         encoding::{LEVEL, LEVELS},
@@ -87,6 +88,10 @@ struct EventArgs {
     /// Form of the envelopes: geoclaim, or cloudevents for CloudEvents 1.0. Consumers read both
     #[arg(long, value_name = "FORM", value_parser = form, default_value = "geoclaim", env = "GEOCLAIM_ENVELOPE")]
     envelope: EnvelopeForm,
+    /// Order in which the events are sent. With feature, a small event does not wait for the upload of
+    /// another feature. Not with --from
+    #[arg(long, value_name = "ORDER", default_value = "input")]
+    order: EventOrder,
     /// Maximum size of all bodies in flight
     #[arg(long, alias = "memory", value_name = "BYTES", default_value_t = ByteSize(limits::PUBLISH_IN_FLIGHT_BYTES))]
     memory_budget: ByteSize,
@@ -161,6 +166,7 @@ pub(crate) async fn run(args: PublishArgs) -> Result<ExitCode, Failure> {
     };
     let job = job
         .settings(settings(&args)?)
+        .order(args.events.order)
         .compression(args.events.encode)
         .when(args.events.resend, PublishJob::resend)
         .when(args.events.dry_run, PublishJob::dry_run)

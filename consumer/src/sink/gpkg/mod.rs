@@ -164,6 +164,20 @@ impl GeoPackageSink {
         }
     }
 
+    /// Returns the layers of a file that consumers have created; with `only`, just that one. Changes nothing.
+    ///
+    /// # Errors
+    /// Returns an error if the file cannot be read.
+    #[doc(hidden)]
+    pub fn layers(path: &Path, only: Option<&str>) -> Result<Vec<String>, Fault> {
+        let (_, own) = SqliteFile::open_to_read(path, reading::own_layers)?;
+        let Some(only) = only else {
+            return Ok(own);
+        };
+        let found = reading::find(&own, only).ok();
+        Ok(Vec::from_iter(found.map(|it| it.name().to_owned())))
+    }
+
     fn of(file: SqliteFile, tables: LayerTables, consumer: Arc<str>) -> Self {
         Self {
             file,

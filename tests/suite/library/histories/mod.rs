@@ -18,6 +18,7 @@ mod steps;
 use std::{future::poll_fn, panic::AssertUnwindSafe, pin::pin, task::Poll};
 
 use futures_util::{FutureExt as _, StreamExt as _, stream};
+use geoclaim::EventOrder;
 use geoclaim_tests::random::Random;
 
 use crate::support::{directory::DirectoryArchive, setting, site::Site};
@@ -29,6 +30,8 @@ struct History {
     site: Site,
     oracle: Oracle,
     editor: Editor,
+    /// With the order by feature, the uploads of the publishers are slow.
+    order: EventOrder,
     /// Group of the consumer's own choice.
     group: Option<String>,
     /// Whether the consumer marks features that leave.
@@ -84,6 +87,7 @@ async fn check(seed: usize, steps: usize, site: Site) -> Option<[usize; 2]> {
         },
         group: random.one_in(2).then(|| site.data.topic_name().into()),
         marks: random.one_in(4),
+        order: [EventOrder::Input, EventOrder::Feature][seed % 2],
         random,
         site,
         archive: None,

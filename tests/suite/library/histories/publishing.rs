@@ -1,12 +1,13 @@
 //! Steps of a history that publish.
 
-use std::{ops::ControlFlow, sync::Arc};
+use std::{ops::ControlFlow, sync::Arc, time::Duration};
 
 use geoclaim::{
-    PublishJob, PublishSettings, Source,
+    Connection, EventOrder, PublishJob, PublishSettings, Source,
     common::clock::SystemClock,
     consumer::redrive::{LetterFilter, Redrive, RedriveSettings},
 };
+use geoclaim_tests::faulty::{Behaviour, FaultyStore, Operation};
 
 use super::{History, kill, pick, source::IDS};
 use crate::support::release::{INLINE_BYTES, Line, Release};
@@ -15,6 +16,24 @@ impl History {
     pub(super) fn any_line(&mut self, id: &str) -> Line {
         let source = &self.oracle.data.source;
         self.editor.any_line(source, id, &mut self.random)
+    }
+
+    /// Returns the connection of a publisher. If events may pass uploads, these take different times.
+    fn publisher(&self) -> Connection {
+        let data = self.site.data.clone();
+        if self.order == EventOrder::Input {
+            return data;
+        }
+        let bodies = self.site.directory.join("bodies");
+        let inner = geoclaim::store::open(bodies.to_str().unwrap()).unwrap();
+        let slow = FaultyStore::new(inner, |operation, key, _| {
+            if operation != Operation::Create || !key.starts_with("geom/") {
+                return Behaviour::Pass;
+            }
+            let milliseconds = key.bytes().map(u64::from).sum::<u64>() % 40;
+            Behaviour::Slow(Duration::from_millis(milliseconds))
+        });
+        data.object_store(Arc::new(slow))
     }
 
     /// Returns whether the next job has versions. A rollback leaves them out.
@@ -29,11 +48,14 @@ impl History {
         self.tell(format!(
             "run {run:?}, resend: {resends}, versions: {is_versioned}"
         ));
-        let job = job.create_topic(2).settings(PublishSettings {
-            inline_limit_bytes: INLINE_BYTES,
-            version_property: is_versioned.then(|| "edit".into()),
-            ..PublishSettings::default()
-        });
+        let job = job
+            .create_topic(2)
+            .order(self.order)
+            .settings(PublishSettings {
+                inline_limit_bytes: INLINE_BYTES,
+                version_property: is_versioned.then(|| "edit".into()),
+                ..PublishSettings::default()
+            });
         let job = run.into_iter().fold(job, PublishJob::run);
         if resends { job.resend() } else { job }
     }
@@ -43,7 +65,8 @@ impl History {
         let next = self.editor.next_release(source, &mut self.random);
         let changing = next.0.iter().filter(|(id, _)| IDS.contains(&id.as_str()));
         self.tell(format!("{:?}", Vec::from_iter(changing)));
-        let job = self.with_any_options(self.site.whole(&next), is_versioned);
+        let job = self.publisher().publish(next.sources()).delete_missing();
+        let job = self.with_any_options(job, is_versioned);
         (next, job)
     }
 
@@ -69,7 +92,7 @@ impl History {
             sources.push(Source::bytes(id, line.text(id)));
             self.oracle.data.set(id, Some(line), is_versioned);
         }
-        let job = self.with_any_options(self.site.data.publish(sources), is_versioned);
+        let job = self.with_any_options(self.publisher().publish(sources), is_versioned);
         assert!(job.await.unwrap().is_complete());
     }
 

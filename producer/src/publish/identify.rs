@@ -1,0 +1,156 @@
+//! Finds the feature of an event before its body is measured, compressed and stored. Later events of
+//! other features need to wait only for this step.
+
+use std::{
+    future::{Ready, ready},
+    sync::Arc,
+};
+
+use futures_util::future::{BoxFuture, Either};
+use geoclaim_geometry::geojson::{Cursor, GeoJsonType, MemberRanges};
+
+use super::{
+    EventOrder, Publisher,
+    event::Prepared,
+    measure::{MeasuredEvent, MeasuredItem, UnmeasuredBody, off_thread},
+};
+use crate::{IdRule, put::Putter, read::RawBody};
+
+/// Event whose feature is known.
+pub(super) enum IdentifiedEvent {
+    Ready(Prepared),
+    /// The id of the feature, and the work that makes the event ready.
+    Pending(String, BoxFuture<'static, Prepared>),
+}
+
+/// Work that identifies an event. For a small body, it is done already.
+pub(super) type Identifying = Either<Ready<IdentifiedEvent>, BoxFuture<'static, IdentifiedEvent>>;
+
+impl Publisher {
+    pub(super) fn identify(
+        self: &Arc<Self>,
+        item: MeasuredItem,
+        putter: &Arc<Putter>,
+    ) -> Identifying {
+        self.count_read(&item);
+        match item {
+            MeasuredItem::Done(event, _) => Either::Left(ready(self.to_store(event, putter))),
+            MeasuredItem::Due(due, _) => {
+                let identifying = Arc::clone(self).identify_large(due, Arc::clone(putter));
+                Either::Right(Box::pin(identifying))
+            }
+        }
+    }
+
+    async fn identify_large(
+        self: Arc<Self>,
+        due: Box<UnmeasuredBody>,
+        putter: Arc<Putter>,
+    ) -> IdentifiedEvent {
+        let raw = due.1.raw.clone();
+        // An inline body must not queue with the uploads.
+        let may_be_inline = raw.bytes.len() < self.settings.inline_limit_bytes;
+        let id = if may_be_inline || self.order == EventOrder::Input {
+            None
+        } else {
+            let rule = self.settings.id_rule.clone();
+            off_thread(move || id_at_a_glance(&raw, &rule)).await
+        };
+        let Some(id) = id else {
+            let event = self.measure_apart(due).await;
+            return self.to_store(event, &putter);
+        };
+        let expected = id.clone();
+        let work = async move {
+            let (event, body) = self.measure_apart(due).await?;
+            let id = &event.envelope.feature_id;
+            if *id != expected {
+                let problem = "cannot keep the order of the feature: its id is ambiguous; \
+                               give it one id, or publish in the order of the input";
+                let id = Some(id.clone());
+                let unready = self.unready(&event.source, event.place, problem.to_owned(), id);
+                return Err(Box::new(unready));
+            }
+            match body {
+                Some(body) => self.store(event, *body, &putter).await,
+                None => Ok(event),
+            }
+        };
+        IdentifiedEvent::Pending(id, Box::pin(work))
+    }
+
+    fn to_store(self: &Arc<Self>, event: MeasuredEvent, putter: &Arc<Putter>) -> IdentifiedEvent {
+        let (event, body) = match event {
+            Ok((event, Some(body))) => (event, body),
+            other => return IdentifiedEvent::Ready(other.map(|(event, _)| event)),
+        };
+        let id = event.envelope.feature_id.clone();
+        let publisher = Arc::clone(self);
+        let putter = Arc::clone(putter);
+        let work = async move { publisher.store(event, *body, &putter).await };
+        IdentifiedEvent::Pending(id, Box::pin(work))
+    }
+}
+
+/// Returns the id that a body has if it is valid, without a look at its coordinates. Returns `None` if
+/// only measuring can tell.
+fn id_at_a_glance(raw: &RawBody, rule: &IdRule) -> Option<String> {
+    let body = &*raw.bytes;
+    let mut members = MemberRanges {
+        kind: GeoJsonType::Feature,
+        id: None,
+        properties: None,
+        geometry: None,
+        open_rings: 0,
+    };
+    let mut cursor = Cursor::at(body, 0);
+    cursor.skip_whitespace();
+    cursor.open_object().ok()?;
+    // To the end, because the last of several members with one name counts.
+    while let Some(key) = cursor.next_key().ok()? {
+        let start = cursor.position();
+        match cursor.peek()? {
+            b'{' => cursor.skip_object_unchecked().ok()?,
+            _ => cursor.skip_value().ok()?,
+        }
+        if cursor.key_is(&key, "id") {
+            members.id = Some(start..cursor.position());
+        } else if cursor.key_is(&key, "properties") {
+            members.properties = Some(start..cursor.position());
+        }
+    }
+    // A digest is that of the body after its corrections.
+    let rule = match rule {
+        IdRule::Content => &IdRule::Member,
+        other => other,
+    };
+    rule.feature_id(body, &members, raw.place.index).ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::read::SourceLocation;
+
+    #[test]
+    fn a_glance_finds_the_id_wherever_it_is_or_none() {
+        let geometry = r#""geometry":{"type":"Point","coordinates":[1,2],"id":"inner}"}"#;
+        let name = IdRule::Property("name".into());
+        for (rule, members, id) in [
+            (&IdRule::Member, r#""id":5.0"#, Some("5")),
+            (&IdRule::Member, r#""id":"a","\u0069d":"b""#, Some("b")),
+            (&IdRule::Member, r#""id":"a","id":null"#, None),
+            (&IdRule::Content, r#""id":"a""#, Some("a")),
+            (&IdRule::Content, r#""properties":null"#, None),
+            (&IdRule::Index, r#""id":"a""#, Some("7")),
+            (&name, r#""id":"a","properties":{"name":"n"}"#, Some("n")),
+            (&name, r#""properties":null"#, None),
+        ] {
+            let raw = RawBody {
+                bytes: format!(r#" {{"type":"Feature",{geometry},{members}}}"#).into(),
+                place: SourceLocation::in_table(7, false),
+            };
+            assert_eq!(id_at_a_glance(&raw, rule).as_deref(), id, "{members}");
+        }
+    }
+}

@@ -1,0 +1,144 @@
+//! Lets events pass the uploads of other features.
+//!
+//! A feature has a *lane* while one of its events is not ready. Its later events queue there, and all
+//! other events pass. Each waiting event keeps its share of the memory budget, which bounds the lanes.
+
+use std::{
+    collections::{HashMap, VecDeque},
+    pin::Pin,
+    task::{Context, Poll},
+};
+
+use futures_util::{
+    Stream, StreamExt as _,
+    future::BoxFuture,
+    stream::{Fuse, FusedStream as _},
+};
+use tokio::task::JoinSet;
+use tracing::{Instrument as _, instrument::WithSubscriber as _};
+
+use super::{event::Prepared, identify::IdentifiedEvent, receipts::FeedReply};
+
+/// Event that may be sent or reported now.
+pub(super) type ReleasedEvent = (Prepared, Option<FeedReply>);
+
+/// Event in a lane.
+struct LanePlace {
+    /// Its position among all events that have been in a lane.
+    number: u64,
+    /// `None` until its work has ended.
+    event: Option<Prepared>,
+    reply: Option<FeedReply>,
+}
+
+/// Result of the work on an event, with its feature and its number.
+type FinishedWork = (String, u64, Prepared);
+
+/// Stream of the events of `input`, in which only those of one feature keep their order.
+pub(super) struct FeatureLanes<S> {
+    input: Pin<Box<Fuse<S>>>,
+    lanes: HashMap<String, VecDeque<LanePlace>>,
+    count: u64,
+    /// Work that waits for its turn, in the order of the input.
+    queued: VecDeque<BoxFuture<'static, FinishedWork>>,
+    /// Tasks, so that signing an upload delays no other event. They end when this is dropped.
+    running: JoinSet<FinishedWork>,
+    concurrency: usize,
+    released: VecDeque<ReleasedEvent>,
+}
+
+impl<S: Stream<Item = (IdentifiedEvent, Option<FeedReply>)>> FeatureLanes<S> {
+    /// Works on at most `concurrency` events at the same time.
+    pub(super) fn new(input: S, concurrency: usize) -> Self {
+        Self {
+            input: Box::pin(input.fuse()),
+            lanes: HashMap::new(),
+            count: 0,
+            queued: VecDeque::new(),
+            running: JoinSet::new(),
+            concurrency,
+            released: VecDeque::new(),
+        }
+    }
+
+    fn admit(&mut self, event: IdentifiedEvent, reply: Option<FeedReply>) {
+        self.count += 1;
+        let number = self.count;
+        let (lane, event) = match event {
+            IdentifiedEvent::Pending(id, work) => {
+                let lane = self.lanes.entry(id.clone()).or_default();
+                let work = async move { (id, number, work.await) };
+                self.queued.push_back(Box::pin(work));
+                (lane, None)
+            }
+            IdentifiedEvent::Ready(event) => {
+                let id = match &event {
+                    Ok(event) => Some(&event.envelope.feature_id),
+                    Err(unready) => unready.feature_id.as_ref(),
+                };
+                match id.and_then(|id| self.lanes.get_mut(id)) {
+                    Some(lane) => (lane, Some(event)),
+                    None => return self.released.push_back((event, reply)),
+                }
+            }
+        };
+        lane.push_back(LanePlace {
+            number,
+            event,
+            reply,
+        });
+    }
+
+    /// Releases the events of a lane up to the first one that is not ready.
+    fn finish(&mut self, (id, number, event): FinishedWork) {
+        let Some(mut lane) = self.lanes.remove(&id) else {
+            return;
+        };
+        let at = lane.partition_point(|place| place.number < number);
+        lane[at].event = Some(event);
+        while let Some(place) = lane.pop_front_if(|place| place.event.is_some()) {
+            let released = place.event.map(|event| (event, place.reply));
+            self.released.extend(released);
+        }
+        if !lane.is_empty() {
+            self.lanes.insert(id, lane);
+        }
+    }
+}
+
+impl<S: Stream<Item = (IdentifiedEvent, Option<FeedReply>)>> Stream for FeatureLanes<S> {
+    type Item = ReleasedEvent;
+
+    fn poll_next(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+        let this = self.get_mut();
+        loop {
+            while this.running.len() < this.concurrency
+                && let Some(work) = this.queued.pop_front()
+            {
+                this.running
+                    .spawn(work.in_current_span().with_current_subscriber());
+            }
+            if let Some(released) = this.released.pop_front() {
+                return Poll::Ready(Some(released));
+            }
+            if !this.running.is_empty()
+                && let Poll::Ready(Some(ended)) = this.running.poll_join_next(context)
+            {
+                match ended {
+                    Ok(finished) => this.finish(finished),
+                    Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
+                    // The runtime shuts down, and drops this stream, too.
+                    Err(_) => return Poll::Pending,
+                }
+                continue;
+            }
+            match this.input.poll_next_unpin(context) {
+                Poll::Ready(Some((event, reply))) => this.admit(event, reply),
+                _ if this.input.is_terminated() && this.lanes.is_empty() => {
+                    return Poll::Ready(None);
+                }
+                _ => return Poll::Pending,
+            }
+        }
+    }
+}

@@ -1,0 +1,88 @@
+//! The answers to the events of a feed.
+//!
+//! A sender may acknowledge its own source up to an event that is confirmed. So an event that has passed
+//! others is confirmed only when each of these is durable, or has its error.
+
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, atomic::AtomicU64},
+};
+
+use geoclaim_common::{Fault, FaultKind};
+use tokio::sync::{OwnedSemaphorePermit, oneshot};
+
+use super::report::{Problem, ProblemKind, PublishCounters, add};
+
+/// Maximum number of events of a feed from the first unanswered one on, if events can pass each other.
+pub(super) const UNANSWERED_EVENTS: usize = 65_536;
+
+type ReceiptSender = oneshot::Sender<Result<(), Fault>>;
+
+/// Where the result of an event goes.
+pub(super) struct FeedReply {
+    pub(super) answer: ReceiptSender,
+    /// Id that the event gets.
+    pub(super) event_id: String,
+    /// For a deletion, its counter.
+    pub(super) deleted: Option<Arc<AtomicU64>>,
+    /// `None` if events cannot pass each other.
+    pub(super) turn: Option<ReceiptTurn>,
+}
+
+/// Place of an event among the unanswered ones.
+pub(super) struct ReceiptTurn {
+    /// Position of the event in its feed, from 0.
+    pub(super) number: u64,
+    pub(super) _room: OwnedSemaphorePermit,
+}
+
+/// Confirmations that wait for earlier events. Those that are left at the end of a run are never given.
+#[derive(Default)]
+pub(super) struct HeldReceipts {
+    /// Number of the first event without a result.
+    next: u64,
+    /// Later events with a result. A failed one has had its answer.
+    held: BTreeMap<u64, (ReceiptTurn, Option<ReceiptSender>)>,
+}
+
+impl HeldReceipts {
+    /// Says that an event is durable, as soon as all earlier ones have a result.
+    pub(super) fn confirm(&mut self, reply: FeedReply) {
+        match reply.turn {
+            Some(turn) => self.advance(turn, Some(reply.answer)),
+            None => drop(reply.answer.send(Ok(()))),
+        }
+    }
+
+    /// Says at once that an event is not published. `stop` is the fault that ends the run, if any.
+    pub(super) fn refuse(
+        &mut self,
+        reply: FeedReply,
+        problem: &Problem,
+        stop: Option<&Fault>,
+        counters: &PublishCounters,
+    ) {
+        // Each failed event counts as read.
+        add(&counters.read, u64::from(reply.deleted.is_some()));
+        let kind = match problem.kind {
+            ProblemKind::Failed => stop.map_or(FaultKind::Unavailable, |it| it.kind),
+            ProblemKind::NoId | ProblemKind::Invalid => FaultKind::Malformed,
+        };
+        let detail = format!("cannot publish the event: {}", problem.problem);
+        let _ = reply.answer.send(Err(Fault::new(kind, detail)));
+        // In the order of the input, no event after the one that ends the run is confirmed either.
+        if let Some(turn) = reply.turn.filter(|_| stop.is_none()) {
+            self.advance(turn, None);
+        }
+    }
+
+    fn advance(&mut self, turn: ReceiptTurn, answer: Option<ReceiptSender>) {
+        self.held.insert(turn.number, (turn, answer));
+        while let Some((_, answer)) = self.held.remove(&self.next) {
+            self.next += 1;
+            if let Some(answer) = answer {
+                let _ = answer.send(Ok(()));
+            }
+        }
+    }
+}

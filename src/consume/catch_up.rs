@@ -1,0 +1,86 @@
+//! Finds out, beside a running engine, when its copy has caught up with the selection and the topic.
+
+use std::{future::pending, time::Duration};
+
+use geoclaim_common::{Fault, FaultKind, Setting, telemetry};
+
+use super::{
+    facts::OtherBookmarks, live::LiveSelection, parts::JobParts, plan::Step, start::RunStart,
+};
+
+/// Time between two looks at the bookmarks, which needs no request.
+const BOOKMARK_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Pause after an outage, and while a comparison is outstanding.
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
+
+/// What a look at a copy has shown.
+enum CatchUpFinding {
+    Answer(Result<(), Fault>),
+    /// The engine must stop for this step first. The question stays open.
+    Due(Step),
+    Unknown,
+}
+
+/// Answers the callers of [`ConsumeStatus::caught_up`](super::ConsumeStatus::caught_up). Returns the
+/// step for which the engine must stop.
+pub(super) async fn answer(parts: &JobParts, start: &RunStart, selection: &LiveSelection) -> Step {
+    let questions = &parts.status.copy.questions;
+    loop {
+        let number = questions.next().await;
+        match look(parts, start, selection).await {
+            Ok(CatchUpFinding::Answer(answer)) => questions.answer(number, answer),
+            Ok(CatchUpFinding::Due(step)) => return step,
+            Ok(CatchUpFinding::Unknown) => tokio::time::sleep(RETRY_PAUSE).await,
+            Err(fault) => {
+                telemetry::minor_failure("find out whether the copy has caught up", &fault);
+                tokio::time::sleep(RETRY_PAUSE).await;
+            }
+        }
+    }
+}
+
+async fn look(
+    parts: &JobParts,
+    start: &RunStart,
+    selection: &LiveSelection,
+) -> Result<CatchUpFinding, Fault> {
+    let Some(bookmarks) = start.bookmarks.as_deref() else {
+        let detail =
+            "cannot wait for the copy: its sink keeps no position; use gpkg:FILE or postgres://…";
+        let fault = Fault::configuration(detail).about(Setting::Sink);
+        return Ok(CatchUpFinding::Answer(Err(fault)));
+    };
+    if let Err(refusal) = selection.taken().await {
+        return Ok(CatchUpFinding::Answer(Err(refusal)));
+    }
+    if selection.differs_from(&parts.context.selection.areas) {
+        // The engine stops for the new selection, and the next one gets the question.
+        return pending().await;
+    }
+    let state = start.state.again().await?;
+    let is_reached = || {
+        let mut ranges = state.span.offsets.iter();
+        ranges.all(|(id, range)| bookmarks.reached(*id) >= range.end)
+    };
+    while bookmarks.have_other_areas() || !is_reached() {
+        tokio::time::sleep(BOOKMARK_INTERVAL).await;
+    }
+    // The records alone do not make every copy right, so the plan has the last word.
+    let state = state.again().await?;
+    let mut others = OtherBookmarks::new();
+    let facts = start.later_facts(parts, &state, Some(&mut others)).await?;
+    let step = parts.decide(&facts).await?;
+    if step != Step::Follow {
+        return Ok(CatchUpFinding::Due(step));
+    }
+    if parts.status.is_unchecked() || bookmarks.is_lost() {
+        return Ok(CatchUpFinding::Unknown);
+    }
+    let incomplete = |gap| {
+        let detail = format!("cannot complete the copy: {gap}");
+        Err(Fault::new(FaultKind::Missing, detail))
+    };
+    let gap = parts.status.now().gap;
+    Ok(CatchUpFinding::Answer(gap.map_or(Ok(()), incomplete)))
+}

@@ -1,0 +1,41 @@
+//! Counts the features of a state, and finds the box around them.
+
+use geoclaim_common::{Fault, table::wkb};
+
+use super::{CurrentState, FeatureRow, StateReader, Worker, place::enlarged};
+
+/// Number and place of the features of a state.
+pub(crate) struct StateExtent {
+    pub(crate) features: u64,
+    /// It can also contain the places that features have left since the snapshot.
+    pub(crate) bbox: Option<[f64; 4]>,
+}
+
+impl StateExtent {
+    /// Reads the tail and, if that has records, the index. Returns `None` if the state is not complete.
+    pub(crate) fn of(state: CurrentState, worker: &Worker) -> Result<Option<Self>, Fault> {
+        if !state.is_complete() {
+            return Ok(None);
+        }
+        let parts = state.manifest.parts.iter();
+        let mut bbox = parts.filter_map(|part| part.bbox).reduce(wkb::joined);
+        if state.tail_records() == 0 {
+            let features = state.manifest.features();
+            return Ok(Some(Self { features, bbox }));
+        }
+        let take_box = |row: &mut FeatureRow| {
+            if row.has_envelope() {
+                bbox = enlarged(bbox, row.entry.sort_key, row.bbox).or(bbox);
+            }
+            (row.envelope, row.bbox) = Default::default();
+            Ok(())
+        };
+        let reader = StateReader::open_with(state, |_| true, take_box, worker)?;
+        let mut features = 0;
+        for entry in reader.entries(worker)? {
+            features += u64::from(entry?.content.is_some());
+        }
+        let bbox = bbox.filter(|_| features > 0);
+        Ok(reader.is_complete().then_some(Self { features, bbox }))
+    }
+}
