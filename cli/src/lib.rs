@@ -132,8 +132,8 @@ pub fn main() -> ExitCode {
 
 /// Parses the arguments. Exits after the help, and after a mistake.
 fn parse(args: Vec<OsString>) -> Cli {
-    if args.iter().any(|arg| arg == "-h") {
-        // If it is the value of an option, this returns.
+    if args.len() == 1 || args.iter().any(|arg| arg == "-h") {
+        // If `-h` is the value of an option, this returns.
         commands::brief::shortened(Cli::command())
             .try_get_matches_from(&args)
             .unwrap_or_else(|error| exit(&error));

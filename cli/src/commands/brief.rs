@@ -8,7 +8,7 @@ type Brief = (&'static str, &'static str, &'static [&'static str]);
 
 /// Texts of options that several commands have, by their ids.
 const SHARED: [&str; 19] = [
-    "files: GeoJSON, GeoParquet, or with GDAL other formats; - for a pipe",
+    "files: GeoPackage, GeoJSON, Parquet, CSV, https://…, postgres://…",
     "aoi: Areas: WEST,SOUTH,EAST,NORTH, WKT or a file",
     "local: Directory instead of Kafka and a store",
     "brokers: Kafka brokers, HOST:PORT",
@@ -66,7 +66,7 @@ const COMMANDS: [Brief; 25] = [
         "until_end: Stop at the end of the topic",
     ]),
     ("verify", "Check that a copy is complete and current", &[
-        "aoi", "sink", "layer", "group", "clip", "local", "brokers", "topic: Name, or ADDRESS: STORE/releases/NAME/", "store",
+        "copy: FILE.gpkg or postgres://…", "aoi", "sink: The copy, as for consume", "layer", "group", "clip", "local", "brokers", "topic: Name, or ADDRESS: STORE/releases/NAME/", "store",
         "repair: Make the copy equal",
     ]),
     ("export", "Write the features of a region to a file", &[
@@ -95,7 +95,7 @@ const COMMANDS: [Brief; 25] = [
     ]),
     ("sweep", "Free the releases, records and bodies that nothing needs", &[
         "delete: Delete; otherwise only plan", "keep_events: How long records stay", "keep_releases: How many releases stay, or how long",
-        "also_topic: Another topic that refers to the store", "dead_letter_topic", "brokers", "topic", "store",
+        "also_topic: Another topic that refers to the store", "dead_letter_topic", "brokers", "topic", "store: Directory or bucket",
     ]),
     ("redrive", "List records that failed, and send them again", &[
         "send: Send them; otherwise only list", "reason: Only those with this reason",
@@ -117,18 +117,11 @@ const COMMANDS: [Brief; 25] = [
     ("completions", "Print a completion script for a shell", &[]),
 ];
 
-/// Commands that the short list leaves out, so that it fits on one screen.
-const RARE: [&str; 9] = [
-    "config",
-    "schema",
-    "snapshot",
-    "owners",
-    "janitor",
-    "url",
-    "load",
-    "extent",
-    "completions",
-];
+/// End of the short help of the program.
+const FURTHER_HELP: &str =
+    "geoclaim COMMAND -h shows the main options of a command, and --help all of them.
+geoclaim --help also lists the commands that inspect and operate a stream.
+";
 
 /// Number of examples that the short help keeps.
 const EXAMPLES: usize = 2;
@@ -139,13 +132,12 @@ pub(crate) fn shortened(program: Command) -> Command {
         .mut_args(|option| option.hide(true))
         .disable_help_subcommand(true);
     let program = COMMANDS.iter().fold(program, |program, brief| {
-        let is_rare = RARE.contains(&brief.0);
-        program.mut_subcommand(brief.0, |command| {
-            shortened_command(command, brief).hide(is_rare)
-        })
+        program.mut_subcommand(brief.0, |command| shortened_command(command, brief))
     });
-    let commands = super::groups::lists(&program).concat();
-    program.help_template(format!("{{about}}\n{{usage-heading}} {{usage}}\n{commands}geoclaim COMMAND -h shows the main options; --help also has rare commands.\n"))
+    let commands = super::groups::main_lists(&program);
+    program.help_template(format!(
+        "{{about}}\n\n{{usage-heading}} {{usage}}\n\n{commands}\n{FURTHER_HELP}"
+    ))
 }
 
 fn shortened_command(command: Command, (_, about, main): &Brief) -> Command {
@@ -204,10 +196,7 @@ mod tests {
                 .to_string()
         };
         let mut helps = vec![help(&["geoclaim", "-h"])];
-        for command in program
-            .get_subcommands()
-            .filter(|it| !it.is_hide_set() || RARE.contains(&it.get_name()))
-        {
+        for command in program.get_subcommands().filter(|it| !it.is_hide_set()) {
             let name = command.get_name();
             let (_, _, main) = COMMANDS.iter().find(|brief| brief.0 == name).expect(name);
             let shown = command.get_arguments().filter(|it| !it.is_hide_set());

@@ -7,8 +7,8 @@ pub(super) const DEMO: &str = "Examples:
 pub(super) const PUSH: &str = "Examples:
   geoclaim push countries.geojson --store store --dataset countries -m March
   geoclaim push town.gpkg --all-tables --describe --store store --dataset town
-  geoclaim push https://example.org/Trees/FeatureServer/0 --local data
-  geoclaim push postgres://me@db/gis --input-layer parcels --local data";
+  geoclaim push https://example.org/trees.zip --store store --dataset trees
+  geoclaim push postgres://me@db/gis --tables roads --store store --dataset gis";
 
 pub(super) const PULL: &str = "Examples:
   geoclaim pull https://example.org/releases/trees/ alps.gpkg --aoi=5,45,11,48

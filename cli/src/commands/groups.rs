@@ -2,20 +2,25 @@
 
 use clap::Command;
 
-/// Headings, and the commands below them.
+/// Headings, and the commands below them. The first [`MAIN`] groups have those that most people need.
 #[rustfmt::skip]
-const GROUPS: [(&str, &[&str]); 5] = [
-    ("First steps", &["demo", "config", "completions"]),
+const GROUPS: [(&str, &[&str]); 7] = [
+    ("First steps", &["demo", "schema"]),
     ("Datasets", &["push", "pull", "status", "diff", "rollback"]),
-    ("Streams", &["publish", "consume", "watch", "load"]),
-    ("Inspection", &["verify", "export", "inspect", "plan", "schema", "extent", "url"]),
-    ("Maintenance", &["sweep", "snapshot", "redrive", "audit", "owners", "janitor"]),
+    ("Streams", &["publish", "consume"]),
+    ("Datasets and streams", &["verify", "export", "sweep"]),
+    ("Inspecting a stream", &["watch", "inspect", "plan", "extent", "url"]),
+    ("Operating a stream", &["snapshot", "redrive", "audit", "owners", "janitor", "load"]),
+    ("Setup", &["config", "completions"]),
 ];
+
+/// Number of groups that the short help shows.
+const MAIN: usize = 4;
 
 /// Lets the help of the program list its commands in groups.
 pub(crate) fn grouped(program: Command) -> Command {
     let (commands, bold) = (
-        lists(&program).join("\n"),
+        lists(&program, &GROUPS).join("\n"),
         *program.get_styles().get_header(),
     );
     program.help_template(format!(
@@ -23,24 +28,29 @@ pub(crate) fn grouped(program: Command) -> Command {
     ))
 }
 
-/// Returns the lines of each group: its heading, and its commands that are not hidden.
-pub(super) fn lists(program: &Command) -> [String; 5] {
-    let shown = || program.get_subcommands().filter(|it| !it.is_hide_set());
-    let width = shown().map(|it| it.get_name().len()).max().unwrap_or(0);
+/// Returns the lines of the groups that most people need.
+pub(super) fn main_lists(program: &Command) -> String {
+    lists(program, &GROUPS[..MAIN]).concat()
+}
+
+/// Returns the lines of each group: its heading, and its commands.
+fn lists(program: &Command, groups: &[(&'static str, &[&str])]) -> Vec<String> {
+    let names = groups.iter().flat_map(|(_, names)| names.iter());
+    let width = names.map(|it| it.len()).max().unwrap_or(0);
     let bold = program.get_styles().get_header();
     let entry = |name: &&str| {
-        let about = shown().find(|it| it.get_name() == *name)?.get_about()?;
+        let about = program.find_subcommand(name)?.get_about()?;
         // With names of one length, the texts of all groups begin in one column.
         Some(Command::new(format!("{name:width$}")).about(about.clone()))
     };
-    GROUPS.map(|(heading, names)| {
+    Vec::from_iter(groups.iter().map(|&(heading, names)| {
         let mut group = Command::new(heading)
             .subcommands(names.iter().filter_map(entry))
             .disable_help_subcommand(true)
             .max_term_width(100)
             .help_template(format!("{bold}{heading}:{bold:#}\n{{subcommands}}"));
         group.render_help().ansi().to_string()
-    })
+    }))
 }
 
 #[cfg(test)]
@@ -66,7 +76,7 @@ mod tests {
         for start in [
             "Datasets:\n  push ",
             "Streams:\n  publish ",
-            "Maintenance:\n  sweep ",
+            "Operating a stream:\n  snapshot ",
         ] {
             assert!(help.contains(start), "{help}");
         }

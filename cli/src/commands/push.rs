@@ -106,7 +106,7 @@ pub(crate) fn naming_dataset(option: Arg) -> Arg {
 
 /// Changes the help of the options that mean something else for a dataset.
 pub(crate) fn of_dataset(option: Arg) -> Arg {
-    let option = for_datasets(option);
+    let option = with_kafka_apart(for_datasets(option));
     match option.get_id().as_str() {
         "topic" => option.help("Name of the dataset, and of its topic if it has one [default with --local: features]"),
         "store" => option.help("Store of the releases: a directory, s3://BUCKET/PREFIX, gs://… or az://… [default with --local: DIR/bodies]. It is enough without --brokers"),
@@ -116,6 +116,17 @@ pub(crate) fn of_dataset(option: Arg) -> Arg {
         "columns" => option.help("Keep only these properties, and that of --id-property. With several tables, each is TABLE.COLUMN. Later pushes remember it"),
         "drop_columns" => option.help("Leave out these properties. With several tables, each is TABLE.COLUMN. Later pushes remember it"),
         _ => option,
+    }
+}
+
+/// Lists the store and the dataset first, because most datasets need none of the other options of a connection.
+fn with_kafka_apart(option: Arg) -> Arg {
+    if ["store", "topic"].contains(&option.get_id().as_str()) {
+        option.help_heading(None::<&str>)
+    } else if option.get_help_heading() == Some("Topic and store") {
+        option.help_heading("Only for a dataset with a topic")
+    } else {
+        option
     }
 }
 
