@@ -1,5 +1,6 @@
 //! Sixteen regional consumers on one topic: `geoclaim load --regions`, with Kafka, SeaweedFS and
-//! GeoPackages. The first run finds the highest rate, and the others measure at half of it.
+//! GeoPackages. The first run finds the highest rate, and the others measure at half of it: in both orders, and
+//! without large features.
 
 use std::time::Duration;
 
@@ -38,8 +39,10 @@ pub(crate) fn print() {
         .map(|name| number(&fastest, name))
         .into_iter()
         .fold(f64::MAX, f64::min);
-    let half = run("fleet-half", &format!("{:.0}", highest / 2.0));
-    let small = run("fleet-small", &format!("{:.0} --large 0", highest / 2.0));
+    let rate = format!("{:.0}", highest / 2.0);
+    let half = run("fleet-half", &rate);
+    let by_feature = run("fleet-feature", &format!("{rate} --order feature"));
+    let small = run("fleet-small", &format!("{rate} --large 0"));
     let regions = half["regions"].as_array().unwrap();
     assert_eq!(regions.len(), REGIONS);
     let for_each_event = |name: &str| {
@@ -58,8 +61,20 @@ pub(crate) fn print() {
             number(&half, "p99_ms"),
         ),
         (
+            "the same for 99 % of the small events, ms",
+            number(&half, "small_p99_ms"),
+        ),
+        (
+            "the same with `--order feature`, ms",
+            number(&by_feature, "small_p99_ms"),
+        ),
+        (
             "the same in a run without large features, ms",
-            number(&small, "p99_ms"),
+            number(&small, "small_p99_ms"),
+        ),
+        (
+            "small events with `--order feature`, × that run",
+            number(&by_feature, "small_p99_ms") / number(&small, "small_p99_ms"),
         ),
         ("GeoJSON of an event, kB", published * 1e3),
         (

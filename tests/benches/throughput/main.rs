@@ -1,7 +1,7 @@
 //! Throughput benchmarks. `tests/bench` runs all of them, or those that are named:
 //!
 //! ```text
-//! tests/bench [--save] [buildings] [extents] [discard] [fetch] [fleet] [growth] [memory] [parts] [peers] [publish] [scale] [state] [tables] [topics] [watch]
+//! tests/bench [--save] [buildings] [extents] [discard] [fetch] [fleet] [growth] [memory] [parts] [peers] [publish] [scale] [state] [stream] [tables] [topics] [watch]
 //! ```
 //!
 //! Each rate is printed next to a reference rate from the same run. Both are medians of alternating
@@ -24,9 +24,10 @@ mod tables;
 mod topics;
 mod watch;
 
-const BENCHMARKS: [(&str, fn()); 15] = [
+const BENCHMARKS: [(&str, fn()); 16] = [
     ("tables", tables::print),
     ("scale", tables::scale::print),
+    ("stream", tables::stream::print),
     ("buildings", buildings::print),
     ("fleet", fleet::print),
     ("extents", extents::print),

@@ -18,12 +18,12 @@ use geoclaim_common::{
     store::Store,
 };
 use geoclaim_consumer::{Consumer, areas::AreaSet, sink::lines::LineSink};
-use geoclaim_producer::{PublishSettings, Publisher, Source};
+use geoclaim_producer::{EventOrder, PublishSettings, Publisher, Source};
 use geoclaim_tests::{
     components::{Kafka, SeaweedFs, cache, install_crypto, workspace},
     timing::{median, timed},
 };
-use object_store::aws::AmazonS3Builder;
+use object_store::{aws::AmazonS3Builder, prefix::PrefixStore};
 use tokio::runtime::Runtime;
 
 use crate::figures::add;
@@ -60,6 +60,7 @@ pub(crate) fn print() {
     write_bodies(folder.path());
     let programs = workspace().join("tests/benches/peers");
     let mut results: [Vec<Seconds>; 3] = Default::default();
+    let mut writes_by_feature = Vec::new();
     for run in 0..RUNS {
         // A store for each run, because all runs together need too much disk space.
         let store = match SeaweedFs::start_with_identities(IDENTITY) {
@@ -67,6 +68,10 @@ pub(crate) fn print() {
             Err(reason) => return println!("peers: SeaweedFS is unavailable: {reason}"),
         };
         store.create_bucket(BUCKET).unwrap();
+        // A prefix of its own, so that each publisher uploads all bodies.
+        let apart: Store = Arc::new(PrefixStore::new(client(&store), "by-feature"));
+        let topic = new_topic(kafka, &format!("peer-by-feature-{run}"));
+        writes_by_feature.push(write(&topic, apart, folder.path(), EventOrder::Feature));
         let ours = ours(kafka, client(&store), folder.path(), run);
         results[0].push(ours);
         let mut bakdata = Command::new(&java);
@@ -120,6 +125,10 @@ pub(crate) fn print() {
         add(
             format!("write 1,000 bodies of 1 MiB, times as fast as {name}"),
             theirs.write / ours.write,
+        );
+        add(
+            format!("the same in the order by feature, times as fast as {name}"),
+            theirs.write / median(writes_by_feature.clone()),
         );
         add(
             format!("read all of them, times as fast as {name}"),
@@ -184,33 +193,40 @@ fn theirs(command: &mut Command) -> Seconds {
     }
 }
 
-fn ours(kafka: &Kafka, store: Store, folder: &Path, run: usize) -> Seconds {
+fn new_topic(kafka: &Kafka, name: &str) -> KafkaTopic {
+    kafka.create_topic(name, 1, &[]).unwrap();
+    KafkaTopic::new(KafkaSettings::new(kafka.bootstrap()), name)
+}
+
+/// Publishes all bodies, and returns the seconds.
+fn write(topic: &KafkaTopic, store: Store, folder: &Path, order: EventOrder) -> f64 {
     let runtime = Runtime::new().unwrap();
-    let name = format!("peer-0-{run}");
-    kafka.create_topic(&name, 1, &[]).unwrap();
-    let topic = KafkaTopic::new(KafkaSettings::new(kafka.bootstrap()), &name);
     let mut files: Vec<_> = fs::read_dir(folder)
         .unwrap()
         .map(|entry| entry.unwrap().path())
         .collect();
     files.sort();
-    let sent_to = topic.clone();
-    let kept_in = Arc::clone(&store);
     let publish = async move {
         let settings = PublishSettings {
             zstd_level: Some(LEVEL),
             ..PublishSettings::default()
         };
-        let publisher =
-            Publisher::builder(kept_in, sent_to.writer().await.unwrap()).settings(settings);
-        let publisher = publisher.build().unwrap();
+        let publisher = Publisher::builder(store, topic.writer().await.unwrap()).settings(settings);
+        let publisher = publisher.order(order).build().unwrap();
         publisher
             .run(files.into_iter().map(Source::file))
             .await
             .unwrap()
     };
-    let (report, write) = timed(|| runtime.block_on(publish));
-    assert_eq!(report.published, BODIES as u64);
+    let (report, seconds) = timed(|| runtime.block_on(publish));
+    assert_eq!(report.bodies_written, BODIES as u64);
+    seconds
+}
+
+fn ours(kafka: &Kafka, store: Store, folder: &Path, run: usize) -> Seconds {
+    let topic = new_topic(kafka, &format!("peer-0-{run}"));
+    let write = write(&topic, Arc::clone(&store), folder, EventOrder::Input);
+    let runtime = Runtime::new().unwrap();
     let read = |areas: AreaSet, group: &str| {
         let consumer = Consumer::builder(Arc::clone(&store), LineSink::new(std::io::sink()));
         let consumer = consumer.areas(areas).build().unwrap();

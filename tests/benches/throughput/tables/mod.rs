@@ -5,13 +5,14 @@
 
 mod chart;
 pub(crate) mod scale;
+pub(crate) mod stream;
 
 use std::{fs, process::Command};
 
-use geoclaim_tests::components::{Kafka, Postgres, cache, datasets, workspace};
+use geoclaim_tests::components::{Postgres, cache, datasets, workspace};
 
 use crate::{
-    buildings::input::{self, REGION, WORLD},
+    buildings::input::{self, REGION},
     figures::{add, is_saved},
     rounds::{Rounds, size_of},
 };
@@ -21,7 +22,7 @@ const WIDE_FEATURES: u64 = 250_000;
 const ROUNDS: usize = 3;
 
 /// Each task with the steps of geoclaim, and the name and the step of its peer.
-const TASKS: [(&str, &[&str], &str, &str); 14] = [
+const TASKS: [(&str, &[&str], &str, &str); 13] = [
     ("`push` of GeoParquet", &["push"], "ogr2ogr", "load"),
     (
         "`push` of a GeoPackage",
@@ -79,12 +80,6 @@ const TASKS: [(&str, &[&str], &str, &str); 14] = [
         "wide load",
     ),
     (
-        "GeoParquet through Kafka into PostGIS, `publish` and `consume`",
-        &["publish", "consume"],
-        "ogr2ogr",
-        "load into PostGIS",
-    ),
-    (
         "`export` as GeoParquet",
         &["export"],
         "ogr2ogr",
@@ -99,13 +94,10 @@ const TASKS: [(&str, &[&str], &str, &str); 14] = [
 ];
 
 pub(crate) fn print() {
-    let (kafka, postgres, countries) =
-        match (Kafka::shared(), Postgres::shared(), datasets::countries()) {
-            (Ok(kafka), Ok(postgres), Ok(countries)) => (kafka, postgres, countries),
-            (Err(why), ..) | (_, Err(why), _) | (.., Err(why)) => {
-                return println!("tables: skipped: {why}");
-            }
-        };
+    let (postgres, countries) = match (Postgres::shared(), datasets::countries()) {
+        (Ok(postgres), Ok(countries)) => (postgres, countries),
+        (Err(why), _) | (_, Err(why)) => return println!("tables: skipped: {why}"),
+    };
     let folder = tempfile::tempdir().unwrap();
     let mut bench = Rounds::new(folder.path());
     for (file, count, changed) in [
@@ -118,11 +110,11 @@ pub(crate) fn print() {
         bench.python(&format!("inputs.py {file}.parquet {count} {changed}"));
     }
     input::write(&folder.path().join("first.geojsonl"), FEATURES, 0);
-    for round in 0..ROUNDS {
+    for _ in 0..ROUNDS {
         let results = folder.path().join("out");
         fs::create_dir(&results).unwrap();
         bench.of_geoparquet();
-        bench.with_servers(kafka, postgres, round);
+        bench.with_postgis(postgres);
         bench.later_releases();
         bench.of_other_inputs(countries.to_str().unwrap());
         fs::remove_dir_all(results).unwrap();
@@ -261,38 +253,33 @@ impl Rounds<'_> {
         self.release(names, &file, "countries", ("added", 250));
     }
 
-    fn with_servers(&mut self, kafka: &Kafka, postgres: &Postgres, round: usize) {
+    /// Gives `load` the URL of a new database, and returns the size of that afterwards.
+    fn in_new_database(&mut self, postgres: &Postgres, load: impl FnOnce(&mut Self, &str)) -> f64 {
         // No program pays for the extension, or for the pages of another.
-        let mut in_new_database = |load: &dyn Fn(&mut Self, &str)| {
-            let database = postgres.create_database().unwrap();
-            let prepare = "CREATE EXTENSION IF NOT EXISTS postgis; CHECKPOINT";
-            postgres.query(&database, prepare).unwrap();
-            load(self, &postgres.url(&database));
-            let size = postgres.query(&database, "SELECT pg_database_size(current_database())");
-            let remove = format!("DROP DATABASE {database} (FORCE)");
-            postgres.query("postgres", &remove).unwrap();
-            size.unwrap().trim().parse::<f64>().unwrap()
-        };
-        let theirs = in_new_database(&|bench, url| {
+        let database = postgres.create_database().unwrap();
+        let prepare = "CREATE EXTENSION IF NOT EXISTS postgis; CHECKPOINT";
+        postgres.query(&database, prepare).unwrap();
+        load(self, &postgres.url(&database));
+        let size = postgres.query(&database, "SELECT pg_database_size(current_database())");
+        let remove = format!("DROP DATABASE {database} (FORCE)");
+        postgres.query("postgres", &remove).unwrap();
+        size.unwrap().trim().parse().unwrap()
+    }
+
+    /// Runs the peer, and returns the size of its database.
+    fn load_into_postgis(&mut self, postgres: &Postgres) -> f64 {
+        self.in_new_database(postgres, |bench, url| {
             let url = url.replace("postgres://", "postgresql://");
-            bench.ogr2ogr(
-                "load into PostGIS",
-                &format!("-f PostgreSQL PG:{url} first.parquet"),
-            );
-        });
-        let ours = in_new_database(&|bench, url| {
+            let line = format!("-f PostgreSQL PG:{url} first.parquet");
+            bench.ogr2ogr("load into PostGIS", &line);
+        })
+    }
+
+    fn with_postgis(&mut self, postgres: &Postgres) {
+        let theirs = self.load_into_postgis(postgres);
+        let ours = self.in_new_database(postgres, |bench, url| {
             let pull = format!("pull {url} --store out/table --topic table");
             bench.counted("pull into PostGIS", &pull, ("added", FEATURES));
-        });
-        in_new_database(&|bench, url| {
-            let place = format!(
-                "--brokers {} --topic table-{round} --store out/stream",
-                kafka.bootstrap()
-            );
-            let publish = format!("publish --delete-missing --create-topic first.parquet {place}");
-            bench.counted("publish", &publish, ("published", FEATURES));
-            let consume = format!("consume -e {WORLD} --group table-{round} --sink {url} {place}");
-            bench.counted("consume", &consume, ("applied", FEATURES));
         });
         self.keep("database", ours);
         self.keep("database of ogr2ogr", theirs);
