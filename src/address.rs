@@ -32,14 +32,18 @@ impl DatasetAddress {
             .filter(|_| is_web)
             .map_or(text, |it| it.0);
         let (path, query) = text.split_at(without_token(text).len());
-        let folder = path.strip_suffix("/index.html").unwrap_or(path);
+        // Windows has a second separator. Both have one byte, so the store keeps its own spelling.
+        let slashed = path.replace(std::path::is_separator, "/");
+        let folder = slashed.strip_suffix("/index.html").unwrap_or(&slashed);
         let (releases, name) = folder.trim_end_matches('/').rsplit_once('/')?;
         let store = match releases.strip_suffix(RELEASES)? {
             "" => ".",
             root @ ("/" | "file:///") => root,
             // The word is the name of a host or of a bucket.
             scheme if scheme.ends_with("://") => return None,
-            parent => parent.strip_suffix('/')?,
+            // The root of a drive.
+            root if root.ends_with(":/") => &path[..root.len()],
+            parent => &path[..parent.strip_suffix('/')?.len()],
         };
         Some(Self {
             store: format!("{store}{query}"),

@@ -100,9 +100,7 @@ impl Turn {
         path.parent()
             .map_or(Ok(()), std::fs::create_dir_all)
             .map_err(cannot)?;
-        // Another user may have created it.
-        let file =
-            std::fs::File::create(path).or_else(|error| std::fs::File::open(path).or(Err(error)));
+        let file = geoclaim_common::platform::open_lock(path);
         match FileLock::try_new(file.map_err(cannot)?) {
             Ok(lock) => Ok(Some(Self::Lock(lock))),
             Err(std::fs::TryLockError::WouldBlock) => Ok(None),

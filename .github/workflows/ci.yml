@@ -33,3 +33,22 @@ jobs:
       - uses: ./.github/actions/prepare
         with: { cache: features }
       - run: tests/checks/features
+
+  # Builds the packages on the real systems, and runs the tests of datasets with them.
+  systems:
+    strategy:
+      fail-fast: false
+      matrix:
+        runner: [windows-2025, macos-15, ubuntu-24.04-arm]
+    runs-on: ${{ matrix.runner }}
+    timeout-minutes: 120
+    defaults: { run: { shell: bash } }
+    steps:
+      - uses: actions/checkout@v6
+        with: { persist-credentials: false }
+      - uses: actions/setup-python@v6
+        with: { python-version: "3.12" }
+      - run: .ci/prepare
+      - uses: Swatinem/rust-cache@v2
+      - run: python3 packaging/build --profile dev
+      - run: python3 packaging/try

@@ -24,6 +24,7 @@ jobs:
           - tests/long/slow-line
           - tests/long/soak
           - tests/long/sweep-soak
+          - tests/checks/platforms
     runs-on: ubuntu-24.04
     timeout-minutes: 240
     container: { image: "rust:bookworm", options: --init --shm-size 2g }
@@ -49,3 +50,15 @@ jobs:
       - name: Add the package source of PostgreSQL 15, which Ubuntu lacks
         run: sudo /usr/share/postgresql-common/pgdg/apt.postgresql.org.sh -y
       - run: tests/long/redpanda
+
+  # FUSE, which stands for a network share, needs its device in the container.
+  wine:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 240
+    container: { image: "rust:bookworm", options: "--init --shm-size 2g --device /dev/fuse --cap-add SYS_ADMIN --security-opt apparmor=unconfined" }
+    steps:
+      - uses: actions/checkout@v6
+        with: { persist-credentials: false }
+      - uses: ./.github/actions/prepare
+        with: { cache: tests }
+      - run: tests/long/windows

@@ -33,19 +33,22 @@ jobs:
   packages:
     strategy:
       matrix:
-        runner: [ubuntu-24.04, ubuntu-24.04-arm]
+        runner: [ubuntu-24.04, ubuntu-24.04-arm, windows-2025, macos-15]
     runs-on: ${{ matrix.runner }}
     timeout-minutes: 120
+    defaults: { run: { shell: bash } }
     steps:
       - uses: actions/checkout@v6
         with: { persist-credentials: false }
+      - uses: actions/setup-python@v6
+        with: { python-version: "3.12" }
       - run: .ci/prepare
-      - run: packaging/build
-      - run: packaging/release try
+      - run: python3 packaging/build
+      - run: python3 packaging/try
       - uses: actions/upload-artifact@v6
         with: { name: "wheel-${{ matrix.runner }}", path: dist/*.whl, if-no-files-found: error }
       - uses: actions/upload-artifact@v6
-        with: { name: "archive-${{ matrix.runner }}", path: dist/*.tar.gz, if-no-files-found: error }
+        with: { name: "archive-${{ matrix.runner }}", path: "dist/*.tar.gz\ndist/*.zip", if-no-files-found: error }
 
   images:
     if: github.event_name == 'push'

@@ -25,7 +25,6 @@
     allow(dead_code, unused_imports)
 )]
 
-mod allocator;
 mod args;
 mod commands;
 mod failure;
@@ -38,6 +37,8 @@ mod signals;
 use std::{ffi::OsString, process::ExitCode, time::Duration};
 
 use clap::{CommandFactory as _, FromArgMatches as _, Parser};
+
+use geoclaim::common::platform::{self, allocator};
 
 use args::secrets::refuse_secrets;
 use commands::Command;
@@ -103,6 +104,10 @@ pub fn run_embedded(launcher: Vec<OsString>, arguments: Vec<OsString>) -> ExitCo
 /// Runs the program. It changes the environment and handles signals, so call it once, before the
 /// process has other threads.
 pub fn main() -> ExitCode {
+    platform::with_large_stack(parse_and_run)
+}
+
+fn parse_and_run() -> ExitCode {
     output::start_waiting();
     let ended = arguments().and_then(|args| {
         let cli = parse(args);

@@ -1,13 +1,10 @@
-//! SIGINT and SIGTERM. The first signal stops the command cleanly, the second one ends it
+//! SIGINT and SIGTERM, or Ctrl-C on Windows. The first signal stops the command cleanly, the second one ends it
 //! immediately.
 
 use std::time::Duration;
 
-use geoclaim::common::clock::Stopwatch;
-use tokio::{
-    signal::unix::{SignalKind, signal},
-    sync::watch,
-};
+use geoclaim::common::{clock::Stopwatch, platform::StopSignals};
+use tokio::sync::watch;
 
 use crate::output;
 
@@ -48,18 +45,12 @@ pub(crate) fn shutdown() -> impl Future<Output = ()> + Send + use<> {
 ///
 /// The second signal loses no records: the topic delivers uncommitted records again.
 async fn listen(sender: watch::Sender<bool>) {
-    let (Ok(mut interrupt), Ok(mut terminate)) = (
-        signal(SignalKind::interrupt()),
-        signal(SignalKind::terminate()),
-    ) else {
+    let Ok(mut signals) = StopSignals::listen() else {
         return;
     };
     let mut first: Option<Stopwatch> = None;
     loop {
-        tokio::select! {
-            _ = interrupt.recv() => {}
-            _ = terminate.recv() => {}
-        }
+        signals.next().await;
         match &first {
             None => {
                 first = Some(Stopwatch::start());

@@ -24,8 +24,6 @@ pub mod chunk_table;
 pub mod clock;
 #[doc(hidden)]
 pub mod description;
-#[doc(hidden)]
-pub mod descriptors;
 pub mod digest;
 pub mod encoding;
 pub mod envelope;
@@ -40,6 +38,8 @@ pub mod limits;
 pub mod lock;
 #[doc(hidden)]
 pub mod order;
+#[doc(hidden)]
+pub mod platform;
 #[cfg(feature = "postgres")]
 #[doc(hidden)]
 pub mod postgres;

@@ -3,18 +3,19 @@
 use std::{
     fs::{File, TryLockError},
     io,
-    os::fd::AsRawFd as _,
 };
 
-use crate::descriptors::Descriptors;
+use crate::platform;
 
 /// Lock that is released when it is dropped, or when its process ends. A forked child does not get it.
+///
+/// Windows keeps others from reading and writing a locked file, so lock only a file that has no content.
 #[derive(Debug)]
 pub struct FileLock(File);
 
 impl FileLock {
     fn take<E>(file: File, lock: impl FnOnce(&File) -> Result<(), E>) -> Result<Self, E> {
-        Descriptors::lock().locked.push(file.as_raw_fd());
+        platform::note_lock(&file);
         let taken = Self(file);
         lock(&taken.0).map(|()| taken)
     }
@@ -49,8 +50,7 @@ impl FileLock {
 impl Drop for FileLock {
     fn drop(&mut self) {
         let _ = self.0.unlock();
-        let number = self.0.as_raw_fd();
-        Descriptors::lock().locked.retain(|it| *it != number);
+        platform::forget_lock(&self.0);
     }
 }
 

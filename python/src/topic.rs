@@ -6,7 +6,6 @@ use geoclaim::{
     AreaSet, Connection, ConsumeJob, ConsumeReport, ConsumeSettings, ConsumedLayer, ExportFormat,
     Fault, PullJob, ReadJob, ReadReport, ReleaseChoice, RowOrder, Spool,
     consumer::areas::AreaForms,
-    kafka::{KafkaProperties, KafkaSettings},
 };
 use pyo3::prelude::*;
 
@@ -174,6 +173,26 @@ impl TopicArguments {
                 "Kafka needs a topic and a store; give topic= and store=",
             ));
         };
+        self.connect_to_kafka(brokers, topic, store).map(Some)
+    }
+
+    #[cfg(not(feature = "kafka"))]
+    fn connect_to_kafka(&self, _: String, _: &str, _: &str) -> Result<Connection, Fault> {
+        let _ = (&self.kafka_config, &self.kafka_text, &self.kafka_properties);
+        Err(misuse(
+            "this build has no client of Kafka; use local= or store=, or the wheel for Linux",
+        ))
+    }
+
+    #[cfg(feature = "kafka")]
+    fn connect_to_kafka(
+        &self,
+        brokers: String,
+        topic: &str,
+        store: &str,
+    ) -> Result<Connection, Fault> {
+        use geoclaim::kafka::{KafkaProperties, KafkaSettings};
+
         let file = self.kafka_config.as_deref().map(KafkaProperties::read);
         let mut properties = file.transpose()?.unwrap_or_default();
         properties.extend(KafkaProperties::parse(&self.kafka_text)?);
@@ -185,7 +204,7 @@ impl TopicArguments {
             properties,
         };
         settings.validate()?;
-        Ok(Some(Connection::kafka(settings, topic, store)))
+        Ok(Connection::kafka(settings, topic, store))
     }
 }
 

@@ -2,7 +2,11 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use geoclaim_common::{Digest, Fault, FaultKind, Setting, retention::output_status, store};
+use geoclaim_common::{
+    Digest, Fault, FaultKind, Setting,
+    retention::{output_status, portable_key},
+    store,
+};
 use object_store::{ObjectStoreExt as _, path::Path};
 use serde::{Deserialize, Serialize};
 
@@ -42,10 +46,10 @@ pub(super) struct GroupNote {
     pub(super) is_first_run: bool,
 }
 
-fn key_of(group: &str, now: &CurrentState) -> Path {
+async fn key_of(store: &store::Store, group: &str, now: &CurrentState) -> Result<Path, Fault> {
     // The folder outlives the recreation of a Kafka topic, and keeps local directories apart.
     let names = format!("{}\n{group}", now.snapshots.folder);
-    output_status(Digest::of(names.as_bytes()))
+    portable_key(store, output_status(Digest::of(names.as_bytes()))).await
 }
 
 impl GroupNote {
@@ -76,7 +80,7 @@ impl GroupNote {
         group: &str,
         now: &CurrentState,
     ) -> Result<Self, Fault> {
-        let key = key_of(group, now);
+        let key = key_of(&context.store, group, now).await?;
         let stored = match Self::read(&context.store, &key).await {
             // Without the right to list, a bucket refuses the request for a missing file.
             Err(fault) if fault.kind != FaultKind::Unavailable => None,
@@ -94,7 +98,7 @@ impl GroupNote {
         group: &str,
         now: &CurrentState,
     ) -> Result<Self, Fault> {
-        let key = key_of(group, now);
+        let key = key_of(&context.store, group, now).await?;
         let mut new = Self::new(context, now);
         let stored = async {
             let mut stored = Self::read(&context.store, &key).await?;

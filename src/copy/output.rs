@@ -5,7 +5,11 @@
 
 use std::collections::BTreeMap;
 
-use geoclaim_common::{Digest, Fault, retention::output_status, store};
+use geoclaim_common::{
+    Digest, Fault,
+    retention::{output_status, portable_key},
+    store,
+};
 use object_store::{ObjectStoreExt as _, path::Path};
 
 use super::{context::CopyContext, relay::Relay};
@@ -54,7 +58,7 @@ impl Output {
         has_read: bool,
     ) -> Result<bool, Fault> {
         let status = self.status(context, state).await?;
-        if let Some(stored) = store::read(&context.store, &self.key, 1 << 10).await? {
+        if let Some(stored) = self.stored(context).await? {
             return Ok(stored != status);
         }
         // An output of an earlier release counts as right.
@@ -70,9 +74,18 @@ impl Output {
         self.store(context, INCOMPLETE.to_owned()).await;
     }
 
+    async fn stored(&self, context: &CopyContext) -> Result<Option<bytes::Bytes>, Fault> {
+        let key = portable_key(&context.store, self.key.clone()).await?;
+        store::read(&context.store, &key, 1 << 10).await
+    }
+
     async fn store(&self, context: &CopyContext, status: String) {
-        if let Err(error) = context.store.put(&self.key, status.into()).await {
-            let cause = Fault::from(error).one_line();
+        let write = async {
+            let key = portable_key(&context.store, self.key.clone()).await?;
+            Ok::<_, Fault>(context.store.put(&key, status.into()).await?)
+        };
+        if let Err(fault) = write.await {
+            let cause = fault.one_line();
             context.notices.give(Notice::UnwatchedOutput { cause });
         }
     }
@@ -99,7 +112,7 @@ impl Output {
         let region = context.region(state).await?;
         let (state, is_complete) = (region.reader.state.clone(), region.reader.is_complete());
         let status = self.status(context, &state).await?;
-        let stored = store::read(&context.store, &self.key, 1 << 10).await?;
+        let stored = self.stored(context).await?;
         // Since partitions were added, only the state has the events of a feature in their order.
         let is_ordered = stored.is_some_and(|it| it.starts_with(partitions(&state).as_bytes()));
         if is_recreated || !(is_ordered || state.is_log_enough()) {

@@ -109,9 +109,7 @@ impl ReadJob {
             report.losses = Worker::run(&progress, write).await?;
             tables.push(report);
         }
-        // SQLite would lay the log of an older file over the new one.
-        let _ = std::fs::remove_file(geoclaim_common::sqlite::log_of(&path));
-        std::fs::rename(draft, &path).map_err(cannot)?;
+        geoclaim_common::sqlite::replace_file(&draft, &path).map_err(cannot)?;
         Ok(ReadReport {
             seconds: started.elapsed().as_secs_f64(),
             ..of_tables(tables)

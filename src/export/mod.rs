@@ -10,9 +10,7 @@ mod geoparquet;
 mod table;
 
 use std::{
-    fs::Permissions,
     io::{self, BufWriter, Write},
-    os::unix::fs::PermissionsExt as _,
     path::Path,
     sync::Arc,
 };
@@ -20,6 +18,7 @@ use std::{
 use geoclaim_common::{
     Fault,
     clock::Stopwatch,
+    platform,
     system::{NO_CODE, ReferenceSystem, WGS_84},
     table::{Destination, Losses},
 };
@@ -274,6 +273,12 @@ impl ExportTable {
 }
 
 fn cannot_write(path: &Path, error: &io::Error) -> Fault {
+    if platform::is_in_use(error) && path.is_file() {
+        let name = path.display();
+        return Fault::unavailable(format!(
+            "cannot replace {name}: it is open in another program, such as QGIS, or protected; close it there, or choose another name"
+        ));
+    }
     // Without the name of the temporary file.
     let (name, cause) = (path.display(), error.kind());
     Fault::configuration(format!("cannot write {name}: {cause}; check the path"))
@@ -281,21 +286,19 @@ fn cannot_write(path: &Path, error: &io::Error) -> Fault {
 
 /// Creates a temporary file, which [`persist`] turns into the file at a path.
 pub(crate) fn draft_of(path: &Path) -> Result<tempfile::NamedTempFile, Fault> {
-    tempfile::Builder::new()
+    platform::drafts()
         .prefix(".geoclaim-export-")
-        .permissions(Permissions::from_mode(0o666))
         .tempfile_in(path.parent().unwrap_or(path))
         .map_err(|error| cannot_write(path, &error))
 }
 
 pub(crate) fn persist(file: tempfile::NamedTempFile, path: &Path) -> Result<(), Fault> {
-    let persisted = file
-        .as_file()
-        .sync_all()
-        .and_then(|()| Ok(file.persist(path)?));
-    persisted
-        .map(drop)
-        .map_err(|error| cannot_write(path, &error))
+    let replace = || {
+        file.as_file().sync_all()?;
+        let (_, draft) = file.keep()?;
+        platform::replace(&draft, path).inspect_err(|_| drop(std::fs::remove_file(&draft)))
+    };
+    replace().map_err(|error| cannot_write(path, &error))
 }
 
 fn unwritten(error: impl std::fmt::Display) -> Fault {

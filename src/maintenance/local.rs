@@ -247,7 +247,7 @@ async fn lock_other_datasets(
         .filter(|it| !own.contains(*it))
     {
         // The file of `Turn::of_dataset`, which would wait.
-        let file = fs::File::create(folder.join(format!(".{name}.lock")));
+        let file = geoclaim_common::platform::open_lock(&folder.join(format!(".{name}.lock")));
         match file.ok().and_then(|it| FileLock::try_new(it).ok()) {
             Some(turn) if ReleaseFiles::of(store, name).committed().await?.is_none() => {
                 turns.push(turn)

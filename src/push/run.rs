@@ -23,7 +23,7 @@ use crate::{
     site::DatasetSite,
     state::{
         CurrentState, Worker,
-        release::{Announced, Release, ReleaseFiles, check_name, no_dataset},
+        release::{Announced, Release, ReleaseFiles, check_folder, check_name, no_dataset},
     },
     turn::Turn,
 };
@@ -71,6 +71,9 @@ impl PushJob {
     pub(super) async fn prepare(&mut self) -> Result<(), Fault> {
         self.connection.place().validate()?;
         check_name(self.connection.topic_name())?;
+        if let Some(directory) = crate::connection::directory_of(self.connection.store_url()) {
+            check_folder(&directory, self.connection.topic_name())?;
+        }
         let cannot = |why: &str| Fault::configuration(format!("cannot push: {why}"));
         if self.sources.get_mut().is_empty() && self.restored.is_none() {
             return Err(cannot("there is no input; name a file"));

@@ -6,7 +6,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use geoclaim_common::{Fault, stream::FileTopic};
+use geoclaim_common::{Fault, platform, stream::FileTopic};
 
 /// Directory that replaces Kafka and the store.
 #[derive(Clone, Debug)]
@@ -47,15 +47,14 @@ impl LocalDirectory {
     /// Opens the file whose lock keeps the cleaning away from publishers. Creates the directory.
     pub(crate) fn lock_file(&self) -> Result<File, Fault> {
         fs::create_dir_all(&self.0).map_err(|error| self.fault("create", &error))?;
-        File::create(self.0.join("publishers.lock")).map_err(|error| self.fault("lock", &error))
+        platform::open_lock(&self.0.join("publishers.lock"))
+            .map_err(|error| self.fault("lock", &error))
     }
 
     /// Opens the file whose lock keeps the cleaning away from readers of the snapshots of a topic.
     pub(crate) fn reading_file(&self, topic: &str) -> Result<File, Fault> {
         let path = self.file(topic)?.with_extension("reading");
-        // Another user may have created it.
-        let file = File::open(&path).or_else(|_| File::create(&path));
-        file.map_err(|error| self.fault("lock", &error))
+        platform::open_lock(&path).map_err(|error| self.fault("lock", &error))
     }
 
     /// Returns the error for a failed action on the directory.
@@ -85,6 +84,12 @@ impl LocalDirectory {
                 "cannot use {topic:?} as the name of a topic; use letters, digits, \".\", \"_\" and \"-\""
             )));
         }
-        Ok(self.0.join(format!("{topic}.topic")))
+        let name = format!("{topic}.topic");
+        if let Some(flaw) = platform::name_flaw(&name) {
+            return Err(Fault::configuration(format!(
+                "cannot use {topic:?} as the name of a topic: {flaw}; choose another one"
+            )));
+        }
+        Ok(self.0.join(name))
     }
 }

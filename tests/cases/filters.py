@@ -7,7 +7,12 @@ from pathlib import Path
 ROOT = Path(__file__).resolve().parents[2]
 
 # Each folder of cases, by the subject with which their names begin.
-FOLDERS = {"releases": ROOT / "tests/releases", "input": ROOT / "tests/input", "python": ROOT / "python/tests"}
+FOLDERS = {
+    "releases": ROOT / "tests/releases",
+    "windows": ROOT / "tests/windows",
+    "input": ROOT / "tests/input",
+    "python": ROOT / "python/tests",
+}
 
 
 class Filters:

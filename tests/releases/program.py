@@ -31,11 +31,11 @@ def wait_until(condition, pause=0.05):
 class Run:
     """A running command. Its output goes to files, so that it never waits for a reader."""
 
-    def __init__(self, args, folder, env, files, stdin=subprocess.DEVNULL):
+    def __init__(self, path, args, folder, env, files, stdin=subprocess.DEVNULL):
         self.args = list(map(str, args))
         self.files = files
         out, err = files
-        self.process = subprocess.Popen([PROGRAM, *self.args], cwd=folder, env=env, stdin=stdin, stdout=out, stderr=err)
+        self.process = subprocess.Popen([path, *self.args], cwd=folder, env=env, stdin=stdin, stdout=out, stderr=err)
 
     def has_ended(self):
         return self.process.poll() is not None
@@ -71,14 +71,15 @@ class Run:
 class Program:
     """Runs geoclaim in a folder, which is also its home. It inherits no settings, proxies or credentials."""
 
-    def __init__(self, folder):
+    def __init__(self, folder, path=PROGRAM):
+        self.path = path
         self.folder = Path(folder)
         self.env = {"PATH": os.environ["PATH"], "HOME": str(folder), "TMPDIR": str(folder)}
 
     @contextlib.contextmanager
     def start(self, *args, stdin=subprocess.DEVNULL):
         with tempfile.TemporaryFile() as out, tempfile.TemporaryFile() as err:
-            run = Run(args, self.folder, self.env, (out, err), stdin)
+            run = Run(self.path, args, self.folder, self.env, (out, err), stdin)
             try:
                 yield run
             finally:

@@ -104,8 +104,12 @@ fn find_address<'w, 'a>(command: &str, words: &'w [TypedWord<'a>]) -> Option<&'w
         match command {
             _ if is_copy(text) => false,
             // Any path can be the file to write.
-            "export" if unnamed.len() == 1 => is_web || has_form && text.ends_with('/'),
-            _ => is_web || has_form || (unnamed.len() > 1 && text.contains('/')),
+            "export" if unnamed.len() == 1 => {
+                is_web || has_form && text.ends_with(std::path::is_separator)
+            }
+            _ => {
+                is_web || has_form || (unnamed.len() > 1 && text.contains(std::path::is_separator))
+            }
         }
     };
     // No name of a dataset has a slash.

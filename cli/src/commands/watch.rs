@@ -214,7 +214,7 @@ async fn tail(
     };
     let reading = tokio::task::spawn_blocking(move || {
         // Linux changes only this thread, and those of the Kafka client, which it starts.
-        if let Err(error) = rustix::process::setpriority_process(None, NICENESS) {
+        if let Err(error) = geoclaim::common::platform::lower_priority(NICENESS) {
             tracing::info!(%error, "cannot lower the priority");
         }
         place.tail(&topic, start, visit)

@@ -75,6 +75,12 @@ pub(super) fn json_line(level: &str, message: &str) -> String {
         .to_string()
 }
 
+/// Returns whether messages have colours. The question also switches them on in a console of Windows.
+pub(super) fn shows_colour() -> bool {
+    let is_wanted = std::io::stderr().is_terminal() && std::env::var_os("NO_COLOR").is_none();
+    is_wanted && console::Term::stderr().features().colors_supported()
+}
+
 /// Subscribes to log events and traces. Default level of the log: warnings. `GEOCLAIM_LOG`
 /// overrides it with a filter of `tracing`.
 ///
@@ -85,7 +91,7 @@ pub(crate) fn subscribe(args: &LogArgs) -> Result<impl Sized + use<>, Failure> {
     // The spans of traces would only make the lines longer.
     let is_no_trace = filter_fn(|about| about.target() != trace::TARGET);
     let filter = filter.and(is_no_trace.with_max_level_hint(LevelFilter::TRACE));
-    let has_colour = std::io::stderr().is_terminal() && std::env::var_os("NO_COLOR").is_none();
+    let has_colour = shows_colour();
     let _ = FORMAT.set(args.log_format);
     let lines = fmt::layer().with_writer(std::io::stderr);
     let lines = match args.log_format {

@@ -26,9 +26,7 @@ use serde::Serialize;
 use crate::failure::{Failure, with_options};
 
 fn styled(style: Style, word: &str) -> String {
-    let colour =
-        io::stderr().is_terminal() && std::env::var_os("NO_COLOR").is_none() && !logging::is_json();
-    if colour {
+    if logging::shows_colour() && !logging::is_json() {
         format!("{style}{word}{style:#}")
     } else {
         word.to_owned()
@@ -219,14 +217,7 @@ pub(crate) fn seconds_waited() -> f64 {
 
 /// Returns a path as one word of a shell.
 pub(crate) fn shell_word(path: &Path) -> String {
-    let text = printable(&path.to_string_lossy());
-    let is_plain = text
-        .chars()
-        .all(|letter| letter.is_alphanumeric() || "/._-:,".contains(letter));
-    match is_plain {
-        true => text,
-        false => format!("'{}'", text.replace('\'', r"'\''")),
-    }
+    geoclaim::common::platform::shell_word(&printable(&path.to_string_lossy()))
 }
 
 /// Makes a name or a message [`printable`] within a line, so that it cannot look like another one.

@@ -5,11 +5,7 @@
 //! environment take precedence. The file is the first of these: the value of `--env-file`,
 //! `geoclaim.env` in the current directory, and `~/.config/geoclaim/geoclaim.env`.
 
-use std::{
-    env,
-    ffi::OsString,
-    path::{Path, PathBuf},
-};
+use std::{env, ffi::OsString, path::PathBuf};
 
 use clap::Command;
 
@@ -131,8 +127,7 @@ pub(super) fn option(args: impl Iterator<Item = OsString>, name: &str) -> Option
 }
 
 fn found() -> Option<PathBuf> {
-    let config = env::var_os("XDG_CONFIG_HOME").map(PathBuf::from);
-    let config = config.or_else(|| Some(Path::new(&env::var_os("HOME")?).join(".config")));
+    let config = geoclaim::common::platform::settings_folder();
     let shared = config.map(|config| config.join("geoclaim").join(NAME));
     std::iter::once(PathBuf::from(NAME))
         .chain(shared)

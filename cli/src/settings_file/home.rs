@@ -1,7 +1,7 @@
 //! Replaces `~` and `$HOME` at the start of a path. A shell does that only for a word of its own, and
 //! not after `--local=`, in quotes or in a settings file.
 
-use std::{env, ffi::OsString, path::Path};
+use std::{ffi::OsString, path::Path};
 
 use clap::{Arg, Command};
 
@@ -57,11 +57,16 @@ pub(super) fn expanded(name: &str, value: &str) -> Result<String, Failure> {
     if !path.starts_with(['~', '$']) || Path::new(path).exists() {
         return Ok(value.to_owned());
     }
-    let first = path.split('/').next().unwrap_or_default();
-    match env::var("HOME") {
-        Ok(home) if matches!(first, "~" | "$HOME" | "${HOME}") => {
-            Ok(format!("{scheme}{home}{}", &path[first.len()..]))
-        }
+    let first = path
+        .split(std::path::is_separator)
+        .next()
+        .unwrap_or_default();
+    match geoclaim::common::platform::home_folder() {
+        Some(home) if matches!(first, "~" | "$HOME" | "${HOME}") => Ok(format!(
+            "{scheme}{}{}",
+            home.display(),
+            &path[first.len()..]
+        )),
         _ => Err(Failure::misuse(format!(
             "cannot use {name}: geoclaim does not know what {first} stands for; write the whole path"
         ))),

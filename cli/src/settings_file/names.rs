@@ -6,7 +6,7 @@ use strsim::levenshtein;
 use crate::args::KAFKA_PROPERTIES;
 
 /// Variables that belong to no option.
-const OTHERS: [&str; 2] = [KAFKA_PROPERTIES, "GEOCLAIM_LOG"];
+const OTHERS: [&str; 3] = [KAFKA_PROPERTIES, "GEOCLAIM_LOG", "GEOCLAIM_GDAL_FOLDER"];
 
 /// What is wrong with the name of a variable.
 pub(super) struct UnknownName {

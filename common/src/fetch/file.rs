@@ -58,8 +58,7 @@ pub(super) fn read_file(
 fn huge_pages(length: usize) -> io::Result<MmapMut> {
     let memory = MmapOptions::new().len(length).map_anon()?;
     // Without huge pages, the body is only read more slowly.
-    #[cfg(target_os = "linux")]
-    let _ = memory.advise(memmap2::Advice::HugePage);
+    crate::platform::prefer_huge_pages(&memory);
     Ok(memory)
 }
 

@@ -1,27 +1,29 @@
 //! Password file of libpq, with lines of `HOST:PORT:DATABASE:USER:PASSWORD`.
 
-use std::{env, fs, os::unix::fs::PermissionsExt as _, path::PathBuf};
+use std::{env, fs, path::PathBuf};
 
-use tokio_postgres::{Config, config::Host};
+use tokio_postgres::Config;
+
+use crate::platform;
 
 const DEFAULT_PORT: u16 = 5432;
 
-/// Returns the password for a connection from `PGPASSFILE` or `~/.pgpass`. Like libpq, it ignores a
+/// Returns the password for a connection from `PGPASSFILE` or the usual file, such as `~/.pgpass`. Like libpq, it ignores a
 /// file to which other users have access.
 pub(super) fn password(config: &Config) -> Option<String> {
     let named = env::var_os("PGPASSFILE").filter(|name| !name.is_empty());
     let path = match named {
         Some(name) => PathBuf::from(name),
-        None => env::home_dir()?.join(".pgpass"),
+        None => platform::postgres_passwords()?,
     };
     let file = fs::metadata(&path).ok()?;
-    if !file.is_file() || file.permissions().mode() & 0o077 != 0 {
+    if !file.is_file() || !platform::is_private(&file) {
         return None;
     }
     let text = fs::read(path).ok()?;
     let text = String::from_utf8_lossy(&text);
     let user = config.get_user().map(str::to_owned);
-    let user = user.or_else(|| env::var("USER").ok()).unwrap_or_default();
+    let user = user.or_else(platform::user_name).unwrap_or_default();
     let database = config.get_dbname().unwrap_or(&user);
     let ports = config.get_ports();
     config
@@ -31,10 +33,7 @@ pub(super) fn password(config: &Config) -> Option<String> {
         .find_map(|(at, host)| {
             let port = ports.get(at).or(ports.first()).unwrap_or(&DEFAULT_PORT);
             let find = |host: &str| find(&text, [host, &port.to_string(), database, &user]);
-            match host {
-                Host::Tcp(name) => find(name),
-                Host::Unix(folder) => find(&folder.to_string_lossy()).or_else(|| find("localhost")),
-            }
+            platform::host_names(host).iter().find_map(|it| find(it))
         })
 }
 

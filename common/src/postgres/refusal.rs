@@ -2,7 +2,7 @@
 
 use std::{error::Error as _, io};
 
-use crate::{Fault, FaultKind};
+use crate::{Fault, FaultKind, platform};
 use rustls::CertificateError;
 use tokio_postgres::{Config, Error, config::Host, error::SqlState};
 
@@ -34,8 +34,7 @@ pub(super) fn naming_servers(fault: Fault, config: &Config) -> Fault {
     let ports = config.get_ports();
     let server = |(at, host): (usize, &Host)| match (host, ports.get(at).or(ports.first())) {
         (Host::Tcp(name), Some(port)) => format!("{name}:{port}"),
-        (Host::Tcp(name), None) => name.clone(),
-        (Host::Unix(folder), _) => folder.display().to_string(),
+        _ => platform::host_names(host).swap_remove(0),
     };
     let servers = Vec::from_iter(config.get_hosts().iter().enumerate().map(server)).join(", ");
     // After a password with an unescaped @, the host is a part of that password.

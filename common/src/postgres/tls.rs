@@ -7,7 +7,7 @@
 //! | `sslcert` | `PGSSLCERT` | `postgresql.crt` |
 //! | `sslkey` | `PGSSLKEY` | `postgresql.key` |
 
-use std::{env, path::PathBuf, sync::Arc};
+use std::{env, sync::Arc};
 
 use crate::{Fault, tls};
 use percent_encoding::percent_decode_str;
@@ -64,9 +64,7 @@ impl TlsParameters {
     pub(super) fn or_environment(self) -> Self {
         let variable = |name| env::var(name).ok().filter(|value| !value.is_empty());
         let file = |name| {
-            let path = PathBuf::from(env::var_os("HOME")?)
-                .join(".postgresql")
-                .join(name);
+            let path = crate::platform::postgres_folder()?.join(name);
             path.is_file().then(|| path.display().to_string())
         };
         let or = |own: Option<String>, name, default| {

@@ -5,6 +5,9 @@
 //!
 //! Two Kafka clusters can have topics of the same name, so the list also has the id of the cluster:
 //! `features@CLUSTER`.
+//!
+//! Earlier versions wrote keys with a colon, which Windows does not allow in the name of a file. A new key has `=` in
+//! its place. An existing one stays in use, so that those versions still find it.
 
 use std::collections::BTreeSet;
 
@@ -28,6 +31,30 @@ pub fn output_status(consumer: crate::Digest) -> Path {
     Path::from_iter(OTHERS.into_iter().chain([&*format!("output:{consumer}")]))
 }
 
+/// Returns the key with a colon if the store has it, or else its spelling for all systems.
+///
+/// # Errors
+/// Returns an error if the store does not answer.
+#[doc(hidden)]
+pub async fn portable_key(store: &Store, key: Path) -> Result<Path, Fault> {
+    if !key.as_ref().contains(':') || is_present(store, &key).await? {
+        return Ok(key);
+    }
+    Ok(without_colon(&key))
+}
+
+fn without_colon(key: &Path) -> Path {
+    Path::parse(key.as_ref().replace(':', "=")).unwrap_or_else(|_| key.clone())
+}
+
+/// Without the right to list, S3 refuses the request for a missing key.
+async fn is_present(store: &Store, key: &Path) -> Result<bool, Fault> {
+    match exists(store, key).await {
+        Err(fault) if fault.kind != FaultKind::Unavailable => Ok(false),
+        exists => exists,
+    }
+}
+
 fn path(topic: &str) -> Path {
     Path::from_iter([TOPICS, topic])
 }
@@ -45,17 +72,15 @@ pub fn listed_name(topic: &str, cluster: Option<&str>) -> String {
 /// # Errors
 /// Returns the errors of the store.
 pub async fn add_topic(store: &Store, topic: &str) -> Result<(), Fault> {
-    add_entry(store, &path(topic)).await
+    add_entry(store, &portable_key(store, path(topic)).await?).await
 }
 
 /// Writes an entry if it is missing, because a store can limit the writes to one name.
 async fn add_entry(store: &Store, key: &Path) -> Result<(), Fault> {
-    match exists(store, key).await {
-        Ok(true) => Ok(()),
-        Err(fault) if fault.kind == FaultKind::Unavailable => Err(fault),
-        // Without the right to list, S3 refuses the request for a missing key.
-        _ => Ok(store.put(key, "".into()).await.map(drop)?),
+    if !is_present(store, key).await? {
+        store.put(key, "".into()).await?;
     }
+    Ok(())
 }
 
 /// Makes versions of geoclaim that know no snapshots refuse to sweep the store. They would delete
@@ -67,12 +92,12 @@ async fn add_entry(store: &Store, key: &Path) -> Result<(), Fault> {
 /// # Errors
 /// Returns the errors of the store.
 pub async fn bar_old_sweeps(store: &Store) -> Result<(), Fault> {
-    let key = OTHERS.into_iter().chain(["needs:newer-geoclaim"]);
+    let key = OTHERS.into_iter().chain(["needs=newer-geoclaim"]);
     add_entry(store, &Path::from_iter(key)).await
 }
 
 /// Subfolder of the list with the entry of [`bar_sweeps_without_releases`].
-const RELEASE_BAR: [&str; 3] = [TOPICS, "releases", "needs:geoclaim-with-releases"];
+const RELEASE_BAR: [&str; 3] = [TOPICS, "releases", "needs=geoclaim-with-releases"];
 
 /// Does the same as [`bar_old_sweeps`] for versions that know snapshots, but no releases. Call it
 /// before the first body of a dataset is stored.
@@ -89,10 +114,13 @@ pub async fn bar_sweeps_without_releases(store: &Store) -> Result<(), Fault> {
 /// # Errors
 /// Returns the errors of the store.
 pub async fn remove_topic(store: &Store, topic: &str) -> Result<(), Fault> {
-    match store.delete(&path(topic)).await {
-        Ok(()) | Err(Error::NotFound { .. }) => Ok(()),
-        Err(error) => Err(fault_of(&error)),
+    for key in BTreeSet::from([without_colon(&path(topic)), path(topic)]) {
+        match store.delete(&key).await {
+            Ok(()) | Err(Error::NotFound { .. }) => {}
+            Err(error) => return Err(fault_of(&error)),
+        }
     }
+    Ok(())
 }
 
 /// Returns the names of all listed topics.
@@ -105,15 +133,27 @@ pub async fn topics(store: &Store) -> Result<BTreeSet<String>, Fault> {
         // The consoles of some stores create an object for the folder itself.
         let is_folder = object.location == Path::from(TOPICS);
         let is_topic = !is_folder
-            && object.location != Path::from_iter(RELEASE_BAR)
+            && !object
+                .location
+                .as_ref()
+                .starts_with(&format!("{TOPICS}/{}/", RELEASE_BAR[1]))
             && !object
                 .location
                 .as_ref()
                 .starts_with(&(OTHERS.join("/") + "/"));
         let name = object.location.filename().filter(|_| is_topic);
-        std::future::ready(Ok(name.map(str::to_owned)))
+        std::future::ready(Ok(name.map(with_colon)))
     });
     names.try_collect().await.map_err(Fault::from)
+}
+
+/// Returns the name of a listed topic. That of a local one begins with `file:`.
+fn with_colon(entry: &str) -> String {
+    // On Windows, a directory has the colon of an earlier version in this form.
+    let local = entry
+        .strip_prefix("file=")
+        .or(entry.strip_prefix("file%3A"));
+    local.map_or_else(|| entry.to_owned(), |it| format!("file:{it}"))
 }
 
 /// Returns the names of the folders in `state/` that have an object: one for each topic with a state.

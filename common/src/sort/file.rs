@@ -3,7 +3,6 @@
 use std::{
     fs::File,
     io,
-    os::unix::fs::FileExt as _,
     path::PathBuf,
     sync::{
         OnceLock,
@@ -12,6 +11,7 @@ use std::{
 };
 
 use crate::Spool;
+use crate::platform;
 
 /// Size up to which no file is created, in bytes.
 const SMALL_BYTES: usize = 4 << 20;
@@ -94,8 +94,7 @@ impl ScratchFile {
             }
             _ => return Ok(()),
         };
-        file.write_all_at(&self.tail, self.written)
-            .map_err(|error| self.advised(&error))?;
+        platform::write_at(file, &self.tail, self.written).map_err(|error| self.advised(&error))?;
         self.written = self.end();
         self.tail.clear();
         self.tail.shrink_to(2 * WRITE_BYTES);
@@ -114,7 +113,7 @@ impl ScratchFile {
         let (first, second) = buffer.split_at_mut(in_file);
         second.copy_from_slice(&self.tail[start..start + second.len()]);
         let file = self.file.as_ref();
-        file.map_or(Ok(()), |file| file.read_exact_at(first, offset))
+        file.map_or(Ok(()), |file| platform::read_at(file, first, offset))
             .map_err(|error| self.advised(&error))
     }
 
@@ -130,7 +129,7 @@ impl ScratchFile {
         let (first, second) = bytes.split_at(in_file);
         self.tail[start..start + second.len()].copy_from_slice(second);
         let file = self.file.as_ref();
-        file.map_or(Ok(()), |file| file.write_all_at(first, offset))
+        file.map_or(Ok(()), |file| platform::write_at(file, first, offset))
             .map_err(|error| self.advised(&error))
     }
 

@@ -4,12 +4,13 @@
     reason = "mapping a file is unsafe if others can change the file: see `finish`"
 )]
 
-use std::{fs::File, io, os::unix::fs::FileExt as _};
+use std::{fs::File, io};
 
 use bytes::Bytes;
 use memmap2::MmapOptions;
 
 use crate::Spool;
+use crate::platform;
 
 /// Number of bytes that are collected in memory before they are written to the file.
 const CHUNK_BYTES: usize = 1 << 20;
@@ -65,7 +66,7 @@ impl SpoolBuffer {
                 if let Some(Err(error)) = self
                     .file
                     .as_ref()
-                    .map(|file| file.write_all_at(bytes, at as u64))
+                    .map(|file| platform::write_at(file, bytes, at as u64))
                 {
                     self.failed.get_or_insert(error);
                 }
@@ -77,7 +78,7 @@ impl SpoolBuffer {
     fn flush(&mut self) {
         let file = self.file.take().map_or_else(|| self.spool.create(), Ok);
         let written = file.and_then(|file| {
-            file.write_all_at(&self.memory, self.written as u64)?;
+            platform::write_at(&file, &self.memory, self.written as u64)?;
             Ok(file)
         });
         match written {

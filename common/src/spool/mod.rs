@@ -15,7 +15,6 @@ use std::{
     fs::File,
     io::{self, Write as _},
     path::{Path, PathBuf},
-    sync::LazyLock,
 };
 
 use bytes::Bytes;
@@ -31,7 +30,7 @@ pub use buffer::SpoolBuffer;
 #[serde(default)]
 pub struct Spool {
     /// Directory of the files. It must be on a disk, because files in a memory file system save no
-    /// memory. Default: `TMPDIR`, or else `/var/tmp`.
+    /// memory. Default: `TMPDIR`, or else `/var/tmp`; on Windows, `TMP`.
     pub directory: PathBuf,
     /// Minimum length of a body that is kept in a file, in bytes. Default: 64 MiB.
     pub from_bytes: u64,
@@ -43,25 +42,10 @@ pub struct Spool {
 impl Default for Spool {
     fn default() -> Self {
         Self {
-            directory: directory(),
+            directory: crate::platform::temporary_folder(),
             from_bytes: limits::SPOOL_FROM_BYTES,
             max_bytes: limits::SPOOL_BYTES,
         }
-    }
-}
-
-/// Returns `TMPDIR`, or else `/var/tmp`. `/tmp` may be in memory, so it is used only if `/var/tmp`
-/// cannot be written.
-fn directory() -> PathBuf {
-    static ON_DISK: LazyLock<Option<&Path>> = LazyLock::new(|| {
-        let directory = Path::new("/var/tmp");
-        tempfile::tempfile_in(directory)
-            .is_ok()
-            .then_some(directory)
-    });
-    match *ON_DISK {
-        Some(directory) if std::env::var_os("TMPDIR").is_none() => directory.to_owned(),
-        _ => std::env::temp_dir(),
     }
 }
 

@@ -13,7 +13,6 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     fs::{self, File},
     io::{self, BufReader, Read as _},
-    os::unix::fs::{FileExt as _, MetadataExt as _},
     path::{Path, PathBuf},
     time::Duration,
 };
@@ -22,8 +21,11 @@ use rusqlite::{
     Connection, ErrorCode, OpenFlags, Transaction, TransactionBehavior, config::DbConfig,
 };
 
-use super::{rename_table, system::connect};
-use crate::{lock::FileLock, telemetry};
+use super::rename_table;
+use crate::{
+    platform::{self, PathLock, connect},
+    telemetry,
+};
 
 const TABLE: &str = "geoclaim_stamp";
 
@@ -42,7 +44,7 @@ const NO_STAMP: Stamp = [0; 8];
 /// Offset of the page that SQLite reserves for locks, and never writes.
 const LOCK_PAGE_OFFSET: u64 = 1 << 30;
 
-type Stamp = [u8; 8];
+pub(super) type Stamp = [u8; 8];
 
 /// Begins a transaction that writes, and ties its part of the log to the file.
 ///
@@ -92,7 +94,7 @@ pub fn discard_if_foreign(path: &Path) -> io::Result<()> {
     let discard = || {
         let log = File::options().write(true).open(log_of(path))?;
         log.set_len(0)?;
-        telemetry::foreign_log(path);
+        telemetry::foreign_log(path, "wal");
         log.sync_all()
     };
     if_foreign(path, discard).map(drop)
@@ -102,12 +104,17 @@ pub fn discard_if_foreign(path: &Path) -> io::Result<()> {
 /// file. A log that a program still uses counts as belonging to the file.
 pub(super) fn if_foreign(path: &Path, act: impl FnOnce() -> io::Result<()>) -> io::Result<bool> {
     let name = log_of(path);
-    let is_filled = |log: &File| log.metadata().is_ok_and(|it| it.len() > 0);
-    let Some(log) = File::open(&name).ok().filter(is_filled) else {
+    if !fs::metadata(&name).is_ok_and(|it| it.len() > 0) {
         return Ok(false);
-    };
+    }
     // Otherwise, two processes that start together would take each other for users of the log.
-    let _turn = FileLock::wait(log)?;
+    let _turn = match PathLock::wait(&name) {
+        Ok(None) => return Ok(false),
+        // A reader may be unable to create the lock.
+        Err(error) if error.kind() == io::ErrorKind::PermissionDenied => None,
+        Err(error) if error.kind() == io::ErrorKind::ReadOnlyFilesystem => None,
+        turn => turn?,
+    };
     let Some(with_log) = open_alone(path) else {
         return Ok(false);
     };
@@ -115,8 +122,7 @@ pub(super) fn if_foreign(path: &Path, act: impl FnOnce() -> io::Result<()>) -> i
     // other connection has it, and is closed before `with_log`.
     let (file, log) = (File::open(path)?, File::open(&name)?);
     let (of_file, of_log) = (file.metadata()?, log.metadata()?);
-    let is_written_later =
-        (of_file.ctime(), of_file.ctime_nsec()) >= (of_log.mtime(), of_log.mtime_nsec());
+    let is_written_later = platform::may_be_newer(&of_file, &of_log);
     let is_damaged_by_log =
         || !is_intact(&with_log) && open_without_log(path).is_ok_and(|alone| is_intact(&alone));
     let is_foreign =
@@ -147,7 +153,12 @@ pub(super) fn open_without_log(path: &Path) -> rusqlite::Result<Connection> {
     let url = url.and_then(|path| url::Url::from_file_path(path).ok());
     let url = url.ok_or_else(|| rusqlite::Error::InvalidPath(path.to_owned()))?;
     let flags = OpenFlags::SQLITE_OPEN_READ_ONLY | OpenFlags::SQLITE_OPEN_URI;
-    connect(format!("{url}?immutable=1"), flags)
+    // SQLite takes the server of a share only as a part of the path.
+    let server = url
+        .host_str()
+        .map(|it| format!("//{it}"))
+        .unwrap_or_default();
+    connect(format!("file://{server}{}?immutable=1", url.path()), flags)
 }
 
 fn is_intact(connection: &Connection) -> bool {
@@ -168,8 +179,7 @@ fn contradicts(file: &File, log: &File) -> io::Result<bool> {
     }
     let log = LoggedPages::read(log)?;
     // `VACUUM`, `auto_vacuum` and a restore by SQLite can move the stamp, or bring another one.
-    let moves_pages = bytes_at(file, 52, 4)? != [0; 4];
-    if log.stamps.is_empty() || log.is_whole() || moves_pages {
+    if log.stamps.is_empty() || log.is_whole() || moves_pages(file)? {
         return Ok(false);
     }
     for (number, stamps) in &log.stamps {
@@ -183,17 +193,28 @@ fn contradicts(file: &File, log: &File) -> io::Result<bool> {
     Ok(true)
 }
 
+/// Returns whether a file has `auto_vacuum`.
+pub(super) fn moves_pages(file: &File) -> io::Result<bool> {
+    Ok(bytes_at(file, 52, 4)? != [0; 4])
+}
+
+/// Reads a number of four bytes, the highest first.
+pub(super) fn number_at(bytes: &[u8], at: usize) -> u64 {
+    let digits = bytes[at..at + 4].iter();
+    digits.fold(0, |number, digit| number << 8 | u64::from(*digit))
+}
+
 /// Reads a part of a file. Beyond its end, the bytes are zero.
-fn bytes_at(file: &File, offset: u64, length: u64) -> io::Result<Vec<u8>> {
+pub(super) fn bytes_at(file: &File, offset: u64, length: u64) -> io::Result<Vec<u8>> {
     let mut bytes = vec![0; length as usize];
-    match file.read_exact_at(&mut bytes, offset) {
+    match platform::read_at(file, &mut bytes, offset) {
         Err(error) if error.kind() != io::ErrorKind::UnexpectedEof => Err(error),
         _ => Ok(bytes),
     }
 }
 
 /// Returns the earlier and the latest stamp, if a page is that of their table.
-fn stamps_of(page: &[u8]) -> Option<[Stamp; 2]> {
+pub(super) fn stamps_of(page: &[u8]) -> Option<[Stamp; 2]> {
     let (rest, latest) = page.split_last_chunk()?;
     let (rest, earlier) = rest.split_last_chunk()?;
     let is_leaf_with_one_row = matches!(rest, [13, _, _, 0, 1, ..]);
@@ -214,10 +235,6 @@ struct LoggedPages {
 
 impl LoggedPages {
     fn read(log: &File) -> io::Result<Self> {
-        let number_at = |bytes: &[u8], at: usize| {
-            let digits = bytes[at..at + 4].iter();
-            digits.fold(0, |number, digit| number << 8 | u64::from(*digit))
-        };
         let (mut log, mut header) = (BufReader::new(log), [0; 32]);
         let mut pages = Self::default();
         if !read_whole(&mut log, &mut header)? {

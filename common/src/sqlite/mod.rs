@@ -1,10 +1,9 @@
 //! Access to SQLite files, for the GeoPackage sink, for leases in SQLite and for file topics.
 
+mod journal;
 mod leftover;
-mod system;
 
 use std::{
-    os::unix::fs::MetadataExt as _,
     path::{Path, PathBuf},
     sync::{
         Arc,
@@ -16,11 +15,17 @@ use std::{
 use parking_lot::Mutex;
 use rusqlite::{Connection, ErrorCode, OpenFlags};
 
-use crate::{Fault, FaultKind, clock::Stopwatch, descriptors::peek, task::blocking, telemetry};
+use crate::{
+    Fault, FaultKind,
+    clock::Stopwatch,
+    platform::{self, peek},
+    task::blocking,
+    telemetry,
+};
 #[doc(hidden)]
 pub use leftover::{begin, discard_if_foreign, hide_stamp, log_of};
 #[doc(hidden)]
-pub use system::connect;
+pub use platform::connect;
 
 /// Time without a change after which the write-ahead log is merged into the file.
 const IDLE: Duration = Duration::from_millis(500);
@@ -28,7 +33,7 @@ const IDLE: Duration = Duration::from_millis(500);
 /// Maximum wait for another process that uses the file.
 const BUSY: Duration = Duration::from_secs(5);
 
-/// Maximum wait for the end of a query on a file that does not use write-ahead logging yet.
+/// Maximum wait for the end of a query on a file that does not use write-ahead logging.
 const LONGEST_READER: Duration = Duration::from_secs(60);
 
 /// Opens a file, or creates it; the directory must exist. `is_ours` refuses files of other
@@ -43,19 +48,60 @@ pub fn open(
     is_ours: impl Fn(&Connection) -> rusqlite::Result<bool>,
     prepare: impl Fn(&mut Connection) -> rusqlite::Result<()>,
 ) -> Result<Connection, Fault> {
-    leftover::discard_if_foreign(path).map_err(|error| cannot_open(path, &error, ""))?;
+    open_as(FileRole::Shared, path, is_ours, prepare)
+}
+
+/// Does the same for a copy. On a network share, that has a rollback journal instead of the log, whose shared memory
+/// other machines do not see.
+///
+/// # Errors
+/// Returns the errors of [`open`].
+#[doc(hidden)]
+pub fn open_copy(
+    path: &Path,
+    is_ours: impl Fn(&Connection) -> rusqlite::Result<bool>,
+    prepare: impl Fn(&mut Connection) -> rusqlite::Result<()>,
+) -> Result<Connection, Fault> {
+    open_as(FileRole::Copy, path, is_ours, prepare)
+}
+
+#[derive(Clone, Copy, PartialEq)]
+enum FileRole {
+    /// A GeoPackage that people open.
+    Copy,
+    /// A topic or leases, whose readers must not stop a writer.
+    Shared,
+}
+
+fn open_as(
+    role: FileRole,
+    path: &Path,
+    is_ours: impl Fn(&Connection) -> rusqlite::Result<bool>,
+    prepare: impl Fn(&mut Connection) -> rusqlite::Result<()>,
+) -> Result<Connection, Fault> {
+    let discarded =
+        leftover::discard_if_foreign(path).and_then(|()| journal::discard_if_foreign(path));
+    discarded.map_err(|error| cannot_open(path, &error, ""))?;
     let open = || -> rusqlite::Result<Connection> {
         let mut connection = connect(path, OpenFlags::default())?;
-        if let Some(network) = system::network_of(path) {
-            telemetry::network_file(path, network);
-        }
         connection.busy_timeout(BUSY)?;
         if !is_ours(&connection)? {
             return Err(rusqlite::Error::InvalidPath(path.to_owned()));
         }
         // Only a new file takes it. Rows of features leave less of such a page unused than of 4 KiB.
         connection.pragma_update(None, "page_size", 8_192)?;
-        begin_logging(&connection)?;
+        match platform::network_of(path) {
+            Some(_) if role == FileRole::Copy => {
+                set_journal(&connection, "delete")?;
+                // A commit needs a moment without readers.
+                connection.busy_timeout(LONGEST_READER)?;
+            }
+            Some(network) => {
+                telemetry::network_file(path, network);
+                set_journal(&connection, "wal")?;
+            }
+            None => set_journal(&connection, "wal")?,
+        }
         connection.pragma_update(None, "synchronous", "full")?;
         prepare(&mut connection)?;
         Ok(connection)
@@ -93,7 +139,8 @@ fn cannot_open(path: &Path, error: &impl std::fmt::Display, advice: &str) -> Fau
     Fault::configuration(format!("cannot open {}: {error}{advice}", path.display()))
 }
 
-/// Opens an existing file so that neither it nor its log changes, and no other file is left.
+/// Opens an existing file so that neither it nor its log changes, and no other file is left. Only the rollback
+/// journal of a killed writer is played back, because no one can read the file before that.
 #[doc(hidden)]
 pub fn open_unchanged(path: &Path) -> Result<Connection, Box<dyn std::error::Error>> {
     let open = |flags: OpenFlags| -> rusqlite::Result<Connection> {
@@ -101,8 +148,12 @@ pub fn open_unchanged(path: &Path) -> Result<Connection, Box<dyn std::error::Err
         connection.busy_timeout(BUSY)?;
         Ok(connection)
     };
-    if leftover::if_foreign(path, || Ok(()))? {
+    if leftover::if_foreign(path, || Ok(()))? || journal::is_foreign(path)? {
         return Ok(leftover::open_without_log(path)?);
+    }
+    if journal::journal_of(path).exists() {
+        // Only a connection that may write can undo the transaction of a killed process.
+        open(OpenFlags::SQLITE_OPEN_READ_WRITE)?.execute_batch("PRAGMA schema_version")?;
     }
     if log_of(path).exists() || !peek(path, leftover::uses_log)? {
         return Ok(open(OpenFlags::SQLITE_OPEN_READ_ONLY)?);
@@ -118,13 +169,13 @@ pub fn open_unchanged(path: &Path) -> Result<Connection, Box<dyn std::error::Err
     }
 }
 
-/// Switches to write-ahead logging, which needs a moment without readers.
-fn begin_logging(connection: &Connection) -> rusqlite::Result<()> {
+/// Switches between write-ahead logging and a rollback journal, which needs a moment without readers.
+fn set_journal(connection: &Connection, mode: &str) -> rusqlite::Result<()> {
     let started = Stopwatch::start();
     loop {
         // While SQLite waits, no new reader can begin.
         connection.busy_timeout(Duration::ZERO)?;
-        let switched = connection.pragma_update_and_check(None, "journal_mode", "wal", |_| Ok(()));
+        let switched = connection.pragma_update_and_check(None, "journal_mode", mode, |_| Ok(()));
         connection.busy_timeout(BUSY)?;
         match switched {
             Err(error) if is_busy(&error) && started.elapsed() < LONGEST_READER => {
@@ -180,6 +231,19 @@ impl SqliteFile {
         prepare: impl Fn(&mut Connection) -> rusqlite::Result<()>,
     ) -> Result<Self, Fault> {
         Ok(Self::of(path, open(path, is_ours, prepare)?))
+    }
+
+    /// Opens a file like [`open_copy`].
+    ///
+    /// # Errors
+    /// Returns the errors of [`open`].
+    #[doc(hidden)]
+    pub fn open_copy(
+        path: &Path,
+        is_ours: impl Fn(&Connection) -> rusqlite::Result<bool>,
+        prepare: impl Fn(&mut Connection) -> rusqlite::Result<()>,
+    ) -> Result<Self, Fault> {
+        Ok(Self::of(path, open_copy(path, is_ours, prepare)?))
     }
 
     /// Opens an existing file only to read it. `prepare` may create temporary tables.
@@ -311,6 +375,10 @@ pub fn is_empty_or_has(connection: &Connection, table: &str) -> rusqlite::Result
 /// # Errors
 /// Returns an error if the file cannot be written.
 pub fn merge_log(connection: &Connection) -> rusqlite::Result<bool> {
+    if connection.pragma_query_value(None, "journal_mode", |row| row.get::<_, String>(0))? != "wal"
+    {
+        return Ok(true);
+    }
     // While SQLite waits for a reader, it would stop all writers.
     connection.busy_timeout(Duration::ZERO)?;
     let is_busy = connection.query_row("PRAGMA wal_checkpoint(TRUNCATE)", [], |row| row.get(0));
@@ -356,9 +424,40 @@ pub fn make_whole(path: &Path) -> Result<(), String> {
     }
 }
 
+/// Gives a finished file a name, and removes what SQLite has left beside an earlier file of that name. Blocks.
+///
+/// # Errors
+/// Returns the error of the system.
+#[doc(hidden)]
+pub fn replace_file(draft: &Path, path: &Path) -> std::io::Result<()> {
+    let beside = |ending: &str| {
+        let mut name = path.to_owned();
+        name.as_mut_os_string().push(ending);
+        name
+    };
+    // SQLite would lay these over the new file. The earlier one needs them if it cannot be replaced.
+    let leftovers =
+        ["-wal", "-shm", "-journal"].map(|it| (beside(it), beside(&format!("{it}.replaced"))));
+    let moved = Vec::from_iter(
+        leftovers
+            .iter()
+            .filter(|(name, aside)| std::fs::rename(name, aside).is_ok()),
+    );
+    let replaced = platform::replace(draft, path);
+    for (name, aside) in moved {
+        let _ = if replaced.is_ok() {
+            std::fs::remove_file(aside)
+        } else {
+            std::fs::rename(aside, name)
+        };
+    }
+    replaced?;
+    platform::sync_name(path)
+}
+
 /// Returns the number of a file in its file system; `None` if the file does not exist.
 pub fn file_number(path: &Path) -> Option<u64> {
-    std::fs::metadata(path).ok().map(|metadata| metadata.ino())
+    platform::file_number(path)
 }
 
 /// Returns whether another process uses the file.

@@ -111,11 +111,17 @@ pub(super) fn web_client(uses_tls: bool) -> Result<reqwest::Client, Fault> {
     client(false).or_else(|_| built(builder(false)?.tls_certs_only([]).read_timeout(SILENCE)))
 }
 
-/// Checks the file that replaces the authorities of the system. The TLS library ignores a wrong one.
+/// Environment variable with a PEM file that replaces the authorities of the system.
+const SYSTEM_AUTHORITIES: &str = "SSL_CERT_FILE";
+
+fn system_file() -> Option<std::ffi::OsString> {
+    std::env::var_os(SYSTEM_AUTHORITIES).filter(|file| !file.is_empty())
+}
+
+/// Checks that file. The TLS library ignores a wrong one.
 fn check_system_file() -> Result<(), Fault> {
-    const VARIABLE: &str = "SSL_CERT_FILE";
-    match std::env::var_os(VARIABLE).filter(|file| !file.is_empty()) {
-        Some(file) => authorities(VARIABLE, Path::new(&file)).map(drop),
+    match system_file() {
+        Some(file) => authorities(SYSTEM_AUTHORITIES, Path::new(&file)).map(drop),
         None => Ok(()),
     }
 }
@@ -125,6 +131,9 @@ fn builder(https_only: bool) -> Result<reqwest::ClientBuilder, Fault> {
     let mut builder = reqwest::Client::builder();
     if let Some(file) = std::env::var_os(AUTHORITIES).filter(|file| !file.is_empty()) {
         builder = builder.tls_certs_merge(authorities(AUTHORITIES, Path::new(&file))?);
+    }
+    if let Some(file) = system_file().filter(|_| !crate::platform::READS_CERTIFICATE_FILE) {
+        builder = builder.tls_certs_only(authorities(SYSTEM_AUTHORITIES, Path::new(&file))?);
     }
     Ok(builder
         .redirect(reqwest::redirect::Policy::none())

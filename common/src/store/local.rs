@@ -3,7 +3,7 @@
 //! Opening a named pipe blocks until another process writes to it. A pipe in place of a body would
 //! therefore block the consumer.
 
-use std::{fmt, fs::File, ops::Range, path::PathBuf, sync::Arc};
+use std::{fmt, io, ops::Range, path::PathBuf, sync::Arc};
 
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -14,7 +14,10 @@ use object_store::{
     PutResult, RenameOptions, Result, UpdateVersion, local::LocalFileSystem, path::Path,
 };
 
-use crate::lock::FileLock;
+use crate::{
+    clock::Stopwatch,
+    platform::{self, BRIEF_USE, PAUSE, PathLock},
+};
 
 /// Store in a local directory.
 #[derive(Debug)]
@@ -48,7 +51,7 @@ impl LocalStore {
         // In a task of its own: if the caller stops waiting, the lock must last as long as the
         // write.
         let replacing = tokio::spawn(async move {
-            let lock = move || FileLock::wait(File::open(directory)?);
+            let lock = move || PathLock::wait(&directory);
             let locked = tokio::task::spawn_blocking(lock).await.map_err(failed)?;
             let _lock = locked.map_err(failed)?;
             let path = location.to_string();
@@ -64,7 +67,7 @@ impl LocalStore {
                 mode: PutMode::Overwrite,
                 ..options
             };
-            files.put_opts(&location, payload, options).await
+            overwrite(&files, &location, payload, options).await
         });
         replacing.await.map_err(failed)?
     }
@@ -83,10 +86,44 @@ impl LocalStore {
     }
 }
 
+/// Writes an object, and waits a little while a reader keeps Windows from replacing it.
+async fn overwrite(
+    files: &LocalFileSystem,
+    location: &Path,
+    payload: PutPayload,
+    options: PutOptions,
+) -> Result<PutResult> {
+    let is_in_use = |error: &Error| {
+        let causes = std::iter::successors(std::error::Error::source(error), |it| it.source());
+        causes
+            .filter_map(|it| it.downcast_ref::<io::Error>())
+            .any(platform::is_in_use)
+    };
+    let started = Stopwatch::start();
+    loop {
+        match files
+            .put_opts(location, payload.clone(), options.clone())
+            .await
+        {
+            Err(error) if is_in_use(&error) && started.elapsed() < BRIEF_USE => {
+                tokio::time::sleep(PAUSE).await
+            }
+            written => return written,
+        }
+    }
+}
+
 /// Returns whether a create has failed because the file system has no hard links, such as exFAT.
 fn lacks_links(error: &Error) -> bool {
     let text = error.to_string();
-    let causes = ["not permitted", "not supported", "not implemented"];
+    // The numbers are those of Windows, whose messages have the language of the user.
+    let causes = [
+        "not permitted",
+        "not supported",
+        "not implemented",
+        "os error 1)",
+        "os error 50)",
+    ];
     text.contains("Unable to rename file") && causes.iter().any(|cause| text.contains(cause))
 }
 
@@ -116,7 +153,7 @@ impl ObjectStore for LocalStore {
                 self.replace(location, payload, Some(expected), options)
                     .await
             }
-            PutMode::Overwrite => self.files.put_opts(location, payload, options).await,
+            PutMode::Overwrite => overwrite(&self.files, location, payload, options).await,
             PutMode::Create => {
                 let created = self
                     .files

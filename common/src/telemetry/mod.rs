@@ -141,11 +141,13 @@ pub(crate) fn network_file(file: &std::path::Path, system: &str) {
     });
 }
 
-/// Logs that the write-ahead log beside an SQLite file was discarded.
+/// Logs that the write-ahead log or the journal beside an SQLite file was discarded.
 #[cfg(feature = "sqlite")]
-pub(crate) fn foreign_log(file: &std::path::Path) {
+pub(crate) fn foreign_log(file: &std::path::Path, ending: &str) {
     let file = file.display();
-    tracing::warn!("{file} was replaced; the log of the earlier file, {file}-wal, is discarded");
+    tracing::warn!(
+        "{file} was replaced; the log of the earlier file, {file}-{ending}, is discarded"
+    );
 }
 
 /// Logs that a record is too large for the dead-letter topic. The dead letter is written without

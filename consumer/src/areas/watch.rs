@@ -109,10 +109,7 @@ async fn read(
 
 async fn stamp(path: &Path) -> Option<FileStamp> {
     let facts = tokio::fs::metadata(path).await.ok()?;
-    #[cfg(unix)]
-    let file = std::os::unix::fs::MetadataExt::ino(&facts);
-    #[cfg(not(unix))]
-    let file = 0;
+    let file = geoclaim_common::platform::file_number(path)?;
     Some(FileStamp {
         modified: format!("{:?}", facts.modified().ok()),
         length: facts.len(),

@@ -2,7 +2,7 @@
 
 use std::{fs::File, io::Read as _, path::Path};
 
-use geoclaim_common::descriptors::peek;
+use geoclaim_common::platform::peek;
 
 use super::other_documents::MESSAGE_LETTERS;
 

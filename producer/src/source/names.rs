@@ -137,5 +137,5 @@ pub(super) fn shell_word(path: &Path) -> String {
         true => format!("./{text}").into(),
         false => text,
     };
-    shlex::try_quote(&text).map_or_else(|_| text.to_string(), Into::into)
+    geoclaim_common::platform::shell_word(&text)
 }

@@ -54,6 +54,22 @@ pub(crate) fn check_name(name: &str) -> Result<(), Fault> {
     Err(Fault::configuration(detail).about(Setting::Topic))
 }
 
+/// Checks that a store in a directory can have a folder of its own for a dataset.
+pub(crate) fn check_folder(directory: &std::path::Path, name: &str) -> Result<(), Fault> {
+    let releases = directory.join(RELEASES);
+    let lacks_name = |folders: std::fs::ReadDir| folders.flatten().all(|it| it.file_name() != name);
+    let cause = match geoclaim_common::platform::name_flaw(name) {
+        Some(flaw) => flaw,
+        None if releases.join(name).exists() && releases.read_dir().is_ok_and(lacks_name) => {
+            "the store has a dataset whose name differs only in case, which its disk ignores"
+        }
+        None => return Ok(()),
+    };
+    let detail =
+        format!("cannot use {name:?} as the name of a dataset: {cause}; choose another one");
+    Err(Fault::configuration(detail).about(Setting::Topic))
+}
+
 /// Returns the error for a store that has no release of a dataset, or of which no name is known.
 pub(crate) fn no_dataset(url: &str, name: Option<&str>) -> Fault {
     let url = store::without_token(url);

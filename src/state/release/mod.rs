@@ -46,7 +46,8 @@ pub use choice::ReleaseChoice;
 pub(crate) use claims::{BodyStorage, GeometryClaim, fetch_body};
 pub(crate) use compare::{Comparer, TableComparison};
 pub(crate) use files::{
-    DOWNLOADS, ReleaseFiles, ReleasePointer, check_name, datasets, no_dataset, released,
+    DOWNLOADS, ReleaseFiles, ReleasePointer, check_folder, check_name, datasets, no_dataset,
+    released,
 };
 pub(crate) use from_geojson::{feature_head, scan_feature, spelled, typed, untyped, with_spelled};
 pub(crate) use lazy::{BatchTaker, LazyBatch};

@@ -16,8 +16,9 @@ pub(crate) use args::{CacheArgs, ConsumeArgs};
 use report::ConsumeOutput;
 pub(crate) use status::Backlog;
 
+use geoclaim::common::platform::allocator::return_free_memory;
+
 use crate::{
-    allocator::return_free_memory,
     args::Given as _,
     failure::{Failure, status},
     output::{self, escape::Escaping, progress::ProgressLine},

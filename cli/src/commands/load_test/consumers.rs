@@ -3,8 +3,7 @@
 use std::{
     io::{Read as _, Seek as _, Write as _},
     net::TcpStream,
-    os::unix::{fs::FileExt as _, process::CommandExt as _},
-    process::{Child, Command, Stdio},
+    process::{Child, Stdio},
     time::Duration,
 };
 
@@ -12,7 +11,11 @@ use std::{
 use geoclaim::kafka::{KafkaSettings, group_state};
 use geoclaim::{
     Fault,
-    common::{clock::Stopwatch, telemetry::metrics},
+    common::{
+        clock::Stopwatch,
+        platform::{self, terminate},
+        telemetry::metrics,
+    },
     topics::blocking,
 };
 use serde::Serialize;
@@ -184,30 +187,29 @@ impl ConsumerProcess {
             .env_remove("GEOCLAIM_METRICS")
             // All settings come from the options of the test.
             .envs([
-                ("GEOCLAIM_CONFIG", "/dev/null"),
-                ("GEOCLAIM_ENV_FILE", "/dev/null"),
+                ("GEOCLAIM_CONFIG", platform::NULL_DEVICE),
+                ("GEOCLAIM_ENV_FILE", platform::NULL_DEVICE),
             ])
             .stdin(Stdio::null())
             .stdout(Stdio::piped())
-            .stderr(errors.try_clone().map_err(cannot)?)
-            // Ctrl-C in the terminal stops the test, which then stops its consumers.
-            .process_group(0);
+            .stderr(errors.try_clone().map_err(cannot)?);
         for (name, value) in args.connection.environment() {
             match value {
                 Some(value) => command.env(name, value),
                 None => command.env_remove(name),
             };
         }
-        end_with_parent(&mut command);
+        // Ctrl-C in the terminal stops the test, which then stops its consumers.
+        platform::supervise(&mut command);
         let child = command.spawn().map_err(cannot)?;
         Ok(Self { child, errors })
     }
 
     /// Reads from the metrics how many bytes the Kafka clients have received.
     fn broker_bytes(&self) -> Option<u64> {
-        let mut log = [0; 4_096];
-        let length = self.errors.read_at(&mut log, 0).ok()?;
-        let log = String::from_utf8_lossy(&log[..length]);
+        let mut log = vec![0; self.errors.metadata().ok()?.len().min(4_096) as usize];
+        platform::read_at(&self.errors, &mut log, 0).ok()?;
+        let log = String::from_utf8_lossy(&log);
         let (_, url) = log.split_once("metrics are at http://")?;
         let mut server = TcpStream::connect(url.split_once('/')?.0).ok()?;
         server.set_read_timeout(Some(LONGEST_END)).ok()?;
@@ -243,27 +245,5 @@ impl Drop for ConsumerProcess {
         // Does nothing if it has ended.
         let _ = self.child.kill();
         let _ = self.child.wait();
-    }
-}
-
-/// Makes the system stop the child if this process ends, even if it is killed.
-#[cfg(target_os = "linux")]
-#[allow(unsafe_code, reason = "the standard library cannot do this")]
-fn end_with_parent(command: &mut Command) {
-    use rustix::process::{Signal, set_parent_process_death_signal};
-    let request = || Ok(set_parent_process_death_signal(Some(Signal::TERM))?);
-    // SAFETY: `request` allocates no memory and takes no lock.
-    unsafe { command.pre_exec(request) };
-}
-
-#[cfg(not(target_os = "linux"))]
-fn end_with_parent(_command: &mut Command) {}
-
-/// Sends SIGTERM to a child that was not waited for, so that its id is not in use again.
-fn terminate(process: u32) {
-    use rustix::process::{Pid, Signal, kill_process};
-    if let Some(process) = i32::try_from(process).ok().and_then(Pid::from_raw) {
-        // Fails only if the child has ended.
-        let _ = kill_process(process, Signal::TERM);
     }
 }

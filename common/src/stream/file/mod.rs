@@ -16,7 +16,7 @@ mod writer;
 
 use std::{
     collections::BTreeMap,
-    fs::{File, TryLockError},
+    fs::TryLockError,
     ops::{ControlFlow, Range},
     path::PathBuf,
     sync::Arc,
@@ -331,8 +331,8 @@ impl FileTopic {
                 self.name
             ))
         };
-        let file =
-            File::create(&path).map_err(|error| cannot(format!("{}: {error}", path.display())))?;
+        let file = crate::platform::open_lock(&path)
+            .map_err(|error| cannot(format!("{}: {error}", path.display())))?;
         match FileLock::try_new(file) {
             Ok(lock) => Ok(lock),
             Err(TryLockError::WouldBlock) => Err(cannot(

@@ -134,7 +134,7 @@ impl GeoPackageSink {
         let tables = Cell::new(Ok(LayerTables::of_gpkg(layer, &[])?));
         let prepare =
             |file: &mut _| schema::prepare(file, layer, spool).map(|found| tables.set(found));
-        let file = SqliteFile::open(path, schema::is_ours, prepare)?;
+        let file = SqliteFile::open_copy(path, schema::is_ours, prepare)?;
         Ok(Self::of(file, tables.into_inner()?, consumer).spool(spool.clone()))
     }
 

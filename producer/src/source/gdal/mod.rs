@@ -1,12 +1,12 @@
 //! Reads other formats through the programs of GDAL: `ogrinfo` describes the layers, and `ogr2ogr`
 //! copies one into a temporary GeoPackage, which keeps the types of its values.
 
+mod installation;
 mod program;
 mod shapefile;
 mod summary;
 
 use std::{
-    os::unix::fs::MetadataExt as _,
     path::{Path, PathBuf},
     process::Command,
 };
@@ -44,7 +44,7 @@ pub(super) struct GdalLayer {
 }
 
 /// Sizes and times of the files of a dataset.
-pub(super) type FileState = Vec<(u64, i64, i64)>;
+pub(super) type FileState = Vec<(u64, Option<std::time::SystemTime>)>;
 
 /// Layer in a temporary GeoPackage.
 pub(super) struct LayerCopy {
@@ -120,9 +120,7 @@ pub(super) fn last_writes(dataset: &Path) -> FileState {
     files.sort();
     let about = files.iter().filter_map(|file| file.metadata().ok());
     let about = about.filter(|it| it.is_file() && it.len() > 0);
-    about
-        .map(|it| (it.len(), it.mtime(), it.mtime_nsec()))
-        .collect()
+    about.map(|it| (it.len(), it.modified().ok())).collect()
 }
 
 impl GdalLayer {
@@ -272,8 +270,8 @@ impl GdalLayer {
             command.arg(&self.name);
         }
         let run = GdalRun::of(&mut command)?;
-        // The folder is removed at once, so that a killed process leaves nothing. The open file stays.
-        let table = FileMoment::of(&file).and_then(|it| GpkgTable::open(it.lend(), "layer"));
+        let table = FileMoment::of_temporary(&file, folder)
+            .and_then(|it| GpkgTable::open(it.lend(), "layer"));
         let table = table.and_then(|it| it.ok_or_else(|| "GDAL has written no table".to_owned()));
         Ok((run, table))
     }

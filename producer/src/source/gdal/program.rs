@@ -2,6 +2,10 @@
 
 use std::process::{Command, Stdio};
 
+use geoclaim_common::platform::GDAL_ADVICE;
+
+use super::installation::{self, VARIABLE};
+
 /// Parts of warnings that do not concern the data, or only the temporary GeoPackage.
 const HARMLESS: [&str; 9] = [
     "layer creation option",
@@ -25,7 +29,7 @@ pub(super) struct GdalRun {
 }
 
 pub(super) fn command(name: &str) -> Command {
-    let mut command = Command::new(name);
+    let mut command = installation::command(name);
     // These drivers would open the files and servers that a file names.
     command.args(["--config", "OGR_SKIP", "OGR_VRT,WFS,OAPIF,GML,NAS"]);
     // Otherwise, many warnings would hide an error.
@@ -38,7 +42,7 @@ impl GdalRun {
     pub(super) fn of(command: &mut Command) -> Result<Self, String> {
         let ended = command.output().map_err(|error| {
             format!(
-                "{} of GDAL cannot be started ({error}); install GDAL, for example with apt-get install gdal-bin",
+                "{} of GDAL cannot be started ({error}); {GDAL_ADVICE}, or name the folder of its programs in {VARIABLE}",
                 command.get_program().display()
             )
         })?;

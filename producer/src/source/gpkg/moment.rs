@@ -4,6 +4,7 @@ use std::{ops::Deref, path::Path, sync::Arc};
 
 use parking_lot::{Condvar, Mutex};
 use rusqlite::Connection;
+use tempfile::TempDir;
 
 use super::connect;
 
@@ -12,6 +13,8 @@ use super::connect;
 pub(in crate::source) struct FileMoment {
     idle: Mutex<Option<Connection>>,
     is_back: Condvar,
+    /// Temporary folder of the file. It is dropped after the connection.
+    _folder: Option<TempDir>,
 }
 
 /// The connection of a [`FileMoment`], until this is dropped.
@@ -23,10 +26,26 @@ pub(in crate::source) struct LentConnection {
 
 impl FileMoment {
     pub(in crate::source) fn of(file: &Path) -> Result<Arc<Self>, String> {
-        Ok(Arc::new(Self {
-            idle: Mutex::new(Some(connect(file)?)),
+        Ok(Self::with(connect(file)?, None))
+    }
+
+    /// Opens a file, and removes its folder: at once, so that a killed process leaves nothing, or where the system keeps
+    /// an open file, at the end.
+    pub(in crate::source) fn of_temporary(
+        file: &Path,
+        folder: TempDir,
+    ) -> Result<Arc<Self>, String> {
+        let connection = connect(file)?;
+        let _ = std::fs::remove_dir_all(folder.path());
+        Ok(Self::with(connection, Some(folder)))
+    }
+
+    fn with(connection: Connection, folder: Option<TempDir>) -> Arc<Self> {
+        Arc::new(Self {
+            idle: Mutex::new(Some(connection)),
             is_back: Condvar::new(),
-        }))
+            _folder: folder,
+        })
     }
 
     /// Waits until the thread that has read the table before has ended.

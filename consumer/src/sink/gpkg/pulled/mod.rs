@@ -11,16 +11,11 @@ mod reshape;
 mod rows;
 mod update;
 
-use std::{
-    fs::{self, File},
-    io,
-    path::{Path, PathBuf},
-    sync::Arc,
-};
+use std::{fs, io, path::Path, sync::Arc};
 
 use geoclaim_common::{
     Fault, FaultKind, Setting,
-    lock::FileLock,
+    platform::{self, PathLock},
     sqlite::{self, end_logging, is_empty_or_has},
 };
 use rusqlite::{Connection, OptionalExtension as _};
@@ -200,7 +195,7 @@ fn in_transaction<T>(
     if !path.exists() {
         return create_file(path, work);
     }
-    let file = sqlite::open(
+    let file = sqlite::open_copy(
         path,
         |file| is_empty_or_has(file, "gpkg_contents"),
         |file| prepare(file),
@@ -239,23 +234,12 @@ fn create_file<T>(
     };
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     let draft = path.with_file_name(format!(".{name}.part"));
-    let opened = File::options()
-        .create(true)
-        .append(true)
-        .open(&draft)
-        .map_err(cannot)?;
-    let _turn = opened
-        .try_clone()
-        .and_then(FileLock::wait)
-        .map_err(cannot)?;
-    // The process that had the turn has renamed or removed the draft.
-    if sqlite::file_number(&draft)
-        != Some(std::os::unix::fs::MetadataExt::ino(
-            &opened.metadata().map_err(cannot)?,
-        ))
-    {
+    drop(platform::open_lock(&draft).map_err(cannot)?);
+    let Some(_turn) = PathLock::wait(&draft).map_err(cannot)? else {
+        // The process that had the turn has renamed or removed the draft.
         return Ok(None);
-    }
+    };
+    let opened = || fs::File::options().write(true).open(&draft);
     let fill = || {
         let file = Connection::open(&draft)?;
         file.execute_batch(
@@ -268,17 +252,11 @@ fn create_file<T>(
         Ok::<_, RowFailure>(done)
     };
     let publish = || {
-        opened.sync_all()?;
-        // SQLite would lay these over the new file.
-        for end in ["-wal", "-shm", "-journal"] {
-            let mut leftover = PathBuf::from(path);
-            leftover.as_mut_os_string().push(end);
-            let _ = fs::remove_file(leftover);
-        }
-        fs::rename(&draft, path)?;
-        File::open(std::path::absolute(path)?.parent().unwrap_or(path))?.sync_all()
+        opened()?.sync_all()?;
+        sqlite::replace_file(&draft, path)
     };
-    let created = opened.set_len(0).map_err(cannot).and_then(|()| {
+    let emptied = opened().and_then(|it| it.set_len(0));
+    let created = emptied.map_err(cannot).and_then(|()| {
         match fill()
             .map_err(|failure| failure.in_file(path))?
             .filter(|_| !path.exists())

@@ -25,7 +25,7 @@ use std::{
 
 /// Returns whether the system has locks of open file descriptions, with the numbers and layouts that are used
 /// here. WSL 1 and some sandboxes refuse them.
-pub(crate) fn is_supported() -> bool {
+pub(super) fn is_supported() -> bool {
     const IS_KNOWN: bool = cfg!(all(
         target_os = "linux",
         any(target_arch = "x86_64", target_arch = "aarch64")
@@ -40,23 +40,23 @@ pub(crate) fn is_supported() -> bool {
     *IS_SUPPORTED
 }
 
-pub(crate) const F_OFD_GETLK: c_int = 36;
-pub(crate) const F_OFD_SETLK: c_int = 37;
+pub(super) const F_OFD_GETLK: c_int = 36;
+pub(super) const F_OFD_SETLK: c_int = 37;
 
 /// A descriptor that SQLite uses.
 #[cfg_attr(not(feature = "sqlite"), allow(dead_code))]
-pub(crate) struct LentDescriptor {
-    pub(crate) number: RawFd,
-    pub(crate) path: PathBuf,
+pub(super) struct LentDescriptor {
+    pub(super) number: RawFd,
+    pub(super) path: PathBuf,
     /// No other descriptor of this process or of its parents has had this value.
-    pub(crate) serial: u64,
+    pub(super) serial: u64,
 }
 
 /// All descriptors that can have a lock, or end one.
-pub(crate) struct Descriptors {
-    pub(crate) lent: Vec<LentDescriptor>,
+pub(super) struct Descriptors {
+    pub(super) lent: Vec<LentDescriptor>,
     /// Those with a lock of the whole file.
-    pub(crate) locked: Vec<RawFd>,
+    pub(super) locked: Vec<RawFd>,
     spares: Vec<File>,
 }
 
@@ -72,7 +72,7 @@ thread_local! {
 }
 
 impl Descriptors {
-    pub(crate) fn lock() -> MutexGuard<'static, Self> {
+    pub(super) fn lock() -> MutexGuard<'static, Self> {
         static HANDLERS: Once = Once::new();
         // SAFETY: the handlers take no arguments, and do not unwind.
         HANDLERS.call_once(|| unsafe {
@@ -82,7 +82,7 @@ impl Descriptors {
     }
 
     /// Takes a spare descriptor of a file.
-    pub(crate) fn take_spare(&mut self, path: &Path, writes: bool) -> Option<File> {
+    pub(super) fn take_spare(&mut self, path: &Path, writes: bool) -> Option<File> {
         let identity = |of: io::Result<fs::Metadata>| of.ok().map(|it| (it.dev(), it.ino()));
         let wanted = identity(fs::metadata(path))?;
         let fits = |it: &File| identity(it.metadata()) == Some(wanted) && is_writable(it) == writes;
@@ -91,7 +91,7 @@ impl Descriptors {
     }
 
     /// Ends the locks of a descriptor, and closes it as soon as that ends no others.
-    pub(crate) fn close(&mut self, file: File) {
+    pub(super) fn close(&mut self, file: File) {
         if !is_supported() {
             return;
         }

@@ -13,7 +13,7 @@
 
 use std::{
     cell::Cell,
-    ffi::{CStr, CString, OsStr, c_char, c_int, c_void},
+    ffi::{CStr, OsStr, c_char, c_int, c_void},
     fs::File,
     mem,
     os::{
@@ -29,7 +29,7 @@ use std::{
 
 use rusqlite::{Connection, OpenFlags, ffi};
 
-use crate::descriptors::{Descriptors, F_OFD_GETLK, F_OFD_SETLK, LentDescriptor, is_supported};
+use super::descriptors::{Descriptors, F_OFD_GETLK, F_OFD_SETLK, LentDescriptor, is_supported};
 
 const F_OFD_SETLKW: c_int = 38;
 const MADV_DONTFORK: c_int = 10;
@@ -51,26 +51,6 @@ pub fn connect(path: impl AsRef<Path>, flags: OpenFlags) -> rusqlite::Result<Con
     let connection = Connection::open_with_flags(path, flags);
     IS_CONNECTING.set(false);
     connection
-}
-
-/// Returns the name of the network file system that a file lies on, if any.
-pub(super) fn network_of(path: &Path) -> Option<&'static str> {
-    let path = CString::new(path.as_os_str().as_bytes()).ok()?;
-    // SAFETY: the path ends with NUL. The structure has only integers, and an error leaves them zero.
-    let about = unsafe {
-        let mut about: libc::statfs = mem::zeroed();
-        libc::statfs(path.as_ptr(), &raw mut about);
-        about
-    };
-    // The numbers are those of `linux/magic.h`.
-    match about.f_type as u32 {
-        0x6969 => Some("NFS"),
-        0x517b | 0xff53_4d42 | 0xfe53_4d42 => Some("SMB"),
-        0x00c3_6400 => Some("CephFS"),
-        0x0102_1997 => Some("9P"),
-        0x5346_414f | 0x6b41_4653 => Some("AFS"),
-        _ => None,
-    }
 }
 
 fn replace_calls() {

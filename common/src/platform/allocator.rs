@@ -1,10 +1,10 @@
 //! Makes the C library's allocator return free memory to the system.
 
 /// Minimum size of an allocation that is returned to the system when it is freed.
-pub(crate) const LARGE_BYTES: i32 = 1 << 20;
+pub const LARGE_BYTES: i32 = 1 << 20;
 
 /// The same for the commands of datasets. Each of their batches would otherwise get fresh pages.
-pub(crate) const LARGE_BYTES_IN_TABLES: i32 = 8 << 20;
+pub const LARGE_BYTES_IN_TABLES: i32 = 8 << 20;
 
 /// Returns the memory of large bodies to the system when they are freed.
 ///
@@ -17,7 +17,7 @@ pub(crate) const LARGE_BYTES_IN_TABLES: i32 = 8 << 20;
     unsafe_code,
     reason = "the C library has no safe interface for this setting"
 )]
-pub(crate) fn return_large_blocks(large_bytes: i32) {
+pub fn return_large_blocks(large_bytes: i32) {
     // SAFETY: mallopt takes two integers and keeps no pointer. No other thread exists yet.
     unsafe {
         libc::mallopt(libc::M_MMAP_THRESHOLD, large_bytes);
@@ -35,7 +35,7 @@ pub(crate) fn return_large_blocks(large_bytes: i32) {
     unsafe_code,
     reason = "the C library has no safe interface for this call"
 )]
-pub(crate) fn return_free_memory() {
+pub fn return_free_memory() {
     // SAFETY: malloc_trim takes an integer, and any thread can call it.
     unsafe {
         libc::malloc_trim(0);
@@ -44,8 +44,8 @@ pub(crate) fn return_free_memory() {
 
 /// Does nothing: other allocators keep their settings.
 #[cfg(not(all(target_os = "linux", target_env = "gnu")))]
-pub(crate) fn return_large_blocks(_: i32) {}
+pub fn return_large_blocks(_: i32) {}
 
 /// Does nothing: other allocators have no such call.
 #[cfg(not(all(target_os = "linux", target_env = "gnu")))]
-pub(crate) fn return_free_memory() {}
+pub fn return_free_memory() {}

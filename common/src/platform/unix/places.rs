@@ -1,0 +1,95 @@
+//! Folders of the user and of other programs.
+
+use std::{
+    env,
+    path::{Path, PathBuf},
+    sync::LazyLock,
+};
+
+/// What a user does to get GDAL.
+pub const GDAL_ADVICE: &str = if cfg!(target_os = "macos") {
+    "install QGIS, or GDAL with brew install gdal"
+} else {
+    "install GDAL, for example with apt-get install gdal-bin"
+};
+
+/// Returns the home folder of the user.
+pub fn home_folder() -> Option<PathBuf> {
+    env::var_os("HOME").map(PathBuf::from)
+}
+
+/// Returns the folder in which programs have the settings of the user.
+pub fn settings_folder() -> Option<PathBuf> {
+    let named = env::var_os("XDG_CONFIG_HOME").map(PathBuf::from);
+    named.or_else(|| Some(home_folder()?.join(".config")))
+}
+
+/// Returns the folder in which libpq looks for certificates.
+pub fn postgres_folder() -> Option<PathBuf> {
+    Some(home_folder()?.join(".postgresql"))
+}
+
+/// Returns the file in which libpq looks for passwords.
+pub fn postgres_passwords() -> Option<PathBuf> {
+    Some(env::home_dir()?.join(".pgpass"))
+}
+
+/// Returns the name of the user.
+pub fn user_name() -> Option<String> {
+    env::var("USER").ok()
+}
+
+/// Returns the names under which the password file of libpq can have a host. Its own comes first.
+#[cfg(feature = "postgres")]
+pub(crate) fn host_names(host: &tokio_postgres::config::Host) -> Vec<String> {
+    use tokio_postgres::config::Host;
+    match host {
+        Host::Tcp(name) => vec![name.clone()],
+        Host::Unix(folder) => vec![
+            folder.to_string_lossy().into_owned(),
+            "localhost".to_owned(),
+        ],
+    }
+}
+
+/// Returns `TMPDIR`, or else `/var/tmp`. `/tmp` may be in memory, so it is used only if `/var/tmp` cannot be written.
+pub(crate) fn temporary_folder() -> PathBuf {
+    static ON_DISK: LazyLock<Option<&Path>> = LazyLock::new(|| {
+        let directory = Path::new("/var/tmp");
+        tempfile::tempfile_in(directory)
+            .is_ok()
+            .then_some(directory)
+    });
+    match *ON_DISK {
+        Some(directory) if env::var_os("TMPDIR").is_none() => directory.to_owned(),
+        _ => env::temp_dir(),
+    }
+}
+
+/// Returns the folders in which an installation of QGIS can have its programs. Linux has those in `PATH`.
+pub fn qgis_folders() -> Vec<PathBuf> {
+    if !cfg!(target_os = "macos") {
+        return Vec::new();
+    }
+    let all = Path::new("/Applications")
+        .read_dir()
+        .into_iter()
+        .flatten()
+        .flatten();
+    let of_qgis = all.filter(|it| it.file_name().to_string_lossy().starts_with("QGIS"));
+    let folders = of_qgis.map(|it| it.path().join("Contents/MacOS"));
+    folders.flat_map(|it| [it.join("bin"), it]).collect()
+}
+
+/// Returns a text as one word of a command.
+pub fn shell_word(text: &str) -> String {
+    let is_plain = |it: char| it.is_alphanumeric() || "/._-:,".contains(it);
+    if text.chars().all(is_plain) {
+        return text.to_owned();
+    }
+    format!("'{}'", text.replace('\'', r"'\''"))
+}
+
+/// Whether the TLS library itself takes the authorities of `SSL_CERT_FILE`.
+#[cfg(feature = "cloud")]
+pub(crate) const READS_CERTIFICATE_FILE: bool = !cfg!(target_os = "macos");

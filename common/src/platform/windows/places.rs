@@ -1,0 +1,76 @@
+//! Folders of the user and of other programs.
+
+use std::{env, path::PathBuf};
+
+/// What a user does to get GDAL.
+pub const GDAL_ADVICE: &str = "install QGIS";
+
+/// Returns the home folder of the user, which is `USERPROFILE`.
+pub fn home_folder() -> Option<PathBuf> {
+    env::home_dir()
+}
+
+/// Returns the folder in which programs have the settings of the user.
+pub fn settings_folder() -> Option<PathBuf> {
+    env::var_os("APPDATA").map(PathBuf::from)
+}
+
+/// Returns the folder in which libpq looks for certificates.
+pub fn postgres_folder() -> Option<PathBuf> {
+    Some(settings_folder()?.join("postgresql"))
+}
+
+/// Returns the file in which libpq looks for passwords.
+pub fn postgres_passwords() -> Option<PathBuf> {
+    Some(postgres_folder()?.join("pgpass.conf"))
+}
+
+/// Returns the name of the user.
+pub fn user_name() -> Option<String> {
+    env::var("USERNAME").ok()
+}
+
+/// Returns the names under which the password file of libpq can have a host.
+#[cfg(feature = "postgres")]
+pub(crate) fn host_names(host: &tokio_postgres::config::Host) -> Vec<String> {
+    let tokio_postgres::config::Host::Tcp(name) = host;
+    vec![name.clone()]
+}
+
+/// Returns `TMP`, or else `TEMP`.
+pub(crate) fn temporary_folder() -> PathBuf {
+    env::temp_dir()
+}
+
+/// Returns the folders in which an installation of QGIS can have its programs, the newest version first.
+pub fn qgis_folders() -> Vec<PathBuf> {
+    let programs = env::var_os("ProgramFiles").and_then(|it| PathBuf::from(it).read_dir().ok());
+    let all = programs.into_iter().flatten().flatten();
+    let mut versions = Vec::from_iter(all.filter_map(|folder| {
+        let name = folder.file_name().into_string().ok()?;
+        let numbers = name.strip_prefix("QGIS")?.trim().split('.');
+        Some((
+            Vec::from_iter(numbers.map(|it| it.parse::<u32>().ok())),
+            folder.path(),
+        ))
+    }));
+    versions.sort();
+    let mut roots = Vec::from_iter(env::var_os("OSGEO4W_ROOT").map(PathBuf::from));
+    roots.extend(versions.into_iter().rev().map(|(_, folder)| folder));
+    roots.extend(env::var_os("LOCALAPPDATA").map(|it| PathBuf::from(it).join(r"Programs\OSGeo4W")));
+    roots.push(r"C:\OSGeo4W".into());
+    roots.into_iter().map(|it| it.join("bin")).collect()
+}
+
+/// Returns a text as one word of a command, for the command prompt and for PowerShell.
+pub fn shell_word(text: &str) -> String {
+    let is_plain = |it: char| it.is_alphanumeric() || r"/\._-:".contains(it);
+    if text.chars().all(is_plain) {
+        return text.to_owned();
+    }
+    format!("\"{}\"", text.replace('"', "\"\""))
+}
+
+/// Whether the TLS library itself takes the authorities of `SSL_CERT_FILE`.
+#[cfg(feature = "cloud")]
+pub(crate) const READS_CERTIFICATE_FILE: bool = false;

@@ -1,0 +1,91 @@
+//! Tells whether the rollback journal that a killed process has left belongs to its file.
+//!
+//! SQLite plays any journal back into the file beside it, also into a backup that has replaced the file. The first change
+//! of each transaction is that of the [stamp](super::leftover), so the journal has the stamp from before. Its own file
+//! has that stamp too, as the latest or as the earlier one. The format is described at
+//! <https://sqlite.org/fileformat2.html#the_rollback_journal>.
+
+use std::{
+    fs::{self, File},
+    io,
+    path::{Path, PathBuf},
+};
+
+use super::leftover::{Stamp, bytes_at, moves_pages, number_at, stamps_of};
+use crate::{
+    platform::{PathLock, peek},
+    telemetry,
+};
+
+/// Start of a journal that SQLite would play back.
+const MAGIC: [u8; 8] = [0xd9, 0xd5, 0x05, 0xf9, 0x20, 0xa1, 0x63, 0xd7];
+
+/// Number of pages at the start of a journal among which that of the stamp is.
+const FIRST_PAGES: u64 = 4;
+
+/// The page of the stamp, as it was before a transaction.
+#[derive(PartialEq)]
+struct SavedStamp {
+    offset: u64,
+    page_bytes: u64,
+    stamp: Stamp,
+}
+
+/// Returns the path of the journal of a file. SQLite follows symbolic links.
+pub(super) fn journal_of(path: &Path) -> PathBuf {
+    let mut journal = fs::canonicalize(path).unwrap_or_else(|_| path.to_owned());
+    journal.as_mut_os_string().push("-journal");
+    journal
+}
+
+fn saved_stamp(journal: &Path) -> Option<SavedStamp> {
+    let journal = File::open(journal).ok()?;
+    let header = bytes_at(&journal, 0, 28)
+        .ok()
+        .filter(|it| it.starts_with(&MAGIC))?;
+    let sector_bytes = number_at(&header, 20);
+    let page_bytes = number_at(&header, 24).clamp(512, 65_536);
+    (0..FIRST_PAGES).find_map(|at| {
+        let record = bytes_at(
+            &journal,
+            sector_bytes + at * (page_bytes + 8),
+            page_bytes + 4,
+        )
+        .ok()?;
+        let [_, stamp] = stamps_of(&record[4..])?;
+        Some(SavedStamp {
+            offset: number_at(&record, 0).checked_sub(1)? * page_bytes,
+            page_bytes,
+            stamp,
+        })
+    })
+}
+
+/// Returns whether a file has the journal of another one.
+pub(super) fn is_foreign(path: &Path) -> io::Result<bool> {
+    let journal = journal_of(path);
+    let Some(saved) = saved_stamp(&journal).filter(|_| path.exists()) else {
+        return Ok(false);
+    };
+    let fits = peek(path, |file| {
+        let page = bytes_at(file, saved.offset, saved.page_bytes)?;
+        Ok(moves_pages(file)? || stamps_of(&page).is_some_and(|it| it.contains(&saved.stamp)))
+    })?;
+    // A running writer can have committed since the journal was read.
+    Ok(!fits && saved_stamp(&journal) == Some(saved))
+}
+
+/// Removes the journal of a file if it is foreign.
+pub(super) fn discard_if_foreign(path: &Path) -> io::Result<()> {
+    if !is_foreign(path)? {
+        return Ok(());
+    }
+    // Another process can have found the same, and have begun a journal of its own.
+    let journal = journal_of(path);
+    let turn = PathLock::wait(&journal)?;
+    if turn.is_none() || !is_foreign(path)? {
+        return Ok(());
+    }
+    telemetry::foreign_log(path, "journal");
+    fs::remove_file(journal)
+}

@@ -1,0 +1,69 @@
+//! Finds the programs of GDAL: in a named folder, in `PATH`, or in an installation of QGIS.
+
+use std::{
+    env,
+    path::{Path, PathBuf},
+    process::Command,
+};
+
+use geoclaim_common::platform;
+
+/// Environment variable with the folder of the programs.
+pub(super) const VARIABLE: &str = "GEOCLAIM_GDAL_FOLDER";
+
+/// Variables that QGIS sets when it starts its programs. Each comes with a file of its folder, and with the places of that
+/// folder, seen from the programs.
+const DATA: [(&str, &str, [&str; 4]); 2] = [
+    (
+        "PROJ_DATA",
+        "proj.db",
+        [
+            "../share/proj",
+            "../Resources/qgis/proj",
+            "../Resources/proj",
+            "../../Resources/proj",
+        ],
+    ),
+    (
+        "GDAL_DATA",
+        "gdalvrt.xsd",
+        [
+            "../apps/gdal/share/gdal",
+            "../share/gdal",
+            "../Resources/qgis/gdal",
+            "../../Resources/gdal",
+        ],
+    ),
+];
+
+fn program_in(folder: &Path, name: &str) -> PathBuf {
+    folder.join(format!("{name}{}", env::consts::EXE_SUFFIX))
+}
+
+/// Returns the folder of a program, unless the system finds it itself.
+fn folder_of(name: &str) -> Option<PathBuf> {
+    if let Some(named) = env::var_os(VARIABLE).filter(|it| !it.is_empty()) {
+        return Some(named.into());
+    }
+    let has_it = |folder: &PathBuf| program_in(folder, name).is_file();
+    if env::split_paths(&env::var_os("PATH").unwrap_or_default()).any(|it| has_it(&it)) {
+        return None;
+    }
+    platform::qgis_folders().into_iter().find(has_it)
+}
+
+/// Returns the command that starts a program.
+pub(super) fn command(name: &str) -> Command {
+    let Some(folder) = folder_of(name) else {
+        return Command::new(name);
+    };
+    let mut command = Command::new(program_in(&folder, name));
+    // An installer of PostGIS sets these for all programs, to data that fit no other version.
+    for (variable, file, places) in DATA {
+        let mut folders = places.into_iter().map(|it| folder.join(it));
+        if let Some(data) = folders.find(|it| it.join(file).is_file()) {
+            command.env(variable, data);
+        }
+    }
+    command
+}
