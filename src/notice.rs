@@ -202,6 +202,12 @@ pub enum Notice {
         /// Why.
         cause: String,
     },
+    /// Most features of a table have changed, and its ids are the numbers of its rows.
+    #[non_exhaustive]
+    MaybeRenumbered {
+        /// Number of these features.
+        changed: u64,
+    },
     /// The store has a page or a list that geoclaim has not written, at a place where it would write one.
     #[non_exhaustive]
     ForeignPage {
@@ -574,6 +580,7 @@ impl fmt::Display for Notice {
             Self::IncompleteState => Setting::DeleteMissing.after(format!("the state may lack features, because the topic was recreated or has lost events that no snapshot has; until it is complete, all features are sent, and no new copy is right; {COMPLETING}")),
             Self::NoSnapshot { cause } => format!("a snapshot is due, but was not written: {cause}"),
             Self::NotCleaned { cause } => format!("the events are published, but old data stay in the directory: {cause}"),
+            Self::MaybeRenumbered { changed } => Setting::IdRule.after(format!("{changed} features have changed, which is most of their table, and their ids are the numbers of the rows; if the source has numbered them anew, own values in copies are now at other features, so roll back, and take the ids from a column")),
             Self::ForeignPage { path } => format!("{path} in the store stays as it is, because geoclaim has not written it or it was edited; delete it to get that of geoclaim"),
             Self::SiteBehind { cause } => format!("the release is in the store, but a page or a download lacks it until the next push: {cause}"),
             Self::DownloadDiffers { path, cause } => format!("the download {path} differs from its release: {cause}"),

@@ -26,10 +26,16 @@ impl Guards {
         comparison: &TableComparison,
         breaks: Vec<String>,
     ) -> Vec<Objection> {
+        let deletions = self.of_deletions(comparison);
+        let counts = comparison.counts;
+        let has_other_ids =
+            deletions.is_some() && counts.deleted == comparison.existing && counts.added > 0;
+        let other_ids =
+            "all its ids are new, as if they came from another column or were numbered anew";
         let all = [
             self.of_schema(breaks),
-            self.of_deletions(comparison)
-                .map(|it| (it, Setting::MaxDelete)),
+            has_other_ids.then(|| (other_ids.to_owned(), Setting::IdRule)),
+            deletions.map(|it| (it, Setting::MaxDelete)),
             self.of_changes(comparison)
                 .map(|it| (it, Setting::MaxChange)),
         ];
@@ -79,13 +85,9 @@ impl Guards {
         if limit.allows(deleted, *existing) {
             return None;
         }
-        let cause = format!("it lacks {deleted} of {existing} features, and the limit is {limit}");
-        if deleted == *existing && counts.added > 0 {
-            return Some(format!(
-                "all its ids are new, as if they came from another column, so {cause}"
-            ));
-        }
-        Some(cause)
+        Some(format!(
+            "it lacks {deleted} of {existing} features, and the limit is {limit}"
+        ))
     }
 
     fn of_changes(

@@ -31,6 +31,9 @@ use crate::{
 /// Maximum length of a message, in bytes.
 const MESSAGE_BYTES: usize = 4_096;
 
+/// Fewest changed rows that suggest a new numbering.
+const RENUMBERED_ROWS: u64 = 50;
+
 fn lacks_topic(topic: &str) -> Fault {
     let detail = format!(
         "cannot push to the store alone: the dataset {topic} has a topic, whose consumers would miss this release; connect to its brokers or its local directory"
@@ -251,6 +254,16 @@ impl PushJob {
             return unannounced.map_or(Ok(Pushed { sent, ..pushed }), Err);
         }
         let introduction = before.is_none().then(|| self.introduction(&candidate));
+        for table in candidate
+            .tables
+            .iter()
+            .filter(|it| self.has_numbered_ids(it))
+        {
+            let changed = table.table.counts.changed;
+            if changed >= RENUMBERED_ROWS && changed > table.table.tally.features / 2 {
+                notices.give(Notice::MaybeRenumbered { changed });
+            }
+        }
         bar_sweeps_without_releases(store).await?;
         if announcer.is_some() && files.announced().await?.is_none() {
             files.note_announced(&Announced::default()).await?;
@@ -288,20 +301,24 @@ impl PushJob {
         Ok(pushed)
     }
 
+    /// Returns whether the ids of a table are the numbers of its rows, although no one has chosen these.
+    fn has_numbered_ids(&self, examined: &ExaminedTable) -> bool {
+        let table = &examined.table;
+        let is_chosen =
+            self.id_rules.contains(&IdRule::Member) || table.rules.id_rule() != IdRule::Member;
+        matches!(table.schema.key, TableKey::Whole(_)) && examined.is_declared && !is_chosen
+    }
+
     /// Tells of a first release, because a wrong name or a forgotten source of the ids is no error in it.
     fn introduction(&self, candidate: &ReleaseDraft) -> Vec<Notice> {
         let name = self.connection.topic_name().to_owned();
         let mut all = vec![Notice::NewDataset { name }];
-        for ExaminedTable {
-            table, is_declared, ..
-        } in &candidate.tables
+        for examined in candidate
+            .tables
+            .iter()
+            .filter(|it| self.has_numbered_ids(it))
         {
-            let is_chosen =
-                self.id_rules.contains(&IdRule::Member) || table.rules.id_rule() != IdRule::Member;
-            if let TableKey::Whole(key) = &table.schema.key
-                && *is_declared
-                && !is_chosen
-            {
+            if let TableKey::Whole(key) = &examined.table.schema.key {
                 let notice = Notice::NumberedIds { key: key.clone() };
                 if !all.contains(&notice) {
                     all.push(notice);

@@ -261,3 +261,42 @@ def test_a_refusal_is_not_repeated_and_shows_no_token(program, portal, refusal, 
     portal.intercept = lambda _: refusal
     run = program.run("push", f"{portal.layer_url}?token={SECRET}", *STORE, code=2).says(words)
     assert SECRET not in run.said and len(portal.requests) == 1
+
+
+def test_rows_without_their_values_or_geometries_make_no_release(program, portal):
+    program.push(portal.layer_url, *STORE)
+    for feature in portal.features:
+        del feature["attributes"]["name"]
+    program.run("push", portal.layer_url, *STORE, code=1).says("name", "--allow-schema-change")
+    portal.features = [{"attributes": tree(number)["attributes"]} for number in range(1, 26)]
+    program.run("push", portal.layer_url, *STORE, code=1).says("no row has one")
+
+
+def test_rings_with_the_directions_of_geojson_keep_their_hole_and_its_island(program, portal, file):
+    rings = [shapely.box(size, size, 10 - size, 10 - size, ccw=size != 2).exterior.coords[:] for size in [4, 0, 2]]
+    portal.layer["geometryType"] = "esriGeometryPolygon"
+    portal.features = [tree(1) | {"geometry": {"rings": rings}}]
+    [geometry] = released(program, file, portal.layer_url).values("geom", "GlobalID").values()
+    assert geometry.is_valid and geometry.area == 100 - 36 + 4
+
+
+def test_an_error_400_for_listed_rows_can_be_retried(program, portal):
+    portal.on_page = lambda *_: failure(400)
+    [report] = program.run("push", portal.layer_url, *STORE, "--report=json", code=1).reports
+    assert report["error"]["can_retry"]
+
+
+def test_a_description_in_html_becomes_text(program, portal):
+    portal.layer["description"] = "<div><p>Trees of the <b>city</b>&nbsp;&amp; parks</p><p>height < 80</p></div>"
+    program.push(portal.layer_url, *STORE, "--describe")
+    assert program.run("status", *STORE, "--report=json").reports[0]["description"] == "Trees of the city & parks\nheight < 80"
+
+
+def test_object_ids_that_have_shifted_get_a_warning_that_names_the_remedy(program):
+    with Portal(60) as portal:
+        portal.layer["maxRecordCount"] = 100
+        portal.features[0]["attributes"]["GlobalID"] = None
+        program.run("push", portal.layer_url, *STORE).says("lack or share the global id")
+        for feature in portal.features:
+            feature["attributes"]["OBJECTID"] += 1
+        program.run("push", portal.layer_url, *STORE).says("59 features have changed", "--id-property")

@@ -62,8 +62,10 @@ pub enum NoteKind {
     UndefinedSystem,
     /// Features of a table with an open ring, which was closed.
     MendedGeometry,
-    /// Fields of an ArcGIS layer that are left out, because they are binary, or because the layer does not declare them.
+    /// Fields of an ArcGIS layer that are left out, because they are binary, no row has them, or the layer does not declare them.
     FieldLeftOut,
+    /// ArcGIS layers in which some rows lack the global id, or share it.
+    UnfitGlobalId,
 }
 
 impl From<Flaw> for NoteKind {
@@ -121,6 +123,7 @@ impl fmt::Display for InputNote {
             NoteKind::UndefinedSystem => Setting::Crs.after(format!("{first}; if you know the system, name it")),
             NoteKind::MendedGeometry => format!("{features} with an open ring; databases refuse that, so it is closed"),
             NoteKind::FieldLeftOut => format!("the field {first} is left out, because the service does not send its values, or does not declare it"),
+            NoteKind::UnfitGlobalId => format!("some rows lack or share the global id {first}, so by default the ids are the object ids, which a reload can renumber"),
             NoteKind::Converter => format!("GDAL warns: {first}"),
         })
     }

@@ -145,6 +145,8 @@ struct LayerReading<'a> {
     geometry: Option<StagedGeometry>,
     /// Reference system of the pages so far.
     system: Option<EsriSystem>,
+    /// Whether a row so far has had a geometry, also an empty one.
+    has_geometries: bool,
 }
 
 impl<'a> LayerReading<'a> {
@@ -184,6 +186,7 @@ impl<'a> LayerReading<'a> {
             key,
             geometry,
             system: None,
+            has_geometries: false,
         })
     }
 
@@ -192,6 +195,10 @@ impl<'a> LayerReading<'a> {
         let staged = StagedLayer::create(path, self.layer, self.key, self.geometry);
         let mut staged = staged.map_err(|error| self.unwritten(&error))?;
         self.fetch_rows(ids.clone(), &mut staged).await?;
+        if self.geometry.is_some() && !self.has_geometries && ids.len() > 1 {
+            let cause = "the layer declares geometries, but no row has one; check whether the service hides them";
+            return Err(self.service.input.fault(FaultKind::Malformed, cause).into());
+        }
         if self.ids().await? != ids {
             let cause = "rows were added or deleted during the download";
             return Err(ReadingEnd::Unsteady(cause.to_owned()));
@@ -299,13 +306,8 @@ impl<'a> LayerReading<'a> {
         mut wanted: BTreeSet<i64>,
         staged: &mut StagedLayer<'_>,
     ) -> Result<(), ReadingEnd> {
-        let mut sizes = PAGE_ROWS.into_iter();
-        let mut size = self
-            .record_limit()
-            .into_iter()
-            .chain(sizes.next())
-            .min()
-            .unwrap_or(1);
+        let mut size = PAGE_ROWS[0].min(self.record_limit().unwrap_or(usize::MAX));
+        let mut failures_in_a_row = 0;
         while !wanted.is_empty() {
             let next = Vec::from_iter(wanted.iter().take(size * AT_ONCE).copied());
             let batches = Vec::from_iter(next.chunks(size));
@@ -325,7 +327,10 @@ impl<'a> LayerReading<'a> {
                 }
             }
             if let Some(fault) = failure {
-                size = size.min(sizes.next().ok_or(fault)?);
+                failures_in_a_row += 1;
+                size = size.min(*PAGE_ROWS.get(failures_in_a_row).ok_or(fault)?);
+            } else {
+                failures_in_a_row = 0;
             }
         }
         Ok(())
@@ -355,9 +360,10 @@ impl<'a> LayerReading<'a> {
                 .has_z
                 .unwrap_or(it.kind.has_heights && page.has_m.is_none()),
         });
+        let service = self.service;
         let malformed = |cause: String| {
             let cause = format!("{cause}; check the service");
-            self.service.input.fault(FaultKind::Malformed, cause)
+            service.input.fault(FaultKind::Malformed, cause)
         };
         for EsriFeature {
             attributes,
@@ -371,6 +377,7 @@ impl<'a> LayerReading<'a> {
                 let cause = format!("the service sends the row with the id {id} twice, or unasked");
                 return Err(ReadingEnd::Unsteady(cause));
             }
+            self.has_geometries |= !geometry.is_null();
             let geometry = shape.map_or(Ok(None), |it| it.read(geometry));
             let geometry =
                 geometry.map_err(|why| malformed(format!("in the row with the id {id}, {why}")))?;

@@ -216,6 +216,10 @@ impl WebDownload {
         let download = Arc::clone(self);
         let open = source.open;
         let open = move |opening: &Opening| {
+            if let Some(field) = &download.file.unfit_id {
+                let note = format_args!("{field:?} of {}", download.shown);
+                opening.notes.add(NoteKind::UnfitGlobalId, note);
+            }
             for field in &download.file.left_out {
                 let note = format_args!("{field:?} of {}", download.shown);
                 opening.notes.add(NoteKind::FieldLeftOut, note);

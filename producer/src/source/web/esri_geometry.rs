@@ -154,22 +154,40 @@ impl EsriRing {
     }
 }
 
-/// Gives each hole to the smallest shell around it. A hole without one is a shell that runs the wrong way.
+/// Gives each hole to the smallest shell around it. If a hole has none, the directions of the rings say nothing.
 fn polygons(rings: Vec<Vec<EsriPosition>>) -> impl Iterator<Item = Vec<Vec<EsriPosition>>> {
     let rings = rings.into_iter().map(EsriRing::of);
-    let (shells, mut holes): (Vec<_>, Vec<_>) = rings.partition(|it| it.area < 0.0);
-    if shells.is_empty() {
-        // Then each shell must come before its holes.
-        holes.sort_by(|one, other| other.area.total_cmp(&one.area));
-    }
-    let mut polygons = Vec::from_iter(shells.into_iter().map(|it| vec![it]));
-    for hole in holes {
-        let around = polygons.iter_mut().filter(|it| it[0].surrounds(&hole));
-        match around.min_by(|one, other| one[0].area.abs().total_cmp(&other[0].area.abs())) {
-            Some(polygon) => polygon.push(hole),
-            None => polygons.push(vec![hole]),
+    let (mut shells, holes): (Vec<_>, Vec<_>) = rings.partition(|it| it.area < 0.0);
+    let shell_of = |hole: &EsriRing| {
+        let around = (0..shells.len()).filter(|at| shells[*at].surrounds(hole));
+        around.max_by(|one, other| shells[*one].area.total_cmp(&shells[*other].area))
+    };
+    let polygons = if let Some(owners) = holes.iter().map(shell_of).collect::<Option<Vec<_>>>() {
+        let mut polygons = Vec::from_iter(shells.into_iter().map(|it| vec![it]));
+        for (hole, owner) in holes.into_iter().zip(owners) {
+            polygons[owner].push(hole);
         }
-    }
+        polygons
+    } else {
+        shells.extend(holes);
+        by_nesting(shells)
+    };
     let positions = |rings: Vec<EsriRing>| rings.into_iter().map(|it| it.positions).collect();
     polygons.into_iter().map(positions)
+}
+
+/// Makes a ring a hole if it lies in the area of a larger polygon, and otherwise a shell.
+fn by_nesting(mut rings: Vec<EsriRing>) -> Vec<Vec<EsriRing>> {
+    rings.sort_by(|one, other| other.area.abs().total_cmp(&one.area.abs()));
+    let mut polygons: Vec<Vec<EsriRing>> = Vec::new();
+    for ring in rings {
+        let covers = |polygon: &&mut Vec<EsriRing>| {
+            polygon[0].surrounds(&ring) && !polygon[1..].iter().any(|hole| hole.surrounds(&ring))
+        };
+        match polygons.iter_mut().find(covers) {
+            Some(polygon) => polygon.push(ring),
+            None => polygons.push(vec![ring]),
+        }
+    }
+    polygons
 }

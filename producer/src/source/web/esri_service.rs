@@ -106,11 +106,12 @@ impl<'a> EsriService<'a> {
             url.query_pairs_mut().extend_pairs(pairs);
         }
         let form = Some(&*form).filter(|_| !is_short);
+        let is_for_rows = parameters.iter().any(|(name, _)| *name == "objectIds");
         let mut failures = 0;
         loop {
             let answer = self.input.read(&url, form).await?;
             failures += 1;
-            match answer.and_then(|text| self.parsed(&text)) {
+            match answer.and_then(|text| self.parsed(&text, is_for_rows)) {
                 Err(fault) if fault.kind == FaultKind::Unavailable && failures < ASKS => {
                     tokio::time::sleep(pause(failures, &RetrySettings::default())).await;
                 }
@@ -119,7 +120,7 @@ impl<'a> EsriService<'a> {
         }
     }
 
-    fn parsed<T: DeserializeOwned>(&self, text: &[u8]) -> Result<T, Fault> {
+    fn parsed<T: DeserializeOwned>(&self, text: &[u8], is_for_rows: bool) -> Result<T, Fault> {
         let text = text.strip_prefix(b"\xef\xbb\xbf").unwrap_or(text);
         if text.trim_ascii_start().starts_with(b"<") {
             let cause = "the server answers with a web page instead of JSON; if it is a login page, add ?token=TOKEN to the address, or write a password into ~/.netrc";
@@ -138,12 +139,12 @@ impl<'a> EsriService<'a> {
         };
         let failure: EsriFailure = serde_json::from_slice(text).map_err(invalid)?;
         match failure.error {
-            Some(error) => Err(self.refusal(&error)),
+            Some(error) => Err(self.refusal(&error, is_for_rows)),
             None => serde_json::from_slice(text).map_err(invalid),
         }
     }
 
-    fn refusal(&self, error: &Value) -> Fault {
+    fn refusal(&self, error: &Value, is_for_rows: bool) -> Fault {
         let code = error["code"].as_i64();
         let details = error["details"].as_array().into_iter().flatten();
         let texts = [error, &error["message"]].into_iter().chain(details);
@@ -159,6 +160,8 @@ impl<'a> EsriService<'a> {
             // ArcGIS Server has the code 500 for a service that does not exist.
             _ if words.contains("not found") => (FaultKind::Missing, "check the address"),
             Some(408 | 429 | 500..) | None => (FaultKind::Unavailable, "try again later"),
+            // The address has just given the ids, and ArcGIS has the code 400 for a failure of its database too.
+            Some(_) if is_for_rows => (FaultKind::Unavailable, "try again later"),
             Some(_) => (FaultKind::Configuration, "check the address"),
         };
         let code = code.map(|it| format!(" {it}")).unwrap_or_default();

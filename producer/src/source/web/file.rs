@@ -54,6 +54,7 @@ pub(super) async fn fetch(
         validators: saved.validators,
         is_of_service: false,
         id_column: None,
+        unfit_id: None,
         left_out: Vec::new(),
     }))
 }

@@ -16,6 +16,8 @@ mod esri_service;
 #[cfg(feature = "http")]
 mod file;
 #[cfg(feature = "http")]
+mod markup;
+#[cfg(feature = "http")]
 mod staging;
 
 use std::path::PathBuf;
@@ -36,6 +38,8 @@ struct FetchedFile {
     is_of_service: bool,
     /// Column that identifies the rows, instead of the primary key.
     id_column: Option<String>,
+    /// Field with a global id that some rows lack or share.
+    unfit_id: Option<String>,
     /// Fields of a service that the file lacks.
     left_out: Vec<String>,
 }

@@ -16,6 +16,7 @@ use serde_json::{Map, Value};
 use super::{
     FetchedFile,
     esri_layer::{EsriField, EsriLayer, EsriSystem},
+    markup::plain_text,
 };
 use crate::{source::gdal, table::quoted};
 
@@ -60,6 +61,8 @@ pub(super) struct StagedLayer<'a> {
     insert: String,
     /// Names of the attributes that have no column.
     left_out: BTreeSet<String>,
+    /// The fields that no row so far has had, not even as null. `None` before the first row.
+    unsent: Option<Vec<&'a EsriField>>,
 }
 
 /// Returns an attribute. Some servers write its name in another case than that of its field.
@@ -135,6 +138,7 @@ impl<'a> StagedLayer<'a> {
             key,
             fields,
             left_out,
+            unsent: None,
         })
     }
 
@@ -154,6 +158,12 @@ impl<'a> StagedLayer<'a> {
         let is_utc = self.layer.dates_in_unknown_timezone != Some(true);
         let stored = |it: &&EsriField| it.stored(attribute(attributes, &it.name), is_utc);
         values.extend(self.fields.iter().map(stored));
+        let unsent = self.unsent.get_or_insert_with(|| self.fields.clone());
+        unsent.retain(|field| {
+            !attributes
+                .keys()
+                .any(|it| it.eq_ignore_ascii_case(&field.name))
+        });
         for name in attributes.keys() {
             let is_it = |field: &EsriField| field.name.eq_ignore_ascii_case(name);
             if !self.layer.fields().iter().any(is_it) {
@@ -165,24 +175,40 @@ impl<'a> StagedLayer<'a> {
     }
 
     /// Completes the file.
-    pub(super) fn finish(self, system: Option<&EsriSystem>) -> Result<FetchedFile> {
+    pub(super) fn finish(mut self, system: Option<&EsriSystem>) -> Result<FetchedFile> {
+        // As a column of nulls, such a field would pass the guard against lost columns.
+        for field in self.unsent.take().unwrap_or_default() {
+            let statement = format!(
+                "ALTER TABLE {} DROP COLUMN {}",
+                quoted(&self.table),
+                quoted(&field.name)
+            );
+            self.connection.execute(&statement, [])?;
+            self.fields.retain(|it| it.name != field.name);
+            self.left_out.insert(field.name.clone());
+        }
         self.register(system)?;
         self.describe_columns()?;
         self.describe_rights()?;
-        let id_column = self.id_column()?;
+        let global_id = self
+            .layer
+            .global_id()
+            .filter(|name| self.fields.iter().any(|it| it.name == *name));
+        let id_column = self.id_column(global_id)?;
         self.connection.execute_batch("COMMIT")?;
         Ok(FetchedFile {
             path: self.path,
             validators: None,
             is_of_service: true,
+            unfit_id: global_id.filter(|_| id_column.is_none()).map(str::to_owned),
             id_column,
             left_out: self.left_out.into_iter().collect(),
         })
     }
 
     /// Returns the column with the global id, if each row has another one.
-    fn id_column(&self) -> Result<Option<String>> {
-        let Some(name) = self.layer.global_id().filter(|it| *it != self.key) else {
+    fn id_column(&self, global_id: Option<&str>) -> Result<Option<String>> {
+        let Some(name) = global_id else {
             return Ok(None);
         };
         let query = format!(
@@ -199,7 +225,7 @@ impl<'a> StagedLayer<'a> {
         let data_type = self.geometry.as_ref().map_or("attributes", |_| "features");
         self.connection.execute(
             "INSERT INTO gpkg_contents (table_name, data_type, identifier, description, srs_id) VALUES (?1, ?2, ?1, ?3, ?4)",
-            params![self.table, data_type, self.layer.description, number],
+            params![self.table, data_type, self.layer.description.as_deref().map(plain_text), number],
         )?;
         let Some((column, StagedGeometry { type_name, kind })) = &self.geometry else {
             return Ok(());
@@ -269,7 +295,7 @@ impl<'a> StagedLayer<'a> {
     }
 
     fn describe_rights(&self) -> Result<()> {
-        let rights = self.layer.copyright_text.as_deref().unwrap_or_default();
+        let rights = &plain_text(self.layer.copyright_text.as_deref().unwrap_or_default());
         if rights.trim().is_empty() {
             return Ok(());
         }
