@@ -59,7 +59,7 @@ impl FromStr for DatasetAddress {
         // The message lacks the text, which can contain a password.
         let address = Self::split(text).ok_or_else(|| {
             Fault::configuration(format!(
-                "cannot use the address of the dataset: it does not end with {RELEASES}/NAME/; write STORE/{RELEASES}/NAME/"
+                "cannot use the address of the dataset: it does not end with {RELEASES}/NAME/; write STORE/{RELEASES}/NAME/, or give the address of a whole store as the store"
             ))
         })?;
         check_name(&address.name).map_err(|fault| Fault::configuration(fault.message()))?;

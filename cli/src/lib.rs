@@ -153,12 +153,19 @@ fn parse(args: Vec<OsString>) -> Cli {
 /// Prints the help or a mistake in the arguments, and exits.
 fn exit(error: &clap::Error) -> ! {
     if error.use_stderr() {
-        let text = error.to_string();
+        let typed = error.to_string();
+        // The query of a web address can be a token.
+        let words = Vec::from_iter(typed.split('\'').map(geoclaim::store::without_token));
+        let text = words.join("'");
         // The usage follows after an empty line.
         let mistake = text.split("\n\n").next().unwrap_or_default();
         let mistake = mistake.strip_prefix("error: ").unwrap_or(mistake);
         let lines = Vec::from_iter(mistake.lines().map(str::trim));
         output::failures::json_of(&Failure::misuse(lines.join(" ")));
+        if text != typed {
+            eprint!("{text}");
+            std::process::exit(error.exit_code());
+        }
     }
     error.exit()
 }

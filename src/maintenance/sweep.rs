@@ -86,7 +86,7 @@ pub struct OpenSweep {
     states: Vec<Connection>,
     connection: Connection,
     /// Topics whose datasets lose their old releases, and which ones stay.
-    releases: (Vec<String>, KeepReleases),
+    releases: (Vec<String>, KeepRequest),
     status: SweepStatus,
 }
 
@@ -128,7 +128,13 @@ impl Connection {
         };
         let with_state = states(&store).await?;
         let (mut logs, mut states) = (Vec::<Arc<dyn ReferenceLog>>::new(), Vec::new());
-        let releases = (topics.clone(), referrers.keep_releases);
+        let request = match referrers.keep_releases {
+            rule if rule == KeepReleases::default() && !referrers.overrules_datasets => {
+                KeepRequest::Remembered
+            }
+            rule => KeepRequest::Exactly(rule),
+        };
+        let releases = (topics.clone(), request);
         for topic in topics {
             let kafka = kafka.clone();
             let log = TopicLog { kafka, topic };
@@ -233,10 +239,11 @@ impl OpenSweep {
         shutdown: impl Future<Output = ()>,
     ) -> Result<SweepReport, Fault> {
         for name in datasets {
-            let rule = match self.releases.1 {
-                _ if !self.releases.0.contains(name) => KeepRequest::ALL,
-                rule if rule == KeepReleases::default() => KeepRequest::Remembered,
-                rule => KeepRequest::Exactly(rule),
+            let is_own = self.releases.0.contains(name);
+            let rule = if is_own {
+                self.releases.1
+            } else {
+                KeepRequest::ALL
             };
             let files = ReleaseFiles::of(&self.sweep.store, name);
             let notices = crate::notice::NoticeList::new(self.connection.notice_handler());

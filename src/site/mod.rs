@@ -106,13 +106,17 @@ impl DatasetSite {
         let summary = self.describe(&releases, downloads, has_page).await?;
         let offers = has_page || format != DownloadFormat::None;
         self.keep_summary(Some(&summary).filter(|_| offers)).await?;
-        let mut listed = Ok(());
-        if settings.pages.is_some() {
-            listed = self.refresh_list().await;
+        // These files have no values of features, so they must not hold up a sweep.
+        if settings.pages.is_some()
+            && let Err(fault) = self.refresh_list().await
+        {
+            let cause = format!(
+                "cannot write the page or the list of the store: {}",
+                fault.one_line()
+            );
+            self.notices.give(Notice::SiteBehind { cause });
         }
-        // After the pages that have named them, but also if the store refuses one of these.
         self.remove_other_downloads(&summary.downloads).await?;
-        listed?;
         Ok(Some(summary).filter(|_| offers))
     }
 

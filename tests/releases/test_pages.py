@@ -271,6 +271,23 @@ def test_a_local_push_cleans_by_the_rule_of_its_dataset(program):
     assert kept(dataset) == [3, 4, 5] and releases_on(dataset) == [5, 4, 3]
 
 
+def test_a_rule_for_sweeps_in_a_settings_file_does_not_become_that_of_a_dataset(program):
+    dataset = Dataset(program, Local(program.folder / "data"))
+    dataset.push("--keep-releases=forever")
+    Path("geoclaim.toml").write_text('keep-releases = "2"')
+    for _ in range(3):
+        dataset.change()
+    assert kept(dataset) == [1, 2, 3, 4]
+
+
+def test_a_page_of_the_store_that_cannot_be_written_holds_up_no_sweep(dataset):
+    Path("store/index.html/in-the-way").mkdir(parents=True)
+    other(dataset, "lakes").push("--pages")
+    dataset.change()
+    sweep(dataset, "--keep-releases=1").says("cannot write the page or the list of the store")
+    assert len(kept(dataset)) == 1
+
+
 def test_damaged_settings_stop_a_sweep(dataset):
     dataset.push("--keep-releases=forever")
     for _ in range(3):
@@ -297,6 +314,9 @@ def test_a_bucket_serves_pages_as_html_and_a_sweep_with_brokers_obeys_the_datase
     assert sizes(pyarrow.BufferReader(fetch(f"{dataset.place.url}/{report['downloads'][0]['path']}"))).count(103) == 2
     program.run("sweep", *dataset.place.writing, "--delete", "--body-lifecycle=none")
     assert releases_on(dataset) == [3, 2]
+    dataset.change()
+    program.run("sweep", *dataset.place.writing, "--delete", "--body-lifecycle=none", "--keep-releases=30d")
+    assert releases_on(dataset) == [4, 3, 2]
 
 
 def in_chromium(folder, url):

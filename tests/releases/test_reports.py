@@ -140,3 +140,8 @@ def test_the_page_has_each_member_that_is_printed(town, file):
     printed.append(("status", town.program.run("status", "--store=store", "--report=json").reports))
     for command, report in printed:
         assert members(report) and members(report) - documented(command) == set(), command
+
+
+def test_a_wrong_command_line_shows_no_token(program):
+    run = program.run("diff", "s/releases/a/", "http://127.0.0.1:1/releases/a/?token=SECRET", "--report=json", code=2)
+    assert "127.0.0.1" in run.said and "SECRET" not in run.said + run.printed

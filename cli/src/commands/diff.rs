@@ -44,7 +44,7 @@ pub(crate) struct DiffArgs {
     /// Release with the new values: a number or a date [default: the latest]
     to: Option<ReleaseChoice>,
     /// Give the changes from this release to the latest one, and none if there is no later one. 0 gives all features. In the JSON report, "to" is the number for the next run
-    #[arg(long, value_name = "N", conflicts_with = "from")]
+    #[arg(long, value_name = "N", conflicts_with = "from", value_parser = release_number)]
     since: Option<u64>,
     /// Layer of the copy, or the pattern of its layers [default: each pulled layer]
     #[arg(long, value_name = "NAME", env = "GEOCLAIM_LAYER")]
@@ -317,4 +317,9 @@ pub(super) fn write(diff: &TableDiff, path: &Path) -> Result<(), Failure> {
     }
     output::note(&format!("wrote the changes to {name}"));
     Ok(())
+}
+
+fn release_number(text: &str) -> Result<u64, &'static str> {
+    text.parse()
+        .map_err(|_| "expected the number of a release; for a date, run diff DATE")
 }

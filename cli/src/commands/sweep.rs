@@ -230,6 +230,7 @@ async fn sweep_with_kafka(args: SweepArgs) -> Result<ExitCode, Failure> {
     let mut referrers = args.referrers.referrers();
     referrers.forgotten_topics.clone_from(&args.forget_topic);
     referrers.keep_releases = args.keep_releases.unwrap_or_default();
+    referrers.overrules_datasets = args.keep_releases.is_some();
     referrers.keep_events = Some(args.keep_events);
     let sweep = connection.sweep(settings, &referrers).await?;
     let sweep = sweep.spool_directory(spool.directory);

@@ -273,6 +273,10 @@ fn general_argument<'a>(command: &'a Command, name: &str) -> Option<&'a Arg> {
     if name == "since" && command.get_name() == "diff" {
         return None;
     }
+    // A rule for sweeps must not replace what each dataset remembers.
+    if name == "keep-releases" && command.get_name() == "push" {
+        return None;
+    }
     let mut arguments = command.get_arguments();
     arguments.find(|argument| {
         argument
