@@ -46,10 +46,7 @@ def share(request, program, linux):
         return
     link = WINE / ("dosdevices/unc/server/Karten Süd" if request.param == "unc" else "dosdevices/n:")
     link.parent.mkdir(parents=True, exist_ok=True)
+    link.unlink(missing_ok=True)
     link.symlink_to(folder)
-    if request.param == "mapped_drive":
-        tool("wine", "reg", "add", r"HKLM\Software\Wine\Drives", "/v", "n:", "/d", "network", "/f")
-        # The manager of the drives reads this only when it starts.
-        tool("sh", "-c", "wineserver -k; wineserver -w; wineserver -p; wineboot >/dev/null 2>&1 </dev/null")
     yield program, "\\\\server\\Karten Süd\\" if request.param == "unc" else "N:\\", folder
     link.unlink()

@@ -108,8 +108,8 @@ def test_the_gdal_of_the_newest_qgis_is_started_or_the_message_says_how_to_name_
 def test_ctrl_c_ends_a_following_pull_cleanly(dataset):
     with dataset.program.start("pull", "copy.gpkg", *dataset.place.reading, "--follow") as run:
         wait_until(lambda: "has release 1" in run.output(0) or run.has_ended())
-        # Wine turns this signal into Ctrl-C.
-        run.process.send_signal(signal.SIGINT)
+        # Wine turns this signal into Ctrl-C, but can lose one.
+        wait_until(lambda: run.has_ended() or run.output(1) or run.process.send_signal(signal.SIGINT), 2)
         run.end().says("Ctrl-C again")
     dataset.assert_in(GeoPackage("copy.gpkg"))
 
@@ -142,7 +142,8 @@ def trust(authority):
 @pytest.mark.nginx
 def test_https_takes_the_authorities_of_windows_or_of_a_file(dataset):
     program = dataset.program
-    with nginx(program.folder / "nginx", f"location /data/ {{ alias {dataset.place.path}/; }}") as url:
+    # Wine compares only names with a certificate, and no IP addresses.
+    with nginx(program.folder / "nginx", f"location /data/ {{ alias {dataset.place.path}/; }}", "DNS:localhost") as url:
         address = f"{url}/releases/{TOPIC}/"
         program.run("pull", address, "none.gpkg", code=(1, 2)).says("certificate")
         shutil.copy("nginx/authority.pem", "authority.pem")

@@ -53,7 +53,6 @@ pub(super) struct StagedLayer<'a> {
     path: PathBuf,
     layer: &'a EsriLayer,
     table: String,
-    key: &'a str,
     /// The fields that are columns beside the key.
     fields: Vec<&'a EsriField>,
     /// The geometry column and its name.
@@ -135,7 +134,6 @@ impl<'a> StagedLayer<'a> {
             connection,
             layer,
             table,
-            key,
             fields,
             left_out,
             unsent: None,
