@@ -71,7 +71,7 @@ def test_an_unknown_column_is_named(dataset: geoclaim.Connection) -> None:
 def test_a_frame_gets_the_box_that_the_command_has_given(parcels: GeoDataFrame) -> None:
     parcels.to_parquet("parcels.parquet")
     command = ["push", "parcels.parquet", "--store=store", "--topic=boxed", "--id-property=parcel_id", "--bbox=7,45,10,47"]
-    subprocess.run([Path(sys.executable).with_name("geoclaim"), *command], check=True)
+    subprocess.run([sys.executable, "-m", "geoclaim", *command], check=True)
     dataset, inside = geoclaim.connect(store="store", topic="boxed"), len(parcels.cx[7:10, 45:47])
     assert dataset.push(parcels).features == inside < len(parcels)
     with pytest.raises(geoclaim.InputError, match="no_bbox="):
