@@ -1,12 +1,15 @@
-"""Runs the commands of the guides to datasets. Only the addresses of server and bucket, and the folder of nginx, are replaced."""
+"""Runs the commands of the guides to datasets. Only addresses, ports and absolute paths are replaced."""
 
+import contextlib
 import json
 import re
+import socket
 import ssl
 import subprocess
 import urllib.request
 from pathlib import Path
 
+import geopandas
 import pyarrow
 import pyarrow.parquet
 import pytest
@@ -14,7 +17,9 @@ import shapely
 
 from copies import GeoPackage
 from nginx import nginx
-from program import PATIENCE, PROGRAM
+from portal import Portal, tree
+from program import PATIENCE, PROGRAM, wait_until
+from town import NORTH, layers_of, write
 
 ROOT = Path(__file__).resolve().parents[2]
 
@@ -23,18 +28,24 @@ def blocks(page, language):
     return re.findall(rf"^```{language}\n(.*?)^```", (ROOT / "docs" / page).read_text("utf-8"), re.DOTALL | re.MULTILINE)
 
 
-def follow(program, page, address, replacement):
-    """Runs the commands of a page in one shell, and returns what they print."""
-    commands = "".join(blocks(page, "sh"))
-    assert address in commands
-    (program.folder / "cli").symlink_to(ROOT / "cli")
-    (program.folder / "geoclaim").symlink_to(PROGRAM)
+def shell(program, commands, code=0):
+    """Runs commands in one shell, in a folder with the sample and the program. Returns what they print."""
+    for name, target in [("cli", ROOT / "cli"), ("geoclaim", PROGRAM)]:
+        if not (program.folder / name).exists():
+            (program.folder / name).symlink_to(target)
     script = program.folder / "guide.sh"
-    script.write_text(f"exec 2>&1; PATH=$PWD:$PATH\n{commands.replace(address, replacement)}", "utf-8")
+    script.write_text(f"exec 2>&1; PATH=$PWD:$PATH\n{commands}", "utf-8")
     run = subprocess.run(["bash", "-e", script], env=program.env, stdin=subprocess.DEVNULL, capture_output=True, timeout=PATIENCE)
     printed = run.stdout.decode(errors="replace")
-    assert run.returncode == 0, printed
+    assert run.returncode == code, printed
     return printed
+
+
+def follow(program, page, address, replacement):
+    """Runs the commands of a page, and returns what they print."""
+    commands = "".join(blocks(page, "sh"))
+    assert address in commands
+    return shell(program, commands.replace(address, replacement))
 
 
 @pytest.mark.nginx
@@ -87,3 +98,108 @@ def test_a_month_changes_only_the_buildings_of_the_city_that_differ(program):
     heights = {key: row["height"] for key, row in copy.read("buildings").by("id").items()}
     assert heights == {f"b{number}": 12.5 if number % 10 == 0 else 9.5 for number in range(28, 66)}
     assert copy.geometry_column("buildings") == ("POLYGON", 2056)
+
+
+def test_a_district_gets_the_town_with_its_styles(town, web):
+    page, program = "guides/qgis.md", town.program
+    first_push, first_pull, night = [it.replace("https://maps.example.org/data", web.url) for it in blocks(page, "sh")]
+    Path("north.geojson").write_text(shapely.to_geojson(shapely.box(*NORTH)))
+    write(town.source, town.tables)
+    shell(program, first_push + first_pull)
+    town.night()
+    write(town.source, town.tables)
+    printed = shell(program, night)
+
+    assert "compared with release 2" in printed
+    copy = GeoPackage("north.gpkg")
+    layers = layers_of(copy)
+    assert {it["number"] for it in layers["parcels"]} == {f"P-{it}" for it in range(10, 14)}
+    assert len(layers["inspections"]) == len(town.rows("inspections"))
+    assert "By use" in str(copy.query("SELECT styleName FROM layer_styles"))
+    assert "the_geom" in str(copy.query("SELECT column_name FROM gpkg_geometry_columns"))
+
+
+@pytest.mark.program("jq")
+def test_each_week_reports_its_changes_once(program):
+    with Portal() as portal:
+        commands = [it.replace("https://example.org", portal.origin) for it in blocks("guides/web-service.md", "sh")]
+        first, script, week, look_back = commands
+        shell(program, first + script)
+        portal.features[0]["attributes"]["name"] = "The old oak"
+        portal.features[1:3] = [tree(26)]
+        assert "\n1 added, 1 changed, 2 deleted\n" in shell(program, week)
+        [map_of_week] = Path().glob("changes-*.html")
+        assert "The old oak" in map_of_week.read_text("utf-8")
+        assert shell(program, week).endswith("\n0 added, 0 changed, 0 deleted\n")
+        shell(program, look_back)
+        portal.assert_in(GeoPackage("trees.gpkg").read("trees"))
+    assert [len(it) for it in layers_of(GeoPackage("first-week.gpkg")).values()] == [25]
+
+
+def test_the_demo_follows_the_installation(program):
+    shell(program, "".join(blocks("guides/install.md", "sh")))
+    assert Path("geoclaim-demo/map.html").exists()
+
+
+def test_a_copy_that_follows_says_that_it_is_ready(dataset):
+    dataset.pull(GeoPackage("alps.gpkg"))
+    with socket.socket() as free:
+        free.bind(("127.0.0.1", 0))
+        port = free.getsockname()[1]
+    client = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+
+    def is_ready():
+        with contextlib.suppress(OSError), client.open(f"http://127.0.0.1:{port}/readyz", timeout=PATIENCE):
+            return True
+        return False
+
+    command = blocks("guides/monitoring.md", "sh")[0].replace("9464", str(port))
+    with dataset.program.start(*command.split()[1:]) as run:
+        wait_until(lambda: is_ready() or run.has_ended())
+        assert not run.has_ended()
+
+
+SCHEDULE = "guides/schedule.md"
+
+
+@pytest.fixture
+def nightly(program):
+    """Saves the script of the schedule, and a `sleep` that only notes its pauses. Returns a function that writes the export."""
+    [script] = blocks(SCHEDULE, "sh")
+    Path("gis").mkdir()
+    for name, text in [("gis/nightly.sh", script), ("sleep", '#!/bin/sh\necho "$1" >> pauses\n')]:
+        Path(name).write_text(text)
+        Path(name).chmod(0o755)
+
+    def export(count):
+        points = shapely.points([[8, it] for it in range(count)])
+        geopandas.GeoDataFrame({"number": range(count)}, geometry=points, crs=4326).to_file("gis/parcels.gpkg", layer="parcels")
+
+    export(20)
+    return export
+
+
+def test_each_scheduler_calls_the_script_and_an_ordinary_night_is_silent(program, nightly):
+    here = lambda command: command.replace("/srv", str(program.folder))  # noqa: E731
+    push, pull = re.findall(r"^\d+ \d+ \* \* \* (.*)", *blocks(SCHEDULE, "crontab"), re.MULTILINE)
+    [service] = re.findall(r"ExecStart=(.*)", "".join(blocks(SCHEDULE, "ini")))
+    [step] = re.findall(r"run: \./(.*)", *blocks(SCHEDULE, "yaml"))
+    step = "gis/" + step.replace("https://example.org", "gis").replace("s3://gis/data", "store")
+    shell(program, here(push))
+    program.pull("store/releases/parcels/", "gis/north.gpkg")
+    for release, command in enumerate([push, service, step], 2):
+        nightly(20 + release)
+        assert shell(program, here(f"{command}\n{pull}")) == ""
+        report = json.loads(Path("gis/pull.json").read_text())
+        assert report["release"] == release and report["added"] > 0
+
+
+def test_the_script_repeats_a_push_after_an_outage_but_not_after_a_refusal(program, nightly):
+    shell(program, "gis/nightly.sh gis/parcels.gpkg store parcels")
+    nightly(17)
+    assert "it lacks 3 of 20 features" in shell(program, "gis/nightly.sh gis/parcels.gpkg store parcels", code=1)
+    assert not Path("pauses").exists()
+    with socket.socket() as closed:
+        closed.bind(("127.0.0.1", 0))
+        printed = shell(program, f"gis/nightly.sh postgres://me@127.0.0.1:{closed.getsockname()[1]}/gis store parcels", code=1)
+    assert printed.count("error: ") == 3 and Path("pauses").read_text().split() == ["60", "600"]

@@ -121,7 +121,11 @@ def documented(command):
 
 
 def test_the_page_has_each_member_that_is_printed(town, file):
-    printed = [("push", town.push("--all-tables", "--describe", "--licence=CC0")), ("pull", town.pull(file, "--like-source"))]
+    settings = ["--pages", "--download=parquet", "--keep-releases=9"]
+    printed = [
+        ("push", town.push("--all-tables", "--describe", "--licence=CC0", *settings)),
+        ("pull", town.pull(file, "--like-source")),
+    ]
     town.night()
     del town.tables["hydrants"]
     [dry_run] = town.try_push("--dry-run", "--allow-schema-change").reports

@@ -80,7 +80,7 @@ fn the_commands_of_the_guide_work() {
 #[test]
 fn the_examples_of_the_pages_on_datasets_work() {
     for (name, result) in [
-        ("datasets", "0 added, 1 changed, 72 unchanged, 1 deleted"),
+        ("datasets", "countries has release 1: 1 added"),
         ("selection", "countries has release 1"),
         ("history", "countries has release 3"),
     ] {

@@ -1,0 +1,43 @@
+"""What the manual quotes is true, and its index is whole. `tests/suite/project/manual.rs` checks the links."""
+
+import re
+from pathlib import Path
+
+ROOT = Path(__file__).resolve().parents[2]
+
+
+def page(name):
+    return (ROOT / name).read_text("utf-8")
+
+
+def test_the_index_has_each_page():
+    pages = [it.relative_to(ROOT / "docs").as_posix() for it in ROOT.glob("docs/*/*.md")]
+    assert len(pages) > 30 and [it for it in pages if f"]({it})" not in page("docs/README.md")] == []
+
+
+def test_the_program_has_each_message_that_is_explained():
+    files = [
+        it for crate in [".", "cli", "common", "consumer", "geometry", "producer"] for it in (ROOT / crate).glob("src/**/*.rs")
+    ]
+    texts = [it.read_text("utf-8").split("\n#[cfg(test)]\nmod tests {")[0] for it in files if it.name != "tests.rs"]
+    code = re.sub(r"\\\n\s*|(?m:^\s*//.*)", "", "".join(texts))
+    messages = re.findall(r"^\| `([^`]+)` \|", page("docs/guides/troubleshooting.md"), re.MULTILINE)
+    missing = [it for it in messages if not re.search(".*".join(map(re.escape, it.split("…"))), code)]
+    assert len(messages) > 20 and missing == []
+
+
+def test_the_downloads_of_the_readme_are_those_of_the_benchmarks():
+    sizes = re.findall(r"([\d,]+) kB", page("README.md"))
+    assert len(sizes) == 2 and [it for it in sizes if f"| {it} kB " not in page("docs/reference/benchmarks.md")] == []
+
+
+def test_the_first_help_is_short_and_the_others_are_one_step_away(program):
+    commands = lambda text: set(re.findall(r"^  (\w+)  ", text.split("Options:")[0], re.MULTILINE))  # noqa: E731
+    short = program.run("-h").printed
+    assert program.run(code=2).said.strip() == short.strip()
+    assert {"push", "pull", "consume"} < commands(short) and len(commands(short)) <= 12
+    described = set(re.findall(r"^## `geoclaim (\w+)`", page("docs/reference/command-line.md"), re.MULTILINE))
+    assert commands(program.run("--help").printed) == described
+    assert "--brokers" not in program.run("push", "-h").printed
+    of_all, of_topics = program.run("push", "--help").printed.split("Only for a dataset with a topic:")
+    assert "--store <URL>" in of_all and "--brokers <" not in of_all and "--brokers <" in of_topics
