@@ -269,7 +269,7 @@ impl Connection {
         let mut status = match DatasetStatus::of(&store, &name, 0).await? {
             Some(status) => status,
             None if has_topic => {
-                let extent = self.stream_extent(&store).await?;
+                let extent = self.stream_extent(&store).await;
                 DatasetStatus {
                     topic: name.clone(),
                     features: extent.as_ref().map(|it| it.features),
@@ -290,7 +290,7 @@ impl Connection {
     }
 
     /// Returns `None` for a plain topic, and if this client cannot read all of the state.
-    async fn stream_extent(&self, store: &Store) -> Result<Option<StateExtent>, Fault> {
+    async fn stream_extent(&self, store: &Store) -> Option<StateExtent> {
         let read = async {
             let state = CurrentState::find(self, store).await?;
             if !state.is_kept() {
@@ -298,12 +298,9 @@ impl Connection {
             }
             state.read(&StateProgress::default(), StateExtent::of).await
         };
-        match read.await {
-            Err(fault) if matches!(fault.kind, FaultKind::Configuration | FaultKind::Corrupt) => {
-                tracing::warn!("cannot count the features: {}", fault.one_line());
-                Ok(None)
-            }
-            extent => extent,
-        }
+        read.await.unwrap_or_else(|fault: Fault| {
+            tracing::warn!("cannot count the features: {}", fault.one_line());
+            None
+        })
     }
 }

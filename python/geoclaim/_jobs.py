@@ -82,7 +82,7 @@ def run(job: _native.Job, *, progress: bool, stop: threading.Event | None = None
     with Running(job, progress=progress) as running:
         while not running.has_ended():
             if stop is not None and stop.is_set():
-                break
+                job.stop()
     return job.result()
 
 

@@ -40,17 +40,29 @@ impl ConsumedLayer {
         let url = sink.into();
         let mut all = Vec::new();
         for name in url.consumed_layers(layer).await? {
-            let sink = read(&url, &name, "").await?;
-            let owners = match sink.replica().and_then(|it| it.bookkeeping()) {
-                Some(bookkeeping) => KnownOwner::all(bookkeeping).await,
-                None => Ok(Vec::new()),
-            };
-            for owner in sink.close().await.and(owners)? {
-                // A sink shows the status and the bookmarks of only its own consumer.
-                let sink = read(&url, &name, &owner.key().consumer).await?;
-                let described = Self::of(&*sink, &name, &owner).await;
-                all.extend(sink.close().await.and(described)?);
+            match Self::of_layer(&url, &name).await {
+                // A database can have layers of other roles, and of later versions.
+                Err(fault) if layer.is_none() && fault.kind != crate::FaultKind::Unavailable => {
+                    tracing::warn!("cannot describe the layer {name:?}: {}", fault.one_line());
+                }
+                described => all.extend(described?),
             }
+        }
+        Ok(all)
+    }
+
+    async fn of_layer(url: &SinkUrl, name: &str) -> Result<Vec<Self>, Fault> {
+        let sink = read(url, name, "").await?;
+        let owners = match sink.replica().and_then(|it| it.bookkeeping()) {
+            Some(bookkeeping) => KnownOwner::all(bookkeeping).await,
+            None => Ok(Vec::new()),
+        };
+        let mut all = Vec::new();
+        for owner in sink.close().await.and(owners)? {
+            // A sink shows the status and the bookmarks of only its own consumer.
+            let sink = read(url, name, &owner.key().consumer).await?;
+            let described = Self::of(&*sink, name, &owner).await;
+            all.extend(sink.close().await.and(described)?);
         }
         Ok(all)
     }

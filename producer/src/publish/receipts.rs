@@ -1,7 +1,7 @@
 //! The answers to the events of a feed.
 //!
 //! A sender may acknowledge its own source up to an event that is confirmed. So an event that has passed
-//! others is confirmed only when each of these is durable, or has its error.
+//! others gets its answer only when each of these is durable, or has its error.
 
 use std::{
     collections::BTreeMap,
@@ -36,25 +36,26 @@ pub(super) struct ReceiptTurn {
     pub(super) _room: OwnedSemaphorePermit,
 }
 
-/// Confirmations that wait for earlier events. Those that are left at the end of a run are never given.
+/// Answers that wait for earlier events. Those that are left at the end of a run are never given.
 #[derive(Default)]
 pub(super) struct HeldReceipts {
     /// Number of the first event without a result.
     next: u64,
-    /// Later events with a result. A failed one has had its answer.
-    held: BTreeMap<u64, (ReceiptTurn, Option<ReceiptSender>)>,
+    /// Later events with a result.
+    held: BTreeMap<u64, (ReceiptTurn, ReceiptSender, Result<(), Fault>)>,
 }
 
 impl HeldReceipts {
     /// Says that an event is durable, as soon as all earlier ones have a result.
     pub(super) fn confirm(&mut self, reply: FeedReply) {
         match reply.turn {
-            Some(turn) => self.advance(turn, Some(reply.answer)),
+            Some(turn) => self.advance(turn, reply.answer, Ok(())),
             None => drop(reply.answer.send(Ok(()))),
         }
     }
 
-    /// Says at once that an event is not published. `stop` is the fault that ends the run, if any.
+    /// Says that an event is not published: in its turn, because a sender can skip it. With `stop`, the fault that ends
+    /// the run, says so at once.
     pub(super) fn refuse(
         &mut self,
         reply: FeedReply,
@@ -69,20 +70,19 @@ impl HeldReceipts {
             ProblemKind::NoId | ProblemKind::Invalid => FaultKind::Malformed,
         };
         let detail = format!("cannot publish the event: {}", problem.problem);
-        let _ = reply.answer.send(Err(Fault::new(kind, detail)));
+        let refusal = Err(Fault::new(kind, detail));
         // In the order of the input, no event after the one that ends the run is confirmed either.
-        if let Some(turn) = reply.turn.filter(|_| stop.is_none()) {
-            self.advance(turn, None);
+        match reply.turn.filter(|_| stop.is_none()) {
+            Some(turn) => self.advance(turn, reply.answer, refusal),
+            None => drop(reply.answer.send(refusal)),
         }
     }
 
-    fn advance(&mut self, turn: ReceiptTurn, answer: Option<ReceiptSender>) {
-        self.held.insert(turn.number, (turn, answer));
-        while let Some((_, answer)) = self.held.remove(&self.next) {
+    fn advance(&mut self, turn: ReceiptTurn, answer: ReceiptSender, result: Result<(), Fault>) {
+        self.held.insert(turn.number, (turn, answer, result));
+        while let Some((_, answer, result)) = self.held.remove(&self.next) {
             self.next += 1;
-            if let Some(answer) = answer {
-                let _ = answer.send(Ok(()));
-            }
+            let _ = answer.send(result);
         }
     }
 }
