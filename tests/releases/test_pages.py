@@ -312,10 +312,10 @@ def test_a_bucket_serves_pages_as_html_and_a_sweep_with_brokers_obeys_the_datase
     with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(f"{dataset.place.url}/index.html") as answer:
         assert answer.headers["Content-Type"].startswith("text/html") and answer.headers["Cache-Control"] == "no-cache"
     assert sizes(pyarrow.BufferReader(fetch(f"{dataset.place.url}/{report['downloads'][0]['path']}"))).count(103) == 2
-    program.run("sweep", *dataset.place.writing, "--delete", "--body-lifecycle=none")
+    program.run("sweep", *dataset.place.writing, "--delete", "--body-lifecycle=never")
     assert releases_on(dataset) == [3, 2]
     dataset.change()
-    program.run("sweep", *dataset.place.writing, "--delete", "--body-lifecycle=none", "--keep-releases=30d")
+    program.run("sweep", *dataset.place.writing, "--delete", "--body-lifecycle=never", "--keep-releases=30d")
     assert releases_on(dataset) == [4, 3, 2]
 
 
@@ -359,7 +359,7 @@ def test_gdal_and_duckdb_count_a_download_through_the_nginx_of_the_guide(dataset
         with client.open(f"{url}/", timeout=PATIENCE) as answer:
             assert answer.headers["Cache-Control"] == "no-cache"
             [link] = [urljoin(answer.url, it) for it in Page(answer.read().decode()).links if it.endswith(form)]
-        monkeypatch.setenv("CURL_CA_BUNDLE", authority)
+        monkeypatch.setenv("GDAL_CURL_CA_BUNDLE", authority)
         monkeypatch.setenv("no_proxy", "127.0.0.1")
         assert "Feature Count: 11" in tool("ogrinfo", "-ro", "-so", "-al", f"/vsicurl/{link}")
         if form == "parquet":
