@@ -156,38 +156,44 @@ impl EsriRing {
 
 /// Gives each hole to the smallest shell around it. If a hole has none, the directions of the rings say nothing.
 fn polygons(rings: Vec<Vec<EsriPosition>>) -> impl Iterator<Item = Vec<Vec<EsriPosition>>> {
-    let rings = rings.into_iter().map(EsriRing::of);
-    let (mut shells, holes): (Vec<_>, Vec<_>) = rings.partition(|it| it.area < 0.0);
-    let shell_of = |hole: &EsriRing| {
-        let around = (0..shells.len()).filter(|at| shells[*at].surrounds(hole));
-        around.max_by(|one, other| shells[*one].area.total_cmp(&shells[*other].area))
-    };
-    let polygons = if let Some(owners) = holes.iter().map(shell_of).collect::<Option<Vec<_>>>() {
-        let mut polygons = Vec::from_iter(shells.into_iter().map(|it| vec![it]));
-        for (hole, owner) in holes.into_iter().zip(owners) {
-            polygons[owner].push(hole);
+    let rings = Vec::from_iter(rings.into_iter().map(EsriRing::of));
+    let shells = Vec::from_iter((0..rings.len()).filter(|at| rings[*at].area < 0.0));
+    let shell_of = |at: usize| {
+        if rings[at].area < 0.0 {
+            return Some(at);
         }
-        polygons
-    } else {
-        shells.extend(holes);
-        by_nesting(shells)
+        let around = shells
+            .iter()
+            .copied()
+            .filter(|it| rings[*it].surrounds(&rings[at]));
+        around.max_by(|one, other| rings[*one].area.total_cmp(&rings[*other].area))
     };
-    let positions = |rings: Vec<EsriRing>| rings.into_iter().map(|it| it.positions).collect();
-    polygons.into_iter().map(positions)
+    let owners: Option<Vec<usize>> = (0..rings.len()).map(shell_of).collect();
+    let owners = owners.unwrap_or_else(|| shells_by_nesting(&rings));
+    let mut polygons = vec![Vec::new(); rings.len()];
+    for (at, (ring, shell)) in rings.into_iter().zip(owners).enumerate() {
+        let place = if at == shell {
+            0
+        } else {
+            polygons[shell].len()
+        };
+        polygons[shell].insert(place, ring.positions);
+    }
+    polygons.into_iter().filter(|it| !it.is_empty())
 }
 
-/// Makes a ring a hole if it lies in the area of a larger polygon, and otherwise a shell.
-fn by_nesting(mut rings: Vec<EsriRing>) -> Vec<Vec<EsriRing>> {
-    rings.sort_by(|one, other| other.area.abs().total_cmp(&one.area.abs()));
-    let mut polygons: Vec<Vec<EsriRing>> = Vec::new();
-    for ring in rings {
-        let covers = |polygon: &&mut Vec<EsriRing>| {
-            polygon[0].surrounds(&ring) && !polygon[1..].iter().any(|hole| hole.surrounds(&ring))
-        };
-        match polygons.iter_mut().find(covers) {
-            Some(polygon) => polygon.push(ring),
-            None => polygons.push(vec![ring]),
+/// Returns the index of the shell of each ring. A ring is a hole if the smallest ring around it is a shell.
+fn shells_by_nesting(rings: &[EsriRing]) -> Vec<usize> {
+    let mut shells = Vec::from_iter(0..rings.len());
+    let mut by_size = shells.clone();
+    by_size.sort_by(|one, other| rings[*other].area.abs().total_cmp(&rings[*one].area.abs()));
+    for (rank, at) in by_size.iter().enumerate() {
+        let around = by_size[..rank]
+            .iter()
+            .rfind(|it| rings[**it].surrounds(&rings[*at]));
+        if let Some(shell) = around.filter(|it| shells[**it] == **it) {
+            shells[*at] = *shell;
         }
     }
-    polygons
+    shells
 }
