@@ -257,16 +257,18 @@ fn no_test_is_ignored_and_no_debugging_macro_is_left() {
 #[test]
 fn unsafe_code_is_in_few_files() {
     let files = [
-        "cli/src/allocator.rs",
-        "cli/src/commands/load_test/consumers.rs",
         "cli/src/settings_file/env.rs",
-        "common/src/descriptors.rs",
         "common/src/kafka/native/admin.rs",
         "common/src/kafka/native/gzip.rs",
         "common/src/kafka/native/mod.rs",
+        "common/src/platform/allocator.rs",
+        "common/src/platform/unix/descriptors.rs",
+        "common/src/platform/unix/files.rs",
+        "common/src/platform/unix/process.rs",
+        "common/src/platform/unix/sqlite.rs",
+        "common/src/platform/windows/files.rs",
         "common/src/spool/buffer.rs",
         "common/src/spool/mod.rs",
-        "common/src/sqlite/system.rs",
         "consumer/src/sink/gpkg/functions.rs",
         "geometry/src/geojson/run/wide/digits.rs",
         "geometry/src/geojson/run/wide/index.rs",

@@ -9,6 +9,7 @@ mod summary;
 use std::{
     path::{Path, PathBuf},
     process::Command,
+    time::{Duration, UNIX_EPOCH},
 };
 
 use geoclaim_common::system::{NO_CODE, ReferenceSystem};
@@ -44,7 +45,7 @@ pub(super) struct GdalLayer {
 }
 
 /// Sizes and times of the files of a dataset.
-pub(super) type FileState = Vec<(u64, Option<std::time::SystemTime>)>;
+pub(super) type FileState = Vec<(u64, Option<Duration>)>;
 
 /// Layer in a temporary GeoPackage.
 pub(super) struct LayerCopy {
@@ -120,7 +121,16 @@ pub(super) fn last_writes(dataset: &Path) -> FileState {
     files.sort();
     let about = files.iter().filter_map(|file| file.metadata().ok());
     let about = about.filter(|it| it.is_file() && it.len() > 0);
-    about.map(|it| (it.len(), it.modified().ok())).collect()
+    about
+        .map(|it| {
+            (
+                it.len(),
+                it.modified()
+                    .ok()
+                    .and_then(|it| it.duration_since(UNIX_EPOCH).ok()),
+            )
+        })
+        .collect()
 }
 
 impl GdalLayer {
