@@ -25,11 +25,11 @@ http {{
 """
 
 
-def certify(folder, name="IP:127.0.0.1"):
+def certify(folder):
     new = ["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-days", "2"]
     tool(*new, "-subj", "/CN=Tests", "-keyout", folder / "authority.key", "-out", folder / "authority.pem")
     signed = ["-CA", folder / "authority.pem", "-CAkey", folder / "authority.key"]
-    signed += ["-addext", f"subjectAltName={name}", "-addext", "basicConstraints=CA:FALSE"]
+    signed += ["-addext", "subjectAltName=IP:127.0.0.1", "-addext", "basicConstraints=CA:FALSE"]
     tool(*new, *signed, "-subj", "/CN=127.0.0.1", "-keyout", folder / "server.key", "-out", folder / "server.pem")
 
 
@@ -48,10 +48,10 @@ def before(upstream):
 
 
 @contextlib.contextmanager
-def nginx(folder, locations, name="IP:127.0.0.1"):
+def nginx(folder, locations):
     """Yields the URL of `/data` in these locations. The certificate of the authority is `authority.pem` in the new folder."""
     folder.mkdir()
-    certify(folder, name)
+    certify(folder)
     program = shutil.which("nginx", path=f"{os.environ['PATH']}:/usr/sbin")
     # Another process can take the port first.
     for _ in range(5):
@@ -62,7 +62,7 @@ def nginx(folder, locations, name="IP:127.0.0.1"):
                 # nginx writes this file when it listens.
                 wait_until(lambda: server.poll() is not None or (folder / "nginx.pid").exists())
                 if server.poll() is None:
-                    yield f"https://{name.split(':')[1]}:{port}/data"
+                    yield f"https://127.0.0.1:{port}/data"
                     return
             finally:
                 server.kill()

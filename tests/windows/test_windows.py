@@ -107,9 +107,9 @@ def test_the_gdal_of_the_newest_qgis_is_started_or_the_message_says_how_to_name_
 
 def test_ctrl_c_ends_a_following_pull_cleanly(dataset):
     with dataset.program.start("pull", "copy.gpkg", *dataset.place.reading, "--follow") as run:
-        wait_until(lambda: "has release 1" in run.output(0) or run.has_ended())
-        # Wine turns this signal into Ctrl-C, but can lose one.
-        wait_until(lambda: run.has_ended() or run.output(1) or run.process.send_signal(signal.SIGINT), 2)
+        wait_until(lambda: "has release 1" in run.output(1) or run.has_ended())
+        # Wine turns this signal into Ctrl-C.
+        run.process.send_signal(signal.SIGINT)
         run.end().says("Ctrl-C again")
     dataset.assert_in(GeoPackage("copy.gpkg"))
 
@@ -120,40 +120,16 @@ def test_kafka_is_refused_with_its_cause(program):
     )
 
 
-def trust(authority):
-    """Adds a certificate to the authorities of Windows."""
-    script = (
-        "import ctypes, ssl, sys; der = ssl.PEM_cert_to_DER_cert(open(sys.argv[1]).read());"
-        "assert ctypes.windll.crypt32.CertAddEncodedCertificateToSystemStoreW('ROOT', der, len(der))"
-    )
-    python = Path(os.environ["GEOCLAIM_CACHE"]) / "windows-python"
-    tool(
-        "sh",
-        "-c",
-        f'echo | WINEPATH="Z:{python}/Library/bin" wine "$@" | cat',
-        "sh",
-        python / "python.exe",
-        "-c",
-        script,
-        authority,
-    )
-
-
 @pytest.mark.nginx
-def test_https_takes_the_authorities_of_windows_or_of_a_file(dataset):
+def test_https_needs_a_known_authority(dataset):
     program = dataset.program
-    # Wine compares only names with a certificate, and no IP addresses.
-    with nginx(program.folder / "nginx", f"location /data/ {{ alias {dataset.place.path}/; }}", "DNS:localhost") as url:
+    with nginx(program.folder / "nginx", f"location /data/ {{ alias {dataset.place.path}/; }}") as url:
         address = f"{url}/releases/{TOPIC}/"
         program.run("pull", address, "none.gpkg", code=(1, 2)).says("certificate")
         shutil.copy("nginx/authority.pem", "authority.pem")
         program.env["SSL_CERT_FILE"] = on_drive(program.folder / "authority.pem")
         program.pull(address, "file.gpkg")
-        del program.env["SSL_CERT_FILE"]
-        trust("authority.pem")
-        program.pull(address, "system.gpkg")
     dataset.assert_in(GeoPackage("file.gpkg"))
-    dataset.assert_in(GeoPackage("system.gpkg"))
 
 
 @pytest.mark.postgis

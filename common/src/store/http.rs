@@ -132,8 +132,11 @@ fn builder(https_only: bool) -> Result<reqwest::ClientBuilder, Fault> {
     if let Some(file) = std::env::var_os(AUTHORITIES).filter(|file| !file.is_empty()) {
         builder = builder.tls_certs_merge(authorities(AUTHORITIES, Path::new(&file))?);
     }
-    if let Some(file) = system_file().filter(|_| !crate::platform::READS_CERTIFICATE_FILE) {
-        builder = builder.tls_certs_only(authorities(SYSTEM_AUTHORITIES, Path::new(&file))?);
+    // A wrong file matters only with TLS, so `check_system_file` reports it.
+    if let Some(file) = system_file().filter(|_| !crate::platform::READS_CERTIFICATE_FILE)
+        && let Ok(found) = authorities(SYSTEM_AUTHORITIES, Path::new(&file))
+    {
+        builder = builder.tls_certs_only(found);
     }
     Ok(builder
         .redirect(reqwest::redirect::Policy::none())
