@@ -99,3 +99,19 @@ def test_a_pull_without_news_discards_the_log_of_a_replaced_file(dataset, file):
     log.write_bytes(leftover)
     dataset.program.pull(file)
     dataset.assert_in(file)
+
+
+def test_a_source_with_the_journal_of_a_killed_writer_stays_untouched(dataset, file):
+    dataset.pull(file)
+    source, journal = file.path.with_name("source.gpkg"), file.path.with_name("source.gpkg-journal")
+    writer = sqlite3.connect(file.path, isolation_level=None)
+    writer.executescript("PRAGMA cache_size = 1; BEGIN; CREATE TABLE filler AS SELECT zeroblob(1000000)")
+    before = file.path.read_bytes(), file.path.with_name(f"{file.path.name}-journal").read_bytes()
+    writer.close()
+    source.write_bytes(before[0])
+    journal.write_bytes(before[1])
+    push = ["push", source, "--store=other", "--dataset=again", "--id-property=id"]
+    dataset.program.run(*push, code=1).says("source.gpkg", "has ended while it changed the file")
+    assert (source.read_bytes(), journal.read_bytes()) == before
+    sqlite3.connect(source).execute("PRAGMA schema_version").connection.close()
+    dataset.program.run(*push)

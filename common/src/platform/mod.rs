@@ -11,7 +11,11 @@ mod unix;
 #[cfg(windows)]
 mod windows;
 
-use std::{fs, io, path::Path, time::Duration};
+use std::{
+    fs, io,
+    path::{Path, PathBuf},
+    time::Duration,
+};
 
 #[cfg(unix)]
 use unix as own;
@@ -45,14 +49,19 @@ pub fn replace(draft: &Path, path: &Path) -> io::Result<()> {
     }
 }
 
+/// Returns a path with an ending after its whole name.
+pub(crate) fn with_ending(path: &Path, ending: &str) -> PathBuf {
+    let mut longer = path.to_owned();
+    longer.as_mut_os_string().push(ending);
+    longer
+}
+
 /// Returns the path of the file whose lock stands for another file, or for a directory.
-fn lock_beside(path: &Path) -> std::path::PathBuf {
+fn lock_beside(path: &Path) -> PathBuf {
     if path.is_dir() {
         return path.join(".lock");
     }
-    let mut lock = path.to_owned();
-    lock.as_mut_os_string().push(".lock");
-    lock
+    with_ending(path, ".lock")
 }
 
 /// Opens a file that exists only to be locked, and creates it if it is missing.

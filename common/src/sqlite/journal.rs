@@ -11,7 +11,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use super::leftover::{Stamp, bytes_at, moves_pages, number_at, stamps_of};
+use super::leftover::{Stamp, bytes_at, companion_of, moves_pages, number_at, stamps_of};
 use crate::{
     platform::{PathLock, peek},
     telemetry,
@@ -31,11 +31,9 @@ struct SavedStamp {
     stamp: Stamp,
 }
 
-/// Returns the path of the journal of a file. SQLite follows symbolic links.
+/// Returns the path of the journal of a file.
 pub(super) fn journal_of(path: &Path) -> PathBuf {
-    let mut journal = fs::canonicalize(path).unwrap_or_else(|_| path.to_owned());
-    journal.as_mut_os_string().push("-journal");
-    journal
+    companion_of(path, "-journal")
 }
 
 fn saved_stamp(journal: &Path) -> Option<SavedStamp> {

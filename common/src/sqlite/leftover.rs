@@ -78,11 +78,15 @@ pub fn hide_stamp(connection: &Connection) -> rusqlite::Result<()> {
     }
 }
 
-/// Returns the path of the log of a file. SQLite follows symbolic links.
+/// Returns the path of a file that SQLite keeps beside another. SQLite follows symbolic links.
+pub(super) fn companion_of(path: &Path, ending: &str) -> PathBuf {
+    let real = fs::canonicalize(path).unwrap_or_else(|_| path.to_owned());
+    platform::with_ending(&real, ending)
+}
+
+/// Returns the path of the log of a file.
 pub fn log_of(path: &Path) -> PathBuf {
-    let mut log = fs::canonicalize(path).unwrap_or_else(|_| path.to_owned());
-    log.as_mut_os_string().push("-wal");
-    log
+    companion_of(path, "-wal")
 }
 
 /// Empties the log of a file if it is foreign.

@@ -1,34 +1,24 @@
 //! Access to SQLite files, for the GeoPackage sink, for leases in SQLite and for file topics.
 
+mod file;
 mod journal;
 mod leftover;
 
-use std::{
-    path::{Path, PathBuf},
-    sync::{
-        Arc,
-        atomic::{AtomicBool, AtomicU64, Ordering},
-    },
-    time::Duration,
-};
+use std::{path::Path, time::Duration};
 
-use parking_lot::Mutex;
 use rusqlite::{Connection, ErrorCode, OpenFlags};
 
 use crate::{
     Fault, FaultKind,
     clock::Stopwatch,
     platform::{self, peek},
-    task::blocking,
     telemetry,
 };
+pub use file::SqliteFile;
 #[doc(hidden)]
 pub use leftover::{begin, discard_if_foreign, hide_stamp, log_of};
 #[doc(hidden)]
 pub use platform::connect;
-
-/// Time without a change after which the write-ahead log is merged into the file.
-const IDLE: Duration = Duration::from_millis(500);
 
 /// Maximum wait for another process that uses the file.
 const BUSY: Duration = Duration::from_secs(5);
@@ -139,8 +129,7 @@ fn cannot_open(path: &Path, error: &impl std::fmt::Display, advice: &str) -> Fau
     Fault::configuration(format!("cannot open {}: {error}{advice}", path.display()))
 }
 
-/// Opens an existing file so that neither it nor its log changes, and no other file is left. Only the rollback
-/// journal of a killed writer is played back, because no one can read the file before that.
+/// Opens an existing file so that neither it nor its log changes, and no other file is left.
 #[doc(hidden)]
 pub fn open_unchanged(path: &Path) -> Result<Connection, Box<dyn std::error::Error>> {
     let open = |flags: OpenFlags| -> rusqlite::Result<Connection> {
@@ -150,10 +139,6 @@ pub fn open_unchanged(path: &Path) -> Result<Connection, Box<dyn std::error::Err
     };
     if leftover::if_foreign(path, || Ok(()))? || journal::is_foreign(path)? {
         return Ok(leftover::open_without_log(path)?);
-    }
-    if journal::journal_of(path).exists() {
-        // Only a connection that may write can undo the transaction of a killed process.
-        open(OpenFlags::SQLITE_OPEN_READ_WRITE)?.execute_batch("PRAGMA schema_version")?;
     }
     if log_of(path).exists() || !peek(path, leftover::uses_log)? {
         return Ok(open(OpenFlags::SQLITE_OPEN_READ_ONLY)?);
@@ -167,6 +152,21 @@ pub fn open_unchanged(path: &Path) -> Result<Connection, Box<dyn std::error::Err
         true => Ok(connection),
         false => Ok(leftover::open_without_log(path)?),
     }
+}
+
+/// Does the same for a copy, but first plays back the rollback journal of a killed writer. No one can read
+/// the file before that.
+#[doc(hidden)]
+pub fn open_copy_to_read(path: &Path) -> Result<Connection, Box<dyn std::error::Error>> {
+    let has_own_journal = journal::journal_of(path).exists()
+        && !leftover::if_foreign(path, || Ok(()))?
+        && !journal::is_foreign(path)?;
+    if has_own_journal {
+        let writer = connect(path, OpenFlags::SQLITE_OPEN_READ_WRITE)?;
+        writer.busy_timeout(BUSY)?;
+        writer.execute_batch("PRAGMA schema_version")?;
+    }
+    open_unchanged(path)
 }
 
 /// Switches between write-ahead logging and a rollback journal, which needs a moment without readers.
@@ -198,165 +198,6 @@ pub fn end_logging(connection: &Connection) -> rusqlite::Result<()> {
     match connection.pragma_update_and_check(None, "journal_mode", "delete", |_| Ok(())) {
         Err(error) if is_busy(&error) => Ok(()),
         ended => ended,
-    }
-}
-
-/// Open SQLite file for async code: runs its statements on blocking threads. Clones share its
-/// connection.
-#[derive(Clone, Debug)]
-pub struct SqliteFile {
-    path: PathBuf,
-    /// Value of [`file_number`] when the file was opened.
-    number: Option<u64>,
-    connection: Arc<Mutex<Option<Connection>>>,
-    merge: Arc<LogMerge>,
-}
-
-/// State of [`SqliteFile::merge_log_when_idle`].
-#[derive(Debug, Default)]
-struct LogMerge {
-    /// Number of calls so far.
-    calls: AtomicU64,
-    is_scheduled: AtomicBool,
-}
-
-impl SqliteFile {
-    /// Opens a file like [`open`].
-    ///
-    /// # Errors
-    /// Returns the errors of [`open`].
-    pub fn open(
-        path: &Path,
-        is_ours: impl Fn(&Connection) -> rusqlite::Result<bool>,
-        prepare: impl Fn(&mut Connection) -> rusqlite::Result<()>,
-    ) -> Result<Self, Fault> {
-        Ok(Self::of(path, open(path, is_ours, prepare)?))
-    }
-
-    /// Opens a file like [`open_copy`].
-    ///
-    /// # Errors
-    /// Returns the errors of [`open`].
-    #[doc(hidden)]
-    pub fn open_copy(
-        path: &Path,
-        is_ours: impl Fn(&Connection) -> rusqlite::Result<bool>,
-        prepare: impl Fn(&mut Connection) -> rusqlite::Result<()>,
-    ) -> Result<Self, Fault> {
-        Ok(Self::of(path, open_copy(path, is_ours, prepare)?))
-    }
-
-    /// Opens an existing file only to read it. `prepare` may create temporary tables.
-    ///
-    /// # Errors
-    /// [`FaultKind::Configuration`] if the file cannot be read.
-    #[doc(hidden)]
-    pub fn open_to_read<T>(
-        path: &Path,
-        prepare: impl FnOnce(&Connection) -> rusqlite::Result<T>,
-    ) -> Result<(Self, T), Fault> {
-        let connection = open_unchanged(path).map_err(|error| cannot_open(path, &error, ""))?;
-        let unusable = |error| fault_of(path, &error);
-        let prepared = prepare(&connection).map_err(unusable)?;
-        let protected = connection.pragma_update(None, "query_only", true);
-        protected.map_err(unusable)?;
-        Ok((Self::of(path, connection), prepared))
-    }
-
-    fn of(path: &Path, connection: Connection) -> Self {
-        Self {
-            path: path.to_owned(),
-            number: file_number(path),
-            connection: Arc::new(Mutex::new(Some(connection))),
-            merge: Arc::default(),
-        }
-    }
-
-    /// Returns the path of the file.
-    pub fn path(&self) -> &Path {
-        &self.path
-    }
-
-    /// Runs `work` on the connection, on a blocking thread. If it writes, the log is
-    /// [merged later](Self::merge_log_when_idle).
-    ///
-    /// # Errors
-    /// Returns the error of `work`, classified by [`fault_of`]. Also returns an error if the file
-    /// was deleted, because SQLite would continue without it.
-    pub async fn with<T: Send + 'static>(
-        &self,
-        work: impl FnOnce(&mut Connection) -> rusqlite::Result<T> + Send + 'static,
-    ) -> Result<T, Fault> {
-        let file = self.clone();
-        let work = move || {
-            let mut connection = file.connection.lock();
-            let closed = || {
-                Fault::new(
-                    FaultKind::Fenced,
-                    format!("cannot use {}: the file is closed", file.path.display()),
-                )
-            };
-            let connection = connection.as_mut().ok_or_else(closed)?;
-            if file_number(&file.path) != file.number {
-                return Err(Fault::configuration(format!(
-                    "cannot use {}: the file was deleted or replaced; start the program again",
-                    file.path.display()
-                )));
-            }
-            let before = connection.total_changes();
-            let done = work(connection);
-            if connection.total_changes() != before {
-                file.merge_log_when_idle();
-            }
-            done.map_err(|error| fault_of(&file.path, &error))
-        };
-        blocking(work).await
-    }
-
-    /// Merges the write-ahead log into the file when this method was not called for half a second.
-    /// The log is then empty, and the file can be copied.
-    pub fn merge_log_when_idle(&self) {
-        self.merge.calls.fetch_add(1, Ordering::Relaxed);
-        if self.merge.is_scheduled.swap(true, Ordering::AcqRel) {
-            return;
-        }
-        let file = self.clone();
-        tokio::spawn(async move {
-            let calls = || file.merge.calls.load(Ordering::Relaxed);
-            let mut seen = 0;
-            loop {
-                while seen != calls() {
-                    seen = calls();
-                    tokio::time::sleep(IDLE).await;
-                }
-                // Fails if the file was closed, which merges the log, too.
-                if let Ok(false) = file.with(|connection| merge_log(connection)).await {
-                    // Another program still reads older data.
-                    tokio::time::sleep(IDLE).await;
-                    continue;
-                }
-                file.merge.is_scheduled.store(false, Ordering::Release);
-                if seen == calls() || file.merge.is_scheduled.swap(true, Ordering::AcqRel) {
-                    return;
-                }
-            }
-        });
-    }
-
-    /// Closes the connection. When the last connection closes, SQLite merges the write-ahead log
-    /// into the file.
-    ///
-    /// # Errors
-    /// Returns an error if the log cannot be merged. Nothing is lost.
-    pub async fn close(&self) -> Result<(), Fault> {
-        let connection = self.connection.lock().take();
-        let path = self.path.clone();
-        let close = move || {
-            connection.map_or(Ok(()), |open| {
-                open.close().map_err(|(_, error)| fault_of(&path, &error))
-            })
-        };
-        blocking(close).await
     }
 }
 
@@ -430,11 +271,7 @@ pub fn make_whole(path: &Path) -> Result<(), String> {
 /// Returns the error of the system.
 #[doc(hidden)]
 pub fn replace_file(draft: &Path, path: &Path) -> std::io::Result<()> {
-    let beside = |ending: &str| {
-        let mut name = path.to_owned();
-        name.as_mut_os_string().push(ending);
-        name
-    };
+    let beside = |ending: &str| platform::with_ending(path, ending);
     // SQLite would lay these over the new file. The earlier one needs them if it cannot be replaced.
     let leftovers =
         ["-wal", "-shm", "-journal"].map(|it| (beside(it), beside(&format!("{it}.replaced"))));

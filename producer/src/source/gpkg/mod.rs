@@ -23,13 +23,24 @@ use crate::{
     wkb::{self, ConvertedGeometry},
 };
 
+/// Problem of a file whose rollback journal must be played back. That would write to the user's source.
+const UNFINISHED: &str = "a program has ended while it changed the file; open the file once for writing, \
+                          for example in QGIS, which undoes that change, and do not delete its -journal file";
+
 /// Opens a file that may come from anyone. All that is read then belongs to one moment.
 pub(super) fn connect(file: &Path) -> Result<Connection, String> {
     let connection = geoclaim_common::sqlite::open_unchanged(file).map_err(damaged)?;
     let trusted = connection.set_db_config(DbConfig::SQLITE_DBCONFIG_TRUSTED_SCHEMA, false);
     let begin = "PRAGMA query_only = true; BEGIN; SELECT 1 FROM sqlite_schema LIMIT 1";
     let begun = trusted.and_then(|_| connection.execute_batch(begin));
-    begun.map(|()| connection).map_err(damaged)
+    let code = |error: &rusqlite::Error| error.sqlite_error().map(|it| it.extended_code);
+    match begun {
+        Ok(()) => Ok(connection),
+        Err(error) if code(&error) == Some(rusqlite::ffi::SQLITE_READONLY_ROLLBACK) => {
+            Err(UNFINISHED.to_owned())
+        }
+        Err(error) => Err(damaged(error)),
+    }
 }
 
 pub(super) fn damaged(error: impl std::fmt::Display) -> String {

@@ -14,7 +14,7 @@ mod update;
 use std::{fs, io, path::Path, sync::Arc};
 
 use geoclaim_common::{
-    Fault, FaultKind, Setting,
+    Fault, FaultKind,
     platform::{self, PathLock},
     sqlite::{self, end_logging, is_empty_or_has},
 };
@@ -57,7 +57,7 @@ fn read<T>(
     work: impl FnOnce(&Connection) -> Result<T, RowFailure>,
 ) -> Result<T, Fault> {
     let cannot = |why| Fault::configuration(format!("cannot open {}: {why}", path.display()));
-    let file = sqlite::open_unchanged(path).map_err(cannot)?;
+    let file = sqlite::open_copy_to_read(path).map_err(cannot)?;
     let read = || {
         prepare(&file)?;
         let _transaction = file.unchecked_transaction()?;
@@ -230,7 +230,7 @@ fn create_file<T>(
             "cannot create {}: {error}; check its directory",
             path.display()
         );
-        Fault::configuration(detail).about(Setting::Sink)
+        Fault::configuration(detail)
     };
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     let draft = path.with_file_name(format!(".{name}.part"));
