@@ -13,9 +13,11 @@ mod names;
 use std::{
     borrow::Cow,
     collections::{BTreeMap, BTreeSet},
+    fmt,
 };
 
 use geoclaim_common::{telemetry, values::PropertyValue};
+use serde::de::{Deserializer as _, MapAccess, Visitor};
 use serde_json::value::RawValue;
 
 pub(super) use names::{is_name_for, plain_name, quoted};
@@ -136,19 +138,37 @@ impl<'a> Attribute<'a> {
 
 /// Returns the properties of a feature by name.
 pub(super) fn attributes(properties: Option<&str>) -> FeatureAttributes<'_> {
-    /// Most names have no escapes, and need no copy.
-    #[derive(serde::Deserialize, PartialEq, Eq, PartialOrd, Ord)]
-    struct Name<'a>(#[serde(borrow)] Cow<'a, str>);
+    let read = |text| {
+        let mut reader = serde_json::Deserializer::from_str(text);
+        let attributes = reader.deserialize_map(AttributeReader).ok()?;
+        reader.end().ok().map(|()| attributes)
+    };
+    properties.and_then(read).unwrap_or_default()
+}
 
-    let members: Option<BTreeMap<Name<'_>, &RawValue>> =
-        properties.and_then(|text| serde_json::from_str(text).ok());
-    let mut attributes = FeatureAttributes::new();
-    for (Name(name), value) in members.unwrap_or_default() {
-        if name.len() <= MAX_PROPERTY_BYTES && !name.contains('\0') {
-            attributes.insert(name, Attribute::of(value));
-        }
+/// Reader of a JSON object. Of several members with one name, the last counts.
+struct AttributeReader;
+
+impl<'a> Visitor<'a> for AttributeReader {
+    type Value = FeatureAttributes<'a>;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("an object")
     }
-    attributes
+
+    fn visit_map<M: MapAccess<'a>>(self, mut members: M) -> Result<Self::Value, M::Error> {
+        /// Most names have no escapes, and need no copy.
+        #[derive(serde::Deserialize)]
+        struct Name<'a>(#[serde(borrow)] Cow<'a, str>);
+
+        let mut attributes = FeatureAttributes::new();
+        while let Some((Name(name), value)) = members.next_entry()? {
+            if name.len() <= MAX_PROPERTY_BYTES && !name.contains('\0') {
+                attributes.insert(name, Attribute::of(value));
+            }
+        }
+        Ok(attributes)
+    }
 }
 
 /// Column of a property.

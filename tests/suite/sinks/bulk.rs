@@ -177,14 +177,55 @@ async fn a_load_writes_the_ledger_of_a_postgis_layer_that_an_earlier_release_has
         return;
     };
     database.sink("c").await.close().await.unwrap();
+    // Earlier releases refuse a version above 9.
+    let version = "SELECT version FROM geoclaim_schema";
+    assert_eq!(database.query(version), "10");
+    database.query("DROP TABLE geoclaim_bookmarks");
+    database.sink("c").await.close().await.unwrap();
+    assert_eq!(database.query(version), "10");
     database.query("ALTER TABLE geoclaim_features DROP COLUMN loaded_at");
+    database.query("UPDATE geoclaim_schema SET version = 9");
     let sink = database.sink("c").await;
+    assert_eq!(database.query(version), "9");
     enter(&sink, CopyPhase::Loading).await;
     overrule(&sink, &[change("f", "1", None, 1)]).await;
     assert_eq!(database.query("SELECT event_id FROM geoclaim_ledger"), "1");
     let ledger = SinkUrl::from(&database.url()).ledger().await.unwrap();
     let found = ledger.find(&LedgerKey::Event("1".into())).await.unwrap();
     assert_eq!(found.len(), 1);
+}
+
+#[cfg(feature = "servers")]
+#[tokio::test(flavor = "multi_thread")]
+async fn a_load_gives_postgis_each_type_exactly_and_respects_a_type_of_the_user() {
+    let Some(database) = SinkDatabase::postgis() else {
+        return;
+    };
+    let sink = database.sink("c").await;
+    enter(&sink, CopyPhase::Loading).await;
+    let feature = |id: &str, properties: &str| {
+        let point = r#"{"type":"Point","coordinates":[1,2,3]}"#;
+        with_body(id, id, None, properties, point)
+    };
+    let first = [
+        r#"{"b":false,"i":-9223372036854775808,"r":1e-300,"d":"0001-01-01","z":"1999-12-31T23:59:59+15:30","l":"1582-10-10 01:02:03"}"#,
+        r#"{"b":true,"i":7,"r":3,"d":"9999-12-31","z":"2026-06-01T00:00:00.000Z","l":"2000-01-01T00:00:00"}"#,
+    ];
+    overrule(&sink, &[feature("a", first[0]), feature("b", first[1])]).await;
+    // The usual path would have written the ledger.
+    assert_eq!(database.query("SELECT count(*) FROM geoclaim_ledger"), "0");
+    let exact = "SELECT count(*) FROM features WHERE ST_AsEWKT(geom_z) = 'SRID=4326;POINT(1 2 3)'
+      AND (b, i, r, d, z, l) = ((properties ->> 'b')::bool, (properties ->> 'i')::int8, (properties ->> 'r')::float8,
+        (properties ->> 'd')::date, (properties ->> 'z')::timestamptz, (properties ->> 'l')::timestamp)";
+    assert_eq!(database.query(exact), "2");
+
+    // Money has eight bytes too, but counts cents.
+    database.query("ALTER TABLE features ALTER i TYPE money USING NULL");
+    overrule(&sink, &[feature("c", r#"{"i":5}"#)]).await;
+    assert_eq!(
+        database.query("SELECT sum(i::numeric) FROM features"),
+        "5.00"
+    );
 }
 
 fn has_index(database: &SinkDatabase) -> bool {

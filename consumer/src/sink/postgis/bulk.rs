@@ -4,7 +4,7 @@
 //! [no row in the ledger](super::loaded). Nothing is locked beforehand: if another
 //! writer adds one of the features meanwhile, a unique index makes `COPY` fail.
 
-use std::{collections::HashSet, fmt::Display, io::Write as _, pin::pin};
+use std::{collections::HashSet, pin::pin, time::SystemTime};
 
 use bytes::Bytes;
 use futures_util::SinkExt as _;
@@ -12,6 +12,8 @@ use geoclaim_common::{Fault, Spool, Timestamp};
 use tokio_postgres::{Error, Transaction};
 
 use super::{
+    binary_rows::BinaryRows,
+    columns::type_of,
     decide::{CLAIMED, overrule},
     rows::{EncodedBatch, storable},
     settings::BatchSettings,
@@ -77,34 +79,41 @@ pub(super) async fn write(
     );
     let ledger = tables.table("geoclaim_ledger") + " (consumer, event_id, feature_id, outcome)";
     let names = columns.iter().map(|(_, column)| quoted(&column.name));
+    let names = String::from_iter(names.map(|name| format!(", {name}")));
     let features = tables.table("features");
+    let probe = format!("SELECT now(){names} FROM (SELECT) AS one LEFT JOIN {features} ON false");
+    let probe = transaction.query_one(&probe, &[]).await?;
+    // PostgreSQL would read the bytes of a value as one of the type that a user has given the column.
+    let declared = probe.columns()[1..].iter().map(|it| it.type_().name());
+    if !declared.eq(columns.iter().map(|(_, column)| type_of(column.kind))) {
+        return Err(BulkError::OtherTypes);
+    }
     let features = format!(
         "{features} (consumer, feature_id, event_id, version, occurred_at, geom, geom_z, properties, areas,
-          body_sha256, clipped_to{})",
-        String::from_iter(names.map(|name| format!(", {name}")))
+          body_sha256, clipped_to{names})"
     );
     let copy = async |target: &str| {
-        let statement = format!("COPY {target} FROM STDIN");
+        let statement = format!("COPY {target} FROM STDIN (FORMAT binary)");
         transaction.copy_in::<_, Bytes>(&statement).await
     };
     let mut rows = CopyRows {
-        spares_ledger,
+        loaded_at: spares_ledger.then_some(probe.try_get(0)?),
         ..CopyRows::default()
     };
     let mut sink = pin!(copy(&features).await?);
     for part in batch.chunks(PART_CHANGES) {
         rows.add(part, settings, columns)
             .map_err(BulkError::Encoding)?;
-        sink.send(std::mem::take(&mut rows.features.0).into())
-            .await?;
+        sink.send(rows.features.take()).await?;
     }
+    sink.send(rows.features.finish()).await?;
     sink.finish().await?;
-    for (target, text) in [(changes, rows.changes), (ledger, rows.ledger)] {
-        if text.0.is_empty() {
+    for (target, rows) in [(changes, rows.changes), (ledger, rows.ledger)] {
+        if rows.is_empty() {
             continue;
         }
         let mut sink = pin!(copy(&target).await?);
-        sink.send(text.0.into()).await?;
+        sink.send(rows.finish()).await?;
         sink.finish().await?;
     }
     Ok(rows.effects)
@@ -113,6 +122,8 @@ pub(super) async fn write(
 pub(super) enum BulkError {
     Database(Error),
     Encoding(Fault),
+    /// A user has changed the type of a column.
+    OtherTypes,
 }
 
 impl From<Error> for BulkError {
@@ -124,11 +135,11 @@ impl From<Error> for BulkError {
 /// Rows of the three tables, and the effects of their changes.
 #[derive(Default)]
 struct CopyRows {
-    /// Whether the last change of a feature stands for its row in the ledger, if that would say `applied`.
-    spares_ledger: bool,
-    features: CopyText,
-    changes: CopyText,
-    ledger: CopyText,
+    /// Time of the transaction, if the last change of a feature stands for a row of the ledger that would say `applied`.
+    loaded_at: Option<SystemTime>,
+    features: BinaryRows,
+    changes: BinaryRows,
+    ledger: BinaryRows,
     effects: Vec<Effect>,
 }
 
@@ -153,32 +164,32 @@ impl CopyRows {
         for (place, state) in decision.rows.values().filter_map(|row| row.state) {
             let (to, change) = (&mut self.features, &part[place]);
             to.texts([consumer, &change.feature_id, &change.event_id]);
-            to.plain(change.version);
-            to.plain(change.occurred_at.map(Timestamp::to_rfc3339_with_millis));
-            to.state(state, encoded.wkb(place), columns);
+            to.integer(change.version);
+            to.instant(change.occurred_at);
+            add_state(to, state, encoded.wkb(place), columns);
             to.end_row();
         }
         let outcome_of = |key| decision.outcomes.get(&key).copied().unwrap_or(CLAIMED);
         for (id, (last, event)) in &decision.last_changes {
             let to = &mut self.changes;
             to.texts([consumer, id, event]);
-            to.plain(last.history.versions.highest);
-            to.plain(Some(last.is_held));
-            to.plain(Some(last.position.partition));
-            to.plain(Some(last.position.offset));
-            to.plain(last.position.timestamp.map(Timestamp::as_millis));
-            to.plain(last.near_areas);
-            to.plain(Some(last.history.versions.is_of_last));
-            to.plain(settings.binding.map(|binding| binding.dataset));
-            if self.spares_ledger {
-                to.text((outcome_of((*event, *id)) == CLAIMED).then_some("now"));
+            to.integer(last.history.versions.highest);
+            to.boolean(last.is_held);
+            to.small_integer(last.position.partition);
+            to.integer(Some(last.position.offset));
+            to.integer(last.position.timestamp.map(Timestamp::as_millis));
+            to.printed(last.near_areas);
+            to.boolean(last.history.versions.is_of_last);
+            to.integer(settings.binding.map(|binding| binding.dataset));
+            if let Some(now) = self.loaded_at {
+                to.system_time((outcome_of((*event, *id)) == CLAIMED).then_some(now));
             }
             to.end_row();
         }
         for change in part {
             let key = (&*change.event_id, &*change.feature_id);
             let outcome = outcome_of(key);
-            if self.spares_ledger && outcome == CLAIMED {
+            if self.loaded_at.is_some() && outcome == CLAIMED {
                 continue;
             }
             self.ledger.texts([consumer, key.0, key.1, outcome]);
@@ -189,82 +200,35 @@ impl CopyRows {
     }
 }
 
-/// Rows in the text format of `COPY`. Each value ends with a tab.
-#[derive(Default)]
-struct CopyText(Vec<u8>);
-
-impl CopyText {
-    fn end_row(&mut self) {
-        self.0.pop();
-        self.0.push(b'\n');
-    }
-
-    /// Adds a value that needs no escapes.
-    fn plain(&mut self, value: Option<impl Display>) {
-        match value {
-            Some(value) => drop(write!(self.0, "{value}\t")),
-            None => self.0.extend(b"\\N\t"),
-        }
-    }
-
-    fn text(&mut self, text: Option<&str>) {
-        let Some(mut rest) = text.map(str::as_bytes) else {
-            return self.plain(text);
+/// Adds the columns from `geom` on.
+fn add_state(
+    to: &mut BinaryRows,
+    state: &FeatureState,
+    wkb: Option<&[u8]>,
+    columns: &AttributeColumns,
+) {
+    if state.extent.has_z {
+        let mut flat = state.clone();
+        flat.extent.has_z = false;
+        // Without a file, no error is possible.
+        let spool = Spool {
+            from_bytes: u64::MAX,
+            ..Spool::default()
         };
-        while let Some(at) = rest
-            .iter()
-            .position(|byte| matches!(byte, b'\\' | ..=b'\r'))
-        {
-            self.0.extend(&rest[..at]);
-            let _ = write!(self.0, "\\{:03o}", rest[at]);
-            rest = &rest[at + 1..];
-        }
-        self.0.extend(rest);
-        self.0.push(b'\t');
+        let flat = wkb::encode(&flat, &spool, |_| []).ok().flatten();
+        to.geometry(flat.as_ref().map(|flat| &*flat.bytes));
+        to.geometry(wkb);
+    } else {
+        to.geometry(wkb);
+        to.geometry(None);
     }
-
-    fn texts<const COUNT: usize>(&mut self, texts: [&str; COUNT]) {
-        texts.into_iter().for_each(|text| self.text(Some(text)));
-    }
-
-    fn geometry(&mut self, wkb: Option<&[u8]>) {
-        let Some(wkb) = wkb else {
-            return self.text(None);
-        };
-        let digit = |nibble: u8| b"0123456789ABCDEF"[usize::from(nibble)];
-        let digits = |byte: &u8| [digit(byte >> 4), digit(byte & 15)];
-        self.0.extend(b"SRID=4326;");
-        self.0.extend(wkb.iter().flat_map(digits));
-        self.0.push(b'\t');
-    }
-
-    /// Adds the columns from `geom` on.
-    fn state(&mut self, state: &FeatureState, wkb: Option<&[u8]>, columns: &AttributeColumns) {
-        if state.extent.has_z {
-            let mut flat = state.clone();
-            flat.extent.has_z = false;
-            // Without a file, no error is possible.
-            let spool = Spool {
-                from_bytes: u64::MAX,
-                ..Spool::default()
-            };
-            let flat = wkb::encode(&flat, &spool, |_| []).ok().flatten();
-            self.geometry(flat.as_ref().map(|flat| &*flat.bytes));
-            self.geometry(wkb);
-        } else {
-            self.geometry(wkb);
-            self.geometry(None);
-        }
-        self.text(state.properties());
-        let element = |id: &str| format!("\"{}\"", id.replace('\\', "\\\\").replace('"', "\\\""));
-        let areas = Vec::from_iter(state.areas.iter().map(|id| element(&storable(id))));
-        self.text(Some(&format!("{{{}}}", areas.join(","))));
-        self.plain(state.body.claim().map(|claim| claim.digest));
-        self.plain(state.clipped_to);
-        let attributes = attributes(state.properties());
-        for (property, column) in columns.iter() {
-            let attribute = attributes.get(property).filter(|it| it.fits(column.kind));
-            self.text(attribute.map(|attribute| &*attribute.text));
-        }
+    to.jsonb(state.properties());
+    to.text_array(state.areas.iter().map(|id| storable(id)));
+    to.printed(state.body.claim().map(|claim| claim.digest));
+    to.printed(state.clipped_to);
+    let attributes = attributes(state.properties());
+    for (property, column) in columns.iter() {
+        let attribute = attributes.get(property).filter(|it| it.fits(column.kind));
+        to.attribute(column.kind, attribute.map(|attribute| &*attribute.text));
     }
 }

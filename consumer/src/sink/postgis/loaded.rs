@@ -4,19 +4,9 @@
 //! moves to the ledger before the next batch with its feature. Layers of earlier releases lack the column,
 //! so a load writes their ledger.
 
-use tokio_postgres::{Client, Error, Statement, Transaction};
+use tokio_postgres::{Client, Error, Statement};
 
 use crate::sink::tables::LayerTables;
-
-/// Adds the column to a new layer. This is no migration step, because programs work without the column.
-pub(super) async fn add_column(
-    transaction: &Transaction<'_>,
-    tables: &LayerTables,
-) -> Result<(), Error> {
-    const ADD: &str = "ALTER TABLE {geoclaim_features} ADD COLUMN IF NOT EXISTS loaded_at timestamptz;
-      COMMENT ON COLUMN {geoclaim_features}.loaded_at IS 'time at which a load has applied the last change, if the ledger lacks it'";
-    transaction.batch_execute(&tables.sql(ADD)).await
-}
 
 /// Prepares the statement that writes the loaded events of the consumer `$1` and the features `$2` to the
 /// ledger. Returns `None` if the layer lacks the column.

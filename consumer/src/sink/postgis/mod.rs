@@ -24,6 +24,7 @@
 //! batch. If the answer to a COMMIT is lost, the transaction may have been committed. The consumer
 //! then commits no offsets and retries; the ledger shows which events were applied.
 
+mod binary_rows;
 mod bookmarks;
 mod bulk;
 mod check;

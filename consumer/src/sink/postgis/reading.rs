@@ -122,7 +122,7 @@ async fn create_stand_ins(
         "SELECT set_config('search_path', 'pg_temp, ' || current_setting('search_path'), true)";
     transaction.batch_execute(path).await?;
     schema::version(&transaction, bare).await?;
-    schema::migrate(&transaction, bare, 0).await?;
+    schema::migrate(&transaction, bare, 0..schema::NEEDED_STEPS).await?;
     for row in transaction.query(COMPARE, &[&schema]).await? {
         let (name, schema) = (quoted(row.try_get(0)?), quoted(schema));
         let statement = match (row.try_get(1)?, row.try_get::<_, Option<&str>>(2)?) {

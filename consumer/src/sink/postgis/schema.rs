@@ -1,12 +1,11 @@
 //! Tables in PostgreSQL, and their migrations.
 
+use std::ops::Range;
+
 use geoclaim_common::{Fault, Setting, telemetry};
 use tokio_postgres::{Client, Error, GenericClient, Transaction, error::SqlState};
 
-use super::{
-    dependents::{change_type, would_refresh},
-    loaded,
-};
+use super::dependents::{change_type, would_refresh};
 use crate::{
     postgres::{FIND_POSTGIS, cannot, fault_of},
     sink::{
@@ -118,7 +117,14 @@ ALTER TABLE {geoclaim_schema} ADD COLUMN IF NOT EXISTS unfilled bigint NOT NULL 
 COMMENT ON COLUMN {geoclaim_schema}.unfilled IS 'number of transactions that have left properties without their column';
 -- Earlier versions did not count them.
 UPDATE {geoclaim_schema} SET unfilled = 1 WHERE EXISTS (SELECT FROM {features});
+", "
+ALTER TABLE {geoclaim_features} ADD COLUMN IF NOT EXISTS loaded_at timestamptz;
+COMMENT ON COLUMN {geoclaim_features}.loaded_at IS 'time at which a load has applied the last change, if the ledger lacks it';
 "];
+
+/// Number of the steps that each layer needs. Only a new layer takes the next one, which lets a
+/// [load](super::loaded) spare the ledger. Its version locks out programs that would apply such events again.
+pub(super) const NEEDED_STEPS: usize = 9;
 
 /// Advisory lock held while the schema is created or migrated. If several consumers start together,
 /// only one migrates.
@@ -173,13 +179,12 @@ pub(super) async fn prepare(
         }
         None => {}
     }
+    let mut steps = done..NEEDED_STEPS;
     if done == 0 {
         has_postgis(&transaction).await?;
+        steps.end = MIGRATIONS.len();
     }
-    let mut migrated = migrate(&transaction, tables, done).await;
-    if done == 0 && migrated.is_ok() {
-        migrated = loaded::add_column(&transaction, tables).await;
-    }
+    let migrated = migrate(&transaction, tables, steps).await;
     migrated.map_err(|error| cannot("create the tables", &error))?;
     let forgotten = forget_if_emptied(&transaction, tables, consumer).await;
     forgotten.map_err(|error| unusable(tables, &error))?;
@@ -212,16 +217,18 @@ pub(super) fn check_version(version: i32) -> Result<usize, Fault> {
     (done <= known).then_some(done).ok_or_else(newer)
 }
 
-/// Runs the steps after the first `done` ones.
+/// Runs steps, which are counted from 0.
 pub(super) async fn migrate(
     transaction: &Transaction<'_>,
     tables: &LayerTables,
-    done: usize,
+    steps: Range<usize>,
 ) -> Result<(), Error> {
-    if done < MIGRATIONS.len() {
-        let steps = Vec::from_iter(MIGRATIONS[done..].iter().map(|step| tables.sql(step))).join("");
-        let (version, known) = (tables.table("geoclaim_schema"), MIGRATIONS.len());
-        let steps = format!("{steps} UPDATE {version} SET version = {known}, migrated_at = now()");
+    if !steps.is_empty() {
+        let (version, reached) = (tables.table("geoclaim_schema"), steps.end);
+        let steps = Vec::from_iter(MIGRATIONS[steps].iter().map(|step| tables.sql(step))).join("");
+        let steps = format!(
+            "{steps} UPDATE {version} SET version = greatest(version, {reached}), migrated_at = now()"
+        );
         transaction.batch_execute(&steps).await?;
     }
     add_earlier(transaction, tables).await

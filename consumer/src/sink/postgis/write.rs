@@ -150,6 +150,7 @@ async fn add_new(
     }
     let effects = match bulk::write(&transaction, prepared, applying, batch).await {
         Ok(effects) => effects,
+        Err(BulkError::OtherTypes) => return Ok(None),
         Err(BulkError::Database(error)) if error.code().is_some() => return Ok(None),
         Err(BulkError::Database(error)) => return Err(fault_of(error)),
         Err(BulkError::Encoding(fault)) => return Err(fault),

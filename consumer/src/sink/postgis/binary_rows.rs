@@ -1,0 +1,176 @@
+//! Rows in the binary format of `COPY`, which PostgreSQL reads in two thirds of the time of text.
+//!
+//! The client's own writer sends each 4 KiB apart, and has no geometries. The format is described at
+//! <https://www.postgresql.org/docs/current/sql-copy.html#SQL-COPY-FILE-FORMATS>.
+
+use std::{fmt::Display, time::SystemTime};
+
+use bytes::{BufMut as _, Bytes, BytesMut};
+use geoclaim_common::{Timestamp, values::PropertyValue};
+use jiff::civil::{DateTime, datetime};
+use tokio_postgres::types::{ToSql as _, Type};
+
+use crate::sink::attributes::AttributeType;
+
+/// The signature, no flags, and no extension.
+const HEADER: &[u8] = b"PGCOPY\n\xff\r\n\0\0\0\0\0\0\0\0\0";
+
+/// Time from which PostgreSQL counts, and that time in milliseconds since 1970.
+const EPOCH: DateTime = datetime(2000, 1, 1, 0, 0, 0, 0);
+const EPOCH_MILLIS: i64 = 946_684_800_000;
+
+/// Bit in the type of a geometry that announces its SRID.
+const HAS_SRID: u32 = 0x2000_0000;
+
+/// Rows for one `COPY`. A value that has no binary form is written empty, so that PostgreSQL refuses it.
+#[derive(Default)]
+pub(super) struct BinaryRows {
+    bytes: BytesMut,
+    has_header: bool,
+    /// Offset of the unfinished row, and the number of its values.
+    row: Option<(usize, i16)>,
+}
+
+impl BinaryRows {
+    /// Returns whether no row was ever added.
+    pub(super) fn is_empty(&self) -> bool {
+        !self.has_header
+    }
+
+    /// Takes the bytes so far. The last row must have ended.
+    pub(super) fn take(&mut self) -> Bytes {
+        self.begin();
+        self.bytes.split().freeze()
+    }
+
+    /// Returns the last bytes.
+    pub(super) fn finish(mut self) -> Bytes {
+        self.begin();
+        self.bytes.put_i16(-1);
+        self.bytes.freeze()
+    }
+
+    fn begin(&mut self) {
+        if !std::mem::replace(&mut self.has_header, true) {
+            self.bytes.put_slice(HEADER);
+        }
+    }
+
+    pub(super) fn end_row(&mut self) {
+        if let Some((at, values)) = self.row.take() {
+            self.bytes[at..at + 2].copy_from_slice(&values.to_be_bytes());
+        }
+    }
+
+    /// Adds null, or a value with the bytes that `write` appends.
+    fn value<T>(&mut self, value: Option<T>, write: impl FnOnce(&mut BytesMut, T)) {
+        self.begin();
+        let (_, values) = self.row.get_or_insert_with(|| {
+            self.bytes.put_i16(0);
+            (self.bytes.len() - 2, 0)
+        });
+        *values += 1;
+        let Some(value) = value else {
+            return self.bytes.put_i32(-1);
+        };
+        with_length(&mut self.bytes, |to| write(to, value));
+    }
+
+    pub(super) fn texts<const COUNT: usize>(&mut self, texts: [&str; COUNT]) {
+        for text in texts {
+            self.value(Some(text.as_bytes()), BytesMut::put_slice);
+        }
+    }
+
+    /// Adds a value as text.
+    pub(super) fn printed(&mut self, value: Option<impl Display>) {
+        self.value(value, |to, it| to.put_slice(it.to_string().as_bytes()));
+    }
+
+    pub(super) fn boolean(&mut self, value: bool) {
+        self.value(Some(value.into()), BytesMut::put_u8);
+    }
+
+    pub(super) fn small_integer(&mut self, value: i32) {
+        self.value(Some(value), BytesMut::put_i32);
+    }
+
+    pub(super) fn integer(&mut self, value: Option<i64>) {
+        self.value(value, BytesMut::put_i64);
+    }
+
+    pub(super) fn instant(&mut self, time: Option<Timestamp>) {
+        self.value(time, |to, time| {
+            let millis = time.as_millis().checked_sub(EPOCH_MILLIS);
+            if let Some(micros) = millis.and_then(|it| it.checked_mul(1_000)) {
+                to.put_i64(micros);
+            }
+        });
+    }
+
+    pub(super) fn system_time(&mut self, time: Option<SystemTime>) {
+        self.value(time, |to, time| drop(time.to_sql(&Type::TIMESTAMPTZ, to)));
+    }
+
+    pub(super) fn jsonb(&mut self, json: Option<&str>) {
+        self.value(json, |to, json| {
+            // The version of the format.
+            to.put_u8(1);
+            to.put_slice(json.as_bytes());
+        });
+    }
+
+    pub(super) fn text_array(&mut self, texts: impl ExactSizeIterator<Item: AsRef<str>>) {
+        self.value(Some(texts), |to, texts| {
+            // One dimension, no nulls, the type, the length, and the first index.
+            for number in [1, 0, Type::TEXT.oid(), texts.len() as u32, 1] {
+                to.put_u32(number);
+            }
+            for text in texts {
+                with_length(to, |to| to.put_slice(text.as_ref().as_bytes()));
+            }
+        });
+    }
+
+    /// Adds a geometry in WGS 84. Its WKB must be little-endian.
+    pub(super) fn geometry(&mut self, wkb: Option<&[u8]>) {
+        self.value(wkb, |to, wkb| {
+            if let [1, a, b, c, d, rest @ ..] = wkb {
+                to.put_u8(1);
+                to.put_u32_le(u32::from_le_bytes([*a, *b, *c, *d]) | HAS_SRID);
+                to.put_u32_le(4326);
+                to.put_slice(rest);
+            }
+        });
+    }
+
+    /// Adds the text of an attribute that fits a column of this type.
+    pub(super) fn attribute(&mut self, column: AttributeType, text: Option<&str>) {
+        self.value(text, |to, text| match column {
+            AttributeType::Text | AttributeType::Null => to.put_slice(text.as_bytes()),
+            AttributeType::Boolean => to.put_u8((text == "true").into()),
+            AttributeType::Integer => text.parse().into_iter().for_each(|it| to.put_i64(it)),
+            AttributeType::Real => text.parse().into_iter().for_each(|it| to.put_f64(it)),
+            AttributeType::Date | AttributeType::Instant | AttributeType::LocalTime => {
+                match PropertyValue::of_string(text) {
+                    PropertyValue::Date(date) => {
+                        to.put_i32((date.duration_since(EPOCH.date()).as_hours() / 24) as i32);
+                    }
+                    PropertyValue::Moment { time, .. } => {
+                        to.put_i64(time.duration_since(EPOCH).as_micros() as i64);
+                    }
+                    _ => {}
+                }
+            }
+        });
+    }
+}
+
+/// Appends what `write` appends, after its length.
+fn with_length(to: &mut BytesMut, write: impl FnOnce(&mut BytesMut)) {
+    to.put_i32(0);
+    let start = to.len();
+    write(to);
+    let length = (to.len() - start) as i32;
+    to[start - 4..start].copy_from_slice(&length.to_be_bytes());
+}
