@@ -168,6 +168,17 @@ impl KafkaSettings {
             .set("heartbeat.interval.ms", "3000")
             .set("max.poll.interval.ms", "300000")
             .set("partition.assignment.strategy", "cooperative-sticky");
+        // Otherwise the broker answers each region for each write, and spends its processors on that.
+        // With a wait or a size of the caller, collecting could stall the consumer.
+        if !self
+            .properties
+            .iter()
+            .any(|(name, _)| name.contains("fetch"))
+        {
+            config
+                .set("fetch.min.bytes", "262144")
+                .set("fetch.wait.max.ms", "50");
+        }
         self.finish(config)
     }
 
@@ -248,6 +259,18 @@ mod tests {
             settings.producer(1_000_000).get("enable.idempotence"),
             Some("true")
         );
+    }
+
+    #[test]
+    fn a_member_lets_the_broker_collect_records_unless_the_caller_tunes_its_fetches() {
+        let collects = |name| {
+            with(name, "9000")
+                .member("g")
+                .get("fetch.min.bytes")
+                .is_some()
+        };
+        assert!(collects("session.timeout.ms"));
+        assert!(!collects("fetch.wait.max.ms") && !collects("max.partition.fetch.bytes"));
     }
 
     #[test]
