@@ -36,6 +36,9 @@ pub struct StoreStatus {
     pub datasets: Vec<DatasetStatus>,
     /// Names of the topics that have a state in the store, but no releases.
     pub streams: Vec<String>,
+    /// The status of each of these, after [`Self::with_streams`].
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub stream_details: Vec<DatasetStatus>,
 }
 
 /// A dataset at its latest release. Of a stream, only the name, the features, the extent and the groups are known.
@@ -159,7 +162,27 @@ impl StoreStatus {
         Ok(Self {
             datasets: found,
             streams,
+            stream_details: Vec::new(),
         })
+    }
+
+    /// Adds the details of the streams, if a connection to the same store is local.
+    ///
+    /// # Errors
+    /// Returns an error if a topic cannot be read.
+    pub async fn with_streams(mut self, connection: Option<Connection>) -> Result<Self, Fault> {
+        let Some(local) = connection.filter(|it| it.place().is_local()) else {
+            return Ok(self);
+        };
+        for name in &self.streams {
+            let stream = local.clone().topic(name);
+            match stream.status().await {
+                // The store can also serve the topics of other directories.
+                Err(fault) if fault.kind == FaultKind::Configuration => {}
+                details => self.stream_details.push(details?),
+            }
+        }
+        Ok(self)
     }
 }
 

@@ -352,7 +352,7 @@ impl PythonTopic {
 
     fn status(&self, copy: Option<String>) -> PyResult<PythonJob> {
         let dataset = self.topic.is_some().then(|| self.dataset()).transpose()?;
-        let store = self.store.clone();
+        let (store, connection) = (self.store.clone(), self.connection.clone());
         PythonJob::start(async move |control| match (copy, dataset) {
             (Some(copy), _) => {
                 let layers = control.run(PullJob::of_copy(&*copy).status()).await?;
@@ -361,7 +361,10 @@ impl PythonTopic {
                 outcome(&report, None)
             }
             (None, Some(dataset)) => outcome(&control.run(dataset.status()).await?, None),
-            (None, None) => outcome(&control.run(geoclaim::StoreStatus::of(&store)).await?, None),
+            (None, None) => {
+                let listed = control.run(geoclaim::StoreStatus::of(&store)).await?;
+                outcome(&control.run(listed.with_streams(connection)).await?, None)
+            }
         })
     }
 

@@ -218,6 +218,7 @@ def test_status_describes_datasets_and_their_groups(program, file):
     [store] = program.run("status", "--local=data", "--report=json").reports
     assert [(it["topic"], it["release"], it["features"]) for it in store["datasets"]] == [(TOPIC, 2, 9)]
     assert store["streams"] == ["events"]
+    assert [(it["topic"], it["features"]) for it in store["stream_details"]] == [("events", 9)]
     [status] = program.run("status", *dataset.place.reading, "--report=json").reports
     assert status["extent"] == pytest.approx([8.1, 47.5, 8.9, 47.5], abs=1e-4)
     assert [(it["name"], it["type"]) for it in status["columns"]] == [("name", "text"), ("size", "int64")]

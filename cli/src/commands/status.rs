@@ -63,7 +63,9 @@ pub(crate) async fn run(args: StatusArgs) -> Result<ExitCode, Failure> {
             false => print_dataset(&dataset),
         }
     } else {
+        let local = args.connection.local().map(|_| args.connection.connect());
         let store = StoreStatus::of(&args.connection.store()?).await?;
+        let store = store.with_streams(local.transpose()?).await?;
         match is_json {
             true => output::json(&store)?,
             false => print_store(&store),
@@ -74,10 +76,15 @@ pub(crate) async fn run(args: StatusArgs) -> Result<ExitCode, Failure> {
 
 fn print_store(store: &StoreStatus) {
     store.datasets.iter().for_each(print_heading);
-    store
-        .streams
-        .iter()
-        .for_each(|name| output::line(&format!("{}: a stream", output::strong(one_line(name)))));
+    for name in &store.streams {
+        match store.stream_details.iter().find(|it| it.topic == *name) {
+            Some(stream) => print_heading(stream),
+            None => output::line(&format!(
+                "{}: a stream; with its brokers and --topic, status counts its features",
+                output::strong(one_line(name))
+            )),
+        }
+    }
     if store.datasets.is_empty() && store.streams.is_empty() {
         output::line("the store has no datasets");
     }
@@ -201,7 +208,7 @@ fn print_consumed(copy: &ConsumedLayer) {
     output::line(&format!("  consumer: {}", one_line(&copy.consumer)));
     if let Some(phase) = &copy.phase {
         let meaning = match &**phase {
-            "current" => "right up to its position",
+            "current" => "right for the events that it has read",
             "loading" => "a consumer compares it with the stream, or was killed while it did",
             _ => "it may differ from the stream; run consume",
         };
