@@ -557,7 +557,7 @@ impl fmt::Display for Notice {
             Self::SelectionKept { cause } => format!("cannot change the selection: {cause}; keeping the previous one"),
             Self::OtherOwners { owners } => {
                 let each = owners.iter().map(|owner| format!("{owner} (to remove them: {})", owner.removal));
-                Setting::Layer.after(format!("the layer also has other owners: {}; if this run is the one that does not belong here, give it its own layer", Vec::from_iter(each).join("; ")))
+                Setting::Layer.after(format!("the layer also has other owners: {}; if such an owner is meant, use its group; if this run is the one that does not belong here, give it its own layer", Vec::from_iter(each).join("; ")))
             }
             Self::SharedGeoPackage { file, consumer } => Setting::Layer.after(format!("{file} also has features of the consumer {consumer}; consumers replace and delete the rows of each other, so give each one its own file or layer")),
             Self::WaitingForGroup { group, cause: Some(cause) } => format!("waiting for consumer group {group}: {cause}"),

@@ -72,7 +72,7 @@ struct Cli {
     #[command(flatten)]
     log: LogArgs,
     /// File with environment variables, one NAME=value per line [default: geoclaim.env in the
-    /// current directory, or in ~/.config/geoclaim]
+    /// current directory, or in ~/.config/geoclaim; on Windows, in %APPDATA%\geoclaim]
     #[arg(
         long,
         global = true,
@@ -194,6 +194,7 @@ fn arguments() -> Result<Vec<OsString>, Failure> {
     let typed: Vec<OsString> = invocation::arguments().collect();
     output::failures::note_format(&typed);
     refuse_secrets(&typed)?;
+    refuse_unclosed_path(&typed)?;
     if let Some(args) = args::address::with_options(&program(), &typed)? {
         invocation::replace_address(args);
     }
@@ -205,6 +206,16 @@ fn arguments() -> Result<Vec<OsString>, Failure> {
         output::failures::note_format(&args);
     }
     Ok(args)
+}
+
+fn refuse_unclosed_path(typed: &[OsString]) -> Result<(), Failure> {
+    let mut texts = typed.iter().filter_map(|it| it.to_str());
+    match texts.find_map(platform::unclosed_path) {
+        Some(path) => Err(Failure::misuse(format!(
+            "cannot use the path {path}: the backslash at its end hides the closing quote; leave that backslash out"
+        ))),
+        None => Ok(()),
+    }
 }
 
 fn run(cli: Cli) -> Result<ExitCode, Failure> {

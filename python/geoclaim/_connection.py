@@ -603,6 +603,8 @@ class Connection:
         Raises:
             IncompleteError: If the copy may differ from the published state.
         """
+        if stop is not None and not hasattr(stop, "is_set"):
+            raise ConfigurationError(f"cannot use stop={stop!r}: it is no event; give a threading.Event")
         target = {"sink": path_of(sink), "group": group, "layer": layer}
         return self._run(
             self._topic.consume(target, area_of(aoi, clip=clip, aoi_where=aoi_where, where=where), until_end), Consumed, stop

@@ -162,6 +162,8 @@ def test_an_event_stops_a_consumer_in_a_thread(topic: geoclaim.Connection, parce
         assert (has_waited, running.result(timeout=120).applied) == (True, 6)
     assert topic.verify("a.gpkg", ALPS)
     assert topic.consume("a.gpkg", ALPS, stop=stop).applied == 0
+    with pytest.raises(geoclaim.ConfigurationError, match="Event"):
+        topic.consume("a.gpkg", ALPS, stop=True)
 
 
 def test_verify_finds_and_repairs_an_edit_and_agrees_with_the_command(

@@ -3,7 +3,7 @@
 use std::{fmt, str::FromStr};
 
 /// Maximum size of a deletion of missing features. Its text is a number such as `500`, or a share
-/// such as `5%`.
+/// such as `5%` or `5percent`. A batch file of Windows drops the sign, and cron ends a command there.
 #[derive(Clone, Copy, Debug, PartialEq)]
 #[non_exhaustive]
 pub enum DeleteLimit {
@@ -27,7 +27,7 @@ impl FromStr for DeleteLimit {
     type Err = geoclaim_common::Fault;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let limit = match text.strip_suffix('%') {
+        let limit = match text.strip_suffix('%').or(text.strip_suffix("percent")) {
             Some(share) => {
                 let share = share.trim().parse().ok();
                 share
@@ -62,6 +62,7 @@ mod tests {
             ("0%", 0),
             ("2.9%", 29),
             ("10 %", 100),
+            ("10percent", 100),
             ("100%", 1_000),
         ] {
             let limit: DeleteLimit = text.parse().unwrap();

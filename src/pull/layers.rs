@@ -183,7 +183,7 @@ impl PullJob {
     /// Returns the dataset that the job names, or the only one in its store.
     pub(super) async fn topic_of_new_layer(&self) -> Result<String, Fault> {
         let Some(url) = &self.store else {
-            let detail = "cannot pull: the copy has no pulled layer that knows its source; name the store and the dataset";
+            let detail = "cannot pull: the copy has no pulled layer that knows its source, or does not exist yet; name the store and the dataset";
             return Err(Fault::configuration(detail).about(Setting::Store));
         };
         if let Some(topic) = &self.topic {

@@ -116,7 +116,7 @@ def test_ctrl_c_ends_a_following_pull_cleanly(dataset):
 
 def test_kafka_is_refused_with_its_cause(program):
     program.run("consume", "--brokers=127.0.0.1:1", "--topic=t", "--store=s", "--aoi=0,0,1,1", "--sink=a.gpkg", code=2).says(
-        "kafka"
+        "kafka only on Linux"
     )
 
 
@@ -140,3 +140,15 @@ def test_a_copy_in_postgis_follows_and_is_a_source(dataset):
     assert changes(dataset.program.pull(copy)) == (0, 1, 0)
     dataset.assert_in(copy)
     assert dataset.program.push(copy, "--input-layer", TOPIC, "--store=second", "--dataset=again")["features"] == 10
+
+
+def test_a_wildcard_takes_either_case(program):
+    for name in ["a.geojson", "B.GEOJSON"]:
+        Path(name).write_text(json.dumps({"type": "Feature", "id": name, "geometry": None, "properties": {}}))
+    [report] = program.run("push", "*.geojson", "--store=s", "--dataset=d", "--report=json").reports
+    assert report["added"] == 2
+
+
+def test_a_backslash_that_hides_a_quote_is_named(program):
+    # The program gets this for: --store "C:\my store\" --dataset d
+    program.run("push", "a.geojson", "--store", 'C:\\my store" --dataset d', code=2).says("leave that backslash out")

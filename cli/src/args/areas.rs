@@ -212,7 +212,7 @@ impl AreaArgs {
     pub(crate) fn read_chosen(&self, filters: &FilterArgs) -> Result<AreaForms, Failure> {
         let missing = || {
             Failure::misuse(
-                "cannot compare the copy: it has no pulled layer, which would know its areas; give --aoi and the other options of its consumer",
+                "cannot compare the copy: it has no pulled layer, and a layer of consume does not remember its areas; give --aoi and the other options of its consumer",
             )
         };
         let aoi = self.value().ok_or_else(missing)?;

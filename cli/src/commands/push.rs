@@ -66,7 +66,8 @@ struct ReleaseArgs {
     /// Text that describes the release
     #[arg(short, long, value_name = "TEXT")]
     message: Option<String>,
-    /// Refuse a release that deletes more features than this: a number, or a share
+    /// Refuse a release that deletes more features than this: a number, or a share such as
+    /// 10percent or 10%
     #[arg(long, value_name = "N|N%", default_value = "50%")]
     max_delete: DeleteLimit,
     /// Refuse a release that adds, changes and deletes more features than this [default: no limit]

@@ -114,6 +114,7 @@ fn database(input: &str, options: &FileOptions) -> Result<Source, Fault> {
 /// those like `_SUCCESS`.
 fn matching(pattern: &str) -> Result<Vec<PathBuf>, String> {
     let options = glob::MatchOptions {
+        case_sensitive: geoclaim_common::platform::MATCHES_CASE,
         require_literal_leading_dot: true,
         ..glob::MatchOptions::new()
     };

@@ -28,7 +28,7 @@ use crate::{
 pub(crate) async fn run(args: ConsumeArgs) -> Result<ExitCode, Failure> {
     if args.areas.value().is_none() {
         return Err(Failure::misuse(
-            "cannot consume: no areas are given; give --aoi, or --aoi=-180,-90,180,90 to take everything",
+            "cannot consume: no areas are given; give --aoi, or --aoi=-180,-90,180,90 to take everything that has a geometry",
         ));
     }
     let health = args.monitoring.start().await?;

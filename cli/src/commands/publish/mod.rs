@@ -113,7 +113,7 @@ struct DeletionArgs {
     #[arg(long)]
     delete_missing: bool,
     /// With --delete-missing, delete nothing if more features than this are missing: a number, or a
-    /// share such as 10% [default: no limit, and a warning above 50%]
+    /// share such as 10percent or 10% [default: no limit, and a warning above 50%]
     #[arg(long, value_name = "N|N%", requires = "delete_missing")]
     max_delete: Option<DeleteLimit>,
     /// With --delete-missing, also delete the rows that row-level security hides from the role

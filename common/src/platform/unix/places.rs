@@ -93,3 +93,14 @@ pub fn shell_word(text: &str) -> String {
 /// Whether the TLS library itself takes the authorities of `SSL_CERT_FILE`.
 #[cfg(feature = "cloud")]
 pub(crate) const READS_CERTIFICATE_FILE: bool = !cfg!(target_os = "macos");
+
+/// Whether a wildcard tells upper case from lower case.
+pub const MATCHES_CASE: bool = true;
+
+/// Whether the programs for this system have Kafka.
+pub const HAS_KAFKA: bool = !cfg!(target_os = "macos");
+
+/// Returns `None`: here the shell takes the quotes from the arguments.
+pub fn unclosed_path(_argument: &str) -> Option<&str> {
+    None
+}

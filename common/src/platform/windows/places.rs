@@ -1,6 +1,9 @@
 //! Folders of the user and of other programs.
 
-use std::{env, path::PathBuf};
+use std::{
+    env,
+    path::{Path, PathBuf},
+};
 
 /// What a user does to get GDAL.
 pub const GDAL_ADVICE: &str = "install QGIS";
@@ -74,3 +77,17 @@ pub fn shell_word(text: &str) -> String {
 /// Whether the TLS library itself takes the authorities of `SSL_CERT_FILE`.
 #[cfg(feature = "cloud")]
 pub(crate) const READS_CERTIFICATE_FILE: bool = false;
+
+/// Whether a wildcard tells upper case from lower case.
+pub const MATCHES_CASE: bool = false;
+
+/// Whether the programs for this system have Kafka.
+pub const HAS_KAFKA: bool = false;
+
+/// Returns the path at the start of an argument that was typed as `"PATH\"`. Windows takes that backslash
+/// for an escape, so the argument goes on with a quote and with the rest of the command.
+pub fn unclosed_path(argument: &str) -> Option<&str> {
+    let (path, rest) = argument.split_once('"')?;
+    let is_path = path.contains('\\') || Path::new(path).is_dir();
+    (is_path && (rest.is_empty() || rest.starts_with(' '))).then_some(path)
+}
