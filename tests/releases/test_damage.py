@@ -111,7 +111,7 @@ def test_a_source_with_the_journal_of_a_killed_writer_stays_untouched(dataset, f
     source.write_bytes(before[0])
     journal.write_bytes(before[1])
     push = ["push", source, "--store=other", "--dataset=again", "--id-property=id"]
-    dataset.program.run(*push, code=1).says("source.gpkg", "has ended while it changed the file")
+    dataset.program.run(*push, code=2).says("source.gpkg", "has ended while it changed the file")
     assert (source.read_bytes(), journal.read_bytes()) == before
     sqlite3.connect(source).execute("PRAGMA schema_version").connection.close()
     dataset.program.run(*push)

@@ -63,9 +63,12 @@ pub(crate) async fn run(args: StatusArgs) -> Result<ExitCode, Failure> {
             false => print_dataset(&dataset),
         }
     } else {
-        let local = args.connection.local().map(|_| args.connection.connect());
+        let local = args
+            .connection
+            .local()
+            .and_then(|_| args.connection.connect().ok());
         let store = StoreStatus::of(&args.connection.store()?).await?;
-        let store = store.with_streams(local.transpose()?).await?;
+        let store = store.with_streams(local).await?;
         match is_json {
             true => output::json(&store)?,
             false => print_store(&store),

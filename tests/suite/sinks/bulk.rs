@@ -185,6 +185,7 @@ async fn a_load_writes_the_ledger_of_a_postgis_layer_that_an_earlier_release_has
     assert_eq!(database.query(version), "10");
     database.query("ALTER TABLE geoclaim_features DROP COLUMN loaded_at");
     database.query("UPDATE geoclaim_schema SET version = 9");
+    database.query("DROP TABLE geoclaim_notes");
     let sink = database.sink("c").await;
     assert_eq!(database.query(version), "9");
     enter(&sink, CopyPhase::Loading).await;

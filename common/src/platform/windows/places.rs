@@ -88,6 +88,8 @@ pub const HAS_KAFKA: bool = false;
 /// for an escape, so the argument goes on with a quote and with the rest of the command.
 pub fn unclosed_path(argument: &str) -> Option<&str> {
     let (path, rest) = argument.split_once('"')?;
-    let is_path = path.contains('\\') || Path::new(path).is_dir();
+    let option = path.split_once('=').filter(|_| path.starts_with("--"));
+    let path = option.map_or(path, |(_, value)| value);
+    let is_path = Path::new(path).is_absolute() || Path::new(path).is_dir();
     (is_path && (rest.is_empty() || rest.starts_with(' '))).then_some(path)
 }

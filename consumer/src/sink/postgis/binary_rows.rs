@@ -3,12 +3,12 @@
 //! The client's own writer sends each 4 KiB apart, and has no geometries. The format is described at
 //! <https://www.postgresql.org/docs/current/sql-copy.html#SQL-COPY-FILE-FORMATS>.
 
-use std::{fmt::Display, time::SystemTime};
+use std::fmt::Display;
 
 use bytes::{BufMut as _, Bytes, BytesMut};
 use geoclaim_common::{Timestamp, values::PropertyValue};
 use jiff::civil::{DateTime, datetime};
-use tokio_postgres::types::{ToSql as _, Type};
+use tokio_postgres::types::Type;
 
 use crate::sink::attributes::AttributeType;
 
@@ -106,10 +106,6 @@ impl BinaryRows {
                 to.put_i64(micros);
             }
         });
-    }
-
-    pub(super) fn system_time(&mut self, time: Option<SystemTime>) {
-        self.value(time, |to, time| drop(time.to_sql(&Type::TIMESTAMPTZ, to)));
     }
 
     pub(super) fn jsonb(&mut self, json: Option<&str>) {

@@ -4,7 +4,7 @@
 //! [no row in the ledger](super::loaded). Nothing is locked beforehand: if another
 //! writer adds one of the features meanwhile, a unique index makes `COPY` fail.
 
-use std::{collections::HashSet, pin::pin, time::SystemTime};
+use std::{collections::HashSet, pin::pin};
 
 use bytes::Bytes;
 use futures_util::SinkExt as _;
@@ -81,11 +81,18 @@ pub(super) async fn write(
     let names = columns.iter().map(|(_, column)| quoted(&column.name));
     let names = String::from_iter(names.map(|name| format!(", {name}")));
     let features = tables.table("features");
-    let probe = format!("SELECT now(){names} FROM (SELECT) AS one LEFT JOIN {features} ON false");
+    let probe = format!(
+        "SELECT (extract(epoch FROM now()) * 1000)::int8, version, occurred_at, properties{names}
+         FROM (SELECT) AS one LEFT JOIN {features} ON false"
+    );
     let probe = transaction.query_one(&probe, &[]).await?;
     // PostgreSQL would read the bytes of a value as one of the type that a user has given the column.
     let declared = probe.columns()[1..].iter().map(|it| it.type_().name());
-    if !declared.eq(columns.iter().map(|(_, column)| type_of(column.kind))) {
+    let of_properties = columns.iter().map(|(_, column)| type_of(column.kind));
+    if !declared.eq(["int8", "timestamptz", "jsonb"]
+        .into_iter()
+        .chain(of_properties))
+    {
         return Err(BulkError::OtherTypes);
     }
     let features = format!(
@@ -97,7 +104,7 @@ pub(super) async fn write(
         transaction.copy_in::<_, Bytes>(&statement).await
     };
     let mut rows = CopyRows {
-        loaded_at: spares_ledger.then_some(probe.try_get(0)?),
+        loaded_at: spares_ledger.then_some(Timestamp::from_millis(probe.try_get(0)?)),
         ..CopyRows::default()
     };
     let mut sink = pin!(copy(&features).await?);
@@ -136,7 +143,7 @@ impl From<Error> for BulkError {
 #[derive(Default)]
 struct CopyRows {
     /// Time of the transaction, if the last change of a feature stands for a row of the ledger that would say `applied`.
-    loaded_at: Option<SystemTime>,
+    loaded_at: Option<Timestamp>,
     features: BinaryRows,
     changes: BinaryRows,
     ledger: BinaryRows,
@@ -182,7 +189,7 @@ impl CopyRows {
             to.boolean(last.history.versions.is_of_last);
             to.integer(settings.binding.map(|binding| binding.dataset));
             if let Some(now) = self.loaded_at {
-                to.system_time((outcome_of((*event, *id)) == CLAIMED).then_some(now));
+                to.instant((outcome_of((*event, *id)) == CLAIMED).then_some(now));
             }
             to.end_row();
         }

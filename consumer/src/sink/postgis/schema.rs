@@ -156,9 +156,11 @@ pub(super) async fn prepare(
         fault
     })?;
     let mut done = check_version(version)?;
+    let is_of_earlier_release = (1..=NEEDED_STEPS).contains(&done);
     let present = present_tables(&transaction, tables).await;
     let present = present.map_err(fault_of)?;
-    match is_ours(&transaction, tables).await.map_err(fault_of)? {
+    let features = is_ours(&transaction, tables).await.map_err(fault_of)?;
+    match features {
         Some(is_ours) if !is_ours || present.is_empty() => {
             let pulled = "SELECT to_regclass($1) IS NOT NULL";
             let pulled = transaction
@@ -179,12 +181,14 @@ pub(super) async fn prepare(
         }
         None => {}
     }
-    let mut steps = done..NEEDED_STEPS;
     if done == 0 {
         has_postgis(&transaction).await?;
-        steps.end = MIGRATIONS.len();
     }
-    let migrated = migrate(&transaction, tables, steps).await;
+    let last = match is_of_earlier_release && features.is_some() {
+        true => NEEDED_STEPS,
+        false => MIGRATIONS.len(),
+    };
+    let migrated = migrate(&transaction, tables, done..last).await;
     migrated.map_err(|error| cannot("create the tables", &error))?;
     let forgotten = forget_if_emptied(&transaction, tables, consumer).await;
     forgotten.map_err(|error| unusable(tables, &error))?;
@@ -226,9 +230,8 @@ pub(super) async fn migrate(
     if !steps.is_empty() {
         let (version, reached) = (tables.table("geoclaim_schema"), steps.end);
         let steps = Vec::from_iter(MIGRATIONS[steps].iter().map(|step| tables.sql(step))).join("");
-        let steps = format!(
-            "{steps} UPDATE {version} SET version = greatest(version, {reached}), migrated_at = now()"
-        );
+        let steps =
+            format!("{steps} UPDATE {version} SET version = {reached}, migrated_at = now()");
         transaction.batch_execute(&steps).await?;
     }
     add_earlier(transaction, tables).await
