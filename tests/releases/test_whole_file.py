@@ -1,13 +1,13 @@
 """A finished GeoPackage is one whole file, or the command says that it is not."""
 
 import contextlib
-import shutil
 
 import pytest
 
 from copies import GeoPackage
 from dataset import WEST, Dataset
 from places import Local
+from program import tool
 
 
 @contextlib.contextmanager
@@ -20,7 +20,9 @@ def reading(file, table):
 
 
 def size_in_copy_of(file, sql):
-    [(size,)] = GeoPackage(shutil.copyfile(file.path, "alone.gpkg")).query(sql)
+    # Closing the file in this process would end the locks of its reader.
+    tool("cp", file.path, "alone.gpkg")
+    [(size,)] = GeoPackage("alone.gpkg").query(sql)
     return size
 
 
