@@ -55,6 +55,8 @@ def test_only_a_report_in_json_has_the_failure(program):
     assert "error" not in program.run("pull", "--help").printed.splitlines()[-1]
 
 
+# The program of the quick level has no client of S3.
+@pytest.mark.s3
 def test_an_unreachable_server_is_named(dataset, file, closed_port):
     program = dataset.program
     program.env |= {"AWS_ENDPOINT": f"http://{closed_port}", "AWS_ALLOW_HTTP": "true", "AWS_REGION": "us-east-1"}
