@@ -66,6 +66,22 @@ pub(super) fn headers(message: &BorrowedMessage<'_>) -> Vec<Header> {
     (0..count).filter_map(header).collect()
 }
 
+/// Returns whether a consumer has an id in its group. It gets one when it begins to join, and loses it when
+/// it leaves.
+pub(super) fn is_member<C: ConsumerContext>(consumer: &BaseConsumer<C>) -> bool {
+    let client = consumer.client().native_ptr();
+    // SAFETY: the client is alive for the whole call. The id is null, or a C string that the caller must free.
+    unsafe {
+        let id = bindings::rd_kafka_memberid(client);
+        if id.is_null() {
+            return false;
+        }
+        let is_member = !CStr::from_ptr(id).is_empty();
+        bindings::rd_kafka_mem_free(client, id.cast());
+        is_member
+    }
+}
+
 /// The result of one poll. An error keeps its offset, which the binding discards.
 pub(super) enum Polled {
     /// No message arrived before the timeout.

@@ -21,7 +21,9 @@ use super::{membership::Membership, partitions::PartitionTable, start};
 use crate::{
     Fault,
     clock::Stopwatch,
-    kafka::{KafkaSettings, client::SignalledEnd, iam::signs_tokens, statistics, unreadable},
+    kafka::{
+        KafkaSettings, client::SignalledEnd, iam::signs_tokens, native, statistics, unreadable,
+    },
     telemetry,
 };
 
@@ -32,6 +34,9 @@ const BEFORE_PAUSE: Duration = Duration::from_secs(1);
 /// Timeout for a seek, and for reading committed offsets.
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// Maximum wait of one poll of a member that leaves.
+const LEAVING_POLL: Duration = Duration::from_millis(20);
+
 /// Context of the client. The lock is never contended: rebalance callbacks run on the polling
 /// thread, inside a poll.
 pub(super) struct GroupContext {
@@ -40,6 +45,8 @@ pub(super) struct GroupContext {
     kafka: KafkaSettings,
     end: SignalledEnd,
     lag: Mutex<telemetry::JobGauges>,
+    /// Whether the source has ended, and reads no partition that it still gets.
+    is_leaving: AtomicBool,
 }
 
 impl AsRef<SignalledEnd> for GroupContext {
@@ -56,6 +63,7 @@ impl GroupContext {
             membership,
             kafka,
             end: SignalledEnd::default(),
+            is_leaving: AtomicBool::new(false),
         }
     }
 
@@ -219,6 +227,19 @@ impl GroupContext {
         self.resume(consumer, resume);
     }
 
+    /// Leaves the group as a member without partitions, after a rebalance that is under way.
+    ///
+    /// With cooperative rebalancing, librdkafka closes such a member without leaving. The next rebalance would
+    /// then stall the whole group until the session has timed out.
+    pub(super) fn leave(&self, consumer: &BaseConsumer<Self>) {
+        self.is_leaving.store(true, Ordering::Relaxed);
+        consumer.unsubscribe();
+        let waiting = Stopwatch::start();
+        while native::is_member(consumer) && waiting.elapsed() < self.kafka.session_timeout() {
+            drop(consumer.poll(LEAVING_POLL));
+        }
+    }
+
     fn resume(&self, consumer: &BaseConsumer<Self>, partitions: Vec<i32>) {
         if !partitions.is_empty()
             && let Err(error) = consumer.resume(&self.list(partitions))
@@ -270,6 +291,7 @@ impl ClientContext for GroupContext {
 impl ConsumerContext for GroupContext {
     fn pre_rebalance(&self, consumer: &BaseConsumer<Self>, rebalance: &Rebalance<'_>) {
         match rebalance {
+            _ if self.is_leaving.load(Ordering::Relaxed) => {}
             Rebalance::Assign(assigned) => {
                 let partitions = ids(assigned);
                 telemetry::rebalanced("assigned", &partitions);

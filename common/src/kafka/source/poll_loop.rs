@@ -86,6 +86,10 @@ pub(super) fn poll_until_ended(consumer: &BaseConsumer<GroupContext>, stop: &Ato
     let mut state = group.state();
     state.revoke(&all);
     state.close();
+    drop(state);
+    if all.is_empty() {
+        group.leave(consumer);
+    }
 }
 
 /// Polls up to one burst of records and filters them. Only the first poll waits.
