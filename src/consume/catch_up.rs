@@ -5,7 +5,7 @@ use std::{future::pending, time::Duration};
 use geoclaim_common::{Fault, FaultKind, Setting, telemetry};
 
 use super::{
-    facts::OtherBookmarks, live::LiveSelection, parts::JobParts, plan::Step, start::RunStart,
+    live::LiveSelection, parts::JobParts, plan::Step, shared_group::OtherBookmarks, start::RunStart,
 };
 
 /// Time between two looks at the bookmarks, which needs no request.

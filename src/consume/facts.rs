@@ -3,12 +3,13 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use geoclaim_common::Fault;
-use geoclaim_consumer::{Bookmarks, sink::CopyStatus};
+use geoclaim_consumer::sink::CopyStatus;
 
 use super::{
     parts::JobParts,
     plan::{CopyFacts, CopyPlace, Facts, Missed, Occasion, Reading, SinkFacts, StateKind},
-    start::{RunStart, group_positions},
+    shared_group::{OtherBookmarks, is_group_shared},
+    start::RunStart,
 };
 use crate::{
     Shortfall,
@@ -23,14 +24,6 @@ const WORTH_A_LOAD: i64 = 10_000;
 
 /// Time that a consumer at the end of its partitions waits for the bookmarks of the others to move.
 const PATIENCE: Duration = Duration::from_secs(5);
-
-/// Number of looks for which a bookmark may stand behind the offset of the group. After a restore of
-/// the sink, the other member must join the group again before it reads these records once more.
-const LOOKS_TO_CATCH_UP: u32 = 3;
-
-/// Bookmarks of the partitions that other members of the group read, each with the number of looks since
-/// it has moved.
-pub(super) type OtherBookmarks = BTreeMap<i32, (i64, u32)>;
 
 impl RunStart {
     /// Returns the facts before the engine starts.
@@ -225,44 +218,4 @@ async fn copy_facts(
         },
         resting: loads.resting(status.phase, report.dead_lettered + report.rejected > 0),
     })
-}
-
-/// Returns whether the group gives records to another sink. A member commits only offsets that its
-/// bookmarks have reached, so the group is then ahead of bookmarks that stand still.
-async fn is_group_shared(
-    parts: &JobParts,
-    bookmarks: &Bookmarks,
-    state: &CurrentState,
-    others: &mut OtherBookmarks,
-) -> Result<bool, Fault> {
-    let (before, mut has_moved, mut standing) = (std::mem::take(others), false, Vec::new());
-    for (id, range) in state
-        .span
-        .offsets
-        .iter()
-        .filter(|(id, _)| !bookmarks.is_assigned(**id))
-    {
-        let next = bookmarks.reached(*id);
-        has_moved |= before.get(id).is_some_and(|(before, _)| *before != next);
-        let same = before.get(id).filter(|(before, _)| *before == next);
-        let looks = same.map_or(0, |(_, looks)| looks.saturating_add(1));
-        others.insert(*id, (next, looks));
-        if looks >= LOOKS_TO_CATCH_UP && next < range.end {
-            standing.push((*id, next));
-        }
-    }
-    // A bookmark that moves shows that the other member has this sink.
-    if others.is_empty() || has_moved {
-        parts.loads.lock().is_group_shared = false;
-    }
-    if !standing.is_empty() && parts.status.has_joined() {
-        let group = group_positions(parts).await?;
-        bookmarks.refresh().await?;
-        let is_passed = |(id, next): &(i32, i64)| {
-            let committed = group.get(id).map_or(0, |at| at.next - at.missed);
-            bookmarks.reached(*id) == *next && committed > *next
-        };
-        parts.loads.lock().is_group_shared |= standing.iter().any(is_passed);
-    }
-    Ok(parts.loads.lock().is_group_shared)
 }

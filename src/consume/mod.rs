@@ -21,6 +21,7 @@ mod plan;
 mod questions;
 mod replayed;
 mod run;
+mod shared_group;
 mod start;
 mod status;
 mod steps;

@@ -17,12 +17,12 @@ use tokio::sync::watch;
 
 use super::{
     catch_up,
-    facts::OtherBookmarks,
     gaps::GapWatch,
     live::LiveSelection,
     parts::JobParts,
     plan::{Reading, Step},
     questions::QuestionsEnd,
+    shared_group::OtherBookmarks,
     start::RunStart,
     status::{ConsumeStatus, Consumed},
 };

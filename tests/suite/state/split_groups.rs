@@ -1,23 +1,134 @@
-//! Two consumers with one group and different sinks each get only a part of the events.
+//! Two consumers with one group and different sinks each get only a part of the events. A member that
+//! is late, or has stopped, is no such consumer.
 
+use std::{io, time::Duration};
+
+use geoclaim::{Connection, common::kafka::group_state, topics::TopicPlace};
 use geoclaim_tests::components::ports;
+use tokio::sync::oneshot;
 
 use crate::{
     program::monitoring::get,
-    support::{copy::SiteCopy, records::envelope, release::Release, site::Site},
+    support::{
+        copy::SiteCopy,
+        records::envelope,
+        release::Release,
+        site::{Site, wait_until},
+    },
 };
+
+/// Returns a GeoPackage and a database that follow one topic with one group.
+fn copies_of(topic: &str) -> Option<[SiteCopy; 2]> {
+    let (site, mut other) = (Site::kafka(topic)?, Site::kafka(topic)?);
+    (other.data, other.env) = (site.data.clone(), site.env.clone());
+    Some([SiteCopy::gpkg(site), SiteCopy::postgis(other)?])
+}
+
+/// Waits until the broker shows the group of a site in this state.
+fn wait_for_group(site: &Site, members: usize, is_rebalancing: bool) {
+    let (kafka, group) = (site.data.place().kafka().unwrap(), site.data.topic_name());
+    wait_until(&format!("the group has {members} members"), || {
+        let state = group_state(kafka, group).ok().flatten();
+        state.is_some_and(|it| (it.members, it.is_rebalancing) == (members, is_rebalancing))
+    });
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_without_partitions_leaves_its_group_also_during_a_rebalance() {
+    let Some(site) = Site::kafka("leaving-member") else {
+        return;
+    };
+    site.whole(&Release::of(4)).create_topic(1).await.unwrap();
+    // Only a member that leaves is gone before the test gives up.
+    let options = "-X heartbeat.interval.ms=300 -X session.timeout.ms=300000";
+    let owner = site.start(&format!("consume --aoi=0,0,1,1 {options}"));
+    wait_for_group(&site, 1, false);
+    let mut kafka = site.data.place().kafka().unwrap().clone();
+    kafka.properties.set("heartbeat.interval.ms", "300");
+    kafka.properties.set("session.timeout.ms", "300000");
+    let topic = site.data.topic_name();
+    let store = format!("file://{}", site.path("bodies").display());
+    let data = Connection::new(TopicPlace::Kafka(kafka), topic, store);
+    let start = async || {
+        let job = data.consume_lines(io::sink()).group(topic);
+        let job = job.open().await.unwrap();
+        let (stop, stopped) = oneshot::channel::<()>();
+        let status = job.status();
+        let running = tokio::spawn(job.run_until(async { drop(stopped.await) }));
+        let stop = async move {
+            stop.send(()).unwrap();
+            _ = running.await.unwrap().unwrap();
+        };
+        (status, stop)
+    };
+    let ((first, stop_first), (second, stop_second)) = (start().await, start().await);
+    wait_until("both have joined", || {
+        first.has_joined() && second.has_joined()
+    });
+    wait_for_group(&site, 3, false);
+    stop_first.await;
+    wait_for_group(&site, 2, false);
+
+    // The group cannot complete a rebalance without this member.
+    owner.signal("STOP");
+    let (_, stop_third) = start().await;
+    wait_for_group(&site, 3, true);
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    stop_second.await;
+    owner.signal("CONT");
+    wait_for_group(&site, 2, false);
+    stop_third.await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restore_while_a_killed_member_has_partitions_is_no_shared_group() {
+    let Some([_, copy]) = copies_of("killed-member") else {
+        return;
+    };
+    let (site, release) = (&copy.site, Release::of(12));
+    site.publish(&release).await;
+    _ = copy.assert_copies(&release).await;
+    let options = "-X heartbeat.interval.ms=300 -X session.timeout.ms=35000";
+    let [killed, living] = [(); 2].map(|()| site.start(&format!("{} {options}", copy.command())));
+    wait_for_group(site, 2, false);
+    // The new member gets its partition in a second rebalance.
+    tokio::time::sleep(Duration::from_secs(3)).await;
+    wait_for_group(site, 2, false);
+
+    killed.signal("KILL");
+    copy.execute("UPDATE geoclaim_bookmarks SET next_offset = 1");
+    let all = format!(
+        "(SELECT FROM geoclaim_bookmarks HAVING sum(next_offset) = {}) AS it",
+        site.records()
+    );
+    living.wait_until("it has read the records again", || copy.count(&all) == 1);
+    let said = living.stderr();
+    assert!(!said.contains("another sink"), "{said}");
+    assert_eq!(copy.rows(), release.west());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_new_copy_in_the_group_of_another_says_so_although_no_event_follows() {
+    let Some([first, second]) = copies_of("quiet-split-group") else {
+        return;
+    };
+    let (site, release) = (&first.site, Release::of(12));
+    site.publish(&release).await;
+    _ = first.assert_copies(&release).await;
+    let options = "-X heartbeat.interval.ms=300 -X session.timeout.ms=15000";
+    let _first = site.start(&format!("{} {options}", first.command()));
+    wait_for_group(site, 1, false);
+    let new = site.start(&format!("{} {options}", second.command()));
+    new.wait_until("it says that it lacks events, and loads them", || {
+        new.stderr().contains("another sink") && second.rows() == release.west()
+    });
+}
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_running_copy_that_gets_only_a_part_of_the_events_is_not_current() {
-    let sites = [(); 2].map(|()| Site::kafka("split-group"));
-    let [Some(site), Some(mut other)] = sites else {
+    let Some(copies) = copies_of("split-group") else {
         return;
     };
-    (other.data, other.env) = (site.data.clone(), site.env.clone());
-    let Some(in_database) = SiteCopy::postgis(other) else {
-        return;
-    };
-    let copies = [SiteCopy::gpkg(site), in_database];
     let (site, mut release) = (&copies[0].site, Release::of(12));
     site.publish(&release).await;
     for copy in &copies {
