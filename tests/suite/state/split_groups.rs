@@ -3,7 +3,11 @@
 
 use std::{io, time::Duration};
 
-use geoclaim::{Connection, common::kafka::group_state, topics::TopicPlace};
+use geoclaim::{
+    Connection,
+    common::kafka::{KafkaSettings, group_state},
+    topics::TopicPlace,
+};
 use geoclaim_tests::components::ports;
 use tokio::sync::oneshot;
 
@@ -48,8 +52,8 @@ async fn a_member_without_partitions_leaves_its_group_also_during_a_rebalance() 
     kafka.properties.set("session.timeout.ms", "300000");
     let topic = site.data.topic_name();
     let store = format!("file://{}", site.path("bodies").display());
-    let data = Connection::new(TopicPlace::Kafka(kafka), topic, store);
-    let start = async || {
+    let start = async |kafka: &KafkaSettings| {
+        let data = Connection::new(TopicPlace::Kafka(kafka.clone()), topic, &store);
         let job = data.consume_lines(io::sink()).group(topic);
         let job = job.open().await.unwrap();
         let (stop, stopped) = oneshot::channel::<()>();
@@ -61,7 +65,7 @@ async fn a_member_without_partitions_leaves_its_group_also_during_a_rebalance() 
         };
         (status, stop)
     };
-    let ((first, stop_first), (second, stop_second)) = (start().await, start().await);
+    let ((first, stop_first), (second, stop_second)) = (start(&kafka).await, start(&kafka).await);
     wait_until("both have joined", || {
         first.has_joined() && second.has_joined()
     });
@@ -71,13 +75,21 @@ async fn a_member_without_partitions_leaves_its_group_also_during_a_rebalance() 
 
     // The group cannot complete a rebalance without this member.
     owner.signal("STOP");
-    let (_, stop_third) = start().await;
+    let (_, stop_third) = start(&kafka).await;
     wait_for_group(&site, 3, true);
     tokio::time::sleep(Duration::from_secs(1)).await;
     stop_second.await;
     owner.signal("CONT");
     wait_for_group(&site, 2, false);
     stop_third.await;
+    wait_for_group(&site, 1, false);
+
+    // A static member keeps its place.
+    kafka.properties.set("group.instance.id", "standby");
+    let (standby, stop_standby) = start(&kafka).await;
+    wait_until("the static member has joined", || standby.has_joined());
+    stop_standby.await;
+    wait_for_group(&site, 2, false);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -89,7 +101,11 @@ async fn a_restore_while_a_killed_member_has_partitions_is_no_shared_group() {
     site.publish(&release).await;
     _ = copy.assert_copies(&release).await;
     let options = "-X heartbeat.interval.ms=300 -X session.timeout.ms=35000";
-    let [killed, living] = [(); 2].map(|()| site.start(&format!("{} {options}", copy.command())));
+    let start = || site.start(&format!("{} {options}", copy.command()));
+    wait_for_group(site, 0, false);
+    let killed = start();
+    wait_for_group(site, 1, false);
+    let living = start();
     wait_for_group(site, 2, false);
     // The new member gets its partition in a second rebalance.
     tokio::time::sleep(Duration::from_secs(3)).await;
@@ -116,6 +132,7 @@ async fn a_new_copy_in_the_group_of_another_says_so_although_no_event_follows() 
     site.publish(&release).await;
     _ = first.assert_copies(&release).await;
     let options = "-X heartbeat.interval.ms=300 -X session.timeout.ms=15000";
+    wait_for_group(site, 0, false);
     let _first = site.start(&format!("{} {options}", first.command()));
     wait_for_group(site, 1, false);
     let new = site.start(&format!("{} {options}", second.command()));

@@ -45,7 +45,7 @@ pub(super) struct GroupContext {
     kafka: KafkaSettings,
     end: SignalledEnd,
     lag: Mutex<telemetry::JobGauges>,
-    /// Whether the source has ended, and reads no partition that it still gets.
+    /// Whether the source has ended. It then ignores new assignments.
     is_leaving: AtomicBool,
 }
 
@@ -227,11 +227,16 @@ impl GroupContext {
         self.resume(consumer, resume);
     }
 
-    /// Leaves the group as a member without partitions, after a rebalance that is under way.
+    /// Leaves the group as a member without partitions. If a rebalance is under way, waits for its end first,
+    /// which only helps while the process lives.
     ///
     /// With cooperative rebalancing, librdkafka closes such a member without leaving. The next rebalance would
     /// then stall the whole group until the session has timed out.
     pub(super) fn leave(&self, consumer: &BaseConsumer<Self>) {
+        // A static member keeps its place for its next start.
+        if self.kafka.properties.get("group.instance.id").is_some() {
+            return;
+        }
         self.is_leaving.store(true, Ordering::Relaxed);
         consumer.unsubscribe();
         let waiting = Stopwatch::start();
@@ -275,7 +280,7 @@ impl ClientContext for GroupContext {
     /// logs this, with the facility `OFFSET`.
     fn log(&self, level: RDKafkaLogLevel, facility: &str, text: &str) {
         match (level, facility) {
-            (RDKafkaLogLevel::Warning, "OFFSET") => {
+            (RDKafkaLogLevel::Warning, "OFFSET") if !self.is_leaving.load(Ordering::Relaxed) => {
                 self.state().miss();
                 // A consumer that has read nothing yet can begin in the middle of a topic.
                 if !text.contains("(at offset 0 ") || self.state().prefilter.keeper().is_none() {
