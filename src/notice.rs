@@ -324,6 +324,8 @@ pub enum Notice {
     NumberedIds {
         /// Name that the numbers have in the source, such as `fid`.
         key: Option<String>,
+        /// Names of the tables with such ids; none if the whole input is one table.
+        tables: Vec<String>,
     },
     /// A dataset has got its first release of a format that earlier versions of geoclaim cannot read.
     #[non_exhaustive]
@@ -595,9 +597,10 @@ impl fmt::Display for Notice {
             Self::NewDataset { name } => format!("created the dataset {name}, which the store did not have"),
             Self::Upgraded { name, release } => format!("release {release} of {name} has format 2, which earlier versions of geoclaim cannot read; upgrade each program that pulls, consumes or sweeps it"),
             Self::ValuesChanged { place, loss } => format!("{place} differs from its source: {loss}"),
-            Self::NumberedIds { key } => {
+            Self::NumberedIds { key, tables } => {
                 let ids = key.as_ref().map_or_else(|| "numbers in no column".to_owned(), |it| format!("the numbers of the key {it:?}"));
-                Setting::IdRule.after(format!("the ids are {ids}; if the next export numbers its rows anew, each feature changes, so then take the ids from a column"))
+                let place = if tables.is_empty() { String::new() } else { format!(" in the tables {tables:?}") };
+                Setting::IdRule.after(format!("the ids{place} are {ids}; if the next export numbers its rows anew, each feature changes, so then take the ids from a column"))
             }
             Self::LogRemains { file, cause } => format!("{file} is not whole without its log {file}-wal, so do not copy it alone: {cause}, and run the command again"),
             Self::OtherLayers { layer, others } => format!("pulling only the layer {layer:?}, whose dataset GEOCLAIM_TOPIC or a settings file names; not updated: {}; without that setting, each layer follows its own source", others.join(", ")),

@@ -1,6 +1,6 @@
 //! Run of a push: opens the store and the topic, takes the turn, and takes the steps in their order.
 
-use std::sync::Arc;
+use std::{collections::BTreeMap, iter, sync::Arc};
 
 use geoclaim_common::{
     Fault, FaultKind, Setting,
@@ -312,20 +312,19 @@ impl PushJob {
     /// Tells of a first release, because a wrong name or a forgotten source of the ids is no error in it.
     fn introduction(&self, candidate: &ReleaseDraft) -> Vec<Notice> {
         let name = self.connection.topic_name().to_owned();
-        let mut all = vec![Notice::NewDataset { name }];
-        for examined in candidate
-            .tables
-            .iter()
-            .filter(|it| self.has_numbered_ids(it))
-        {
-            if let TableKey::Whole(key) = &examined.table.schema.key {
-                let notice = Notice::NumberedIds { key: key.clone() };
-                if !all.contains(&notice) {
-                    all.push(notice);
-                }
+        let mut by_key = BTreeMap::<_, Vec<String>>::new();
+        let tables = candidate.tables.iter();
+        for ExaminedTable { table, .. } in tables.filter(|it| self.has_numbered_ids(it)) {
+            if let TableKey::Whole(key) = &table.schema.key {
+                let name = Some(table.name.clone()).filter(|name| !name.is_empty());
+                by_key.entry(key.clone()).or_default().extend(name);
             }
         }
-        all
+        let numbered = by_key.into_iter();
+        let numbered = numbered.map(|(key, tables)| Notice::NumberedIds { key, tables });
+        iter::once(Notice::NewDataset { name })
+            .chain(numbered)
+            .collect()
     }
 
     /// Returns the refusal of an input that is not one table, unless the release is going to have named ones.

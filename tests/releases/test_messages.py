@@ -3,6 +3,7 @@
 import contextlib
 import os
 import pty
+import re
 import select
 import subprocess
 import termios
@@ -86,6 +87,10 @@ def test_a_first_push_names_its_dataset_and_a_key_that_can_change(dataset: Datas
     tool("ogr2ogr", "export.gpkg", dataset.write(), "-select", "name")
     push = ["push", "export.gpkg", "--store=store"]
     dataset.program.run(*push, "--topic=numbered").says("created the dataset numbered", 'the key "fid"', "--id-property")
+    tool("ogr2ogr", "-update", "export.gpkg", dataset.write(), "-select", "name", "-nln", "roads")
+    several = dataset.program.run(*push, "--topic=several", "--all-tables").says('the key "fid"').said
+    assert re.search(r'the ids in the tables \[.*"roads".*\] are', several), several
+    tool("ogrinfo", "export.gpkg", "-sql", "DROP TABLE roads")
     again = dataset.program.run(*push, "--topic=numbered", "--resend").says("release 2").said
     assert "created" not in again and "--id-property" not in again
     assert "--id-property" not in dataset.program.run(*push, "--topic=named", "--id-property=name").says("created").said
