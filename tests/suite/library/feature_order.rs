@@ -165,6 +165,30 @@ async fn a_receipt_waits_for_the_events_that_it_has_passed_and_a_full_feed_for_r
     assert_eq!(log[3..], vec!["a@3"; waiting]);
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn the_error_of_an_event_waits_for_the_events_that_it_has_passed() {
+    let site = Site::local();
+    let (connection, is_held) = with_held_uploads(&site);
+    let (job, feed) = connection.feed();
+    let job = by_feature(job, |_| {}).on_problem(|_| {});
+    let job = tokio::spawn(job.open().await.unwrap().run_until(std::future::pending()));
+    let large = feed.send(point("a", 1, LARGE)).await.unwrap();
+    let off_the_earth = feed.send(point("b", 5_000, 0)).await.unwrap();
+    let mut refusal = Box::pin(off_the_earth.durable());
+    feed.send(point("c", 3, 0)).await.unwrap();
+    wait_until("the small event", || site.records() == 1);
+    // A sender that skips the invalid event would acknowledge its source beyond the large one.
+    let early = tokio::time::timeout(Duration::from_millis(300), &mut refusal).await;
+    assert!(early.is_err(), "{early:?}");
+
+    is_held.store(false, Ordering::Relaxed);
+    assert_eq!(refusal.await.unwrap_err().kind, FaultKind::Malformed);
+    assert_eq!(large.durable().now_or_never(), Some(Ok(())));
+    drop(feed);
+    job.await.unwrap().unwrap();
+    assert_eq!(logged(&site), ["c@3", "a@1"]);
+}
+
 /// Event of a source: the feature, and its size unless it is deleted.
 type SourceEvent = (String, Option<usize>);
 

@@ -76,3 +76,35 @@ async fn a_copy_of_a_stream_is_described_by_its_sink_alone() {
         assert!(unknown.stderr.contains("no such layer"), "{unknown:?}");
     }
 }
+
+#[cfg(feature = "servers")]
+#[tokio::test(flavor = "multi_thread")]
+async fn a_layer_of_another_role_is_named_and_hides_no_other() {
+    let Some(postgres) = require("postgres", Postgres::shared()) else {
+        return;
+    };
+    let (site, database) = (Site::local(), postgres.create_database().unwrap());
+    site.publish(&Release::of(10)).await;
+    let role = format!("guest_of_{database}");
+    let grant = format!(
+        "CREATE EXTENSION postgis; CREATE ROLE {role} LOGIN; GRANT CREATE ON SCHEMA public TO {role}"
+    );
+    postgres.query(&database, &grant).unwrap();
+    let of_owner = postgres.url(&database);
+    let of_guest = of_owner.replace("//postgres@", &format!("//{role}@"));
+    for (sink, layer) in [(&of_owner, "private"), (&of_guest, "own")] {
+        let sink = format!("{sink} --layer {layer}");
+        site.run(0, &CONSUME.replace("c.gpkg", &sink), "");
+    }
+
+    let run = site.run(0, &format!("status {of_guest} --report json"), "");
+    let report = run.report();
+    let layers = report["consumed_layers"].as_array().unwrap();
+    assert_eq!(
+        Vec::from_iter(layers.iter().map(|it| &it["layer"])),
+        ["own"]
+    );
+    assert!(run.stderr.contains("private"), "{run:?}");
+    let refused = site.run(2, &format!("status {of_guest} --layer private"), "");
+    assert!(refused.stderr.contains("permission denied"), "{refused:?}");
+}
