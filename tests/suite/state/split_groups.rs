@@ -23,14 +23,17 @@ use crate::{
 
 /// Returns a GeoPackage and a database that follow one topic with one group.
 fn copies_of(topic: &str) -> Option<[SiteCopy; 2]> {
-    let (site, mut other) = (Site::kafka(topic)?, Site::kafka(topic)?);
-    (other.data, other.env) = (site.data.clone(), site.env.clone());
+    let site = Site::kafka(topic)?;
+    let mut other = Site::kafka(topic)?;
+    other.data = site.data.clone();
+    other.env.clone_from(&site.env);
     Some([SiteCopy::gpkg(site), SiteCopy::postgis(other)?])
 }
 
 /// Waits until the broker shows the group of a site in this state.
 fn wait_for_group(site: &Site, members: usize, is_rebalancing: bool) {
-    let (kafka, group) = (site.data.place().kafka().unwrap(), site.data.topic_name());
+    let kafka = site.data.place().kafka().unwrap();
+    let group = site.data.topic_name();
     wait_until(&format!("the group has {members} members"), || {
         let state = group_state(kafka, group).ok().flatten();
         state.is_some_and(|it| (it.members, it.is_rebalancing) == (members, is_rebalancing))
@@ -65,7 +68,8 @@ async fn a_member_without_partitions_leaves_its_group_also_during_a_rebalance() 
         };
         (status, stop)
     };
-    let ((first, stop_first), (second, stop_second)) = (start(&kafka).await, start(&kafka).await);
+    let (first, stop_first) = start(&kafka).await;
+    let (second, stop_second) = start(&kafka).await;
     wait_until("both have joined", || {
         first.has_joined() && second.has_joined()
     });
@@ -97,7 +101,8 @@ async fn a_restore_while_a_killed_member_has_partitions_is_no_shared_group() {
     let Some([_, copy]) = copies_of("killed-member") else {
         return;
     };
-    let (site, release) = (&copy.site, Release::of(12));
+    let site = &copy.site;
+    let release = Release::of(12);
     site.publish(&release).await;
     _ = copy.assert_copies(&release).await;
     let options = "-X heartbeat.interval.ms=300 -X session.timeout.ms=35000";
@@ -128,7 +133,8 @@ async fn a_new_copy_in_the_group_of_another_says_so_although_no_event_follows() 
     let Some([first, second]) = copies_of("quiet-split-group") else {
         return;
     };
-    let (site, release) = (&first.site, Release::of(12));
+    let site = &first.site;
+    let release = Release::of(12);
     site.publish(&release).await;
     _ = first.assert_copies(&release).await;
     let options = "-X heartbeat.interval.ms=300 -X session.timeout.ms=15000";

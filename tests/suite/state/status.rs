@@ -83,7 +83,8 @@ async fn a_layer_of_another_role_is_named_and_hides_no_other() {
     let Some(postgres) = require("postgres", Postgres::shared()) else {
         return;
     };
-    let (site, database) = (Site::local(), postgres.create_database().unwrap());
+    let site = Site::local();
+    let database = postgres.create_database().unwrap();
     site.publish(&Release::of(10)).await;
     let role = format!("guest_of_{database}");
     let grant = format!(
