@@ -134,10 +134,10 @@ fn integer(number: u64) -> Cow<'static, str> {
 
 /// Renames the members of an event to those of an envelope. Leaves other members as they are.
 ///
-/// Returns an error for an event with neither a bbox nor a cover. Such an event comes from another
-/// system.
+/// Returns an error for an event without an id, and for one with neither a bbox nor a cover. The
+/// latter comes from another system.
 pub(super) fn rename(members: &mut EnvelopeMembers<'_>) -> Result<(), Fault> {
-    if members.remove(VERSION).is_none() {
+    if members.remove(VERSION).is_none_or(|raw| raw == b"null") {
         return Ok(());
     }
     if members.get("bbox").is_none() && members.get("cover").is_none() {
@@ -151,7 +151,7 @@ pub(super) fn rename(members: &mut EnvelopeMembers<'_>) -> Result<(), Fault> {
         members.remove(name);
     }
     for (attribute, member) in NAMES {
-        let Some(raw) = members.remove(attribute) else {
+        let Some(raw) = members.remove(attribute).filter(|raw| *raw != b"null") else {
             continue;
         };
         match attribute {
@@ -166,6 +166,11 @@ pub(super) fn rename(members: &mut EnvelopeMembers<'_>) -> Result<(), Fault> {
                 members.insert(member, raw);
             }
         }
+    }
+    if !members.has("event_id") {
+        return Err(Fault::malformed(
+            "the CloudEvents event has no attribute id",
+        ));
     }
     if is_deletion {
         members.insert("deleted", b"true");

@@ -10,7 +10,7 @@ use super::{
 };
 use crate::{
     ClaimCheck, Digest, Encoding, Fault, FaultKind, Timestamp, body::StoredForm,
-    chunk_table::ChunkTableCheck, key, limits,
+    chunk_table::ChunkTableCheck, key, limits, values::PROPERTIES_DIGEST,
 };
 use geoclaim_geometry::{Bbox, cover::Cells};
 
@@ -46,7 +46,7 @@ fn decode(
     let mut members = EnvelopeMembers::read(value, check)?;
     cloud_event::rename(&mut members)?;
     let feature_id = identity(&mut members, "feature_id", limits::FEATURE_ID_BYTES)?;
-    let event_id = identity(&mut members, "event_id", limits::EVENT_ID_BYTES)?;
+    let event_id = event_id(&mut members, value)?;
     let (bbox, cells) = place(&mut members)?;
     let crs = members.take_text("crs", "a string")?;
     let crs = crs.map_or_else(|| DEFAULT_CRS.to_owned(), Cow::into_owned);
@@ -65,6 +65,9 @@ fn decode(
             })
         })
         .transpose()?;
+    if members.get(PROPERTIES_DIGEST) == Some(b"null") {
+        members.remove(PROPERTIES_DIGEST);
+    }
     Ok(Envelope {
         feature_id,
         event_id,
@@ -78,6 +81,22 @@ fn decode(
         content: content(&mut members, share)?,
         others: members.into_rest().collect(),
     })
+}
+
+/// Removes `event_id` and returns it. Without one, derives the id from the value of the record.
+///
+/// A retry has the same value. Only a time or a version tells it from a change that restores an
+/// earlier geometry, so the envelope must have one of them.
+fn event_id(members: &mut EnvelopeMembers<'_>, value: &[u8]) -> Result<String, Fault> {
+    if let Some(id) = members.take_text("event_id", "a string")? {
+        return check_id("event_id", &id, limits::EVENT_ID_BYTES).map(|()| id.into_owned());
+    }
+    if members.has("occurred_at") || members.has("version") {
+        return Ok(format!("derived:{}", Digest::of(value)));
+    }
+    Err(Fault::malformed(
+        "event_id is missing; give each change an event_id, or at least occurred_at or version",
+    ))
 }
 
 fn identity(members: &mut EnvelopeMembers<'_>, name: &str, most: usize) -> Result<String, Fault> {

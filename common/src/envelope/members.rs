@@ -49,6 +49,11 @@ impl<'a> EnvelopeMembers<'a> {
         self.place_of(name).map(|place| self.0[place].1)
     }
 
+    /// Returns whether a member is present and not null.
+    pub(super) fn has(&self, name: &str) -> bool {
+        self.get(name).is_some_and(|raw| raw != b"null")
+    }
+
     /// Removes a member and returns its raw value.
     pub(super) fn remove(&mut self, name: &str) -> Option<&'a [u8]> {
         self.place_of(name).map(|place| self.0.swap_remove(place).1)

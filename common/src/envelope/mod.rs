@@ -12,11 +12,11 @@
 //! | Member | Type | Meaning |
 //! | --- | --- | --- |
 //! | `cover` | string, null | version, bbox and cells in binary, see [`geoclaim_geometry::cover`] |
-//! | `bbox` | array, null | `[west, south, east, north]`; null for a body without a location |
+//! | `bbox` | array, null | `[west, south, east, north]`; null if the location is unknown, or there is none |
 //! | `feature_id` | string | feature that changed: 1 to 512 bytes, without U+0000 |
 //! | `event_id` | string | change of the feature: 1 to 256 bytes, without U+0000 |
 //! | `version` | integer, optional | version of the feature, increases with each change |
-//! | `occurred_at` | string, optional | event time in RFC 3339, used only for ages |
+//! | `occurred_at` | string, optional | event time in RFC 3339; it orders nothing |
 //! | `crs` | string, optional | reference system of the body, default `EPSG:4326` |
 //! | `vertex_count` | integer, optional | number of positions in the body |
 //! | `suspect` | boolean, optional | the direction of an edge is ambiguous, see below |
@@ -34,7 +34,8 @@
 //!
 //! - `cover` and `bbox` are in WGS 84, whatever the `crs` is. If west > east, the bbox crosses the
 //!   antimeridian.
-//! - `event_id` stays the same on every retry and redrive.
+//! - `event_id` stays the same on every retry and redrive. An envelope with `occurred_at` or
+//!   `version` may lack it. Its id is then `derived:` and the SHA-256 of the record's value.
 //! - `suspect` means that an edge may cross the antimeridian or go the other way round the Earth.
 //!   The bbox then spans all longitudes.
 //!
@@ -102,7 +103,7 @@ pub struct Envelope {
     /// Version of the feature, which increases with each change. Only this member may order two
     /// versions of a feature.
     pub version: Option<i64>,
-    /// Event time. Used for ages, never for ordering.
+    /// Event time, which the source can choose. It gives neither the order nor the age of a record.
     pub occurred_at: Option<Timestamp>,
     /// Coordinate reference system of the body. Bbox and cover are always in WGS 84.
     pub crs: String,
