@@ -1,64 +1,92 @@
-"""A consumer that uses none of geoclaim's code.
+"""A consumer that uses none of geoclaim's code. It needs confluent-kafka, shapely and zstandard.
 
     consumer.py BROKERS TOPIC STORE WEST,SOUTH,EAST,NORTH
 
-Reads the topic to its end and discards envelopes by bbox and cover. For the others, fetches the
-body from STORE (a folder, or http://host:port/bucket/prefix) and verifies it. Prints one JSON line
-per envelope. Ends with an error if a body does not match its claim check.
+STORE is a folder, or the web address of a bucket that everyone may read: http://HOST/BUCKET/PREFIX.
+Reads the topic from its start to its end, and prints one line of JSON for each record, with
+`feature_id`, `event_id` and `outcome`:
+
+    inline, fetched               upsert the feature: the line has `geojson` and `crs`
+    deleted, left                 remove the feature
+    discarded, duplicate, stale   do nothing
+    invalid, failed               the envelope or the body is bad: the line has `error`
+
+Exits with 1 if the result may lack a change.
 """
 
-import hashlib, json, re, sys, urllib.request, uuid
+import heapq
+import json
+import sys
+import uuid
+from collections.abc import Iterator
+from contextlib import closing
+from pathlib import Path
 
-import cover
 from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaError, KafkaException, TopicPartition
 
-brokers, topic, store, area = sys.argv[1:5]
-area = [float(number) for number in area.split(",")]
+from reader.area import Area
+from reader.envelope import box_of
+from reader.region import REDRIVEN_FROM, Record, Region
+
+TIMEOUT_SECONDS = 60
 
 
-def planar(box):
-    """Returns one box, or two if the box crosses the antimeridian (west is greater than east)."""
-    w, s, e, n = box
-    return [(w, s, e, n)] if w <= e else [(w, s, 180.0, n), (-180.0, s, e, n)]
+def connect(brokers: str) -> Consumer:
+    settings = {
+        "bootstrap.servers": brokers,
+        "group.id": str(uuid.uuid4()),
+        "enable.auto.commit": False,
+        "enable.partition.eof": True,
+        "auto.offset.reset": "error",
+        "isolation.level": "read_committed",
+    }
+    return Consumer(settings)
 
 
-def meets(a, b):
-    return any(p[0] <= q[2] and q[0] <= p[2] and p[1] <= q[3] and q[1] <= p[3] for p in planar(a) for q in planar(b))
+def first_offsets(brokers: str, topic: str) -> dict[int, int]:
+    """Returns the offset of the first record of each partition."""
+    with closing(connect(brokers)) as consumer:
+        found = consumer.list_topics(timeout=TIMEOUT_SECONDS).topics.get(topic)
+        if found is None or found.error:
+            raise KafkaException(found.error if found else "it does not exist")
+        return {it: consumer.get_watermark_offsets(TopicPartition(topic, it), TIMEOUT_SECONDS)[0] for it in found.partitions}
 
 
-def fetch(key):
-    if store.startswith("http"):
-        return urllib.request.urlopen(f"{store}/{key}", timeout=30).read()
-    return open(f"{store}/{key}", "rb").read()
+def records_of(brokers: str, topic: str, partition: int) -> Iterator[Record]:
+    with closing(connect(brokers)) as consumer:
+        consumer.assign([TopicPartition(topic, partition, OFFSET_BEGINNING)])
+        while (message := consumer.poll(TIMEOUT_SECONDS)) is not None:
+            if message.error() is not None:
+                if message.error().code() == KafkaError._PARTITION_EOF:
+                    return
+                raise KafkaException(message.error())
+            is_redriven = REDRIVEN_FROM in dict(message.headers() or [])
+            yield Record(partition, message.offset(), message.timestamp()[1] / 1000, message.key(), message.value(), is_redriven)
+        raise KafkaException("the brokers do not answer")
 
 
-def resolve(envelope):
-    """Fetches and verifies the body. Returns the outcome and the digest."""
-    if envelope.get("body_key") is None:
-        return "inline", None
-    digest = envelope["body_sha256"]
-    assert re.fullmatch("[0-9a-f]{64}", digest) and envelope["body_key"] == f"geom/{digest[:2]}/{digest}.json", "the key does not match the digest"
-    body = fetch(envelope["body_key"])
-    assert len(body) == envelope["body_bytes"], "wrong length"  # cheaper than the digest, so it comes first
-    assert hashlib.sha256(body).hexdigest() == digest, "wrong digest"
-    json.loads(body)
-    return "fetched", digest
+def consume(brokers: str, topic: str, store: str, box: str) -> list[str]:
+    """Prints the outcomes. Returns the reasons why the result may lack a change."""
+    if not store.startswith(("http://", "https://")) and not Path(store).is_dir():
+        raise ValueError(f"the store {store} is neither a folder nor a web address")
+    region = Region(store, Area(box_of(box)))
+    offsets = first_offsets(brokers, topic)
+    # Records without a key spread the changes of a feature over the partitions.
+    for record in heapq.merge(*(records_of(brokers, topic, it) for it in offsets), key=lambda it: it.timestamp):
+        print(json.dumps(region.take(record)))
+
+    problems = [f"cannot apply the last change of {it}: its body is missing or bad; publish it again" for it in region.failed]
+    if region.invalid_records:
+        problems.append(f"cannot decode {region.invalid_records} of the records; see the lines with the outcome invalid")
+    if any(offsets.values()):
+        problems.append(f"cannot read all of {topic}: its first records are deleted; use `geoclaim consume --sink stdout:`")
+    return problems
 
 
-consumer = Consumer({"bootstrap.servers": brokers, "group.id": str(uuid.uuid4()), "enable.partition.eof": True})
-partitions = consumer.list_topics(topic, timeout=30).topics[topic].partitions
-consumer.assign([TopicPartition(topic, partition, OFFSET_BEGINNING) for partition in partitions])
-ended = 0
-while ended < len(partitions):
-    record = consumer.poll(30)
-    if record.error() is None:
-        envelope = json.loads(record.value())
-        placed = envelope.get("bbox") is not None and meets(envelope["bbox"], area)
-        placed = placed and any(meets(piece, area) for piece in cover.boxes(envelope.get("cover"), envelope["bbox"]))
-        outcome, digest = resolve(envelope) if placed else ("discarded", None)
-        print(json.dumps({"feature_id": envelope["feature_id"], "event_id": envelope["event_id"], "outcome": outcome, "sha256": digest}))
-    elif record.error().code() == KafkaError._PARTITION_EOF:
-        ended += 1
-    else:
-        raise KafkaException(record.error())
-consumer.close()
+if __name__ == "__main__":
+    if len(sys.argv) != 5:
+        sys.exit(__doc__)
+    try:
+        sys.exit("\n".join(consume(*sys.argv[1:])) or 0)
+    except (KafkaException, OSError, ValueError) as error:
+        sys.exit(f"cannot read the topic {sys.argv[2]}: {error}; check the arguments and the servers")

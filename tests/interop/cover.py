@@ -7,6 +7,7 @@ import base64, json, sys
 from math import ceil, floor
 
 EMPTY, FULL, SPLIT = "empty", "full", "split"
+MOST_ROOTS, MOST_CELLS = 64, 2**14
 
 
 class Decoder:
@@ -30,13 +31,15 @@ class Decoder:
 
 
 def boxes(cover, bbox):
-    """Returns the boxes of a cover, or the bbox if there is no cover in a known version."""
+    """Returns the boxes of a cover, or the bbox if there is no cover in a known version and within the limits."""
     cells = base64.urlsafe_b64decode(cover + "=" * (-len(cover) % 4))[33:] if cover else b""
     if len(cells) < 3 or cells[0] != 1:
         return [bbox]
     (w, s, e, n), (top, deepest) = bbox, (byte - 256 if byte > 127 else byte for byte in cells[1:3])
     e += 360 if w > e else 0
     ends = lambda low, high: range(floor(low * 2.0**top), max(ceil(high * 2.0**top), floor(low * 2.0**top) + 1))
+    if not -8 <= top <= deepest <= 20 or len(ends(s, n)) * len(ends(w, e)) > MOST_ROOTS:
+        return [bbox]
     level, decoder, states, found = [(c, r) for r in ends(s, n) for c in ends(w, e)], Decoder(cells[3:]), {}, []
     roots = set(level)
 
@@ -48,6 +51,8 @@ def boxes(cover, bbox):
         return states.get((z, c, r), None if (c, r) in roots else EMPTY)
 
     for z in range(top, deepest + 1):
+        if len(states) + len(level) > MOST_CELLS:
+            return [bbox]
         for c, r in level:
             around = [state(z, *cell) for cell in ((c - 1, r), (c + 1, r), (c, r - 1), (c, r + 1))]
             context = 5 * around.count(EMPTY) + around.count(FULL)

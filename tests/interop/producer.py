@@ -65,7 +65,7 @@ def main(brokers, topic, store):
     )
     failures = []
     producer = Producer({"bootstrap.servers": brokers, "acks": "all", "enable.idempotence": True,
-                         "message.timeout.ms": 30_000})
+                         "message.timeout.ms": 30_000, "partitioner": "murmur2_random"})
     event_ids = []
     for turn, (feature_id, bbox, vertices, inline, claim_check) in enumerate(kinds * 2, start=1):
         absent = turn <= len(kinds)

@@ -4,3 +4,4 @@ mod debezium;
 mod large_messages;
 mod pygeoapi;
 pub(crate) mod python;
+mod vectors;
