@@ -1,6 +1,8 @@
 //! The program as a user meets it: commands, maps, monitoring and packages.
 
 mod cli;
+#[cfg(feature = "servers")]
+mod defaults;
 mod demo;
 mod fleet;
 pub(crate) mod local;
