@@ -196,8 +196,8 @@ pub use geoclaim_consumer::{
     resolve::{BodyBytes, BodyCache},
 };
 pub use geoclaim_producer::{
-    EventOrder, IdRule, Problem, ProblemKind, PublishReport, PublishSettings, Publisher,
-    PublisherBuilder, RunHistory, Source,
+    EventMetadata, EventOrder, IdRule, Problem, ProblemKind, PublishReport, PublishSettings,
+    Publisher, PublisherBuilder, RunHistory, Source,
     read::{InputNote, NoteKind},
     source::{DecimalMark, FileOptions},
 };

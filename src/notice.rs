@@ -401,6 +401,14 @@ pub enum Notice {
         /// Sessions of these transactions.
         holders: String,
     },
+    /// Features differ from the state, but have an event id that they have had before. They count as
+    /// retries, and change nothing.
+    ReusedEventIds {
+        /// Number of these features.
+        features: u64,
+        /// Id of the first.
+        example: String,
+    },
 }
 
 /// Why a sink lacks events that its consumer group has read.
@@ -608,6 +616,7 @@ impl fmt::Display for Notice {
             Self::EmptyLayer { layer, release } => format!("the layer {layer:?} is empty, because no feature of release {release} is selected; check its filter and its areas: a box is WEST,SOUTH,EAST,NORTH, in degrees"),
             Self::NotPulled { cause } => format!("the copy is not current, and the pull is repeated: {cause}"),
             Self::HiddenChanges { features, example } => format!("copies ignore the changes of features whose version is not above the highest one ever published: {features}, such as {example:?}; raise the versions above it, or publish without versions"),
+            Self::ReusedEventIds { features, example } => format!("copies ignore the changes of features whose event id was published before: {features}, such as {example:?}; give each change a new event id"),
             Self::WaitingForPublisher => "waiting for another publisher of the whole dataset".to_owned(),
             Self::WaitingForLoad => "waiting for another consumer that loads the state into the sink, or was killed in the last five seconds".to_owned(),
             Self::WaitingForTransaction { topic, records } => format!("waiting for an open transaction of another producer, which hides {records} records of topic {topic}"),

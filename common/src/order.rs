@@ -34,12 +34,29 @@ pub fn is_forgotten(removed: Option<Timestamp>, now: Timestamp) -> bool {
 
 /// Returns whether the first event that somebody gets of a feature can repeat an earlier one, or lose
 /// to one. `knows_since` is the time up to which it may not know all events.
+///
+/// `created_at` is a time before which the event cannot have been published. The `occurred_at` of an
+/// envelope is no such time: a source can choose it, and a retry can have a new one.
 pub fn may_be_known(
     version: Option<i64>,
-    occurred_at: Option<Timestamp>,
+    created_at: Option<Timestamp>,
     knows_since: Option<Timestamp>,
 ) -> bool {
-    version.is_some() || (knows_since.is_some() && occurred_at <= knows_since)
+    version.is_some() || (knows_since.is_some() && created_at <= knows_since)
+}
+
+/// Returns when a publisher of geoclaim has generated an event id; `None` for any other id.
+///
+/// Such an id has 32 hexadecimal digits: 12 with the milliseconds, and then a 4. A random id can have
+/// this form too, so the time must also be near `recorded_at`, the timestamp of the record.
+#[doc(hidden)]
+pub fn generated_at(event_id: &str, recorded_at: Timestamp) -> Option<Timestamp> {
+    const NEAR_MILLIS: u64 = 600_000;
+    let (time, number) = event_id.split_at_checked(12)?;
+    let millis = i64::from_str_radix(time, 16).ok()?;
+    let has_form = number.len() == 20 && number.starts_with('4');
+    let is_near = millis.abs_diff(recorded_at.as_millis()) <= NEAR_MILLIS;
+    (has_form && is_near).then_some(Timestamp::from_millis(millis))
 }
 
 /// What the rule needs to know about an event.

@@ -118,7 +118,7 @@ pub struct ConsumeCounters {
     pub chunk_failures: AtomicU64,
     pub in_flight: InFlightEvents,
     pub(crate) omissions: OmissionCounter,
-    /// Events of features that the sink did not know, and of which the state may know more.
+    /// Events of features of which the state may know more than the sink.
     pub(crate) unproven: AtomicU64,
     exported: OnceLock<ExportedCounters>,
 }

@@ -1,6 +1,10 @@
 //! Ids of features, and names of runs.
 
-use geoclaim_common::{Digest, Setting, envelope::check_id, limits};
+use std::ops::Range;
+
+use geoclaim_common::{
+    Clock as _, Digest, Setting, clock::SystemClock, envelope::check_id, limits,
+};
 use geoclaim_geometry::geojson::{MemberRanges, member, scalar_text};
 
 /// Length of an id that is made from a digest.
@@ -83,27 +87,48 @@ pub fn new_run() -> String {
     uuid::Uuid::now_v7().to_string()
 }
 
-/// Source of unique event ids: consecutive numbers from a random one on. Such ids compress well, and
-/// a ledger stores them next to each other.
+/// Source of unique event ids: the time in milliseconds, then consecutive numbers from a random one on.
+/// Such ids compress well, and a ledger stores them next to each other.
+///
+/// Consumers read the time with [`generated_at`](geoclaim_common::order::generated_at), to tell a new
+/// event from a possible retry.
 #[derive(Debug)]
-pub struct EventIds(u128);
+pub struct EventIds {
+    /// Numbers of the ids so far.
+    numbers: Range<u128>,
+    /// Time of the last id. It never falls, so that the ids ascend.
+    millis: i64,
+}
+
+/// Number of bits of an event id after its time.
+const NUMBER_BITS: u32 = 80;
 
 impl Default for EventIds {
     fn default() -> Self {
-        // The milliseconds of one, and 74 random bits of the other.
-        let ids = [uuid::Uuid::now_v7(), uuid::Uuid::new_v4()];
-        let [time, random] = ids.map(|id| id.as_u128());
-        Self(time >> 80 << 80 | random << 48 >> 48)
+        // The digit 4 of the version, and 74 random bits.
+        let first = uuid::Uuid::new_v4().as_u128() % (1 << NUMBER_BITS);
+        Self {
+            numbers: first..first,
+            millis: 0,
+        }
     }
 }
 
 impl EventIds {
     /// Returns the next id, of 32 hexadecimal digits.
     pub fn take(&mut self) -> String {
-        self.0 += 1;
-        let digits = &mut uuid::Uuid::encode_buffer();
-        let id = uuid::Uuid::from_u128(self.0).simple();
-        id.encode_lower(digits).to_owned()
+        self.millis = self.millis.max(SystemClock.now().as_millis());
+        let time = u128::from(self.millis.unsigned_abs()) << NUMBER_BITS;
+        let id = uuid::Uuid::from_u128(time | self.numbers.end).simple();
+        self.numbers.end += 1;
+        id.encode_lower(&mut uuid::Uuid::encode_buffer()).to_owned()
+    }
+
+    /// Returns whether [`take`](Self::take) has returned this id.
+    #[doc(hidden)]
+    pub fn has_made(&self, id: &str) -> bool {
+        u128::from_str_radix(id, 16)
+            .is_ok_and(|id| self.numbers.contains(&(id % (1 << NUMBER_BITS))))
     }
 }
 
@@ -120,6 +145,27 @@ mod tests {
     fn feature_id(rule: &IdRule, body: &str) -> Result<String, String> {
         let (_, members) = measure(body.as_bytes(), &MeasureOptions::default()).unwrap();
         rule.feature_id(body.as_bytes(), &members, 7)
+    }
+
+    #[test]
+    fn a_generated_event_id_tells_its_time_and_its_source_and_no_other_id_does() {
+        use geoclaim_common::order::generated_at;
+
+        let mut ids = EventIds::default();
+        let before = SystemClock.now();
+        let id = ids.take();
+        let after = SystemClock.now();
+        assert!((before..=after).contains(&generated_at(&id, after).unwrap()));
+        assert!(ids.has_made(&id) && !ids.has_made(&EventIds::default().take()));
+        let timed = uuid::Uuid::now_v7().simple().to_string();
+        for other in [
+            "17",
+            "9f1c2a7be0d34c1a8b5e6f708192a3b4",
+            &timed,
+            &"é".repeat(16),
+        ] {
+            assert_eq!(generated_at(other, after), None, "{other}");
+        }
     }
 
     #[test]

@@ -33,6 +33,7 @@ pub mod audit;
 pub mod foreign;
 pub mod history;
 pub mod identity;
+mod metadata;
 #[cfg(feature = "parquet")]
 pub mod parquet;
 mod path_columns;
@@ -48,6 +49,7 @@ mod wkb;
 
 pub use history::RunHistory;
 pub use identity::IdRule;
+pub use metadata::{EventMetadata, EventProperties};
 pub use publish::{
     EventOrder, Problem, ProblemKind, PublishCounters, PublishReport, PublishSettings, Publisher,
     PublisherBuilder, Source,

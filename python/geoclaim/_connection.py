@@ -2,16 +2,19 @@
 
 from __future__ import annotations
 
+import datetime
 import json
 import numbers
 import os
 import threading
+import uuid
 from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING, Any, Literal, TypeVar, Union
 
 from . import _display, _jobs, _native
 from ._changes import Changes
 from ._errors import ConfigurationError, Error, IncompleteError, InputError
+from ._events import metadata_of
 from ._features import Features, Rows
 from ._inputs import Area, Data, FilePath, area_of, data_of, is_database, path_of
 from ._json import is_of
@@ -472,6 +475,9 @@ class Connection:
         text_columns: Iterable[str] = (),
         accept_row_security: bool = False,
         order: Literal["input", "feature"] = "input",
+        event_id_property: str | None = None,
+        version_property: str | None = None,
+        time_property: str | None = None,
     ) -> Published:
         """Publishes features. With a local topic or `delete_missing`, only changes are sent.
 
@@ -497,6 +503,9 @@ class Connection:
             text_columns: Columns of a CSV file that stay text although they look like numbers.
             accept_row_security: Take the rows that row-level security shows to the role as the whole table.
             order: Order of the events. With `"feature"`, an event does not wait for the uploads of other features.
+            event_id_property: Column or property with the id of each event. A retry with the same id changes nothing.
+            version_property: Column or property with the version of each feature, an integer that grows with each change.
+            time_property: Column or property with the time of each event: a time with a zone, or milliseconds since 1970.
 
         Raises:
             InputError: If a row cannot be published, or missing features may not be deleted.
@@ -516,15 +525,32 @@ class Connection:
                 columns, drop_columns, input_layer, sql, geometry_columns, input_encoding, decimal_mark, text_columns
             ),
         }
-        return self._run(self._topic.publish(source, arguments, order), Published)
+        names = {"event_id": event_id_property, "version": version_property, "time": time_property}
+        events = {key: None if name is None else str(name) for key, name in names.items()}
+        return self._run(self._topic.publish(source, arguments, order, events), Published)
 
-    def delete(self, ids: str | int | Iterable[str | int]) -> Published:
-        """Deletes the features with these ids. Consumers remove them from their copies."""
+    def delete(
+        self,
+        ids: str | int | Iterable[str | int],
+        *,
+        event_id: str | int | uuid.UUID | None = None,
+        version: int | None = None,
+        occurred_at: datetime.datetime | None = None,
+    ) -> Published:
+        """Deletes the features with these ids. Consumers remove them from their copies.
+
+        Args:
+            ids: One id, or several.
+            event_id: Event id of each deletion. A retry with the same id changes nothing.
+            version: Version of each deletion, above that of its feature. No event up to this version brings the feature back.
+            occurred_at: Time of each deletion, with a zone. Default: now.
+        """
+        event = metadata_of(event_id, version, occurred_at)
         # These would iterate over their keys, columns or bytes.
         if isinstance(ids, (Mapping, bytes, bytearray)) or hasattr(ids, "columns"):
             raise InputError(f"cannot delete features: a {type(ids).__name__} is no list of ids; give the ids alone")
         several = ids if isinstance(ids, Iterable) and not isinstance(ids, str) else [ids]
-        return self._run(self._topic.delete([_id_of(*each) for each in enumerate(several)]), Published)
+        return self._run(self._topic.delete([_id_of(*each) for each in enumerate(several)], event), Published)
 
     def read(
         self,

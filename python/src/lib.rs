@@ -5,6 +5,7 @@
 
 mod changes;
 mod error;
+mod events;
 mod fork;
 mod frame;
 mod job;

@@ -18,6 +18,7 @@ use tempfile::NamedTempFile;
 
 use crate::{
     error::{bad_row, exception, guarded, with_arguments},
+    events::EventArguments,
     frame,
     job::{JobControl, JobOutcome, PythonJob, outcome},
 };
@@ -178,6 +179,7 @@ pub(crate) fn start(
     data: &Bound<'_, PyAny>,
     arguments: PublishArguments,
     order: &str,
+    events: EventArguments,
 ) -> PyResult<PythonJob> {
     let order = order_of(order).map_err(exception)?;
     let input = PythonInput::of(data)?;
@@ -203,6 +205,7 @@ pub(crate) fn start(
             .settings(settings(spool))
             .order(order);
         job = arguments.id.into_iter().fold(job, PublishJob::id_property);
+        job = events.apply_to(job);
         job = limit.into_iter().fold(job, PublishJob::max_delete);
         job = arguments
             .partitions

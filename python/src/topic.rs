@@ -12,6 +12,7 @@ use pyo3::prelude::*;
 use crate::{
     changes::PythonChanges,
     error::{exception, with_arguments},
+    events::{DeleteArguments, EventArguments},
     job::{JobControl, JobOutcome, PythonJob, outcome},
     publish::{self, PublishArguments},
     release::{self, DiffArguments, PullArguments, ReleaseArguments},
@@ -287,6 +288,7 @@ impl PythonTopic {
         data: &Bound<'_, PyAny>,
         arguments: PublishArguments,
         order: &str,
+        events: EventArguments,
     ) -> PyResult<PythonJob> {
         publish::start(
             self.connection()?,
@@ -294,6 +296,7 @@ impl PythonTopic {
             data,
             arguments,
             order,
+            events,
         )
     }
 
@@ -378,8 +381,8 @@ impl PythonTopic {
         })
     }
 
-    fn delete(&self, ids: Vec<String>) -> PyResult<PythonJob> {
-        let job = self.connection()?.delete(ids);
+    fn delete(&self, ids: Vec<String>, event: DeleteArguments) -> PyResult<PythonJob> {
+        let job = self.connection()?.delete_with(ids, event.into());
         let job = job.settings(publish::settings(self.spool.clone()));
         PythonJob::start(async move |control| publish::run(job, false, control).await)
     }

@@ -10,17 +10,18 @@ use geoclaim_common::{
     stream::{EnvelopeWriter as _, OutgoingRecord},
 };
 use geoclaim_producer::{
-    PublishReport,
+    EventMetadata, PublishReport,
     history::{read_feature_list, write_feature_list},
-    identity::new_run,
+    identity::EventIds,
 };
 
 use super::{
     DeleteLimit,
     changes::ChangeGate,
+    late_deletions::remove_late,
     plain::{self, SentFeatures},
 };
-use crate::{Connection, Notice, notice::NoticeList};
+use crate::{Connection, Notice, StateProgress, notice::NoticeList, state::CurrentState};
 
 /// Approximate number of deletions that are in memory at the same time.
 const BATCH: usize = 20_000;
@@ -36,7 +37,10 @@ pub(super) struct Deletions {
     pub(super) writer: Arc<SentFeatures>,
     pub(super) form: EnvelopeForm,
     /// Ids that the caller has named.
-    pub(super) named: BTreeSet<String>,
+    pub(super) named: Vec<(String, EventMetadata)>,
+    /// `None` if the job treats the topic as plain.
+    pub(super) state: Option<CurrentState>,
+    pub(super) progress: StateProgress,
     pub(super) is_dry_run: bool,
     pub(super) limit: Option<DeleteLimit>,
     pub(super) notices: NoticeList,
@@ -53,15 +57,18 @@ impl Deletions {
         count: impl Fn(u64),
     ) -> Result<(), Fault> {
         let sent = self.writer.take_ids();
-        let named = Vec::from_iter(self.named.iter().cloned());
+        let whole = gate.filter(|gate| gate.mode.is_whole);
+        let deletions = self.named_deletions(whole.is_some()).await;
+        let named = Vec::from_iter(deletions.iter().map(|it| it.feature_id.clone()));
         if !self.is_dry_run {
             plain::forget(&self.store, &named).await?;
         }
         // First, so that the features are not also missing.
-        self.delete(named, &count).await?;
-        if let Some(gate) = gate.filter(|gate| gate.mode.is_whole) {
+        self.send(deletions.into_iter(), &count).await?;
+        let named = BTreeSet::from_iter(named);
+        if let Some(gate) = whole {
             check_whole(report, missing_pages)?;
-            return self.delete_missing(gate, count).await;
+            return self.delete_missing(gate, named, count).await;
         }
         let Some(sent) = sent else {
             if let Some(cause) = missing_pages {
@@ -73,14 +80,37 @@ impl Deletions {
         let check = |missing, existing| self.check_limit(missing, existing);
         let delete = |ids| self.delete(ids, count);
         let (connection, store) = (&self.connection, &self.store);
-        plain::delete_missing(connection, store, &sent, &self.named, check, delete).await
+        plain::delete_missing(connection, store, &sent, &named, check, delete).await
+    }
+
+    /// Returns the envelopes of the deletions that the caller has named.
+    async fn named_deletions(&self, is_whole: bool) -> Vec<Envelope> {
+        let mut event_ids = EventIds::default();
+        let named = self.named.iter().cloned();
+        let mut deletions = Vec::from_iter(
+            named.map(|(id, metadata)| metadata.apply_to(deletion(id, &mut event_ids))),
+        );
+        // The job of a whole dataset must also know of a retry, because it confirms the state at its end.
+        let may_be_late =
+            |it: &Envelope| it.version.is_some() || (is_whole && !event_ids.has_made(&it.event_id));
+        if let Some(state) = &self.state
+            && deletions.iter().any(may_be_late)
+        {
+            remove_late(&mut deletions, state, &self.progress, &self.notices).await;
+        }
+        deletions
     }
 
     /// Deletes the features of the state that the input has not had.
-    async fn delete_missing(&self, gate: &ChangeGate, count: impl Fn(u64)) -> Result<(), Fault> {
+    async fn delete_missing(
+        &self,
+        gate: &ChangeGate,
+        named: BTreeSet<String>,
+        count: impl Fn(u64),
+    ) -> Result<(), Fault> {
         // From before the topic kept a state. The list is emptied below.
         let listed = read_feature_list(&self.store, self.connection.topic_name()).await?;
-        let (named, has_list) = (self.named.clone(), !listed.is_empty());
+        let has_list = !listed.is_empty();
         let counted = gate.with_known(move |known, _| {
             listed.iter().try_for_each(|id| known.assume(id))?;
             named
@@ -125,19 +155,27 @@ impl Deletions {
 
     /// Publishes the deletion of features.
     async fn delete(&self, ids: Vec<String>, count: impl Fn(u64)) -> Result<(), Fault> {
-        if ids.is_empty() || self.is_dry_run {
-            count(ids.len() as u64);
+        let mut event_ids = EventIds::default();
+        let deletions = ids.into_iter().map(move |id| deletion(id, &mut event_ids));
+        self.send(deletions, count).await
+    }
+
+    /// Sends the envelopes of deletions, and waits for their deliveries.
+    async fn send(
+        &self,
+        deletions: impl ExactSizeIterator<Item = Envelope>,
+        count: impl Fn(u64),
+    ) -> Result<(), Fault> {
+        let total = deletions.len();
+        if total == 0 || self.is_dry_run {
+            count(total as u64);
             return Ok(());
         }
         let writer = &self.writer;
-        let mut pending_writes = Vec::with_capacity(ids.len());
-        for id in &ids {
-            let envelope = Envelope {
-                occurred_at: Some(SystemClock.now()),
-                ..Envelope::deleted(id, new_run())
-            };
+        let mut pending_writes = Vec::with_capacity(total);
+        for envelope in deletions {
             let record = OutgoingRecord {
-                key: Some(id.clone().into()),
+                key: Some(envelope.feature_id.clone().into()),
                 value: Some(envelope.encode_as(self.form).into()),
                 headers: Vec::new(),
             };
@@ -147,8 +185,16 @@ impl Deletions {
             pending.acknowledged().await?;
         }
         writer.flush(DELIVERY).await?;
-        count(ids.len() as u64);
+        count(total as u64);
         Ok(())
+    }
+}
+
+/// Returns the envelope that deletes a feature now.
+fn deletion(id: String, event_ids: &mut EventIds) -> Envelope {
+    Envelope {
+        occurred_at: Some(SystemClock.now()),
+        ..Envelope::deleted(id, event_ids.take())
     }
 }
 

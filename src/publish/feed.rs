@@ -6,7 +6,7 @@ use serde::Serialize;
 use tokio::sync::{mpsc, oneshot};
 
 use super::{JobInput, PublishJob};
-use crate::{Connection, NewFeature, typed::id_of};
+use crate::{Connection, EventMetadata, NewFeature, typed::id_of};
 
 /// Number of events that can wait for the publisher.
 const QUEUED_EVENTS: usize = 1_024;
@@ -63,7 +63,23 @@ impl FeedSender {
     /// [`FaultKind::Fenced`] if the job has ended or was stopped. If that happens during the call, the event
     /// may still be published.
     pub async fn send(&self, feature: NewFeature) -> Result<FeedReceipt, Fault> {
-        self.queue(FeedContent::Body(feature.into_body())).await
+        self.send_with(feature, EventMetadata::new()).await
+    }
+
+    /// Does the same as [`send`](Self::send), with the source's own event id, version or time. A retry
+    /// with the same event id changes nothing, also from another process.
+    ///
+    /// The metadata takes precedence over the properties that the job names.
+    ///
+    /// # Errors
+    /// The error of [`send`](Self::send), and [`FaultKind::Malformed`] for invalid metadata.
+    pub async fn send_with(
+        &self,
+        feature: NewFeature,
+        metadata: EventMetadata,
+    ) -> Result<FeedReceipt, Fault> {
+        self.queue(FeedContent::Body(feature.into_body()), metadata)
+            .await
     }
 
     /// Deletes a feature, after the events that were sent before. The id is a text or a number.
@@ -71,8 +87,21 @@ impl FeedSender {
     /// # Errors
     /// The error of [`send`](Self::send), and [`FaultKind::Malformed`] for an invalid id.
     pub async fn delete(&self, id: impl Serialize) -> Result<FeedReceipt, Fault> {
+        self.delete_with(id, EventMetadata::new()).await
+    }
+
+    /// Does the same as [`delete`](Self::delete), with the source's own event id, version or time. A
+    /// version must be above that of the feature, or the deletion has no effect.
+    ///
+    /// # Errors
+    /// The errors of [`delete`](Self::delete), and [`FaultKind::Malformed`] for invalid metadata.
+    pub async fn delete_with(
+        &self,
+        id: impl Serialize,
+        metadata: EventMetadata,
+    ) -> Result<FeedReceipt, Fault> {
         let (id, _) = id_of(id)?;
-        self.queue(FeedContent::Deletion(id)).await
+        self.queue(FeedContent::Deletion(id), metadata).await
     }
 
     /// Completes when the job accepts no more events.
@@ -80,7 +109,12 @@ impl FeedSender {
         self.events.closed().await;
     }
 
-    async fn queue(&self, content: FeedContent) -> Result<FeedReceipt, Fault> {
+    async fn queue(
+        &self,
+        content: FeedContent,
+        metadata: EventMetadata,
+    ) -> Result<FeedReceipt, Fault> {
+        metadata.validate()?;
         let room = tokio::select! {
             room = self.room.take(content.length()) => room,
             () = self.closed() => return Err(ended("send")),
@@ -88,6 +122,7 @@ impl FeedSender {
         let (answer, receipt) = oneshot::channel();
         let sent = self.events.send(FeedEvent {
             content,
+            metadata,
             room,
             answer,
         });

@@ -3,6 +3,7 @@
 mod changes;
 mod deletions;
 mod feed;
+mod late_deletions;
 mod limit;
 mod open;
 mod plain;
@@ -15,7 +16,8 @@ use std::{fmt, sync::Arc};
 
 use geoclaim_common::Fault;
 use geoclaim_producer::{
-    EventOrder, IdRule, Problem, PublishSettings, Source, publish::feed::FeedEvent,
+    EventMetadata, EventOrder, EventProperties, IdRule, Problem, PublishSettings, Source,
+    publish::feed::FeedEvent,
 };
 use parking_lot::Mutex;
 
@@ -79,9 +81,11 @@ pub struct PublishJob {
     order: EventOrder,
     run: Option<String>,
     id_rule: Option<IdRule>,
+    version_property: Option<String>,
+    event_properties: EventProperties,
     compression: Option<Compression>,
     new_partitions: Option<usize>,
-    deleted: Vec<String>,
+    deleted: Vec<(String, EventMetadata)>,
     deletes_missing: bool,
     accepts_row_security: bool,
     delete_limit: Option<DeleteLimit>,
@@ -109,6 +113,16 @@ impl Connection {
     pub fn delete(&self, ids: impl IntoIterator<Item = impl Into<String>>) -> PublishJob {
         PublishJob::new(self, JobInput::Nothing).delete(ids)
     }
+
+    /// Does the same, and gives each deletion this event id, version or time. See
+    /// [`PublishJob::delete_with`].
+    pub fn delete_with(
+        &self,
+        ids: impl IntoIterator<Item = impl Into<String>>,
+        metadata: EventMetadata,
+    ) -> PublishJob {
+        PublishJob::new(self, JobInput::Nothing).delete_with(ids, metadata)
+    }
 }
 
 impl PublishJob {
@@ -120,6 +134,8 @@ impl PublishJob {
             order: EventOrder::default(),
             run: None,
             id_rule: None,
+            version_property: None,
+            event_properties: EventProperties::default(),
             compression: None,
             new_partitions: None,
             deleted: Vec::new(),
@@ -157,6 +173,27 @@ impl PublishJob {
         self
     }
 
+    /// Takes the id of each event from a property, a string or a number. An event that comes again with
+    /// the same id for the same feature changes nothing. Default: the job makes the ids.
+    pub fn event_id_property(mut self, name: impl Into<String>) -> Self {
+        self.event_properties.id = Some(name.into());
+        self
+    }
+
+    /// Takes the version of each feature from a property, an integer that grows with each change.
+    /// Default: no versions.
+    pub fn version_property(mut self, name: impl Into<String>) -> Self {
+        self.version_property = Some(name.into());
+        self
+    }
+
+    /// Takes the time of each event from a property: RFC 3339 with an offset, or milliseconds since 1970.
+    /// Default: the time of publishing.
+    pub fn time_property(mut self, name: impl Into<String>) -> Self {
+        self.event_properties.time = Some(name.into());
+        self
+    }
+
     /// Creates the Kafka topic with this number of partitions if it does not exist. A local topic
     /// is always created. A new topic keeps a state, unless the bucket has a lifecycle rule.
     pub fn create_topic(mut self, partitions: usize) -> Self {
@@ -165,8 +202,19 @@ impl PublishJob {
     }
 
     /// Deletes the features with these ids, after the sources are published.
-    pub fn delete(mut self, ids: impl IntoIterator<Item = impl Into<String>>) -> Self {
-        self.deleted.extend(ids.into_iter().map(Into::into));
+    pub fn delete(self, ids: impl IntoIterator<Item = impl Into<String>>) -> Self {
+        self.delete_with(ids, EventMetadata::new())
+    }
+
+    /// Does the same, and gives each deletion this event id, version or time. If the version is not above
+    /// that of a feature, the feature stays, and the job gives a notice.
+    pub fn delete_with(
+        mut self,
+        ids: impl IntoIterator<Item = impl Into<String>>,
+        metadata: EventMetadata,
+    ) -> Self {
+        let ids = ids.into_iter().map(Into::into);
+        self.deleted.extend(ids.zip(std::iter::repeat(metadata)));
         self
     }
 
@@ -219,7 +267,7 @@ impl PublishJob {
     }
 
     /// Sets limits, timing and how features are read. The other methods take precedence over the
-    /// fields `run`, `id_rule` and `zstd_level`. Default: [`PublishSettings::default`].
+    /// fields `run`, `id_rule`, `version_property` and `zstd_level`. Default: [`PublishSettings::default`].
     pub fn settings(mut self, settings: PublishSettings) -> Self {
         self.settings = settings;
         self

@@ -75,6 +75,7 @@ impl PublishJob {
         let mode = GateMode {
             compares: is_again || self.is_dry_run,
             is_whole: self.deletes_missing,
+            keeps_ids: self.event_properties.id.is_some(),
             resends: self.resends,
             is_dry_run: self.is_dry_run,
         };
@@ -103,12 +104,17 @@ impl PublishJob {
             _ => RunHistory::new(&settings.run),
         };
         settings.run = run.unwrap_or(settings.run);
+        let mut named = self.deleted;
+        named.sort_by(|a, b| a.0.cmp(&b.0));
+        named.dedup();
         let deletions = Deletions {
             connection: connection.clone(),
             store: Arc::clone(&store),
             writer: SentFeatures::new(writer, self.deletes_missing && !uses_state),
             form: settings.form,
-            named: self.deleted.into_iter().collect(),
+            named,
+            state: state.clone().filter(|_| uses_state),
+            progress: progress.clone(),
             is_dry_run: self.is_dry_run,
             limit: self.delete_limit,
             notices,
@@ -116,6 +122,7 @@ impl PublishJob {
         let publisher = Publisher::builder(store, Arc::clone(&deletions.writer))
             .settings(settings)
             .order(self.order)
+            .event_properties(self.event_properties)
             .history(history)
             .without_registration();
         let publisher = match &gate {
@@ -210,7 +217,10 @@ impl PublishJob {
     /// Checks that the settings fit together, before any request.
     fn check(&self) -> Result<(), Fault> {
         self.connection.place().validate()?;
-        for id in &self.deleted {
+        for (id, metadata) in &self.deleted {
+            metadata
+                .validate()
+                .map_err(|fault| Fault::configuration(fault.detail))?;
             check_id(
                 "the id of a feature to delete",
                 id,
@@ -248,6 +258,7 @@ impl PublishJob {
         // Two jobs with a copy of the same settings are two runs.
         settings.run = self.named_run().unwrap_or_else(new_run);
         settings.id_rule = self.id_rule.clone().unwrap_or(settings.id_rule);
+        settings.version_property = self.version_property.clone().or(settings.version_property);
         let of_settings = settings.zstd_level.map(Compression::Zstd);
         settings.zstd_level = match self.compression.or(of_settings).unwrap_or_default() {
             Compression::Auto => self.connection.has_remote_store()?.then_some(LEVEL),

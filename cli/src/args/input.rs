@@ -39,7 +39,7 @@ pub(crate) struct InputArgs {
     /// Query whose rows are read from a database, instead of a table
     #[arg(long, value_name = "QUERY")]
     sql: Option<String>,
-    /// Keep only these properties, and those of --id-property and --version-property
+    /// Keep only these properties, and those with the ids, the version and the event time
     #[arg(long, value_name = "NAME,...", value_delimiter = ',')]
     columns: Vec<String>,
     /// Leave out these properties

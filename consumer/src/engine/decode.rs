@@ -7,7 +7,7 @@ use geoclaim_common::{
     clock::Stopwatch,
     envelope::{Content, check_id},
     limits,
-    order::may_be_known,
+    order::{generated_at, may_be_known},
     stream::{IncomingRecord, LogPosition, OutgoingRecord},
     telemetry::trace,
 };
@@ -85,7 +85,6 @@ impl EngineContext {
             timestamp: self.rows.map_or(latest, |_| *timestamp),
             ..here
         });
-        let mut occurred_at = None;
         let is_loaded = |marks: &Arc<Bookmarks>| marks.is_replay && marks.begin_after(&here);
         let step = match (&record.value, defect) {
             // Fencing: the new owner of the partition processes this record.
@@ -100,7 +99,6 @@ impl EngineContext {
             (_, Some(defect)) => Err(defect.fault.clone()),
             (Some(value), None) => match Envelope::decode_shared(value) {
                 Ok(envelope) => {
-                    occurred_at = envelope.occurred_at;
                     trace::identify(ticket.span(), &envelope);
                     match original.is_some() && self.is_overtaken(&envelope, &position) {
                         true => Ok(RecordStep::End(Outcome::Stale)),
@@ -115,10 +113,8 @@ impl EngineContext {
                 change.map(RecordStep::Tell)
             }
         };
-        // The retry window of a missing body starts here.
-        let since = timestamp
-            .or(occurred_at)
-            .unwrap_or_else(|| self.clock.now());
+        // The retry window of a missing body starts here. The event time says nothing about the upload.
+        let since = timestamp.unwrap_or_else(|| self.clock.now());
         ParsedRecord {
             in_flight,
             since,
@@ -180,10 +176,7 @@ impl EngineContext {
             None if envelope.vertex_count == Some(0) => AreaMatch::None,
             None => AreaMatch::Selected,
         };
-        if self.features.take_newcomer(&envelope.feature_id)
-            && envelope.content != Content::Deleted
-            && may_be_known(envelope.version, envelope.occurred_at, self.knows_since)
-        {
+        if self.is_unproven(&envelope, &position, reach) {
             add(&self.counters.unproven, 1);
         }
         match (envelope.content.clone(), reach) {
@@ -239,6 +232,27 @@ impl EngineContext {
                     BodyBytes::Inline(inline.bytes),
                 ))
             }
+        }
+    }
+
+    /// Returns whether the state may ignore an event that the sink would apply, because the sink has not
+    /// seen the whole history of its feature.
+    fn is_unproven(&self, envelope: &Envelope, position: &LogPosition, reach: AreaMatch) -> bool {
+        let created_at = position
+            .timestamp
+            .and_then(|time| generated_at(&envelope.event_id, time));
+        if self.features.take_newcomer(&envelope.feature_id) {
+            return envelope.content != Content::Deleted
+                && may_be_known(envelope.version, created_at, self.knows_since);
+        }
+        // An event that its source has named can be a retry at any time.
+        let may_be_retry = created_at.is_none() && self.rows.is_none();
+        match reach {
+            // The sink may know the feature only by an event after its load, such as a deletion.
+            AreaMatch::Selected => may_be_retry && self.knows_since.is_some(),
+            // The first attempt may have been discarded, and forgotten since.
+            AreaMatch::None => may_be_retry,
+            AreaMatch::Unselected => false,
         }
     }
 

@@ -7,7 +7,7 @@ use geoclaim_common::{
 };
 
 use super::{EventGate, EventOrder, Problem, PublishCounters, PublishSettings, Publisher};
-use crate::history::RunHistory;
+use crate::{history::RunHistory, metadata::EventProperties};
 
 /// Builder for a [`Publisher`]. Made by [`Publisher::builder`].
 #[must_use = "a builder does nothing until `build` is called"]
@@ -16,6 +16,7 @@ pub struct PublisherBuilder {
     writer: Arc<dyn EnvelopeWriter>,
     settings: PublishSettings,
     order: EventOrder,
+    event_properties: EventProperties,
     history: Option<RunHistory>,
     gate: Option<Arc<dyn EventGate>>,
     registers_topic: bool,
@@ -31,6 +32,7 @@ impl PublisherBuilder {
             writer,
             settings: PublishSettings::default(),
             order: EventOrder::default(),
+            event_properties: EventProperties::default(),
             history: None,
             gate: None,
             registers_topic: true,
@@ -51,6 +53,13 @@ impl PublisherBuilder {
     /// [`EventOrder::Input`].
     pub fn order(mut self, order: EventOrder) -> Self {
         self.order = order;
+        self
+    }
+
+    /// Takes the id and the time of each event from properties. A gate must then keep the ids.
+    #[doc(hidden)]
+    pub fn event_properties(mut self, properties: EventProperties) -> Self {
+        self.event_properties = properties;
         self
     }
 
@@ -108,6 +117,7 @@ impl PublisherBuilder {
             gate: self.gate,
             settings,
             order: self.order,
+            event_properties: self.event_properties,
             listed_as: name.map(|name| listed_name(name, topic.cluster.as_deref())),
             topic: topic.name,
             store: self.store,
@@ -119,6 +129,8 @@ impl PublisherBuilder {
             notes: Default::default(),
             #[cfg(feature = "kafka")]
             id_prefix: Arc::default(),
+            #[cfg(feature = "kafka")]
+            unnamed_deletion: Arc::new(std::sync::Once::new()),
         })
     }
 }

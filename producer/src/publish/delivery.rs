@@ -7,7 +7,7 @@ use futures_util::{
     FutureExt as _, Stream, StreamExt, future::BoxFuture, stream::FuturesUnordered,
 };
 use geoclaim_common::{
-    Body, Fault, FaultKind, Setting,
+    Body, Envelope, Fault, FaultKind, Setting,
     clock::Stopwatch,
     limits,
     telemetry::{metrics, trace},
@@ -185,6 +185,7 @@ impl<'a> PublishRun<'a> {
             source,
             place,
             mut envelope,
+            is_named,
             text,
             mut stored,
             share,
@@ -200,7 +201,7 @@ impl<'a> PublishRun<'a> {
                 reply,
             );
         }
-        if let Some(reply) = &mut reply {
+        if let Some(reply) = reply.as_mut().filter(|_| !is_named) {
             envelope.event_id = std::mem::take(&mut reply.event_id);
         }
         let decided = match &publisher.gate {
@@ -208,7 +209,7 @@ impl<'a> PublishRun<'a> {
             None => Ok(GateDecision {
                 is_sent: true,
                 // An event of a feed has its id, and a history would grow without end.
-                is_repeated: reply.is_none() && self.history.identify(&mut envelope),
+                is_repeated: reply.is_none() && self.identify(&mut envelope, is_named),
             }),
         };
         let decision = match decided {
@@ -276,6 +277,17 @@ impl<'a> PublishRun<'a> {
         } else {
             Box::pin(delivery.map(Some))
         });
+    }
+
+    /// Adds an event to the history, which sets its id unless it is named. Returns whether its feature
+    /// has occurred before.
+    fn identify(&mut self, envelope: &mut Envelope, is_named: bool) -> bool {
+        let own_id = std::mem::take(&mut envelope.event_id);
+        let is_repeated = self.history.identify(envelope);
+        if is_named {
+            envelope.event_id = own_id;
+        }
+        is_repeated
     }
 
     /// Checks a body again until the check is valid for the whole delivery.

@@ -14,6 +14,8 @@ pub(super) struct PreparedEvent {
     pub(super) source: Arc<str>,
     pub(super) place: SourceLocation,
     pub(super) envelope: Envelope,
+    /// Whether the source has given the event its id.
+    pub(super) is_named: bool,
     /// Text of a body that is not inline, also if it is not stored.
     pub(super) text: Option<Bytes>,
     /// Stored body, kept until the record is acknowledged. `None` for an inline body.

@@ -30,6 +30,7 @@ use super::{
 use crate::{
     history::forget_deleted,
     identity::EventIds,
+    metadata::EventMetadata,
     put::Putter,
     read::{CrsRule, InputBody, RawBody, ReadProblem, SourceLocation, degrees},
 };
@@ -51,6 +52,8 @@ pub enum FeedContent {
 pub struct FeedEvent {
     /// What it says.
     pub content: FeedContent,
+    /// Its id, version and time, which must be valid.
+    pub metadata: EventMetadata,
     /// Its room in the queue.
     pub room: Reservation,
     /// Gets the result. It is dropped if the run ends without one.
@@ -71,6 +74,7 @@ pub struct FeedInput {
 /// Event that has left the queue.
 struct AdmittedEvent {
     content: FeedContent,
+    metadata: EventMetadata,
     place: SourceLocation,
     share: Reservation,
     reply: FeedReply,
@@ -92,13 +96,14 @@ impl FeedInput {
         let identify = move |event: AdmittedEvent| {
             let AdmittedEvent {
                 content,
+                metadata,
                 place,
                 share,
                 reply,
             } = event;
             let identifying = match content {
                 FeedContent::Body(bytes) => {
-                    let item = publisher.body_of_feed(RawBody { bytes, place });
+                    let item = publisher.body_of_feed(RawBody { bytes, place }, metadata);
                     let begun = publisher.begin(InputItem {
                         source: SOURCE.into(),
                         item: item.map(|body| (body, share)),
@@ -106,7 +111,8 @@ impl FeedInput {
                     publisher.identify(begun, &putter)
                 }
                 FeedContent::Deletion(id) => {
-                    Either::Left(ready(publisher.deletion(id, place, share, has_histories)))
+                    let event = publisher.deletion(id, metadata, place, share, has_histories);
+                    Either::Left(ready(event))
                 }
             };
             identifying.map(move |event| (event, Some(reply)))
@@ -164,6 +170,7 @@ impl FeedInput {
                 drop(event.room);
                 AdmittedEvent {
                     content: event.content,
+                    metadata: event.metadata,
                     place: SourceLocation::in_table(number, false),
                     share,
                     reply,
@@ -196,7 +203,11 @@ impl FeedContent {
 
 impl Publisher {
     /// Checks what a reader checks for other input.
-    fn body_of_feed(&self, raw: RawBody) -> Result<InputBody, ReadProblem> {
+    fn body_of_feed(
+        &self,
+        raw: RawBody,
+        metadata: EventMetadata,
+    ) -> Result<InputBody, ReadProblem> {
         let (length, most) = (raw.bytes.len() as u64, self.settings.body_bytes);
         if length > most {
             let problem =
@@ -215,12 +226,15 @@ impl Publisher {
                 &self.notes,
             )?;
         }
-        Ok(InputBody::new(raw, crs, CrsRule::of(crs)))
+        let mut body = InputBody::new(raw, crs, CrsRule::of(crs));
+        body.metadata = Some(Box::new(metadata));
+        Ok(body)
     }
 
     fn deletion(
         self: &Arc<Self>,
         id: String,
+        metadata: EventMetadata,
         place: SourceLocation,
         share: Reservation,
         has_histories: bool,
@@ -228,10 +242,11 @@ impl Publisher {
         let event = Box::new(PreparedEvent {
             source: SOURCE.into(),
             place,
-            envelope: Envelope {
+            is_named: metadata.id.is_some(),
+            envelope: metadata.apply_to(Envelope {
                 occurred_at: Some(self.clock.now()),
                 ..Envelope::deleted(&id, "")
-            },
+            }),
             text: None,
             stored: None,
             share,

@@ -13,6 +13,7 @@ use super::{
     Publisher,
     event::{PreparedEvent, UnpublishedEvent},
     input::{BATCH, InputItem},
+    origin::EventOrigin,
     prepare::prepare_with_facts,
     report::add,
 };
@@ -91,10 +92,15 @@ impl Publisher {
 
     fn measure(&self, source: Arc<str>, mut body: InputBody, share: Reservation) -> MeasuredEvent {
         let span = trace::publish(&source);
-        let now = self.clock.now();
+        let given = body.metadata.take();
+        let origin = EventOrigin {
+            now: self.clock.now(),
+            given: given.as_deref(),
+            properties: &self.event_properties,
+        };
         let measure = || {
             body.accept(&self.notes, |raw, crs| {
-                let (record, members, _) = prepare_with_facts(crs, raw, now, &self.settings)?;
+                let (record, members, _) = prepare_with_facts(crs, raw, origin, &self.settings)?;
                 super::other_members::note_other_members(&raw.bytes, &members, &self.notes);
                 Ok(record)
             })
@@ -116,6 +122,7 @@ impl Publisher {
             source,
             place: body.raw.place,
             envelope: record.envelope,
+            is_named: origin.is_named(),
             text: record.body.as_ref().map(|body| body.bytes().clone()),
             stored: None,
             share,

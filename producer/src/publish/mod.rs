@@ -22,6 +22,7 @@ mod lanes;
 mod measure;
 mod missing_ids;
 mod order;
+mod origin;
 mod other_members;
 mod prepare;
 mod receipts;
@@ -43,7 +44,10 @@ use geoclaim_common::{
     telemetry,
 };
 
-use crate::{history::RunHistory, identity::is_named, read::InputNotes, source::InputRun};
+use crate::{
+    history::RunHistory, identity::is_named, metadata::EventProperties, read::InputNotes,
+    source::InputRun,
+};
 use delivery::PublishRun;
 use input::read_all;
 use missing_ids::MissingIds;
@@ -77,6 +81,7 @@ enum RunInput {
 pub struct Publisher {
     settings: PublishSettings,
     order: EventOrder,
+    event_properties: EventProperties,
     /// Name of the topic, if the writer knows it.
     topic: Option<String>,
     /// Name under which the topic is registered in the store. `None` if it is not registered.
@@ -93,6 +98,9 @@ pub struct Publisher {
     /// Text before the id of each feature from a topic.
     #[cfg(feature = "kafka")]
     id_prefix: Arc<str>,
+    /// Warning that a topic has a deletion without an id among named events.
+    #[cfg(feature = "kafka")]
+    unnamed_deletion: Arc<std::sync::Once>,
 }
 
 impl Publisher {
@@ -153,7 +161,8 @@ impl Publisher {
         S: IntoIterator<Item = Source, IntoIter: Send + 'static>,
     {
         let (id_rule, version) = (&self.settings.id_rule, &self.settings.version_property);
-        let run = InputRun::new(id_rule.clone(), version.clone());
+        let mut run = InputRun::new(id_rule.clone(), version.clone());
+        run.event_properties = self.event_properties.clone();
         let input = RunInput::Sources(Box::new(
             sources.into_iter().map(move |it| it.in_run(run.clone())),
         ));

@@ -16,10 +16,10 @@ use geoclaim_common::{
 use geoclaim_geometry::{
     chunks::Chunks,
     extent::{Extent, measure, measure_in_chunks},
-    geojson::{BodyCrs, MemberRanges, member, scalar_text},
+    geojson::{BodyCrs, MemberRanges},
 };
 
-use super::PublishSettings;
+use super::{PublishSettings, origin::EventOrigin};
 use crate::read::{RawBody, ReadProblem};
 
 /// Record to publish, and the body to store before it.
@@ -43,7 +43,7 @@ impl PreparedRecord {
 /// Placeholder for the event id. It has the same length, so the size of the record is right.
 const PENDING_ID: &str = "00000000000000000000000000000000";
 
-/// More than the bytes of any inline record besides its body, even if each letter of the id is escaped.
+/// More than the bytes of any inline record besides its body, even if each letter of the ids is escaped.
 /// Most bodies are so small that their record need not be encoded to know that it fits.
 const INLINE_OVERHEAD_BYTES: usize = 32 * limits::FEATURE_ID_BYTES + 2 * limits::COVER_BYTES;
 
@@ -67,19 +67,19 @@ pub(super) fn prepare_in(
     occurred_at: Timestamp,
     settings: &PublishSettings,
 ) -> Result<PreparedRecord, ReadProblem> {
-    prepare_with_facts(crs, raw, occurred_at, settings).map(|(record, ..)| record)
+    prepare_with_facts(crs, raw, EventOrigin::at(occurred_at), settings).map(|(record, ..)| record)
 }
 
 /// Does the same. Also returns the members of the body, and whether it has heights.
 pub(super) fn prepare_with_facts(
     crs: BodyCrs,
     raw: &RawBody,
-    occurred_at: Timestamp,
+    origin: EventOrigin<'_>,
     settings: &PublishSettings,
 ) -> Result<(PreparedRecord, MemberRanges, bool), ReadProblem> {
     let finish = |hashed, extent: Extent, members: MemberRanges| {
         let has_z = extent.has_z;
-        let record = record(crs, raw, hashed, extent, &members, occurred_at, settings)?;
+        let record = record(crs, raw, hashed, extent, &members, origin, settings)?;
         Ok((record, members, has_z))
     };
     let mut options = settings.measure;
@@ -126,7 +126,8 @@ pub fn prepare_measured(
     settings: &PublishSettings,
 ) -> Result<PreparedRecord, ReadProblem> {
     let crs = settings.measure.scan.crs;
-    record(crs, raw, hashed, extent, members, occurred_at, settings)
+    let origin = EventOrigin::at(occurred_at);
+    record(crs, raw, hashed, extent, members, origin, settings)
 }
 
 fn record(
@@ -135,7 +136,7 @@ fn record(
     hashed: Option<HashedBody>,
     extent: Extent,
     members: &MemberRanges,
-    occurred_at: Timestamp,
+    origin: EventOrigin<'_>,
     settings: &PublishSettings,
 ) -> Result<PreparedRecord, ReadProblem> {
     let wrong = |problem: String| ReadProblem::new(raw.place, problem);
@@ -143,12 +144,14 @@ fn record(
         .id_rule
         .feature_id(&raw.bytes, members, raw.place.index)
         .map_err(wrong)?;
-    let version = version(&raw.bytes, members, settings).map_err(wrong)?;
-    let mut envelope = Envelope {
+    let metadata = origin
+        .metadata(&raw.bytes, members, settings)
+        .map_err(wrong)?;
+    let mut envelope = metadata.apply_to(Envelope {
         event_id: PENDING_ID.to_owned(),
         feature_id,
-        version,
-        occurred_at: Some(occurred_at),
+        version: None,
+        occurred_at: Some(origin.now),
         crs: crs_of(crs),
         bbox: extent.bbox,
         cells: extent.cells.clone(),
@@ -159,7 +162,7 @@ fn record(
             bytes: Bytes::new(),
         }),
         others: Default::default(),
-    };
+    });
     if let Some(bytes) =
         inlineable(&raw.bytes).filter(|bytes| bytes.len() < settings.inline_limit_bytes)
     {
@@ -265,27 +268,6 @@ pub(super) fn record_of(envelope: &Envelope, form: EnvelopeForm) -> OutgoingReco
 fn inlineable(bytes: &Bytes) -> Option<Bytes> {
     let text = bytes.trim_ascii();
     text.starts_with(b"{").then(|| bytes.slice_ref(text))
-}
-
-fn version(
-    body: &[u8],
-    members: &MemberRanges,
-    settings: &PublishSettings,
-) -> Result<Option<i64>, String> {
-    let Some(name) = &settings.version_property else {
-        return Ok(None);
-    };
-    let properties = members.properties.clone();
-    let value = properties.and_then(|properties| member(body, properties, name));
-    let Some(value) = value else {
-        return Err(format!(
-            "cannot use the property {name:?} as the version: the feature does not have it"
-        ));
-    };
-    let version = scalar_text(&body[value]).and_then(|text| text.parse().ok());
-    version.map(Some).ok_or_else(|| {
-        format!("cannot use the property {name:?} as the version: it is not an integer")
-    })
 }
 
 #[cfg(test)]

@@ -21,7 +21,7 @@ type ReceiptSender = oneshot::Sender<Result<(), Fault>>;
 /// Where the result of an event goes.
 pub(super) struct FeedReply {
     pub(super) answer: ReceiptSender,
-    /// Id that the event gets.
+    /// Id that the event gets, unless its sender has named it.
     pub(super) event_id: String,
     /// For a deletion, its counter.
     pub(super) deleted: Option<Arc<AtomicU64>>,

@@ -12,6 +12,7 @@ use super::{
     ColumnChoice, InputNotes, RawBody, ReadProblem,
     crs::{CrsRule, name_of},
 };
+use crate::metadata::EventMetadata;
 
 /// Body of a [`Source`](crate::Source), with its reference system.
 #[derive(Clone, Debug)]
@@ -23,6 +24,8 @@ pub struct InputBody {
     /// For a push, the WKB of a row of a table. The bytes have only what GeoJSON can hold of that.
     #[doc(hidden)]
     pub wkb: Option<Bytes>,
+    /// What the sender of a feed has said about the event.
+    pub(crate) metadata: Option<Box<EventMetadata>>,
     rule: CrsRule,
     choice: Option<Arc<ColumnChoice>>,
 }
@@ -34,6 +37,7 @@ impl InputBody {
             raw,
             crs,
             wkb: None,
+            metadata: None,
             rule,
             choice,
         }

@@ -21,14 +21,17 @@ pub(super) struct UnseenColumns {
 }
 
 impl ColumnChoice {
-    /// Returns the choice that also keeps the properties with the id and the version.
+    /// Returns the choice that also keeps the properties with the ids, the version and the time.
     pub(super) fn in_run(mut self, run: &InputRun) -> Result<Self, String> {
         let id = match &run.id_rule {
             IdRule::Property(name) => Some((name, "ids")),
             _ => None,
         };
         let version = run.version_property.as_ref().map(|name| (name, "versions"));
-        for (name, what) in id.into_iter().chain(version) {
+        let events = &run.event_properties;
+        let event_id = events.id.as_ref().map(|name| (name, "event ids"));
+        let time = events.time.as_ref().map(|name| (name, "event times"));
+        for (name, what) in [id, version, event_id, time].into_iter().flatten() {
             if self.dropped.contains(name) {
                 let problem = format!("the column {name:?} has the {what}; do not drop it");
                 return Err(Setting::DropColumns.after(problem));

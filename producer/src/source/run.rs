@@ -7,13 +7,14 @@ use std::{
 
 use parking_lot::{Mutex, MutexGuard};
 
-use crate::identity::IdRule;
+use crate::{identity::IdRule, metadata::EventProperties};
 
 /// Run that reads a source. Clones share what its sources have had.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct InputRun {
     pub(crate) id_rule: IdRule,
     pub(super) version_property: Option<String>,
+    pub(crate) event_properties: EventProperties,
     /// Whether a table that declares its types gives batches instead of lines.
     pub(crate) wants_batches: bool,
     /// Whether a table keeps its reference system, also if geoclaim cannot transform that.
@@ -73,6 +74,7 @@ impl InputRun {
         Self {
             id_rule,
             version_property,
+            event_properties: EventProperties::default(),
             wants_batches: false,
             takes_any_system: false,
             earlier: Arc::default(),

@@ -11,7 +11,8 @@ use std::{
 };
 
 use geoclaim_common::{
-    Digest, Envelope, Fault,
+    Clock as _, Digest, Envelope, Fault,
+    clock::SystemClock,
     envelope::Content,
     kafka::{KafkaSettings, facts_of_existing, read_everything},
     retention::{LogRetention, listed_name},
@@ -211,7 +212,8 @@ impl ReferenceLog for ArchiveLog {
         Ok(LogRetention {
             name: format!("archive {}", self.name),
             kept: Duration::ZERO,
-            earliest,
+            // A source can give its events a time in the future, although all clocks are right.
+            earliest: earliest.min(Some(SystemClock.now())),
         })
     }
 

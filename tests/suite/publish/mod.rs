@@ -5,6 +5,7 @@ pub(crate) mod countries;
 #[cfg(feature = "servers")]
 mod envelope_forms;
 mod large_bodies;
+mod named;
 #[cfg(feature = "servers")]
 mod nightly;
 mod order;

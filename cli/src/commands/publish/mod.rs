@@ -8,8 +8,8 @@ use std::process::ExitCode;
 use bytesize::ByteSize;
 use clap::Args;
 use geoclaim::{
-    Compression, DeleteLimit, EnvelopeForm, EventOrder, OpenPublish, PublishJob, PublishSettings,
-    Published,
+    Compression, DeleteLimit, EnvelopeForm, EventMetadata, EventOrder, OpenPublish, PublishJob,
+    PublishSettings, Published, Timestamp,
     common::{
         Encoding,
         encoding::{LEVEL, LEVELS},
@@ -79,6 +79,14 @@ struct EventArgs {
     /// Property with the version of a feature, an integer that grows with each change
     #[arg(long, value_name = "NAME")]
     version_property: Option<String>,
+    /// Property with the id of the event, a string or a number. A retry with the same id changes nothing
+    /// [default: a new id for each change]
+    #[arg(long, value_name = "NAME")]
+    event_id_property: Option<String>,
+    /// Property with the time of the event: RFC 3339 with an offset, or milliseconds since 1970 [default:
+    /// the time of publishing]
+    #[arg(long, value_name = "NAME")]
+    time_property: Option<String>,
     #[command(flatten)]
     inline_limit: InlineLimitArgs,
     /// Compression of stored bodies; LEVEL is 1 to 19. auto compresses in S3, GCS and Azure, but
@@ -108,6 +116,22 @@ struct DeletionArgs {
     /// Delete this feature. Can be repeated. Files are then optional
     #[arg(long, value_name = "ID")]
     delete: Vec<String>,
+    /// Version of each deletion of --delete, above that of its feature. No event up to this version brings
+    /// the feature back
+    #[arg(
+        long,
+        value_name = "N",
+        requires = "delete",
+        conflicts_with = "from",
+        allow_negative_numbers = true
+    )]
+    delete_version: Option<i64>,
+    /// Event id of each deletion of --delete. A retry with the same id changes nothing [default: a new id]
+    #[arg(long, value_name = "ID", requires = "delete", conflicts_with = "from")]
+    delete_event_id: Option<String>,
+    /// Time of each deletion of --delete, in RFC 3339 with an offset [default: the time of publishing]
+    #[arg(long, value_name = "TIME", requires = "delete", conflicts_with = "from", value_parser = parse_time)]
+    delete_time: Option<Timestamp>,
     /// Delete all features of the topic that the files do not have. Use it only if the files are
     /// all that you publish to it
     #[arg(long)]
@@ -128,6 +152,11 @@ pub(super) fn parse_box(text: &str) -> Result<Bbox, String> {
         }
         _ => Err("expected four numbers: WEST,SOUTH,EAST,NORTH".into()),
     }
+}
+
+fn parse_time(text: &str) -> Result<Timestamp, &'static str> {
+    Timestamp::parse_rfc3339(text)
+        .ok_or("expected a time with an offset, such as 2026-08-08T10:00:00Z")
 }
 
 pub(super) fn form(name: &str) -> Result<EnvelopeForm, &'static str> {
@@ -172,6 +201,14 @@ pub(crate) async fn run(args: PublishArgs) -> Result<ExitCode, Failure> {
         .when(args.events.dry_run, PublishJob::dry_run)
         .given(args.events.run.as_ref(), PublishJob::run)
         .given(
+            args.events.event_id_property.as_ref(),
+            PublishJob::event_id_property,
+        )
+        .given(
+            args.events.time_property.as_ref(),
+            PublishJob::time_property,
+        )
+        .given(
             args.create_topic.then_some(args.partitions),
             PublishJob::create_topic,
         )
@@ -184,6 +221,10 @@ pub(crate) async fn run(args: PublishArgs) -> Result<ExitCode, Failure> {
     if args.report.is_json() {
         output::failures::json_with(&published, failure.as_ref())?;
     } else {
+        if args.events.event_id_property.is_some() && !args.deletions.delete_missing {
+            // A list of events usually has several of one feature, which needs no warning.
+            published.report.repeated_id = None;
+        }
         report::print(&published, args.events.dry_run);
     }
     if job_status.has_read_input() && args.from.topic().is_none() {
@@ -195,6 +236,9 @@ pub(crate) async fn run(args: PublishArgs) -> Result<ExitCode, Failure> {
 fn job_of_files(args: &PublishArgs) -> Result<(PublishJob, Option<InputSize>), Failure> {
     let DeletionArgs {
         delete,
+        delete_version,
+        delete_event_id,
+        delete_time,
         delete_missing,
         max_delete,
         accept_row_security,
@@ -206,13 +250,19 @@ fn job_of_files(args: &PublishArgs) -> Result<(PublishJob, Option<InputSize>), F
             "cannot use --delete-missing without files: it deletes what they do not have; name the files, or - for standard input",
         ));
     }
+    let metadata = EventMetadata::new()
+        .given(delete_event_id.as_ref(), EventMetadata::id)
+        .given(*delete_version, EventMetadata::version)
+        .given(*delete_time, EventMetadata::occurred_at);
     if !has_files && !delete.is_empty() {
-        return Ok((args.connection.connect()?.delete(delete), None));
+        let job = args.connection.connect()?.delete_with(delete, metadata);
+        return Ok((job, None));
     }
     let sources = args.input.sources(args.bbox)?;
     let size = args.input.size(&sources, args.bbox);
-    let job = args.connection.connect()?.publish(sources).delete(delete);
+    let job = args.connection.connect()?.publish(sources);
     let job = job
+        .delete_with(delete, metadata)
         .when(*delete_missing, PublishJob::delete_missing)
         .when(*accept_row_security, PublishJob::accept_row_security)
         .given(*max_delete, PublishJob::max_delete)

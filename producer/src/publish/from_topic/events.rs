@@ -82,7 +82,7 @@ impl TopicRun {
     async fn take(
         &self,
         source: &Arc<str>,
-        event: ForeignEvent,
+        mut event: ForeignEvent,
         recorded: Option<Timestamp>,
         events: &mut RecordEvents,
     ) -> Result<Result<(), String>, Fault> {
@@ -104,6 +104,7 @@ impl TopicRun {
                     return Ok(Err(fault.detail));
                 }
                 add(&self.publisher.counters.read, 1);
+                self.warn_if_unnamed(&event, &id);
                 let mut envelope = Envelope::deleted(&id, event_id(&identity, &id, 0));
                 complete(&mut envelope, &event, self.publisher.settings.form);
                 events.envelopes.push(envelope);
@@ -139,9 +140,25 @@ impl TopicRun {
         {
             return Ok(Err(fault.detail));
         }
+        if self.publisher.event_properties.time.is_some() {
+            // The property takes precedence.
+            event.occurred_at = None;
+        }
         self.measure(source, &identity, feature, &event, events)
             .await?;
         Ok(Ok(()))
+    }
+
+    /// Warns once if the upserts have their own event ids, and a deletion has neither an id nor a version.
+    fn warn_if_unnamed(&self, deletion: &ForeignEvent, feature_id: &str) {
+        let is_unnamed = deletion.id.is_none() && deletion.version.is_none();
+        if is_unnamed && self.publisher.event_properties.id.is_some() {
+            self.publisher.unnamed_deletion.call_once(|| {
+                tracing::warn!(
+                    "the deletion of {feature_id:?} has no event id, so it deletes the feature again if the source repeats it; send deletions as CloudEvents with an id"
+                );
+            });
+        }
     }
 
     /// Returns the id of a deleted feature, if a property contains it. The rest of the feature can
@@ -181,6 +198,7 @@ impl TopicRun {
             match publisher.prepare(item, &self.putter).await {
                 Ok(PreparedEvent {
                     mut envelope,
+                    is_named,
                     stored,
                     ..
                 }) => {
@@ -193,7 +211,9 @@ impl TopicRun {
                         events.problems.push(invalid(source, fault.detail));
                         continue;
                     }
-                    envelope.event_id = event_id(identity, &envelope.feature_id, index);
+                    if !is_named {
+                        envelope.event_id = event_id(identity, &envelope.feature_id, index);
+                    }
                     complete(&mut envelope, event, self.publisher.settings.form);
                     events.envelopes.push(envelope);
                     events.stored.extend(stored.map(|stored| *stored));

@@ -1,5 +1,7 @@
 //! Compares the input with the state of the topic, so that only changes are sent.
 
+mod named;
+
 use std::{collections::HashSet, time::Duration};
 
 use bytes::Bytes;
@@ -33,7 +35,7 @@ pub struct ChangeCounts {
     pub added: u64,
     /// Features that the state has with other values.
     pub changed: u64,
-    /// Features that the state has with the same values. They are not sent.
+    /// Features that the state has with the same values, or whose event id it knows. They are not sent.
     pub unchanged: u64,
     /// Changed features whose version is not above the published one. They are not sent, because
     /// copies would ignore them.
@@ -47,6 +49,8 @@ pub(super) struct GateMode {
     pub(super) compares: bool,
     /// Whether the input is the whole dataset.
     pub(super) is_whole: bool,
+    /// Whether the source names its events.
+    pub(super) keeps_ids: bool,
     pub(super) resends: bool,
     pub(super) is_dry_run: bool,
 }
@@ -69,15 +73,14 @@ struct GateState {
     look: (Stopwatch, Duration),
     first_hidden: Option<String>,
     event_ids: EventIds,
-    /// An id below those of all events of the job.
-    lowest_id: String,
-    /// Features of a whole dataset that it has several times with versions, which decide among them.
+    /// Number of features that differ from the state under an event id that it knows, and the first one.
+    reused_ids: Option<(u64, String)>,
+    /// Features of a whole dataset that it has several times with versions or event ids, which decide among them.
     contested: HashSet<String>,
 }
 
 impl ChangeGate {
     pub(super) fn new(mode: GateMode, progress: StateProgress, notices: NoticeList) -> Self {
-        let mut event_ids = EventIds::default();
         Self {
             mode,
             progress,
@@ -88,8 +91,8 @@ impl ChangeGate {
                 is_sure: false,
                 look: (Stopwatch::start(), LOOK_INTERVAL),
                 first_hidden: None,
-                lowest_id: event_ids.take(),
-                event_ids,
+                event_ids: EventIds::default(),
+                reused_ids: None,
                 contested: HashSet::new(),
             }),
         }
@@ -125,9 +128,14 @@ impl ChangeGate {
         self.mode.compares.then(|| *self.counts.lock())
     }
 
-    /// Says which changes their versions have hidden.
+    /// Says which changes their versions or their event ids have hidden.
     pub(super) async fn report_hidden(&self) {
-        if let Some(example) = self.inner.lock().await.first_hidden.take() {
+        let mut inner = self.inner.lock().await;
+        if let Some((features, example)) = inner.reused_ids.take() {
+            self.notices
+                .give(Notice::ReusedEventIds { features, example });
+        }
+        if let Some(example) = inner.first_hidden.take() {
             let features = self.counts.lock().hidden;
             self.notices
                 .give(Notice::HiddenChanges { features, example });
@@ -141,10 +149,10 @@ impl ChangeGate {
         let later = state.read(&self.progress, StateReader::of_entries).await?;
         let is_complete = later.is_complete();
         let mut inner = self.inner.lock().await;
-        let own = inner.lowest_id.clone()..inner.event_ids.take();
+        let own = std::mem::take(&mut inner.event_ids);
         let contested = std::mem::take(&mut inner.contested);
         let is_exempt = move |entry: &StateEntry, is_later| {
-            (is_later && !own.contains(&entry.event_id)) || contested.contains(&entry.feature_id)
+            (is_later && !own.has_made(&entry.event_id)) || contested.contains(&entry.feature_id)
         };
         let tallies = inner.with_known(move |known, on| known.tallies(&later, is_exempt, on));
         let [input, state] = tallies.await?;
@@ -213,6 +221,15 @@ impl ChangeGate {
         let (id, content) = (&envelope.feature_id, content_of(envelope));
         let met = self.meet(inner, id, content).await?;
         let is_repeated = met.is_repeated;
+        if self.mode.keeps_ids {
+            let is_needed = self
+                .needs_named(inner, envelope, stored, met, content)
+                .await?;
+            return Ok(GateDecision {
+                is_sent: is_needed && !self.mode.is_dry_run,
+                is_repeated,
+            });
+        }
         let exists = !is_repeated && met.content.is_some();
         let mut is_same = exists && met.content == content;
         let needs_entry = match is_same {

@@ -1,0 +1,212 @@
+//! The id, the version and the time that a source gives to its own events.
+
+use std::ops::{Range, RangeInclusive};
+
+use geoclaim_common::{Envelope, Fault, Timestamp, envelope::check_id, limits};
+use geoclaim_geometry::geojson::{member, scalar_text};
+
+use crate::identity::number_id;
+
+/// The years 1 to 9999, which envelopes and all sinks can hold, in milliseconds since 1970.
+const VALID_MILLIS: RangeInclusive<i64> = -62_135_596_800_000..=253_402_300_799_999;
+
+/// Lowest number that counts as milliseconds since 1970: March 1973. A lower one may be in seconds.
+const LOWEST_NUMERIC_TIME: i64 = 100_000_000_000;
+
+/// The id, the version and the time of an event. Each is optional.
+///
+/// ```
+/// use geoclaim_common::Timestamp;
+/// use geoclaim_producer::EventMetadata;
+///
+/// let metadata = EventMetadata::new()
+///     .id("survey-4711")
+///     .version(6)
+///     .occurred_at(Timestamp::from_millis(1_786_183_200_000));
+/// ```
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[must_use]
+pub struct EventMetadata {
+    pub(crate) id: Option<String>,
+    pub(crate) version: Option<i64>,
+    occurred_at: Option<Timestamp>,
+}
+
+impl EventMetadata {
+    /// Returns metadata that sets nothing.
+    pub const fn new() -> Self {
+        Self {
+            id: None,
+            version: None,
+            occurred_at: None,
+        }
+    }
+
+    /// Sets the event id, of 1 to 256 bytes. An event that comes again with the same id for the same
+    /// feature changes nothing. Default: a new id for each attempt.
+    pub fn id(mut self, id: impl Into<String>) -> Self {
+        self.id = Some(id.into());
+        self
+    }
+
+    /// Sets the version of the feature. It must grow with each change, also with a deletion. Default:
+    /// none, so that the later record wins.
+    pub fn version(mut self, version: i64) -> Self {
+        self.version = Some(version);
+        self
+    }
+
+    /// Sets the time of the change, in the years 1 to 9999. It does not order events, and does not make
+    /// them expire. Default: the time of publishing.
+    pub fn occurred_at(mut self, time: Timestamp) -> Self {
+        self.occurred_at = Some(time);
+        self
+    }
+
+    /// Checks that an envelope can hold the values.
+    ///
+    /// # Errors
+    /// [`FaultKind::Malformed`](geoclaim_common::FaultKind::Malformed) for an invalid id or time.
+    #[doc(hidden)]
+    pub fn validate(&self) -> Result<(), Fault> {
+        if let Some(id) = &self.id {
+            check_id("cannot use the event id: it", id, limits::EVENT_ID_BYTES)?;
+        }
+        match self.occurred_at.map(Timestamp::as_millis) {
+            Some(millis) if !VALID_MILLIS.contains(&millis) => Err(Fault::malformed(format!(
+                "cannot use the event time: {millis} ms since 1970 is not in the years 1 to 9999; check its unit"
+            ))),
+            _ => Ok(()),
+        }
+    }
+
+    /// Returns the envelope with the values that are set.
+    #[doc(hidden)]
+    pub fn apply_to(self, envelope: Envelope) -> Envelope {
+        Envelope {
+            event_id: self.id.unwrap_or(envelope.event_id),
+            version: self.version.or(envelope.version),
+            occurred_at: self.occurred_at.or(envelope.occurred_at),
+            ..envelope
+        }
+    }
+}
+
+/// Names of the properties that have the id and the time of each event.
+#[doc(hidden)]
+#[derive(Clone, Debug, Default)]
+pub struct EventProperties {
+    /// Property with the event id.
+    pub id: Option<String>,
+    /// Property with the event time.
+    pub time: Option<String>,
+}
+
+impl EventProperties {
+    /// Adds to `given` what it lacks, from the `properties` of a body.
+    pub(crate) fn complete(
+        &self,
+        mut given: EventMetadata,
+        body: &[u8],
+        properties: Option<&Range<usize>>,
+    ) -> Result<EventMetadata, String> {
+        let value = |name: &str| {
+            let found = properties.and_then(|at| member(body, at.clone(), name));
+            match found.map(|at| &body[at]) {
+                None => Err(
+                    "the feature does not have it; correct the name, or add the property"
+                        .to_owned(),
+                ),
+                Some(b"null") => Err("it is null; give it a value".to_owned()),
+                Some(value) => Ok(value),
+            }
+        };
+        let cannot = |name: &str, what: &str, cause: String| {
+            format!("cannot use the property {name:?} as the event {what}: {cause}")
+        };
+        if let Some(name) = self.id.as_ref().filter(|_| given.id.is_none()) {
+            let id = value(name).and_then(parse_id);
+            given.id = Some(id.map_err(|cause| cannot(name, "id", cause))?);
+        }
+        if let Some(name) = self.time.as_ref().filter(|_| given.occurred_at.is_none()) {
+            let time = value(name).and_then(parse_time);
+            given.occurred_at = Some(time.map_err(|cause| cannot(name, "time", cause))?);
+        }
+        Ok(given)
+    }
+}
+
+fn parse_id(json: &[u8]) -> Result<String, String> {
+    let mut id = scalar_text(json).ok_or("it is no string or number; convert it to a string")?;
+    if !json.starts_with(b"\"") {
+        id = number_id(id);
+    }
+    check_id("it", &id, limits::EVENT_ID_BYTES).map_err(|fault| fault.detail)?;
+    Ok(id)
+}
+
+fn parse_time(json: &[u8]) -> Result<Timestamp, String> {
+    const ADVICE: &str = "give a time with an offset, such as 2026-08-08T10:00:00Z";
+    let text = scalar_text(json).ok_or_else(|| format!("it is no string or number; {ADVICE}"))?;
+    if json.starts_with(b"\"") {
+        let time =
+            Timestamp::parse_rfc3339(&text).filter(|it| VALID_MILLIS.contains(&it.as_millis()));
+        let shown = || String::from_iter(text.chars().take(40));
+        return time.ok_or_else(|| {
+            format!(
+                "{:?} is no RFC 3339 time in the years 1 to 9999; {ADVICE}",
+                shown()
+            )
+        });
+    }
+    let number = number_id(text);
+    match number.parse() {
+        Ok(millis @ LOWEST_NUMERIC_TIME..) if VALID_MILLIS.contains(&millis) => {
+            Ok(Timestamp::from_millis(millis))
+        }
+        _ => Err(format!(
+            "{number:.40} is no time from March 1973 to 9999 in whole milliseconds since 1970; convert it, or {ADVICE}"
+        )),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_number_is_the_same_id_in_each_spelling() {
+        for json in ["17", "17.0", r#""17""#] {
+            assert_eq!(parse_id(json.as_bytes()).unwrap(), "17");
+        }
+        assert_eq!(parse_id(br#""17.0""#).unwrap(), "17.0");
+    }
+
+    #[test]
+    fn a_number_is_a_time_only_if_it_is_clearly_in_milliseconds() {
+        let time = parse_time(b"1786183200000.0").unwrap();
+        assert_eq!(time.to_rfc3339(), "2026-08-08T10:00:00Z");
+        for json in [
+            "1786183200",
+            "1786183200.5",
+            "1786183200000000",
+            "20260808",
+            "-1",
+        ] {
+            let problem = parse_time(json.as_bytes()).unwrap_err();
+            assert!(problem.contains("whole milliseconds"), "{problem}");
+        }
+    }
+
+    #[test]
+    fn the_first_and_the_last_valid_time_survive_an_envelope() {
+        let at = |millis| EventMetadata::new().occurred_at(Timestamp::from_millis(millis));
+        for (millis, beyond) in [(*VALID_MILLIS.start(), -1), (*VALID_MILLIS.end(), 1)] {
+            at(millis).validate().unwrap();
+            let envelope = at(millis).apply_to(Envelope::deleted("f", "e"));
+            assert_eq!(Envelope::decode(&envelope.encode()).unwrap(), envelope);
+            let fault = at(millis + beyond).validate().unwrap_err();
+            assert!(fault.detail.contains("years 1 to 9999"), "{fault}");
+        }
+    }
+}

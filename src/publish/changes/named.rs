@@ -1,0 +1,60 @@
+//! Compares an event that its source has named with the state.
+//!
+//! The id decides, and not the values. A new id is sent even with unchanged values: otherwise the state
+//! would not know it, and a later retry would replace a newer change.
+
+use bytes::Bytes;
+use geoclaim_common::{
+    Envelope, Fault,
+    order::{Arrival, Ruling},
+};
+
+use super::{ChangeGate, GateState};
+use crate::state::Encounter;
+
+impl ChangeGate {
+    /// Counts a named event with this `content`, and returns whether it must be sent.
+    pub(super) async fn needs_named(
+        &self,
+        inner: &mut GateState,
+        envelope: &Envelope,
+        stored: Option<&Bytes>,
+        met: Encounter,
+        content: Option<i64>,
+    ) -> Result<bool, Fault> {
+        let id = &envelope.feature_id;
+        if met.is_repeated {
+            // The job has changed the history that it has read, so the consumers decide.
+            if self.mode.is_whole {
+                inner.contested.insert(id.clone());
+            }
+            return Ok(true);
+        }
+        let arrival = Arrival::new(&envelope.event_id, envelope.version);
+        let before = inner.known()?.entry(&met)?.filter(|_| !met.is_stale);
+        let ruling = before
+            .as_ref()
+            .map_or(Ruling::Wins, |it| it.history().judge(arrival));
+        let Some(before) = before.filter(|_| ruling != Ruling::Wins) else {
+            let mut counts = self.counts.lock();
+            counts.changed += u64::from(met.content.is_some());
+            counts.added += u64::from(met.content.is_none());
+            return Ok(true);
+        };
+        // The feature stays as the state has it.
+        inner.known()?.meet(id, met.content)?;
+        let is_same = met.content == content
+            || (met.content.is_some() && inner.is_equal(&before, envelope, stored).await?);
+        if ruling == Ruling::Loses && !is_same {
+            self.counts.lock().hidden += 1;
+            inner.first_hidden.get_or_insert_with(|| id.clone());
+            return Ok(false);
+        }
+        self.counts.lock().unchanged += 1;
+        // The retry of an earlier event is usual, unless the input claims to be the current dataset.
+        if !is_same && (ruling == Ruling::IsLast || self.mode.is_whole) {
+            inner.reused_ids.get_or_insert_with(|| (0, id.clone())).0 += 1;
+        }
+        Ok(!inner.is_sure || (is_same && self.mode.resends))
+    }
+}
