@@ -18,7 +18,7 @@ FIXTURES = Path(__file__).parents[2] / "tests/compatibility"
 PINNED = FIXTURES / "e1a5237"
 
 
-@pytest.mark.parametrize("release", ["2e0710a", "e1a5237"])
+@pytest.mark.parametrize("release", ["2e0710a", "e1a5237", "623e24a"])
 def test_no_name_argument_or_default_is_lost(release: str) -> None:
     released = (FIXTURES / release / "python.txt").read_text().splitlines()
     found = subprocess.check_output([sys.executable, "-B", FIXTURES / "record.py", "signatures"], text=True).splitlines()
@@ -26,8 +26,9 @@ def test_no_name_argument_or_default_is_lost(release: str) -> None:
     assert [line for line in released if line not in found] == []
 
 
-def test_a_group_keeps_its_note_and_its_token_and_gets_only_new_changes() -> None:
-    shutil.copytree(PINNED / "stream", "stream")
+@pytest.mark.parametrize("release", ["e1a5237", "623e24a"])
+def test_a_group_keeps_its_note_and_its_token_and_gets_only_new_changes(release: str) -> None:
+    shutil.copytree(FIXTURES / release / "stream", "stream")
     for path in list(Path("stream").rglob("*%3A*")):
         path.rename(str(path).replace("%3A", ":"))
     stream = geoclaim.connect(local="stream")
@@ -37,7 +38,7 @@ def test_a_group_keeps_its_note_and_its_token_and_gets_only_new_changes() -> Non
     with pytest.raises(geoclaim.ConfigurationError, match="other areas"):
         list(stream.changes((8, 47, 9, 48), group="changes", until_end=True))
 
-    token = (PINNED / "stream-token.txt").read_text().strip()
+    token = (FIXTURES / release / "stream-token.txt").read_text().strip()
     upserts, deleted = {}, []
     for batch in stream.changes(FIXTURES / "input/areas.geojson", group="changes", until_end=True, token=token):
         deleted += batch.deleted

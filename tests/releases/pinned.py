@@ -37,22 +37,22 @@ PARSERS = {
 }
 
 
-def unpack(*names: str) -> None:
-    """Copies files and folders of the release into the current folder."""
+def unpack(*names: str, release: Path = PINNED) -> None:
+    """Copies files and folders of a release into the current folder."""
     for name in names:
-        for path in [PINNED / name, *(PINNED / name).rglob("*")]:
+        for path in [release / name, *(release / name).rglob("*")]:
             if not path.is_dir():
-                target = Path(str(path.relative_to(PINNED)).replace("%3A", ":"))
+                target = Path(str(path.relative_to(release)).replace("%3A", ":"))
                 target.parent.mkdir(parents=True, exist_ok=True)
                 shutil.copyfile(path, target)
 
 
-def restore(name: str, copy: Copy) -> Copy:
-    """Fills an empty copy with `NAME.gpkg` or `NAME.sql` of the release."""
+def restore(name: str, copy: Copy, *, release: Path = PINNED) -> Copy:
+    """Fills an empty copy with `NAME.gpkg` or `NAME.sql` of a release."""
     if isinstance(copy, GeoPackage):
-        shutil.copyfile(PINNED / f"{name}.gpkg", copy.path)
+        shutil.copyfile(release / f"{name}.gpkg", copy.path)
     else:
-        tool("psql", "-Xq", "-v", "ON_ERROR_STOP=1", "-f", PINNED / f"{name}.sql", copy)
+        tool("psql", "-Xq", "-v", "ON_ERROR_STOP=1", "-f", release / f"{name}.sql", copy)
     return copy
 
 

@@ -3,7 +3,7 @@
 use geoclaim::{AreaSet, Connection, Fault, FeatureChange, read_areas};
 
 use super::{
-    fixture::{AREAS_FILE, Folder, RELEASE, path},
+    fixture::{AREAS_FILE, FORMAT_2_RELEASE, Folder, RELEASE, path},
     rows::{self, Rows},
 };
 
@@ -62,6 +62,13 @@ async fn a_local_group_keeps_its_areas_and_gets_only_new_changes() {
     let data = Connection::local(folder.join("local"));
     assert_continues(&data, "changes", false).await;
     assert_continues(&data, "clipped-changes", true).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_local_group_of_the_release_with_format_2_continues() {
+    let folder = Folder::of(FORMAT_2_RELEASE);
+    folder.publish("third", "--local stream --delete-missing");
+    assert_continues(&Connection::local(folder.join("stream")), "changes", false).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

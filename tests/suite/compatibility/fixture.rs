@@ -11,8 +11,14 @@ use serde_json::Value;
 
 use crate::support::files_below;
 
-/// Commit of the latest release. The tests in `tests/releases` continue its data.
-pub const LATEST_RELEASE: &str = "e1a5237";
+/// Commit of the latest release.
+pub const LATEST_RELEASE: &str = FORMAT_2_RELEASE;
+
+/// Commit of the first release with format 2. The tests in `tests/releases` continue its datasets.
+pub const FORMAT_2_RELEASE: &str = "623e24a";
+
+/// Commit of the first release with datasets. The tests in `tests/releases` continue its data.
+pub const FORMAT_1_RELEASE: &str = "e1a5237";
 
 /// Commit of the first release whose topics have a state.
 pub const RELEASE: &str = "2e0710a";

@@ -1,4 +1,4 @@
-//! Continues the Kafka topics of the release, with their copies, output topics and groups.
+//! Continues the Kafka topics of the releases, with their copies, output topics and groups.
 //!
 //! Snapshots, bookmarks and notes have the ids of the topics, which a broker chooses at random. So a
 //! proxy gives the new topics the ids of the recorded ones.
@@ -24,12 +24,10 @@ use serde_json::Value;
 
 use super::{
     changes,
-    fixture::{AREA, AREAS_FILE, Folder, RELEASE, recorded},
-    rows,
+    fixture::{AREA, AREAS_FILE, FORMAT_2_RELEASE, Folder, RELEASE, recorded},
+    lines, rows,
 };
 use crate::support::files_below;
-
-const TOPIC: &str = "state-2e0710a";
 
 /// Creates a topic of `topics.jsonl` with its records and groups. Returns its id and the recorded one.
 fn restore(kafka: &Kafka, topic: &Value) -> [u128; 2] {
@@ -78,14 +76,40 @@ fn notes(folder: &Folder) -> BTreeMap<PathBuf, String> {
     files.map(read).collect()
 }
 
-/// One test has all steps, because the names of the topics are fixed.
+/// Continues the groups of `stdout:`, after the third state was published.
+fn assert_lines_continue(folder: &Folder, topic: &str) {
+    let before = notes(folder);
+    lines::assert_continues(folder, &format!("{topic}.lines"));
+
+    // The note of this group has other areas than its last run had, so lines may repeat.
+    let mut held = rows::of_input("second");
+    lines::follow(folder, &format!("{topic}.moved"), &mut held);
+    assert_eq!(held, rows::of_input("third"));
+
+    // Each group writes its new offsets into the note that the release has left.
+    let after = notes(folder);
+    let updated = before.iter().filter(|(file, note)| after[*file] != **note);
+    assert_eq!(updated.count(), 2, "{after:?}");
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn copies_output_topics_and_groups_continue_with_their_bookmarks_and_notes() {
+    assert_all_continue(RELEASE).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn copies_output_topics_and_groups_of_the_release_with_format_2_continue() {
+    assert_all_continue(FORMAT_2_RELEASE).await;
+}
+
+/// One test has all steps for a release, because the names of its topics are fixed.
+async fn assert_all_continue(release: &str) {
     let kafka = require("kafka", Kafka::shared());
     let (Some(kafka), Some(postgres)) = (kafka, require("postgres", Postgres::shared())) else {
         return;
     };
-    let topics = recorded(RELEASE, "topics.jsonl");
+    let topic = format!("state-{release}");
+    let topics = recorded(release, "topics.jsonl");
     let ids = topics
         .iter()
         .map(|line| restore(kafka, &line.parse().unwrap()));
@@ -93,7 +117,7 @@ async fn copies_output_topics_and_groups_continue_with_their_bookmarks_and_notes
     let brokers = KafkaProxy::before(kafka.bootstrap(), disguise)
         .unwrap()
         .address();
-    let mut folder = Folder::of(RELEASE).with_kafka(kafka, TOPIC);
+    let mut folder = Folder::of(release).with_kafka(kafka, &topic);
     folder.set("GEOCLAIM_BROKERS", &brokers);
     let (database, file) = (
         folder.restore("kafka.sql", postgres),
@@ -105,10 +129,10 @@ async fn copies_output_topics_and_groups_continue_with_their_bookmarks_and_notes
         format!("gpkg {AREA} --sink kafka.gpkg"),
         format!("layer {areas} --sink kafka.gpkg --layer clipped --clip"),
         format!("postgis {AREA} --sink {url}"),
-        format!("whole {areas} --sink kafka:{TOPIC}.whole"),
-        format!("clipped {areas} --sink kafka:{TOPIC}.clipped --clip"),
+        format!("whole {areas} --sink kafka:{topic}.whole"),
+        format!("clipped {areas} --sink kafka:{topic}.clipped --clip"),
     ];
-    let consume = |options: &str| folder.report(&format!("consume -e --group {TOPIC}.{options}"));
+    let consume = |options: &str| folder.report(&format!("consume -e --group {topic}.{options}"));
     let assert_copies_have = |state| {
         let expected = rows::of_input(state);
         assert_eq!(rows::of_gpkg(&file), expected);
@@ -128,7 +152,7 @@ async fn copies_output_topics_and_groups_continue_with_their_bookmarks_and_notes
     let passed_on = || {
         let mut count = 0;
         for output in ["whole", "clipped"] {
-            let (settings, output) = (KafkaSettings::new(&brokers), format!("{TOPIC}.{output}"));
+            let (settings, output) = (KafkaSettings::new(&brokers), format!("{topic}.{output}"));
             let visit = |_| {
                 count += 1;
                 ControlFlow::Continue(())
@@ -156,18 +180,21 @@ async fn copies_output_topics_and_groups_continue_with_their_bookmarks_and_notes
     assert_eq!(passed_on(), before.2 + 2 * 4);
     for output in ["whole", "clipped"] {
         folder.consume(&format!(
-            "--topic {TOPIC}.{output} --group behind-{RELEASE} --sink {output}.gpkg"
+            "--topic {topic}.{output} --group behind-{release} --sink {output}.gpkg"
         ));
         let copy = rows::of_gpkg(&folder.join(&format!("{output}.gpkg")));
         assert_eq!(copy, rows::of_input("third"), "{output}");
     }
-    let data = Connection::kafka(&brokers, TOPIC, folder.join("store").to_str().unwrap());
-    changes::assert_continues(&data, &format!("{TOPIC}.changes"), false).await;
+    let data = Connection::kafka(&brokers, &topic, folder.join("store").to_str().unwrap());
+    changes::assert_continues(&data, &format!("{topic}.changes"), false).await;
+    if release == FORMAT_2_RELEASE {
+        assert_lines_continue(&folder, &topic);
+    }
 
     // The note that the release wrote is the one that counts: other areas change it.
     let before = notes(&folder);
     consume(&format!(
-        "whole --aoi=8.4,47.4,9,48 --sink kafka:{TOPIC}.whole"
+        "whole --aoi=8.4,47.4,9,48 --sink kafka:{topic}.whole"
     ));
     let after = notes(&folder);
     assert!(

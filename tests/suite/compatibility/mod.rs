@@ -5,6 +5,7 @@ mod changes;
 mod fixture;
 #[cfg(feature = "servers")]
 mod kafka;
+mod lines;
 mod local;
 mod options;
 mod output;

@@ -3,11 +3,18 @@
 use std::collections::BTreeSet;
 
 use super::fixture::{
-    EARLIER_RELEASE, Folder, LATEST_RELEASE, PLAIN_RELEASE, RELEASE, assert_none_lost, recorded,
+    EARLIER_RELEASE, FORMAT_1_RELEASE, Folder, LATEST_RELEASE, PLAIN_RELEASE, RELEASE,
+    assert_none_lost, recorded,
 };
 
 fn of_all_releases(list: &str) -> BTreeSet<String> {
-    let releases = [LATEST_RELEASE, RELEASE, PLAIN_RELEASE, EARLIER_RELEASE];
+    let releases = [
+        LATEST_RELEASE,
+        FORMAT_1_RELEASE,
+        RELEASE,
+        PLAIN_RELEASE,
+        EARLIER_RELEASE,
+    ];
     let lists = releases.map(|release| recorded(release, list));
     lists.into_iter().flatten().collect()
 }

@@ -6,9 +6,9 @@
 
 use geoclaim::areas::watch::{self as _, Reload as _, watch as _, watch_with as _};
 use geoclaim::areas::{
-    self as _, Area as _, AreaError as _, AreaIndex as _, AreaMatch as _, AreaSet as _,
-    AreaSetDigest as _, LiveAreas as _, box_numbers as _, parse_areas as _, parse_box as _,
-    parse_typed as _, refine as _, refine_places as _,
+    self as _, Area as _, AreaError as _, AreaForms as _, AreaIndex as _, AreaMatch as _,
+    AreaSet as _, AreaSetDigest as _, LiveAreas as _, WrittenAreas as _, box_numbers as _,
+    parse_areas as _, parse_box as _, parse_typed as _, refine as _, refine_places as _,
 };
 use geoclaim::contract::{
     self as _, change as _, intents as _, leases as _, of_kind as _, one_of_many as _,
@@ -85,6 +85,7 @@ use geoclaim::sink::{
     DEFAULT_LAYER as _, Effect as _, Emit as _, FeatureState as _, Features as _, LineSink as _,
     MatchedEnvelope as _, OnLeft as _, OutputOptions as _, OwnerKey as _, PlainFeature as _,
     Replica as _, RowDifference as _, Sink as _, SinkUrl as _, StoredOwner as _, open as _,
+    wkb_of_body as _,
 };
 use geoclaim::store::layout::{
     self as _, BODIES as _, BOUNDARY as _, CLOCKS as _, DAMAGED as _, FEATURE_LISTS as _,
@@ -93,11 +94,12 @@ use geoclaim::store::layout::{
 };
 use geoclaim::store::{
     self as _, Bucket as _, DamagedBodies as _, InputBucket as _, LONGEST_URL as _, Lifecycle as _,
-    Store as _, StoreClock as _, Traffic as _, Upload as _, check as _, check_access as _,
-    check_creates as _, check_updates as _, download as _, exists as _, fault_of as _, found as _,
-    is_remote as _, lasting_url as _, mark_damaged as _, open as _, open_existing as _,
-    open_source as _, open_without_retries as _, read as _, refuses_only as _, unmark_damaged as _,
-    update as _,
+    SavedFile as _, Store as _, StoreClock as _, Traffic as _, Upload as _, Validators as _,
+    WebInput as _, check as _, check_access as _, check_creates as _, check_updates as _,
+    download as _, exists as _, fault_of as _, found as _, has_token as _, is_remote as _,
+    lasting_url as _, mark_damaged as _, open as _, open_existing as _, open_source as _,
+    open_without_retries as _, read as _, refuses_only as _, unmark_damaged as _, update as _,
+    without_token as _,
 };
 use geoclaim::stream::file::{self as _, FileTopic as _, FileWriter as _};
 use geoclaim::stream::{
@@ -114,11 +116,12 @@ use geoclaim::topics::{
     default_dead_letters as _,
 };
 use geoclaim::{
-    self as _, AreaSet as _, BodyBytes as _, BodyCache as _, ChangeBatch as _, ChangeBatches as _,
-    ChangeCounts as _, Clock as _, Compression as _, Connection as _, ConsumeJob as _,
-    ConsumeReport as _, ConsumeSettings as _, ConsumeStatus as _, Consumed as _, Consumer as _,
-    ConsumerBuilder as _, Content as _, CopyGap as _, DatasetStatus as _, DeadLetters as _,
-    DecimalMark as _, DeleteLimit as _, DiffJob as _, Envelope as _, EnvelopeForm as _,
+    self as _, About as _, AreaSet as _, BodyBytes as _, BodyCache as _, ChangeBatch as _,
+    ChangeBatches as _, ChangeCounts as _, Clock as _, Compression as _, Connection as _,
+    ConsumeJob as _, ConsumeReport as _, ConsumeSettings as _, ConsumeStatus as _, Consumed as _,
+    ConsumedLayer as _, Consumer as _, ConsumerBuilder as _, Content as _, CopyGap as _,
+    DatasetDownload as _, DatasetStatus as _, DeadLetters as _, DecimalMark as _, DeleteLimit as _,
+    DiffJob as _, DownloadFormat as _, Envelope as _, EnvelopeForm as _, EventOrder as _,
     ExportFormat as _, ExportTable as _, Fault as _, FaultKind as _, FeatureChange as _,
     FeatureFilter as _, FeatureStream as _, FeedReceipt as _, FeedSender as _, FileOptions as _,
     GroupLag as _, IdRule as _, InputNote as _, JobFuture as _, KeepReleases as _,
@@ -131,8 +134,9 @@ use geoclaim::{
     RowOrder as _, RunHistory as _, SelectionHandle as _, Setting as _, Shortfall as _,
     SinkOwner as _, SnapshotJob as _, SnapshotReport as _, Source as _, SourceTopic as _,
     Spool as _, StateProgress as _, StoreStatus as _, SweepStatus as _, Swept as _,
-    SweptReleases as _, TableBuilder as _, TableDiff as _, TargetCrs as _, Timestamp as _,
-    Verified as _, VerifyJob as _, async_trait as _, bytes as _, common as _, consumer as _,
-    geo_types as _, geojson as _, geometry as _, object_store as _, producer as _, read_areas as _,
-    read_areas_where as _, reload_areas as _, serde_json as _, url as _,
+    SweptDataset as _, SweptReleases as _, TableBuilder as _, TableDiff as _, TargetCrs as _,
+    Timestamp as _, Verified as _, VerifyJob as _, async_trait as _, bytes as _, common as _,
+    consumer as _, geo_types as _, geojson as _, geometry as _, object_store as _, producer as _,
+    read_area_set as _, read_areas as _, read_areas_where as _, reload_areas as _, serde_json as _,
+    url as _,
 };
