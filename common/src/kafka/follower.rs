@@ -1,17 +1,14 @@
 //! Follows a topic: reads the records committed since the last read. Joins no group and commits no
 //! offsets.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    fmt,
-    time::Duration,
-};
+use std::{collections::BTreeMap, fmt, time::Duration};
 
-use rdkafka::{Message as _, Offset};
+use rdkafka::{Message as _, Offset, consumer::Consumer as _};
 
 use super::{
     DeliveredPosition, KafkaSettings,
-    client::{BareClient, connect, serve},
+    client::{BareClient, REQUEST_TIMEOUT, connect, serve},
+    follower_offsets::{Fences, FollowerOffsets},
     offsets::{offsets_at, partition_ids},
     reader::stored,
     scan::{OffsetScan, ScanItem, ScanStep},
@@ -30,11 +27,7 @@ pub struct Follower {
     reader: BareClient,
     /// Finds the end of each partition, including uncommitted records.
     end_reader: BareClient,
-    /// The next offset of each partition.
-    next: BTreeMap<i32, i64>,
-    /// Partitions in which the last skipped record ends a transaction of the caller. The broker
-    /// then writes a marker, which occupies an offset.
-    after_own: BTreeSet<i32>,
+    position: FollowerOffsets,
 }
 
 impl Follower {
@@ -51,9 +44,6 @@ impl Follower {
                     .set("isolation.level", isolation),
             )
         };
-        let next = partition_ids(partitions)
-            .map(|partition| (partition, 0))
-            .collect();
         let settings = settings.clone();
         let topic = topic.to_owned();
         Ok(Self {
@@ -61,8 +51,7 @@ impl Follower {
             end_reader: client("read_uncommitted")?,
             settings,
             topic,
-            next,
-            after_own: BTreeSet::new(),
+            position: FollowerOffsets::new(partition_ids(partitions)),
         })
     }
 
@@ -70,30 +59,41 @@ impl Follower {
     /// [`Follower::catch_up`] does not read them. Does not skip records of other producers, or
     /// records after them.
     pub fn skip_own(&mut self, written: &[DeliveredPosition]) {
-        // If the broker did not report the first offset of a batch, the client counts the others
-        // from 0.
-        if written.contains(&None) {
-            return;
+        self.position.skip(written);
+    }
+
+    /// Decides whether a suspected offset is a fence: the broker is Redpanda, and the offset has no record.
+    /// In Apache Kafka, such an offset is the marker of another producer.
+    fn check_fences(&self, starts: &BTreeMap<i32, i64>) -> Result<Fences, Fault> {
+        let Fences::Suspected(partition, gap) = self.position.fences.clone() else {
+            return Ok(self.position.fences.clone());
+        };
+        let cluster = self.end_reader.client().fetch_cluster_id(REQUEST_TIMEOUT);
+        if !cluster.is_some_and(|id| id.starts_with("redpanda.")) {
+            return Ok(Fences::Absent);
         }
-        let mut offsets: BTreeMap<i32, Vec<i64>> = BTreeMap::new();
-        for (partition, offset) in written.iter().flatten() {
-            offsets.entry(*partition).or_default().push(*offset);
+        if gap.start < starts[&partition] {
+            return Ok(Fences::Unknown);
         }
-        for (partition, mut offsets) in offsets {
-            offsets.sort_unstable();
-            let next = self.next.entry(partition).or_insert(0);
-            if self.after_own.remove(&partition) && offsets.first() == Some(&(*next + 1)) {
-                *next += 1;
-            }
-            let own = (*next..)
-                .zip(&offsets)
-                .take_while(|(next, own)| next == *own);
-            let count = own.count();
-            *next += count as i64;
-            if count == offsets.len() {
-                self.after_own.insert(partition);
-            }
-        }
+        // Fetch one batch at a time, and as few in advance as the client allows.
+        let mut config = self.settings.reader_without_group();
+        config
+            .set("isolation.level", "read_uncommitted")
+            .set("queued.min.messages", "1")
+            .set("fetch.message.max.bytes", "1024");
+        let scan = OffsetScan {
+            unread: [(partition, gap)].into(),
+            client: &connect(&config)?,
+            settings: &self.settings,
+            topic: &self.topic,
+            isolation: "read_uncommitted",
+        };
+        let mut fences = Fences::Present;
+        scan.run(|_| {
+            fences = Fences::Absent;
+            Ok(ScanStep::Stop)
+        })?;
+        Ok(fences)
     }
 
     /// Passes each new committed record to `visit`, and returns the first available offset of each
@@ -111,7 +111,8 @@ impl Follower {
     ) -> Result<BTreeMap<i32, i64>, Fault> {
         let starts = self.offsets(&self.end_reader, Offset::Beginning)?;
         let ends = self.offsets(&self.end_reader, Offset::End)?;
-        if ends.iter().all(|(id, end)| self.next[id] >= *end) {
+        self.position.fences = self.check_fences(&starts)?;
+        if ends.iter().all(|(id, end)| self.position.next(*id) >= *end) {
             return Ok(starts);
         }
         if !self.have_ended(&ends, LONGEST_TRANSACTION)? {
@@ -120,9 +121,7 @@ impl Follower {
                 self.topic
             )));
         }
-        // The read below can move past these transaction markers, so forget them.
-        self.after_own.clear();
-        let unread = |(id, end): (&i32, &i64)| (*id, self.next[id].max(starts[id])..*end);
+        let unread = |(id, end): (&i32, &i64)| (*id, self.position.next(*id).max(starts[id])..*end);
         let scan = OffsetScan {
             unread: ends.iter().map(unread).collect(),
             client: &self.reader,
@@ -133,20 +132,21 @@ impl Follower {
         scan.run(|item| {
             match item {
                 ScanItem::Record(record) => {
-                    self.next.insert(record.partition(), record.offset() + 1);
+                    self.position.reach(record.partition(), record.offset() + 1);
                     visit(stored(record));
                 }
                 ScanItem::Unreadable(records, _) => {
                     telemetry::unreadable_skipped(&records.fault(&self.topic));
-                    self.next.insert(records.partition, records.last + 1);
+                    self.position.reach(records.partition, records.last + 1);
                 }
             }
             Ok(ScanStep::Continue)
         })?;
         // Skip transaction markers, which occupy offsets but are not records.
         for (partition, end) in ends {
-            let next = self.next.entry(partition).or_insert(0);
-            *next = (*next).max(end);
+            if self.position.next(partition) < end {
+                self.position.reach(partition, end);
+            }
         }
         Ok(starts)
     }
@@ -163,7 +163,7 @@ impl Follower {
     /// Returns the first or the end offset of each partition, as `client` sees it.
     fn offsets(&self, client: &BareClient, place: Offset) -> Result<BTreeMap<i32, i64>, Fault> {
         serve(client);
-        offsets_at(client, &self.topic, self.next.keys().copied(), place)
+        offsets_at(client, &self.topic, self.position.partitions(), place)
     }
 
     /// Waits until all transactions before `ends` are committed or aborted. Returns `false` after
@@ -191,34 +191,7 @@ impl fmt::Debug for Follower {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Follower")
             .field("topic", &self.topic)
-            .field("next", &self.next)
+            .field("position", &self.position)
             .finish_non_exhaustive()
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn own_records_are_skipped_up_to_those_of_others() {
-        let mut follower = Follower::open(&KafkaSettings::new("localhost:1"), "t", 2).unwrap();
-        let mut skip = |offsets: &[i64]| {
-            let written: Vec<_> = offsets.iter().map(|offset| Some((1, *offset))).collect();
-            follower.skip_own(&written);
-            follower.next[&1]
-        };
-        assert_eq!(skip(&[1, 0, 2]), 3);
-        assert_eq!(skip(&[4, 5]), 6, "3 is the marker of the first transaction");
-        assert_eq!(skip(&[7, 9]), 8, "another producer wrote 8");
-        assert_eq!(skip(&[11]), 8);
-        assert_eq!(follower.next[&0], 0);
-    }
-
-    #[test]
-    fn nothing_is_skipped_if_an_offset_is_unknown() {
-        let mut follower = Follower::open(&KafkaSettings::new("localhost:1"), "t", 1).unwrap();
-        follower.skip_own(&[None, Some((0, 0)), Some((0, 1))]);
-        assert_eq!(follower.next[&0], 0);
     }
 }

@@ -20,6 +20,7 @@ mod embedded;
 mod extent;
 mod fault;
 mod follower;
+mod follower_offsets;
 mod group;
 mod iam;
 #[cfg(feature = "msk")]

@@ -24,6 +24,12 @@ use crate::support::{
 /// Time after which a command counts as endless.
 const ENDLESS: Duration = Duration::from_secs(120);
 
+/// Returns the number of offsets that the broker puts before the records of a transaction.
+fn fences(site: &Site) -> i64 {
+    let cluster = site.facts().unwrap().cluster;
+    cluster.is_some_and(|id| id.starts_with("redpanda.")).into()
+}
+
 fn points(numbers: Range<usize>) -> Vec<String> {
     numbers.map(|n| point(&format!("p{n}"), 1.0, 1.0)).collect()
 }
@@ -97,9 +103,13 @@ fn records_behind_an_open_transaction_are_waited_for() {
 
     let from = format!("publish --from {source} -e --topic ends-open.target --report json");
     let mut running = [CONSUME, &from].map(|command| site.start(command));
+    // The notice counts offsets, which can include a fence.
+    let notices = [3, 3 + fences(&site)]
+        .map(|count| format!("open transaction of another producer, which hides {count} records"));
     for process in &running {
-        let notice = "open transaction of another producer, which hides 3 records";
-        process.wait_until(notice, || process.stderr().contains(notice));
+        process.wait_until(&notices[0], || {
+            notices.iter().any(|it| process.stderr().contains(it))
+        });
     }
     other.abort_transaction(Timeout::Never).unwrap();
     let [consumed, published] = running.each_mut().map(|it| it.wait_for(ENDLESS));
@@ -123,7 +133,7 @@ fn a_reader_ends_after_aborted_records_whose_marker_is_beyond_its_range() {
     });
     aborted.abort_transaction(Timeout::Never).unwrap();
     wait_until("the range ends at the open transaction", || {
-        site.records() == 4
+        site.records() >= 4 + fences(&site)
     });
     let mut offsets = Vec::new();
     let settings = KafkaSettings::new(kafka.bootstrap());
@@ -143,7 +153,9 @@ fn the_marker_of_a_transaction_is_no_lost_record() {
     kafka.create_topic("ends-marker.source", 1, &[]).unwrap();
     write(&producer(kafka, &[]), "ends-marker.source", points(0..2));
     site.run(0, "publish --from ends-marker.source -e", "");
-    wait_until("the marker is written", || site.records() > 2);
+    wait_until("the marker is written", || {
+        site.records() > 2 + fences(&site)
+    });
     let mut consumer = site.start(CONSUME.trim_end_matches(" -e"));
     let settings = KafkaSettings::new(kafka.bootstrap());
     let progress = || group_progress(&settings, "ends-marker", "ends-marker").unwrap();

@@ -2,6 +2,7 @@
 
 mod disguises;
 mod ends;
+mod fences;
 mod followers;
 mod permissions;
 mod refusals;
