@@ -99,6 +99,7 @@ pub(super) fn pass_over<C: ConsumerContext>(
 struct Finder {
     client: BareClient,
     topic: String,
+    receive_bytes: usize,
 }
 
 /// An unreadable batch.
@@ -119,6 +120,7 @@ impl Finder {
         Ok(Self {
             client,
             topic: topic.to_owned(),
+            receive_bytes: settings.receive_bytes(),
         })
     }
 
@@ -176,15 +178,27 @@ impl Finder {
             match native::poll(&self.client, Duration::from_millis(500)) {
                 Polled::Nothing => {}
                 Polled::Record => return Ok(None),
+                // An answer above the limit closes the connection, and so fails other requests. Such an error
+                // has no offset, and can arrive while the client reads an intact batch.
+                Polled::Failed {
+                    code: Code::BadMessage,
+                    offset: ..0,
+                    ..
+                } => {}
                 Polled::Failed {
                     code,
                     offset: base,
                     detail,
                 } if is_damage(code) => {
-                    return Ok(Some(Batch {
-                        base,
-                        problem: detail,
-                    }));
+                    let problem = match code {
+                        // The client has one error for both causes.
+                        Code::BadCompression => format!(
+                            "the compressed batch is damaged, or too large for the limit of {} bytes (receive.message.max.bytes)",
+                            self.receive_bytes
+                        ),
+                        _ => detail,
+                    };
+                    return Ok(Some(Batch { base, problem }));
                 }
                 // The partition has the offset, so the replica that answers is behind.
                 Polled::Failed {
@@ -207,8 +221,9 @@ impl Finder {
             self.topic
         );
         Err(Fault::unavailable(format!(
-            "cannot read {what}: no answer for {} s",
-            REQUEST_TIMEOUT.as_secs()
+            "cannot read {what}: no answer for {} s; if its batch exceeds the limit of {} bytes, raise receive.message.max.bytes",
+            REQUEST_TIMEOUT.as_secs(),
+            self.receive_bytes
         )))
     }
 }

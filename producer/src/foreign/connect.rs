@@ -43,7 +43,7 @@ pub(super) fn scaled_decimal(value: &Value) -> Option<String> {
 }
 
 /// Converts a big-endian number in two's complement and Base64, with `scale` decimals.
-fn decimal(encoded: &str, scale: i64) -> Option<String> {
+pub(super) fn decimal(encoded: &str, scale: i64) -> Option<String> {
     let places = usize::try_from(scale.unsigned_abs()).ok()?;
     let mut bytes = BASE64_STANDARD.decode(encoded).ok()?;
     if places.max(bytes.len()) > MAX_DIGITS {

@@ -11,11 +11,13 @@ use geoclaim_geometry::geojson::Epsg;
 use serde::de::{Deserialize, Deserializer, MapAccess, Visitor};
 use serde_json::{Map, Value, json};
 
-use super::{ForeignChange, ForeignEvent, ForeignFeature, Members, connect, scalar};
+use super::{
+    ForeignChange, ForeignEvent, ForeignFeature, ForeignRecord, Members, connect, scalar, toast,
+};
 use crate::wkb;
 
-/// Text that stands for an unchanged large column.
-const UNAVAILABLE: &str = "__debezium_unavailable_value";
+/// Header of the insertion that stands for an update of a primary key.
+const OLD_KEY: &str = "__debezium.oldkey";
 
 /// Times that RFC 3339 can express, in milliseconds since 1970.
 const YEARS_TO_9999_MS: std::ops::Range<i64> = 0..253_402_300_800_000;
@@ -39,35 +41,93 @@ pub(super) fn table(members: &Members<'_>) -> Option<String> {
     scalar(source?.get("table")?)
 }
 
+fn is_event(event: &Members<'_>) -> bool {
+    event.has("op") && (event.has("before") || event.has("after"))
+}
+
+/// The parts of an event that are compared with other records of its topic.
+#[cfg(feature = "kafka")]
+#[derive(Debug, Default)]
+pub(crate) struct RowOutline {
+    pub(crate) is_deletion: bool,
+    /// Database, schema and name of the table.
+    pub(crate) table: String,
+    /// Columns that have a geometry, in an event without a schema.
+    pub(crate) geometries: Vec<String>,
+    /// Columns that are null, in an update with neither a schema nor the old row.
+    pub(crate) doubtful: Vec<String>,
+}
+
+/// Returns the outline of an event; `None` for another record.
+#[cfg(feature = "kafka")]
+pub(super) fn outline(members: &Members<'_>) -> Option<RowOutline> {
+    let inner = payload(members);
+    let event = Some(inner.as_ref().unwrap_or(members)).filter(|event| is_event(event))?;
+    let operation = event.text("op")?;
+    let mut outline = RowOutline {
+        is_deletion: operation == "d",
+        table: qualified_table(&event.object("source").unwrap_or_default()),
+        ..RowOutline::default()
+    };
+    let is_partial = operation == "u" && event.raw("before").is_none();
+    let row = event
+        .raw("after")
+        .filter(|_| members.raw("schema").is_none());
+    let row = row.and_then(|row| Members::of(row.as_bytes()));
+    for (name, value) in row.into_iter().flat_map(|row| row.0) {
+        let value = value.get();
+        if is_partial && value == "null" {
+            outline.doubtful.push(name.into());
+        } else if value.starts_with('{')
+            && Members::of(value.as_bytes())
+                .is_some_and(|value| value.has("wkb") && !value.has("x"))
+        {
+            outline.geometries.push(name.into());
+        }
+    }
+    Some(outline)
+}
+
+/// Returns the database, the schema and the name of the table in the `source` of an event.
+fn qualified_table(source: &Map<String, Value>) -> String {
+    let names = ["db", "schema", "table"].map(|name| source.get(name).and_then(scalar));
+    names.into_iter().flatten().collect::<Vec<_>>().join(".")
+}
+
 /// Converts an event. Returns `None` for another record.
 pub(super) fn convert(
     members: &Members<'_>,
-    key: Option<&[u8]>,
+    record: &ForeignRecord<'_>,
 ) -> Result<Option<ForeignEvent>, String> {
     let inner = payload(members);
     let event = inner.as_ref().unwrap_or(members);
-    let is_event = event.has("op") && (event.has("before") || event.has("after"));
-    if !is_event {
+    if !is_event(event) {
         return Ok(None);
     }
     let before = event.object("before");
     let after = event.object("after");
-    let id = || id_of(key, after.as_ref().or(before.as_ref()));
-    if event.text("op").as_deref() == Some("u") {
-        let is_partial = before.is_none() && after.as_ref().is_some_and(lacks_columns);
-        if is_partial {
-            return Err(
-                "the event may lack an unchanged large column; run ALTER TABLE … REPLICA IDENTITY FULL".into(),
-            );
-        }
-    }
+    let id = || id_of(record.key, after.as_ref().or(before.as_ref()));
     let change = match (event.text("op").as_deref(), &after) {
         (Some("d"), _) => ForeignChange::Deleted(id()?),
-        (Some("c" | "u" | "r"), Some(_)) => {
+        (Some(operation @ ("c" | "u" | "r")), Some(after)) => {
             let row = event.raw("after").unwrap_or_default();
             let schema = members.raw("schema").map(serde_json::from_str);
             let schema = schema.and_then(Result::ok).unwrap_or_default();
-            ForeignChange::Feature(feature(&id()?, row, field(&schema, "after"))?)
+            let schema = field(&schema, "after");
+            let may_be_partial = match operation {
+                "u" => before
+                    .as_ref()
+                    .is_none_or(|before| before.len() < after.len()),
+                _ => record.headers.iter().any(|(name, _)| name == OLD_KEY),
+            };
+            // A snapshot reads the table, and not the log.
+            if operation != "r" {
+                check_columns(after, schema, may_be_partial)?;
+            }
+            if operation == "u" && before.is_none() && !has_geometry(after) {
+                return Err(toast::lacking_column("with the geometry"));
+            }
+            ForeignChange::Feature(feature(&id()?, row, schema)?)
         }
         (Some("m"), _) => ForeignChange::Nothing,
         (Some("t"), _) => {
@@ -80,8 +140,7 @@ pub(super) fn convert(
     let number = |name: &str| source.get(name).and_then(Value::as_i64);
     let time = number("ts_ms").or_else(|| event.text("ts_ms")?.parse().ok());
     let time = time.filter(|time| YEARS_TO_9999_MS.contains(time));
-    let table = ["db", "schema", "table"].map(|name| source.get(name).and_then(scalar));
-    let place = table.into_iter().flatten().collect::<Vec<_>>().join(".");
+    let place = qualified_table(&source);
     let transaction = source.get("txId").and_then(scalar).unwrap_or_default();
     Ok(Some(ForeignEvent {
         change,
@@ -96,13 +155,30 @@ pub(super) fn convert(
     }))
 }
 
-/// Returns whether a row may lack columns that it has in the database.
-///
-/// PostgreSQL leaves out unchanged large columns, unless it logs the whole old row. A geometry then
-/// looks as if it were null.
-fn lacks_columns(row: &Map<String, Value>) -> bool {
-    let has_geometry = row.values().any(|value| value.get("wkb").is_some());
-    !has_geometry || row.values().any(|value| value == UNAVAILABLE)
+fn has_geometry(row: &Map<String, Value>) -> bool {
+    row.values().any(|value| value.get("wkb").is_some())
+}
+
+/// Returns an error if a row has a placeholder. If the row `may_be_partial`, null counts as one in types that have no other.
+fn check_columns(
+    row: &Map<String, Value>,
+    schema: &Value,
+    may_be_partial: bool,
+) -> Result<(), String> {
+    let fields = fields(schema);
+    for (name, value) in row {
+        let schema = fields.get(&**name).copied().unwrap_or(&Value::Null);
+        let is_doubtful = may_be_partial && value.is_null() && toast::lacks_placeholder(schema);
+        if is_doubtful || toast::is_placeholder(value, schema) {
+            return Err(toast::lacking_column(name));
+        }
+    }
+    // Without a schema, any null can be the geometry.
+    if may_be_partial && fields.is_empty() && !has_geometry(row) && row.values().any(Value::is_null)
+    {
+        return Err(toast::lacking_column("with the geometry"));
+    }
+    Ok(())
 }
 
 /// Returns the id of a feature: the values of the key's columns, joined by `:`.
@@ -181,14 +257,21 @@ fn field<'a>(schema: &'a Value, name: &str) -> &'a Value {
     found.unwrap_or(&Value::Null)
 }
 
+/// Returns the schemas of the members of a struct, by name.
+fn fields(schema: &Value) -> BTreeMap<&str, &Value> {
+    let fields = schema["fields"].as_array().into_iter().flatten();
+    fields
+        .filter_map(|it| Some((it["field"].as_str()?, it)))
+        .collect()
+}
+
 /// Converts a row in JSON to a feature. `schema` describes the row, or is null.
 fn feature(id: &str, row: &str, schema: &Value) -> Result<ForeignFeature, String> {
     let Columns(row) = serde_json::from_str(row).map_err(|error| error.to_string())?;
     let mut geometry = None;
     let mut crs = None;
     let mut properties = BTreeMap::new();
-    let fields = schema["fields"].as_array().into_iter().flatten();
-    let fields = BTreeMap::from_iter(fields.filter_map(|it| Some((it["field"].as_str()?, it))));
+    let fields = fields(schema);
     for (name, value) in row {
         let kind = fields.get(&*name).and_then(|field| field["name"].as_str());
         let is_spatial = kind.is_some_and(|it| it.starts_with("io.debezium.data.geometry."));

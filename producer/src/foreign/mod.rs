@@ -11,7 +11,9 @@
 mod cloud_event;
 mod connect;
 mod debezium;
+mod key;
 pub mod pointer;
+mod toast;
 mod wis2;
 
 use std::borrow::Cow;
@@ -23,6 +25,8 @@ use serde_json::{Map, Value, value::RawValue};
 
 use crate::identity::number_id;
 use pointer::{Flagged, Pointer};
+#[cfg(feature = "kafka")]
+pub(crate) use {debezium::RowOutline, key::id_in_key, toast::lacking_column};
 
 /// Record of another system.
 #[derive(Clone, Copy, Debug)]
@@ -97,6 +101,9 @@ impl From<ForeignChange> for ForeignEvent {
 
 /// Converts a record to an event.
 ///
+/// A tombstone whose key is a JSON object gives [`ForeignChange::Nothing`], because Debezium sends one
+/// after each deletion. A publisher of a topic knows the earlier records, and obeys the other such tombstones.
+///
 /// # Errors
 /// Returns a description of the problem if the record has a known form and wrong content. Other
 /// records are passed on as GeoJSON, which the publisher checks.
@@ -126,7 +133,7 @@ pub fn convert(record: &ForeignRecord<'_>) -> Result<ForeignEvent, String> {
     };
     if members.has("specversion") {
         cloud_event::structured(&members)
-    } else if let Some(event) = debezium::convert(&members, record.key)? {
+    } else if let Some(event) = debezium::convert(&members, record)? {
         Ok(event)
     } else if let Some(event) = wis2::convert(value, &members)? {
         Ok(event)
@@ -141,15 +148,26 @@ pub(crate) fn table_of(value: &Bytes) -> Option<String> {
     debezium::table(&Members::of(&unquoted(value))?)
 }
 
-/// Converts a tombstone, which is a record without a value. Its key is the id of the deleted
-/// feature. A key in JSON comes from Debezium and is ignored: Debezium sends a separate
-/// deletion event.
+/// Returns the outline of a change event of Debezium; `None` for another record.
+#[cfg(feature = "kafka")]
+pub(crate) fn outline_of(record: &ForeignRecord<'_>) -> Option<RowOutline> {
+    let value = match pointer::flagged(record.value?, record.headers).ok()? {
+        Some(Flagged::Inline(inline)) => unquoted(&inline),
+        _ => unquoted(record.value?),
+    };
+    debezium::outline(&Members::of(&value)?)
+}
+
+/// Returns whether a record has no value, and no event in its headers.
+#[cfg(feature = "kafka")]
+pub(crate) fn is_tombstone(record: &ForeignRecord<'_>) -> bool {
+    record.value.is_none() && cloud_event::binary(&Bytes::new(), record.headers) == Ok(None)
+}
+
+/// Converts a tombstone without knowing the records before it.
 fn tombstone(key: Option<&[u8]>) -> ForeignChange {
-    let key = key.map(|key| String::from_utf8_lossy(key).into_owned());
-    match key.filter(|key| !key.is_empty() && !key.starts_with('{')) {
-        Some(id) => ForeignChange::Deleted(id),
-        None => ForeignChange::Nothing,
-    }
+    let key = key.filter(|key| Members::of(key).is_none());
+    key::id_in_key(key, None).map_or(ForeignChange::Nothing, ForeignChange::Deleted)
 }
 
 /// Returns the object in a JSON string. Some publishers encode their JSON twice.

@@ -247,3 +247,20 @@ fn a_first_geometry_that_is_null_is_not_replaced_by_the_second() {
         "{feature}"
     );
 }
+
+#[test]
+fn the_insertion_for_a_changed_key_can_lack_a_large_column() {
+    let old_key = [("__debezium.oldkey".to_owned(), Some(Bytes::from("1")))];
+    let problem = |row: &str, headers: &[Header]| {
+        let value = Bytes::from(format!(r#"{{"op":"c","after":{row}}}"#));
+        let record = ForeignRecord {
+            key: Some(br#"{"id":2}"#),
+            value: Some(&value),
+            headers,
+        };
+        convert(&record).err().unwrap_or_default()
+    };
+    assert_eq!(problem(r#"{"geom":null}"#, &[]), "");
+    assert!(problem(r#"{"geom":null}"#, &old_key).contains("with the geometry"));
+    assert!(problem(r#"{"note":"__debezium_unavailable_value"}"#, &[]).contains("column note"));
+}

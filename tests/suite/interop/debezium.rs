@@ -207,3 +207,70 @@ async fn two_tables_keep_their_rows_types_and_an_update_that_overlaps_a_snapshot
         r#"{"at":"2024-05-01T01:02:03.5","clock":"23:59:58","day":"2024-05-01","id":1,"name":"new","never":"infinity","price":1234.5,"prices":[1.5,null],"sum":-1234567890123456789012.25}"#
     );
 }
+
+/// Name, type and an aggregate over `n` for columns that PostgreSQL stores apart from their row.
+const LARGE_COLUMNS: [[&str; 3]; 10] = [
+    [
+        "border",
+        "geometry",
+        "ST_MakeLine(ST_Point(n / 1000.0, 1, 4326))",
+    ],
+    ["note", "text", "string_agg(md5(n::text), '')"],
+    ["photo", "bytea", "string_agg(md5(n::text), '')::bytea"],
+    ["tags", "hstore", "hstore(array_agg(n::text))"],
+    ["names", "text[]", "array_agg(n::text)"],
+    ["photos", "bytea[]", "array_agg(n::text::bytea)"],
+    ["owners", "uuid[]", "array_agg(md5(n::text)::uuid)"],
+    ["counts", "int[]", "array_agg(n)"],
+    ["heights", "float8[]", "array_agg(n)"],
+    ["prices", "numeric(9,2)[]", "array_agg(n)"],
+];
+
+#[test]
+fn an_update_without_its_unchanged_large_column_is_refused() {
+    let (Some(jars), Some(source), Some(java), Some(topic)) = (
+        require("debezium", cache::interop_jars("debezium")),
+        require("postgres", Postgres::start_with_logical_log()),
+        require("java", cache::java_with_compiler()),
+        Republish::new("debezium-toast", 1),
+    ) else {
+        return;
+    };
+    let mut tables = "CREATE EXTENSION postgis; CREATE EXTENSION hstore;".to_owned();
+    let mut updates = String::new();
+    for [name, kind, value] in LARGE_COLUMNS {
+        tables += &format!(
+            "CREATE TABLE t_{name} (id int PRIMARY KEY, use text, {name} {kind}, label geometry);
+            ALTER TABLE t_{name} ALTER {name} SET STORAGE EXTERNAL;
+            INSERT INTO t_{name} SELECT 1, 'farm', {value}, ST_Point(1, 1, 4326) FROM generate_series(1, 1000) n;"
+        );
+        // The second update follows the advice of the error.
+        updates += &format!(
+            "UPDATE t_{name} SET use = 'wood'; ALTER TABLE t_{name} REPLICA IDENTITY FULL; UPDATE t_{name} SET use = use;"
+        );
+    }
+    source.query("postgres", &tables).unwrap();
+    let records = (3 * LARGE_COLUMNS.len()).to_string();
+    let mut capture = capture(
+        &java,
+        &jars,
+        &source,
+        &topic,
+        &["public.t_.*", "true", &records],
+    );
+    let mut lines = BufReader::new(capture.stdout.take().unwrap()).lines();
+    assert_eq!(lines.next().unwrap().unwrap(), "ready");
+    source.query("postgres", &updates).unwrap();
+    assert!(capture.wait().unwrap().success());
+
+    let run = topic.run(&["--id-prefix", "{table}/"]);
+    for [name, ..] in LARGE_COLUMNS {
+        assert!(
+            run.stderr.contains(&format!("large column {name};")),
+            "{name}: {}",
+            run.stderr
+        );
+    }
+    assert_eq!(run.code(), 1);
+    assert_eq!(run.report()["published"], 2 * LARGE_COLUMNS.len());
+}

@@ -13,3 +13,5 @@ mod order;
 mod releases;
 #[cfg(feature = "servers")]
 pub(crate) mod republish;
+#[cfg(feature = "servers")]
+mod source_records;

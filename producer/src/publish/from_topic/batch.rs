@@ -14,7 +14,7 @@ use geoclaim_common::{
     task::blocking,
 };
 
-use super::TopicRun;
+use super::{TopicRun, earlier::EarlierRecords};
 use crate::{
     publish::{Problem, ProblemKind, PublishSettings, prepare::record_of, report::add},
     put::PutReceipt,
@@ -73,15 +73,27 @@ impl TopicRun {
     /// Publishes the events of a batch, and commits its offsets.
     ///
     /// Needs one transaction, or several if the batch has many large bodies.
-    pub(super) async fn publish(&self, records: Vec<IncomingRecord>) -> Result<(), Fault> {
+    pub(super) async fn publish(
+        &self,
+        records: Vec<IncomingRecord>,
+        earlier: &mut EarlierRecords,
+    ) -> Result<(), Fault> {
         let PublishSettings {
             concurrency,
             form,
             in_flight_bytes,
             ..
         } = self.publisher.settings;
-        let mut converted = stream::iter(records)
-            .map(|record| self.events(record))
+        let id_rule = &self.publisher.settings.id_rule;
+        let mut interpreted = Vec::with_capacity(records.len());
+        for record in records {
+            let meaning = earlier
+                .interpret(&record, &self.input.topic, id_rule)
+                .await?;
+            interpreted.push((record, meaning));
+        }
+        let mut converted = stream::iter(interpreted)
+            .map(|(record, meaning)| self.events(record, meaning))
             .buffered(concurrency);
         let mut pending = Pending::default();
         while let Some(done) = converted.next().await {

@@ -12,7 +12,7 @@ use geoclaim_common::{
 };
 use geoclaim_geometry::geojson::{member, scalar_text};
 
-use super::TopicRun;
+use super::{TopicRun, earlier::RecordMeaning};
 use crate::{
     IdRule, Source,
     foreign::{ForeignChange, ForeignEvent, ForeignFeature, ForeignRecord, convert},
@@ -44,15 +44,17 @@ impl TopicRun {
     pub(super) async fn events(
         &self,
         record: IncomingRecord,
+        meaning: RecordMeaning,
     ) -> Result<(Ticket, RecordEvents), Fault> {
         let partition = record.ticket.partition();
         let offset = record.ticket.offset();
         let topic = self.input.topic.name();
         let source: Arc<str> = format!("{topic}[{partition}]@{offset}").into();
         let mut events = RecordEvents::default();
-        let converted = match &record.defect {
-            Some(defect) => Err(defect.fault.detail.clone()),
-            None => convert(&ForeignRecord {
+        let converted = match (&record.defect, meaning) {
+            (Some(defect), _) => Err(unreadable(&defect.fault)),
+            (None, Some(change)) => change.map(ForeignEvent::from),
+            (None, None) => convert(&ForeignRecord {
                 key: record.key.as_deref(),
                 value: record.value.as_ref(),
                 headers: &record.headers,
@@ -242,6 +244,18 @@ impl TopicRun {
             publisher.settings.event_unit = EventUnit::Body;
         }
         publisher
+    }
+}
+
+/// Describes records that the client cannot read.
+fn unreadable(fault: &Fault) -> String {
+    let detail = &fault.detail;
+    if detail.contains("receive.message.max.bytes") {
+        format!(
+            "{detail}; set this Kafka property to three times the size of the largest record, and send the features again"
+        )
+    } else {
+        detail.clone()
     }
 }
 

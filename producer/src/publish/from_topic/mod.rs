@@ -7,6 +7,7 @@
 //! The order of the records of a partition stays the same.
 
 mod batch;
+mod earlier;
 mod events;
 mod fetch;
 mod prefix;
@@ -29,6 +30,7 @@ use tokio::sync::watch;
 
 use super::{DRAIN, PublishReport, Publisher};
 use crate::put::Putter;
+use earlier::EarlierRecords;
 use recreation::InputWatch;
 
 /// Duration of an attempt after which the pauses between retries start again at the shortest one.
@@ -148,6 +150,7 @@ impl TopicRun {
             .clone()
             .into_source(Arc::new(PassThroughPrefilter))?;
         let mut shutdown = pin!(shutdown.fuse());
+        let mut earlier = EarlierRecords::default();
         let result = loop {
             let first = tokio::select! {
                 biased;
@@ -160,7 +163,7 @@ impl TopicRun {
             };
             let published = match batch::read(first, &mut source).await {
                 Ok(Some(records)) => match self.watch.check(&records).await {
-                    Ok(()) => self.publish(records).await,
+                    Ok(()) => self.publish(records, &mut earlier).await,
                     failed => failed,
                 },
                 Ok(None) => break Ok(()),

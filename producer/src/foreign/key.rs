@@ -1,0 +1,90 @@
+//! Finds the id of a feature in the key of a tombstone.
+
+use super::Members;
+use crate::identity::number_id;
+
+/// Returns the id in a key: plain text, a JSON string, or the only member of a JSON object. Among
+/// several members, `property` names the one with the id.
+pub(crate) fn id_in_key(key: Option<&[u8]>, property: Option<&str>) -> Result<String, String> {
+    find_id(key.unwrap_or_default(), property).map_err(|cause| {
+        format!("cannot delete a feature: the key of the tombstone {cause}; use the id of the feature as the key")
+    })
+}
+
+fn find_id(key: &[u8], property: Option<&str>) -> Result<String, &'static str> {
+    let key = match key {
+        [] => return Err("is empty"),
+        // The JSON Schema serializer of Confluent writes a zero and the id of the schema first.
+        [0, _, _, _, _, json @ ..] if is_json(json, b"{\"") => json,
+        _ => key,
+    };
+    let text = str::from_utf8(key).ok().filter(|text| !text.contains('\0'));
+    let text = text.ok_or("is neither text nor JSON")?;
+    // Plain text can begin as JSON does, such as a GUID in braces.
+    if !is_json(key, b"{[\"") {
+        return Ok(text.to_owned());
+    }
+    let wrapper = Members::of(key).filter(|key| key.has("schema"));
+    let json = wrapper.and_then(|key| key.raw("payload")).unwrap_or(text);
+    let Some(members) = Members::of(json.as_bytes()) else {
+        return simple_id(json.trim_ascii());
+    };
+    let named = property.and_then(|name| members.0.get(name));
+    let only = members.0.values().next().filter(|_| members.0.len() == 1);
+    simple_id(
+        named
+            .or(only)
+            .ok_or("does not have exactly one member")?
+            .get(),
+    )
+}
+
+/// Returns whether a text is JSON that begins with one of these characters.
+fn is_json(text: &[u8], starts: &[u8]) -> bool {
+    let first = text.trim_ascii_start().first();
+    first.is_some_and(|first| starts.contains(first))
+        && serde_json::from_slice::<serde::de::IgnoredAny>(text).is_ok()
+}
+
+/// Returns a JSON string, or a number with all its digits.
+fn simple_id(json: &str) -> Result<String, &'static str> {
+    match json.as_bytes() {
+        [b'-' | b'0'..=b'9', ..] => Ok(number_id(json.to_owned())),
+        _ => serde_json::from_str(json).map_err(|_| "has neither a string nor a number"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_id_is_found_in_text_and_in_json() {
+        for (key, id) in [
+            ("1.0", "1.0"),
+            ("{0A-1B}", "{0A-1B}"),
+            (r#" "Z\u00fcrich" "#, "Zürich"),
+            (r#"{"fid": 7.0}"#, "7"),
+            (r#"{"id":123456789012345678901}"#, "123456789012345678901"),
+            (r#"{"id":1,"code":"a"}"#, "a"),
+            (r#"{"schema":null,"payload":"a"}"#, "a"),
+            (r#"{"schema":{},"payload":{"id":5}}"#, "5"),
+            ("\0\0\0\0\u{7}{\"id\":5}", "5"),
+        ] {
+            assert_eq!(find_id(key.as_bytes(), Some("code")).as_deref(), Ok(id));
+        }
+    }
+
+    #[test]
+    fn no_id_is_guessed() {
+        for (key, cause) in [
+            ("", "empty"),
+            (r#"{"id":1,"town":2}"#, "one member"),
+            (r#"{"id":null}"#, "nor a number"),
+            ("[1,2]", "nor a number"),
+            ("\0\0\0\0\0\0\0A", "nor JSON"),
+        ] {
+            assert!(find_id(key.as_bytes(), None).unwrap_err().ends_with(cause));
+        }
+    }
+}
