@@ -1,14 +1,19 @@
 //! Audit of a store and its topics, with their snapshots.
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
-use geoclaim_common::{Fault, retention::states, store::StoreClock};
+use geoclaim_common::{
+    Fault, Setting,
+    retention::{listed_name, states, topics},
+    store::StoreClock,
+};
 use geoclaim_producer::audit::{Audit, AuditSettings, Finding, Status};
 use tokio::sync::mpsc;
 
 use super::{
     Referrers,
     kept::{KeepRule, KeptSnapshots, SnapshotClaim},
+    referrers::facts_of,
 };
 use crate::{
     Connection,
@@ -17,6 +22,9 @@ use crate::{
 
 /// Name of the check of snapshots.
 const CHECK: &str = "state";
+
+/// Name of the check that a sweep would read all topics of the store.
+const TOPICS_CHECK: &str = "topics of the store";
 
 /// Audit whose store and topics are known. Made by [`Connection::audit`].
 #[derive(Debug)]
@@ -37,7 +45,7 @@ impl Connection {
     pub async fn audit(&self, referrers: &Referrers) -> Result<OpenAudit, Fault> {
         let kafka = self.place().kafka_to("audit")?;
         let store = self.readable_store().await?;
-        let (topics, dead_letters) = referrers.topics(self, kafka).await?;
+        let (topics, dead_letters) = referrers.topics(self, kafka, &store).await?;
         let audit = Audit {
             settings: AuditSettings {
                 dead_letters,
@@ -66,7 +74,43 @@ impl OpenAudit {
                 Err(fault) => findings.push(Finding::of(CHECK, &fault)),
             }
         }
+        match self.check_topics(states).await {
+            Ok(found) => findings.extend(found),
+            Err(fault) => findings.push(Finding::of(TOPICS_CHECK, &fault)),
+        }
         findings
+    }
+
+    /// Checks that the audit has all topics that are registered in the store or have a state there, as a sweep must.
+    /// Returns no finding if none of its topics has used the store yet.
+    async fn check_topics(&self, states: BTreeSet<String>) -> Result<Option<Finding>, Fault> {
+        let settings = &self.audit.settings;
+        let Some(facts) = facts_of(&settings.kafka, self.connection.topic_name()).await? else {
+            return Ok(None);
+        };
+        let mut unnamed = topics(&self.audit.store).await?;
+        unnamed.extend(states);
+        let count = unnamed.len();
+        for topic in &settings.topics {
+            unnamed.remove(topic);
+            unnamed.remove(&listed_name(topic, facts.cluster.as_deref()));
+        }
+        if unnamed.len() == count {
+            return Ok(None);
+        }
+        if !unnamed.is_empty() {
+            let unnamed = Vec::from_iter(unnamed).join(", ");
+            let detail = format!(
+                "a sweep with these settings deletes nothing, because further topics use the store: {unnamed}; \
+                 name them here and in the sweep, or let the sweep forget those that were deleted"
+            );
+            return Err(Fault::configuration(detail).about(Setting::AlsoTopics));
+        }
+        Ok(Some(Finding {
+            check: TOPICS_CHECK,
+            status: Status::Ok,
+            detail: "a sweep with these settings reads all of them".into(),
+        }))
     }
 
     /// Checks the kept snapshots of a topic and their bodies.

@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, path::PathBuf, time::Duration};
 use geoclaim_common::{
     Fault, Setting,
     kafka::{KafkaSettings, TopicFacts, topic_facts},
-    retention::{listed_name, remove_topic, states},
+    retention::{listed_name, remove_topic, states, topics},
     store::{Lifecycle, Store},
 };
 
@@ -15,6 +15,9 @@ use crate::{
     state::Snapshots,
     topics::{blocking, default_dead_letters},
 };
+
+/// Default topic of the load test.
+const LOAD_TOPIC: &str = "geoclaim-load";
 
 /// What refers to the bodies of a store, besides the topic of the connection and its dead letters.
 #[derive(Clone, Debug, Default)]
@@ -48,6 +51,7 @@ impl Referrers {
         &self,
         connection: &Connection,
         kafka: &KafkaSettings,
+        store: &Store,
     ) -> Result<(Vec<String>, Option<String>), Fault> {
         let topic = connection.dead_letter_topic_name();
         let exists = connection.names_dead_letters() || facts_of(kafka, &topic).await?.is_some();
@@ -62,6 +66,7 @@ impl Referrers {
             topics.push(topic.clone());
             topics.extend(facts_of(kafka, &letters).await?.map(|_| letters));
         }
+        topics.extend(implied_topics(kafka, store, &topics).await);
         let mut seen = BTreeSet::new();
         topics.retain(|topic| seen.insert(topic.clone()));
         Ok((topics, letters))
@@ -130,8 +135,36 @@ impl Referrers {
     }
 }
 
+/// Returns the registered topics that need not be named: those of load tests, and the default topics for
+/// the dead letters of the `named` ones.
+///
+/// An error only leaves a topic out. A sweep then refuses, because it does not read a registered topic.
+async fn implied_topics(kafka: &KafkaSettings, store: &Store, named: &[String]) -> Vec<String> {
+    let mut implied = Vec::new();
+    for listed in topics(store).await.unwrap_or_default() {
+        let name = listed.split('@').next().unwrap_or_default();
+        let is_of_load = name
+            .strip_prefix(LOAD_TOPIC)
+            .is_some_and(|rest| rest.is_empty() || rest.starts_with(['-', '.']));
+        let has_letters = named
+            .iter()
+            .any(|topic| default_dead_letters(topic) == name);
+        if (is_of_load || has_letters)
+            && named.iter().all(|topic| topic != name)
+            && let Ok(Some(facts)) = facts_of(kafka, name).await
+            && (listed == name || listed == listed_name(name, facts.cluster.as_deref()))
+        {
+            implied.push(name.to_owned());
+        }
+    }
+    implied
+}
+
 /// Returns the facts of a topic; `None` if it does not exist.
-async fn facts_of(kafka: &KafkaSettings, topic: &str) -> Result<Option<TopicFacts>, Fault> {
+pub(super) async fn facts_of(
+    kafka: &KafkaSettings,
+    topic: &str,
+) -> Result<Option<TopicFacts>, Fault> {
     let (kafka, topic) = (kafka.clone(), topic.to_owned());
     blocking(move || topic_facts(&kafka, &topic)).await
 }

@@ -120,7 +120,7 @@ impl Connection {
         store::check_creates(&store).await?;
         referrers.forget(self, kafka, &store).await?;
         let lifecycle = referrers.lifecycle(self).await?;
-        let (topics, _) = referrers.topics(self, kafka).await?;
+        let (topics, _) = referrers.topics(self, kafka, &store).await?;
         let status = SweepStatus {
             started: Stopwatch::start(),
             bodies: Arc::default(),

@@ -48,7 +48,7 @@ pub(crate) struct SweepArgs {
     #[arg(long, value_name = "N", default_value_t = 500, value_parser = clap::value_parser!(u32).range(1..))]
     rate: u32,
     /// Ignore a record that cannot be decoded, after you have checked it. Digests in it still count
-    /// as references
+    /// as references. This sweep and all later ones also ignore each record with the same value, such as its dead letters
     #[arg(long, alias = "looked-at", value_name = "TOPIC/PARTITION/OFFSET")]
     ignore_record: Vec<String>,
     /// Forget a deleted topic, so that the sweep no longer requires it, and delete its snapshots.

@@ -9,7 +9,7 @@
 //! | `features/` | ids of the features that were last published to a topic | publishers |
 //! | `topics/` | names of all topics with envelopes of the store | publishers, consumers |
 //! | `damaged/` | marks on damaged bodies | consumers, audits |
-//! | `sweep/` | retention boundary, and planned deletions | sweeps |
+//! | `sweep/` | retention boundary, planned deletions, and marks of ignored records | sweeps |
 //! | `leases/` | leases of sweeps and of clipped copies | sweeps, consumers |
 //! | `jobs/` | clipped copies | consumers |
 //! | `clock/`, `self-test/` | short-lived objects of checks | all |

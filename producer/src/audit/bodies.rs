@@ -23,7 +23,10 @@ use geoclaim_geometry::{
 use tokio::sync::mpsc;
 
 use super::{Audit, Finding};
-use crate::sizes::{SizeReport, Sizes};
+use crate::{
+    sizes::{SizeReport, Sizes},
+    sweep::ignored_values,
+};
 
 /// Maximum number of concurrent fetches.
 const CONCURRENCY: usize = 4;
@@ -72,6 +75,8 @@ pub(super) struct SelectedBody {
 struct TopicContents {
     sizes: Sizes,
     undecodable: u64,
+    /// Number of undecodable records that sweeps ignore. `undecodable` leaves them out.
+    ignored: u64,
     first_undecodable: Option<String>,
     newest: Option<Timestamp>,
     records: u64,
@@ -94,13 +99,17 @@ pub(super) struct VerifiedBodies {
 /// Reads each topic and verifies the selected bodies at the same time.
 pub(super) async fn findings(audit: &Audit, clock: &StoreClock) -> Vec<Finding> {
     let mut findings = Vec::new();
+    // If the store does not list them, another check has a finding for that.
+    let ignored = ignored_values(&audit.store).await.unwrap_or_default();
     for topic in &audit.settings.topics {
+        let ignored = ignored.clone();
         let kafka = audit.settings.kafka.clone();
         let name = topic.clone();
         let choice = audit.settings.choice;
         let (chosen, receiver) = mpsc::channel(64);
-        let selecting =
-            tokio::task::spawn_blocking(move || select_bodies(&kafka, &name, choice, &chosen));
+        let selecting = tokio::task::spawn_blocking(move || {
+            select_bodies(&kafka, &name, choice, &ignored, &chosen)
+        });
         let verified = verified(audit, receiver).await;
         match selecting
             .await
@@ -255,6 +264,7 @@ fn select_bodies(
     kafka: &KafkaSettings,
     topic: &str,
     choice: BodySelection,
+    ignored: &BTreeSet<Digest>,
     chosen: &mpsc::Sender<SelectedBody>,
 ) -> Result<TopicContents, Fault> {
     let partitions = topic_facts(kafka, topic)?.map_or(0, |facts| facts.partitions);
@@ -283,7 +293,7 @@ fn select_bodies(
                 return ControlFlow::Continue(());
             }
         };
-        let Some(claim) = found.add(topic, &record) else {
+        let Some(claim) = found.add(topic, &record, ignored) else {
             return ControlFlow::Continue(());
         };
         let next = SelectedBody {
@@ -322,7 +332,12 @@ fn place(topic: &str, record: &StoredRecord) -> String {
 
 impl TopicContents {
     /// Adds a record to the statistics. Returns its claim check, if it has one.
-    fn add(&mut self, topic: &str, record: &StoredRecord) -> Option<ClaimCheck> {
+    fn add(
+        &mut self,
+        topic: &str,
+        record: &StoredRecord,
+        ignored: &BTreeSet<Digest>,
+    ) -> Option<ClaimCheck> {
         self.records += 1;
         self.newest = self.newest.max(record.timestamp);
         let value = record.value.as_deref()?;
@@ -339,6 +354,10 @@ impl TopicContents {
                 None
             }
             Ok(Content::Deleted) => None,
+            Err(_) if ignored.contains(&Digest::of(value)) => {
+                self.ignored += 1;
+                None
+            }
             Err(_) => {
                 self.count_undecodable(1, || place(topic, record));
                 None
@@ -360,6 +379,13 @@ impl TopicContents {
     fn findings(&self, audit: &Audit, topic: &str, now: Option<Timestamp>) -> Vec<Finding> {
         let records = self.records;
         let mut findings = vec![match &self.first_undecodable {
+            None if self.ignored > 0 => Finding::ok(
+                "envelopes",
+                format!(
+                    "{topic}: all {records} records read are envelopes, except {} that sweeps ignore",
+                    self.ignored
+                ),
+            ),
             None => Finding::ok(
                 "envelopes",
                 format!("{topic}: all {records} records read are envelopes"),

@@ -36,6 +36,7 @@ mod plan;
 mod references;
 mod report;
 mod settings;
+mod strays;
 
 use std::{path::PathBuf, sync::Arc, time::Duration};
 use tokio::{
@@ -61,6 +62,7 @@ pub use log::{ArchiveLog, BodyReference, ReferenceLog, TopicLog};
 use plan::Plan;
 pub use report::{SweepCounters, SweepReport};
 pub use settings::SweepSettings;
+pub(crate) use strays::ignored_values;
 
 /// A sweep of one store.
 #[derive(Clone, Debug)]
@@ -161,9 +163,7 @@ impl Sweep {
         // List bodies before reading references. In the other order, a body published in between
         // would look unreferenced.
         self.list(&mut sorter, pace).await?;
-        let sorter =
-            references::read_references(self.logs.clone(), sorter, &self.settings, &self.counters)
-                .await?;
+        let sorter = references::read_references(self, sorter).await?;
         // A topic can have got its first snapshot meanwhile.
         self.check_states().await?;
         let now = clock.ask().await?;

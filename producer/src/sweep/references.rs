@@ -2,22 +2,25 @@
 
 use std::sync::Arc;
 
-use geoclaim_common::{Digest, Fault, Setting};
+use geoclaim_common::{Digest, Fault};
 
 use super::{
-    ReferenceLog, SweepCounters, SweepSettings, blocking, external_sort::BodySorter, log::referred,
+    Sweep, blocking,
+    external_sort::BodySorter,
+    log::referred,
+    strays::{StrayRecords, ignored_values},
 };
 
 /// Reads all logs to their ends and writes the digests they refer to into the sorter. Runs outside
 /// async threads.
 pub(super) async fn read_references(
-    logs: Vec<Arc<dyn ReferenceLog>>,
+    sweep: &Sweep,
     mut sorter: BodySorter,
-    settings: &SweepSettings,
-    counters: &Arc<SweepCounters>,
 ) -> Result<BodySorter, Fault> {
-    let ignored_records = settings.ignored_records.clone();
-    let counters = Arc::clone(counters);
+    let marked = ignored_values(&sweep.store).await?;
+    let mut strays = StrayRecords::new(sweep.settings.ignored_records.clone(), marked);
+    let logs = sweep.logs.clone();
+    let counters = Arc::clone(&sweep.counters);
     let read = move || {
         for log in logs {
             let name = log.name().to_owned();
@@ -35,25 +38,20 @@ pub(super) async fn read_references(
                     }
                     // A damaged record may refer to any body: a person must check it first.
                     Err(fault) => {
-                        if !ignored_records.contains(&place()) {
-                            return Err(undecodable(&place(), &fault));
-                        }
-                        for digest in Digest::lookalikes(value) {
-                            sorter.reference(&digest)?;
+                        if strays.add(place(), value, &fault) {
+                            for digest in Digest::lookalikes(value) {
+                                sorter.reference(&digest)?;
+                            }
                         }
                     }
                 }
                 Ok(())
             })?;
         }
-        Ok(sorter)
+        Ok((sorter, strays))
     };
-    blocking(read).await
-}
-
-fn undecodable(place: &str, fault: &Fault) -> Fault {
-    Fault::configuration(format!(
-        "cannot decode record {place}: {}; it may refer to any body; check it, then let the sweep ignore {place}",
-        fault.one_line()
-    )).about(Setting::IgnoredRecords)
+    let (sorter, strays) = blocking(read).await?;
+    strays.mark(&sweep.store).await?;
+    strays.check()?;
+    Ok(sorter)
 }

@@ -22,7 +22,8 @@ pub struct SweepSettings {
     /// Maximum number of deletes in flight. Default: 8.
     pub concurrency: usize,
     /// Undecodable records that a person has checked, as `LOG/PARTITION/OFFSET`. Everything in them
-    /// that looks like a digest still counts as a reference. Default: none.
+    /// that looks like a digest still counts as a reference. This sweep and all later ones also ignore
+    /// each record with the same value, such as a dead letter. Default: none.
     pub ignored_records: BTreeSet<String>,
 }
 

@@ -10,6 +10,8 @@ pub(crate) mod maintenance_cli;
 mod protocol;
 mod publisher_vs_sweep;
 #[cfg(feature = "servers")]
+mod stray_records;
+#[cfg(feature = "servers")]
 pub(crate) mod sweep;
 #[cfg(feature = "servers")]
 mod sweep_refusals;

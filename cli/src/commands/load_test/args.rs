@@ -9,7 +9,7 @@ use geoclaim::{EventOrder, sink::SinkUrl};
 use geoclaim_load::synthetic::{EventMix, SizeMix};
 
 use crate::{
-    args::{ConnectionArgs, ReportArgs, time},
+    args::{ConnectionArgs, DeadLetterArgs, ReportArgs, time},
     failure::Failure,
 };
 
@@ -67,6 +67,8 @@ pub(crate) struct LoadTestArgs {
     /// Number of partitions, if the topic does not exist yet
     #[arg(long, value_name = "N", default_value_t = 6)]
     pub(super) partitions: usize,
+    #[command(flatten)]
+    pub(super) dead_letters: DeadLetterArgs,
     #[command(flatten)]
     pub(super) mix: MixArgs,
     #[command(flatten)]

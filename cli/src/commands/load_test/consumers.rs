@@ -199,6 +199,9 @@ impl ConsumerProcess {
                 None => command.env_remove(name),
             };
         }
+        if let Some(topic) = args.dead_letters.given() {
+            command.env("GEOCLAIM_DEAD_LETTER_TOPIC", topic);
+        }
         // Ctrl-C in the terminal stops the test, which then stops its consumers.
         platform::supervise(&mut command);
         let child = command.spawn().map_err(cannot)?;

@@ -39,7 +39,7 @@ pub(crate) async fn run(mut args: LoadTestArgs) -> Result<ExitCode, Failure> {
         args.connection.use_directory(folder.path().join("data"));
         output::note("no brokers given; using a temporary directory on this machine");
     }
-    let connection = args.connection.connect()?;
+    let connection = args.dead_letters.apply(args.connection.connect()?);
     let place = connection.place();
     if args.consumers > 1 && place.is_local() {
         return Err(Failure::misuse(
