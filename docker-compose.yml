@@ -176,10 +176,11 @@ services:
       init-bucket:
         condition: service_completed_successfully
 
-  # Deletes old records, replaced snapshots and unused bodies, at its start and then daily.
+  # Deletes old records, replaced snapshots and unused bodies, at its start and then daily. A sweep that
+  # refuses ends the container, so `docker compose ps` shows it as restarting.
   sweep:
     <<: *geoclaim
-    entrypoint: ["tini", "-g", "--", "/bin/sh", "-c"]
+    entrypoint: ["tini", "-g", "--", "/bin/sh", "-ec"]
     command: ["while :; do geoclaim sweep --delete; sleep 1d; done"]
     restart: unless-stopped
 

@@ -1,6 +1,8 @@
 //! Rules of the code base, and its examples.
 
 mod architecture;
+#[cfg(feature = "servers")]
+mod compose;
 mod examples;
 mod imports;
 mod manual;

@@ -1,0 +1,114 @@
+//! The commands of `docker-compose.yml`, with Apache Kafka in the place of Redpanda, and without Docker.
+
+mod deployment;
+
+use geoclaim_tests::{binary::RunningProcess, components::kafka::BROKERS_VARIABLE};
+
+use crate::support::feature_ids;
+use deployment::ComposeDeployment;
+
+/// Replaces the pause between two sweeps: a line of input ends the day.
+const SLEEP: &str = "sleep() { echo asleep; read -r line; }";
+
+/// A short load test in both regions, with bodies in the store.
+const LOAD: &str =
+    "load --check --aoi=-170,-56,45,72 --duration 1s --rate 40 --large 10 --max-size 400KiB";
+
+#[track_caller]
+fn assert_passes(mut process: RunningProcess) {
+    let run = process.wait();
+    assert_eq!(run.code(), 0, "{}{}", run.stdout, run.stderr);
+}
+
+#[track_caller]
+fn assert_has_swept(sweep: &RunningProcess, days: usize) {
+    let has_failed = || sweep.stderr().contains("error");
+    sweep.wait_until("the sweep ends", || {
+        sweep.stdout().lines().count() == days || has_failed()
+    });
+    assert!(!has_failed(), "{}", sweep.stderr());
+}
+
+#[test]
+fn the_services_fill_their_copies_and_sweep_after_a_load_test() {
+    // A broker of the user can be that of Compose, which has these topics already.
+    if std::env::var_os(BROKERS_VARIABLE).is_some() {
+        return;
+    }
+    let Some(compose) = ComposeDeployment::new() else {
+        return;
+    };
+    compose.initialise();
+    assert_passes(compose.start("snapshot"));
+    let mut sweep = compose.start_script("sweep", SLEEP);
+    let consumers = ["consumer-europe", "consumer-americas"].map(|it| (it, compose.start(it)));
+    assert_passes(compose.start("producer"));
+    assert_has_swept(&sweep, 1);
+    pull_the_dataset(&compose);
+    compose.assert_all_started();
+
+    compose.run_on_host(0, &format!("{LOAD} --topic geoclaim-features"));
+    let audit = compose.run_on_host(0, "audit").stdout;
+    assert!(!audit.contains(".dead-letters"), "{audit}");
+    // Without a topic, the load test has its own, in the same store.
+    compose.run_on_host(0, LOAD);
+    sweep.write(b"\n");
+    assert_has_swept(&sweep, 2);
+    compose.run_on_host(0, "audit --all");
+
+    for (service, consumer) in consumers {
+        consumer.wait_until("its copy equals the state", || {
+            compose
+                .start_with_options_of(service, "verify")
+                .wait()
+                .code()
+                == 0
+        });
+        consumer.signal("TERM");
+        assert_passes(consumer);
+    }
+    let europe = compose.query("SELECT feature_id FROM features");
+    let europe = Vec::from_iter(europe.lines().map(String::from));
+    let americas = feature_ids(&compose.volume("out").join("americas.gpkg"));
+    for (ids, inside, outside) in [(europe, "LIE", "ABW"), (americas, "ABW", "LIE")] {
+        assert!(
+            ids.contains(&inside.into()) && !ids.contains(&outside.into()),
+            "{ids:?}"
+        );
+        assert!(ids.iter().any(|id| id.starts_with("load")), "{ids:?}");
+    }
+
+    // The default topic of the dead letters needs no option. Any other topic does.
+    compose.run_on_host(0, "consume -e --aoi=0,0,1,1 --sink stdout: --group compose --dead-letter-topic geoclaim-features.dead-letters");
+    compose.run_on_host(0, "publish --delete a --topic compose-other --create-topic");
+    let audit = compose.run_on_host(1, "audit").stdout;
+    assert!(
+        audit.contains("further topics use the store: compose-other"),
+        "{audit}"
+    );
+    compose.run_on_host(0, "sweep --also-topic compose-other");
+    sweep.write(b"\n");
+    let ended = sweep.wait();
+    assert_eq!(ended.code(), 1);
+    assert!(
+        ended.stderr.contains("does not read them: compose-other"),
+        "{}",
+        ended.stderr
+    );
+}
+
+fn pull_the_dataset(compose: &ComposeDeployment) {
+    assert_passes(compose.start("push"));
+    let _web = compose.start_web();
+    let pull = compose.start("pull-alps");
+    let copy = compose.volume("alps").join("alps.gpkg");
+    let names = || {
+        let flags = rusqlite::OpenFlags::SQLITE_OPEN_READ_ONLY;
+        let query =
+            "SELECT group_concat(name) FROM countries WHERE name IN ('Liechtenstein', 'Aruba')";
+        rusqlite::Connection::open_with_flags(&copy, flags)?
+            .query_row(query, [], |row| row.get::<_, String>(0))
+    };
+    pull.wait_until("the copy has its rows", || names().is_ok());
+    assert_eq!(names().unwrap(), "Liechtenstein");
+}
