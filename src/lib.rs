@@ -1,45 +1,77 @@
-//! Keeps regional copies of a map dataset up to date, in a GeoPackage or in PostGIS.
+//! A claim-check pipeline that sends large map features through Kafka or Redpanda to regional services.
 //!
-//! Each copy downloads only what lies near its areas, from a directory, a bucket, a web server or
-//! Kafka. There are two ways to feed the copies:
+//! The producer stores a large feature's GeoJSON, its *body*, in an object store under its SHA-256.
+//! Only then does it publish a small [`Envelope`] with that digest and the bounding box. A small
+//! feature travels inside its envelope. Each consumer looks the box up in an R-tree of its areas, and
+//! discards events elsewhere without a request to the store. It fetches and verifies the other bodies,
+//! and passes them to your handler or to a [`sink`], such as PostGIS or a GeoPackage.
 //!
-//! - A *dataset* is for a whole table. `Connection::push` makes a release of it, and
-//!   `Connection::pull` keeps a copy that has the table's own columns. A dataset needs no topic,
-//!   and a copy can read it from any web server.
-//! - A *stream* is for changes that count at once. `Connection::publish` sends them to a topic,
-//!   even if a feature is too large for a Kafka message, and `Connection::consume` applies them.
+//! ```text
+//!            1. body      ┌───────┐  4. body
+//!         ┌──────────────▶│ store │────────────────┐
+//!         │               └───────┘                ▼
+//!     producer                            ┌─▶ shard of that place: fetches and verifies
+//!         │  2. envelope  ┌───────┐  3.   │
+//!         └──────────────▶│ Kafka │───────┴─▶ shard elsewhere: fetches nothing
+//!                         └───────┘
+//! ```
 //!
-//! The GeoJSON of a feature is its *body*. For each change, a publisher sends a small envelope: the
-//! bounding box, and the body. If the body is large, it goes to an object store under its SHA-256,
-//! and the envelope has that hash instead. A consumer compares the envelope with its areas of
-//! interest, fetches only the bodies that it needs, verifies them, and writes the changes to a
-//! [`sink`], such as a database.
+//! # A producer and a handler
 //!
-//! Start with a `Connection`: to Kafka and a store, or to a local directory. Its jobs have every
-//! guarantee of the program `geoclaim`, which calls them. This example keeps a copy of a stream:
+//! Start with a [`Connection`]: to Kafka and a store, or to a local directory.
 //!
 //! ```
 //! # #[cfg(not(feature = "gpkg"))]
 //! # fn main() {}
 //! # #[cfg(feature = "gpkg")]
 //! # #[tokio::main]
-//! # async fn main() -> Result<(), geoclaim::Fault> {
-//! use geoclaim::{Connection, NewFeature, geo_types::Point};
+//! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+//! use geoclaim::{Connection, EventMetadata, NewFeature, RegionEvent, geo_types::Point};
 //!
-//! # let folder = tempfile::tempdir().unwrap();
-//! # std::env::set_current_dir(&folder).unwrap();
-//! let towns = Connection::local("data"); // or Connection::kafka(brokers, topic, "s3://bucket/prefix")
-//! let zurich = NewFeature::new("zrh", &Point::new(8.5, 47.4), ())?;
-//! towns.publish([zurich.into()]).await?; // or [Source::file("towns.gpkg")]
+//! # let folder = tempfile::tempdir()?;
+//! # std::env::set_current_dir(&folder)?;
+//! let ships = Connection::local("data"); // or Connection::kafka(brokers, topic, "s3://bucket/prefix")
 //!
-//! let copy = towns.consume("alps.gpkg").areas("5,45,11,48".parse()?).until_end().await?;
-//! copy.check()?; // fails if the copy is incomplete
-//! assert_eq!(copy.report.applied, 1);
+//! let (job, feed) = ships.feed(); // or ships.publish([Source::file("ships.gpkg")])
+//! let job = tokio::spawn(job.create_topic(6).into_future());
+//! let ferry = NewFeature::new("ferry", &Point::new(9.4, 47.6), ())?;
+//! let metadata = EventMetadata::new().id("position-4711"); // a retry with this id changes nothing
+//! feed.send_with(ferry, metadata).await?.durable().await?;
+//! drop(feed); // ends the job
+//! job.await??;
 //!
-//! towns.delete(["zrh"]).await?;
+//! let shard = ships.consume_with(async |event: RegionEvent| {
+//!     let feature = event.feature;
+//!     println!("{} {}: {:?}", feature.change.name(), feature.id, feature.geometry()?);
+//!     Ok(())
+//! }); // or ships.consume("alps.gpkg")
+//! let consumed = shard.group("alps").areas("5,45,11,48".parse()?).until_end().await?;
+//! consumed.check()?; // fails if the shard lacks a change
+//! assert_eq!(consumed.report.applied, 1);
 //! # Ok(())
 //! # }
 //! ```
+//!
+//! The handler gets each change at least once, and no late event that would undo a newer one. So it
+//! only has to upsert and delete by feature id. That needs a topic with a *state*: the snapshots that
+//! geoclaim keeps for each topic that it has created.
+//!
+//! The jobs of a connection have every guarantee of the program `geoclaim`, which calls them:
+//!
+//! ```sh
+//! geoclaim publish ships.gpkg --local data
+//! geoclaim consume --local data --aoi=5,45,11,48 --sink alps.gpkg --until-end
+//! ```
+//!
+//! The repository has a `docker-compose.yml` with the whole pipeline. `geoclaim load --check` is its
+//! load test, which prints rates and latencies, and names each lost, doubled or wrong event.
+//!
+//! # Datasets
+//!
+//! The second use is a whole table, such as a nightly export. [`Connection::push`] makes a release of
+//! it, and [`Connection::pull`] keeps a regional copy in a GeoPackage or PostGIS, with the table's own
+//! columns. A dataset needs no topic. Each copy downloads only what lies near its areas, from a
+//! directory, a bucket or any web server.
 //!
 //! # What most programs need
 //!
@@ -49,11 +81,13 @@
 //! | [`NewFeature`] | make a feature from `geo_types` and `Serialize`, or from `geojson` |
 //! | [`Source`] | publish or push a file, a table of a database, or bytes |
 //! | [`FeedSender`] | send live events, and learn when each is durable |
+//! | [`EventMetadata`] | give an event the id, the version and the time of its source |
+//! | [`RegionEvent`] | handle a change in the closure of [`Connection::consume_with`] |
 //! | [`ConsumeJob`] | keep a regional copy of a stream |
 //! | [`Consumed`] | check that this copy is complete |
 //! | [`PullJob`] | keep a regional copy of a dataset |
 //! | [`SelectionHandle`] | change the areas and the filter of a running job |
-//! | [`RegionFeature`] | use the features of [`Connection::changes`] and [`Connection::read`] as `geo_types` and `Deserialize` |
+//! | [`RegionFeature`] | use the features of a handler, [`Connection::changes`] and [`Connection::read`] as `geo_types` and `Deserialize` |
 //! | [`Fault`] | tell an outage from a wrong setting or bad input |
 //!
 //! The example `service` puts them together: shards on one topic, a health route, metrics and a shutdown.
@@ -115,7 +149,11 @@ mod diff;
 #[cfg(all(feature = "parquet", any(feature = "kafka", feature = "gpkg")))]
 mod export;
 #[cfg(any(feature = "kafka", feature = "gpkg"))]
+mod handler;
+#[cfg(any(feature = "kafka", feature = "gpkg"))]
 mod maintenance;
+#[cfg(any(feature = "kafka", feature = "gpkg"))]
+mod order;
 #[cfg(any(feature = "kafka", feature = "gpkg"))]
 mod publish;
 #[cfg(any(feature = "kafka", feature = "gpkg"))]
@@ -148,6 +186,7 @@ pub use {
     consume::{
         ConsumeJob, ConsumeStatus, Consumed, ConsumedLayer, OpenConsume, Verified, VerifyJob,
     },
+    handler::{RegionEvent, SendHandler},
     maintenance::{LayerOwners, ReleaseSweep, SweptDataset, SweptReleases},
     publish::{
         ChangeCounts, Compression, DeleteLimit, FeedReceipt, FeedSender, OpenPublish, PublishJob,
@@ -220,8 +259,8 @@ pub use geojson;
 /// Future of a job that is awaited directly.
 pub type JobFuture<T> = std::pin::Pin<Box<dyn Future<Output = Result<T, Fault>> + Send>>;
 
-/// Compiles and runs the examples of the README.
-#[cfg(all(doctest, feature = "gpkg"))]
+/// Compiles the examples of the README. `tests/long/service-from-git` runs them.
+#[cfg(all(doctest, feature = "kafka"))]
 #[doc = include_str!("../README.md")]
 struct ReadmeExamples;
 

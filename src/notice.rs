@@ -313,6 +313,14 @@ pub enum Notice {
         /// Error of the store.
         cause: String,
     },
+    /// A sink of the caller gets every event, although the caller has not chosen that with `ConsumeJob::ordered`.
+    UnorderedSink,
+    /// The job cannot promise that its handler gets only winning changes, and all removals.
+    #[non_exhaustive]
+    WeakOrdering {
+        /// Why, and what to do.
+        cause: String,
+    },
     /// A push has made the first release of a dataset.
     #[non_exhaustive]
     NewDataset {
@@ -444,6 +452,8 @@ pub enum CopyGap {
     ForgottenDeletions,
     /// Other members of the consumer group write their events to another sink.
     SharedGroup,
+    /// The sink cannot be compared with the state, and has had records that the topic has lost.
+    LostRecords,
 }
 
 /// How an incomplete state becomes complete.
@@ -457,6 +467,7 @@ impl fmt::Display for CopyGap {
             Self::FailedFeatures => "features could not be applied, and the log has the reasons; repair their bodies, publish them corrected, or remove the owner that has their rows, and the next run applies them".to_owned(),
             Self::LostSnapshots => format!("the store has no snapshot of the topic, and its events alone are not enough; check the address of the store; if the snapshots are lost, write one (geoclaim snapshot), then {COMPLETING}"),
             Self::ForgottenDeletions => "the group has missed deletions that are more than 35 days old, and the topic has forgotten them; begin anew, with a new group and without the features that you have".to_owned(),
+            Self::LostRecords => "the topic was recreated or truncated after the group had read it, so removals can be missing; begin anew, with a new group and without the features that you have".to_owned(),
             Self::SharedGroup => Setting::Group.after("other consumers of the group write a part of the events to another sink; give each copy its own group"),
             Self::UnknownRows(rows) => format!("it has {rows} rows of an earlier release that the topic does not know; unless another topic fills this layer, remove them with a repair (geoclaim verify --repair)"),
         })
@@ -625,6 +636,8 @@ impl fmt::Display for Notice {
             Self::IncompleteCopy { cause } => format!("the copy is not complete: {cause}"),
             Self::ForgetfulOutput => "the output topic has deleted records, so the consumer does not know its features, and passes on a deletion for every event outside the areas; let the output topic keep a complete state (geoclaim snapshot)".to_owned(),
             Self::UnwatchedOutput { cause } => format!("cannot note the areas of the output topic in the store: {cause}; allow this consumer to write to the folder topics/, or replay the topic after each change of the areas"),
+            Self::UnorderedSink => "the sink also gets late and repeated events, and can miss removals; call `ordered(true)` on the job to get only the changes that win, or `ordered(false)` to keep every event".to_owned(),
+            Self::WeakOrdering { cause } => format!("the sink can get late or repeated events, and miss removals: {cause}"),
             Self::UnnotedGroup { cause } => format!("cannot note the group in the store: {cause}; allow this client to write to the folder topics/, or use a new group after other areas, a recreated topic, an unfinished first run or a pause of a week"),
             Self::LocalStore { directory } => format!("large features go to the local directory {directory}; consumers on other machines need access to it"),
         })

@@ -27,6 +27,7 @@ pub struct ConsumerBuilder {
     reports_progress: bool,
     waits_for_room: bool,
     removal_guard: Option<Arc<dyn crate::RemovalGuard>>,
+    referee: Option<Arc<dyn crate::Referee>>,
     bookmarks: Option<Arc<Bookmarks>>,
     knows_since: Option<Timestamp>,
 }
@@ -47,6 +48,7 @@ impl Consumer {
             reports_progress: true,
             waits_for_room: true,
             removal_guard: None,
+            referee: None,
             bookmarks: None,
             knows_since: None,
         }
@@ -77,6 +79,13 @@ impl ConsumerBuilder {
     #[doc(hidden)]
     pub fn removal_guard(mut self, guard: Option<Arc<dyn crate::RemovalGuard>>) -> Self {
         self.removal_guard = guard;
+        self
+    }
+
+    /// Sets the judge of all records. Default: the sink applies the ordering rule, or does without it.
+    #[doc(hidden)]
+    pub fn referee(mut self, referee: Arc<dyn crate::Referee>) -> Self {
+        self.referee = Some(referee);
         self
     }
 
@@ -166,6 +175,7 @@ impl ConsumerBuilder {
             reports_progress: self.reports_progress,
             waits_for_room: self.waits_for_room,
             removal_guard: self.removal_guard,
+            referee: self.referee,
         })
     }
 }

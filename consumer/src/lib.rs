@@ -71,9 +71,11 @@ use geoclaim_common::postgres;
 pub use bookmarks::Bookmarks;
 pub use builder::ConsumerBuilder;
 pub use dead_letter::DeadLetters;
-pub use engine::{Consumer, tombstone_event_id};
 #[doc(hidden)]
-pub use engine::{RemovalGuard, RowFaults, RowPurpose, StateRow};
+pub use engine::{
+    Admission, Referee, RemovalGuard, RowFaults, RowPurpose, StateRow, SubmittedRecord,
+};
+pub use engine::{Consumer, tombstone_event_id};
 pub use omissions::Omissions;
 pub use report::{ConsumeCounters, ConsumeReport, Outcome};
 pub use settings::ConsumeSettings;

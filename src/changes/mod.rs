@@ -1,9 +1,8 @@
 //! Follows the changes of a region in batches that the caller commits.
 //!
-//! This is a consume job whose sink hands each batch to the caller, and returns when that has committed it.
+//! This is an [ordered](crate::order) consume job whose sink hands each batch to the caller, and returns when that has committed it.
 
-mod held;
-mod histories;
+mod group;
 mod note;
 mod token;
 mod trail;
@@ -14,12 +13,12 @@ use async_trait::async_trait;
 use geoclaim_common::{Fault, FaultKind, Spool};
 use geoclaim_consumer::{
     areas::AreaSet,
-    sink::{Change, Effect, Features, Sink},
+    sink::{Change, Effect, Sink},
 };
 use tokio::sync::{Mutex, mpsc, oneshot};
 
-use crate::{Connection, ConsumeJob, FeatureChange, RegionFeature, topics::blocking};
-pub(crate) use held::HeldFeatures;
+use crate::{Connection, ConsumeJob, RegionFeature, topics::blocking};
+pub(crate) use group::ChangesGroup;
 pub(crate) use token::check_token;
 pub(crate) use trail::GroupTrail;
 
@@ -78,41 +77,36 @@ impl Connection {
     /// recreated topic.
     pub fn changes(&self, group: &str, areas: AreaSet) -> (ConsumeJob, ChangeBatches) {
         let (batches, receiver) = mpsc::channel(1);
-        let areas = Arc::new(areas);
-        let held = HeldFeatures::new(self.clone(), group, Arc::clone(&areas));
-        let held = Arc::new(Mutex::new(held));
+        let shared = Arc::new(Mutex::new(ChangesGroup {
+            trail: GroupTrail::new(self.clone(), group),
+            topic_id: String::new(),
+            spool: Spool::default(),
+        }));
         let sink = BatchSink {
             batches,
-            held: Arc::clone(&held),
+            group: Arc::clone(&shared),
         };
-        let job = self.consume_into(sink).group(group);
-        (job.of_changes(areas, held), ChangeBatches(receiver))
+        let job = self.consume_into(sink).group(group).areas(areas);
+        (
+            job.ordered(true).of_changes(shared),
+            ChangeBatches(receiver),
+        )
     }
 }
 
 #[derive(Debug)]
 struct BatchSink {
     batches: mpsc::Sender<ChangeBatch>,
-    held: Arc<Mutex<HeldFeatures>>,
+    group: Arc<Mutex<ChangesGroup>>,
 }
 
-/// Returns the last change of each feature that has an effect.
-fn last_changes(
-    batch: &[Change],
-    effects: &[Effect],
-    spool: &Spool,
-) -> Result<Vec<RegionFeature>, Fault> {
-    let ids = batch.iter().map(|it| &*it.feature_id).zip(0..);
-    let last: HashMap<&str, usize> = ids
-        .filter(|(_, at)| effects[*at] != Effect::Stale)
-        .collect();
-    let matters = |(at, change): &(usize, &Change)| {
-        last.get(&*change.feature_id) == Some(at) && effects[*at] != Effect::NotStored
-    };
+/// Returns the last change of each feature.
+fn last_changes(batch: &[Change], spool: &Spool) -> Result<Vec<RegionFeature>, Fault> {
+    let last: HashMap<&str, usize> = batch.iter().map(|it| &*it.feature_id).zip(0..).collect();
     batch
         .iter()
         .enumerate()
-        .filter(matters)
+        .filter(|(at, change)| last.get(&*change.feature_id) == Some(at))
         .map(|(_, change)| RegionFeature::of_change(change, spool))
         .collect()
 }
@@ -120,25 +114,14 @@ fn last_changes(
 #[async_trait]
 impl Sink for BatchSink {
     async fn apply(&self, batch: Arc<Vec<Change>>) -> Result<Vec<Effect>, Fault> {
-        let (effects, token) = {
-            let mut held = self.held.lock().await;
-            held.recall(&batch).await;
-            (
-                held.effects(&batch),
-                token::token_of(&held.topic_id, &batch),
-            )
-        };
-        let (changes, of_changes) = (Arc::clone(&batch), effects.clone());
-        let spool = self.held.lock().await.spool.clone();
-        let features = blocking(move || last_changes(&changes, &of_changes, &spool)).await?;
-        if features.is_empty() {
-            return Ok(effects);
-        }
-        self.held.lock().await.trail.note_batch().await;
-        let removals = features
-            .iter()
-            .filter(|it| it.change != FeatureChange::Upsert);
-        let removed: Vec<String> = removals.map(|it| it.id.clone()).collect();
+        let effect = |it: &Change| it.state().map_or(Effect::Left, |_| Effect::Applied);
+        let effects = batch.iter().map(effect).collect();
+        let mut group = self.group.lock().await;
+        let token = token::token_of(&group.topic_id, &batch);
+        let spool = group.spool.clone();
+        group.trail.note_batch().await;
+        drop(group);
+        let features = blocking(move || last_changes(&batch, &spool)).await?;
         let (commit, committed) = oneshot::channel();
         let _ = self
             .batches
@@ -154,7 +137,7 @@ impl Sink for BatchSink {
             () = self.batches.closed() => false,
         };
         match (is_committed, self.batches.is_closed()) {
-            (true, _) => self.held.lock().await.forget(&removed),
+            (true, _) => {}
             (false, true) => {
                 let detail = "cannot pass on the changes: nobody takes them any more";
                 return Err(Fault::new(FaultKind::Fenced, detail));
@@ -169,14 +152,5 @@ impl Sink for BatchSink {
 
     fn max_events(&self) -> Option<usize> {
         Some(10_000)
-    }
-
-    /// The engine calls this before its first record, and whenever it gets partitions from another member.
-    async fn load_discarded(&self) -> Result<Vec<Vec<u8>>, Fault> {
-        self.held.lock().await.refresh().await.map(|()| Vec::new())
-    }
-
-    async fn features(&self, cursor: u64) -> Result<Features, Fault> {
-        self.held.lock().await.since(cursor).await
     }
 }

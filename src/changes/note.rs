@@ -10,7 +10,12 @@ use geoclaim_common::{
 use object_store::{ObjectStoreExt as _, path::Path};
 use serde::{Deserialize, Serialize};
 
-use crate::{Notice, copy::CopyContext, state::CurrentState};
+use crate::{
+    Notice,
+    copy::CopyContext,
+    order::{GroupPast, name_of},
+    state::CurrentState,
+};
 
 /// Offset of the next record in each partition.
 pub(crate) type GroupOffsets = BTreeMap<i32, i64>;
@@ -25,7 +30,7 @@ pub(super) struct GroupNote {
     /// Digest of the edges of the areas.
     areas: String,
     clip: bool,
-    /// First offsets of the log when the group began.
+    /// First offsets of the log when the group began. Only earlier releases read this member and the next.
     log: GroupOffsets,
     /// Offsets of the snapshot at that time.
     snapshot: GroupOffsets,
@@ -41,9 +46,6 @@ pub(super) struct GroupNote {
     /// Store and key of the note; `None` if the store does not have it.
     #[serde(skip)]
     place: Option<(store::Store, Path)>,
-    /// Whether this run has stored the note, so that no run came before it.
-    #[serde(skip)]
-    pub(super) is_first_run: bool,
 }
 
 async fn key_of(store: &store::Store, group: &str, now: &CurrentState) -> Result<Path, Fault> {
@@ -65,7 +67,6 @@ impl GroupNote {
             first_batch: GroupOffsets::new(),
             has_missed_deletions: false,
             place: None,
-            is_first_run: false,
         }
     }
 
@@ -124,7 +125,7 @@ impl GroupNote {
                 stored.check(&new, now, group)?;
                 return Ok(Self { place, ..stored });
             }
-            Ok(None) => (new.is_first_run, new.place) = (true, place),
+            Ok(None) => new.place = place,
             Err(fault) if fault.kind == FaultKind::Unavailable => return Err(fault),
             // The store may allow this client to read only.
             Err(fault) => {
@@ -210,14 +211,10 @@ impl GroupNote {
         Err(Fault::configuration(detail).about(Setting::Group))
     }
 
-    /// For a group without offsets, returns from where on the snapshot can have replaced features that
-    /// an unfinished first run has passed on. Returns `None` if it has replaced none.
-    pub(super) fn replaced_from(&self, now: &CurrentState) -> Option<GroupOffsets> {
-        let is_trimmed_since = self.log != now.span.starts();
-        let began = match is_trimmed_since {
-            true => &self.log,
-            false => &self.snapshot,
-        };
-        (*began != now.manifest.offsets).then(|| began.clone())
+    pub(super) fn past(&self) -> GroupPast {
+        GroupPast {
+            selection: Some(name_of((self.areas.clone(), self.clip))),
+            committed: self.committed.clone(),
+        }
     }
 }

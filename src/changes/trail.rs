@@ -6,8 +6,8 @@ use geoclaim_common::{Fault, FaultKind, telemetry};
 
 use super::note::{GroupNote, GroupOffsets};
 use crate::{
-    Connection, Notice, copy::CopyContext, notice::NoticeList, state::CurrentState,
-    topics::blocking,
+    Connection, Notice, copy::CopyContext, notice::NoticeList, order::GroupPast,
+    state::CurrentState, topics::blocking,
 };
 
 /// Time for which the first batch waits for its note.
@@ -19,7 +19,7 @@ pub(crate) struct GroupTrail {
     connection: Connection,
     group: String,
     /// `None` before the first run.
-    pub(super) note: Option<GroupNote>,
+    note: Option<GroupNote>,
     /// First offsets of the log at the start of the run, until its first batch.
     unnoted_log: Option<GroupOffsets>,
     /// Receives the first refusal of the store.
@@ -125,6 +125,10 @@ impl GroupTrail {
             self.report("note the missed deletions of the group", noted);
         }
         self.has_loss()
+    }
+
+    pub(crate) fn past(&self) -> GroupPast {
+        self.note.as_ref().map(GroupNote::past).unwrap_or_default()
     }
 
     pub(crate) fn has_loss(&self) -> bool {

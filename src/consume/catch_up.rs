@@ -3,10 +3,16 @@
 use std::{future::pending, time::Duration};
 
 use geoclaim_common::{Fault, FaultKind, Setting, telemetry};
+use geoclaim_consumer::Bookmarks;
 
 use super::{
-    live::LiveSelection, parts::JobParts, plan::Step, shared_group::OtherBookmarks, start::RunStart,
+    live::LiveSelection,
+    parts::JobParts,
+    plan::Step,
+    shared_group::OtherBookmarks,
+    start::{RunStart, group_positions},
 };
+use crate::{order::OrderedRun, state::CurrentState};
 
 /// Time between two looks at the bookmarks, which needs no request.
 const BOOKMARK_INTERVAL: Duration = Duration::from_millis(100);
@@ -24,11 +30,16 @@ enum CatchUpFinding {
 
 /// Answers the callers of [`ConsumeStatus::caught_up`](super::ConsumeStatus::caught_up). Returns the
 /// step for which the engine must stop.
-pub(super) async fn answer(parts: &JobParts, start: &RunStart, selection: &LiveSelection) -> Step {
+pub(super) async fn answer(
+    parts: &JobParts,
+    start: &RunStart,
+    selection: &LiveSelection,
+    order: Option<&OrderedRun>,
+) -> Step {
     let questions = &parts.status.copy.questions;
     loop {
         let number = questions.next().await;
-        match look(parts, start, selection).await {
+        match look(parts, start, selection, order).await {
             Ok(CatchUpFinding::Answer(answer)) => questions.answer(number, answer),
             Ok(CatchUpFinding::Due(step)) => return step,
             Ok(CatchUpFinding::Unknown) => tokio::time::sleep(RETRY_PAUSE).await,
@@ -44,13 +55,14 @@ async fn look(
     parts: &JobParts,
     start: &RunStart,
     selection: &LiveSelection,
+    order: Option<&OrderedRun>,
 ) -> Result<CatchUpFinding, Fault> {
-    let Some(bookmarks) = start.bookmarks.as_deref() else {
-        let detail =
-            "cannot wait for the copy: its sink keeps no position; use gpkg:FILE or postgres://…";
+    let bookmarks = start.bookmarks.as_deref();
+    if bookmarks.is_none() && order.is_none() {
+        let detail = "cannot wait for the copy: its sink keeps no position; use gpkg:FILE, postgres://… or an ordered job";
         let fault = Fault::configuration(detail).about(Setting::Sink);
         return Ok(CatchUpFinding::Answer(Err(fault)));
-    };
+    }
     if let Err(refusal) = selection.taken().await {
         return Ok(CatchUpFinding::Answer(Err(refusal)));
     }
@@ -59,12 +71,16 @@ async fn look(
         return pending().await;
     }
     let state = start.state.again().await?;
-    let is_reached = || {
+    let is_reached = |bookmarks: &Bookmarks| {
         let mut ranges = state.span.offsets.iter();
         ranges.all(|(id, range)| bookmarks.reached(*id) >= range.end)
     };
-    while bookmarks.have_other_areas() || !is_reached() {
+    while bookmarks.is_some_and(|it| it.have_other_areas() || !is_reached(it)) {
         tokio::time::sleep(BOOKMARK_INTERVAL).await;
+    }
+    if let Some(order) = order {
+        wait_for_group(parts, order, &state).await?;
+        parts.show_gap_of(order);
     }
     // The records alone do not make every copy right, so the plan has the last word.
     let state = state.again().await?;
@@ -74,7 +90,7 @@ async fn look(
     if step != Step::Follow {
         return Ok(CatchUpFinding::Due(step));
     }
-    if parts.status.is_unchecked() || bookmarks.is_lost() {
+    if parts.status.is_unchecked() || bookmarks.is_some_and(Bookmarks::is_lost) {
         return Ok(CatchUpFinding::Unknown);
     }
     let incomplete = |gap| {
@@ -83,4 +99,34 @@ async fn look(
     };
     let gap = parts.status.now().gap;
     Ok(CatchUpFinding::Answer(gap.map_or(Ok(()), incomplete)))
+}
+
+/// Waits until the members of a group have passed on a state, for the selection of this one.
+async fn wait_for_group(
+    parts: &JobParts,
+    order: &OrderedRun,
+    state: &CurrentState,
+) -> Result<(), Fault> {
+    for (id, end) in state.span.ends() {
+        loop {
+            match order.reached().get(&id) {
+                Some(next) if *next >= end => break,
+                None if parts.status.has_joined()
+                    && !order.is_busy()
+                    && !parts.job.connection.place().is_local() =>
+                {
+                    let positions = group_positions(parts).await?;
+                    let is_read = positions
+                        .get(&id)
+                        .is_some_and(|at| at.next - at.missed >= end);
+                    if is_read && order.has_selection(id).await? {
+                        break;
+                    }
+                    tokio::time::sleep(RETRY_PAUSE).await;
+                }
+                _ => tokio::time::sleep(BOOKMARK_INTERVAL).await,
+            }
+        }
+    }
+    Ok(())
 }

@@ -29,7 +29,7 @@ impl RunStart {
     /// Returns the facts before the engine starts.
     pub(super) async fn facts(&self, parts: &JobParts) -> Result<Facts, Fault> {
         let mut missed = self.missed(parts);
-        let mut sink = match parts.job.held {
+        let mut sink = match parts.job.changes {
             Some(_) => SinkFacts::Changes,
             None => SinkFacts::Other,
         };
@@ -66,8 +66,10 @@ impl RunStart {
             sink = SinkFacts::Output { is_outdated };
         }
         let looks_new = !self.has_offsets() && self.bookmarks.is_none();
-        let has_lost = match (&parts.job.held, &parts.trail) {
-            (Some(held), _) if looks_new => held.lock().await.trail.lacks_forgotten(&self.state),
+        let has_lost = match (&parts.job.changes, &parts.trail) {
+            (Some(changes), _) if looks_new => {
+                changes.lock().await.trail.lacks_forgotten(&self.state)
+            }
             (_, Some(trail)) if looks_new => trail.lock().await.lacks_forgotten(&self.state),
             _ if matches!(parts.job.url, Some(SinkUrl::Objects(_))) => false,
             _ => can_lose && self.state.has_forgotten(&missed),
@@ -127,8 +129,11 @@ impl RunStart {
         others: Option<&mut OtherBookmarks>,
     ) -> Result<Facts, Fault> {
         let moment = others.as_ref().map_or(Occasion::End, |_| Occasion::Running);
-        let has_begun = parts.copy.is_some() && state.is_kept() && !self.state.is_kept();
-        let is_output_old = self.watches_output(parts) && !state.has_basis(&self.state.basis());
+        let is_ordered = parts.notes.is_some();
+        let has_begun =
+            (parts.copy.is_some() || is_ordered) && state.is_kept() && !self.state.is_kept();
+        let is_output_old =
+            (self.watches_output(parts) || is_ordered) && !state.has_basis(&self.state.basis());
         let mut facts = Facts {
             moment,
             reading: parts.reading(),

@@ -9,12 +9,10 @@ use geoclaim_common::{
     stream::{EnvelopeWriter, IntoSource, PolledSource, Prefilter, SourceSettings},
 };
 
-use super::{
-    ConsumeJob,
-    gaps::{GapWatch, WatchedPrefilter},
-};
+use super::ConsumeJob;
 use crate::{
     notice::NoticeList,
+    order::{OrderedRun, Resumption},
     topics::{TopicPlace, blocking},
 };
 
@@ -31,11 +29,15 @@ impl AnyTopic {
         }))
     }
 
-    /// Returns the topic, which tells `watch` of its gaps.
-    pub(super) fn watched_by(&self, watch: Option<Arc<GapWatch>>) -> Self {
+    /// Returns the topic, which tells an ordered run of its partitions and its gaps.
+    pub(super) fn watched_by(
+        &self,
+        order: Option<Arc<OrderedRun>>,
+        gaps: Option<Arc<Resumption>>,
+    ) -> Self {
         let open = Arc::clone(&self.0);
-        Self(Arc::new(move |prefilter| match watch.clone() {
-            Some(watch) => open(Arc::new(WatchedPrefilter(prefilter, watch))),
+        Self(Arc::new(move |prefilter| match &order {
+            Some(order) => open(order.watching(prefilter, gaps.clone())),
             None => open(prefilter),
         }))
     }

@@ -7,7 +7,6 @@ mod catch_up;
 mod explain;
 mod facts;
 mod filter;
-mod gaps;
 mod input;
 #[cfg(feature = "kafka")]
 mod kafka_topics;
@@ -16,6 +15,7 @@ mod live;
 mod loads;
 mod names;
 mod open;
+mod ordering;
 mod parts;
 mod plan;
 mod questions;
@@ -41,8 +41,9 @@ use geoclaim_consumer::{
 use tokio::sync::Mutex;
 
 use crate::{
-    Connection, JobFuture, SelectionHandle,
-    changes::HeldFeatures,
+    Connection, JobFuture, RegionEvent, SelectionHandle, SendHandler,
+    changes::ChangesGroup,
+    handler::HandlerSink,
     sink::{SinkOptions, SinkUrl},
 };
 pub use layers::ConsumedLayer;
@@ -55,12 +56,13 @@ pub use verify::{Verified, VerifyJob};
 ///
 /// If the topic keeps a state, a GeoPackage or PostGIS sink ends equal to it within the areas, or the
 /// result is not [complete](Consumed::is_complete). This holds also if the sink is new or restored,
-/// the areas have changed, or the topic has deleted events. Other sinks get the last change of each
-/// feature whose events they have missed.
+/// the areas have changed, or the topic has deleted events. A handler or another [ordered](Self::ordered)
+/// sink gets the changes that make it equal. Other sinks get the last change of each feature whose events they
+/// have missed.
 ///
 /// A record that cannot be applied goes to the topic for dead letters, which the job creates.
 ///
-/// Made by [`Connection::consume`] and [`Connection::consume_into`].
+/// Made by [`Connection::consume`], [`Connection::consume_with`] and [`Connection::consume_into`].
 #[derive(Debug)]
 #[must_use = "a job does nothing until it is awaited"]
 pub struct ConsumeJob {
@@ -85,8 +87,12 @@ pub struct ConsumeJob {
     replay: Option<ReplayFrom>,
     settings: ConsumeSettings,
     cache: Option<BodyCache>,
-    /// For [`Connection::changes`], whose caller does not say which features it has.
-    held: Option<Arc<Mutex<HeldFeatures>>>,
+    /// Whether the job applies the ordering rule for its sink; `None` if the caller has not chosen.
+    is_ordered: Option<bool>,
+    /// The sink, for [`Connection::consume_with`].
+    handler: Option<Arc<HandlerSink>>,
+    /// For [`Connection::changes`].
+    changes: Option<Arc<Mutex<ChangesGroup>>>,
     token: Option<String>,
 }
 
@@ -97,7 +103,38 @@ impl Connection {
         ConsumeJob::new(self, Some(sink.into()), None)
     }
 
-    /// Keeps a sink of your own up to date. The job closes it at the end.
+    /// Passes each change of the areas to an async closure, one at a time. The job is
+    /// [ordered](ConsumeJob::ordered), so the closure only has to upsert and delete by feature id.
+    ///
+    /// A change counts as stored when the closure returns `Ok`. After a crash, the last changes come again in their
+    /// order. The kind of an error decides what the job does, as for [`Sink::apply`].
+    ///
+    /// Each call uses a clone of the closure, so that an `async move` closure can own what it needs. Keep state
+    /// that calls share in an `Arc`, or in a client that is cheap to clone.
+    ///
+    /// ```no_run
+    /// # async fn shard(zones: geoclaim::Connection) -> Result<(), geoclaim::Fault> {
+    /// let job = zones.consume_with(async |event: geoclaim::RegionEvent| {
+    ///     println!("{} {}", event.feature.id, event.feature.change.name());
+    ///     Ok(())
+    /// });
+    /// job.group("alps").areas("5,45,11,48".parse()?).await?.check()
+    /// # }
+    /// ```
+    pub fn consume_with(
+        &self,
+        handler: impl AsyncFn(RegionEvent) -> Result<(), Fault> + SendHandler,
+    ) -> ConsumeJob {
+        // `AsyncFn` refuses a closure that would change only its clone.
+        let sink = Arc::new(HandlerSink::new(handler));
+        ConsumeJob {
+            handler: Some(Arc::clone(&sink)),
+            ..ConsumeJob::new(self, None, Some(sink))
+        }
+    }
+
+    /// Keeps a sink of your own up to date. The job closes it at the end. Choose with
+    /// [`ordered`](ConsumeJob::ordered) whether the sink gets only the changes that win.
     pub fn consume_into(&self, sink: impl Sink + 'static) -> ConsumeJob {
         ConsumeJob::new(self, None, Some(Arc::new(sink)))
     }
@@ -131,7 +168,9 @@ impl ConsumeJob {
             replay: None,
             settings: ConsumeSettings::default(),
             cache: None,
-            held: None,
+            is_ordered: None,
+            handler: None,
+            changes: None,
             token: None,
         }
     }
@@ -143,8 +182,8 @@ impl ConsumeJob {
     }
 
     /// Takes the areas from a handle instead of [`areas`](Self::areas), and follows its changes while the
-    /// job runs. A GeoPackage or PostGIS then gains and loses the features that differ. A sink without
-    /// bookmarks gets only later events by the new selection. A replay keeps its first one, and
+    /// job runs. A GeoPackage, PostGIS or an [ordered](Self::ordered) sink then gains and loses the features that
+    /// differ. Another sink without bookmarks gets only later events by the new selection. A replay keeps its first one, and
     /// [`Connection::changes`] refuses a handle.
     pub fn selection(mut self, handle: &SelectionHandle) -> Self {
         self.selection = Some(handle.clone());
@@ -160,13 +199,24 @@ impl ConsumeJob {
     }
 
     /// Sets what the job shares with the sink of [`Connection::changes`].
-    pub(crate) fn of_changes(self, areas: Arc<AreaSet>, held: Arc<Mutex<HeldFeatures>>) -> Self {
-        let held = Some(held);
-        Self {
-            areas,
-            held,
-            ..self
-        }
+    pub(crate) fn of_changes(mut self, changes: Arc<Mutex<ChangesGroup>>) -> Self {
+        self.changes = Some(changes);
+        self
+    }
+
+    /// Sets whether the job applies the ordering rule for a sink of your own.
+    ///
+    /// With `true`, the sink gets only the changes that win, and the removals of features that it has had, also
+    /// after a restart, a rebalance or a change of the areas. On a topic with a state, a sink that only upserts and
+    /// deletes by feature id then ends equal to the source within its areas. With `false`, it also gets late and
+    /// repeated events, as an archive needs them.
+    ///
+    /// Default: `true` for a [handler](Connection::consume_with), side effects and lines, except in a
+    /// [replay](Self::replay). For another sink of your own it is `false`, with a [`Notice`](crate::Notice).
+    /// The other built-in sinks have their own ledgers, and ignore this setting.
+    pub fn ordered(mut self, is_ordered: bool) -> Self {
+        self.is_ordered = Some(is_ordered);
+        self
     }
 
     /// For [`Connection::changes`], names the [token](crate::ChangeBatch::token) of the last batch that

@@ -34,15 +34,13 @@ impl ConsumeJob {
         let is_exempt = match &self.url {
             // Clipped copies are never deleted.
             Some(SinkUrl::Objects(_)) => true,
-            Some(SinkUrl::StandardOutput) => {
-                self.group.is_none() && self.connection.place().is_local()
-            }
+            Some(SinkUrl::StandardOutput) => self.begins_anew(),
             // The consumer reads such a topic back.
             #[cfg(feature = "kafka")]
             Some(SinkUrl::Topic(_)) => self.emits_envelopes(),
             _ => false,
         };
-        !is_exempt && self.held.is_none() && self.replay.is_none()
+        !is_exempt && self.changes.is_none() && self.replay.is_none()
     }
 
     /// Checks the settings, and opens the topics, the store and the sink. Applies nothing yet.
@@ -62,7 +60,7 @@ impl ConsumeJob {
         let default_name = self.default_name(input.topic_id.as_deref()).await;
         let name = self.name.clone().unwrap_or_else(|| default_name.clone());
         let state = CurrentState::find(&self.connection, &store).await?;
-        if let Some(token) = self.token.as_ref().filter(|_| self.held.is_some()) {
+        if let Some(token) = self.token.as_ref().filter(|_| self.changes.is_some()) {
             crate::changes::check_token(token, &state).await?;
         }
         if !state.is_kept() {
@@ -73,6 +71,16 @@ impl ConsumeJob {
             .await?;
         self.register_topics(&context.store, input.cluster.as_deref(), &notices)
             .await;
+        if let Some(handler) = &self.handler {
+            handler.spool.lock().clone_from(&self.settings.spool);
+        }
+        let notes = self.open_ordering(&context, &state, &group).await;
+        if let Some(rewind) = &input.rewind
+            && self.begins_anew()
+            && self.replay.is_none()
+        {
+            rewind()?;
+        }
         if let (Some(from), Some(SinkUrl::StandardOutput)) = (&self.replay, &self.url) {
             let held = super::replayed::held_before(&context, &state, &group, from).await?;
             context.sink.assume_held(held);
@@ -104,6 +112,7 @@ impl ConsumeJob {
         let needs_trail = copy.is_none() && self.can_miss_deletions();
         let parts = JobParts {
             copy,
+            notes,
             trail: needs_trail
                 .then(|| GroupTrail::new(self.connection.clone(), &status.group).into()),
             #[cfg(feature = "kafka")]
@@ -136,7 +145,7 @@ impl ConsumeJob {
             let detail = "cannot write dead letters to the topic of the envelopes; name another topic for them";
             return cannot(detail, Setting::DeadLetterTopic);
         }
-        if self.held.is_some() && self.selection.is_some() {
+        if self.changes.is_some() && self.selection.is_some() {
             let detail = "cannot follow changes with a selection that can change: their group is bound to its areas; name a new group for other areas, or consume into a GeoPackage or PostGIS";
             return cannot(detail, Setting::Group);
         }

@@ -31,6 +31,8 @@ pub(super) struct JobParts {
     pub(super) output: Option<crate::copy::Output>,
     /// `None` if the sink needs no note of its group, or keeps that itself.
     pub(super) trail: Option<tokio::sync::Mutex<GroupTrail>>,
+    /// `None` unless the job applies the ordering rule for its sink.
+    pub(super) notes: Option<std::sync::Arc<crate::order::NoteStore>>,
     pub(super) status: ConsumeStatus,
     pub(super) loads: Mutex<LoadHistory>,
     /// Whether the bucket has a lifecycle rule.

@@ -17,10 +17,9 @@ use tokio::sync::watch;
 
 use super::{
     catch_up,
-    gaps::GapWatch,
     live::LiveSelection,
     parts::JobParts,
-    plan::{Reading, Step},
+    plan::{Reading, StateKind, Step},
     questions::QuestionsEnd,
     shared_group::OtherBookmarks,
     start::RunStart,
@@ -29,6 +28,7 @@ use super::{
 use crate::{
     Shortfall,
     copy::{CopyStamp, DoubtingWriter},
+    order::{OrderedRun, Resumption},
     state::CurrentState,
 };
 
@@ -202,7 +202,8 @@ impl OpenConsume {
                             // The selection can change during the last check.
                             Step::Done
                                 if !control.is_stopped()
-                                    && self.start.bookmarks.is_some()
+                                    && (self.start.bookmarks.is_some()
+                                        || self.parts.notes.is_some())
                                     && self.has_other_areas(control) =>
                             {
                                 Step::Restart
@@ -323,7 +324,7 @@ impl OpenConsume {
     }
 
     /// Looks at the topic and the copy beside a running engine. Returns the step for which it must stop.
-    async fn watch(&self) -> Step {
+    async fn watch(&self, order: Option<&OrderedRun>) -> Step {
         let (parts, start) = (&self.parts, &self.start);
         let (mut state, mut others) = (start.state.clone(), OtherBookmarks::new());
         let (mut pruned, mut noted) = (None::<Stopwatch>, Stopwatch::start());
@@ -340,6 +341,11 @@ impl OpenConsume {
                 Ok(Step::Follow) => {}
                 Ok(step) => return step,
                 Err(fault) => telemetry::minor_failure("read the status of the copy", &fault),
+            }
+            if let Some(order) = order {
+                order.forget_released();
+                order.limit_journal(&state);
+                parts.show_gap_of(order);
             }
             if pruned.is_none_or(|since| since.elapsed() > PRUNING_INTERVAL) {
                 parts.prune_ledger(&state).await;
@@ -359,7 +365,7 @@ impl OpenConsume {
     }
 
     /// Returns the engine for the records of the topic.
-    fn engine(&self, control: &RunControl) -> ConsumerBuilder {
+    fn engine(&self, control: &RunControl, order: Option<&Arc<OrderedRun>>) -> ConsumerBuilder {
         let JobParts { context, input, .. } = &self.parts;
         let stamp = self
             .start
@@ -367,8 +373,11 @@ impl OpenConsume {
             .as_ref()
             .map(|it| CopyStamp::of(&it.basis));
         let known_since = stamp.and_then(|stamp| stamp.known_since_ms);
-        let mut engine = context
-            .engine_of(Arc::clone(&context.sink))
+        let mut engine = order
+            .map_or_else(
+                || context.engine_of(Arc::clone(&context.sink)),
+                OrderedRun::engine,
+            )
             .knowing_since(known_since.map(Timestamp::from_millis));
         // Also in a topic that looks plain, which it does with a wrong store.
         if let Some(copy) = self.parts.copy.clone() {
@@ -377,7 +386,7 @@ impl OpenConsume {
         }
         match &self.start.bookmarks {
             Some(bookmarks) => engine.bookmarks(Arc::clone(bookmarks)),
-            None if self.start.watches_output(&self.parts) => engine,
+            None if order.is_some() || self.start.watches_output(&self.parts) => engine,
             None => engine.live_areas(Arc::clone(&control.selection.areas)),
         }
     }
@@ -397,9 +406,13 @@ impl OpenConsume {
         {
             return Ok(Some(Step::Restart));
         }
+        let order = self
+            .parts
+            .ordered_run(self.start.kind != StateKind::Plain)
+            .await;
         let outdated = async {
             let bookmarks = self.start.bookmarks.as_deref();
-            if bookmarks.is_none() && !self.start.watches_output(&self.parts) {
+            if bookmarks.is_none() && order.is_none() && !self.start.watches_output(&self.parts) {
                 return pending().await;
             }
             while !self.has_other_areas(control) {
@@ -414,30 +427,44 @@ impl OpenConsume {
             super::waiting::explain(status).await;
             pending::<Infallible>().await
         };
-        let gap = OptionFuture::from(self.start.gaps.as_deref().map(GapWatch::gap));
+        let gap = OptionFuture::from(self.start.gaps.as_deref().map(Resumption::gap));
         let answering = Box::pin(catch_up::answer(
             &self.parts,
             &self.start,
             &control.selection,
+            order.as_deref(),
         ));
+        let failing = OptionFuture::from(order.as_ref().map(|it| it.failure()));
         let mut interruption = None;
         let stop = async {
             tokio::select! {
                 () = control.stopped() => {}
+                Some(()) = failing => {}
                 Some(()) = gap => interruption = Some(Step::Restart),
                 () = outdated => interruption = Some(Step::Restart),
-                found = self.watch(), if !self.parts.has_end() => interruption = Some(found),
+                found = self.watch(order.as_deref()), if !self.parts.has_end() => interruption = Some(found),
                 found = answering, if !self.parts.has_end() => interruption = Some(found),
                 never = waiting => match never {},
             }
         };
         let consumed = || status.now().report.consumed;
         let before = consumed();
-        let engine = self.engine(control).build()?;
+        let engine = self.engine(control, order.as_ref()).build()?;
         status.copy.is_paused.store(false, Ordering::Relaxed);
-        let source = self.parts.input.source.watched_by(self.start.gaps.clone());
-        let ended = engine.run_until(source, stop).await;
+        let source = self
+            .parts
+            .input
+            .source
+            .watched_by(order.clone(), self.start.gaps.clone());
+        let running = Box::pin(engine.run_until(source, stop));
+        let ended = match &order {
+            Some(order) => Box::pin(order.accompany(running)).await,
+            None => running.await,
+        };
         status.copy.is_paused.store(true, Ordering::Relaxed);
+        if let Some(order) = &order {
+            self.parts.show_gap_of(order);
+        }
         match ended {
             Ok(_) if self.start.has_gap() => Ok(Some(Step::Restart)),
             Err(fault) if self.is_fenced(&fault) => Ok(Some(Step::Restart)),

@@ -16,13 +16,13 @@ use geoclaim_consumer::{
 };
 
 use super::{
-    gaps::GapWatch,
     parts::JobParts,
     plan::{Reading, StateKind},
 };
 use crate::{
     Shortfall,
     copy::{CopyStamp, RegionalCopy},
+    order::Resumption,
     sink::SinkUrl,
     state::CurrentState,
     topics::blocking,
@@ -41,7 +41,7 @@ pub(super) struct RunStart {
     /// Why the sink is behind its group, if it is.
     pub(super) cause: Option<Shortfall>,
     /// Takes the place of bookmarks in noticing deleted records.
-    pub(super) gaps: Option<Arc<GapWatch>>,
+    pub(super) gaps: Option<Arc<Resumption>>,
     /// Where the run starts in each partition.
     pub(super) positions: Positions,
     /// Where the group was at that time.
@@ -51,9 +51,9 @@ pub(super) struct RunStart {
 impl RunStart {
     /// Reads group and sink.
     pub(super) async fn read(parts: &JobParts, state: CurrentState) -> Result<Self, Fault> {
-        let JobParts { job, input, .. } = parts;
-        if let Some(held) = &job.held {
-            held.lock().await.begin(&parts.context, &state).await?;
+        let job = &parts.job;
+        if let Some(changes) = &job.changes {
+            changes.lock().await.begin(&parts.context, &state).await?;
         }
         let mut start = Self {
             kind: parts.kind_of(&state).await,
@@ -76,15 +76,6 @@ impl RunStart {
                 return Ok(start);
             }
         }
-        // Lines keep nothing of the last run.
-        let reads_all = job.group.is_none() && job.url == Some(SinkUrl::StandardOutput);
-        if let Some(rewind) = input
-            .rewind
-            .as_ref()
-            .filter(|_| reads_all && job.replay.is_none())
-        {
-            rewind()?;
-        }
         start.positions = group_positions(parts).await?;
         start.of_group.clone_from(&start.positions);
         let opened = open_bookmarks(parts, &start.state, &start.positions).await?;
@@ -101,14 +92,15 @@ impl RunStart {
             }
         }
         if job.url == Some(SinkUrl::StandardOutput)
+            && parts.notes.is_none()
             && let Some(offsets) = start.earlier_offsets(parts).await
         {
             let held = super::replayed::held_at(&parts.context, &start.state, &offsets).await?;
             parts.context.sink.assume_held(held);
         }
         // Other sinks without bookmarks would forget their features in a restart.
-        if job.held.is_some() && job.replay.is_none() {
-            start.gaps = Some(Arc::new(GapWatch::new(start.next())));
+        if parts.notes.is_some() && start.bookmarks.is_none() && job.replay.is_none() {
+            start.gaps = Some(Arc::new(Resumption::at(start.next())));
         }
         Ok(start)
     }
@@ -208,13 +200,8 @@ impl RunStart {
             Some(ReplayFrom::Start) => (*id, 0..at.start),
             Some(_) => (*id, 0..0),
         };
-        // Features from before a recreation are in no range of offsets.
-        let is_new = self.positions.values().all(|at| at.next == 0);
-        let needs_older = parts.job.held.is_some() && is_new && self.state.needs_snapshot();
         let missed = self.positions.iter().map(missed);
-        missed
-            .filter(|(_, range)| needs_older || !range.is_empty())
-            .collect()
+        missed.filter(|(_, range)| !range.is_empty()).collect()
     }
 
     /// Ends a run that has reached the end of the topic. Records what a replay has filled.

@@ -126,7 +126,8 @@ impl ConsumeStatus {
     ///
     /// # Errors
     /// - [`FaultKind::Missing`] if the copy has a [gap](Consumed::gap).
-    /// - [`FaultKind::Configuration`] if the job has refused the selection, or if its sink keeps no position.
+    /// - [`FaultKind::Configuration`] if the job has refused the selection, or if its sink keeps no position
+    ///   and is not [ordered](super::ConsumeJob::ordered).
     /// - [`FaultKind::Fenced`] if the job ends first. A job that has an end gives no other answer.
     pub async fn caught_up(&self) -> Result<(), Fault> {
         self.copy.questions.ask().await

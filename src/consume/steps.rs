@@ -143,14 +143,21 @@ impl JobParts {
         };
         #[cfg(not(feature = "kafka"))]
         let written = None;
-        if start.kind.is_kept() {
+        if let Some(notes) = &self.notes {
+            // The member that takes a partition over passes them on. The offsets of the group tell it what is missing.
+            if start.gaps.is_some() {
+                return Ok(());
+            }
+            notes
+                .note_missed(&self.context.selection, &missed, &self.group_past().await)
+                .await?;
+        } else if start.kind.is_kept() {
             let state = match written {
                 Some(_) => start.state.again().await?,
                 None => start.state.clone(),
             };
-            let next = self.job.held.as_ref().map(|_| start.next());
             self.context
-                .apply_missed(state, missed, next, written, has_past)
+                .apply_missed(state, missed, written, has_past)
                 .await?;
         }
         match &start.bookmarks {
@@ -215,8 +222,8 @@ impl JobParts {
     /// Notes the offsets of the group in the store, unless the sink is a copy.
     pub(super) async fn note_offsets(&self) {
         let note = async {
-            match (&self.job.held, &self.trail) {
-                (Some(held), _) => held.lock().await.trail.note_offsets().await,
+            match (&self.job.changes, &self.trail) {
+                (Some(changes), _) => changes.lock().await.trail.note_offsets().await,
                 (_, Some(trail)) => trail.lock().await.note_offsets().await,
                 _ => {}
             }

@@ -43,31 +43,24 @@ impl Relay {
 impl CopyContext {
     /// Applies the last change of each feature whose record is in one of these ranges.
     ///
-    /// `next` has the offsets at which the group continues, if the sink derives its features from
-    /// them. It must then lose all that were outside the areas there, even if they have later records.
     /// `has_past` says that the sink has had features, also if it begins at the start again.
     pub(crate) async fn apply_missed(
         &self,
         state: CurrentState,
         missed: BTreeMap<i32, Range<i64>>,
-        next: Option<BTreeMap<i32, i64>>,
         written: Option<StateReader>,
         has_past: bool,
     ) -> Result<(), Fault> {
         let is_from_start = missed.values().all(|range| range.start == 0);
         let is_new = is_from_start && !has_past && self.sink.features(0).await?.is_empty();
-        let earlier = match next.as_ref().filter(|_| !is_new) {
-            Some(next) => state.before(next).await?,
-            None => None,
-        };
         let relay = Relay {
             ranges: missed,
-            includes_older: is_new || (is_from_start && (has_past || next.is_some())),
+            includes_older: is_new || (is_from_start && has_past),
             includes_deletions: !is_new,
             renames_events: false,
             written,
         };
-        let region = self.region(earlier.unwrap_or(state)).await?;
+        let region = self.region(state).await?;
         self.relay(region, relay).await
     }
 

@@ -29,7 +29,7 @@ impl RowSender {
 
     /// Sends a feature that is outside the areas or deleted. Without an entry, the state does not
     /// know it.
-    pub(super) fn absence(&mut self, id: String, entry: Option<StateEntry>) -> Result<(), Fault> {
+    pub(crate) fn absence(&mut self, id: String, entry: Option<StateEntry>) -> Result<(), Fault> {
         let nowhere = LogPosition {
             partition: -1,
             offset: -1,

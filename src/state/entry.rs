@@ -105,10 +105,14 @@ impl FeatureRow {
         !self.envelope.is_empty()
     }
 
-    /// Returns whether the envelope may have a claim check, without decoding it.
+    /// Returns whether the envelope may have a claim check. Most others need not be decoded for that.
     pub(crate) fn has_claim(&self) -> bool {
-        static KEY: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new("\"body_key\""));
-        KEY.find(&self.envelope).is_some()
+        // The second is the name in a CloudEvent.
+        static KEYS: LazyLock<[Finder<'static>; 2]> =
+            LazyLock::new(|| ["\"body_key\"", "\"dataref\""].map(Finder::new));
+        KEYS.iter().any(|key| key.find(&self.envelope).is_some())
+            && Envelope::decode_shared(&self.envelope)
+                .map_or(true, |it| matches!(it.content, Content::Claim(_)))
     }
 }
 
@@ -150,6 +154,14 @@ impl StateEntry {
         }
     }
 
+    /// Returns the entry of a deletion that has no record.
+    pub(crate) fn deleted(feature_id: &str, event_id: String) -> Self {
+        Self {
+            event_id,
+            ..Self::known_by(feature_id, None)
+        }
+    }
+
     /// Returns whether both come from the same record.
     pub(super) fn is_same_record(&self, other: &Self) -> bool {
         self.position == other.position && self.event_id == other.event_id
@@ -176,7 +188,7 @@ impl StateEntry {
     }
 
     /// Returns the last change after this record; `None` if the record does not win.
-    fn after(self, before: Option<&Self>) -> Option<Self> {
+    pub(crate) fn after(self, before: Option<&Self>) -> Option<Self> {
         let Some(before) = before.map(Self::history) else {
             return Some(self);
         };
@@ -227,27 +239,32 @@ pub(crate) fn content_of(envelope: &Envelope) -> Option<i64> {
 
 /// Folds the records of one feature, in the order in which they were read, onto its last change.
 /// Returns the new last change; `None` if no record takes effect.
-///
-/// After partitions were added, a feature has records in several. Their times order them.
-pub(super) fn fold(
-    before: Option<&StateEntry>,
-    mut records: Vec<StateEntry>,
-) -> Option<StateEntry> {
-    if records.len() > 1 {
-        let mut latest = std::collections::BTreeMap::new();
-        let timed = records.into_iter().map(|record| {
-            // Clocks of producers can run backwards, but the order in a partition must stay.
-            let time = latest.entry(record.position.partition).or_insert(None);
-            *time = record.position.timestamp.max(*time);
-            (*time, record)
-        });
-        let mut timed: Vec<_> = timed.collect();
-        timed.sort_by_key(|(time, _)| *time);
-        records = timed.into_iter().map(|(_, record)| record).collect();
-    }
+pub(super) fn fold(before: Option<&StateEntry>, records: Vec<StateEntry>) -> Option<StateEntry> {
     let next =
         |last: Option<_>, record: StateEntry| record.after(last.as_ref().or(before)).or(last);
-    records.into_iter().fold(None, next)
+    in_order_of_time(records, |it| it.position)
+        .into_iter()
+        .fold(None, next)
+}
+
+/// Orders the records of one feature, of which those of each partition are in their order.
+///
+/// After partitions were added, a feature has records in several. Their times order them.
+pub(crate) fn in_order_of_time<T>(records: Vec<T>, position: impl Fn(&T) -> LogPosition) -> Vec<T> {
+    if records.len() < 2 {
+        return records;
+    }
+    let mut latest = std::collections::BTreeMap::new();
+    let timed = records.into_iter().map(|record| {
+        // Clocks of producers can run backwards, but the order in a partition must stay.
+        let at = position(&record);
+        let time = latest.entry(at.partition).or_insert(None);
+        *time = at.timestamp.max(*time);
+        (*time, record)
+    });
+    let mut timed: Vec<_> = timed.collect();
+    timed.sort_by_key(|(time, _)| *time);
+    timed.into_iter().map(|(_, record)| record).collect()
 }
 
 #[cfg(test)]

@@ -104,6 +104,14 @@ impl Manifest {
         self.offsets.get(&partition).copied().unwrap_or(0)
     }
 
+    /// Returns the number of the part of the index that can have an id.
+    pub(crate) fn index_part_of(&self, id: &str) -> usize {
+        let later = self
+            .index
+            .partition_point(|part| part.first_id.as_deref() <= Some(id));
+        later.saturating_sub(1)
+    }
+
     /// Returns a text that no other snapshot has, although numbers can repeat. It is empty for the
     /// state with which a topic begins.
     pub(crate) fn identity(&self) -> String {

@@ -44,18 +44,19 @@ mod write;
 
 pub(crate) use difference::{Delta, difference};
 pub(crate) use digests::{number_of, values_of};
-pub(crate) use entry::{FeatureRow, StateEntry, content_of};
+pub(crate) use entry::{FeatureRow, StateEntry, content_of, in_order_of_time};
 pub(crate) use extent::StateExtent;
 pub use job::{SnapshotJob, SnapshotReport};
 pub(crate) use known::{Encounter, KnownFeatures};
 pub(crate) use manifest::Manifest;
-pub(crate) use near::near_rows;
+pub(crate) use near::{near_rows, reaches};
 pub(crate) use reader::{EntryLookup, StateReader};
 pub(crate) use region::Region;
 pub(crate) use snapshots::{Snapshots, TRANSFERS};
 #[cfg(feature = "parquet")]
 pub(crate) use sorted::first_of;
-pub(crate) use sorted::{RowSorter, SortedRows};
+pub(crate) use sorted::{RowSorter, SortedRows, failed};
+pub(crate) use table::{IdTable, Value as IdValue};
 pub(crate) use topic::{CurrentState, span};
 pub use worker::StateProgress;
 pub(crate) use worker::{OrderedWork, Worker};

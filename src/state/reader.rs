@@ -1,7 +1,7 @@
 //! Reads the tail of a topic, and folds it onto the index of the snapshot.
 
 use std::{
-    collections::{BTreeMap, VecDeque},
+    collections::{BTreeMap, BTreeSet, VecDeque},
     ops::Range,
     sync::Arc,
 };
@@ -97,9 +97,7 @@ impl StateReader {
 
     /// Returns the range that has an id.
     pub(super) fn range_of(&self, id: &str) -> usize {
-        let index = &self.state.manifest.index;
-        let later = index.partition_point(|part| part.first_id.as_deref() <= Some(id));
-        later.saturating_sub(1)
+        self.state.manifest.index_part_of(id)
     }
 
     /// Returns each feature of some ranges, in the order of the ids.
@@ -220,7 +218,7 @@ impl CurrentState {
     }
 
     /// Does the same with the envelopes that `keeps` accepts.
-    fn rows_in(
+    pub(crate) fn rows_in(
         &self,
         ranges: &BTreeMap<i32, Range<i64>>,
         keeps: impl Fn(&Envelope) -> bool + Send + Sync + 'static,
@@ -270,8 +268,21 @@ impl CurrentState {
         Ok(())
     }
 
+    /// Returns the entries of some parts of the index, one part after the other.
+    pub(crate) fn index_parts(
+        &self,
+        numbers: &BTreeSet<usize>,
+        worker: &Worker,
+    ) -> impl Iterator<Item = Result<Vec<StateEntry>, Fault>> {
+        let files = numbers
+            .iter()
+            .filter_map(|it| self.manifest.index.get(*it).cloned());
+        let parts = self.snapshots.rows::<StateEntry>(files.collect(), worker);
+        parts.map(|entries| Ok(entries?.into_iter().map(|it| self.adopt(it)).collect()))
+    }
+
     /// Adjusts an entry of the snapshot. A position in an earlier topic is in no partition of this one.
-    pub(super) fn adopt(&self, mut entry: StateEntry) -> StateEntry {
+    pub(crate) fn adopt(&self, mut entry: StateEntry) -> StateEntry {
         if !self.is_of_log() {
             entry.position.partition = -1;
         }

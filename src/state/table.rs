@@ -22,10 +22,10 @@ const BUCKET_SLOTS: usize = 8;
 
 const BUCKET_BYTES: usize = BUCKET_SLOTS * SLOT_BYTES;
 
-pub(super) type Value = [u8; VALUE_BYTES];
+pub(crate) type Value = [u8; VALUE_BYTES];
 
 #[derive(Debug)]
-pub(super) struct IdTable {
+pub(crate) struct IdTable {
     hasher: std::hash::RandomState,
     shards: Vec<Shard>,
     /// Bytes that shards in memory may still take.
@@ -56,7 +56,7 @@ impl IdTable {
         Self::within(MEMORY_BYTES, expected, spool)
     }
 
-    fn within(memory_bytes: usize, expected: u64, spool: &Spool) -> io::Result<Self> {
+    pub(crate) fn within(memory_bytes: usize, expected: u64, spool: &Spool) -> io::Result<Self> {
         let mut table = Self {
             hasher: Default::default(),
             shards: Vec::new(),
@@ -77,7 +77,7 @@ impl IdTable {
 
     /// Passes the value of a feature to `change`, and stores the result unless it is `None`. Returns
     /// the value before.
-    pub(super) fn update(
+    pub(crate) fn update(
         &mut self,
         id: &str,
         change: impl FnOnce(Option<Value>) -> io::Result<Option<Value>>,

@@ -12,6 +12,7 @@ mod compatibility;
 mod consume;
 mod faults;
 mod geometry;
+mod handlers;
 mod input;
 #[cfg(feature = "servers")]
 mod interop;

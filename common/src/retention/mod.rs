@@ -32,4 +32,4 @@ pub fn body_lifetime(boundary: Duration) -> Duration {
     boundary + boundary / 2
 }
 #[doc(hidden)]
-pub use topics::{bar_sweeps_without_releases, portable_key};
+pub use topics::{bar_sweeps_without_releases, portable_key, without_colon};

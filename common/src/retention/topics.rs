@@ -43,7 +43,9 @@ pub async fn portable_key(store: &Store, key: Path) -> Result<Path, Fault> {
     Ok(without_colon(&key))
 }
 
-fn without_colon(key: &Path) -> Path {
+/// Returns the spelling of a key for all systems.
+#[doc(hidden)]
+pub fn without_colon(key: &Path) -> Path {
     Path::parse(key.as_ref().replace(':', "=")).unwrap_or_else(|_| key.clone())
 }
 

@@ -22,6 +22,13 @@ pub trait PositionKeeper: Send + Sync {
     /// below the first offset of a partition counts too, also a start at 0.
     fn missed(&self) {}
 
+    /// Returns whether the keeper still works on an assigned partition. Meanwhile, a source does not
+    /// stop at the end of its topic.
+    #[doc(hidden)]
+    fn is_busy(&self) -> bool {
+        false
+    }
+
     /// Stores the reported positions. Blocks for a few seconds at most.
     fn flush(&self);
 

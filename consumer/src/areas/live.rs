@@ -98,6 +98,12 @@ impl AreaSet {
         }
     }
 
+    /// Returns whether features can be compared with the areas in another CRS than WGS 84.
+    #[doc(hidden)]
+    pub fn is_transformed(&self) -> bool {
+        self.own.as_ref().is_some_and(|it| it.transformed.is_some())
+    }
+
     /// Returns the filter of [`Self::matching`].
     #[doc(hidden)]
     pub fn filter(&self) -> Option<&FeatureFilter> {

@@ -245,19 +245,23 @@ async fn apply_part(
             .collect();
         let started = Stopwatch::start();
         let applied = async {
+            let leaves = |change: &Change| {
+                let referee = context.referee.as_ref();
+                matches!(change.kind, ChangeKind::Leave)
+                    && referee.is_none_or(|it| it.may_hold(&change.feature_id))
+            };
             if let Some(guard) = &context.removal_guard
-                && changes
-                    .iter()
-                    .any(|it| matches!(it.kind, crate::sink::ChangeKind::Leave))
+                && changes.iter().any(leaves)
             {
                 guard.check().await?;
             }
             claim(context).await?;
             let progress = progress(context, &sources);
-            context
+            let effects = context
                 .sink
                 .apply_with_progress(Arc::clone(&changes), progress)
-                .await
+                .await?;
+            Effect::check_count(&effects, changes.len()).map(|()| effects)
         };
         let applied = applied.await;
         histogram!(metrics::APPLY_DURATION).record(started.elapsed());

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use geoclaim_common::{
     ClaimCheck, Envelope, Fault, FaultKind, Timestamp,
     clock::Stopwatch,
-    envelope::{Content, check_id},
+    envelope::{Content, Identity, check_id},
     limits,
     order::{generated_at, may_be_known},
     stream::{IncomingRecord, LogPosition, OutgoingRecord},
@@ -13,10 +13,11 @@ use geoclaim_common::{
 };
 
 use super::record::{EngineContext, InFlightRecord, ParsedRecord, RecordStep};
+use super::referee::{Admission, SubmittedRecord, UNDECIDED_PAUSE};
 use super::{check_body, prefilter::tombstone_event_id, ticket::RecordTicket};
 use crate::{
     Bookmarks,
-    areas::AreaMatch,
+    areas::{AreaMatch, AreaSet},
     dead_letter::redriven_from,
     report::{Outcome, add},
     resolve::{BodyBytes, BodyReservation},
@@ -100,17 +101,24 @@ impl EngineContext {
             (Some(value), None) => match Envelope::decode_shared(value) {
                 Ok(envelope) => {
                     trace::identify(ticket.span(), &envelope);
-                    match original.is_some() && self.is_overtaken(&envelope, &position) {
-                        true => Ok(RecordStep::End(Outcome::Stale)),
-                        false => self.filter(envelope, position).await,
+                    match self.early_end(&envelope, ticket, here, original).await {
+                        Ok(None) => self.filter(envelope, position).await,
+                        Ok(Some(outcome)) => Ok(RecordStep::End(outcome)),
+                        Err(fault) => Err(fault),
                     }
                 }
                 Err(fault) => Err(fault),
             },
             (None, None) => {
                 let tombstone = || self.tombstone(record.key.as_deref(), here, position);
-                let change = absence.map_or_else(tombstone, |change| Ok(*change));
-                change.map(RecordStep::Tell)
+                match absence.map_or_else(tombstone, |change| Ok(*change)) {
+                    Ok(change) if self.referee.is_some() => {
+                        let deletion = Envelope::deleted(&change.feature_id, &change.event_id);
+                        let end = self.early_end(&deletion, ticket, here, original).await;
+                        end.map(|end| end.map_or(RecordStep::Tell(change), RecordStep::End))
+                    }
+                    change => change.map(RecordStep::Tell),
+                }
             }
         };
         // The retry window of a missing body starts here. The event time says nothing about the upload.
@@ -120,6 +128,59 @@ impl EngineContext {
             since,
             position,
             step: step.unwrap_or_else(RecordStep::Bad),
+        }
+    }
+
+    /// Returns the outcome of an event that must not reach the sink.
+    async fn early_end(
+        &self,
+        envelope: &Envelope,
+        ticket: &RecordTicket,
+        position: LogPosition,
+        original: Option<LogPosition>,
+    ) -> Result<Option<Outcome>, Fault> {
+        // A row of the state has won already.
+        let Some(referee) = self.referee.as_ref().filter(|_| self.rows.is_none()) else {
+            let is_stale = original.is_some_and(|at| self.is_overtaken(envelope, &at));
+            return Ok(is_stale.then_some(Outcome::Stale));
+        };
+        let feature_id = envelope.feature_id.as_bytes();
+        let is_deletion = envelope.content == Content::Deleted;
+        let record = SubmittedRecord {
+            identity: Identity {
+                feature_id,
+                event_id: envelope.event_id.as_bytes(),
+                version: envelope.version,
+            },
+            position,
+            is_near: !is_deletion && reach_of(envelope, &self.areas.now()) != Ok(AreaMatch::None),
+            is_deletion,
+            is_listed: self.features.known().has(feature_id),
+        };
+        while !ticket.is_fenced() && !self.overtaken.has_dropped_before(ticket) {
+            match referee.judge(&record, original)? {
+                Admission::Passes => return Ok(None),
+                Admission::Ends(outcome) => {
+                    self.count_unfetched(envelope, outcome);
+                    return Ok(Some(outcome));
+                }
+                Admission::Undecided if ticket.assignment().is_ending() => break,
+                Admission::Undecided => Box::pin(tokio::time::sleep(UNDECIDED_PAUSE)).await,
+            }
+        }
+        self.overtaken.add(ticket);
+        let detail = "the partition is being revoked";
+        Err(Fault::new(FaultKind::Fenced, detail))
+    }
+
+    /// Counts what the prefilter counts for a record that it skips.
+    fn count_unfetched(&self, envelope: &Envelope, outcome: Outcome) {
+        if let Content::Claim(claim) = &envelope.content {
+            self.counters.count_saved(claim.length);
+        }
+        let is_placeless = envelope.vertex_count == Some(0) && envelope.content != Content::Deleted;
+        if is_placeless && outcome == Outcome::Discarded {
+            self.counters.omissions.count_without_geometry();
         }
     }
 
@@ -166,16 +227,7 @@ impl EngineContext {
         position: LogPosition,
     ) -> Result<RecordStep, Fault> {
         let areas = self.areas.now();
-        let cover = envelope
-            .cover()
-            .map_err(|error| Fault::malformed(error.to_string()))?;
-        let reach = match &cover {
-            Some(cover) => areas.reach_of_cover(cover),
-            // Without a bbox, the position is unknown until the body is measured. A body without
-            // vertices has no position.
-            None if envelope.vertex_count == Some(0) => AreaMatch::None,
-            None => AreaMatch::Selected,
-        };
+        let reach = reach_of(&envelope, &areas)?;
         if self.is_unproven(&envelope, &position, reach) {
             add(&self.counters.unproven, 1);
         }
@@ -267,4 +319,18 @@ impl EngineContext {
             .admit(claim, self.sink.memory_for(claim.length, vertex_count))
             .await
     }
+}
+
+/// Compares an envelope with the areas.
+fn reach_of(envelope: &Envelope, areas: &AreaSet) -> Result<AreaMatch, Fault> {
+    let cover = envelope
+        .cover()
+        .map_err(|error| Fault::malformed(error.to_string()))?;
+    Ok(match &cover {
+        Some(cover) => areas.reach_of_cover(cover),
+        // Without a bbox, the position is unknown until the body is measured. A body without
+        // vertices has no position.
+        None if envelope.vertex_count == Some(0) => AreaMatch::None,
+        None => AreaMatch::Selected,
+    })
 }

@@ -41,6 +41,13 @@ impl DelayedOffsets {
         of.map(|(_, offset)| *offset).min()
     }
 
+    /// Returns whether an earlier record may be left to the next owner of the partition.
+    pub(super) fn has_dropped_before(&self, ticket: &RecordTicket) -> bool {
+        let assignment = ticket.assignment();
+        let is_later = |offset| offset >= ticket.offset();
+        assignment.is_ending() && self.first(assignment, is_later).is_some()
+    }
+
     fn records(&self) -> MutexGuard<'_, Vec<(Arc<Assignment>, i64)>> {
         self.0.lock()
     }

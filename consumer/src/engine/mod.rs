@@ -32,6 +32,7 @@ mod partition;
 mod prefilter;
 mod process;
 mod record;
+mod referee;
 mod removal_guard;
 mod rows;
 mod tasks;
@@ -59,6 +60,7 @@ use crate::{
 use prefilter::AreaPrefilter;
 pub use prefilter::tombstone_event_id;
 pub use record::{RowFaults, RowPurpose};
+pub use referee::{Admission, Referee, SubmittedRecord};
 pub use removal_guard::RemovalGuard;
 pub use rows::StateRow;
 use tasks::{ConsumerTasks, LAST_WORK};
@@ -85,6 +87,7 @@ pub struct Consumer {
     pub(crate) reports_progress: bool,
     pub(crate) waits_for_room: bool,
     pub(crate) removal_guard: Option<Arc<dyn RemovalGuard>>,
+    pub(crate) referee: Option<Arc<dyn Referee>>,
     pub(crate) bookmarks: Option<Arc<Bookmarks>>,
     pub(crate) knows_since: Option<Timestamp>,
 }

@@ -3,8 +3,9 @@
 use std::sync::Arc;
 
 use geoclaim_common::{
-    Fault, Timestamp,
+    Envelope, Fault, Timestamp,
     fault::{FaultAction, RetryState, action_after},
+    stream::OutgoingRecord,
     telemetry::{self, trace},
 };
 
@@ -86,6 +87,11 @@ impl EngineContext {
             origin.partition,
             origin.offset,
         );
+        if let Some(referee) = self.referee.as_ref().filter(|_| defect.is_none())
+            && let Some(feature_id) = feature_of(&record)
+        {
+            referee.note_failure(&feature_id).await;
+        }
         if let Some(purpose) = self.rows {
             let id = String::from_utf8_lossy(record.key.as_deref().unwrap_or_default());
             {
@@ -111,5 +117,13 @@ impl EngineContext {
         // The offset advances only after the dead letter is durable.
         self.end(ticket, Outcome::DeadLettered);
         Ok(())
+    }
+}
+
+/// Returns the id of the feature that a record changes, unless the record is no event.
+fn feature_of(record: &OutgoingRecord) -> Option<String> {
+    match &record.value {
+        Some(value) => Some(Envelope::decode_shared(value).ok()?.feature_id),
+        None => String::from_utf8(record.key.as_deref()?.to_vec()).ok(),
     }
 }

@@ -77,6 +77,15 @@ pub(super) async fn run(
         };
         match processed {
             RecordResult::Ended => {}
+            // The next owner would apply the earlier record after this one.
+            RecordResult::PendingChange(change)
+                if !keeps_newest
+                    && context
+                        .overtaken
+                        .has_dropped_before(&change.in_flight.ticket) =>
+            {
+                context.overtaken.add(&change.in_flight.ticket);
+            }
             RecordResult::PendingChange(change) => {
                 // The receiver is dropped only when the consumer stops. The offset does not
                 // advance, so the record will be delivered again.

@@ -13,6 +13,7 @@ use geoclaim_common::{
 use super::{
     Consumer,
     keeper::{SinkKeeper, wait_for_task},
+    referee::{Referee, SubmittedRecord},
 };
 use crate::{
     areas::{AreaMatch, AreaSet, LiveAreas},
@@ -40,6 +41,7 @@ pub(super) struct AreaPrefilter {
     counters: Arc<ConsumeCounters>,
     runtime: tokio::runtime::Handle,
     keeper: Option<SinkKeeper>,
+    referee: Option<Arc<dyn Referee>>,
 }
 
 impl AreaPrefilter {
@@ -54,6 +56,7 @@ impl AreaPrefilter {
             features,
             sink,
             counters,
+            referee,
             ..
         } = consumer.clone();
         features.remember_at_most(settings.remembered_discards);
@@ -67,6 +70,7 @@ impl AreaPrefilter {
             counters,
             runtime,
             keeper: SinkKeeper::of(consumer),
+            referee,
         })
     }
 
@@ -85,12 +89,14 @@ impl AreaPrefilter {
                 return Decision::Skip;
             }
             if let Some(identity) = peek_identity(value) {
-                return judge_envelope(record, reach, identity, known);
+                return self
+                    .ask_referee(record, Some(reach), identity, known)
+                    .unwrap_or_else(|| judge_envelope(record, reach, identity, known));
             }
         }
         // Other producers may order the members differently or omit the cover: decode the value.
         let Ok(envelope) = Envelope::decode(value) else {
-            known.enter(record.key);
+            known.enter(record.key.filter(|_| self.referee.is_none()));
             return Decision::Process;
         };
         // Without a bbox, the body must be measured. Invalid cells are reported in a later step.
@@ -111,7 +117,10 @@ impl AreaPrefilter {
             event_id: event_id.as_bytes(),
             version: *version,
         };
-        let decision = judge_envelope(record, reach, identity, known);
+        let exists = envelope.content != Content::Deleted;
+        let decision = self
+            .ask_referee(record, exists.then_some(reach), identity, known)
+            .unwrap_or_else(|| judge_envelope(record, reach, identity, known));
         if is_placeless && decision == Decision::Skip {
             self.counters.omissions.count_without_geometry();
         }
@@ -121,14 +130,39 @@ impl AreaPrefilter {
     /// Skips a tombstone if its feature is not in the sink.
     fn judge_tombstone(&self, record: &RecordView<'_>, known: &mut FeatureLookup<'_>) -> Decision {
         let event_id = tombstone_event_id(&self.topic, &record.position);
-        match record.key {
-            Some(feature)
-                if known.discards([feature], event_id.as_bytes(), None, &record.position) =>
-            {
-                Decision::Skip
-            }
-            _ => Decision::Process,
-        }
+        let Some(feature_id) = record.key else {
+            return Decision::Process;
+        };
+        let identity = Identity {
+            feature_id,
+            event_id: event_id.as_bytes(),
+            version: None,
+        };
+        self.ask_referee(record, None, identity, known)
+            .unwrap_or_else(|| judge_envelope(record, AreaMatch::None, identity, known))
+    }
+
+    /// Returns the decision of the referee, if there is one. A deletion has no `reach`.
+    #[inline]
+    fn ask_referee(
+        &self,
+        record: &RecordView<'_>,
+        reach: Option<AreaMatch>,
+        identity: Identity<'_>,
+        known: &FeatureLookup<'_>,
+    ) -> Option<Decision> {
+        let is_skipped = self.referee.as_ref()?.skips(&SubmittedRecord {
+            identity,
+            position: record.position,
+            is_near: reach == Some(AreaMatch::Selected),
+            is_deletion: reach.is_none(),
+            is_listed: known.has(identity.feature_id),
+        });
+        Some(if is_skipped {
+            Decision::Skip
+        } else {
+            Decision::Process
+        })
     }
 }
 
@@ -261,13 +295,15 @@ impl Prefilter for AreaPrefilter {
     }
 }
 
-/// Reads the notes of discarded events and the new feature ids from the sink.
+/// Reads the notes of discarded events and the feature ids from the sink.
 pub(super) async fn learn(features: &FeatureIndex, sink: &Arc<dyn Sink>) -> Result<(), Fault> {
     sink.load_discarded()
         .await?
         .iter()
         .for_each(|note| features.recall(note));
-    features.learn(sink.features(features.cursor()).await?);
+    // Only a replica is known to have one cursor for what all members of its group write.
+    let cursor = sink.replica().map_or(0, |_| features.cursor());
+    features.learn(sink.features(cursor).await?);
     Ok(())
 }
 

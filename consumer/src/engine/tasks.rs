@@ -48,6 +48,7 @@ impl ConsumerTasks {
             reports_progress,
             waits_for_room,
             removal_guard,
+            referee,
             bookmarks,
             knows_since,
         } = consumer.clone();
@@ -78,6 +79,7 @@ impl ConsumerTasks {
             reports_progress,
             waits_for_room,
             removal_guard,
+            referee,
             bookmarks,
             partial_fetch_bytes: consumer.settings.partial_fetch_bytes,
             knows_since,

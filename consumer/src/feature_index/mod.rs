@@ -224,6 +224,11 @@ impl FeatureIndex {
 pub(crate) struct FeatureLookup<'a>(MutexGuard<'a, IndexState>);
 
 impl FeatureLookup<'_> {
+    /// Returns whether the index has a feature.
+    pub(crate) fn has(&self, feature_id: &[u8]) -> bool {
+        self.0.is_partial || (!self.0.known.is_empty() && self.0.known.contains(&hash(feature_id)))
+    }
+
     /// Adds features that are on their way to the sink.
     pub(crate) fn enter<'a>(&mut self, features: impl IntoIterator<Item = &'a [u8]>) {
         self.0.known.extend(features.into_iter().map(hash));

@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
-use geoclaim_common::{Envelope, Timestamp, envelope::DEFAULT_CRS, limits, stream::LogPosition};
+use geoclaim_common::{
+    Envelope, Fault, Timestamp, envelope::DEFAULT_CRS, limits, stream::LogPosition,
+};
 use geoclaim_geometry::{
     extent::Extent,
     geojson::{BodyCrs, MemberRanges},
@@ -177,6 +179,18 @@ pub enum Effect {
 }
 
 impl Effect {
+    /// Checks that a sink has returned one effect for each change of a batch.
+    #[doc(hidden)]
+    pub fn check_count(effects: &[Self], changes: usize) -> Result<(), Fault> {
+        if effects.len() == changes {
+            return Ok(());
+        }
+        Err(Fault::configuration(format!(
+            "cannot finish a batch: the sink has returned {} effects for {changes} changes; return one effect for each change, in their order",
+            effects.len()
+        )))
+    }
+
     /// Returns the outcome to write into the ledger; `None` for a duplicate, which the ledger
     /// already has.
     pub(super) fn recorded_as(&self) -> Option<&'static str> {

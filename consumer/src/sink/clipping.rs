@@ -265,6 +265,14 @@ impl Sink for ClippingSink {
         self.sink.has_applied(Arc::new(events.collect())).await
     }
 
+    fn wants_ordering(&self) -> bool {
+        self.sink.wants_ordering()
+    }
+
+    fn trust_ordering(&self) {
+        self.sink.trust_ordering();
+    }
+
     fn keeps_newest(&self) -> bool {
         self.sink.keeps_newest()
     }

@@ -1,8 +1,8 @@
 //! Sink that writes one GeoJSON feature per line, for pipes.
 //!
-//! A pipe has no transactions. The sink remembers what it has written only during a run, for up to
-//! 500,000 events and 500,000 features. A crash can repeat the last lines. Offsets are committed
-//! only after the lines are flushed.
+//! A pipe has no transactions, so a crash can repeat the last lines. Offsets are committed only after
+//! the lines are flushed. Where no job applies the ordering rule for it, the sink remembers what it has
+//! written during its run, for up to 500,000 events and 500,000 features.
 //!
 //! If a written feature leaves the areas or is deleted, the sink writes one more line: a feature
 //! without geometry whose member `geoclaim` is `"left"` or `"deleted"`. In a replay, it also does so
@@ -50,6 +50,8 @@ struct LineState<W: Write> {
     /// Features that the reader may have from before this run, and a test for them.
     assumed: Features,
     is_assumed: Box<dyn Fn(&str) -> bool + Send>,
+    /// Whether the job applies the ordering rule, so that the sink remembers nothing.
+    is_ordered: bool,
 }
 
 impl LineSink<io::Stdout> {
@@ -74,6 +76,7 @@ impl<W: Write + Send + 'static> LineSink<W> {
                 earlier_bytes: 0,
                 assumed: Features::default(),
                 is_assumed: Box::new(|_| false),
+                is_ordered: false,
             })),
         }
     }
@@ -125,6 +128,14 @@ impl<W: Write + Send + 'static> Sink for LineSink<W> {
         state.assumed = features;
     }
 
+    fn wants_ordering(&self) -> bool {
+        true
+    }
+
+    fn trust_ordering(&self) {
+        self.state.lock().is_ordered = true;
+    }
+
     fn memory_for(&self, _length: u64, _vertex_count: Option<u64>) -> u64 {
         0
     }
@@ -132,6 +143,10 @@ impl<W: Write + Send + 'static> Sink for LineSink<W> {
 
 impl<W: Write> LineState<W> {
     fn apply(&mut self, change: &Change) -> io::Result<Effect> {
+        if self.is_ordered {
+            self.write(change)?;
+            return Ok(change.state().map_or(Effect::Left, |_| Effect::Applied));
+        }
         let feature = hash(&change.feature_id);
         // Includes the feature, because two features can share an event id.
         let event = hash(&change.event_id).rotate_left(1) ^ feature;
@@ -146,19 +161,21 @@ impl<W: Write> LineState<W> {
             }
             effect => effect,
         };
-        let was_held = effect == Effect::Left;
-        match &change.kind {
-            ChangeKind::Upsert(state) => write_line(&mut self.out, &change.feature_id, state)?,
-            ChangeKind::Leave if was_held => {
-                self.out.write_all(&exit_line(&change.feature_id, "left"))?
-            }
-            ChangeKind::Delete if was_held => self
-                .out
-                .write_all(&exit_line(&change.feature_id, "deleted"))?,
-            ChangeKind::Leave | ChangeKind::Delete => {}
+        let last_change = LastChange::after(change, last_change);
+        if effect != Effect::NotStored {
+            self.write(change)?;
         }
-        self.remember(event, feature, LastChange::after(change, last_change));
+        self.remember(event, feature, last_change);
         Ok(effect)
+    }
+
+    fn write(&mut self, change: &Change) -> io::Result<()> {
+        let id = &change.feature_id;
+        match &change.kind {
+            ChangeKind::Upsert(state) => write_line(&mut self.out, id, state),
+            ChangeKind::Leave => self.out.write_all(&exit_line(id, "left")),
+            ChangeKind::Delete => self.out.write_all(&exit_line(id, "deleted")),
+        }
     }
 
     fn remember(&mut self, event: u64, feature: u64, mut last_change: LastChange) {

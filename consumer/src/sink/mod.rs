@@ -117,7 +117,8 @@ fn encoded_twice(length: u64, vertex_count: Option<u64>) -> u64 {
 #[async_trait]
 pub trait Sink: Send + Sync + std::fmt::Debug {
     /// Applies a batch in order and returns the effect of each change once all changes are durable.
-    /// A sink with transactions uses one for the whole batch.
+    /// A sink with transactions uses one for the whole batch. Another number of effects than of
+    /// changes stops the consumer with an error.
     ///
     /// # Errors
     /// Return an error only if no change of the batch is stored. Its kind decides what the consumer
@@ -193,8 +194,9 @@ pub trait Sink: Send + Sync + std::fmt::Debug {
     /// left it again. The cursor 0 returns all features.
     ///
     /// The consumer skips an envelope outside all areas without calling the sink, unless the sink
-    /// knows its feature. A sink that returns none (the default) learns that a feature has left
-    /// only if it entered during the same run.
+    /// knows its feature. It asks again after each rebalance. A sink that returns none (the default)
+    /// learns that a feature has left only if it entered during the same run, or if its job applies
+    /// the ordering rule.
     ///
     /// # Errors
     /// The consumer retries after [`geoclaim_common::FaultKind::Unavailable`].
@@ -206,6 +208,16 @@ pub trait Sink: Send + Sync + std::fmt::Debug {
     /// events. Default: does nothing.
     #[doc(hidden)]
     fn assume_held(&self, _features: Features) {}
+
+    /// Returns whether a job applies the ordering rule for this sink without being asked.
+    #[doc(hidden)]
+    fn wants_ordering(&self) -> bool {
+        false
+    }
+
+    /// Tells a sink that it gets only winning changes and real removals, and must apply all of them.
+    #[doc(hidden)]
+    fn trust_ordering(&self) {}
 
     /// Stores a note about discarded events, which [`Sink::load_discarded`] returns in a later run.
     /// Deletes the oldest notes if all notes exceed `max_bytes`. Default: does nothing.
@@ -330,6 +342,14 @@ impl Sink for Arc<dyn Sink> {
 
     async fn features(&self, cursor: u64) -> Result<Features, Fault> {
         (**self).features(cursor).await
+    }
+
+    fn wants_ordering(&self) -> bool {
+        (**self).wants_ordering()
+    }
+
+    fn trust_ordering(&self) {
+        (**self).trust_ordering();
     }
 
     fn assume_held(&self, features: Features) {

@@ -196,6 +196,15 @@ impl Sink for SideEffectSink {
         Ok(effects.into_iter().map(|(_, effect)| effect).collect())
     }
 
+    /// Before each effect, the consumer then checks that it still has the partition.
+    fn max_events(&self) -> Option<usize> {
+        Some(1)
+    }
+
+    fn wants_ordering(&self) -> bool {
+        true
+    }
+
     async fn forget(&self, older_than: Duration, most: u32) -> Result<u64, Fault> {
         self.intents.forget(older_than, most).await
     }

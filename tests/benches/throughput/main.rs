@@ -1,7 +1,7 @@
 //! Throughput benchmarks. `tests/bench` runs all of them, or those that are named:
 //!
 //! ```text
-//! tests/bench [--save] [buildings] [extents] [discard] [fetch] [fleet] [growth] [memory] [parts] [peers] [publish] [scale] [state] [stream] [tables] [topics] [watch]
+//! tests/bench [--save] [buildings] [extents] [discard] [fetch] [fleet] [growth] [handlers] [memory] [parts] [peers] [publish] [scale] [state] [stream] [tables] [topics] [watch]
 //! ```
 //!
 //! Each rate is printed next to a reference rate from the same run. Both are medians of alternating
@@ -14,6 +14,7 @@ mod fetch;
 mod figures;
 mod fleet;
 mod growth;
+mod handlers;
 mod memory;
 mod parts;
 mod peers;
@@ -24,7 +25,7 @@ mod tables;
 mod topics;
 mod watch;
 
-const BENCHMARKS: [(&str, fn()); 16] = [
+const BENCHMARKS: [(&str, fn()); 17] = [
     ("tables", tables::print),
     ("scale", tables::scale::print),
     ("stream", tables::stream::print),
@@ -34,6 +35,7 @@ const BENCHMARKS: [(&str, fn()); 16] = [
     ("discard", discard::print),
     ("fetch", fetch::print),
     ("growth", growth::print),
+    ("handlers", handlers::print),
     ("memory", memory::print),
     ("parts", parts::print),
     ("peers", peers::print),

@@ -311,8 +311,11 @@ impl ConsumerContext for GroupContext {
                     // The new owner starts at the committed offsets once this callback returns.
                     // Finish the work in flight and commit first, so that few records are repeated.
                     telemetry::rebalanced("revoked", &partitions);
-                    self.drain(consumer, &partitions);
-                    self.commit(consumer);
+                    // After a lost session, the new owner works already.
+                    if !consumer.assignment_lost() {
+                        self.drain(consumer, &partitions);
+                        self.commit(consumer);
+                    }
                     // The client keeps a pause across assignments. Resume the partitions now, or
                     // they would still be paused when they are assigned again.
                     let paused = self.state().paused_of(&partitions);

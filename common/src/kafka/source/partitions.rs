@@ -103,9 +103,12 @@ impl PartitionTable {
 
     /// Removes partitions and fences their work in flight.
     pub(super) fn revoke(&mut self, partitions: &[i32]) {
+        // All are fenced first, because the keeper can block.
+        for gone in partitions.iter().filter_map(|id| self.partitions.get(id)) {
+            gone.assignment.revoke();
+        }
         for partition in partitions {
-            if let Some(gone) = self.partitions.remove(partition) {
-                gone.assignment.revoke();
+            if self.partitions.remove(partition).is_some() {
                 self.gone.push(*partition);
                 if let Some(keeper) = self.prefilter.keeper() {
                     keeper.release(*partition);
@@ -359,6 +362,7 @@ impl PartitionTable {
         let is_spare = |since: &Stopwatch| since.elapsed() > self.settings.drain_timeout + HANDOVER;
         (self.was_assigned || self.last_assignment.as_ref().is_some_and(is_spare))
             && self.partitions.values().all(Partition::is_finished)
+            && !self.prefilter.keeper().is_some_and(|it| it.is_busy())
     }
 
     /// Returns the partitions to pause and to resume, and marks them so.

@@ -172,10 +172,11 @@ impl Poller {
             let settings = &self.topic.source;
             let waited = at_end.get_or_insert_with(Stopwatch::start).elapsed();
             let may_end = settings.end == SourceEnd::EndOfTopic && !is_full;
-            if may_end && self.out.0 == 0 && waited >= settings.end_linger {
+            let is_busy = self.out.0 > 0 || self.prefilter.keeper().is_some_and(|it| it.is_busy());
+            if may_end && !is_busy && waited >= settings.end_linger {
                 return Ok(());
             }
-            if self.out.0 > 0 {
+            if is_busy {
                 std::thread::sleep(BUSY);
                 continue;
             }

@@ -1,0 +1,123 @@
+//! What a sink has got of the features that have changed lately.
+//!
+//! The histories know only envelopes. A feature whose envelope is near can still miss the areas or the filter,
+//! and its change can wait or fail.
+
+use std::collections::HashMap;
+
+use geoclaim_common::{
+    order::{EventHash, event_hash},
+    stream::LogPosition,
+};
+use geoclaim_consumer::sink::{Change, Effect};
+
+use super::journal::EventJournal;
+
+/// Number of features below which none is forgotten.
+const KEPT: usize = 25_000;
+
+/// The latest change of a feature that is on its way to the sink.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct AwaitedChange {
+    pub(super) partition: i32,
+    pub(super) offset: i64,
+    pub(super) event: EventHash,
+    pub(super) is_near: bool,
+    /// Whether a change of the selection causes it.
+    pub(super) is_move: bool,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(super) struct FeatureDelivery {
+    pub(super) awaited: AwaitedChange,
+    /// Whether the sink may have the feature.
+    pub(super) is_held: bool,
+    /// Whether the sink has applied a change since this member has the partition, and not taken it for a duplicate.
+    pub(super) has_changed: bool,
+    /// The last change that is done.
+    done: Option<(EventHash, LogPosition)>,
+}
+
+impl FeatureDelivery {
+    /// Returns whether the sink lacks the latest change.
+    pub(super) fn is_open(&self) -> bool {
+        self.done
+            .is_none_or(|(event, _)| event != self.awaited.event)
+    }
+
+    /// Returns the effect of a change that the sink must not get.
+    pub(super) fn withholds(&self, change: &Change) -> Option<Effect> {
+        match self.done {
+            Some((event, _)) if event == event_hash(&change.event_id) => Some(Effect::Duplicate),
+            // The change has waited for its body while a later one has passed.
+            Some((_, at)) if change.position.is_before(&at) => Some(Effect::Stale),
+            _ => (change.state().is_none() && !self.is_held).then_some(Effect::NotStored),
+        }
+    }
+
+    pub(super) fn finish(&mut self, change: &Change) {
+        self.is_held = change.state().is_some();
+        self.done = Some((event_hash(&change.event_id), change.position));
+    }
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Deliveries {
+    features: HashMap<Box<str>, FeatureDelivery>,
+    /// Number of features after some were last forgotten.
+    kept: usize,
+}
+
+impl Deliveries {
+    pub(super) fn get(&mut self, id: &str) -> Option<&mut FeatureDelivery> {
+        self.features.get_mut(id)
+    }
+
+    /// Announces a change. `is_held` counts only for a feature that is not known better.
+    pub(super) fn announce(&mut self, id: &str, awaited: AwaitedChange, is_held: bool) {
+        match self.features.get_mut(id) {
+            Some(known) => known.awaited = awaited,
+            None => {
+                let first = FeatureDelivery {
+                    awaited,
+                    is_held,
+                    has_changed: false,
+                    done: None,
+                };
+                self.features.insert(id.into(), first);
+            }
+        }
+    }
+
+    /// Leaves the finished features to the journal, whenever the number of all has doubled.
+    pub(super) fn prune(
+        &mut self,
+        mut journal: Option<&mut EventJournal>,
+        is_done: impl Fn(&AwaitedChange) -> bool,
+    ) {
+        if self.features.len() <= 2 * self.kept.max(KEPT) {
+            return;
+        }
+        self.features.retain(|id, it| {
+            if it.is_open() || !is_done(&it.awaited) {
+                true
+            } else if it.is_held {
+                !it.awaited.is_near
+            } else {
+                let mut is_marked = || {
+                    journal
+                        .as_mut()
+                        .is_some_and(|to| to.mark_outside(id, it.awaited.event).is_ok())
+                };
+                it.awaited.is_near && !is_marked()
+            }
+        });
+        self.kept = self.features.len();
+    }
+
+    /// Forgets the features of a partition, which another member can change from now on.
+    pub(super) fn release(&mut self, partition: i32) {
+        self.features
+            .retain(|_, it| it.awaited.partition != partition);
+    }
+}

@@ -1,0 +1,200 @@
+//! Learns from the source which partitions this member has, and holds their offsets back during a takeover.
+
+use std::{
+    sync::{Arc, mpsc},
+    time::Duration,
+};
+
+use geoclaim_common::{
+    stream::{Decide, Decision, PositionKeeper, Prefilter, RecordView},
+    telemetry,
+};
+use tokio::{runtime::Handle, sync::watch};
+
+use super::run::{OrderedRun, OwnedPartition, TakeoverPhase};
+
+/// Time for which a partition that is given up waits for the sink and for its note.
+const RELEASE_TIME: Duration = Duration::from_secs(10);
+
+/// The prefilter of an engine, and the keeper of its positions. The bookmarks of a sink still have the last word.
+struct OrderKeeper {
+    prefilter: Arc<dyn Prefilter>,
+    run: Arc<OrderedRun>,
+    runtime: Handle,
+    resumption: Option<Arc<Resumption>>,
+}
+
+/// Where a group continues, and whether the topic has deleted records ahead of it since.
+#[derive(Debug)]
+pub(crate) struct Resumption {
+    next: super::Offsets,
+    has_gap: watch::Sender<bool>,
+}
+
+impl Resumption {
+    pub(crate) fn at(next: super::Offsets) -> Self {
+        let has_gap = watch::Sender::new(false);
+        Self { next, has_gap }
+    }
+
+    pub(crate) fn has_gap(&self) -> bool {
+        *self.has_gap.borrow()
+    }
+
+    /// Completes at the first gap. The offsets of the group stay before it, so the next run fills it from the state.
+    pub(crate) async fn gap(&self) {
+        let _ = self.has_gap.subscribe().wait_for(|has_gap| *has_gap).await;
+    }
+}
+
+impl OrderedRun {
+    /// Returns a prefilter that also tells this run about the partitions.
+    pub(crate) fn watching(
+        self: &Arc<Self>,
+        prefilter: Arc<dyn Prefilter>,
+        resumption: Option<Arc<Resumption>>,
+    ) -> Arc<dyn Prefilter> {
+        Arc::new(OrderKeeper {
+            prefilter,
+            run: Arc::clone(self),
+            runtime: Handle::current(),
+            resumption,
+        })
+    }
+
+    /// Gives up the partitions that the source has not released.
+    pub(super) async fn close(&self) {
+        let partitions = Vec::from_iter(self.state.lock().partitions.keys().copied());
+        for partition in partitions {
+            self.release(partition).await;
+        }
+    }
+
+    /// Gives up a partition. Waits for the batch in the sink, which must not overwrite changes of the next owner.
+    async fn release(&self, id: i32) {
+        let Some(partition) = self
+            .forget(id)
+            .filter(|it| !it.note.owner.is_empty() && !it.is_new)
+        else {
+            return;
+        };
+        let mut note = partition.note;
+        note.horizon = Some(partition.horizon.max(partition.done));
+        note.failed_from = None;
+        let release = async {
+            drop(self.applying.lock().await);
+            let _noting = self.noting.lock().await;
+            if let Err(fault) = self.notes.update(id, &note).await {
+                telemetry::minor_failure("note the end of a partition", &fault);
+            }
+        };
+        // Without the note, the next owner acts as after a kill. An outage must not cost this time for each partition.
+        let is_stalled = self.state.lock().is_stalled;
+        if !is_stalled && tokio::time::timeout(RELEASE_TIME, release).await.is_err() {
+            self.state.lock().is_stalled = true;
+        }
+    }
+
+    fn forget(&self, id: i32) -> Option<OwnedPartition> {
+        let state = &mut *self.state.lock();
+        let partition = state.partitions.remove(&id)?;
+        state.deliveries.release(id);
+        state.released.insert(id, partition.gap());
+        Some(partition)
+    }
+}
+
+impl PositionKeeper for OrderKeeper {
+    fn start(&self, id: i32, committed: i64) -> i64 {
+        let bookmarks = self.prefilter.keeper();
+        let committed = bookmarks.map_or(committed, |it| it.start(id, committed));
+        // The topic can have deleted the records at the offset of the group.
+        let next = self
+            .resumption
+            .as_ref()
+            .map_or(0, |it| super::offset_of(&it.next, id));
+        let start = committed.max(next);
+        let partition = OwnedPartition {
+            committed,
+            done: start,
+            ..OwnedPartition::default()
+        };
+        let mut state = self.run.state.lock();
+        state.partitions.insert(id, partition);
+        state.released.remove(&id);
+        state.is_stalled = false;
+        self.run.work.notify_one();
+        start
+    }
+
+    fn advance(&self, id: i32, next: i64) -> Option<i64> {
+        let mut state = self.run.state.lock();
+        if state.has_missed {
+            return None;
+        }
+        state.partition(id, TakeoverPhase::Done)?.done = next;
+        if let Some(baseline) = &mut state.baseline {
+            let reached = baseline.reached.entry(id).or_default();
+            *reached = next.max(*reached);
+        }
+        drop(state);
+        self.prefilter
+            .keeper()
+            .map_or(Some(next), |it| it.advance(id, next))
+    }
+
+    fn missed(&self) {
+        match (self.prefilter.keeper(), &self.resumption) {
+            (Some(bookmarks), _) => bookmarks.missed(),
+            (None, Some(resumption)) => drop(resumption.has_gap.send_replace(true)),
+            // No other run follows.
+            (None, None) => return,
+        }
+        self.run.state.lock().has_missed = true;
+    }
+
+    fn is_busy(&self) -> bool {
+        self.run.is_busy()
+    }
+
+    fn flush(&self) {
+        if let Some(bookmarks) = self.prefilter.keeper() {
+            bookmarks.flush();
+        }
+    }
+
+    fn release(&self, id: i32) {
+        let run = Arc::clone(&self.run);
+        let (done, wait) = mpsc::channel();
+        self.runtime.spawn(async move {
+            run.release(id).await;
+            let _ = done.send(());
+        });
+        let _ = wait.recv_timeout(2 * RELEASE_TIME);
+        if let Some(bookmarks) = self.prefilter.keeper() {
+            bookmarks.release(id);
+        }
+    }
+}
+
+impl Prefilter for OrderKeeper {
+    fn decide(&self, record: &RecordView<'_>) -> Decision {
+        self.prefilter.decide(record)
+    }
+
+    fn burst(&self) -> Decide<'_> {
+        self.prefilter.burst()
+    }
+
+    fn pass_unreadable(&self) {
+        self.prefilter.pass_unreadable();
+    }
+
+    fn assigned(&self) {
+        self.prefilter.assigned();
+    }
+
+    fn keeper(&self) -> Option<&dyn PositionKeeper> {
+        Some(self)
+    }
+}

@@ -1,0 +1,121 @@
+//! What the offset of a partition cannot say about a sink.
+
+use std::collections::BTreeSet;
+
+use geoclaim_common::Timestamp;
+use serde::{Deserialize, Serialize};
+
+use crate::state::number_of;
+
+/// Number of failed features up to which each is stored at once. The others are stored when the partition is given up.
+const PROMPT_FAILURES: usize = 256;
+
+/// Note of one partition of a group. Only the member that has the partition writes it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct PartitionNote {
+    pub(super) topic_id: String,
+    /// Random name of the last takeover. A member that finds another name has lost the partition.
+    pub(super) owner: String,
+    /// Name of the selection.
+    pub(super) selection: String,
+    /// Earlier selections whose features the sink may still have.
+    pub(super) earlier: BTreeSet<String>,
+    /// Number of changes of the selection.
+    pub(super) moves: u64,
+    /// Records before this offset can have reached the sink under an earlier selection.
+    pub(super) moved_before: i64,
+    /// Digests of the features that the last move concerns, and that have such records after the committed offset.
+    pub(super) disputed: BTreeSet<i64>,
+    /// Offset from which on the sink has had no record. `None` while a member has the partition, and after a kill.
+    pub(super) horizon: Option<i64>,
+    /// Offset at which the group began. Of earlier records, the sink has had only the results.
+    pub(super) began: i64,
+    /// Offset of the snapshot that gave these results, until the selection changes.
+    pub(super) first_snapshot: Option<i64>,
+    /// Offset from which on the sink can lack changes, although the group has passed them.
+    pub(super) missed_from: Option<i64>,
+    /// Features whose last change became a dead letter.
+    pub(super) failed: BTreeSet<String>,
+    /// Offset from which on the stored list can lack such changes.
+    pub(super) failed_from: Option<i64>,
+    /// Offset from which on the group has noted its dead letters.
+    pub(super) noted_from: i64,
+    /// Whether the sink has had records that the topic has lost.
+    pub(super) has_lost_log: bool,
+}
+
+impl PartitionNote {
+    /// Returns the replacement of a damaged note. Its selection is unknown, so the sink can have any feature.
+    pub(super) fn replacing(now: Timestamp) -> Self {
+        Self {
+            // The ids of earlier moves must not come again.
+            moves: now.as_millis().unsigned_abs(),
+            ..Self::default()
+        }
+    }
+
+    /// Begins a move, unless the note has this selection.
+    pub(super) fn select(&mut self, selection: &str) {
+        if self.selection != selection {
+            self.earlier
+                .insert(std::mem::replace(&mut self.selection, selection.to_owned()));
+            self.moves += 1;
+            self.first_snapshot = None;
+        }
+    }
+
+    pub(super) fn miss_from(&mut self, offset: Option<i64>) {
+        self.missed_from = self.missed_from.into_iter().chain(offset).min();
+    }
+
+    /// Adds a failed change. Returns whether the note must be stored now.
+    pub(super) fn fail(&mut self, id: &str, offset: i64) -> bool {
+        let is_new = self.failed.insert(id.to_owned());
+        if !is_new || self.failed.len() <= PROMPT_FAILURES {
+            return is_new;
+        }
+        let is_first = self.failed_from.is_none_or(|first| offset < first);
+        if is_first {
+            self.failed_from = Some(offset);
+        }
+        is_first
+    }
+
+    /// Returns whether the sink needs rows of the state before any record.
+    pub(super) fn needs_relay(&self) -> bool {
+        self.missed_from.is_some() || !self.earlier.is_empty() || !self.failed.is_empty()
+    }
+
+    /// Returns whether the sink can have had this record with another meaning, before the last move.
+    pub(super) fn is_disputed(&self, id: &str, offset: i64) -> bool {
+        offset < self.moved_before
+            && (self.failed.contains(id) || self.disputed.contains(&number_of(id.as_bytes())))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_move_back_before_the_end_of_a_move_doubts_both_selections() {
+        let mut note = PartitionNote {
+            selection: "a".into(),
+            ..PartitionNote::default()
+        };
+        for selection in ["a", "b", "b", "a"] {
+            note.select(selection);
+        }
+        assert_eq!(note.moves, 2);
+        assert_eq!(Vec::from_iter(note.earlier), ["a", "b"]);
+    }
+
+    #[test]
+    fn many_failures_need_few_writes_and_leave_an_offset_for_the_others() {
+        let mut note = PartitionNote::default();
+        let changes = (0..1_000).filter(|n| note.fail(&n.to_string(), *n));
+        assert_eq!(changes.count(), PROMPT_FAILURES + 1);
+        assert_eq!(note.failed_from, Some(PROMPT_FAILURES as i64));
+    }
+}

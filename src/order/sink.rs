@@ -1,0 +1,217 @@
+//! The wrapper around a sink: passes on the changes that have won, and of the removals only the real ones.
+
+use std::{collections::HashMap, sync::Arc, time::Duration};
+
+use async_trait::async_trait;
+use geoclaim_common::{Fault, stream::PartitionProgress};
+use geoclaim_consumer::{
+    ConsumerBuilder,
+    sink::{Change, Effect, FeatureState, Features, Sink},
+};
+
+use super::run::{OrderState, OrderedRun, TakeoverPhase};
+
+/// It does not ask the sink what it has applied: an earlier change that comes again can still replace that.
+#[derive(Debug)]
+struct OrderedSink {
+    run: Arc<OrderedRun>,
+    sink: Arc<dyn Sink>,
+}
+
+impl OrderedRun {
+    /// Returns the engine that writes to the wrapped sink.
+    pub(crate) fn engine(self: &Arc<Self>) -> ConsumerBuilder {
+        let sink = OrderedSink {
+            run: Arc::clone(self),
+            sink: Arc::clone(&self.context.sink),
+        };
+        self.context
+            .engine_of(Arc::new(sink))
+            .referee(Arc::clone(self) as _)
+    }
+}
+
+impl OrderState {
+    /// Returns the effect of each change that is withheld, and the other changes as the sink gets them.
+    fn sift(&mut self, batch: &[Change]) -> (Vec<Option<Effect>>, Vec<Change>) {
+        // The batch can fail, so its results count only within it for now.
+        let mut planned = HashMap::new();
+        let mut withheld = Vec::with_capacity(batch.len());
+        let mut passed = Vec::new();
+        for change in batch {
+            let id = change.feature_id.as_str();
+            let effect = match self.deliveries.get(id) {
+                Some(known) => {
+                    let plan = planned.entry(id).or_insert(*known);
+                    let effect = plan.withholds(change);
+                    if matches!(effect, None | Some(Effect::NotStored)) {
+                        plan.finish(change);
+                    }
+                    effect
+                }
+                // Another member has taken the partition of the feature's latest record.
+                None => {
+                    let partition = self.partition(change.position.partition, TakeoverPhase::Done);
+                    partition.is_none().then_some(Effect::Stale)
+                }
+            };
+            if effect.is_none() {
+                let mut change = change.clone();
+                if let Some(number) = self.move_of(id, change.position.offset) {
+                    change.event_id = format!("{}@move-{number}", change.event_id);
+                }
+                passed.push(change);
+            }
+            withheld.push(effect);
+        }
+        (withheld, passed)
+    }
+
+    /// Returns the number of the move that gives a change its meaning, if there is one. A sink that remembers
+    /// event ids would ignore such a change under the id of its event.
+    fn move_of(&mut self, id: &str, offset: i64) -> Option<u64> {
+        let awaited = self.deliveries.get(id)?.awaited;
+        let note = &self.partitions.get(&awaited.partition)?.note;
+        (awaited.is_move || note.is_disputed(id, offset)).then_some(note.moves)
+    }
+
+    /// Returns the changes that the sink has taken for duplicates, although it has just applied an earlier one.
+    /// That happens after a kill, if the earlier one had failed or was withheld the first time.
+    fn overwritten<'a>(&mut self, changes: &'a [Change], effects: &[Effect]) -> Vec<&'a Change> {
+        let mut found = HashMap::new();
+        for (change, effect) in changes.iter().zip(effects) {
+            let Some(known) = self.deliveries.get(&change.feature_id) else {
+                continue;
+            };
+            let partition = self.partitions.get(&known.awaited.partition);
+            let is_repeat = partition.is_some_and(|it| change.position.offset < it.repeats_before);
+            match effect {
+                Effect::Applied | Effect::Left => {
+                    known.has_changed = true;
+                    found.remove(&change.feature_id);
+                }
+                Effect::Duplicate if is_repeat && known.has_changed => {
+                    found.insert(&change.feature_id, change);
+                }
+                _ => {}
+            }
+        }
+        found.into_values().collect()
+    }
+
+    fn assume_held(&mut self, id: &str) {
+        if let Some(known) = self.deliveries.get(id) {
+            known.is_held = true;
+        }
+    }
+
+    /// Notes that the sink has had a change, or has not needed it.
+    fn finish(&mut self, change: &Change, effect: &Effect) {
+        let Some(known) = self.deliveries.get(&change.feature_id) else {
+            return;
+        };
+        known.finish(change);
+        known.is_held |= matches!(effect, Effect::Rejected(_));
+        if let Some(partition) = self.partitions.get_mut(&known.awaited.partition)
+            && !known.is_open()
+        {
+            partition.note.failed.remove(&change.feature_id);
+        }
+    }
+}
+
+impl OrderedSink {
+    async fn pass_on(
+        &self,
+        changes: Arc<Vec<Change>>,
+        progress: Vec<PartitionProgress>,
+    ) -> Result<Vec<Effect>, Fault> {
+        if changes.is_empty() {
+            return Ok(Vec::new());
+        }
+        let effects = self
+            .sink
+            .apply_with_progress(Arc::clone(&changes), progress)
+            .await?;
+        Effect::check_count(&effects, changes.len())?;
+        let overwritten = self.run.state.lock().overwritten(&changes, &effects);
+        for change in overwritten {
+            let again = Change {
+                event_id: format!("{}@again", change.event_id),
+                ..change.clone()
+            };
+            self.sink.apply(Arc::new(vec![again])).await?;
+        }
+        Ok(effects)
+    }
+}
+
+#[async_trait]
+impl Sink for OrderedSink {
+    async fn apply(&self, batch: Arc<Vec<Change>>) -> Result<Vec<Effect>, Fault> {
+        self.apply_with_progress(batch, Vec::new()).await
+    }
+
+    async fn apply_with_progress(
+        &self,
+        batch: Arc<Vec<Change>>,
+        progress: Vec<PartitionProgress>,
+    ) -> Result<Vec<Effect>, Fault> {
+        let _applying = self.run.applying.lock().await;
+        let (withheld, passed) = self.run.state.lock().sift(&batch);
+        let applied = self.pass_on(Arc::new(passed), progress).await;
+        let state = &mut *self.run.state.lock();
+        // A sink without transactions can keep a part of a batch that has failed.
+        let applied = applied.inspect_err(|_| {
+            for change in batch.iter().filter(|it| it.state().is_some()) {
+                state.assume_held(&change.feature_id);
+            }
+        })?;
+        let mut applied = applied.into_iter();
+        let mut effects = Vec::with_capacity(batch.len());
+        for (change, withheld) in batch.iter().zip(withheld) {
+            let is_new = matches!(withheld, None | Some(Effect::NotStored));
+            let effect = withheld.or_else(|| applied.next());
+            if let Some(effect) = effect.as_ref().filter(|_| is_new) {
+                state.finish(change, effect);
+            }
+            effects.extend(effect);
+        }
+        let partitions = &state.partitions;
+        let journal = state.baseline.as_mut().map(|it| &mut it.histories.journal);
+        state.deliveries.prune(journal, |it| {
+            partitions
+                .get(&it.partition)
+                .is_none_or(|of| it.offset < of.done)
+        });
+        Ok(effects)
+    }
+
+    fn keeps_newest(&self) -> bool {
+        self.sink.keeps_newest()
+    }
+
+    fn max_events(&self) -> Option<usize> {
+        self.sink.max_events()
+    }
+
+    fn takes_parts(&self) -> bool {
+        self.sink.takes_parts()
+    }
+
+    async fn prepare_part(&self, state: Box<FeatureState>) -> Result<Box<FeatureState>, String> {
+        self.sink.prepare_part(state).await
+    }
+
+    fn memory_for(&self, length: u64, vertex_count: Option<u64>) -> u64 {
+        self.sink.memory_for(length, vertex_count)
+    }
+
+    async fn features(&self, cursor: u64) -> Result<Features, Fault> {
+        self.sink.features(cursor).await
+    }
+
+    async fn forget(&self, older_than: Duration, most: u32) -> Result<u64, Fault> {
+        self.sink.forget(older_than, most).await
+    }
+}

@@ -1,0 +1,106 @@
+//! After its selection has changed, a handler gets the features that enter and those that leave.
+
+use std::{fs, future::pending};
+
+use geoclaim::{Fault, RegionEvent, SelectionHandle};
+
+use super::table::{HandlerTable, send};
+use crate::support::{
+    release::{Release, Strip, WEST, area},
+    site::Site,
+};
+
+/// Shares the features at 8 degrees with [`WEST`].
+const MIDDLE: Strip = (7, 30);
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_border_that_moves_away_and_back_between_runs_gives_new_event_ids() {
+    for site in Site::local_and_kafka("handler-border") {
+        let table = HandlerTable::default();
+        send(&site, "a1:1 b1:8 c1:25 d1:50").await;
+        assert_eq!(table.follow(&site, WEST).await, "a1 b1");
+        send(&site, "e1:1 f1:25").await;
+        assert_eq!(table.follow(&site, MIDDLE).await, "-a1@move-1 c1@move-1 f1");
+        site.snapshot_and_trim().await;
+        assert_eq!(
+            table.follow(&site, WEST).await,
+            "a1@move-2 -c1@move-2 e1@move-2 -f1@move-2"
+        );
+        assert_eq!(table.follow(&site, WEST).await, "");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_running_handler_follows_the_areas_and_the_filter_of_its_handle() {
+    for site in Site::local_and_kafka("handler-handle") {
+        let table = HandlerTable::default();
+        send(&site, "a1:1 b1:8 c2:25").await;
+        let handle = SelectionHandle::new(area(WEST).parse().unwrap());
+        let job = table
+            .job(&site, WEST)
+            .selection(&handle)
+            .open()
+            .await
+            .unwrap();
+        let status = job.status();
+        let running = tokio::spawn(job.run_until(pending()));
+        let news = async || status.caught_up().await.map(|()| table.take()).unwrap();
+        assert_eq!(news().await, "a1 b1");
+        handle.set_areas(area(MIDDLE).parse().unwrap());
+        assert_eq!(news().await, "-a1@move-1 c2@move-1");
+        handle.set_filter(Some("edit = 2".parse().unwrap()));
+        assert_eq!(news().await, "-b1@move-2");
+        running.abort();
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_border_can_move_after_a_crash_with_an_uncommitted_change() {
+    let site = Site::local();
+    let table = HandlerTable::default();
+    let crash_in = async |strip| {
+        let kept = table.clone();
+        let crash = move |event: &RegionEvent| {
+            kept.apply(event.clone());
+            Err(Fault::configuration("crashed"))
+        };
+        let job = table.checking(&site, strip, crash).until_end();
+        assert_eq!(job.await.unwrap_err().detail, "crashed");
+        table.take()
+    };
+    send(&site, "a1:1").await;
+    assert_eq!(crash_in(WEST).await, "a1");
+    assert_eq!(table.follow(&site, MIDDLE).await, "-a1@move-1");
+    // A move that has broken off continues with its ids, or is undone.
+    assert_eq!(crash_in(WEST).await, "a1@move-2");
+    assert_eq!(crash_in(WEST).await, "a1@move-2");
+    assert_eq!(table.follow(&site, MIDDLE).await, "-a1@move-3");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn clipped_features_are_cut_anew_at_a_moved_border() {
+    let site = Site::local();
+    let table = HandlerTable::default();
+    let release = Release::of(4);
+    site.publish(&release).await;
+    for strip in [(0, 3), (2, 27), WEST] {
+        let job = table.job(&site, strip).clip().until_end();
+        job.await.unwrap().check().unwrap();
+        assert_eq!(*table.rows.lock(), release.rows(strip, true));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_group_whose_notes_are_damaged_still_follows_a_moved_border() {
+    let site = Site::local();
+    let table = HandlerTable::default();
+    let release = Release::of(4);
+    site.publish(&release).await;
+    table.follow(&site, WEST).await;
+    let mut notes = crate::support::files_below(&site.path("bodies/topics"));
+    notes.retain(|file| file.to_str().unwrap().contains("output="));
+    assert_eq!(notes.len(), 2);
+    notes.iter().for_each(|file| fs::write(file, "").unwrap());
+    table.follow(&site, MIDDLE).await;
+    assert_eq!(*table.rows.lock(), release.rows(MIDDLE, false));
+}

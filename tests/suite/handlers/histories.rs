@@ -1,0 +1,259 @@
+//! Seeded histories of a group with two members. `tests/long/handler-histories` runs more of them.
+
+use std::collections::BTreeSet;
+
+use geoclaim_tests::binary::RunningProcess;
+use serde_json::Value;
+
+use super::{
+    service::IngestService,
+    source::{EventSource, LATE},
+};
+use crate::support::{
+    Components,
+    release::{Strip, WEST},
+    setting,
+    site::wait_until,
+};
+
+const STRIPS: [Strip; 4] = [WEST, (7, 20), (0, 30), (20, 40)];
+
+#[derive(Clone, Copy, Debug)]
+enum Incident {
+    /// A member stops, the other takes over, and the first returns.
+    Restart,
+    Kill,
+    /// The members get other areas, one after the other.
+    Move,
+    /// Both are killed, and start with other areas.
+    MoveAfterKill,
+    /// Another group fails at each stored body, and redrives its dead letters later.
+    Redrive,
+    /// The snapshot of the running members is deleted.
+    Sweep,
+    /// While both are away, the topic deletes some or all of their unread records.
+    Trim,
+}
+
+struct GroupHistory {
+    service: IngestService,
+    source: EventSource,
+    members: Vec<RunningProcess>,
+    strip: Strip,
+}
+
+impl GroupHistory {
+    fn publish(&mut self) {
+        let mut events = Vec::new();
+        for _ in 0..20 {
+            events.push(self.source.change());
+            events.push(self.source.noise());
+        }
+        self.service.publish(&events);
+    }
+
+    fn choose_other_strip(&mut self) {
+        let others = Vec::from_iter(STRIPS.into_iter().filter(|it| *it != self.strip));
+        self.strip = others[self.source.random.below(3) as usize];
+    }
+
+    fn start_both(&mut self) {
+        for member in 0..2 {
+            self.service.select(member, self.strip);
+            self.members.push(self.service.member(member, ""));
+        }
+    }
+
+    fn stop(&mut self, member: usize, signal: &str) {
+        self.members[member].signal(signal);
+        let run = self.members[member].wait();
+        assert!(run.code() <= 0, "{}", run.stderr);
+    }
+
+    fn stop_both(&mut self, signal: &str) {
+        self.stop(0, signal);
+        self.stop(1, signal);
+        self.members.clear();
+    }
+
+    async fn suffer(&mut self, incident: Incident) {
+        let member = self.source.random.below(2) as usize;
+        self.publish();
+        match incident {
+            Incident::Restart | Incident::Kill => {
+                self.stop(
+                    member,
+                    if matches!(incident, Incident::Kill) {
+                        "KILL"
+                    } else {
+                        "TERM"
+                    },
+                );
+                self.publish();
+                self.check();
+                self.members[member] = self.service.member(member, "");
+            }
+            Incident::Move => {
+                self.choose_other_strip();
+                self.service.select(member, self.strip);
+                self.publish();
+                self.service.select(1 - member, self.strip);
+            }
+            Incident::MoveAfterKill => {
+                self.stop_both("KILL");
+                self.choose_other_strip();
+                self.start_both();
+            }
+            Incident::Redrive => {
+                let group = self.service.site.data.topic_name();
+                let other = format!(
+                    "consume -e --aoi=0,0,40,2 --sink stdout: --max-body 1KiB --group {group}-other"
+                );
+                self.service.site.run(1, &other, "");
+                self.publish();
+                self.service.site.run(0, "redrive --send", "");
+            }
+            Incident::Sweep => self.service.sweep_snapshots().await,
+            Incident::Trim => {
+                self.stop_both("TERM");
+                self.publish();
+                let ends = self.service.site.ends();
+                if self.source.random.one_in(2) {
+                    self.publish();
+                }
+                self.service.sweep_snapshots().await;
+                self.service.site.trim(&ends);
+                self.start_both();
+            }
+        }
+        self.publish();
+        self.check();
+    }
+
+    fn check(&self) {
+        self.service.wait_for_commits();
+        let is_late = |it: &Value| it["properties"]["edit"] == LATE;
+        assert_eq!(self.service.changes().into_iter().find(is_late), None);
+        // A move changes no offset.
+        let expected = self.source.table.rows(self.strip, false);
+        wait_until("the table equals the source", || {
+            self.service.rows() == expected
+        });
+    }
+}
+
+impl Drop for GroupHistory {
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            let table = BTreeSet::from_iter(self.service.rows());
+            let source = BTreeSet::from_iter(self.source.table.rows(self.strip, false));
+            println!(
+                "wrong: {:?}\nmissing: {:?}",
+                &table - &source,
+                &source - &table
+            );
+            self.members
+                .iter()
+                .for_each(|it| println!("{}", it.stderr()));
+        }
+    }
+}
+
+/// Runs histories with each incident once, in a random order.
+async fn assert_ends_right(handler: &'static str, variant: usize) {
+    use Incident::*;
+    let Some(real) = Components::get() else {
+        return;
+    };
+    let first = setting("GEOCLAIM_FIRST_HISTORY", 0);
+    for seed in first..first + setting("GEOCLAIM_HANDLER_HISTORIES", 1) {
+        let mut history = GroupHistory {
+            service: IngestService::new(&real, handler, &format!("handler-{handler}-{seed}")),
+            source: EventSource::new((4 * seed + variant) as u64),
+            members: Vec::new(),
+            strip: WEST,
+        };
+        history.publish();
+        history.start_both();
+        history.check();
+        let mut incidents = [Restart, Kill, Move, MoveAfterKill, Redrive, Sweep, Trim];
+        incidents.sort_by_cached_key(|_| history.source.random.number());
+        for incident in incidents {
+            println!("{handler}, seed {seed}: {incident:?}");
+            history.suffer(incident).await;
+        }
+        history.stop_both("TERM");
+        let last = history.service.member(0, "--until-end").wait();
+        assert_eq!(last.code(), 0, "{}", last.stderr);
+        assert_eq!(
+            history.service.rows(),
+            history.source.table.rows(history.strip, false)
+        );
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_closure_ends_equal_to_the_source() {
+    assert_ends_right("closure", 0).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_sink_with_only_apply_ends_equal_to_the_source() {
+    assert_ends_right("sink", 1).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_side_effect_ends_equal_to_the_source() {
+    assert_ends_right("effect", 2).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn standard_output_ends_equal_to_the_source() {
+    assert_ends_right("lines", 3).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_source_that_redelivers_after_ten_kills_causes_each_side_effect_once() {
+    let Some(real) = Components::get() else {
+        return;
+    };
+    let service = IngestService::new(&real, "effect", "handler-redelivery");
+    let mut source = EventSource::new(7);
+    // An event has an effect if the area has its feature before or after it.
+    let mut expected = Vec::new();
+    for _ in 0..450 {
+        let before = source.table.west();
+        let event = source.change();
+        if source.table.west() != before {
+            expected.push(event);
+        }
+    }
+    service.publish(&source.log[..100]);
+    service.select(0, WEST);
+    let mut member = service.member(0, "");
+    let mut durable = 100;
+    for kill in 1..=10 {
+        // The source dies with up to 20 events in flight.
+        let running = service.source(&source.log[durable - 100..durable + 50]);
+        durable += 30;
+        let last = source.log[durable - 1]["event_id"].to_string();
+        running.wait_until("30 new events are durable", || {
+            running.stdout().contains(&last)
+        });
+        running.signal("KILL");
+        if kill % 4 == 0 {
+            member.signal("KILL");
+            member = service.member(0, "");
+            service.wait_for_commits();
+        }
+    }
+    service.publish(&source.log[durable - 100..]);
+    service.wait_for_commits();
+    let by_feature = |mut events: Vec<Value>| {
+        events.sort_by_key(|it| it["id"].to_string());
+        Vec::from_iter(events.iter().map(|it| it["event_id"].to_string()))
+    };
+    assert!(expected.iter().any(|it| it["feature"].is_null()));
+    assert_eq!(by_feature(service.changes()), by_feature(expected));
+    assert_eq!(service.rows(), source.table.west());
+}

@@ -1,0 +1,12 @@
+//! A handler that only upserts and deletes by feature id ends equal to the source within its areas.
+
+mod borders;
+mod failures;
+#[cfg(feature = "servers")]
+mod histories;
+mod ordering;
+#[cfg(feature = "servers")]
+mod service;
+#[cfg(feature = "servers")]
+mod source;
+mod table;
