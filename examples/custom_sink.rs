@@ -12,8 +12,7 @@ use geoclaim::{
     sink::{Change, ChangeKind, Effect, Sink},
 };
 
-/// Prints a line for each feature that enters or leaves. To learn of features that entered in an
-/// earlier run, a sink also implements `Sink::features`.
+/// Prints a line for each feature that enters or leaves.
 #[derive(Debug)]
 struct Alerts;
 
@@ -45,7 +44,8 @@ async fn main() -> Result<(), Box<dyn Error>> {
     }
 
     let zurich = "8.4,47.3,8.6,47.5".parse()?;
-    let job = ships.consume_into(Alerts).areas(zurich);
+    // The sink gets no late or repeated event, and also the removals for features of earlier runs.
+    let job = ships.consume_into(Alerts).ordered(true).areas(zurich);
     job.until_end().await?.check()?;
     Ok(())
 }

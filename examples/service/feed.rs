@@ -1,12 +1,12 @@
 //! The live feed. It stands for a flood model, and makes a synthetic zone for each line of standard input.
 //!
 //! `ID KILOBYTES LON,LAT...` is a multipolygon of about that size, with a part around each place. `ID` alone
-//! deletes the zone.
+//! deletes the zone. A line can begin with `@NUMBER`, the model's own growing number of the event.
 
 use std::{f64::consts::TAU, io};
 
 use geoclaim::{
-    EventOrder, FeedReceipt, NewFeature,
+    EventMetadata, EventOrder, FeedReceipt, NewFeature,
     geo_types::{MultiPolygon, Polygon},
 };
 use tokio::sync::mpsc;
@@ -22,6 +22,14 @@ const RADIUS: f64 = 0.5;
 #[derive(serde::Serialize)]
 struct Zone {
     kilobytes: usize,
+}
+
+/// What one line says.
+struct ZoneEvent {
+    id: String,
+    /// `None` deletes the zone.
+    zone: Option<NewFeature>,
+    metadata: EventMetadata,
 }
 
 /// Publishes the zones until the input ends, a line is wrong, or a signal comes.
@@ -40,7 +48,7 @@ pub(crate) async fn run() -> Result<()> {
     std::thread::spawn(move || {
         let lines = io::stdin().lines();
         let mut lines = lines.filter(|it| !it.as_ref().is_ok_and(|it| it.trim().is_empty()));
-        lines.all(|line| model.blocking_send(change(line)).is_ok())
+        lines.all(|line| model.blocking_send(parse_event(line)).is_ok())
     });
     // The next zone does not wait for the receipt of the last one.
     let (in_flight, mut receipts) = mpsc::channel::<(String, FeedReceipt)>(1_000);
@@ -51,12 +59,12 @@ pub(crate) async fn run() -> Result<()> {
                 () = feed.closed() => None,
                 next = zones.recv() => next,
             };
-            let Some((id, zone)) = next.transpose()? else {
+            let Some(ZoneEvent { id, zone, metadata }) = next.transpose()? else {
                 return Result::Ok(());
             };
             let receipt = match zone {
-                Some(zone) => feed.send(zone).await?,
-                None => feed.delete(&id).await?,
+                Some(zone) => feed.send_with(zone, metadata).await?,
+                None => feed.delete_with(&id, metadata).await?,
             };
             in_flight.send((id, receipt)).await?;
         }
@@ -74,9 +82,23 @@ pub(crate) async fn run() -> Result<()> {
     confirmed.and(sent)
 }
 
-/// Returns the id of a line, and its zone unless it is deleted.
-fn change(line: io::Result<String>) -> Result<(String, Option<NewFeature>)> {
+fn parse_event(line: io::Result<String>) -> Result<ZoneEvent> {
     let line = line?;
+    let mut rest = line.trim();
+    let mut metadata = EventMetadata::new();
+    if let Some(numbered) = rest.strip_prefix('@') {
+        let wrong = || format!("cannot read {line:?}: expected @NUMBER ID [KILOBYTES LON,LAT...]");
+        let (number, after) = numbered.split_once(char::is_whitespace).ok_or_else(wrong)?;
+        let number = number.parse().map_err(|_| wrong())?;
+        metadata = metadata.id(format!("model-{number}")).version(number);
+        rest = after;
+    }
+    let (id, zone) = change(rest)?;
+    Ok(ZoneEvent { id, zone, metadata })
+}
+
+/// Returns the id of a line, and its zone unless it is deleted.
+fn change(line: &str) -> Result<(String, Option<NewFeature>)> {
     let wrong = || format!("cannot read {line:?}: expected ID [KILOBYTES LON,LAT...]");
     match &*Vec::from_iter(line.split_whitespace()) {
         [id] => Ok((id.to_string(), None)),

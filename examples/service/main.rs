@@ -10,6 +10,7 @@
 //!
 //! It reads `GEOCLAIM_BROKERS`, `GEOCLAIM_TOPIC`, `GEOCLAIM_STORE`, `POSTGIS` and the variables of AWS.
 
+mod alerts;
 mod feed;
 mod routes;
 mod shard;
@@ -34,7 +35,8 @@ use shard::Shard;
 
 type Result<T> = std::result::Result<T, Box<dyn std::error::Error + Send + Sync>>;
 
-const USAGE: &str = "usage: service feed | service run HOST:PORT SHARD[=AREAS]...";
+const USAGE: &str =
+    "usage: service feed | service run HOST:PORT SHARD[=AREAS]... | service alerts NAME AREAS";
 
 #[tokio::main]
 async fn main() -> ExitCode {
@@ -45,6 +47,7 @@ async fn main() -> ExitCode {
         [command, address, shards @ ..] if command == "run" && !shards.is_empty() => {
             run(address, shards).await
         }
+        [command, name, areas] if command == "alerts" => alerts::run(name, areas).await,
         _ => Err(USAGE.into()),
     };
     done.inspect_err(|error| eprintln!("{error}"))

@@ -257,6 +257,10 @@ fn the_commands_of_the_guide_to_a_service_work() {
         assert!(run.stdout.contains(text), "{text}: {}", run.stdout);
     }
     assert_eq!(
+        Vec::from_iter(run.stdout.lines().filter(|it| it.starts_with("siret: "))),
+        ["siret: upsert by model-101", "siret: deleted by model-102"]
+    );
+    assert_eq!(
         ["west", "middle", "east"].map(|it| site.zones(it)),
         ["inn rhine", "danube", "danube prut"]
     );
