@@ -31,6 +31,18 @@ def test_the_downloads_of_the_readme_are_those_of_the_benchmarks():
     assert len(sizes) == 2 and [it for it in sizes if f"| {it} kB " not in page("docs/reference/benchmarks.md")] == []
 
 
+def test_each_guarantee_names_tests_and_options_that_exist():
+    text = page("docs/concepts/guarantees.md")
+    tests = re.findall(r"`([a-z_:]+)::([a-z0-9_]*)`", text)
+    for module, name in tests:
+        path = ROOT / "tests/suite" / module.replace("::", "/")
+        code = page(path / "mod.rs" if path.is_dir() else path.with_suffix(".rs"))
+        assert not name or f"fn {name}" in code, f"{module}::{name}"
+    options = set(re.findall(r"(?<= |`)--[a-z][a-z-]+", text))
+    assert options <= set(re.findall(r"--[a-z-]+", page("docs/reference/command-line.md")))
+    assert len(tests) > 20 and len(options) > 10
+
+
 def test_the_first_help_is_short_and_the_others_are_one_step_away(program):
     commands = lambda text: set(re.findall(r"^  (\w+)  ", text.split("Options:")[0], re.MULTILINE))  # noqa: E731
     short = program.run("-h").printed

@@ -46,10 +46,15 @@ fn the_commands_of_the_readme_work() {
     assert!(page("tests/checks/smallest-program").contains("\ncargo demo "));
     assert!(page(".ci/run").contains("'tests' tests/run"));
 
-    // A reader has servers and their variables only for the last block.
-    let (shared, local) = blocks[1..].split_last().unwrap();
+    // A reader has servers and their variables only for the blocks that name no directory.
+    let (mut local, shared): (Vec<_>, Vec<_>) = blocks[1..]
+        .iter()
+        .map(|it| it.replace("--duration 30s", "--duration 1s"))
+        .partition(|it| it.contains("--local ") || it.contains("--store "));
+    assert!(shared.concat().contains("--duration 1s --check"));
+    local.push("geoclaim verify --local feed --aoi=5,45,11,48 --sink live.gpkg".to_owned());
     let site = Site::with_bucket(&real, "readme");
-    let text = run(local, &[]) + &run(std::slice::from_ref(shared), &site.env);
+    let text = run(&local, &[]) + &run(&shared, &site.env);
     for result in [
         "countries has release 1: 1 added",
         "countries has release 1 already",
