@@ -3,8 +3,8 @@
 use super::Members;
 use crate::identity::number_id;
 
-/// Returns the id in a key: plain text, a JSON string, or the only member of a JSON object. Among
-/// several members, `property` names the one with the id.
+/// Returns the id in a key: plain text, a JSON string, or a member of a JSON object. That is the
+/// one that `property` names, or else the only one.
 pub(crate) fn id_in_key(key: Option<&[u8]>, property: Option<&str>) -> Result<String, String> {
     find_id(key.unwrap_or_default(), property).map_err(|cause| {
         format!("cannot delete a feature: the key of the tombstone {cause}; use the id of the feature as the key")
@@ -29,14 +29,15 @@ fn find_id(key: &[u8], property: Option<&str>) -> Result<String, &'static str> {
     let Some(members) = Members::of(json.as_bytes()) else {
         return simple_id(json.trim_ascii());
     };
-    let named = property.and_then(|name| members.0.get(name));
-    let only = members.0.values().next().filter(|_| members.0.len() == 1);
-    simple_id(
-        named
-            .or(only)
-            .ok_or("does not have exactly one member")?
-            .get(),
-    )
+    // Another member than the named one can be the id of another feature.
+    let member = match property {
+        Some(name) => members.0.get(name).ok_or("lacks the property with the id"),
+        None => {
+            let only = members.0.values().next().filter(|_| members.0.len() == 1);
+            only.ok_or("does not have exactly one member")
+        }
+    };
+    simple_id(member?.get())
 }
 
 /// Returns whether a text is JSON that begins with one of these characters.
@@ -71,12 +72,15 @@ mod tests {
             (r#"{"schema":{},"payload":{"id":5}}"#, "5"),
             ("\0\0\0\0\u{7}{\"id\":5}", "5"),
         ] {
-            assert_eq!(find_id(key.as_bytes(), Some("code")).as_deref(), Ok(id));
+            let property = key.contains("code").then_some("code");
+            assert_eq!(find_id(key.as_bytes(), property).as_deref(), Ok(id));
         }
     }
 
     #[test]
     fn no_id_is_guessed() {
+        let other = find_id(br#"{"id":7}"#, Some("code"));
+        assert_eq!(other, Err("lacks the property with the id"));
         for (key, cause) in [
             ("", "empty"),
             (r#"{"id":1,"town":2}"#, "one member"),
