@@ -13,6 +13,7 @@ use super::kept::delete_folder;
 use crate::{
     Connection, Notice,
     state::Snapshots,
+    state::release::ReleaseFiles,
     topics::{blocking, default_dead_letters},
 };
 
@@ -151,6 +152,8 @@ async fn implied_topics(kafka: &KafkaSettings, store: &Store, named: &[String]) 
             .any(|topic| default_dead_letters(topic) == name);
         if (is_of_load || has_letters)
             && named.iter().all(|topic| topic != name)
+            // The sweep would apply its options to the releases of a dataset.
+            && ReleaseFiles::of(store, name).is_dataset().await == Ok(false)
             && let Ok(Some(facts)) = facts_of(kafka, name).await
             && (listed == name || listed == listed_name(name, facts.cluster.as_deref()))
         {
