@@ -58,7 +58,7 @@ impl Deletions {
     ) -> Result<(), Fault> {
         let sent = self.writer.take_ids();
         let whole = gate.filter(|gate| gate.mode.is_whole);
-        let deletions = self.named_deletions(whole.is_some()).await;
+        let deletions = self.named_deletions().await;
         let named = Vec::from_iter(deletions.iter().map(|it| it.feature_id.clone()));
         if !self.is_dry_run {
             plain::forget(&self.store, &named).await?;
@@ -84,15 +84,13 @@ impl Deletions {
     }
 
     /// Returns the envelopes of the deletions that the caller has named.
-    async fn named_deletions(&self, is_whole: bool) -> Vec<Envelope> {
+    async fn named_deletions(&self) -> Vec<Envelope> {
         let mut event_ids = EventIds::default();
         let named = self.named.iter().cloned();
         let mut deletions = Vec::from_iter(
             named.map(|(id, metadata)| metadata.apply_to(deletion(id, &mut event_ids))),
         );
-        // The job of a whole dataset must also know of a retry, because it confirms the state at its end.
-        let may_be_late =
-            |it: &Envelope| it.version.is_some() || (is_whole && !event_ids.has_made(&it.event_id));
+        let may_be_late = |it: &Envelope| it.version.is_some() || !event_ids.has_made(&it.event_id);
         if let Some(state) = &self.state
             && deletions.iter().any(may_be_late)
         {

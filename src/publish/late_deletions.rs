@@ -12,7 +12,7 @@ use crate::{
 };
 
 /// Removes the deletions of existing features that the state would ignore. Gives a notice of those whose
-/// versions are too low.
+/// versions are too low, and one of those whose event ids are known.
 pub(super) async fn remove_late(
     deletions: &mut Vec<Envelope>,
     state: &CurrentState,
@@ -31,16 +31,23 @@ pub(super) async fn remove_late(
         }
     };
     let mut hidden = Vec::new();
+    let mut reused = Vec::new();
     deletions.retain(|deletion| {
         let ruling = rulings.next();
-        if ruling == Some(Ruling::Loses) {
-            hidden.push(deletion.feature_id.clone());
+        match ruling {
+            Some(Ruling::Loses) => hidden.push(deletion.feature_id.clone()),
+            Some(Ruling::IsLast | Ruling::Repeats) => reused.push(deletion.feature_id.clone()),
+            Some(Ruling::Wins) | None => {}
         }
         ruling == Some(Ruling::Wins)
     });
     let features = hidden.len() as u64;
     if let Some(example) = hidden.into_iter().next() {
         notices.give(Notice::HiddenChanges { features, example });
+    }
+    let features = reused.len() as u64;
+    if let Some(example) = reused.into_iter().next() {
+        notices.give(Notice::ReusedEventIds { features, example });
     }
 }
 

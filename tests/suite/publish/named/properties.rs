@@ -184,3 +184,13 @@ async fn a_source_topic_and_a_named_run_of_a_plain_topic_keep_the_ids() {
         assert_eq!(found[offset], json!(["own", 1, TIME]));
     }
 }
+
+#[test]
+fn a_deletion_with_the_event_id_of_an_upsert_is_not_reported_as_done() {
+    let site = Site::local();
+    let line = r#"{"type":"Feature","id":"a","properties":{"e":"1"},"geometry":null}"#;
+    site.run(0, "publish - --event-id-property e", line);
+    let run = site.run(0, "publish --delete a --delete-event-id 1", "");
+    assert!(run.stderr.contains("a new event id"), "{}", run.stderr);
+    assert_eq!(site.records(), 1);
+}
