@@ -315,6 +315,8 @@ pub enum Notice {
     },
     /// A sink of the caller gets every event, although the caller has not chosen that with `ConsumeJob::ordered`.
     UnorderedSink,
+    /// The group has had another selection, so its sink gets the features that enter and those that leave.
+    SelectionMoved,
     /// The job cannot promise that its handler gets only winning changes, and all removals.
     #[non_exhaustive]
     WeakOrdering {
@@ -411,6 +413,7 @@ pub enum Notice {
     },
     /// Features differ from the state, but have an event id that they have had before. They count as
     /// retries, and change nothing.
+    #[non_exhaustive]
     ReusedEventIds {
         /// Number of these features.
         features: u64,
@@ -464,7 +467,7 @@ impl fmt::Display for CopyGap {
         f.write_str(&match self {
             Self::ExpiredRecords => format!("the topic has deleted events that this copy has not read, and keeps no state; write a snapshot (geoclaim snapshot), then {COMPLETING}; or, as with a lifecycle rule on the bucket, publish all features again, and consume into a new sink"),
             Self::IncompleteState => format!("the topic was recreated, or has lost events that no snapshot has; {COMPLETING}"),
-            Self::FailedFeatures => "features could not be applied, and the log has the reasons; repair their bodies, publish them corrected, or remove the owner that has their rows, and the next run applies them".to_owned(),
+            Self::FailedFeatures => "features could not be applied, and the log has the reasons; remove these causes, such as a damaged body, a limit or another owner of their rows, and the next run applies them".to_owned(),
             Self::LostSnapshots => format!("the store has no snapshot of the topic, and its events alone are not enough; check the address of the store; if the snapshots are lost, write one (geoclaim snapshot), then {COMPLETING}"),
             Self::ForgottenDeletions => "the group has missed deletions that are more than 35 days old, and the topic has forgotten them; begin anew, with a new group and without the features that you have".to_owned(),
             Self::LostRecords => "the topic was recreated or truncated after the group had read it, so removals can be missing; begin anew, with a new group and without the features that you have".to_owned(),
@@ -531,6 +534,7 @@ impl Notice {
                 | Self::ReadingAgain { .. }
                 | Self::AreasLoaded { .. }
                 | Self::SelectionTaken { .. }
+                | Self::SelectionMoved
                 | Self::WaitingForGroup { .. }
                 | Self::JoinedGroup { .. }
                 | Self::CreatingTopic { .. }
@@ -637,7 +641,8 @@ impl fmt::Display for Notice {
             Self::ForgetfulOutput => "the output topic has deleted records, so the consumer does not know its features, and passes on a deletion for every event outside the areas; let the output topic keep a complete state (geoclaim snapshot)".to_owned(),
             Self::UnwatchedOutput { cause } => format!("cannot note the areas of the output topic in the store: {cause}; allow this consumer to write to the folder topics/, or replay the topic after each change of the areas"),
             Self::UnorderedSink => "the sink also gets late and repeated events, and can miss removals; call `ordered(true)` on the job to get only the changes that win, or `ordered(false)` to keep every event".to_owned(),
-            Self::WeakOrdering { cause } => format!("the sink can get late or repeated events, and miss removals: {cause}"),
+            Self::SelectionMoved => "the group has had other areas, another filter or other clipping; passing on the features that enter and leave".to_owned(),
+            Self::WeakOrdering { cause } => format!("the sink can end with outdated or removed features: {cause}"),
             Self::UnnotedGroup { cause } => format!("cannot note the group in the store: {cause}; allow this client to write to the folder topics/, or use a new group after other areas, a recreated topic, an unfinished first run or a pause of a week"),
             Self::LocalStore { directory } => format!("large features go to the local directory {directory}; consumers on other machines need access to it"),
         })

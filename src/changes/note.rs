@@ -215,6 +215,7 @@ impl GroupNote {
         GroupPast {
             selection: Some(name_of((self.areas.clone(), self.clip))),
             committed: self.committed.clone(),
+            was_unordered: false,
         }
     }
 }

@@ -85,7 +85,10 @@ impl JobParts {
         match (&self.job.changes, &self.trail) {
             _ if self.job.replay.is_some() => GroupPast::default(),
             (Some(changes), _) => changes.lock().await.trail.past(),
-            (_, Some(trail)) => trail.lock().await.past(),
+            (_, Some(trail)) => GroupPast {
+                was_unordered: true,
+                ..trail.lock().await.past()
+            },
             _ => GroupPast::default(),
         }
     }

@@ -16,9 +16,10 @@
 //! - `deliveries.rs`: the changes on their way to the sink.
 //! - `run.rs`: what the threads of a run share. The source uses it through `keeper.rs`, and the engine
 //!   through `referee.rs` and `sink.rs`.
-//! - `takeover.rs`, `relay.rs`: the work beside the engine.
+//! - `takeover.rs`, `claim.rs`, `relay.rs`: the work beside the engine.
 
 mod baseline;
+mod claim;
 mod deliveries;
 mod histories;
 mod journal;

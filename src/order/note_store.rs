@@ -40,6 +40,8 @@ pub(crate) struct GroupPast {
     pub(crate) selection: Option<String>,
     /// Offsets that it has had, also if Kafka has deleted them.
     pub(crate) committed: Offsets,
+    /// Whether its sink can have got late events and other areas, and missed removals.
+    pub(crate) was_unordered: bool,
 }
 
 /// The files of one group.

@@ -152,7 +152,8 @@ async fn assert_all_continue(release: &str) {
     let passed_on = || {
         let mut count = 0;
         for output in ["whole", "clipped"] {
-            let (settings, output) = (KafkaSettings::new(&brokers), format!("{topic}.{output}"));
+            let settings = KafkaSettings::new(&brokers);
+            let output = format!("{topic}.{output}");
             let visit = |_| {
                 count += 1;
                 ControlFlow::Continue(())

@@ -2,7 +2,7 @@
 
 use std::{fs, future::pending};
 
-use geoclaim::{Fault, RegionEvent, SelectionHandle};
+use geoclaim::{Fault, Notice, RegionEvent, SelectionHandle};
 
 use super::table::{HandlerTable, send};
 use crate::support::{
@@ -103,4 +103,19 @@ async fn a_group_whose_notes_are_damaged_still_follows_a_moved_border() {
     notes.iter().for_each(|file| fs::write(file, "").unwrap());
     table.follow(&site, MIDDLE).await;
     assert_eq!(*table.rows.lock(), release.rows(MIDDLE, false));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_job_says_that_its_group_has_run_without_the_rule_or_with_other_areas() {
+    let site = Site::local();
+    let table = HandlerTable::default();
+    send(&site, "a1:1").await;
+    let job = |strip| table.job(&site, strip).until_end();
+    _ = job(WEST).ordered(false).await.unwrap();
+    let notices = job(WEST).await.unwrap().notices;
+    assert!(
+        matches!(notices[0], Notice::WeakOrdering { .. }),
+        "{notices:?}"
+    );
+    assert_eq!(job(MIDDLE).await.unwrap().notices, [Notice::SelectionMoved]);
 }

@@ -5,6 +5,7 @@ mod failures;
 #[cfg(feature = "servers")]
 mod histories;
 mod ordering;
+mod own_sinks;
 #[cfg(feature = "servers")]
 mod service;
 #[cfg(feature = "servers")]
