@@ -143,7 +143,12 @@ impl PartitionRelay {
             for entry in reader.entries(worker)? {
                 let entry = entry?;
                 let (partition, offset) = place_of(&entry);
-                if self.doubted(partition).contains(&offset) && is_open(&entry.feature_id) {
+                // A feature whose only change is elsewhere has never been in the sink.
+                let has_past = entry.has_past() || entry.content.is_none() || !reader.is_complete();
+                if has_past
+                    && self.doubted(partition).contains(&offset)
+                    && is_open(&entry.feature_id)
+                {
                     self.remove(partition, entry, false, rows)?;
                 }
             }

@@ -98,6 +98,18 @@ async fn a_new_group_behind_the_only_snapshot_gets_no_loser_and_no_removal_of_an
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn trimmed_records_give_their_last_changes_and_no_removal_of_a_feature_that_is_new_elsewhere()
+{
+    let site = Site::local();
+    let table = HandlerTable::default();
+    send(&site, "a1:1 b1:1").await;
+    table.follow(&site, WEST).await;
+    send(&site, "a2:25 b2:1 b3:1 c1:25 z1:25").await;
+    site.snapshot_and_trim().await;
+    assert_eq!(table.follow(&site, WEST).await, "-a2 b3");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_replay_has_every_event_unless_it_asks_for_the_rule() {
     for site in Site::local_and_kafka("handler-replay") {
         let table = HandlerTable::default();

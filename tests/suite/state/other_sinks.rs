@@ -66,7 +66,11 @@ impl SideEffect for Journal {
 }
 
 /// Checks the changes that `consume` returns, before and after records are trimmed.
-async fn assert_gets_missed_changes_once(site: &Site, consume: impl AsyncFn() -> String) {
+async fn assert_gets_missed_changes_once(
+    site: &Site,
+    missed: &str,
+    consume: impl AsyncFn() -> String,
+) {
     let first = Release::of(8);
     let second = first.edited([0]);
     site.publish(&first).await;
@@ -78,7 +82,7 @@ async fn assert_gets_missed_changes_once(site: &Site, consume: impl AsyncFn() ->
     site.publish(&third.edited([2, 3]).moved([1]).without([4]))
         .await;
     site.snapshot_and_trim().await;
-    assert_eq!(consume().await, "+1 +2 -4");
+    assert_eq!(consume().await, missed);
     assert_eq!(consume().await, "");
 }
 
@@ -92,7 +96,7 @@ async fn a_sink_of_the_caller_gets_missed_changes_once() {
             assert!(job.await.unwrap().is_complete());
             journal.take()
         };
-        assert_gets_missed_changes_once(&site, consume).await;
+        assert_gets_missed_changes_once(&site, "+1 +2 -4", consume).await;
     }
 }
 
@@ -107,9 +111,10 @@ async fn a_snapshot_repeats_no_side_effect() {
         let job = job.areas(area(WEST).parse().unwrap()).until_end();
         (job.await.unwrap().report.duplicate, journal.take())
     };
-    assert_gets_missed_changes_once(&site, async || consume("first").await.1).await;
-    // Four features of the snapshot, and the deletion that the local topic still has.
-    assert_eq!(consume("second").await, (5, String::new()));
+    // The state at the offsets of the group is gone, so feature 3 can have left the area.
+    assert_gets_missed_changes_once(&site, "+1 +2 -3 -4", async || consume("first").await.1).await;
+    // Four features of the snapshot. A new group does not get the deletion that the local topic still has.
+    assert_eq!(consume("second").await, (4, String::new()));
 }
 
 #[tokio::test(flavor = "multi_thread")]
