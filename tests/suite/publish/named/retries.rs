@@ -139,7 +139,8 @@ async fn features_can_share_an_event_id_in_each_ledger() {
     if let Some(chain) = crate::support::copy::Chain::new("named-shared") {
         send_transactions_twice(&chain.input).await;
         chain.assert_passes_on(&source).await;
-        assert_eq!(chain.input.log().len(), 14);
+        // The second deletion of `c`, which exists again, is not sent.
+        assert_eq!(chain.input.log().len(), 13);
         assert_eq!(chain.output.log().len(), 7);
     }
 }
