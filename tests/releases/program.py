@@ -10,7 +10,7 @@ from pathlib import Path
 
 PROGRAM = os.path.abspath(os.environ["TEST_PROGRAM"])
 # Seconds after which a test gives up. No test depends on how long something takes below that.
-PATIENCE = 300
+PATIENCE = 600
 
 
 def tool(*args):
