@@ -2,7 +2,10 @@
 //!
 //! Sources give these types, a release stores them as JSON, and each kind of copy has its own places for them.
 
+mod connection;
+mod credentials;
 mod documents;
+mod parameters;
 mod parquet;
 mod style;
 mod xml;
@@ -268,13 +271,25 @@ impl TableDescription {
         self.restate(true, &given.rights());
     }
 
-    /// Removes all passwords, and all that concerns some columns. A document of the whole file must name none `of_file`.
+    /// Removes all credentials, and all that concerns some columns. A document of the whole file must name none `of_file`.
     /// Returns a sentence for each style or document that goes.
     pub fn leave_out(&mut self, columns: &[String], of_file: &[String]) -> Vec<String> {
+        self.leave_out_beside(columns, of_file, &[])
+    }
+
+    /// Does the same for a table with the `kept` columns, whose names can contain those of the others.
+    #[doc(hidden)]
+    pub fn leave_out_beside(
+        &mut self,
+        columns: &[String],
+        of_file: &[String],
+        kept: &[String],
+    ) -> Vec<String> {
+        self.remove_credentials();
         self.columns.retain(|name, _| !columns.contains(name));
         let mut losses = Vec::new();
         self.styles.retain_mut(|style| {
-            let named = style.leave_out(columns);
+            let named = style.leave_out(columns, kept);
             let loss = |it| {
                 format!(
                     "the style {:?} names the left-out column {it:?}",
@@ -284,14 +299,15 @@ impl TableDescription {
             losses.extend(named.map(loss));
             named.is_none()
         });
-        self.documents.retain_mut(|document| {
-            document.text = xml::without_passwords(&document.text);
+        self.documents.retain(|document| {
             let columns = if document.is_of_file {
                 of_file
             } else {
                 columns
             };
-            let named = columns.iter().find(|it| xml::mentions(&document.text, it));
+            let named = columns
+                .iter()
+                .find(|it| xml::mentions(&document.text, it, kept));
             let loss = |it| format!("a document of metadata names the left-out column {it:?}");
             losses.extend(named.map(loss));
             named.is_none()

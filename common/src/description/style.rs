@@ -84,24 +84,40 @@ fn is_example(code: &str) -> bool {
 }
 
 impl LayerStyle {
-    /// Removes the entries of some columns, and all passwords. Returns one of the columns that it still names.
-    pub(super) fn leave_out<'c>(&mut self, columns: &'c [String]) -> Option<&'c String> {
+    /// Removes the entries of some columns. Returns one of them that it still names. `kept` are the other columns.
+    pub(super) fn leave_out<'c>(
+        &mut self,
+        columns: &'c [String],
+        kept: &[String],
+    ) -> Option<&'c String> {
+        let all = xml::elements(&self.qml).unwrap_or_default();
+        let mut kept = kept.to_vec();
         let mut edits = Vec::new();
-        for element in xml::elements(&self.qml).unwrap_or_default() {
+        for element in all.iter().filter(|it| OF_COLUMNS.contains(&&*it.name)) {
             let column = match element.get("field") {
                 "" => element.get("name"),
                 field => field,
             };
-            if OF_COLUMNS.contains(&&*element.name) && columns.iter().any(|it| it == column) {
+            if columns.iter().any(|it| it == column) {
                 edits.push(element.removal());
+            } else {
+                kept.push(column.to_owned());
             }
         }
-        self.qml = xml::without_passwords(&xml::edited(&self.qml, edits));
-        self.sld = xml::without_passwords(&self.sld);
+        let named_in = |text: &str| columns.iter().find(|it| xml::mentions(text, it, &kept));
+        // QGIS writes these unasked, and does without them.
+        let optional = all.iter().filter(|it| {
+            it.name == "previewExpression"
+                || (it.name == "editforminitcode" && is_example(&it.text))
+        });
+        edits.extend(
+            optional
+                .filter(|it| named_in(&it.text).is_some())
+                .map(XmlElement::removal),
+        );
+        self.qml = xml::edited(&self.qml, edits);
         let texts = [&self.qml, &self.sld, &self.name, &self.description];
-        columns
-            .iter()
-            .find(|column| texts.iter().any(|text| xml::mentions(text, column)))
+        texts.into_iter().map(String::as_str).find_map(named_in)
     }
 
     /// Returns the style without anything that can run code, and whether it had some. The result is `None` for a
@@ -230,13 +246,12 @@ mod tests {
     }
 
     #[test]
-    fn a_password_leaves_a_connection() {
-        let mut with = style(
-            r#"<a value="user='u' password='s \'x' table=t"><b url="https://u:secret@h/x"/><c>password=s</c></a>"#,
-        );
-        assert_eq!(with.leave_out(&[]), None);
-        let without =
-            r#"<a value="user=&apos;u&apos;  table=t"><b url="https://u@h/x"/><c></c></a>"#;
-        assert_eq!(with, style(without));
+    fn a_name_within_that_of_a_kept_column_is_another_one() {
+        let left_out = ["phone".to_owned()];
+        let kept = ["contact:phone".to_owned()];
+        let names_it = |content: &str| style(content).leave_out(&left_out, &kept).is_some();
+        assert!(!names_it("<a>upper(Contact:Phone)</a>"));
+        assert!(!names_it("<previewExpression>phone</previewExpression>"));
+        assert!(names_it("<a>contact:phone || phone</a>"));
     }
 }

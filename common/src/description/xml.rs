@@ -59,6 +59,18 @@ impl XmlElement {
         (self.range.clone(), String::new())
     }
 
+    /// Returns the edit that gives it other attributes. `xml` is its document.
+    pub(super) fn with_attributes(&self, xml: &str, attributes: &[(String, String)]) -> XmlEdit {
+        let tag = self.range.start..self.content_start;
+        let start = xml[tag.clone()].split_whitespace().next();
+        let mut text = start.unwrap_or_default().to_owned();
+        for (name, value) in attributes {
+            text += &format!(r#" {name}="{}""#, escape(value).replace('\n', "&#xa;"));
+        }
+        text += self.content_end.map_or("/>", |_| ">");
+        (tag, text)
+    }
+
     /// Returns the edit that adds children after its others.
     pub(super) fn addition(&self, children: &str) -> XmlEdit {
         let (end, name) = (self.range.end, &self.name);
@@ -128,7 +140,7 @@ pub(super) fn edited(xml: &str, mut edits: Vec<XmlEdit>) -> String {
     text + &xml[done..]
 }
 
-/// Returns whether an attribute has a word of QGIS or of SLD, such as `name`, `width` or `diameter`, and no column.
+/// Returns whether an attribute has a word of QGIS or of SLD, such as `name`, `width` or `diameter`, or an alias, and no column.
 fn is_vocabulary(element: &XmlElement, attribute: &str) -> bool {
     let is_choice = |key: &str| {
         ["type", "scale_method"].contains(&key) || key.ends_with("style") || key.ends_with("_unit")
@@ -136,6 +148,7 @@ fn is_vocabulary(element: &XmlElement, attribute: &str) -> bool {
     match (&*element.name, attribute) {
         (_, "type")
         | ("prop", "k")
+        | ("alias", "name")
         | ("Option" | "SvgParameter" | "CssParameter" | "VendorOption", "name") => true,
         ("Option", "value") => is_choice(element.get("name")),
         ("prop", "v") => is_choice(element.get("k")),
@@ -144,15 +157,26 @@ fn is_vocabulary(element: &XmlElement, attribute: &str) -> bool {
 }
 
 /// Returns whether a name is a whole word, in any case, in the values of a document. In a text that is no XML, it
-/// can be anywhere.
-pub(super) fn mentions(xml: &str, name: &str) -> bool {
+/// can be anywhere. It does not count within one of the `kept` names, as `phone` in `contact:phone`.
+pub(super) fn mentions(xml: &str, name: &str, kept: &[String]) -> bool {
     let name = name.to_lowercase();
     let is_of_word = |sign: char| sign.is_alphanumeric() || sign == '_';
+    let mut longer = Vec::from_iter(kept.iter().map(|it| it.to_lowercase()));
+    longer.retain(|it| *it != name && it.contains(&name));
     let has = |text: &str| {
         let text = text.to_lowercase();
-        text.match_indices(&name).any(|(at, _)| {
-            !text[..at].ends_with(is_of_word) && !text[at + name.len()..].starts_with(is_of_word)
-        })
+        let is_word = |at: usize, word: &str| {
+            let after = text.get(at..).and_then(|it| it.strip_prefix(word));
+            after.is_some_and(|it| !it.starts_with(is_of_word) && !text[..at].ends_with(is_of_word))
+        };
+        let is_within = |at: usize, word: &str| {
+            let mut starts = word
+                .match_indices(&name)
+                .filter_map(|it| at.checked_sub(it.0));
+            starts.any(|start| is_word(start, word))
+        };
+        text.match_indices(&name)
+            .any(|(at, _)| is_word(at, &name) && !longer.iter().any(|it| is_within(at, it)))
     };
     let is_in = |element: &XmlElement| {
         let is_of_qgis = |attribute: &str| is_vocabulary(element, attribute);
@@ -165,75 +189,45 @@ pub(super) fn mentions(xml: &str, name: &str) -> bool {
     !name.is_empty() && elements(xml).map_or_else(|| has(xml), |all| all.iter().any(is_in))
 }
 
-/// Returns a connection string without the value after each `password=`, and without that of a URL.
-fn bare_connection(text: &str) -> String {
-    const KEY: &str = "password=";
-    let mut clean = String::new();
-    let mut rest = text;
-    while let Some(at) = rest.to_ascii_lowercase().find(KEY) {
-        clean += &rest[..at];
-        let value = &rest[at + KEY.len()..];
-        let is_quoted = value.starts_with('\'');
-        let mut signs = value.chars();
-        signs.by_ref().take(is_quoted.into()).for_each(drop);
-        while let Some(sign) = signs.next() {
-            match sign {
-                '\\' => drop(signs.next()),
-                '\'' if is_quoted => break,
-                ' ' | '&' if !is_quoted => break,
-                _ => {}
-            }
-        }
-        rest = signs.as_str();
-    }
-    clean += rest;
-    let login = clean.split_once("://").and_then(|(scheme, rest)| {
-        let (login, place) = rest.split_once('@')?;
-        let user = login
-            .split_once(':')
-            .filter(|_| !login.contains(['/', ' ']))?
-            .0;
-        Some(format!("{scheme}://{user}@{place}"))
-    });
-    login.unwrap_or(clean)
-}
-
-/// Returns a document without the passwords of the connections in its attributes and texts.
-pub(super) fn without_passwords(xml: &str) -> String {
-    let Some(all) = elements(xml) else {
-        return bare_connection(xml);
+/// Returns the edits that replace the own text of the element with an index, and keep its children.
+pub(super) fn with_text(all: &[XmlElement], at: usize, text: &str) -> Vec<XmlEdit> {
+    let Some(end) = all[at].content_end else {
+        return Vec::new();
     };
     let mut edits = Vec::new();
-    for (at, element) in all.iter().enumerate() {
-        let bare = |(name, value): &(String, String)| match &*name.to_lowercase() {
-            "password" => (name.clone(), String::new()),
-            _ => (name.clone(), bare_connection(value)),
-        };
-        let attributes = Vec::from_iter(element.attributes.iter().map(bare));
-        if attributes != element.attributes {
-            let written = attributes
-                .iter()
-                .map(|(name, value)| format!(r#" {name}="{}""#, escape(value)));
-            let tag = element.range.start..element.content_start;
-            let name = xml[tag.clone()]
-                .split(char::is_whitespace)
-                .next()
-                .unwrap_or_default();
-            let slash = if element.content_end.is_none() {
-                "/"
-            } else {
-                ""
-            };
-            edits.push((tag, format!("{name}{}{slash}>", String::from_iter(written))));
-        }
-        let text = bare_connection(&element.text);
-        let is_leaf = all.get(at + 1).is_none_or(|it| it.parent != Some(at));
-        if let Some(end) = element
-            .content_end
-            .filter(|_| is_leaf && text != element.text)
-        {
-            edits.push((element.content_start..end, escape(text).into_owned()));
+    let mut start = all[at].content_start;
+    let inner = all[at + 1..].iter().take_while(|it| it.range.start < end);
+    for child in inner.filter(|it| it.parent == Some(at)) {
+        edits.push((start..child.range.start, String::new()));
+        start = child.range.end;
+    }
+    edits.push((start..end, escape(text).into_owned()));
+    edits
+}
+
+/// Returns a document without some of its comments, instructions and declarations; `None` if it is no XML.
+pub(super) fn without_remarks(xml: &str, goes: impl Fn(&str) -> bool) -> Option<String> {
+    let text = xml.trim_start_matches('\u{feff}');
+    let offset = xml.len() - text.len();
+    let mut reader = Reader::from_str(text);
+    let mut edits = Vec::new();
+    let mut depth = 0;
+    loop {
+        let start = offset + usize::try_from(reader.buffer_position()).ok()?;
+        let event = reader.read_event().ok()?;
+        let end = offset + usize::try_from(reader.buffer_position()).ok()?;
+        let raw = xml.get(start..end)?;
+        match event {
+            Event::Start(_) => depth += 1,
+            Event::End(_) => depth -= 1,
+            Event::Text(_) | Event::CData(_) if depth == 0 && !raw.trim().is_empty() => {
+                return None;
+            }
+            Event::Comment(_) | Event::PI(_) | Event::DocType(_) if goes(raw) => {
+                edits.push((start..end, String::new()));
+            }
+            Event::Eof => return Some(edited(xml, edits)),
+            _ => {}
         }
     }
-    edited(xml, edits)
 }

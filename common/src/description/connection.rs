@@ -1,0 +1,392 @@
+//! Removes the credentials from the addresses and connection strings in a text.
+//!
+//! Each service has its own name for its secret. So an address or a connection keeps only the parameters that are known
+//! to be harmless. Names of secrets matter only in other text, where most `name=value` are expressions.
+
+use super::parameters::{is_harmless, is_password, is_secret, is_trivial, words};
+
+/// Drivers whose login has no names, as in `OCI:user/password@database`.
+const POSITIONAL_DRIVERS: &str = "geor georaster oci odbc sde thin";
+
+/// Drivers that take `name=value`.
+const NAMING_DRIVERS: &str = "carto db2odbc hana idb mssql mysql odbc pg plmosaic plscenes";
+
+/// Two of these parameters make a text a connection.
+const OF_CONNECTIONS: &str = "accountname catalog database driver dsn host pass server service sslmode typename uid url user username";
+
+/// Opening and closing quotes, also as they look within other quotes.
+const QUOTES: [(&str, &str); 8] = [
+    ("''", "''"),
+    ("\\'", "\\'"),
+    ("\\\"", "\\\""),
+    ("&apos;", "&apos;"),
+    ("&quot;", "&quot;"),
+    ("'", "'"),
+    ("\"", "\""),
+    ("{", "}"),
+];
+
+fn is_among(list: &str, word: &str) -> bool {
+    list.split(' ').any(|it| it.eq_ignore_ascii_case(word))
+}
+
+/// Returns the length of a text up to white space or one of some signs.
+fn length_until(text: &str, signs: &str) -> usize {
+    text.find(|it: char| it.is_whitespace() || signs.contains(it))
+        .unwrap_or(text.len())
+}
+
+/// Returns the length of the quotation at the start of a text; 0 without one.
+fn quoted_length(text: &str) -> usize {
+    let Some((open, close)) = QUOTES.iter().find(|it| text.starts_with(it.0)) else {
+        return 0;
+    };
+    let mut rest = &text[open.len()..];
+    if *open == "''" && length_until(rest, ";") == 0 {
+        return open.len();
+    }
+    while !rest.is_empty() {
+        if let Some(after) = rest.strip_prefix(close) {
+            // A doubled quote is part of the value.
+            let Some(more) = after.strip_prefix(close) else {
+                return text.len() - after.len();
+            };
+            rest = more;
+            continue;
+        }
+        let mut signs = rest.chars();
+        if signs.next() == Some('\\') {
+            signs.next();
+        }
+        rest = signs.as_str();
+    }
+    text.len()
+}
+
+/// Returns the length of a value in an address. A quote can enclose it, or end the address within an expression, which
+/// can then append it as in `token=' || 'value'`.
+fn query_value_length(text: &str) -> usize {
+    let Some(after) = text.strip_prefix(['\'', '"']) else {
+        return length_until(text, "&\"'<>|");
+    };
+    if after.starts_with(char::is_alphanumeric) {
+        return quoted_length(text);
+    }
+    let appended = after.trim_start_matches([' ', '|', '+']).strip_prefix('\'');
+    appended.map_or(0, |it| text.len() - it.len() + length_until(it, "&'"))
+}
+
+/// Returns the length of the value at the start of a text. What comes `before` its name shows the separator of the
+/// list. Without one, the value ends at white space or one of the `stops`.
+fn value_length(before: &str, text: &str, stops: &str) -> usize {
+    if before.ends_with(['?', '&', '#']) || before.ends_with("&amp;") {
+        return query_value_length(text);
+    }
+    let quoted = quoted_length(text);
+    let rest = &text[quoted..];
+    if quoted > 0 {
+        return quoted + length_until(rest, ";&,|/<>)}'");
+    }
+    if let Some(separator @ (';' | '|')) = before.trim_end_matches(' ').chars().next_back() {
+        return rest.find([separator, '\n']).unwrap_or(rest.len());
+    }
+    // The first value of a list with semicolons can have spaces too.
+    if let Some(end) = rest.split_once('=').and_then(|it| it.0.rfind(';'))
+        && rest[..end].contains(' ')
+    {
+        return end;
+    }
+    let mut length = length_until(rest, stops);
+    while rest[..length].ends_with('\\') && rest[length..].starts_with(' ') {
+        length += 1 + length_until(&rest[length + 1..], stops);
+    }
+    rest[..length].trim_end_matches(['"', '\'']).len()
+}
+
+/// Returns what follows the equals sign at the start of a text.
+fn assigned(text: &str) -> Option<&str> {
+    let spaced = || Some(text.trim_start().strip_prefix('=')?.trim_start());
+    text.strip_prefix('=').or_else(spaced)
+}
+
+/// Returns the text from the value on, if a word names a secret and `after` gives it one.
+fn secret_after<'t>(name: &str, after: &'t str) -> Option<&'t str> {
+    if !is_secret(name) {
+        return None;
+    }
+    let is_variable = name.contains('_') && !name.contains(char::is_lowercase);
+    let mut value = after.strip_prefix('=').or(after.strip_prefix("\":"));
+    let schemes = ["Bearer ", "Basic ", "Token "];
+    let has_scheme = schemes
+        .iter()
+        .any(|it| after.trim_start_matches([':', ' ']).starts_with(it));
+    if is_password(name) || is_variable || has_scheme {
+        value = value.or(assigned(after)).or(after.strip_prefix(':'));
+    }
+    if name.starts_with("--") || is_variable {
+        value = value.or(after.strip_prefix(' '));
+    }
+    let value = value?.trim_start_matches(' ');
+    let bare = schemes.iter().find_map(|it| value.strip_prefix(it));
+    Some(bare.unwrap_or(value))
+}
+
+fn without_named_secrets(text: &str) -> String {
+    let mut clean = String::new();
+    let mut done = 0;
+    for (at, name) in words(text) {
+        let after = &text[at + name.len()..];
+        let Some(value) = secret_after(name, after).filter(|_| at >= done) else {
+            continue;
+        };
+        let (value, rest) = value.split_at(value_length(&text[..at], value, ""));
+        if is_trivial(value) {
+            continue;
+        }
+        clean += &text[done..at];
+        if after.starts_with('"') {
+            clean += &format!("{name}\":\"\"");
+        }
+        let separators = ["&amp;", "&", ";"];
+        let next = separators.iter().find_map(|it| rest.strip_prefix(it));
+        done = text.len() - next.unwrap_or(rest).len();
+    }
+    clean + &text[done..]
+}
+
+fn without_positional_logins(text: &str) -> String {
+    let mut clean = String::new();
+    let mut done = 0;
+    for (at, driver) in words(text).filter(|it| is_among(POSITIONAL_DRIVERS, it.1)) {
+        let after = &text[at + driver.len()..];
+        let Some(rest) = after.strip_prefix(':').filter(|_| at >= done) else {
+            continue;
+        };
+        let user = length_until(rest, "/,=@");
+        if !rest[user..].starts_with(['/', ',']) {
+            continue;
+        }
+        let quoted = user + 1 + quoted_length(&rest[user + 1..]);
+        let tail = &rest[quoted..][..length_until(&rest[quoted..], "")];
+        let start = text.len() - rest.len();
+        clean += &text[done..start];
+        done = start + quoted + tail.rfind('@').unwrap_or(tail.len());
+    }
+    clean + &text[done..]
+}
+
+/// Returns the length of the login at the start of what follows `://`.
+fn login_length(text: &str) -> usize {
+    let authority = &text[..length_until(text, "/?#\"<>")];
+    let host = authority.rsplit('@').next().unwrap_or_default();
+    // A password that is not encoded can have the signs that end a host.
+    let is_cut = host.split_once(':').is_some_and(|(name, port)| {
+        !name.starts_with('[') && !port.bytes().all(|it| it.is_ascii_digit())
+    });
+    let end = if is_cut {
+        length_until(text, "")
+    } else {
+        authority.len()
+    };
+    text[..end].rfind('@').map_or(0, |at| at + 1)
+}
+
+/// Returns an address with only its harmless parameters.
+fn with_harmless_query(address: &str) -> String {
+    const SEPARATORS: &str = "?&;#";
+    let (place, mut rest) = address.split_at(length_until(address, SEPARATORS));
+    let mut clean = place.to_owned();
+    let mut is_query = false;
+    while !rest.is_empty() {
+        let length = if rest.starts_with("&amp;") { 5 } else { 1 };
+        let (separator, after) = rest.split_at(length);
+        let (part, after) = after.split_at(length_until(after, SEPARATORS));
+        rest = after;
+        is_query = separator == "?" || (is_query && separator != "#");
+        let stays = match part.split_once('=') {
+            Some((name, value)) => is_harmless(name, value),
+            None => !is_query || is_harmless(part, part),
+        };
+        if stays {
+            let is_first = is_query && !clean.contains('?');
+            clean += if is_first { "?" } else { separator };
+            clean += part;
+        }
+    }
+    clean
+}
+
+fn with_bare_addresses(text: &str) -> String {
+    let mut clean = String::new();
+    let mut rest = text;
+    while let Some((before, after)) = rest.split_once("://") {
+        let after = &after[login_length(after)..];
+        let address = &after[..length_until(after, "\"'<>|")];
+        let address = address.trim_end_matches(['.', ',', ')']);
+        clean += &format!("{before}://{}", with_harmless_query(address));
+        rest = &after[address.len()..];
+    }
+    clean + rest
+}
+
+fn is_connection(text: &str) -> bool {
+    let mut parameters = std::collections::BTreeSet::new();
+    let mut is_condition = false;
+    for (at, word) in words(text) {
+        let after = &text[at + word.len()..];
+        let is_driver = after.starts_with(':') && !after.starts_with(": ");
+        let is_name = after.starts_with('=');
+        if (is_driver && is_among(NAMING_DRIVERS, word))
+            || (is_name && word == "dbname")
+            || (word == "vsicurl" && after.starts_with('?'))
+        {
+            return true;
+        }
+        parameters.extend((is_name && is_among(OF_CONNECTIONS, word)).then_some(word));
+        is_condition |= is_among("and or when if", word);
+    }
+    parameters.len() > 1 && !is_condition
+}
+
+/// Returns a connection with only its harmless parameters, and the texts before, between and after all parameters.
+fn with_harmless_parameters(text: &str) -> (String, Vec<&str>) {
+    let mut clean = String::new();
+    let mut gaps = Vec::new();
+    let mut done = 0;
+    let has_table = text.contains(" table=");
+    for (at, name) in words(text) {
+        let Some(value) = assigned(&text[at + name.len()..]).filter(|_| at >= done) else {
+            continue;
+        };
+        gaps.push(&text[done..at]);
+        clean += &text[done..at];
+        if is_among("sql subset", name) {
+            return (clean + &text[at..], gaps);
+        }
+        let start = text.len() - value.len();
+        let own = &value[..value_length(&text[..at], value, ";&,|")];
+        // Beside a table, the key is a column. An address has lost its secrets before.
+        let is_known = (name == "key" && has_table) || (name == "url" && own.contains("://"));
+        if is_known || is_harmless(name, own) {
+            done = start + own.len();
+            clean += &text[at..done];
+        } else {
+            done = start + value_length(&text[..at], value, "");
+        }
+    }
+    gaps.push(&text[done..]);
+    (clean + &text[done..], gaps)
+}
+
+/// Returns whether the start of a data source is a path, an address or the name of a driver.
+fn is_plain_start(start: &str) -> bool {
+    let Some((driver, rest)) = start.split_once(':') else {
+        return !start.contains('@');
+    };
+    let is_place = driver.len() == 1 || rest.starts_with(['/', '@']) || rest.contains("://");
+    rest.is_empty() || (is_place && !rest.trim_start_matches('@').contains('@'))
+}
+
+/// Returns any text without the credentials in it.
+pub(super) fn bare_text(text: &str) -> String {
+    let bare_line = |line: &str| {
+        let bare = with_bare_addresses(&without_named_secrets(&without_positional_logins(line)));
+        if is_connection(line) {
+            return with_harmless_parameters(&bare).0;
+        }
+        bare
+    };
+    Vec::from_iter(text.split('\n').map(bare_line)).join("\n")
+}
+
+/// Returns the harmless parts of a data source; nothing if its form is unknown.
+pub(super) fn bare_source(text: &str) -> String {
+    let text = bare_text(text);
+    let (clean, gaps) = with_harmless_parameters(&text);
+    let is_separator = |gap: &&str| {
+        let gap = gap.trim_matches(|it: char| it.is_whitespace() || ";&,|".contains(it));
+        // QGIS has the geometry column in brackets.
+        gap.is_empty() || (gap.starts_with('(') && gap.ends_with(')'))
+    };
+    if is_plain_start(gaps[0]) && gaps[1..].iter().all(is_separator) {
+        clean
+    } else {
+        String::new()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_form_of_a_login_stays() {
+        for text in [
+            "dbname='gis' password='open \\' sesame' table=t",
+            "dbname=gis password = open\\ sesame",
+            "dbname=gis kennwort=sesame",
+            "MSSQL:server=h;UID=u;PWD={a;}}sesame};database=d",
+            "Server=h;Password=open sesame;Database=d",
+            "MYSQL:gis,user=u,password=a,sesame",
+            "PWD=open sesame;UID=u;Server=h",
+            "https://a.test/?token='sesame'",
+            "'https://a.test/?token=' || 'sesame'",
+            "OCI:u/sesame@h:t",
+            "OCI:u/\"open sesame\"",
+            "georaster:u,sesame,h",
+            "https://a.test/x and https://u:a/sesame@b.test/x",
+            "https://sesame@a.test/",
+            "https://a.test/x?f=json&amp;zugang=sesame",
+            "https://a.test/x?sesame",
+            "https://a.test/x;jsessionid=sesame",
+            "https://a.test/x?url=https://u:sesame@b.test",
+            "type=xyz&url=https://a.test/x?key%3Dsesame",
+            "/vsicurl?url=https%3A%2F%2Fa.test%3Fk%3Dsesame",
+            "url='https://a.test' typename='t' http-header:X-Door='sesame'",
+            "Authorization: Bearer sesame",
+            "--config AWS_SECRET_ACCESS_KEY sesame",
+            r#"with {"token": "sesame"}"#,
+        ] {
+            for bare in [bare_text, bare_source] {
+                let clean = bare(text);
+                assert!(!clean.contains("sesame"), "{text}: {clean}");
+                assert_eq!(bare(&clean), clean);
+            }
+        }
+        assert_eq!(bare_source("NEW:u/sesame@h"), "");
+        assert_eq!(bare_source("host=h door=sesame"), "host=h ");
+    }
+
+    #[test]
+    fn harmless_texts_and_sources_keep_their_bytes() {
+        for text in [
+            "service='driveway' AND user='Zoë' AND key='a'",
+            r#""token" = 'bus' OR secret=1"#,
+            "'https://a.test/?parcel=' || \"id\"",
+            "See https://a.test/R&D/wms?SERVICE=WMS&lang=de#top, or ask a@a.test.",
+            "Authorization: granted by the council",
+            "+proj=utm +zone=32 +ellps=GRS80",
+        ] {
+            assert_eq!(bare_text(text), text);
+        }
+        for source in [
+            "",
+            "C:/My maps/town.gpkg|layername=land use|subset=kind='a'",
+            r#"dbname='gis' host=h port=5432 key='id' table="town"."uses" (geom) sql=a='b'"#,
+        ] {
+            assert_eq!(bare_source(source), source);
+        }
+    }
+
+    #[test]
+    fn any_order_of_the_signs_is_read() {
+        let pieces = "pwd|OCI:|://|dbname|=|é|\u{a0}| |'|\"|\\|{|}|?|&|;|@|/|:|#";
+        let pieces = Vec::from_iter(pieces.split('|'));
+        let mut random = fastrand::Rng::with_seed(1);
+        for _ in 0..1_000 {
+            let text = String::from_iter((0..12).map(|_| pieces[random.usize(..pieces.len())]));
+            let clean = bare_source(&format!("{text}\npassword=sesame"));
+            assert!(!clean.contains("sesame"), "{text}");
+        }
+    }
+}
