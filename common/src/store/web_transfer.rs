@@ -72,7 +72,7 @@ fn has_end(answer: &Response) -> bool {
 /// Returns whether an answer with the status 304 is about the known file. Some servers also give it for an older one.
 fn confirms(answer: &Response, known: &Validators) -> bool {
     let time = header_of(answer, header::LAST_MODIFIED);
-    let has_time = time.is_none() || time == known.last_modified.as_deref();
+    let has_time = time.is_some() && time == known.last_modified.as_deref();
     known.place == place_of(answer.url(), known.etag.is_some())
         && (known.etag.is_some() || has_time)
 }
@@ -106,6 +106,7 @@ impl WebInput {
         let unproven = "the server does not say how long the file is, and no two downloads are equal; try again later, or download and check the file yourself";
         let mut failure = self.fault(FaultKind::Unavailable, unproven);
         let mut digests = Vec::new();
+        let mut unconfirmed = None;
         for attempt in 1..=DOWNLOADS {
             let question = WebQuestion {
                 known,
@@ -117,9 +118,14 @@ impl WebInput {
                 if asked.is_some_and(|it| confirms(&answer, it)) {
                     return Ok(None);
                 }
+                unconfirmed = asked;
                 continue;
             }
             let saved = SavedFile::of(&answer);
+            // The head of this answer has the time that the one before has lacked.
+            if unconfirmed.is_some() && unconfirmed.take() == saved.validators.as_ref() {
+                return Ok(None);
+            }
             let is_framed = has_end(&answer);
             let file = File::create(path).map_err(|error| self.unwritten(&error))?;
             match self.receive(answer, file).await {

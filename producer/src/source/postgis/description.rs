@@ -38,7 +38,11 @@ async fn rows_of_qgis(
         .await
         .map_err(fault_of)?
     {
-        if !found.get::<_, bool>(1) {
+        // Null stands for a table that was dropped meanwhile.
+        let Some(is_readable) = found.get::<_, Option<bool>>(1) else {
+            continue;
+        };
+        if !is_readable {
             unreadable.push(found.get(0));
             continue;
         }
@@ -69,9 +73,10 @@ pub(super) async fn of(
     with_schema: bool,
 ) -> Result<TableDescription, Fault> {
     let row = client
-        .query_one(COMMENTS, &[&oid])
+        .query_opt(COMMENTS, &[&oid])
         .await
-        .map_err(fault_of)?;
+        .map_err(fault_of)?
+        .ok_or_else(|| Fault::unavailable("another session has replaced its table; push again"))?;
     let names = [row.get(2), row.get(3)];
     let mut description = TableDescription {
         about: About::of_comment(row.get(0)),

@@ -37,7 +37,7 @@ pub(super) struct Relation {
     oid: u32,
 }
 
-/// Columns of a relation, and whether the role may read each.
+/// Columns of a relation, and whether the role may read each: null for one that was dropped meanwhile.
 const COLUMNS: &str =
     "SELECT attname::text, has_column_privilege(attrelid, attnum, 'SELECT') FROM pg_attribute
   WHERE attrelid = $1 AND attnum > 0 AND NOT attisdropped ORDER BY attnum";
@@ -45,17 +45,20 @@ const COLUMNS: &str =
 impl Relation {
     pub(super) async fn all(client: &Client) -> Result<Vec<Self>, Fault> {
         let rows = client.query(RELATIONS, &[]).await.map_err(fault_of)?;
-        let relation = |row: &tokio_postgres::Row| Self {
-            schema: row.get(0),
-            table: row.get(1),
-            in_sql: row.get(2),
-            is_visible: row.get(3),
-            is_hidden: row.get(4),
-            has_geometry: row.get(5),
-            is_of_program: row.get(6),
-            oid: row.get(7),
+        // The functions of the catalogue ignore the snapshot, and give null for what another session has dropped.
+        let relation = |row: &tokio_postgres::Row| {
+            Some(Self {
+                schema: row.get(0),
+                table: row.get(1),
+                in_sql: row.get(2),
+                is_visible: row.get::<_, Option<bool>>(3)?,
+                is_hidden: row.get::<_, Option<bool>>(4)?,
+                has_geometry: row.get(5),
+                is_of_program: row.get(6),
+                oid: row.get(7),
+            })
         };
-        Ok(rows.iter().map(relation).collect())
+        Ok(rows.iter().filter_map(relation).collect())
     }
 
     fn name(&self) -> String {
@@ -80,7 +83,7 @@ impl Relation {
         let those = |is_readable: bool| {
             let all = columns
                 .iter()
-                .filter(|row| row.get::<_, bool>(1) == is_readable);
+                .filter(|row| row.get::<_, Option<bool>>(1) == Some(is_readable));
             Vec::from_iter(all.map(|row| row.get::<_, String>(0)))
         };
         let (readable, unreadable) = (those(true), those(false));
