@@ -81,7 +81,7 @@ pub(super) fn of_table(
     let left_out = Vec::from_iter(all.iter().flat_map(|it| &it.left_out).cloned());
     let mut foreign = left_out.clone();
     foreign.retain(|name| table.schema.columns.iter().all(|it| it.name != *name));
-    let losses = description.leave_out(&foreign, &left_out);
+    let losses = description.leave_out_beside(&foreign, &left_out, &table.column_names());
     let rights = rules.given.rights();
     description.overrule(if is_alone { &rules.given } else { &rights });
     description.state(false, &rights);

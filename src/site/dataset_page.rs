@@ -97,7 +97,7 @@ impl DatasetPage<'_> {
             )
         });
         format!(
-            "<h2>Download</h2>\n<p>QGIS, GDAL and DuckDB open these files, also from their addresses. A file stays until two later releases are made.</p>\n<dl>\n{}</dl>\n",
+            "<h2>Download</h2>\n<p>QGIS, GDAL and DuckDB open these files, also from their addresses. A file stays at most until two later releases are made.</p>\n<dl>\n{}</dl>\n",
             String::from_iter(rows)
         )
     }

@@ -1,10 +1,10 @@
 //! Plain files with whole releases. Their names have the digest of the manifest, so none ever changes.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::TryStreamExt as _;
-use geoclaim_common::{Fault, store};
-use object_store::{ObjectStore as _, ObjectStoreExt as _, path::Path};
+use geoclaim_common::Fault;
+use object_store::{ObjectStore as _, path::Path};
 
 use super::DatasetSite;
 use crate::{
@@ -60,8 +60,18 @@ impl DatasetSite {
         }
     }
 
+    /// Returns the keys of the files that some releases should have.
+    pub(super) fn wanted_keys(
+        &self,
+        releases: &[Release],
+        format: DownloadFormat,
+    ) -> BTreeSet<Path> {
+        let files = releases.iter().flat_map(|it| self.wanted_files(it, format));
+        files.map(|it| it.key).collect()
+    }
+
     /// Returns the length of each download that the store has.
-    async fn stored_downloads(&self) -> Result<BTreeMap<Path, u64>, Fault> {
+    pub(super) async fn stored_downloads(&self) -> Result<BTreeMap<Path, u64>, Fault> {
         let folder = self.files.0.below(DOWNLOADS);
         let files = self.files.0.store.list(Some(&folder));
         Ok(files
@@ -88,9 +98,10 @@ impl DatasetSite {
             for file in self.wanted_files(release, format) {
                 let path = file.key.to_string();
                 let is_whole = |bytes: &&u64| {
-                    noted
-                        .iter()
-                        .all(|it| it.path != path || it.bytes == **bytes)
+                    **bytes > 0
+                        && noted
+                            .iter()
+                            .all(|it| it.path != path || it.bytes == **bytes)
                 };
                 let made = match stored.get(&file.key).filter(is_whole) {
                     Some(bytes) => Ok(*bytes),
@@ -110,19 +121,6 @@ impl DatasetSite {
             }
         }
         Ok(all)
-    }
-
-    /// Removes the downloads that are no longer offered. A file with a name of another form is not ours.
-    pub(super) async fn remove_other_downloads(
-        &self,
-        kept: &[DatasetDownload],
-    ) -> Result<(), Fault> {
-        for key in self.stored_downloads().await?.into_keys() {
-            if is_download(&key) && kept.iter().all(|it| it.path != key.as_ref()) {
-                store::found(self.files.0.store.delete(&key).await)?;
-            }
-        }
-        Ok(())
     }
 
     /// Writes a file, which appears only when it is whole. Returns its length.
@@ -178,17 +176,4 @@ impl DatasetSite {
 pub(crate) fn without_downloads() -> Fault {
     let detail = "cannot make a download: its writer is not compiled in; build geoclaim with the feature parquet";
     Fault::configuration(detail).about(crate::Setting::CargoFeatures)
-}
-
-/// Returns whether a key has the form `NAME-NUMBER-DIGEST.EXTENSION`.
-fn is_download(key: &Path) -> bool {
-    let name = key.filename().unwrap_or_default();
-    let stem = name.strip_suffix(".parquet").or(name.strip_suffix(".gpkg"));
-    let pieces = Vec::from_iter(stem.unwrap_or_default().rsplitn(3, '-'));
-    let [digest, number, _] = pieces[..] else {
-        return false;
-    };
-    digest.len() == 8
-        && digest.chars().all(|it| it.is_ascii_hexdigit())
-        && number.parse::<u64>().is_ok()
 }

@@ -3,9 +3,9 @@
 //! All of them are derived from the releases and the settings. Each push and each deleting sweep compares them with
 //! what they should be, so it mends what a killed one has left.
 //!
-//! - `downloads.rs` makes the plain files.
+//! - `downloads.rs` makes the plain files of the releases that `offer.rs` chooses, and `removal.rs` deletes the others.
 //! - `dataset_page.rs` and `store_page.rs` make the pages, with the frame of `html.rs` and the map of `locator.rs`.
-//! - `own_file.rs` writes and removes them, and leaves the files of others alone.
+//! - `own_file.rs` writes them, and leaves the files of others alone.
 
 #![warn(clippy::too_many_lines, clippy::match_bool)]
 
@@ -13,20 +13,24 @@ mod dataset_page;
 mod downloads;
 mod html;
 mod locator;
+mod offer;
 mod own_file;
+mod removal;
 mod store_page;
 
-use futures_util::{StreamExt as _, TryStreamExt as _, stream};
-use geoclaim_common::{
-    Fault, Spool,
-    store::{self, layout::RELEASES},
-};
-use object_store::{ObjectStoreExt as _, path::Path};
+use std::{collections::BTreeSet, sync::Arc};
 
-use self::{dataset_page::DatasetPage, own_file::OwnFile};
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use geoclaim_common::{Fault, Spool, store::layout::RELEASES};
+use object_store::path::Path;
+use parking_lot::Mutex;
+
+use self::{
+    dataset_page::DatasetPage,
+    own_file::{FileChore, OwnFile},
+};
 use crate::{
     Connection, Notice,
-    connection::directory_of,
     notice::NoticeList,
     state::{
         TRANSFERS,
@@ -47,9 +51,6 @@ const PAGE: &str = "index.html";
 /// Most releases on a page. Each costs a request in each push.
 const RELEASES_SHOWN: u64 = 100;
 
-/// Number of releases that have downloads. A reader of the earlier one can finish after a push.
-const RELEASES_OFFERED: usize = 2;
-
 /// Name of the turn to write the list and the pages of the store. No dataset can have it.
 const LIST_TURN: &str = ".list";
 
@@ -60,6 +61,16 @@ pub(crate) struct DatasetSite {
     files: ReleaseFiles,
     spool: Spool,
     notices: NoticeList,
+    ledger: Arc<Mutex<SiteLedger>>,
+}
+
+/// What a job has learnt about the files of a site, and done to them.
+#[derive(Debug, Default)]
+struct SiteLedger {
+    /// The downloads that are proven to be ours.
+    own: BTreeSet<Path>,
+    removed_files: u64,
+    removed_bytes: u64,
 }
 
 impl DatasetSite {
@@ -77,6 +88,7 @@ impl DatasetSite {
             files: files.clone(),
             spool: spool.clone(),
             notices: notices.clone(),
+            ledger: Arc::default(),
         }
     }
 
@@ -87,19 +99,21 @@ impl DatasetSite {
     /// Makes the pages and downloads agree with the releases and the settings. Returns the summary, if the dataset offers
     /// anything. A download that cannot be made is only a notice, because the pages must lose their old entries anyway.
     pub(crate) async fn refresh(&self) -> Result<Option<ListedDataset>, Fault> {
-        let settings = self.files.settings().await?;
+        let settings = self.settings().await?;
         if settings.pages.is_none() && settings.download.is_none() {
             return Ok(None);
         }
         let Some(pointer) = self.files.pointer().await? else {
             return Ok(None);
         };
-        self.remove_staging_files()?;
         let latest = self.files.release(&pointer.sha256).await?;
         let first = first_shown(&settings, latest.number);
         let releases = self.files.history(latest, first).await?;
         let format = settings.download.unwrap_or(DownloadFormat::None);
-        let offered = &releases[..releases.len().min(RELEASES_OFFERED)];
+        let offered = self.offered(&releases).await?;
+        // This comes first, so that no later failure leaves a file with withheld values.
+        self.remove_other_downloads(&self.wanted_keys(offered, format))
+            .await?;
         let downloads = self.provide_downloads(offered, format).await?;
 
         let has_page = settings.pages == Some(true);
@@ -116,8 +130,26 @@ impl DatasetSite {
             );
             self.notices.give(Notice::SiteBehind { cause });
         }
-        self.remove_other_downloads(&summary.downloads).await?;
         Ok(Some(summary).filter(|_| offers))
+    }
+
+    /// Returns the settings. If they were lost, the summary shows what the site still offers.
+    async fn settings(&self) -> Result<DatasetSettings, Fault> {
+        let mut settings = self.files.settings().await?;
+        if settings.pages.is_none()
+            && settings.download.is_none()
+            && let Some(summary) = self.files.summary().await?
+        {
+            settings.pages = summary.page.map(|_| true);
+            settings.download = summary.downloads.first().map(|it| {
+                if it.path.ends_with(".gpkg") {
+                    DownloadFormat::GeoPackage
+                } else {
+                    DownloadFormat::GeoParquet
+                }
+            });
+        }
+        Ok(settings)
     }
 
     /// Writes or removes the page of the dataset. `releases` begin with the latest.
@@ -160,15 +192,9 @@ impl DatasetSite {
     }
 
     async fn keep_summary(&self, summary: Option<&ListedDataset>) -> Result<(), Fault> {
-        let key = self.files.summary_key();
-        let Some(summary) = summary else {
-            return store::found(self.files.0.store.delete(&key).await).map(drop);
-        };
-        if self.files.summary().await?.as_ref() == Some(summary) {
-            return Ok(());
-        }
-        let text = serde_json::to_vec(summary).unwrap_or_default();
-        self.files.0.put_uncached(&key, text.into()).await
+        let text = summary.and_then(|it| serde_json::to_string(it).ok());
+        self.keep(OwnFile::Summary(self.files.summary_key()), text)
+            .await
     }
 
     /// Makes the list and the pages of the store from the summaries. Pushes of different datasets take turns for that.
@@ -204,30 +230,14 @@ impl DatasetSite {
 
     /// Gives a file this text, or removes it.
     async fn keep(&self, file: OwnFile, text: Option<String>) -> Result<(), Fault> {
-        if let Some(path) = file.keep(&self.files.0, text).await? {
-            self.notices.give(Notice::ForeignPage { path });
+        match file.keep(&self.files.0, text).await? {
+            FileChore::None => {}
+            FileChore::Report(key) => self.notices.give(Notice::ForeignPage {
+                path: key.to_string(),
+            }),
+            FileChore::Remove(key, bytes) => self.remove(&key, bytes).await?,
         }
         Ok(())
-    }
-
-    /// Removes what killed writes have left in a directory, because it can have old values.
-    fn remove_staging_files(&self) -> Result<(), Fault> {
-        let Some(directory) = directory_of(self.connection.store_url()) else {
-            return Ok(());
-        };
-        let folder = directory.join(RELEASES).join(self.name());
-        let remove = || {
-            let files = store::staging_files(&folder, &|_| true)?;
-            files
-                .iter()
-                .try_for_each(|(file, _)| std::fs::remove_file(file))
-        };
-        remove().map_err(|error| {
-            let name = folder.display();
-            Fault::configuration(format!(
-                "cannot clean {name}: {error}; check its permissions"
-            ))
-        })
     }
 }
 
