@@ -163,6 +163,8 @@ mod push;
 #[cfg(any(feature = "kafka", feature = "gpkg"))]
 mod read;
 #[cfg(any(feature = "kafka", feature = "gpkg"))]
+mod release_cursor;
+#[cfg(any(feature = "kafka", feature = "gpkg"))]
 mod release_number;
 #[cfg(any(feature = "kafka", feature = "gpkg"))]
 mod selection;
@@ -187,15 +189,19 @@ pub use {
         ConsumeJob, ConsumeStatus, Consumed, ConsumedLayer, OpenConsume, Verified, VerifyJob,
     },
     handler::{RegionEvent, SendHandler},
-    maintenance::{LayerOwners, ReleaseSweep, SweptDataset, SweptReleases},
+    maintenance::{
+        CheckedDataset, DatasetCheck, LayerOwners, ReleaseSweep, SweptDataset, SweptReleases,
+    },
     publish::{
         ChangeCounts, Compression, DeleteLimit, FeedReceipt, FeedSender, OpenPublish, PublishJob,
         PublishStatus, Published,
     },
-    pull::{LayerStatus, PullJob, Pulled},
+    pull::{LayerStatus, PullJob, Pulled, SetAsideValue},
     push::{PushJob, Pushed},
     read::{FeatureChange, FeatureStream, ReadJob, ReadReport, RegionFeature},
+    release_cursor::ReleaseCursor,
     selection::{SelectionHandle, TargetCrs},
+    state::release::{DamagedFile, FileFlaw, FileRemedy},
     state::{
         SnapshotJob, SnapshotReport, StateProgress,
         release::{DatasetDownload, DownloadFormat, KeepReleases, ReleaseChoice},

@@ -397,6 +397,24 @@ pub enum Notice {
         /// What it lacks, and why.
         cause: String,
     },
+    /// A pull keeps values of the user's own columns [aside](crate::PullJob::list_set_aside).
+    #[non_exhaustive]
+    OwnValuesAside {
+        /// Name of the layer.
+        layer: String,
+        /// Number of the values.
+        count: u64,
+        /// Whether their features are back, and the layer refuses the values.
+        are_rejected: bool,
+    },
+    /// A pull has given a layer the new name of its table.
+    #[non_exhaustive]
+    LayerRenamed {
+        /// Name that it had.
+        former: String,
+        /// Name that it has now.
+        layer: String,
+    },
     /// A pull has dropped a foreign key between its layers, or no longer vouches for it.
     #[non_exhaustive]
     ForeignKeyChanged {
@@ -419,6 +437,60 @@ pub enum Notice {
         features: u64,
         /// Id of the first.
         example: String,
+    },
+    /// A file looks like a download, but nothing proves that geoclaim has written it.
+    #[non_exhaustive]
+    UnknownDownload {
+        /// Its path in the store.
+        path: String,
+    },
+    /// A dataset keeps its old releases for less than a day.
+    #[non_exhaustive]
+    BriefRetention {
+        /// Name of the dataset.
+        dataset: String,
+        /// The time, in words.
+        time: String,
+    },
+    /// A dataset may have lost its retention, so all its releases stay.
+    #[non_exhaustive]
+    RetentionUnknown {
+        /// Name of the dataset.
+        dataset: String,
+    },
+    /// A sweep has met damage that has not stopped it.
+    #[non_exhaustive]
+    StoreDamage {
+        /// What is damaged, and what the sweep has done about it.
+        cause: String,
+    },
+    /// A release withholds tables or columns that older releases still have.
+    #[non_exhaustive]
+    StillInOlderReleases {
+        /// A phrase for each.
+        names: Vec<String>,
+    },
+    /// A rollback has left some things as the latest release had them.
+    #[non_exhaustive]
+    NotRestored {
+        /// Which ones, and why.
+        cause: String,
+    },
+    /// The latest release of an earlier version of geoclaim shows what a release before it has withheld.
+    #[non_exhaustive]
+    NoLongerWithheld {
+        /// Number of that release.
+        release: u64,
+        /// A phrase for each table or column.
+        names: Vec<String>,
+    },
+    /// The ids of a table are not those that the caller may expect.
+    #[non_exhaustive]
+    UnexpectedIds {
+        /// Name of the table; empty if the whole input is this table.
+        table: String,
+        /// What they are, and how to get others.
+        cause: String,
     },
 }
 
@@ -604,18 +676,30 @@ impl fmt::Display for Notice {
             Self::PlainTopic => "the topic keeps no state, so all features are sent; after a snapshot (geoclaim snapshot), only changes are".to_owned(),
             Self::IncompleteState => Setting::DeleteMissing.after(format!("the state may lack features, because the topic was recreated or has lost events that no snapshot has; until it is complete, all features are sent, and no new copy is right; {COMPLETING}")),
             Self::NoSnapshot { cause } => format!("a snapshot is due, but was not written: {cause}"),
+            Self::BriefRetention { dataset, time } => format!("old releases of {dataset} are kept for only {time}; the unit m means minutes, so write mo for months, or y for years"),
+            Self::RetentionUnknown { dataset } => format!("all releases of {dataset} stay, because its retention may have been lost with releases/{dataset}/settings.json; restore that file, or push once with the retention that it shall have, which is 30d by default"),
+            Self::StoreDamage { cause } => cause.clone(),
             Self::NotCleaned { cause } => format!("the events are published, but old data stay in the directory: {cause}"),
             Self::MaybeRenumbered { changed } => Setting::IdRule.after(format!("{changed} features have changed, which is most of their table, and their ids are the numbers of the rows; if the source has numbered them anew, own values in copies are now at other features, so roll back, and take the ids from a column")),
             Self::ForeignPage { path } => format!("{path} in the store stays as it is, because geoclaim has not written it or it was edited; delete it to get that of geoclaim"),
+            Self::UnknownDownload { path } => format!("{path} in the store stays, because it belongs to no kept release; if it is an old download, it can have withheld values, so delete it; if it is yours, rename it"),
             Self::SiteBehind { cause } => format!("the release is in the store, but a page or a download lacks it until the next push: {cause}"),
             Self::DownloadDiffers { path, cause } => format!("the download {path} differs from its release: {cause}"),
             Self::ForeignRecords { features } => format!("another writer has changed features in the topic of this dataset: {features}; they have the values of the release again; stop that writer"),
             Self::StaleSource { offered, held } => format!("the source offers release {offered}, which is older than release {held} of the copy, so the copy stays; check its cache"),
+            Self::StillInOlderReleases { names } => format!("older releases still have {}, and each reader of the store can get them; to erase all older releases, sweep this dataset with --keep-releases 1 --delete", names.join(", ")),
+            Self::NotRestored { cause } => format!("the rollback does not restore {cause}"),
+            Self::NoLongerWithheld { release, names } => format!("the dataset shows {}, which release {release} withheld; if that is a mistake, leave them out again, and erase the older releases", names.join(", ")),
+            Self::UnexpectedIds { table, cause } if table.is_empty() => cause.clone(),
+            Self::UnexpectedIds { table, cause } => format!("in the table {table:?}, {cause}"),
             Self::OtherTables { names } => Setting::AddTables.after(format!("the input also has the tables {names:?}, which the dataset does not know, and which are not released; to release one, add it")),
             Self::Undescribed { kinds } => Setting::Describe.after(format!("the source also has {}, which the copies get only on request", kinds.join(", "))),
             Self::DescriptionLeftOut { table, cause } if table.is_empty() => format!("{cause}, and is not released"),
             Self::DescriptionLeftOut { table, cause } => format!("in the table {table:?}, {cause}, and is not released"),
             Self::DescriptionDiffers { layer, cause } => format!("the layer {layer:?} differs from its source: {cause}"),
+            Self::OwnValuesAside { layer, count, are_rejected: false } => format!("the layer {layer:?} has set aside {count} of your own values, until their features return"),
+            Self::OwnValuesAside { layer, count, are_rejected: true } => format!("the layer {layer:?} keeps {count} of your own values aside, because a constraint, a trigger or the type of their column refuses them; each pull tries again"),
+            Self::LayerRenamed { former, layer } => format!("the layer {former:?} is {layer:?} now, because its table has another name"),
             Self::ForeignKeyChanged { cause } => cause.clone(),
             Self::NewDataset { name } => format!("created the dataset {name}, which the store did not have"),
             Self::Upgraded { name, release } => format!("release {release} of {name} has format 2, which earlier versions of geoclaim cannot read; upgrade each program that pulls, consumes or sweeps it"),

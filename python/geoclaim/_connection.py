@@ -27,6 +27,7 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 
 # Names of columns; for several tables, the names for each table.
+Key = Union[str, list[str], tuple[str, ...]]
 Columns = Union[Iterable[str], Mapping[str, Iterable[str]]]
 
 
@@ -99,6 +100,15 @@ def _names_of(names: Columns) -> list[str]:
     if isinstance(names, Mapping):
         return [f"{table}.{name}" for table, own in names.items() for name in _names_of(own)]
     return [names] if isinstance(names, str) else [str(name) for name in names]
+
+
+def _keyed(data: object, key: Key | None, *, is_whole: bool, keeps_system: bool = False) -> tuple[object, list[str]]:
+    """Returns the data for the native library, and the columns with the ids."""
+    names = [] if key is None else _names_of(key if isinstance(key, (list, tuple)) else str(key))
+    # One column of several need not be unique.
+    is_whole = is_whole and len(names) < 2
+    source, first = data_of(data, names[0] if names else None, is_whole=is_whole, keeps_system=keeps_system)
+    return source, [] if first is None else [first, *names[1:]]
 
 
 def _chosen(names: Columns | None) -> list[str] | None:
@@ -193,31 +203,33 @@ class Connection:
             return True
 
     def _tables_of(
-        self, data: Data | Mapping[str, Data], id: str | Mapping[str, str] | None, *, may_change: bool
-    ) -> tuple[list[tuple[str | None, object]], list[str]]:
-        """Returns the inputs of a push, each with its table if it names one, and the properties with the ids."""
-        ids = _names_of(id) if isinstance(id, Mapping) else []
-        general = None if id is None or isinstance(id, Mapping) else str(id)
+        self, data: Data | Mapping[str, Data], id: Key | Mapping[str, Key] | None, *, may_change: bool
+    ) -> tuple[list[tuple[str | None, object]], list[list[str]]]:
+        """Returns the inputs of a push, each with its table if it names one, and the columns of each key."""
+        ids = [_names_of({table: key}) for table, key in id.items()] if isinstance(id, Mapping) else []
+        general = None if isinstance(id, Mapping) else id
         if not (isinstance(data, Mapping) and is_database(data)):
             keeps_system = self._keeps_system(data, may_change=may_change)
-            source, name = data_of(data, general, is_whole=False, keeps_system=keeps_system)
-            return [(None, source)], ids + ([] if name is None else [name])
+            source, names = _keyed(data, general, is_whole=False, keeps_system=keeps_system)
+            return [(None, source)], ids + ([names] if names else [])
         inputs: list[tuple[str | None, object]] = []
         for table, own in data.items():
             given = id.get(table) if isinstance(id, Mapping) else general
-            source, name = data_of(own, given, is_whole=False, keeps_system=not self._has_topic)
+            source, names = _keyed(own, given, is_whole=False, keeps_system=not self._has_topic)
             inputs.append((str(table), source))
-            ids += [] if name is None else [f"{table}.{name}"]
+            ids += [_names_of({table: names})] if names else []
         return inputs, ids
 
     def push(
         self,
         data: Data | Mapping[str, Data],
         *,
-        id: str | Mapping[str, str] | None = None,
+        id: Key | Mapping[str, Key] | None = None,
         message: str = "",
         max_delete: int | str = "50%",
         max_change: int | str | None = None,
+        table_max_delete: Mapping[str, int | str] | None = None,
+        table_max_change: Mapping[str, int | str] | None = None,
         allow_schema_change: bool = False,
         create_topic: bool = True,
         partitions: int = 6,
@@ -256,7 +268,7 @@ class Connection:
         Args:
             data: As for `publish`, also without geometry; or a mapping from the names of tables to such data.
             tables: Release these tables of a file or a database.
-            all_tables: Release all its tables. Later, this takes new tables only with `allow_schema_change`.
+            all_tables: Release all its tables. Later, this takes only renamed ones, and only with `allow_schema_change`.
             add_tables: Release these tables beside those that the dataset has.
             input_schema: Schema of a database that has the tables.
             describe: Whether the titles, licence, aliases, comments, coded values and QGIS styles of the source are released.
@@ -270,6 +282,8 @@ class Connection:
             message: Text that describes the release.
             max_delete: Refuse a release that deletes more features than this: a number, or a share such as `"10%"`.
             max_change: Refuse a release that adds, changes and deletes more features than this.
+            table_max_delete: Limits that some tables have instead of `max_delete`, such as `{"works": "100%"}`.
+            table_max_change: The same for `max_change`.
             allow_schema_change: Accept a release that loses a column, gives one another type, or has another reference system.
             resend: Make a release in any case, and write all its files anew.
             all_columns: Forget the `columns` and `drop_columns` of the release before.
@@ -296,6 +310,8 @@ class Connection:
         release = {
             "message": message,
             "max_change": None if max_change is None else str(max_change),
+            "table_max_delete": [(name, str(it)) for name, it in (table_max_delete or {}).items()],
+            "table_max_change": [(name, str(it)) for name, it in (table_max_change or {}).items()],
             "allow_schema_change": allow_schema_change,
             "all_columns": all_columns,
             "no_bbox": no_bbox,
@@ -377,7 +393,7 @@ class Connection:
         aoi_where: str | None = None,
         columns: Iterable[str] | None = None,
         table: str | None = None,
-        since: int | None = None,
+        since: int | str | None = None,
         copy: FilePath | None = None,
         layer: str | None = None,
     ) -> geopandas.GeoDataFrame:
@@ -390,8 +406,8 @@ class Connection:
         Args:
             old: Release with the old values. With 0, all features are added.
             new: Release with the new values.
-            since: Number of the release that you have, or 0. The frame has the later changes, and `attrs["to"]` is the
-                number for the next call.
+            since: Cursor or number of the release that you have, or 0. The frame has the later changes, and
+                `attrs["cursor"]` is the value for the next call. Only a cursor notices a restored store.
             copy: A pulled copy. The frame has what its next `pull` will change, within its selection.
             layer: Layer of that copy. Default: the name of the dataset.
         """
@@ -402,7 +418,7 @@ class Connection:
         self,
         data: Data | Mapping[str, Data],
         *,
-        id: str | None = None,
+        id: Key | None = None,
         input_layer: str | None = None,
         sql: str | None = None,
         no_bbox: bool = False,
@@ -426,6 +442,8 @@ class Connection:
         release = {
             "message": "",
             "max_change": None,
+            "table_max_delete": [],
+            "table_max_change": [],
             "allow_schema_change": False,
             "all_columns": False,
             "no_bbox": no_bbox,
@@ -448,17 +466,34 @@ class Connection:
         frame.attrs.update(json.loads(report))
         return frame
 
+    def set_aside(self, copy: FilePath, *, layer: str | None = None, purge: bool = False) -> list[dict[str, str | None]]:
+        """Returns the values of your own columns that a copy keeps for features that have left. `purge` also deletes them."""
+        report, _, _ = _jobs.run(self._topic.set_aside(path_of(copy), layer, purge), progress=False)
+        values: list[dict[str, str | None]] = json.loads(report)
+        return values
+
     def status(self, copy: FilePath | None = None) -> dict[str, Any]:
         """Returns the report of `geoclaim status`: of a copy, or else of the named dataset, or else of the store."""
         report, _, _ = _jobs.run(self._topic.status(None if copy is None else path_of(copy)), progress=False)
         status: dict[str, Any] = json.loads(report)
         return status
 
+    def verify_dataset(self, *, repair: bool = False, give_up_damaged: bool = False) -> dict[str, Any]:
+        """Checks each file of the dataset in its store. Returns the report of `geoclaim verify ADDRESS`, with `is_sound`.
+
+        Args:
+            repair: Whether to restore the files that the store can make again.
+            give_up_damaged: Whether to repair, and to give up the damaged releases before the latest one.
+        """
+        report, _, _ = _jobs.run(self._topic.verify_dataset(repair, give_up_damaged), progress=False)
+        checked: dict[str, Any] = json.loads(report)
+        return checked
+
     def publish(
         self,
         data: Data,
         *,
-        id: str | None = None,
+        id: Key | None = None,
         delete_missing: bool = False,
         max_delete: int | str | None = None,
         create_topic: bool = True,
@@ -484,7 +519,8 @@ class Connection:
         Args:
             data: A GeoDataFrame, Arrow data with a geometry column, GeoJSON dicts, paths of files, a web address, or a
                 `postgres://` URL.
-            id: Column or property with the ids. Default: the column or member `id`, or else the named index of a frame.
+            id: Column or property with the ids, or a list of several.
+                Default: the column or member `id`, or else the named index of a frame.
                 A frame that was read keeps its ids.
             delete_missing: Also delete the features that `data` does not have.
             max_delete: Refuse to delete more missing features than this: a number, or a share such as `"10%"`.
@@ -512,9 +548,9 @@ class Connection:
         """
         if not 0 < partitions < 2**31:
             raise ConfigurationError(f"cannot create a topic with partitions={partitions}: give a number from 1 on")
-        source, id_name = data_of(data, None if id is None else str(id), is_whole=delete_missing)
+        source, id_names = _keyed(data, id, is_whole=delete_missing)
         arguments = {
-            "id": id_name,
+            "id": id_names or None,
             "delete_missing": delete_missing,
             "max_delete": None if max_delete is None else str(max_delete),
             "partitions": partitions if create_topic else None,

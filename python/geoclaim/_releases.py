@@ -33,7 +33,7 @@ def _number_of(release: int) -> int:
 
 
 def sides_of(
-    old: Release | None, new: Release | None, since: int | None, copy: FilePath | None, layer: str | None
+    old: Release | None, new: Release | None, since: int | str | None, copy: FilePath | None, layer: str | None
 ) -> dict[str, object]:
     """Returns what a diff compares."""
     if sum(it is not None for it in (old, since, copy)) > 1:
@@ -45,7 +45,7 @@ def sides_of(
     return {
         "old": optional_text_of(old),
         "new": optional_text_of(new),
-        "since": None if since is None else _number_of(since),
+        "since": since if since is None or isinstance(since, str) else str(_number_of(since)),
         "copy": None if copy is None else path_of(copy),
         "layer": layer,
     }

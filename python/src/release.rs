@@ -23,13 +23,15 @@ use crate::{
 pub(crate) struct ReleaseArguments {
     message: String,
     max_change: Option<String>,
+    table_max_delete: Vec<(String, String)>,
+    table_max_change: Vec<(String, String)>,
     allow_schema_change: bool,
     all_columns: bool,
     no_bbox: bool,
     /// Whether the result is the diff of the input.
     previews: bool,
-    /// Properties with the ids, each as `COLUMN` or `TABLE.COLUMN`.
-    ids: Vec<String>,
+    /// The columns of each key, each as `COLUMN` or `TABLE.COLUMN`.
+    ids: Vec<Vec<String>>,
     tables: Option<Vec<String>>,
     all_tables: bool,
     add_tables: Vec<String>,
@@ -64,7 +66,7 @@ pub(crate) struct PullArguments {
 pub(crate) struct DiffArguments {
     pub(crate) old: Option<String>,
     pub(crate) new: Option<String>,
-    pub(crate) since: Option<u64>,
+    pub(crate) since: Option<String>,
     pub(crate) copy: Option<String>,
     pub(crate) layer: Option<String>,
 }
@@ -95,6 +97,8 @@ pub(crate) fn push(
     options.schema.clone_from(&release.input_schema);
     let max_delete = limit_of("max_delete", arguments.max_delete.as_deref())?;
     let max_change = limit_of("max_change", release.max_change.as_deref())?;
+    let table_max_delete = table_limits("table_max_delete", &release.table_max_delete)?;
+    let table_max_change = table_limits("table_max_change", &release.table_max_change)?;
     let download = parsed("download", release.download.as_deref())?;
     let keep_releases = parsed("keep_releases", release.keep_releases.as_deref())?;
     PythonJob::start(async move |control| {
@@ -120,7 +124,7 @@ pub(crate) fn push(
             .push(sources)
             .settings(settings(spool))
             .message(release.message);
-        job = release.ids.into_iter().fold(job, PushJob::id_property);
+        job = release.ids.into_iter().fold(job, PushJob::id_columns);
         job = release
             .tables
             .into_iter()
@@ -142,6 +146,12 @@ pub(crate) fn push(
         job = keep_releases.into_iter().fold(job, PushJob::keep_releases);
         job = max_delete.into_iter().fold(job, PushJob::max_delete);
         job = max_change.into_iter().fold(job, PushJob::max_change);
+        for (table, limit) in table_max_delete {
+            job = job.table_max_delete(table, limit);
+        }
+        for (table, limit) in table_max_change {
+            job = job.table_max_change(table, limit);
+        }
         job = arguments
             .partitions
             .into_iter()
@@ -183,8 +193,23 @@ pub(crate) fn push(
     })
 }
 
+/// Reads the limit of each table in the argument with a name.
+fn table_limits(
+    name: &str,
+    texts: &[(String, String)],
+) -> PyResult<Vec<(String, geoclaim::DeleteLimit)>> {
+    let mut limits = Vec::new();
+    for (table, text) in texts {
+        limits.extend(limit_of(name, Some(text.as_str()))?.map(|it| (table.clone(), it)));
+    }
+    Ok(limits)
+}
+
 /// Reads the text of the argument with a name.
-fn parsed<T: FromStr<Err = Fault>>(name: &str, text: Option<&str>) -> PyResult<Option<T>> {
+pub(crate) fn parsed<T: FromStr<Err = Fault>>(
+    name: &str,
+    text: Option<&str>,
+) -> PyResult<Option<T>> {
     let wrong = |why: Fault| exception(Fault::configuration(format!("cannot use {name}: {why}")));
     text.map(str::parse).transpose().map_err(wrong)
 }

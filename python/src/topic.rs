@@ -332,6 +332,7 @@ impl PythonTopic {
     fn diff(&self, sides: DiffArguments, areas: AreaArguments) -> PyResult<PythonJob> {
         let old = sides.old.as_deref().map(release::choice_of).transpose()?;
         let new = sides.new.as_deref().map(release::choice_of).transpose()?;
+        let since = release::parsed::<geoclaim::ReleaseCursor>("since", sides.since.as_deref())?;
         if let Some(copy) = &sides.copy {
             let job = sides.layer.iter().fold(self.pull_job(copy), PullJob::layer);
             let job = new.into_iter().fold(job, PullJob::release);
@@ -345,11 +346,23 @@ impl PythonTopic {
         let job = self.read_job();
         PythonJob::start(async move |control| {
             let job = areas.of_read(job, control)?;
-            let job = match sides.since {
-                Some(number) => job.diff_since(number),
+            let job = match since {
+                Some(cursor) => job.diff_after(cursor),
                 None => job.diff_between(old, new),
             };
             release::of_diff(control.run(job).await?)
+        })
+    }
+
+    fn set_aside(&self, copy: &str, layer: Option<String>, purge: bool) -> PyResult<PythonJob> {
+        let job = layer.into_iter().fold(self.pull_job(copy), PullJob::layer);
+        PythonJob::start(async move |control| {
+            let values = if purge {
+                control.run(job.purge_set_aside()).await?
+            } else {
+                control.run(job.list_set_aside()).await?
+            };
+            outcome(&values, None)
         })
     }
 
@@ -368,6 +381,21 @@ impl PythonTopic {
                 let listed = control.run(geoclaim::StoreStatus::of(&store)).await?;
                 outcome(&control.run(listed.with_streams(connection)).await?, None)
             }
+        })
+    }
+
+    fn verify_dataset(&self, repair: bool, give_up_damaged: bool) -> PyResult<PythonJob> {
+        let mut job = self.dataset()?.verify_dataset();
+        if repair {
+            job = job.repair();
+        }
+        if give_up_damaged {
+            job = job.give_up_damaged();
+        }
+        PythonJob::start(async move |control| {
+            let progress = job.progress();
+            control.show(move || progress.to_string());
+            outcome(&control.run(job).await?, None)
         })
     }
 

@@ -36,7 +36,8 @@ def test_frames_are_released_and_pulled_together() -> None:
     assert ("owner",) not in query("copy.gpkg", "SELECT name FROM pragma_table_info('parcels')")
     assert town.status()["licence"] == "CC0"
 
-    town.push({"parcels": parcels(), "uses": USES.replace("Forest", "Wood")})
+    night = {"parcels": parcels(), "uses": USES.replace("Forest", "Wood")}
+    town.push(night, max_change=0, table_max_change={"uses": 1}, table_max_delete={"parcels": "10%"})
     assert town.pull("copy.gpkg").changed == 1
     assert town.verify("copy.gpkg")
     assert list(town.diff(table="uses")["label"]) == ["Forest", "Wood"]

@@ -112,6 +112,7 @@ def test_a_copy_and_a_job_get_their_changes(dataset: geoclaim.Connection, parcel
     news = dataset.diff(since=everything.attrs["to"])
     assert list(news.index) == ["3", "5", "5"]
     assert dataset.diff(since=news.attrs["to"]).empty
+    assert dataset.diff(since=news.attrs["cursor"]).empty
     assert list(dataset.diff(copy="copy.gpkg").owner) == ["owner 5", "nobody"]
     with pytest.raises(geoclaim.ConfigurationError, match="give one of them"):
         dataset.diff(1, since=1)

@@ -325,6 +325,7 @@ pub(super) fn between<'s>(
         tables: Vec::new(),
         from: old.and_then(|it| it.number),
         to: new.number,
+        cursor: None,
         from_time: None,
         from_message: None,
         to_time: None,

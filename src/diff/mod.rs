@@ -15,8 +15,9 @@ use crate::{
     ExportFormat, ExportTable, JobFuture, ReadJob, RowOrder, StateProgress, TableBuilder,
     export::{draft_of, persist},
     read::RowReading,
+    release_cursor::{CURSOR_DIGITS, ReleaseCursor},
     selection::{in_table, needs_one_table},
-    state::release::{Release, ReleaseChoice, ReleaseFiles, ReleasedTable},
+    state::release::{Release, ReleaseChoice, ReleaseFiles, ReleasedTable, awaiting_mirror},
 };
 pub(crate) use sides::{TableSide, compare};
 
@@ -30,13 +31,13 @@ pub struct DiffJob {
 }
 
 /// Release with the old values of a diff.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 enum DiffStart {
     /// The one before that with the new values.
     Parent,
     Chosen(ReleaseChoice),
-    /// The number of the one that the caller has.
-    Held(u64),
+    /// The one that the caller has.
+    Held(ReleaseCursor),
 }
 
 /// How a table differs from an earlier one.
@@ -56,6 +57,9 @@ pub struct TableDiff {
     pub from: Option<u64>,
     /// Number of the release with the new values; `None` for an input that is not pushed.
     pub to: Option<u64>,
+    /// Text of the [`ReleaseCursor`] of that release. [`Self::tables`] lack it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub cursor: Option<String>,
     /// Time of the push of the old release, in RFC 3339. [`Self::tables`] lack it, and the next three fields.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub from_time: Option<String>,
@@ -117,9 +121,15 @@ impl ReadJob {
     /// Give [`TableDiff::to`] to the next call, and no change comes twice. Without a new release, the diff is empty.
     /// The job fails with [`FaultKind::Missing`] if the source does not keep that release.
     pub fn diff_since(self, number: u64) -> DiffJob {
+        self.diff_after(number.into())
+    }
+
+    /// Does the same for the [cursor](TableDiff::cursor) of an earlier diff. The job also fails with
+    /// [`FaultKind::Missing`] if the source has another release with that number, as after a restore.
+    pub fn diff_after(self, cursor: ReleaseCursor) -> DiffJob {
         DiffJob {
             read: self,
-            from: DiffStart::Held(number),
+            from: DiffStart::Held(cursor),
             to: ReleaseChoice::Latest,
         }
     }
@@ -173,7 +183,7 @@ impl DiffStart {
         new: &Release,
     ) -> Result<Option<Release>, Fault> {
         let release = match (self, &new.parent) {
-            (Self::Parent, None) | (Self::Chosen(ReleaseChoice::Number(0)) | Self::Held(0), _) => {
+            (Self::Parent, None) | (Self::Chosen(ReleaseChoice::Number(0)) | Self::Held(ReleaseCursor { number: 0, .. }), _) => {
                 return Ok(None);
             }
             (Self::Parent, Some(parent)) => files.release_if_kept(parent).await?.ok_or_else(|| {
@@ -181,9 +191,12 @@ impl DiffStart {
                 Fault::new(FaultKind::Missing, detail)
             })?,
             (Self::Chosen(choice), _) => files.chosen(latest, choice).await?,
-            (Self::Held(number), _) => {
+            (Self::Held(ReleaseCursor { number, digest }), _) => {
                 let found = files.history(latest, number).await?.pop();
-                found.filter(|it| it.number == number).ok_or_else(|| lacks_held(number, new.number))?
+                let found = found.filter(|it| it.number == number);
+                let has_number = found.is_some();
+                let held = found.filter(|it| it.digest.starts_with(&digest));
+                held.ok_or_else(|| lacks_held(number, new.number, has_number))?
             }
         };
         Ok(Some(release))
@@ -191,8 +204,11 @@ impl DiffStart {
 }
 
 /// Returns the error for a source that lacks the release which the caller has.
-fn lacks_held(number: u64, latest: u64) -> Fault {
-    let cause = if number > latest {
+fn lacks_held(number: u64, latest: u64, has_number: bool) -> Fault {
+    let cause = if has_number {
+        "the source has another release with that number, so the dataset was restored or made anew"
+            .to_owned()
+    } else if number > latest {
         format!(
             "the latest one is {latest}; if no cache is behind, the dataset was restored or made anew"
         )
@@ -210,7 +226,7 @@ impl IntoFuture for DiffJob {
     type IntoFuture = JobFuture<TableDiff>;
 
     fn into_future(self) -> Self::IntoFuture {
-        Box::pin(self.run())
+        Box::pin(async { self.run().await.map_err(awaiting_mirror) })
     }
 }
 
@@ -269,6 +285,7 @@ impl TableDiff {
     ) {
         let time = |it: &Release| Timestamp::from_millis(it.written_ms).to_rfc3339();
         self.topic = files.0.folder.filename().map(str::to_owned);
+        self.cursor = new.map(|it| format!("{}-{:.CURSOR_DIGITS$}", it.number, it.digest));
         self.from_time = old.map(time);
         self.from_message = old.map(|it| it.message.clone());
         self.to_time = new.map(time);
@@ -304,6 +321,7 @@ impl TableDiff {
             name: None,
             from,
             to,
+            cursor: None,
             from_time: None,
             from_message: None,
             to_time: None,

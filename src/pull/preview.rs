@@ -11,7 +11,8 @@ use crate::{
     read::RowReading,
     selection::{TableChoice, TableSelection, in_table},
     state::release::{
-        InputRules, Release, ReleaseFiles, ReleasePointer, ReleasedTable, check_name, no_dataset,
+        InputRules, Release, ReleaseFiles, ReleasePointer, ReleasedTable, awaiting_mirror,
+        check_name, no_dataset,
     },
 };
 
@@ -34,7 +35,7 @@ impl PullJob {
     /// Returns the errors of a pull. Also fails if the release of the copy is no longer kept, or the job has
     /// another selection than the copy.
     pub async fn diff(self) -> Result<TableDiff, Fault> {
-        Box::pin(self.previewed()).await
+        Box::pin(self.previewed()).await.map_err(awaiting_mirror)
     }
 
     async fn previewed(mut self) -> Result<TableDiff, Fault> {
@@ -206,7 +207,7 @@ impl LayerStep<'_> {
 
     /// Returns the release that stands for the rows of the layer; `None` for a new layer.
     async fn old_release(&self, files: &ReleaseFiles) -> Result<Option<Release>, Fault> {
-        let Some(HeldLayer { status, note }) = self.held else {
+        let Some(HeldLayer { status, note, .. }) = self.held else {
             return Ok(None);
         };
         let cannot = |kind, cause: &str| {

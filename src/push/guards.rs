@@ -1,32 +1,71 @@
 //! Decides whether an input may become a release.
 
+use std::collections::BTreeMap;
+
 use geoclaim_common::{Fault, FaultKind, Setting};
 
-use crate::{DeleteLimit, state::release::TableComparison};
+use crate::{DeleteLimit, selection::listed, state::release::TableComparison};
 
 /// Number of columns that an error names.
 const NAMED: usize = 10;
+
+/// Start of an objection to a named table.
+const IN_TABLE: &str = "in the table";
 
 /// Why a release is refused, and the setting that allows it.
 pub(super) type Objection = (String, Setting);
 
 /// What a release may do.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct Guards {
     pub(super) max_delete: DeleteLimit,
     pub(super) max_change: Option<DeleteLimit>,
     pub(super) allows_schema_change: bool,
+    pub(super) of_tables: BTreeMap<String, TableLimits>,
+}
+
+/// The limits that one table has instead of the general ones.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct TableLimits {
+    pub(super) max_delete: Option<DeleteLimit>,
+    pub(super) max_change: Option<DeleteLimit>,
 }
 
 impl Guards {
+    pub(super) fn of_table(&mut self, name: String) -> &mut TableLimits {
+        self.of_tables.entry(name).or_default()
+    }
+
+    /// Checks that each limit names one of these tables. A misspelled one would guard nothing.
+    pub(super) fn check_tables(&self, mut names: Vec<String>) -> Result<(), Fault> {
+        names.retain(|it| !it.is_empty());
+        let Some((name, limits)) = self.of_tables.iter().find(|it| !names.contains(it.0)) else {
+            return Ok(());
+        };
+        names.sort();
+        names.dedup();
+        let cause = if names.is_empty() {
+            "the dataset has no named tables; give the limit without a name".to_owned()
+        } else {
+            format!("the dataset has only {}; correct the name", listed(&names))
+        };
+        let fault = Fault::configuration(format!("cannot limit the table {name:?}: {cause}"));
+        Err(fault.about(
+            limits
+                .max_delete
+                .map_or(Setting::MaxChange, |_| Setting::MaxDelete),
+        ))
+    }
+
     /// Returns their objections to a table. `breaks` is what its shape loses.
     pub(super) fn objections(
-        self,
+        &self,
         table: &str,
         comparison: &TableComparison,
         breaks: Vec<String>,
     ) -> Vec<Objection> {
-        let deletions = self.of_deletions(comparison);
+        let own = self.of_tables.get(table).copied().unwrap_or_default();
+        let deletions = Self::of_deletions(own.max_delete.unwrap_or(self.max_delete), comparison);
         let counts = comparison.counts;
         let has_other_ids =
             deletions.is_some() && counts.deleted == comparison.existing && counts.added > 0;
@@ -36,18 +75,27 @@ impl Guards {
             self.of_schema(breaks),
             has_other_ids.then(|| (other_ids.to_owned(), Setting::IdRule)),
             deletions.map(|it| (it, Setting::MaxDelete)),
-            self.of_changes(comparison)
+            Self::of_changes(own.max_change.or(self.max_change), comparison)
                 .map(|it| (it, Setting::MaxChange)),
         ];
         let named = |(cause, setting): Objection| match table {
             "" => (cause, setting),
-            _ => (format!("in the table {table:?}, {cause}"), setting),
+            _ => (format!("{IN_TABLE} {table:?}, {cause}"), setting),
         };
         all.into_iter().flatten().map(named).collect()
     }
 
     /// Returns the error for some objections.
     pub(super) fn refusal(objections: Vec<Objection>) -> Option<Fault> {
+        let is_of_table = |(cause, setting): &Objection| {
+            cause.starts_with(IN_TABLE)
+                && [Setting::MaxDelete, Setting::MaxChange].contains(setting)
+        };
+        let hint = if objections.iter().any(is_of_table) {
+            "; a table can have a limit of its own"
+        } else {
+            ""
+        };
         let (mut causes, settings): (Vec<_>, Vec<_>) = objections.into_iter().unzip();
         let others = causes.split_off(causes.len().min(NAMED)).len();
         causes.extend((others > 0).then(|| format!("{others} more limits are exceeded")));
@@ -55,7 +103,7 @@ impl Guards {
             return None;
         }
         let detail = format!(
-            "cannot push the input: {}; nothing was sent; check the input, or allow this",
+            "cannot push the input: {}; nothing was sent; check the input, or allow this{hint}",
             causes.join(", and ")
         );
         Some(
@@ -65,7 +113,7 @@ impl Guards {
         )
     }
 
-    pub(super) fn of_schema(self, mut breaks: Vec<String>) -> Option<Objection> {
+    pub(super) fn of_schema(&self, mut breaks: Vec<String>) -> Option<Objection> {
         if breaks.is_empty() || self.allows_schema_change {
             return None;
         }
@@ -75,12 +123,11 @@ impl Guards {
     }
 
     fn of_deletions(
-        self,
+        limit: DeleteLimit,
         TableComparison {
             counts, existing, ..
         }: &TableComparison,
     ) -> Option<String> {
-        let limit = self.max_delete;
         let deleted = counts.deleted;
         if limit.allows(deleted, *existing) {
             return None;
@@ -91,15 +138,13 @@ impl Guards {
     }
 
     fn of_changes(
-        self,
+        limit: Option<DeleteLimit>,
         TableComparison {
             counts, existing, ..
         }: &TableComparison,
     ) -> Option<String> {
         let all = counts.sum();
-        let limit = self
-            .max_change
-            .filter(|it| *existing > 0 && !it.allows(all, *existing))?;
+        let limit = limit.filter(|it| *existing > 0 && !it.allows(all, *existing))?;
         Some(format!(
             "it makes {all} changes to {existing} features ({} added, {} changed, {} deleted), and the limit is {limit}",
             counts.added, counts.changed, counts.deleted

@@ -24,7 +24,7 @@ use parking_lot::Mutex;
 use super::{FeatureChange, ReadReport, RegionFeature};
 use crate::{
     selection::Selection,
-    state::{FeatureRow, Worker},
+    state::{FeatureRow, Worker, release::MISSING_BODY},
     topics::blocking,
 };
 
@@ -126,7 +126,10 @@ impl FeatureReceiver {
     pub(super) fn leave_out(&self, count: u64, id: &str, fault: &Fault) {
         let mut report = self.report.lock();
         report.unreadable += count;
-        let first = || format!("{id:?}: {}", fault.one_line());
+        let first = || match fault.kind {
+            FaultKind::Missing => format!("{id:?}: {MISSING_BODY}: {}", fault.one_line()),
+            _ => format!("{id:?}: {}", fault.one_line()),
+        };
         report.first_unreadable.get_or_insert_with(first);
     }
 

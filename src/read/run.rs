@@ -24,7 +24,9 @@ use super::{
 use crate::selection::{in_table, needs_one_table};
 use crate::state::{
     CurrentState, Manifest, Region, Snapshots, Worker, near_rows,
-    release::{BatchTaker, Release, ReleaseFiles, ReleasedTable, released, straight_rows},
+    release::{
+        BatchTaker, Release, ReleaseFiles, ReleasedTable, awaiting_mirror, released, straight_rows,
+    },
     span,
 };
 
@@ -75,7 +77,7 @@ impl OpenedRead {
         let has = |table: &ReleasedTable, name: &String| {
             table.schema.columns.iter().any(|it| it.name == *name)
         };
-        let mut description = files.description(table).await?;
+        let mut description = files.description(table).await.map_err(awaiting_mirror)?;
         description
             .columns
             .retain(|name, _| has(result, name) || !has(table, name));
@@ -87,7 +89,9 @@ impl OpenedRead {
         let shared = Arc::clone(&take);
         let of_stream =
             move |features: Vec<RegionFeature>| shared(RegionFeature::rows_of(&features));
-        self.run(Arc::new(of_stream), take).await
+        self.run(Arc::new(of_stream), take)
+            .await
+            .map_err(awaiting_mirror)
     }
 
     async fn run(
@@ -194,7 +198,7 @@ impl ReadJob {
         let started = Stopwatch::start();
         self.settings.validate()?;
         let mut facts = ReadReport::default();
-        let (store, found) = self.open(&mut facts).await?;
+        let (store, found) = self.open(&mut facts).await.map_err(awaiting_mirror)?;
         self.choice.epsg = crs.map_or(Some(4326), crate::TargetCrs::code);
         let selection = self.tables.clone();
         let mut reading = self.reading(store);

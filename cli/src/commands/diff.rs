@@ -10,7 +10,7 @@ use std::{
 
 use bytesize::ByteSize;
 use clap::{Arg, Args};
-use geoclaim::{ConsumeSettings, ReleaseChoice, common::limits, sink::SinkUrl};
+use geoclaim::{ConsumeSettings, ReleaseChoice, ReleaseCursor, common::limits, sink::SinkUrl};
 #[cfg(feature = "parquet")]
 use geoclaim::{PullJob, TableDiff};
 
@@ -43,9 +43,9 @@ pub(crate) struct DiffArgs {
     from: Option<OldSide>,
     /// Release with the new values: a number or a date [default: the latest]
     to: Option<ReleaseChoice>,
-    /// Give the changes from this release to the latest one, and none if there is no later one. 0 gives all features. In the JSON report, "to" is the number for the next run
-    #[arg(long, value_name = "N", conflicts_with = "from", value_parser = release_number)]
-    since: Option<u64>,
+    /// Give the changes from this release to the latest one, and none if there is no later one. 0 gives all features. In the JSON report, "cursor" is the value for the next run; unlike a number, it notices a restored store
+    #[arg(long, value_name = "N", conflicts_with = "from", value_parser = release_cursor)]
+    since: Option<ReleaseCursor>,
     /// Layer of the copy, or the pattern of its layers [default: each pulled layer]
     #[arg(long, value_name = "NAME", env = "GEOCLAIM_LAYER")]
     layer: Option<String>,
@@ -137,8 +137,8 @@ async fn compare_releases(
     }
     let job = super::export::read_job(&args.connection)?;
     let job = args.selection.applied_to(job)?.settings(settings);
-    let job = match args.since {
-        Some(number) => job.diff_since(number),
+    let job = match args.since.clone() {
+        Some(cursor) => job.diff_after(cursor),
         None => job.diff_between(from, args.to),
     };
     show(&ProgressLine::of_state(job.progress(), job).await?, args)
@@ -319,7 +319,7 @@ pub(super) fn write(diff: &TableDiff, path: &Path) -> Result<(), Failure> {
     Ok(())
 }
 
-fn release_number(text: &str) -> Result<u64, &'static str> {
+fn release_cursor(text: &str) -> Result<ReleaseCursor, String> {
     text.parse()
-        .map_err(|_| "expected the number of a release; for a date, run diff DATE")
+        .map_err(|why| format!("{why}; for a date, run diff DATE"))
 }

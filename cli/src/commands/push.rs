@@ -32,8 +32,8 @@ pub(crate) struct PushArgs {
     /// Take the features of all places. By default, --bbox of the release before still applies
     #[arg(long, conflicts_with = "bbox")]
     no_bbox: bool,
-    /// Take all columns. By default, --columns and --drop-columns of the release before still apply
-    #[arg(long, conflicts_with_all = ["columns", "drop_columns"])]
+    /// Take all columns, apart from those that this command drops. By default, what the dataset withholds stays withheld
+    #[arg(long, conflicts_with = "columns")]
     all_columns: bool,
     #[command(flatten)]
     release: ReleaseArgs,
@@ -60,6 +60,16 @@ pub(crate) struct PushArgs {
     report: ReportArgs,
 }
 
+/// A limit, and the table that it names.
+type GivenLimit = (Option<String>, DeleteLimit);
+
+fn given_limit(text: &str) -> Result<GivenLimit, String> {
+    let named = text.rsplit_once('=');
+    let limit = named.map_or(text, |it| it.1).parse::<DeleteLimit>();
+    let limit = limit.map_err(|why| format!("{why}, or TABLE=LIMIT"))?;
+    Ok((named.map(|it| it.0.to_owned()), limit))
+}
+
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Release")]
 struct ReleaseArgs {
@@ -67,12 +77,12 @@ struct ReleaseArgs {
     #[arg(short, long, value_name = "TEXT")]
     message: Option<String>,
     /// Refuse a release that deletes more features than this: a number, or a share such as
-    /// 10percent or 10%
-    #[arg(long, value_name = "N|N%", default_value = "50%")]
-    max_delete: DeleteLimit,
-    /// Refuse a release that adds, changes and deletes more features than this [default: no limit]
-    #[arg(long, value_name = "N|N%")]
-    max_change: Option<DeleteLimit>,
+    /// 10percent or 10%. It applies to each table. Repeat it as TABLE=LIMIT to give a table its own
+    #[arg(long, value_name = "N|N%", default_value = "50%", value_parser = given_limit)]
+    max_delete: Vec<GivenLimit>,
+    /// Refuse a release that adds, changes and deletes more features than this; also as TABLE=LIMIT [default: no limit]
+    #[arg(long, value_name = "N|N%", value_parser = given_limit)]
+    max_change: Vec<GivenLimit>,
     /// Accept a release that loses a table or a column, gives a column another type, or has another reference system
     #[arg(long)]
     allow_schema_change: bool,
@@ -95,6 +105,25 @@ struct ReleaseArgs {
     envelope: EnvelopeForm,
 }
 
+impl ReleaseArgs {
+    /// Gives a job the limits. A later one replaces an earlier one, such as that of a settings file.
+    fn limited(&self, mut job: PushJob) -> PushJob {
+        for (table, limit) in &self.max_delete {
+            job = match table {
+                Some(table) => job.table_max_delete(table, *limit),
+                None => job.max_delete(*limit),
+            };
+        }
+        for (table, limit) in &self.max_change {
+            job = match table {
+                Some(table) => job.table_max_change(table, *limit),
+                None => job.max_change(*limit),
+            };
+        }
+        job
+    }
+}
+
 /// Changes the options of a command that reads a dataset, or else a stream.
 pub(crate) fn naming_dataset(option: Arg) -> Arg {
     let option = for_datasets(option);
@@ -114,8 +143,9 @@ pub(crate) fn of_dataset(option: Arg) -> Arg {
         "id" => option.help("Source of a feature's id [default: that of the release before, or else member]"),
         // Each table can have its own rule.
         "id_property" => option.conflicts_with(clap::builder::Resettable::<clap::Id>::Reset).help("Property that contains the id of a feature. With several tables, TABLE.COLUMN, once for each. Later pushes remember it"),
+        "id_columns" => option.conflicts_with(clap::builder::Resettable::<clap::Id>::Reset).help("Columns that together identify a feature. With several tables, each is TABLE.COLUMN. Later pushes remember it"),
         "columns" => option.help("Keep only these properties, and that of --id-property. With several tables, each is TABLE.COLUMN. Later pushes remember it"),
-        "drop_columns" => option.help("Leave out these properties. With several tables, each is TABLE.COLUMN. Later pushes remember it"),
+        "drop_columns" => option.help("Leave out these properties, beside those that the dataset withholds already. With several tables, each is TABLE.COLUMN. Later pushes remember it"),
         _ => option,
     }
 }
@@ -170,13 +200,12 @@ pub(crate) async fn run(args: PushArgs) -> Result<ExitCode, Failure> {
         .descriptions
         .applied_to(args.tables.applied_to(connection.push(sources)));
     let job = args.remembered.applied_to(job);
+    let job = release.limited(job);
     let job = input
         .given_id_rules()
         .fold(job, PushJob::id_rule)
         .settings(settings)
         .given(release.message.as_ref(), PushJob::message)
-        .max_delete(release.max_delete)
-        .given(release.max_change, PushJob::max_change)
         .when(release.allow_schema_change, PushJob::allow_schema_change)
         .when(release.accept_row_security, PushJob::accept_row_security)
         .when(args.all_columns, PushJob::all_columns)

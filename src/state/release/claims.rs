@@ -190,7 +190,10 @@ pub(crate) async fn fetch_body(
         {
             Err(fault)
         }
-        Err(fault) => {
+        Err(mut fault) => {
+            if fault.kind == FaultKind::Missing {
+                fault.detail = format!("{}: {fault}", super::mirror::MISSING_BODY);
+            }
             let detail = format!(
                 "{}; restore the file, or let the publisher push all features again",
                 fault.detail
