@@ -73,6 +73,8 @@ fn option(setting: Setting) -> &'static str {
         Setting::GeometryColumns => "--geometry-columns",
         Setting::InputEncoding => "--input-encoding",
         Setting::DecimalMark => "--decimal-mark",
+        Setting::IdColumns => "--id-columns",
+        Setting::TableIdRule => "--table-id TABLE=RULE",
         Setting::TextColumns => "--text-columns",
         Setting::Columns => "--columns",
         Setting::DropColumns => "--drop-columns",
@@ -154,6 +156,14 @@ impl Failure {
             cause: FailureCause::Other,
             message: message.into(),
         }
+    }
+
+    /// Creates the failure for the damage of a store, if it has any.
+    pub(crate) fn of_damage(problems: &[String]) -> Option<Self> {
+        (!problems.is_empty()).then(|| Self {
+            cause: FailureCause::Damaged,
+            message: problems.join("\n"),
+        })
     }
 
     /// Creates the failure of work that a signal has stopped.

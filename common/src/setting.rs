@@ -158,6 +158,10 @@ settings! {
     InputSchema = "FileOptions::schema",
     /// Whether a release has the descriptions of its source.
     Describe = "describe",
+    /// Columns that together identify a row.
+    IdColumns = "id_columns",
+    /// Source of the ids of one table.
+    TableIdRule = "table_id_rule",
 }
 
 /// Text before the first name.

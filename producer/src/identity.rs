@@ -26,20 +26,41 @@ pub enum IdRule {
     /// Member `id`, or a digest of the feature if it has none. A changed feature without an id then
     /// counts as a new feature.
     Content,
+    /// Properties with these names. Their values are joined by `/`, and have `%2F` for that sign and `%25` for `%`.
+    #[cfg_attr(feature = "clap", value(skip))]
+    Properties(Vec<String>),
 }
 
 impl IdRule {
+    /// Returns the rule that takes the ids from one or more properties. Without a name, it is the default.
+    pub fn of_columns(names: impl IntoIterator<Item: Into<String>>) -> Self {
+        let mut names: Vec<String> = names.into_iter().map(Into::into).collect();
+        if names.len() > 1 {
+            return Self::Properties(names);
+        }
+        names.pop().map_or(Self::Member, Self::Property)
+    }
+
+    /// Returns the properties that the rule names.
+    pub fn columns(&self) -> &[String] {
+        match self {
+            Self::Property(name) => std::slice::from_ref(name),
+            Self::Properties(names) => names,
+            _ => &[],
+        }
+    }
+
     /// Returns the id as the body contains it; `None` if it has none.
     pub(crate) fn text(&self, body: &[u8], members: &MemberRanges) -> Option<String> {
         let found = match self {
             Self::Index => None,
             Self::Member | Self::Content => members.id.clone(),
             Self::Property(name) => member(body, members.properties.clone()?, name),
+            Self::Properties(names) => {
+                return id_of_properties(body, members.properties.clone()?, names);
+            }
         };
-        let value = &body[found?];
-        let id = scalar_text(value)?;
-        let is_number = !value.starts_with(b"\"");
-        Some(if is_number { number_id(id) } else { id })
+        id_of_value(&body[found?])
     }
 
     /// Returns the `feature_id` of a body.
@@ -67,12 +88,44 @@ impl IdRule {
                 Self::Property(name) => format!(
                     "cannot use the property {name:?} as the id: it has no string or number"
                 ),
+                Self::Properties(names) => format!(
+                    "cannot use the properties {names:?} as the id: one of them has no string or number"
+                ),
                 _ => Setting::IdRule.after(
                     "the feature has no id; take the id from a property, or from the content",
                 ),
             }),
         }
     }
+}
+
+fn id_of_value(json: &[u8]) -> Option<String> {
+    let id = scalar_text(json)?;
+    let is_number = !json.starts_with(b"\"");
+    Some(if is_number { number_id(id) } else { id })
+}
+
+/// Returns the id for the values of a key, which are JSON; `None` if one is null or nested.
+pub(crate) fn joined_id(values: &[impl AsRef<[u8]>]) -> Option<String> {
+    if let [only] = values {
+        return id_of_value(only.as_ref());
+    }
+    let part = |json: &[u8]| match json {
+        b"true" | b"false" => Some(String::from_utf8_lossy(json).into_owned()),
+        _ => Some(id_of_value(json)?.replace('%', "%25").replace('/', "%2F")),
+    };
+    let parts: Option<Vec<_>> = values.iter().map(|it| part(it.as_ref())).collect();
+    Some(parts?.join("/"))
+}
+
+/// Returns the id that some properties of a body give it.
+pub(crate) fn id_of_properties(
+    body: &[u8],
+    properties: Range<usize>,
+    names: &[String],
+) -> Option<String> {
+    let value = |name: &String| Some(&body[member(body, properties.clone(), name)?]);
+    joined_id(&names.iter().map(value).collect::<Option<Vec<_>>>()?)
 }
 
 /// Returns the id for a number: without decimals that are zero. Some software, for example pandas,

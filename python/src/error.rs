@@ -14,7 +14,7 @@ import_exception!(geoclaim._errors, UnavailableError);
 pub(crate) fn with_arguments(text: &str) -> String {
     let (sentence, settings) = Setting::split(text);
     let argument = |setting: Setting| match setting {
-        Setting::IdRule => Some("id="),
+        Setting::IdRule | Setting::IdColumns => Some("id="),
         Setting::Brokers => Some("brokers="),
         Setting::Topic => Some("topic="),
         Setting::Store => Some("store="),

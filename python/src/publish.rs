@@ -27,7 +27,7 @@ use crate::{
 #[derive(FromPyObject)]
 #[pyo3(from_item_all)]
 pub(crate) struct PublishArguments {
-    pub(crate) id: Option<String>,
+    pub(crate) id: Option<Vec<String>>,
     delete_missing: bool,
     pub(crate) max_delete: Option<String>,
     pub(crate) partitions: Option<usize>,
@@ -204,7 +204,7 @@ pub(crate) fn start(
             .publish(sources)
             .settings(settings(spool))
             .order(order);
-        job = arguments.id.into_iter().fold(job, PublishJob::id_property);
+        job = arguments.id.into_iter().fold(job, PublishJob::id_columns);
         job = events.apply_to(job);
         job = limit.into_iter().fold(job, PublishJob::max_delete);
         job = arguments

@@ -167,6 +167,11 @@ impl PublishJob {
         self.id_rule(IdRule::Property(name.into()))
     }
 
+    /// Takes the id of each feature from these properties together, as [`IdRule::Properties`] describes.
+    pub fn id_columns(self, names: impl IntoIterator<Item = impl Into<String>>) -> Self {
+        self.id_rule(IdRule::of_columns(names))
+    }
+
     /// Sets the source of a feature's id. Default: its member `id`.
     pub fn id_rule(mut self, id_rule: IdRule) -> Self {
         self.id_rule = Some(id_rule);

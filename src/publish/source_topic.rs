@@ -131,6 +131,10 @@ impl SourceTopic {
             let why = " with the index as the id: the first feature of each record would have the id 0; take the id from a property, or from the content";
             return cannot(why, Setting::IdRule);
         }
+        if let IdRule::Properties(_) = job.id_rule.as_ref().unwrap_or(&job.settings.id_rule) {
+            let why = " with several id columns: a tombstone has only the key of its record; take the id from that key, or from one property";
+            return cannot(why, Setting::IdRule);
+        }
         if job.order != EventOrder::Input {
             let why = " in the order of each feature: an envelope is committed with the offset of its record, so it cannot pass another one; keep the order of the input";
             return cannot(why, Setting::Topic);

@@ -2,75 +2,27 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use geoclaim_common::{Fault, FaultKind, Setting, description::About, store::Store};
-use geoclaim_producer::read::InputNote;
+use geoclaim_common::{Fault, store::Store};
 
 use super::{
-    PushJob, Pushed,
-    describe::{self, SourceDescription},
+    PushJob, Pushed, credentials,
+    describe::SourceDescription,
+    draft::{ColumnRequest, ReleaseDraft},
     examine::{ExaminedTable, Predecessor},
     guards::Guards,
-    tables::{several_with_topic, token_of},
+    recall::recall,
+    renamed::Renamings,
+    withhold,
 };
 use crate::{
     Notice, Source,
     notice::NoticeList,
-    selection::{in_table, listed},
+    selection::in_table,
     state::{
         CurrentState, Worker,
-        release::{DatasetRules, Release, ReleaseFiles, ReleasedTable, no_dataset},
+        release::{Release, ReleaseFiles, ReleasedTable},
     },
 };
-
-/// An input that was compared with the release before.
-#[derive(Default)]
-pub(super) struct ReleaseDraft {
-    pub(super) tables: Vec<ExaminedTable>,
-    /// The tables that only the release before has.
-    pub(super) lost: Vec<ReleasedTable>,
-    pub(super) rules: DatasetRules,
-    pub(super) about: About,
-    /// Why the guards refuse it.
-    pub(super) refusal: Option<Fault>,
-    notes: Vec<InputNote>,
-    /// The tables whose columns the job chooses.
-    chooses_columns: Vec<String>,
-}
-
-impl ReleaseDraft {
-    /// Gives the tables their descriptions, from those of their sources.
-    fn describe(
-        &mut self,
-        sources: &[SourceDescription],
-        notices: &NoticeList,
-    ) -> Result<(), Fault> {
-        let mut descriptions = Vec::new();
-        for (examined, source) in self.tables.iter_mut().zip(sources) {
-            let (description, losses) =
-                describe::of_table((source, &examined.table), sources, &self.rules);
-            for cause in losses {
-                let table = examined.table.name.clone();
-                notices.give(Notice::DescriptionLeftOut { table, cause });
-            }
-            examined.description = examined.table.describe(&description)?;
-            descriptions.push(description);
-        }
-        self.about = describe::of_dataset(&descriptions);
-        let unreadable = sources.iter().flat_map(|it| &it.description.unreadable);
-        for name in BTreeSet::from_iter(unreadable.filter(|_| self.rules.describes)) {
-            notices.give(Notice::DescriptionLeftOut {
-                table: String::new(),
-                cause: format!("the content of {name} needs GRANT SELECT for this role"),
-            });
-        }
-        let offered = BTreeSet::from_iter(sources.iter().flat_map(|it| it.description.kinds()));
-        if !self.rules.describes && !offered.is_empty() {
-            let kinds = offered.into_iter().map(str::to_owned).collect();
-            notices.give(Notice::Undescribed { kinds });
-        }
-        Ok(())
-    }
-}
 
 impl PushJob {
     /// Reads the input, compares it, and applies the guards.
@@ -92,58 +44,51 @@ impl PushJob {
                     .await?,
             );
         }
-        let before = Predecessor {
+        let mut before = Predecessor {
             files: ReleaseFiles::of(store, name),
             release: before.cloned(),
             topic,
+            is_damaged: false,
+        };
+        let warnings = match &mut before.release {
+            Some(latest) => recall(&before.files, latest).await?,
+            None => Vec::new(),
         };
         let job = Arc::clone(self);
         let notices = notices.clone();
         Worker::run(&self.progress, move |worker| {
             let mut candidate = match job.restored {
-                Some(number) => job.restore_all(number, &before, worker)?,
+                Some(number) => job.restore_all(number, &mut before, &notices, worker)?,
                 None => job.read_all(&before, &notices, worker)?,
             };
-            let is_lost =
-                |old: &&ReleasedTable| candidate.tables.iter().all(|it| it.table.name != old.name);
-            let earlier = before.release.iter().flat_map(|it| &it.tables);
-            candidate.lost = earlier.filter(is_lost).cloned().collect();
-            let earlier = before.release.as_ref().filter(|_| job.restored.is_none());
-            let renamed = earlier.and_then(|it| job.note_gone(&mut candidate, it));
-            candidate.refusal = job.refusal(&candidate).or(renamed);
+            let texts = (&mut candidate.about, &candidate.rules);
+            credentials::remove_stored(&mut candidate.tables, texts, &before, &notices, worker)?;
+            let mut names = before
+                .release
+                .as_ref()
+                .map(Release::names)
+                .unwrap_or_default();
+            names.extend(candidate.tables.iter().map(|it| it.table.name.clone()));
+            job.guards.check_tables(names)?;
+            candidate.rules.is_cumulative = true;
+            // Only a release can record that these were given.
+            candidate.is_due |= !warnings.is_empty();
+            warnings.into_iter().for_each(|it| notices.give(it));
+            let mut names = Vec::new();
+            if let Some(latest) = &before.release {
+                candidate.follow(latest);
+                candidate.refusal = withhold::check(&candidate, latest)
+                    .err()
+                    .or(candidate.refusal.take());
+                names = candidate.outline(latest).withheld_in(latest);
+            }
+            candidate.refusal = candidate.refusal.take().or_else(|| job.refusal(&candidate));
+            if candidate.refusal.is_none() && !names.is_empty() {
+                notices.give(Notice::StillInOlderReleases { names });
+            }
             Ok(candidate)
         })
         .await
-    }
-
-    /// Takes the tables of a kept release.
-    fn restore_all(
-        &self,
-        number: u64,
-        before: &Predecessor,
-        worker: &Worker,
-    ) -> Result<ReleaseDraft, Fault> {
-        let missing = || {
-            no_dataset(
-                self.connection.store_url(),
-                Some(self.connection.topic_name()),
-            )
-        };
-        let latest = before.release.clone().ok_or_else(missing)?;
-        let release = worker.wait(before.files.numbered(latest, number))?;
-        if release.has_names() && !self.connection.place().is_nowhere() {
-            return Err(several_with_topic());
-        }
-        let tables = release
-            .tables
-            .iter()
-            .map(|table| self.restore(table, number, before, worker));
-        Ok(ReleaseDraft {
-            tables: tables.collect::<Result<_, _>>()?,
-            rules: release.rules,
-            about: release.about,
-            ..ReleaseDraft::default()
-        })
     }
 
     fn read_all(
@@ -158,32 +103,61 @@ impl PushJob {
         let (inputs, set) = self.input_tables(release, &mut rules, notices)?;
         let mut candidate = ReleaseDraft::default();
         let mut sources = Vec::new();
+        let mut renamings =
+            Renamings::new(before, &Vec::from_iter(inputs.iter().map(|it| &it.name)));
         for input in inputs {
             let name = input.name.clone();
-            candidate
-                .chooses_columns
-                .extend(input.chooses_columns().then(|| name.clone()));
+            let mut request = ColumnRequest::of(&input);
+            let is_unasked = input.is_unasked;
             let is_piped = input.sources.iter().any(Source::is_pipe);
-            let staged = self.read(input, &rules, before, notices, worker);
-            let mut staged = staged.map_err(|it| in_table(&name, it))?;
+            let read = self.read(input, &rules, before, notices, worker);
+            let (mut staged, ids) = match read.map_err(|it| in_table(&name, it)) {
+                Err(fault) if is_unasked => {
+                    renamings.skip(name, fault);
+                    continue;
+                }
+                read => read?,
+            };
+            if is_unasked && !renamings.admits(self, &staged, worker)? {
+                continue;
+            }
+            request.note(&staged.facts);
+            candidate.requests.insert(name.clone(), request);
+            let key = ids.check_key(&staged.table, &staged.facts, notices);
             sources.push(SourceDescription::of(&staged.facts, &staged.table.rules));
             candidate.notes.append(&mut staged.notes);
             let examined = self.judge(staged, rules.describes, before, worker);
             let examined = examined.map_err(|it| in_table(&name, it))?;
+            if let Err(fault) =
+                key.and_then(|()| ids.check_source(&examined.table, before.table(&name)))
+            {
+                candidate.refusal.get_or_insert(in_table(&name, fault));
+            }
             let deleted = examined.table.counts.deleted;
             if is_piped && deleted > 0 {
                 notices.give(Notice::PipedDeletion { deleted });
             }
             candidate.tables.push(examined);
         }
+        let names = renamings.finish(candidate.tables.is_empty())?;
+        if !names.is_empty() {
+            notices.give(Notice::OtherTables { names });
+        }
         set.check_unchanged()?;
         candidate.rules = rules;
         candidate.describe(&sources, notices)?;
+        let offered = BTreeSet::from_iter(sources.iter().flat_map(|it| it.description.kinds()));
+        if !candidate.rules.describes && !offered.is_empty() {
+            let kinds = offered.into_iter().map(str::to_owned).collect();
+            notices.give(Notice::Undescribed { kinds });
+        }
+        if candidate.rules.describes {
+            credentials::tell_of_sources(&candidate.tables, sources, before, notices);
+        }
         Ok(candidate)
     }
 
     fn refusal(&self, candidate: &ReleaseDraft) -> Option<Fault> {
-        let leak = candidate.tables.iter().find_map(|it| it.leak.clone());
         let lost = candidate.lost.iter().map(|it| match &*it.name {
             "" => {
                 "it has named tables, and copies would drop the one table that the dataset has had"
@@ -197,34 +171,7 @@ impl PushJob {
             .of_schema(lost.collect())
             .into_iter()
             .chain(of_tables);
-        leak.or_else(|| Guards::refusal(objections.collect()))
-    }
-
-    /// Notes the rules of the lost tables with left-out columns. Returns the refusal of a new table that can be one of
-    /// these under another name, and whose columns the job does not choose.
-    fn note_gone(&self, candidate: &mut ReleaseDraft, before: &Release) -> Option<Fault> {
-        let gone = &mut candidate.rules.gone;
-        let mut new = Vec::from_iter(candidate.tables.iter().map(|it| &it.table.name));
-        new.retain(|name| before.table(name).is_none() && gone.remove(&token_of(name)).is_none());
-        let is_limited =
-            |it: &&ReleasedTable| it.rules.kept.is_some() || !it.rules.dropped.is_empty();
-        let lost = Vec::from_iter(candidate.lost.iter().filter(is_limited));
-        let is_at_risk = !(self.forgets_columns || gone.is_empty() && lost.is_empty());
-        // With a new table beside it, a lost one is taken for renamed.
-        if new.is_empty() {
-            gone.extend(lost.iter().map(|it| (token_of(&it.name), it.rules.clone())));
-        }
-        new.retain(|name| is_at_risk && !candidate.chooses_columns.contains(name));
-        let detail = format!(
-            "cannot push the input: the dataset leaves out columns of a table that is gone, and the new {} could have their values; nothing was sent; name the columns to leave out again, or keep all of a table with '{}.*'",
-            listed(&new),
-            new.first()?
-        );
-        Some(
-            Fault::new(FaultKind::Rejected, detail)
-                .about(Setting::DropColumns)
-                .about(Setting::Columns),
-        )
+        Guards::refusal(objections.collect())
     }
 
     pub(super) fn report(&self, candidate: &ReleaseDraft, before: Option<&Release>) -> Pushed {
@@ -237,6 +184,7 @@ impl PushJob {
             })
         };
         let is_new = self.resends
+            || candidate.is_due
             || !candidate.lost.is_empty()
             || candidate.tables.iter().any(differs)
             || before.is_none_or(|it| {

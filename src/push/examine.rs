@@ -12,14 +12,14 @@ use super::{
     PushJob,
     announce::features_of_topic,
     guards::Objection,
+    ids::IdPlan,
     input::{Input, InputFacts},
-    shape::{ShapeFacts, breaks, renamed_secret},
-    tables::{InputTable, token_of},
+    shape::{ShapeFacts, breaks},
+    tables::InputTable,
 };
 use crate::{
     Notice, Source,
     notice::NoticeList,
-    selection::in_table,
     state::{
         CurrentState, Worker,
         release::{
@@ -48,8 +48,6 @@ pub(super) struct ExaminedTable {
     /// Whether its source has a list of columns.
     pub(super) is_declared: bool,
     pub(super) objections: Vec<Objection>,
-    /// The refusal if a left-out column can be back under another name.
-    pub(super) leak: Option<Fault>,
 }
 
 pub(super) struct ComparedRows {
@@ -65,17 +63,19 @@ pub(super) struct Predecessor {
     pub(super) release: Option<Release>,
     /// The topic of a dataset without a release.
     pub(super) topic: Option<CurrentState>,
+    /// Whether the release is damaged, so that none of its files may be used.
+    pub(super) is_damaged: bool,
 }
 
 impl Predecessor {
-    fn table(&self, name: &str) -> Option<&ReleasedTable> {
+    pub(super) fn table(&self, name: &str) -> Option<&ReleasedTable> {
         self.release.as_ref()?.table(name)
     }
 }
 
 impl PushJob {
     /// Returns a named table with the files that it has had, if its tally shows that its rows are the same.
-    fn unchanged(
+    pub(super) fn unchanged(
         &self,
         table: &ReleasedTable,
         with_details: bool,
@@ -83,19 +83,19 @@ impl PushJob {
     ) -> Option<ExaminedTable> {
         let earlier = before
             .table(&table.name)
-            .filter(|_| !table.name.is_empty() && !self.resends)?;
+            .filter(|_| !table.name.is_empty() && !self.resends && !before.is_damaged)?;
         (earlier.tally == table.tally && earlier.describes(table, with_details)).then(|| {
             ExaminedTable {
                 table: ReleasedTable {
                     schema: table.schema.clone(),
                     description: table.description.clone(),
+                    rules: table.rules.clone(),
                     ..earlier.unchanged()
                 },
                 rows: None,
                 description: None,
                 is_declared: false,
                 objections: Vec::new(),
-                leak: None,
             }
         })
     }
@@ -119,8 +119,13 @@ impl PushJob {
         }
         let earlier = before.table(&table.name);
         let mut has_parent = earlier.is_some();
-        let comparison = match self.compare(&rows, earlier, before, worker) {
-            Err(fault) if fault.kind == FaultKind::Corrupt && self.resends => {
+        let compared = (!before.is_damaged).then(|| self.compare(&rows, earlier, before, worker));
+        let comparison = match compared {
+            Some(Ok(comparison)) => comparison,
+            Some(Err(fault)) if fault.kind != FaultKind::Corrupt || !self.resends => {
+                return Err(fault);
+            }
+            _ => {
                 has_parent = false;
                 // Only the number of the earlier features is known.
                 let mut comparison = Comparer::new(&rows, worker)?.finish()?;
@@ -128,21 +133,17 @@ impl PushJob {
                 comparison.counts.deleted = comparison.existing.saturating_sub(rows.tally.features);
                 comparison
             }
-            comparison => comparison?,
         };
         table.counts = comparison.counts;
         let same = earlier.filter(|_| has_parent && comparison.counts.sum() == 0);
         table.earlier_tally = same.and_then(ReleasedTable::tally_of_format_1);
         let breaks = earlier.map(|it| breaks(&it.schema, &table.schema, &facts.excused(it)));
-        let leak =
-            earlier.and_then(|it| renamed_secret(&it.schema, &table.schema, &facts.gone_columns));
         Ok(ExaminedTable {
             objections: self.guards.objections(
                 &table.name,
                 &comparison,
                 breaks.unwrap_or_default(),
             ),
-            leak: leak.map(|it| in_table(&table.name, it)),
             is_declared: facts.sources.iter().any(|it| it.schema.is_some()),
             description: None,
             rows: Some(ComparedRows {
@@ -154,7 +155,7 @@ impl PushJob {
         })
     }
 
-    fn compare(
+    pub(super) fn compare(
         &self,
         rows: &StagedTable,
         earlier: Option<&ReleasedTable>,
@@ -186,26 +187,6 @@ impl PushJob {
         comparer.finish()
     }
 
-    /// Takes a table of the kept release with a number.
-    pub(super) fn restore(
-        &self,
-        table: &ReleasedTable,
-        number: u64,
-        before: &Predecessor,
-        worker: &Worker,
-    ) -> Result<ExaminedTable, Fault> {
-        if let Some(unchanged) = self.unchanged(table, true, before) {
-            return Ok(unchanged);
-        }
-        let input = StagedInput {
-            table: table.upgraded(),
-            rows: before.files.staged(table, number, worker)?,
-            facts: InputFacts::default(),
-            notes: Vec::new(),
-        };
-        self.judge(input, true, before, worker)
-    }
-
     pub(super) fn read(
         &self,
         input: InputTable,
@@ -213,29 +194,48 @@ impl PushJob {
         before: &Predecessor,
         notices: &NoticeList,
         worker: &Worker,
-    ) -> Result<StagedInput, Fault> {
+    ) -> Result<(StagedInput, IdPlan), Fault> {
         let earlier = before.table(&input.name);
-        let remembered = earlier
-            .map(|it| &it.rules)
-            .or(of_dataset.gone.get(&token_of(&input.name)));
-        let name = input.name.clone();
-        let (reader, sources, rules) = self.by_rules(input, remembered)?;
+        let remembered = before
+            .release
+            .as_ref()
+            .and_then(|it| it.rules_of(&input.name));
+        let mut rules = remembered.cloned().unwrap_or_default();
+        input.choose_columns(&mut rules);
+        let ids = IdPlan::of(
+            &input,
+            &rules,
+            before.release.as_ref(),
+            before.topic.is_some(),
+            notices,
+        );
+        rules.set_id_rule(&ids.rule);
+        let name = input.name;
+        let (reader, sources) = self.by_rules(input.sources, &mut rules)?;
         let basis = match earlier {
             Some(table) if table.has_values_of_format_1() => Basis::Format1(table.schema.clone()),
             None if before.topic.is_some() => Basis::Topic(Box::new(reader.settings().clone())),
             _ => Basis::Rows,
         };
         let infers_anew = self.guards.allows_schema_change;
-        let columns = earlier
-            .iter()
-            .filter(|_| !infers_anew)
-            .flat_map(|it| &it.schema.columns);
+        let columns = earlier.iter().flat_map(|it| &it.schema.columns);
         let texts = columns
             .filter(|it| it.kind == ColumnType::Text)
             .map(|it| it.name.clone());
         let has_topic = !self.connection.place().is_nowhere();
         let so_far = EarlierData {
-            text_columns: texts.collect(),
+            text_columns: texts.clone().filter(|_| !infers_anew).collect(),
+            former_texts: texts.collect(),
+            declared_texts: rules.text_columns.clone(),
+            geometry_columns: rules
+                .geometry_columns
+                .iter()
+                .filter(|_| rules.names_geometry)
+                .cloned()
+                .collect(),
+            geometry_name: geometry_name(&rules, earlier),
+            key: ids.key.clone(),
+            hides_key: ids.hides_key,
             has_geojson: !matches!(basis, Basis::Rows)
                 && before.topic.as_ref().is_none_or(|it| !it.is_empty()),
             assumes_wgs84: has_topic
@@ -251,6 +251,8 @@ impl PushJob {
             .iter()
             .for_each(|note| notices.give(Notice::Input(note.clone())));
         let (rows, facts) = read?;
+        facts.record_in(&mut rules);
+        rules.id_source = Some(ids.source_in(&facts));
         let shape = ShapeFacts {
             sources: &facts.sources,
             survey: &facts.survey,
@@ -267,12 +269,13 @@ impl PushJob {
             )));
         }
         let rows = rows.staged(&table, worker).map_err(|it| self.told(it))?;
-        Ok(StagedInput {
+        let staged = StagedInput {
             table,
             rows,
             facts,
             notes,
-        })
+        };
+        Ok((staged, ids))
     }
 
     /// Returns the error for a problem that shows after the input was read.
@@ -283,36 +286,31 @@ impl PushJob {
         problem.into()
     }
 
-    /// Gives the sources the rules of the release before, unless the job has others.
+    /// Gives the sources the rules of their table, after it has added the box and the row security of the job.
     fn by_rules(
         &self,
-        input: InputTable,
-        before: Option<&InputRules>,
-    ) -> Result<(Arc<TableReader>, Vec<Source>, InputRules), Fault> {
-        let mut rules = before.cloned().unwrap_or_default();
-        let mut sources = input.sources;
-        let id_rule = input.id_rule.unwrap_or_else(|| rules.id_rule());
-        rules.set_id_rule(&id_rule);
-        match sources.iter().find_map(|it| it.column_choice()) {
-            Some(choice) => (rules.kept, rules.dropped) = choice,
-            None if input.forgets_columns || (rules.kept.is_none() && rules.dropped.is_empty()) => {
-                (rules.kept, rules.dropped) = (None, Vec::new())
-            }
-            None => {
-                let chosen =
-                    |it: Source| it.with_earlier_choice(rules.kept.clone(), rules.dropped.clone());
-                sources = sources.into_iter().map(chosen).collect();
-            }
+        mut sources: Vec<Source>,
+        rules: &mut InputRules,
+    ) -> Result<(Arc<TableReader>, Vec<Source>), Fault> {
+        if rules.is_limited() {
+            let chosen = |source: Source| {
+                let kept = source
+                    .column_choice()
+                    .and_then(|it| it.0)
+                    .or(rules.kept.clone());
+                source.with_earlier_choice(kept, rules.dropped.clone())
+            };
+            sources = sources.into_iter().map(chosen).collect();
         }
         rules.accepts_row_security |= self.accepts_row_security;
         if !rules.accepts_row_security {
             sources = sources.into_iter().map(Source::with_all_rows).collect();
         }
-        let sources = self.with_box(sources, &mut rules)?;
+        let sources = self.with_box(sources, rules)?;
         let mut settings = self.settings.clone();
-        settings.id_rule = id_rule;
+        settings.id_rule = rules.id_rule();
         let reader = Arc::new(TableReader::new(settings));
-        Ok((reader, sources, rules))
+        Ok((reader, sources))
     }
 
     /// Gives each source without a box that of the rules. A box that all sources then share enters the rules.
@@ -339,7 +337,42 @@ impl PushJob {
     }
 }
 
+/// Returns the name that the geometry column of a table has had in its source.
+fn geometry_name(rules: &InputRules, earlier: Option<&ReleasedTable>) -> Option<String> {
+    let earlier = earlier.filter(|it| !it.schema.lacks_geometry && !it.has_values_of_format_1());
+    let of_shape = earlier.map(|it| {
+        it.schema
+            .geometry_name
+            .as_deref()
+            .unwrap_or("geom")
+            .to_owned()
+    });
+    rules.geometry_columns.first().cloned().or(of_shape)
+}
+
 impl InputFacts {
+    /// Returns whether the job names the columns with the geometry.
+    pub(super) fn names_geometry(&self) -> bool {
+        self.sources.iter().any(|it| it.geometries.are_named)
+    }
+
+    /// Notes how the sources were read.
+    fn record_in(&self, rules: &mut InputRules) {
+        let mut geometries = self.sources.iter().map(|it| &it.geometries.chosen_columns);
+        rules.geometry_columns = geometries
+            .find(|it| !it.is_empty())
+            .cloned()
+            .unwrap_or_default();
+        rules.names_geometry =
+            (rules.names_geometry || self.names_geometry()) && !rules.geometry_columns.is_empty();
+        if let Some(source) = self.sources.iter().find(|it| !it.text_columns.is_empty()) {
+            rules.text_columns.clone_from(&source.text_columns);
+            rules.text_columns.retain(|it| !it.is_empty());
+        }
+        rules.superseded.retain(|it| self.gone_columns.contains(it));
+        rules.is_replaced = false;
+    }
+
     /// Returns the columns that may have another type than in a table, although the source is the same. Earlier
     /// versions have guessed their types in another way, and the values of a GeoPackage decide about a time zone.
     pub(super) fn excused(&self, before: &ReleasedTable) -> Vec<String> {

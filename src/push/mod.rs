@@ -4,14 +4,19 @@
 //! `geometries.rs` find its shape, `describe.rs` its descriptions, and `examine.rs` counts its changes. `candidate.rs`
 //! takes all tables together, and `guards.rs` judges them. Only then does `write.rs` store anything. `announce.rs`
 //! brings the topic to the release, if there is one. `run.rs` takes these steps in the turn of the dataset.
+//!
+//! A rollback takes its tables from `restore.rs`. Each draft passes `withhold.rs`, and the ids of each input `ids.rs`.
 
 #[warn(clippy::too_many_lines, clippy::match_bool)]
 mod accept;
 mod announce;
 #[warn(clippy::too_many_lines, clippy::match_bool)]
 mod candidate;
+mod credentials;
 #[warn(clippy::too_many_lines, clippy::match_bool)]
 mod describe;
+#[warn(clippy::too_many_lines, clippy::match_bool)]
+mod draft;
 #[warn(clippy::too_many_lines, clippy::match_bool)]
 mod examine;
 #[warn(clippy::too_many_lines, clippy::match_bool)]
@@ -19,16 +24,26 @@ mod geometries;
 #[warn(clippy::too_many_lines, clippy::match_bool)]
 mod guards;
 #[warn(clippy::too_many_lines, clippy::match_bool)]
+mod ids;
+#[warn(clippy::too_many_lines, clippy::match_bool)]
 mod input;
 #[cfg(feature = "parquet")]
 mod preview;
 #[warn(clippy::too_many_lines, clippy::match_bool)]
+mod recall;
+#[warn(clippy::too_many_lines, clippy::match_bool)]
 mod remembered_source;
+#[warn(clippy::too_many_lines, clippy::match_bool)]
+mod renamed;
+#[warn(clippy::too_many_lines, clippy::match_bool)]
+mod restore;
 mod run;
 mod shape;
 mod survey;
 #[warn(clippy::too_many_lines, clippy::match_bool)]
 mod tables;
+#[warn(clippy::too_many_lines, clippy::match_bool)]
+mod withhold;
 #[warn(clippy::too_many_lines, clippy::match_bool)]
 mod write;
 
@@ -80,6 +95,7 @@ pub struct PushJob {
     settings: PublishSettings,
     /// Of two for one table, the later one counts.
     id_rules: Vec<IdRule>,
+    table_id_rules: Vec<(String, IdRule)>,
     tables: TableRequest,
     added_tables: Vec<String>,
     descriptions: DescriptionRequest,
@@ -147,7 +163,7 @@ pub struct Pushed {
 
 impl Connection {
     /// Makes a new release with the features and the schema of a kept one. Copies and consumers follow it like any
-    /// other. No guard applies unless it is set.
+    /// other. No guard applies unless it is set. What the dataset withholds stays withheld.
     pub fn rollback(&self, number: u64) -> PushJob {
         let job = self
             .push([])
@@ -171,6 +187,7 @@ impl Connection {
             addresses: Mutex::default(),
             settings: PublishSettings::default(),
             id_rules: Vec::new(),
+            table_id_rules: Vec::new(),
             tables: TableRequest::default(),
             added_tables: Vec::new(),
             descriptions: DescriptionRequest::default(),
@@ -179,6 +196,7 @@ impl Connection {
             guards: Guards {
                 max_delete: DeleteLimit::Percent(50.0),
                 max_change: None,
+                of_tables: Default::default(),
                 allows_schema_change: false,
             },
             forgets_columns: false,
@@ -213,8 +231,19 @@ impl PushJob {
         self
     }
 
+    /// Takes the id of each feature from these columns together. With several tables, each is `TABLE.COLUMN`.
+    pub fn id_columns(self, names: impl IntoIterator<Item = impl Into<String>>) -> Self {
+        self.id_rule(IdRule::of_columns(names))
+    }
+
+    /// Sets the source of the ids of one named table. Unlike [`PushJob::id_rule`], it replaces a remembered one.
+    pub fn table_id_rule(mut self, table: impl Into<String>, id_rule: IdRule) -> Self {
+        self.table_id_rules.push((table.into(), id_rule));
+        self
+    }
+
     /// Releases all tables of the sources, which are those of [`Source::file`] and [`Source::tables`]. A dataset that has
-    /// named tables keeps to them, unless the job [allows a change of the schema](Self::allow_schema_change).
+    /// named tables keeps to them, and follows a renaming if the job [allows a change of the schema](Self::allow_schema_change).
     ///
     /// A choice of columns then names them as `TABLE.COLUMN`.
     pub fn all_tables(mut self) -> Self {
@@ -298,6 +327,18 @@ impl PushJob {
         self
     }
 
+    /// Gives one table a limit of its own, instead of [`Self::max_delete`]. An unknown table is an error.
+    pub fn table_max_delete(mut self, table: impl Into<String>, limit: DeleteLimit) -> Self {
+        self.guards.of_table(table.into()).max_delete = Some(limit);
+        self
+    }
+
+    /// Does the same for [`Self::max_change`].
+    pub fn table_max_change(mut self, table: impl Into<String>, limit: DeleteLimit) -> Self {
+        self.guards.of_table(table.into()).max_change = Some(limit);
+        self
+    }
+
     /// Accepts a release that loses a table or a column, gives a column another type, or has another reference system.
     pub fn allow_schema_change(mut self) -> Self {
         self.guards.allows_schema_change = true;
@@ -311,7 +352,7 @@ impl PushJob {
         self
     }
 
-    /// Takes all columns. By default, sources that choose none have the choice of the release before.
+    /// Takes all columns that the sources do not leave out. By default, those that the dataset withholds stay withheld.
     pub fn all_columns(mut self) -> Self {
         self.forgets_columns = true;
         self

@@ -54,7 +54,12 @@ impl PushJob {
         let settings = &self.settings;
         let reading = (&settings.id_rule, settings.event_unit, &settings.measure);
         let limits = (settings.inline_limit_bytes, settings.body_bytes);
-        let tables = (&self.id_rules, &self.tables, &self.added_tables);
+        let tables = (
+            &self.id_rules,
+            &self.table_id_rules,
+            &self.tables,
+            &self.added_tables,
+        );
         let flags = [
             self.guards.allows_schema_change,
             self.forgets_columns,

@@ -13,7 +13,7 @@ use geoclaim_consumer::sink::table::TableKey;
 use geoclaim_producer::IdRule;
 
 use super::{
-    PushJob, Pushed, announce::Announcer, candidate::ReleaseDraft, examine::ExaminedTable,
+    PushJob, Pushed, announce::Announcer, draft::ReleaseDraft, examine::ExaminedTable,
     tables::several_with_topic,
 };
 use crate::{
@@ -46,6 +46,14 @@ impl PushJob {
         let started = Stopwatch::start();
         let notices = NoticeList::new(self.connection.notice_handler());
         self.prepare().await?;
+        if let Some(time) = self
+            .dataset_settings
+            .keep_releases
+            .and_then(|it| it.if_brief())
+        {
+            let dataset = self.connection.topic_name().to_owned();
+            notices.give(Notice::BriefRetention { dataset, time });
+        }
         let pushed = match self.is_dry_run {
             true => {
                 let (job, _, before, candidate) = self.try_out(&notices).await?;
@@ -191,12 +199,24 @@ impl PushJob {
                 .await?;
             job.remember_addresses(&files, pushed.release).await;
             let advice = format!("release {} is in the store", pushed.release);
-            files
-                .change_settings(given)
-                .await
-                .map_err(|fault| fault.advising(&advice))?;
+            // A push without news writes nothing.
+            let has_news = pushed.is_new || !files.has_settings(given).await;
+            let is_in_doubt = has_news
+                && files
+                    .change_settings(given)
+                    .await
+                    .map_err(|fault| fault.advising(&advice))?;
+            if is_in_doubt {
+                notices.give(Notice::RetentionUnknown {
+                    dataset: topic.to_owned(),
+                });
+            }
             if let Some(announcer) = announcer {
                 announcer.upkeep.keep().await;
+            }
+            if connection.place().is_local() {
+                // The refresh meets the same failure, and reports it.
+                let _ = site.recognise_downloads().await;
             }
             #[cfg(feature = "gpkg")]
             if let Err(fault) = crate::maintenance::clean_local_releases(&connection, &store).await
@@ -235,7 +255,12 @@ impl PushJob {
                 return Err(several_with_topic());
             }
             sent += match announcer.announce(before, None).await {
-                Err(fault) if fault.kind == FaultKind::Corrupt && self.resends => 0,
+                Err(fault)
+                    if fault.kind == FaultKind::Corrupt
+                        && (self.resends || self.restored.is_some()) =>
+                {
+                    0
+                }
                 // No envelope can be made of a row. The next release may lack it.
                 Err(fault) if fault.kind == FaultKind::Malformed => {
                     unannounced = Some(fault);
@@ -343,6 +368,12 @@ impl PushJob {
         let files = ReleaseFiles::of(&store, self.connection.topic_name());
         match files.committed().await? {
             Some(release) if release.has_names() => Ok(()),
+            Some(release)
+                if release.first_table().rules.names_geometry
+                    && refusal.settings().contains(&Setting::GeometryColumns) =>
+            {
+                Ok(())
+            }
             _ => Err(refusal),
         }
     }

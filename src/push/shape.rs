@@ -6,7 +6,7 @@ use std::{
 };
 
 use geoclaim_common::{
-    Fault, FaultKind, Setting,
+    Fault, Setting,
     schema::{ColumnType, SchemaColumn},
     table::{BinaryText, CellType, Column, GeometryKind, Spelling, common_type, keeps},
 };
@@ -194,28 +194,6 @@ impl ShapeFacts<'_> {
             None => TableKey::Whole(of_sources.filter(|name| kind_of(name).is_none())),
         }
     }
-}
-
-/// Returns the refusal if a dropped column is `gone` and a new one has appeared, which can be the same one.
-pub(super) fn renamed_secret(
-    before: &TableShape,
-    now: &TableShape,
-    gone: &[String],
-) -> Option<Fault> {
-    let names = now.columns.iter().map(|it| &it.name);
-    let new =
-        Vec::from_iter(names.filter(|name| before.columns.iter().all(|it| it.name != **name)));
-    if gone.is_empty() || new.is_empty() {
-        return None;
-    }
-    let detail = format!(
-        "cannot push the input: the dataset leaves out the columns {gone:?}, which are gone, and {new:?} are new and could have their values; nothing was sent; name all columns to leave out again, or take all"
-    );
-    Some(
-        Fault::new(FaultKind::Rejected, detail)
-            .about(Setting::DropColumns)
-            .about(Setting::AllColumns),
-    )
 }
 
 /// Describes what a shape loses of the one before. The columns that are `excused` may have any type.

@@ -6,7 +6,7 @@ use geoclaim_producer::identity::new_run;
 use super::{
     PushJob,
     announce::ReleaseEvents,
-    candidate::ReleaseDraft,
+    draft::ReleaseDraft,
     examine::{ComparedRows, ExaminedTable},
 };
 use crate::{
@@ -57,8 +57,9 @@ impl PushJob {
                 writer.rest()?;
             }
             let earlier = before.and_then(|it| it.table(&table.name));
-            let is_stored =
-                !self.resends && earlier.is_some_and(|it| it.description == table.description);
+            let is_stored = !self.resends
+                && self.restored.is_none()
+                && earlier.is_some_and(|it| it.description == table.description);
             let parent = earlier.filter(|_| rows.as_ref().is_some_and(|it| it.has_parent));
             let prepare = |ComparedRows {
                                staged, comparison, ..

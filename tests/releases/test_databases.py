@@ -333,7 +333,7 @@ def test_a_table_that_fails_holds_back_all(town, office):
     repeated = {"parcels": "area", "inspections": "day"}
     for table, column in repeated.items():
         town.rows(table)[13][column] = town.rows(table)[2][column]
-    town.push(ALL, ALLOW)
+    town.push("--add-tables=trees", ALLOW)
     for table, column in repeated.items():
         edit(office, f"CREATE UNIQUE INDEX mine ON {table} ({column})")
         town.program.run("pull", office, code=1).says("mine")
@@ -515,7 +515,7 @@ def test_a_layer_is_not_dropped_with_what_the_user_has_built_on_it(town, office)
     town.night()
     town.push(ALLOW)
     for word, making, removal in [
-        ("note", "UPDATE hydrants SET note = 'Painted' WHERE fid = 6", "UPDATE hydrants SET note = NULL"),
+        ("notes", "CREATE INDEX notes ON hydrants (note)", "DROP INDEX notes"),
         ("broken", "CREATE VIEW broken AS SELECT fid FROM hydrants WHERE state = 'broken'", "DROP VIEW broken"),
         ("photos", "CREATE TABLE photos (hydrant bigint REFERENCES hydrants)", "DROP TABLE photos"),
     ]:
@@ -689,7 +689,7 @@ def test_diff_counts_each_table_and_writes_one(town):
         assert sorted((it["change"], it[column]) for it in found) == [("added", come), ("deleted", gone)]
     town.tables["trees"] = trees()
     del town.tables["hydrants"]
-    town.push(ALL, ALLOW)
+    town.push("--add-tables=trees", ALLOW)
     assert counted(town.report("diff")) == UNCHANGED | {"trees": (2, 0, 0), "hydrants": (0, 0, 4)}
 
 
@@ -716,7 +716,7 @@ def test_a_rollback_restores_all_tables_and_their_names(town, file):
     town.night()
     town.tables["trees"] = trees()
     del town.tables["hydrants"], town.tables["parcels"].columns["area"]
-    town.push(ALL, ALLOW)
+    town.push("--add-tables=trees", ALLOW)
     town.pull(file)
     assert town.report("rollback", 1)["release"] == 3
     town.program.pull(file)
@@ -850,7 +850,7 @@ def test_a_table_that_was_left_out_by_name_is_not_one_of_all(town, file):
     town.tables["trees"] = trees()
     town.push(ALL, ALLOW)
     town.pull(file)
-    town.assert_in(file, ["parcels", "uses", "trees"])
+    town.assert_in(file, ["parcels", "uses"])
 
 
 @postgis

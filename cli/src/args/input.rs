@@ -77,6 +77,9 @@ pub(crate) struct InputArgs {
     /// Property that contains the id of a feature
     #[arg(long, value_name = "NAME", conflicts_with = "id", action = clap::ArgAction::Set)]
     id_property: Vec<String>,
+    /// Columns that together identify a feature. Their values are joined by slashes
+    #[arg(long, value_name = "NAME,...", value_delimiter = ',', conflicts_with_all = ["id", "id_property"])]
+    id_columns: Vec<String>,
     /// Source of a feature's id [default: member]
     #[arg(long, value_enum, value_name = "RULE")]
     id: Option<IdRule>,
@@ -154,9 +157,10 @@ impl InputArgs {
             .id_property
             .iter()
             .filter(|it| !it.contains(['.', ':']));
-        if general.count() + usize::from(self.id.is_some()) > 1 {
+        let has_general_key = self.id_columns.iter().any(|it| !it.contains(['.', ':']));
+        if general.count() + usize::from(has_general_key) + usize::from(self.id.is_some()) > 1 {
             return Err(Failure::misuse(
-                "cannot use two sources of the ids for one table; give --id-property or --id once, or write TABLE.COLUMN",
+                "cannot use two sources of the ids for one table; give --id-property or --id once, name a key of several columns with --id-columns, or write TABLE.COLUMN",
             ));
         }
         self.sources_by(options, |path, options| Source::tables(path, options))
@@ -214,7 +218,8 @@ impl InputArgs {
 
     pub(crate) fn given_id_rules(&self) -> impl Iterator<Item = IdRule> {
         let properties = self.id_property.iter().cloned().map(IdRule::Property);
-        self.id.clone().into_iter().chain(properties)
+        let key = (!self.id_columns.is_empty()).then(|| IdRule::of_columns(&self.id_columns));
+        self.id.clone().into_iter().chain(properties).chain(key)
     }
 
     pub(crate) fn id_property(&self) -> Option<&str> {

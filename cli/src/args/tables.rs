@@ -1,7 +1,7 @@
 //! Options for the tables of a dataset, and for what describes them.
 
-use clap::{Arg, ArgAction, Args};
-use geoclaim::PushJob;
+use clap::{Arg, ArgAction, Args, ValueEnum as _};
+use geoclaim::{IdRule, PushJob};
 
 use super::Given as _;
 
@@ -21,7 +21,7 @@ pub(crate) fn for_datasets(option: Arg) -> Arg {
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Several tables")]
 pub(crate) struct PushTableArgs {
-    /// Release all tables of the input. The dataset remembers their names; with --allow-schema-change, they are taken anew
+    /// Release all tables of the input. The dataset remembers their names; with --allow-schema-change, it follows a renaming
     #[arg(long, conflicts_with = "tables")]
     all_tables: bool,
     /// Release these tables. Later pushes remember them
@@ -30,9 +30,19 @@ pub(crate) struct PushTableArgs {
     /// Release these tables beside those that the dataset has
     #[arg(long, value_name = "NAME,…", value_delimiter = ',')]
     add_tables: Vec<String>,
+    /// Source of the ids of one table: member, index or content. Unlike --id, it replaces the one that the table remembers
+    #[arg(long, value_name = "TABLE=RULE", value_parser = parse_table_id)]
+    table_id: Vec<(String, IdRule)>,
     /// Schema of a database that has the tables [default: that of the release before, or the only one with tables]
     #[arg(long, value_name = "NAME")]
     pub(crate) input_schema: Option<String>,
+}
+
+fn parse_table_id(text: &str) -> Result<(String, IdRule), &'static str> {
+    let parts = text.rsplit_once('=');
+    let parsed = parts
+        .and_then(|(table, rule)| Some((table.to_owned(), IdRule::from_str(rule, false).ok()?)));
+    parsed.ok_or("expected TABLE=member, TABLE=index or TABLE=content")
 }
 
 impl PushTableArgs {
@@ -41,6 +51,8 @@ impl PushTableArgs {
     }
 
     pub(crate) fn applied_to(&self, job: PushJob) -> PushJob {
+        let rules = self.table_id.iter().cloned();
+        let job = rules.fold(job, |job, (table, rule)| job.table_id_rule(table, rule));
         job.when(self.all_tables, PushJob::all_tables)
             .given(self.tables.as_ref(), PushJob::tables)
             .add_tables(&self.add_tables)

@@ -56,8 +56,15 @@ pub(crate) fn notice(notice: &Notice) {
     match notice {
         Notice::AreasKept { .. } => error(&text),
         Notice::UnregisteredTopic { .. }
+        | Notice::BriefRetention { .. }
+        | Notice::RetentionUnknown { .. }
+        | Notice::StoreDamage { .. }
         | Notice::LargeDeletion { .. }
         | Notice::PipedDeletion { .. }
+        | Notice::StillInOlderReleases { .. }
+        | Notice::NotRestored { .. }
+        | Notice::NoLongerWithheld { .. }
+        | Notice::UnexpectedIds { .. }
         | Notice::Input(_)
         | Notice::ForeignRecords { .. }
         | Notice::StaleSource { .. }

@@ -125,7 +125,8 @@ impl SettingsFile {
                     || short.as_ref().is_some_and(|short| arg.starts_with(short))
             };
             // These can be repeated only to name several tables.
-            let is_single = ["filter", "id_property"].contains(&argument.get_id().as_str());
+            let is_single =
+                ["filter", "id_columns", "id_property"].contains(&argument.get_id().as_str());
             (is_single || !matches!(argument.get_action(), ArgAction::Append))
                 && typed.iter().any(is_named)
         };

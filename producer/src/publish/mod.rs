@@ -162,6 +162,7 @@ impl Publisher {
     {
         let (id_rule, version) = (&self.settings.id_rule, &self.settings.version_property);
         let mut run = InputRun::new(id_rule.clone(), version.clone());
+        run.is_stream = true;
         run.event_properties = self.event_properties.clone();
         let input = RunInput::Sources(Box::new(
             sources.into_iter().map(move |it| it.in_run(run.clone())),

@@ -15,7 +15,7 @@ use super::{
     Problem, ProblemKind, PublishSettings, Source, missing_ids::MissingIds,
     other_members::note_other_members, prepare::prepare_in,
 };
-pub use crate::table::{GeometryFacts, unfit_problem};
+pub use crate::table::{GeometryFacts, SourceKey, unfit_problem};
 use crate::{
     IdRule,
     read::{InputBody, InputNote, InputNotes, NoteKind, RawBody, ReadProblem, SourceLocation},
@@ -50,6 +50,10 @@ pub struct SourceFacts {
     pub description: TableDescription,
     /// Its columns that are not chosen.
     pub left_out: Vec<String>,
+    /// The key of a table.
+    pub key: SourceKey,
+    /// Columns of a CSV file that the options declare as text.
+    pub text_columns: Vec<String>,
 }
 
 impl SourceFacts {
@@ -151,6 +155,8 @@ impl TableReader {
                     .filter(is_left_out)
                     .cloned()
                     .collect();
+                facts.key = table.key.clone();
+                facts.text_columns.clone_from(&table.text_columns);
                 facts.widths.clone_from(&table.widths);
                 facts.description.clone_from(&table.description);
                 facts.schema = Some(schema);

@@ -13,6 +13,12 @@ pub(crate) struct ColumnChoice {
     pub(crate) dropped: Vec<String>,
     /// Whether an earlier run has found the names, so that a missing one is no typing error.
     pub(crate) is_checked: bool,
+    /// Those of the dropped names that only an earlier run has given.
+    pub(crate) inherited: Vec<String>,
+    /// Whether the kept names are those of an earlier run.
+    pub(crate) inherits_kept: bool,
+    /// Whether the member `id` is left out too, because it repeats a column that is.
+    pub(crate) drops_id: bool,
 }
 
 impl ColumnChoice {
@@ -28,6 +34,9 @@ impl ColumnChoice {
         let mut feature = Vec::with_capacity(body.len());
         feature.push(b'{');
         for (name, value) in members(text)? {
+            if self.drops_id && name == "id" {
+                continue;
+            }
             begin_member(&name, &mut feature);
             if name != "properties" || !value.get().starts_with('{') {
                 feature.extend(value.get().as_bytes());

@@ -52,6 +52,8 @@ pub struct SourceBodies {
     choice: Option<Arc<ColumnChoice>>,
     /// Chosen columns that no feature has had so far.
     unseen: Option<UnseenColumns>,
+    /// The same for the columns that an earlier run has dropped.
+    unseen_earlier: Option<UnseenColumns>,
     /// Number of items so far.
     count: u64,
     /// Number of items since the last one that can be GeoJSON.
@@ -83,6 +85,7 @@ impl Source {
             table: None,
             choice: None,
             unseen: None,
+            unseen_earlier: None,
             count: 0,
             strangers: 0,
             plausible: None,
@@ -103,7 +106,8 @@ impl Source {
             let choice = self.choice.map(|it| it.in_run(&self.run)).transpose();
             bodies.choice = choice.map_err(io::Error::other)?.map(Arc::new);
             opening.choice.clone_from(&bodies.choice);
-            let opened = (self.open)(&opening)?;
+            let mut opened = (self.open)(&opening)?;
+            bodies.withhold_key(&mut opened);
             bodies.check_columns(&opened, self.is_file, &options)?;
             Ok(opened)
         };
@@ -148,9 +152,10 @@ impl Iterator for SourceBodies {
         };
         let crs = self.table.as_ref().map_or(reader.crs(), |table| table.crs);
         let Some(mut item) = item else {
-            if self.choice.as_ref().is_some_and(|it| it.is_checked) {
-                self.unseen.take().iter().for_each(UnseenColumns::note_gone);
-            }
+            self.unseen_earlier
+                .take()
+                .iter()
+                .for_each(UnseenColumns::note_gone);
             let unseen = self.unseen.take().and_then(|unseen| unseen.problem());
             unseen.into_iter().for_each(|it| {
                 self.notes
@@ -186,7 +191,8 @@ impl SourceBodies {
         if self.run.id_rule == IdRule::Index {
             raw.place.index = self.run.so_far().index_of(&self.name, raw.place.index);
         }
-        if let Some(unseen) = self.unseen.as_mut().filter(|it| !it.is_empty()) {
+        let unseen = self.unseen.iter_mut().chain(&mut self.unseen_earlier);
+        for unseen in unseen.filter(|it| !it.is_empty()) {
             unseen.see_feature(&raw.bytes);
         }
         self.check_id(&raw)?;
@@ -275,6 +281,25 @@ impl SourceBodies {
         Some((schema, table.has_types))
     }
 
+    /// Keeps a left-out key from reaching a release as the member `id`, if the rule can do without that member.
+    fn withhold_key(&mut self, opened: &mut OpenedText) {
+        let table = opened.table.as_mut().filter(|_| self.run.wants_batches);
+        let Some((table, choice)) = table.zip(self.choice.as_mut()) else {
+            return;
+        };
+        table.key.apply(choice, &table.schema);
+        let drops_id = match self.run.id_rule {
+            IdRule::Member => false,
+            IdRule::Content => self.run.earlier.hides_key && !table.key.withheld.is_empty(),
+            // Typed rows keep no members.
+            _ => opened.batches.is_none() && table.key.columns.iter().any(|it| !choice.has(it)),
+        };
+        if drops_id {
+            Arc::make_mut(choice).drops_id = true;
+            table.key = Default::default();
+        }
+    }
+
     /// Checks that a table or a file has the chosen columns, before any of its features is returned.
     fn check_columns(
         &mut self,
@@ -285,15 +310,15 @@ impl SourceBodies {
         let Some(choice) = &self.choice else {
             return Ok(());
         };
-        if choice.is_checked {
-            let mut dropped = UnseenColumns::of_dropped(choice, &self.run);
-            match &opened.table {
-                Some(table) => {
-                    table.property_names().for_each(|name| dropped.see(name));
-                    dropped.note_gone();
-                }
-                None => self.unseen = Some(dropped),
+        let mut dropped = UnseenColumns::of_dropped(choice, &self.run);
+        match &opened.table {
+            Some(table) => {
+                table.property_names().for_each(|name| dropped.see(name));
+                dropped.note_gone();
             }
+            None => self.unseen_earlier = Some(dropped),
+        }
+        if choice.is_checked {
             return Ok(());
         }
         if options.event_unit == EventUnit::Body {

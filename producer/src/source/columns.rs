@@ -5,7 +5,7 @@ use geoclaim_common::{Setting, values::members};
 use geoclaim_geometry::geojson::{Mending, member};
 
 use super::run::InputRun;
-use crate::{identity::IdRule, read::ColumnChoice};
+use crate::read::ColumnChoice;
 
 /// Maximum number of columns that an error lists.
 const LISTED: usize = 40;
@@ -23,15 +23,12 @@ pub(super) struct UnseenColumns {
 impl ColumnChoice {
     /// Returns the choice that also keeps the properties with the ids, the version and the time.
     pub(super) fn in_run(mut self, run: &InputRun) -> Result<Self, String> {
-        let id = match &run.id_rule {
-            IdRule::Property(name) => Some((name, "ids")),
-            _ => None,
-        };
+        let ids = run.id_rule.columns().iter().map(|name| (name, "ids"));
         let version = run.version_property.as_ref().map(|name| (name, "versions"));
         let events = &run.event_properties;
         let event_id = events.id.as_ref().map(|name| (name, "event ids"));
         let time = events.time.as_ref().map(|name| (name, "event times"));
-        for (name, what) in [id, version, event_id, time].into_iter().flatten() {
+        for (name, what) in ids.chain([version, event_id, time].into_iter().flatten()) {
             if self.dropped.contains(name) {
                 let problem = format!("the column {name:?} has the {what}; do not drop it");
                 return Err(Setting::DropColumns.after(problem));
@@ -44,12 +41,17 @@ impl ColumnChoice {
 
 impl UnseenColumns {
     pub(super) fn of(choice: &ColumnChoice, run: &InputRun) -> Self {
-        let named = choice.kept.iter().flatten().chain(&choice.dropped);
+        let kept = choice.kept.as_ref().filter(|_| !choice.inherits_kept);
+        let dropped = choice
+            .dropped
+            .iter()
+            .filter(|it| !choice.inherited.contains(it));
+        let named = kept.into_iter().flatten().chain(dropped);
         let is_new = |name: &&String| !run.so_far().columns.contains(*name);
         Self {
             names: named.filter(is_new).cloned().collect(),
             others: Vec::new(),
-            setting: match choice.kept {
+            setting: match kept {
                 Some(_) => Setting::Columns,
                 None => Setting::DropColumns,
             },
@@ -60,7 +62,7 @@ impl UnseenColumns {
     /// Looks in one source for the columns that an earlier run has dropped.
     pub(super) fn of_dropped(choice: &ColumnChoice, run: &InputRun) -> Self {
         Self {
-            names: choice.dropped.clone(),
+            names: choice.inherited.clone(),
             others: Vec::new(),
             setting: Setting::DropColumns,
             run: run.clone(),

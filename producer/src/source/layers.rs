@@ -11,7 +11,6 @@ use std::{
 };
 
 use geoclaim_common::{
-    Setting,
     description::is_table_of_qgis,
     schema::SchemaColumn,
     system::{ReferenceSystem, WGS_84},
@@ -22,13 +21,10 @@ use super::{
     FileOptions, LAYER_SEPARATOR, OpenedText, Opening, Purpose, Source,
     gdal::{self, FileState, GdalLayer},
     gpkg::{self, FileMoment, GpkgTable, LayerRows, RowIds},
+    layer_ids,
     names::LayerRank,
 };
-use crate::{
-    identity::IdRule,
-    read::NoteKind,
-    table::{BatchBuilder, GeometryFacts, TableFacts},
-};
+use crate::table::{BatchBuilder, GeometryFacts, TableFacts};
 
 /// Layer of a file.
 #[derive(Debug)]
@@ -120,10 +116,6 @@ impl FileLayer {
         folder: Option<Arc<TempDir>>,
     ) -> io::Result<OpenedText> {
         let mut rows = self.rows(options, opening).map_err(io::Error::other)?;
-        if options.id_column.is_some() {
-            rows.table.natural_key.clone_from(&options.id_column);
-            rows.has_stored_keys = false;
-        }
         let is_transformed = is_transformed(&rows.table, opening);
         let declared = if is_transformed {
             ReferenceSystem::of_code(WGS_84)
@@ -152,10 +144,11 @@ impl FileLayer {
         if is_transformed {
             rows.transform().map_err(io::Error::other)?;
         }
-        rows.ids = ids_of(&mut rows, options, opening).map_err(io::Error::other)?;
+        let key = layer_ids::identify(&mut rows, options, opening).map_err(io::Error::other)?;
         let mut schema = rows.table.schema();
         schema.id_column = match &rows.ids {
             RowIds::Column(at) => Some(rows.table.columns[*at].1.name.clone()),
+            RowIds::Joined(_) => None,
             _ => rows.has_stored_keys.then(|| rows.table.key_name.clone()),
         };
         let (mut builder, mut guessed_columns) = (None, Vec::new());
@@ -175,6 +168,8 @@ impl FileLayer {
             is_numbered: matches!(rows.ids, RowIds::Key(_)),
             other_columns: vec![rows.table.geometry.clone(), rows.table.key_name.clone()],
             unreadable_columns: Vec::new(),
+            key,
+            text_columns: Vec::new(),
             guessed_columns,
             widths: rows.table.widths.clone(),
             description,
@@ -218,57 +213,4 @@ fn is_transformed(table: &GpkgTable, opening: &Opening) -> bool {
         && !is_overruled
         && table.system.epsg != WGS_84
         && !table.system.is_local()
-}
-
-/// Decides what identifies the rows.
-fn ids_of(
-    rows: &mut LayerRows,
-    options: &FileOptions,
-    opening: &Opening,
-) -> Result<RowIds, String> {
-    let (name, notes, table) = (&opening.name, &opening.notes, &mut rows.table);
-    let id_column = table.column(table.natural_key.as_deref().unwrap_or("id"));
-    if options.as_areas {
-        return Ok(RowIds::Absent);
-    }
-    if let Some(at) = id_column.filter(|_| !rows.has_stored_keys)
-        && table.is_unique(at)?
-    {
-        return Ok(RowIds::Column(at));
-    }
-    // An export can number its rows anew. In a body, that number would look like a change.
-    let needs_key = match &opening.run.id_rule {
-        IdRule::Member => true,
-        IdRule::Property(name) if *name == table.key_name && table.column(name).is_none() => {
-            table.add_key_as_column();
-            true
-        }
-        IdRule::Content => rows.has_stored_keys,
-        IdRule::Property(_) | IdRule::Index => false,
-    };
-    if !needs_key {
-        return Ok(RowIds::Absent);
-    }
-    if matches!(opening.run.id_rule, IdRule::Property(_)) {
-        return Ok(RowIds::Key(String::new()));
-    }
-    if !rows.has_stored_keys {
-        notes.add(NoteKind::RowNumbers, name);
-    } else if id_column.is_some() {
-        let choice = format!(
-            "the features of {name} are identified by its primary key, and not by its column \"id\""
-        );
-        notes.add(NoteKind::Choice, Setting::IdRule.after(choice));
-    }
-    let mut earlier = opening.run.so_far();
-    let prefix = earlier.prefix_of(name, |it| {
-        table.has_key(|key| it.numbers.has(key) || it.ids.has(key))
-    })?;
-    if !prefix.is_empty() {
-        notes.add(
-            NoteKind::PrefixedIds,
-            format_args!("{name} begin with {prefix:?}"),
-        );
-    }
-    Ok(RowIds::Key(prefix))
 }

@@ -10,6 +10,7 @@ mod decompress;
 mod files;
 mod gdal;
 mod gpkg;
+mod layer_ids;
 mod layers;
 mod names;
 #[cfg(feature = "parquet")]
@@ -46,7 +47,7 @@ pub use database::is_database;
 pub use names::{DecimalMark, FileOptions, LAYER_SEPARATOR, split_layer};
 pub(crate) use run::InputRun;
 #[doc(hidden)]
-pub use run::{DescriptionNeed, EarlierData};
+pub use run::{DescriptionNeed, EarlierData, EarlierKey};
 #[doc(hidden)]
 pub use size::InputSize;
 #[doc(hidden)]
@@ -216,7 +217,15 @@ impl Source {
             if let Some(request) = WebRequest::of(&path, &options) {
                 return (Self::of_address(request).map_err(io::Error::other)?.open)(opening);
             }
-            let source = files::single(&path, &options);
+            let source = files::single(&path, &options).or_else(|cause| {
+                // A CSV file with several geometries is ambiguous without the columns that its dataset remembers.
+                let earlier = &opening.run.earlier.geometry_columns;
+                if earlier.is_empty() || !options.geometry_columns.is_empty() {
+                    return Err(cause);
+                }
+                options.geometry_columns.clone_from(earlier);
+                files::single(&path, &options)
+            });
             (source.map_err(io::Error::other)?.open)(opening)
         });
         Self {
@@ -377,15 +386,20 @@ impl Source {
             .map(|it| (it.kept.clone(), it.dropped.clone()))
     }
 
-    /// Repeats the [choice](Self::column_choice) of an earlier run. Its columns need not exist.
+    /// Repeats the [choice](Self::column_choice) of an earlier run, which includes its own. Only the columns of its own must exist.
     #[doc(hidden)]
     #[must_use]
     pub fn with_earlier_choice(mut self, kept: Option<Vec<String>>, dropped: Vec<String>) -> Self {
-        let is_checked = true;
+        let own = self.choice.take();
+        let mut inherited = dropped.clone();
+        inherited.retain(|name| own.as_ref().is_none_or(|it| !it.dropped.contains(name)));
         self.choice = Some(Box::new(ColumnChoice {
             kept,
             dropped,
-            is_checked,
+            is_checked: own.is_none(),
+            inherited,
+            inherits_kept: own.is_none_or(|it| it.kept.is_none()),
+            drops_id: false,
         }));
         self
     }

@@ -119,6 +119,8 @@ impl Source {
                 schema: features.schema(),
                 has_types: true,
                 is_numbered: false,
+                key: crate::table::SourceKey::of(features.schema().id_column),
+                text_columns: Vec::new(),
                 other_columns: vec![features.geometry_column().to_owned()],
                 unreadable_columns: Vec::new(),
                 guessed_columns: Vec::new(),

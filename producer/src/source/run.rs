@@ -19,6 +19,8 @@ pub(crate) struct InputRun {
     pub(crate) wants_batches: bool,
     /// Whether a table keeps its reference system, also if geoclaim cannot transform that.
     pub(crate) takes_any_system: bool,
+    /// Whether the features enter a stream, which does not remember where its ids come from.
+    pub(crate) is_stream: bool,
     pub(crate) earlier: Arc<EarlierData>,
     so_far: Arc<Mutex<EarlierSources>>,
 }
@@ -36,6 +38,32 @@ pub struct EarlierData {
     pub is_new: bool,
     /// Whether the descriptions of its tables are read.
     pub descriptions: DescriptionNeed,
+    /// Columns of a CSV file that the publisher has declared as text. They stay so, unless the options name others.
+    pub declared_texts: Vec<String>,
+    /// Columns that stay text in a CSV file if a value would lose a digit as a number.
+    pub former_texts: Vec<String>,
+    /// Columns that the publisher has named for the geometry.
+    pub geometry_columns: Vec<String>,
+    /// The column that a database with several has given its geometries from.
+    pub geometry_name: Option<String>,
+    /// What has identified its rows.
+    pub key: EarlierKey,
+    /// Whether ids from the content replace a key that is withheld.
+    pub hides_key: bool,
+}
+
+/// What has identified the rows of a table. A source keeps to that if it can.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub enum EarlierKey {
+    /// That is not recorded, so the source chooses as earlier versions have done.
+    #[default]
+    Unknown,
+    /// Nothing so far, so the source takes its best key.
+    Open,
+    /// Their positions or their content.
+    Absent,
+    /// These columns.
+    Columns(Vec<String>),
 }
 
 /// Whether a push needs the descriptions of its sources.
@@ -77,6 +105,7 @@ impl InputRun {
             event_properties: EventProperties::default(),
             wants_batches: false,
             takes_any_system: false,
+            is_stream: false,
             earlier: Arc::default(),
             so_far: Arc::default(),
         }

@@ -33,8 +33,10 @@ impl Source {
         self.purpose = Purpose::Schema;
         let bodies = self.bodies(options, notes);
         let (mut schema, has_types) = bodies.declared().unwrap_or_default();
-        if let IdRule::Property(name) = id_rule {
-            schema.id_column = Some(name);
+        match id_rule {
+            IdRule::Property(name) => schema.id_column = Some(name),
+            IdRule::Properties(_) => schema.id_column = None,
+            _ => {}
         }
         if has_types {
             return Ok(schema);

@@ -100,7 +100,10 @@ impl Source {
                     Some(fault.about(Setting::AllTables)),
                 )
             }
-            Err(fault) => (vec![Self::file(&path)], Some(fault)),
+            Err(fault) => (
+                vec![Self::unopened(path.clone(), options.clone())],
+                Some(fault),
+            ),
         };
         let origin = Arc::new(InputOrigin {
             path,

@@ -1,10 +1,12 @@
 //! What the readers of tables share. For a stream, they write rows as lines of GeoJSON; for a push, they make batches.
 
 mod batches;
+mod key;
 mod typed;
 mod writer;
 
 pub(crate) use batches::Batches;
+pub use key::SourceKey;
 pub use typed::unfit_problem;
 #[cfg(feature = "parquet")]
 pub(crate) use typed::{BATCH, BatchHeads};
@@ -33,6 +35,7 @@ pub(crate) struct TableFacts {
     pub(crate) has_types: bool,
     /// Whether its ids are row numbers or a primary key, which count only within the table.
     pub(crate) is_numbered: bool,
+    pub(crate) key: SourceKey,
     /// Columns that are no properties: those of the geometry, and a primary key.
     pub(crate) other_columns: Vec<String>,
     /// Columns that the schema lacks, because the user may not read them.
@@ -41,6 +44,8 @@ pub(crate) struct TableFacts {
     pub(crate) guessed_columns: Vec<String>,
     /// Most characters in the columns that declare a limit.
     pub(crate) widths: BTreeMap<String, u32>,
+    /// Columns of a CSV file that the options declare as text.
+    pub(crate) text_columns: Vec<String>,
     /// Empty unless a push wants it.
     pub(crate) description: TableDescription,
 }
@@ -58,6 +63,10 @@ pub struct GeometryFacts {
     pub is_absent: bool,
     /// Name of that column.
     pub column: Option<String>,
+    /// Columns of a CSV file or a database that the geometries come from.
+    pub chosen_columns: Vec<String>,
+    /// Whether the options name these.
+    pub are_named: bool,
     /// The exact geometries of a table that gives only lines.
     pub(crate) kept: KeptGeometries,
 }

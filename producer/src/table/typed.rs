@@ -51,6 +51,8 @@ pub(crate) struct BatchRequest {
     /// Whether a geometry that GeoJSON cannot hold is spelled all the same, to compare it with what was stored that way.
     spells_unusual: bool,
     has_geodesic_edges: bool,
+    /// Whether the key can be withheld, so that only the line of a row gives its id.
+    may_hide_key: bool,
 }
 
 impl BatchRequest {
@@ -62,6 +64,7 @@ impl BatchRequest {
     ) -> Self {
         Self {
             id_rule: run.id_rule.clone(),
+            may_hide_key: run.earlier.hides_key && choice.is_some(),
             choice,
             epsg: system.epsg,
             is_projected: system.epsg != WGS_84 && system.is_projected(),
@@ -119,6 +122,8 @@ impl BatchRequest {
             // The source counts the rows.
             IdRule::Index => ("0".into(), false),
             IdRule::Property(_) => id_of(property).map(|it| (it.0, it.1 && member == property))?,
+            IdRule::Properties(_) => return None,
+            IdRule::Content if self.may_hide_key => return None,
             IdRule::Member | IdRule::Content => id_of(member)?,
         };
         check_id("", &id, limits::FEATURE_ID_BYTES).ok()?;

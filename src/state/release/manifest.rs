@@ -1,9 +1,6 @@
 //! Manifest of a release.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-};
+use std::{collections::BTreeSet, sync::Arc};
 
 use geoclaim_common::{
     Digest, Fault, FaultKind, Setting, Timestamp,
@@ -13,10 +10,12 @@ use geoclaim_common::{
     table::{BinaryText, Column, RowDigest, Rows, Spelling},
 };
 use geoclaim_consumer::{areas::AreaSet, sink::table::TableShape};
-use geoclaim_producer::IdRule;
 use serde::{Deserialize, Serialize};
 
-use super::super::snapshots::MANIFEST_BYTES;
+use super::{
+    super::snapshots::MANIFEST_BYTES,
+    rules::{DatasetRules, InputRules},
+};
 
 /// Version of the manifest and its files.
 const FORMAT: u32 = 2;
@@ -44,27 +43,6 @@ pub(crate) struct Release {
     pub(crate) rules: DatasetRules,
     /// At least one. Each has another name.
     pub(crate) tables: Vec<ReleasedTable>,
-}
-
-/// What the next push remembers for all tables.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-#[serde(default)]
-pub(crate) struct DatasetRules {
-    /// Whether the descriptions of the source are released.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub(crate) describes: bool,
-    /// The texts that the publisher has given.
-    #[serde(skip_serializing_if = "About::is_empty")]
-    pub(crate) given: About,
-    /// Schema of the tables that come from a database.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) schema: Option<String>,
-    /// A short digest of the name of each table that the publisher has left out.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub(crate) passed: Vec<String>,
-    /// By such a digest, the rules of each table that has gone, and that had left-out columns.
-    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    pub(crate) gone: BTreeMap<String, InputRules>,
 }
 
 /// A release as its file has it. In format 1, the members of its only table stand beside these.
@@ -118,21 +96,6 @@ pub(crate) struct ReleasedTable {
     /// The last change sets without a gap, the oldest first. Those up to the base are only a shorter
     /// way for a copy, and a sweep can have deleted them.
     pub(crate) changes: Vec<ChangeSet>,
-}
-
-/// How the input is read, unless a later push says otherwise.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub(crate) struct InputRules {
-    /// `member`, `index`, `content`, or `property:NAME`.
-    pub(crate) id: String,
-    pub(crate) kept: Option<Vec<String>>,
-    pub(crate) dropped: Vec<String>,
-    /// Box outside which no features are taken.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) bbox: Option<[f64; 4]>,
-    /// Whether the rows that row-level security shows count as the whole table.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub(crate) accepts_row_security: bool,
 }
 
 /// Number of features, and a checksum of their ids and values that ignores their order.
@@ -408,7 +371,7 @@ impl ReleasedTable {
         } else {
             self.schema.without_details() == other.schema.without_details()
         };
-        is_same && self.rules == other.rules
+        is_same && self.rules.is_like(&other.rules)
     }
 
     /// Returns the tally that its features have had in format 1, if they have not changed since.
@@ -464,39 +427,6 @@ impl ReleasedTable {
         &self.changes[self
             .changes
             .partition_point(|it| it.number <= self.base.number)..]
-    }
-}
-
-impl DatasetRules {
-    fn is_empty(&self) -> bool {
-        *self == Self::default()
-    }
-
-    /// Returns whether they differ in nothing that is worth a release.
-    pub(crate) fn is_like(&self, other: &Self) -> bool {
-        self.describes == other.describes
-            && self.given == other.given
-            && self.schema == other.schema
-    }
-}
-
-impl InputRules {
-    pub(crate) fn id_rule(&self) -> IdRule {
-        match (&*self.id, self.id.strip_prefix("property:")) {
-            (_, Some(name)) => IdRule::Property(name.to_owned()),
-            ("index", _) => IdRule::Index,
-            ("content", _) => IdRule::Content,
-            _ => IdRule::Member,
-        }
-    }
-
-    pub(crate) fn set_id_rule(&mut self, rule: &IdRule) {
-        self.id = match rule {
-            IdRule::Property(name) => format!("property:{name}"),
-            IdRule::Index => "index".to_owned(),
-            IdRule::Content => "content".to_owned(),
-            _ => "member".to_owned(),
-        };
     }
 }
 

@@ -8,6 +8,7 @@
 //! - `write.rs` and `claims.rs` store rows, and `rows.rs` reads them.
 //! - `from_geojson.rs` and `to_geojson.rs` are the only ways between rows and features.
 //! - `settings.rs` has what a dataset remembers beside its releases, and `listing.rs` what it tells a web server's clients.
+//! - `lineage.rs` and `inventory.rs` find the files of the releases and their damage, and `removal.rs` deletes the others.
 //! - `format_1.rs` reads the releases that have envelopes as their rows. Nothing writes these any more.
 //!
 //! Invariants:
@@ -25,18 +26,26 @@ mod announced;
 mod choice;
 mod claims;
 mod compare;
+mod damage;
 mod files;
 mod format_1;
 mod from_geojson;
+mod inventory;
 mod lazy;
+mod lineage;
 mod listing;
 mod manifest;
+mod memory;
+mod mirror;
 mod part;
 mod place;
+mod removal;
 mod restage;
 mod rewrite;
 mod rows;
+mod rules;
 mod settings;
+mod settings_file;
 mod staged;
 mod to_geojson;
 mod write;
@@ -45,19 +54,23 @@ pub(crate) use announced::{Announced, ReleaseAhead};
 pub use choice::ReleaseChoice;
 pub(crate) use claims::{BodyStorage, GeometryClaim, fetch_body};
 pub(crate) use compare::{Comparer, TableComparison};
+pub(crate) use damage::{AcceptedDamage, FileSizes};
+pub use damage::{DamagedFile, FileFlaw, FileRemedy};
 pub(crate) use files::{
     DOWNLOADS, ReleaseFiles, ReleasePointer, check_folder, check_name, datasets, no_dataset,
     released,
 };
 pub(crate) use from_geojson::{feature_head, scan_feature, spelled, typed, untyped, with_spelled};
+pub(crate) use inventory::{Inventory, Scrutiny};
 pub(crate) use lazy::{BatchTaker, LazyBatch};
+pub(crate) use lineage::{Lineage, ManifestMend};
 pub use listing::DatasetDownload;
 pub(crate) use listing::{DatasetList, ListedDataset};
-pub(crate) use manifest::{
-    ChangeSet, DatasetRules, InputRules, Release, ReleaseTally, ReleasedTable, spelling_of,
-};
+pub(crate) use manifest::{ChangeSet, Release, ReleaseTally, ReleasedTable, spelling_of};
+pub(crate) use mirror::{MISSING_BODY, awaiting_mirror};
 pub(crate) use place::{feature_of_geometry, straight, straight_rows, widened};
 pub(crate) use rewrite::{LARGE_BYTES, Rewrite, RowProblem};
+pub(crate) use rules::{DatasetRules, IdSource, InputRules, add_names, has_name, token_of};
 pub(crate) use settings::DatasetSettings;
 pub use settings::{DownloadFormat, KeepReleases};
 pub(crate) use staged::{

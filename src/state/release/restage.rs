@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use geoclaim_common::{
-    Fault, Spool,
-    table::{RowHead, Rows},
+    Fault, FaultKind, Spool,
+    table::{HeadBuilder, RowDigest, RowDigester, RowHead, Rows},
 };
 use geoclaim_producer::publish::table::SourceFacts;
 use tokio::runtime::Handle;
@@ -14,6 +14,7 @@ use super::{
     claims::{GeometryClaim, fetch_body},
     files::ReleaseFiles,
     format_1::FeatureBatch,
+    from_geojson::scan_feature,
     lazy::{BatchTaker, LazyBatch},
     manifest::ReleasedTable,
     staged::{Basis, StagedRows, StagedTable, Staging},
@@ -31,6 +32,8 @@ struct Restaging {
     table: ReleasedTable,
     source: Arc<SourceFacts>,
     spool: Spool,
+    /// Columns that the rows lose.
+    left_out: Vec<String>,
 }
 
 impl Restager<'_> {
@@ -50,7 +53,7 @@ impl BatchTaker for Restager<'_> {
         self.working.push(move || {
             let stage = |rows| {
                 StagedRows::of(
-                    rows,
+                    shared.narrowed(rows)?,
                     None,
                     shared.table.schema.system.epsg,
                     (Arc::clone(&shared.source), 0),
@@ -68,6 +71,64 @@ impl BatchTaker for Restager<'_> {
 }
 
 impl Restaging {
+    /// Removes the left-out columns, and gives the rows the digests of what remains.
+    fn narrowed(&self, mut rows: Rows) -> Result<Rows, Fault> {
+        if self.left_out.is_empty() {
+            return Ok(rows);
+        }
+        let all = rows.columns.iter().cloned().zip(rows.cells.iter().cloned());
+        let (columns, cells): (Vec<_>, Vec<_>) =
+            all.filter(|it| !self.left_out.contains(&it.0.name)).unzip();
+        rows.columns = columns.into();
+        rows.cells = cells;
+        // The only member of a row of a CSV file repeats its column `id`.
+        if !self.table.rules.geometry_columns.is_empty() {
+            let mut heads = HeadBuilder::default();
+            (0..rows.len()).for_each(|row| {
+                heads.push(RowHead {
+                    members: None,
+                    ..rows.head(row)
+                })
+            });
+            rows = rows.with_heads(heads);
+        }
+        let mut digester = RowDigester::new(&rows);
+        let digest = |row| match rows.claim(row) {
+            Some(claim) => self.digest_of_large(&rows.take(&[row as u32])?, claim),
+            None => Ok(digester.digest(row, self.table.schema.system.epsg)),
+        };
+        let digests = (0..rows.len())
+            .map(digest)
+            .collect::<Result<Vec<_>, Fault>>()?;
+        Ok(rows.with_digests(digests.into_iter()))
+    }
+
+    /// Returns the digest of one row whose geometry is in the store.
+    fn digest_of_large(&self, row: &Rows, claim: &str) -> Result<RowDigest, Fault> {
+        let system = &self.table.schema.system;
+        let claim = GeometryClaim::parse(claim)?;
+        let is_wkb = claim.is_wkb();
+        let mut body = Handle::current().block_on(fetch_body(
+            &self.files.0.store,
+            claim.check,
+            &self.spool,
+        ))?;
+        if !is_wkb {
+            let scanned = scan_feature(&body, Default::default(), system.body_crs());
+            body = scanned.ok().and_then(|it| it.1).ok_or_else(|| {
+                let detail = format!("cannot read the feature {:?}: its body has no geometry; choose another release", row.id(0));
+                Fault::new(FaultKind::Corrupt, detail)
+            })?;
+        }
+        let mut heads = HeadBuilder::default();
+        heads.push(RowHead {
+            geometry: Some(&body),
+            claim: None,
+            ..row.head(0)
+        });
+        Ok(RowDigester::new(&row.clone().with_heads(heads)).digest(0, system.epsg))
+    }
+
     /// Clears the flag that only a change set needs. Rows of format 1 lose their digests, and get their bodies.
     fn as_input(&self, rows: Rows) -> Result<Vec<Rows>, Fault> {
         if !self.table.is_format_1 {
@@ -98,6 +159,17 @@ impl ReleaseFiles {
         number: u64,
         worker: &Worker,
     ) -> Result<StagedTable, Fault> {
+        self.staged_without(table, number, &[], worker)
+    }
+
+    /// Does the same without some columns.
+    pub(crate) fn staged_without(
+        &self,
+        table: &ReleasedTable,
+        number: u64,
+        left_out: &[String],
+        worker: &Worker,
+    ) -> Result<StagedTable, Fault> {
         let source = SourceFacts {
             name: format!("release {number}"),
             ..SourceFacts::default()
@@ -107,6 +179,7 @@ impl ReleaseFiles {
             table: table.clone(),
             source: Arc::new(source),
             spool: worker.spool().clone(),
+            left_out: left_out.to_vec(),
         };
         let mut restager = Restager {
             shared: Arc::new(shared),

@@ -22,7 +22,7 @@ use geoclaim_common::{
 use super::{FileOptions, OpenedText, Opening, Purpose};
 use crate::{
     read::{NoteKind, Reopen},
-    table::{FeatureWriter, GeometryFacts, TableFacts},
+    table::{FeatureWriter, GeometryFacts, SourceKey, TableFacts},
 };
 use declared::DeclaredType;
 use geometry::GeometryPlace;
@@ -33,11 +33,16 @@ use types::{CsvType, TypeSurvey};
 /// Returns what is known about the type of each column, and the names of the columns that a `.csvt` file describes.
 fn declared_types(
     layout: &CsvLayout,
+    survey: &TypeSurvey,
     options: &FileOptions,
     opening: &Opening,
 ) -> io::Result<(Vec<Option<DeclaredType>>, Vec<String>)> {
     let names = &layout.names;
-    if let Some(name) = options.text_columns.iter().find(|it| !names.contains(it)) {
+    if let Some(name) = options
+        .text_columns
+        .iter()
+        .find(|it| !it.is_empty() && !names.contains(it))
+    {
         let problem = format!(
             "it has no column {name:?}, but {:?}; correct the name",
             &names[..names.len().min(40)]
@@ -52,9 +57,14 @@ fn declared_types(
     }
     let described = names.iter().zip(&types).filter(|it| it.1.is_some());
     let described = described.map(|it| it.0.clone()).collect();
-    for (name, kind) in names.iter().zip(&mut types) {
-        let was_text = kind.is_none() && opening.run.earlier.text_columns.contains(name);
-        if was_text || options.text_columns.contains(name) {
+    let earlier = &opening.run.earlier;
+    for (at, (name, kind)) in names.iter().zip(&mut types).enumerate() {
+        let was_text = kind.is_none() && earlier.text_columns.contains(name);
+        let has_codes =
+            kind.is_none() && earlier.former_texts.contains(name) && survey.code_in(at).is_some();
+        let stays_text =
+            options.text_columns.is_empty() && (has_codes || earlier.declared_texts.contains(name));
+        if was_text || stays_text || options.text_columns.contains(name) {
             *kind = Some(DeclaredType::Text);
         }
     }
@@ -67,7 +77,13 @@ pub(super) fn open(
     options: &FileOptions,
     opening: &Opening,
 ) -> io::Result<OpenedText> {
+    let are_named = !options.geometry_columns.is_empty();
     let options = &FileOptions {
+        geometry_columns: if are_named {
+            options.geometry_columns.clone()
+        } else {
+            opening.run.earlier.geometry_columns.clone()
+        },
         is_for_push: opening.run.wants_batches,
         ..options.clone()
     };
@@ -96,7 +112,7 @@ pub(super) fn open(
     let types = survey.types(options.decimal_mark);
     let mark = survey.coordinates.mark(options.decimal_mark);
     let mut columns = Vec::new();
-    let (declared, guessed_columns) = declared_types(&layout, options, opening)?;
+    let (declared, guessed_columns) = declared_types(&layout, &survey, options, opening)?;
     for (at, (column, kind)) in layout.names.iter().zip(types).enumerate() {
         let kind = match declared[at] {
             Some(DeclaredType::Text) => CsvType::Text,
@@ -176,6 +192,12 @@ pub(super) fn open(
             GeometryPlace::Text(at) => Some(layout.names[at].clone()),
             _ => None,
         },
+        chosen_columns: match layout.place {
+            GeometryPlace::Point(pair) => pair.map(|at| layout.names[at].clone()).into(),
+            GeometryPlace::Text(at) => vec![layout.names[at].clone()],
+            GeometryPlace::Absent => Vec::new(),
+        },
+        are_named,
         ..GeometryFacts::default()
     };
     let request = opening.batch_request(crs, &geometries);
@@ -234,6 +256,8 @@ pub(super) fn open(
         geometries,
         has_all_rows: false,
         is_boxed: false,
+        key: SourceKey::of(schema.id_column.clone()),
+        text_columns: options.text_columns.clone(),
         schema,
         has_types: false,
         is_numbered: false,

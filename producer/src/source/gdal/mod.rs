@@ -19,7 +19,7 @@ pub(super) use shapefile::ShapefileFacts;
 
 use super::{
     FileOptions, Opening,
-    gpkg::{FileMoment, GpkgTable},
+    gpkg::{FileMoment, GpkgTable, declared_key},
     names::extension,
 };
 use crate::{identity::IdRule, read::NoteKind};
@@ -214,6 +214,13 @@ impl GdalLayer {
             opening.notes.add(NoteKind::Choice, choice);
         }
         table.widths.clone_from(&self.summary.widths);
+        if opening.run.wants_batches
+            && ["gpkg", "sqlite", "db"].contains(&&*end)
+            && let Ok(moment) = FileMoment::of(&self.dataset)
+        {
+            // Only GDAL can describe a view with its functions, and a view has no key.
+            table.declared_key = declared_key(&moment.lend(), &self.name).unwrap_or_default();
+        }
         let key = self.summary.key.clone();
         table.key_name = key.clone().unwrap_or_else(|| KEY.to_owned());
         // GDAL prints no member for a value that is not set, and an id from the content depends on that.

@@ -14,7 +14,7 @@ use rusqlite::{Connection, config::DbConfig};
 
 pub(super) use moment::FileMoment;
 pub(super) use rows::{LayerRows, RowIds};
-pub(super) use table::GpkgTable;
+pub(super) use table::{GpkgTable, declared_key};
 
 use super::names::LayerRank;
 use crate::{

@@ -13,6 +13,7 @@ use tempfile::TempDir;
 
 use super::{GpkgTable, cells::cell_of, damaged, geometry_of, straight_geometry_of, typed, wkb_of};
 use crate::{
+    identity::joined_id,
     read::{CrsRule, NoteKind, degrees},
     source::{
         Opening,
@@ -31,6 +32,8 @@ pub(in crate::source) enum RowIds {
     Key(String),
     /// The column with this index.
     Column(usize),
+    /// The joined values of the columns with these indices.
+    Joined(Vec<usize>),
 }
 
 /// Rows of a layer.
@@ -152,6 +155,9 @@ impl LayerRows {
                     Cell::Whole(key.into())
                 }
                 RowIds::Key(prefix) => Cell::Text(format!("{prefix}{key}").into()),
+                RowIds::Joined(columns) => {
+                    id_in(row, table, columns).map_or(Cell::Null, |it| Cell::Text(it.into()))
+                }
                 _ => Cell::Null,
             };
             let lost = self.shapefile.as_ref().and_then(|it| it.loss_of(key));
@@ -212,6 +218,18 @@ impl LayerRows {
         }
         Ok(())
     }
+}
+
+/// Returns the id that some columns give a row.
+fn id_in(row: &Row<'_>, table: &GpkgTable, columns: &[usize]) -> Option<String> {
+    let value = |at: &usize| {
+        let mut json = Vec::new();
+        cell_of(row.get_ref(at + 2).ok()?, table.columns[*at].1.kind)
+            .ok()?
+            .write(&mut json);
+        Some(json)
+    };
+    joined_id(&columns.iter().map(value).collect::<Option<Vec<_>>>()?)
 }
 
 /// Adds the values of a row to the batch, if there is one. Returns `false` if a text is invalid.

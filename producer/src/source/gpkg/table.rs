@@ -25,6 +25,8 @@ pub(in crate::source) struct GpkgTable {
     pub(in crate::source) key_name: String,
     /// A primary key of another type, in a table without geometry.
     pub(in crate::source) natural_key: Option<String>,
+    /// Columns of a primary key that is not one whole number, in its order.
+    pub(in crate::source) declared_key: Vec<String>,
     /// Most characters in the columns that declare a limit.
     pub(in crate::source) widths: BTreeMap<String, u32>,
     /// Empty for a table without geometry.
@@ -72,6 +74,7 @@ impl GpkgTable {
             columns: Vec::new(),
             affinities: HashMap::new(),
             widths: BTreeMap::new(),
+            declared_key: declared_key(&connection, name)?,
             connection,
             key: match &*key_column {
                 "" => "row_number() OVER ()".to_owned(),
@@ -163,6 +166,12 @@ impl GpkgTable {
         Ok(self.number(&format!("count(DISTINCT {column}) = count(*)"))? == 1)
     }
 
+    /// Returns whether each row has a value in a column. SQLite allows null in a primary key.
+    pub(in crate::source) fn is_complete(&self, column: usize) -> Result<bool, String> {
+        let column = quoted(&self.columns[column].0);
+        Ok(self.number(&format!("count({column}) = count(*)"))? == 1)
+    }
+
     /// Returns the result of an aggregate over all rows.
     pub(in crate::source) fn number(&self, aggregate: &str) -> Result<i64, String> {
         let query = format!("SELECT {aggregate} FROM {}", quoted(&self.name));
@@ -202,6 +211,16 @@ impl GpkgTable {
         let [geometry, table] = [&self.geometry, &self.name].map(|it| quoted(it));
         format!("SELECT {geometry} FROM {table} WHERE {} = ?1", self.key)
     }
+}
+
+/// Returns the columns of the primary key of a table, unless that is one whole number.
+pub(in crate::source) fn declared_key(connection: &Connection, table: &str) -> Result<Vec<String>> {
+    const KEY: &str = "WITH part AS (SELECT name, type, pk FROM pragma_table_xinfo(?1) WHERE pk > 0)
+        SELECT name FROM part WHERE upper(type) <> 'INTEGER' OR (SELECT count(*) FROM part) > 1 ORDER BY pk";
+    connection
+        .prepare(KEY)?
+        .query_map([table], |row| row.get(0))?
+        .collect()
 }
 
 /// Returns the name of the geometry column of a table, its type and its system.

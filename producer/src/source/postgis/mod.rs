@@ -101,7 +101,21 @@ fn check_rights(query: &TableQuery, opening: &Opening) -> Result<(), String> {
     }
 }
 
-fn open(access: DatabaseAccess, query: TableQuery, opening: &Opening) -> io::Result<OpenedText> {
+fn open(
+    access: DatabaseAccess,
+    mut query: TableQuery,
+    opening: &Opening,
+) -> io::Result<OpenedText> {
+    let earlier = &opening.run.earlier;
+    if let Some(name) = earlier
+        .geometry_name
+        .as_ref()
+        .filter(|it| query.others.contains(it))
+    {
+        let found = access.run(async |client| query.with_geometry(client, name).await);
+        query = found.map_err(|fault| io::Error::other(fault.detail))?;
+    }
+    let key = query.keep_key(&earlier.key);
     check_rights(&query, opening).map_err(io::Error::other)?;
     let rule = opening.rule;
     let mut system = query.system.clone();
@@ -156,6 +170,8 @@ fn open(access: DatabaseAccess, query: TableQuery, opening: &Opening) -> io::Res
         edges: edges.as_ref().map(|it| it.name),
         is_absent,
         column: Some(query.geometry_column().to_owned()),
+        chosen_columns: Vec::from_iter((!is_absent).then(|| query.geometry_column().to_owned())),
+        are_named: query.is_named,
         ..GeometryFacts::default()
     };
     let description = opening.described(|| {
@@ -174,6 +190,8 @@ fn open(access: DatabaseAccess, query: TableQuery, opening: &Opening) -> io::Res
         schema: query.schema.clone(),
         has_types: true,
         is_numbered: false,
+        key,
+        text_columns: Vec::new(),
         other_columns: vec![query.geometry_column().to_owned()],
         unreadable_columns: query.unreadable.clone(),
         guessed_columns: Vec::new(),

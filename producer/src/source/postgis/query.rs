@@ -14,7 +14,8 @@ use tokio_postgres::{Client, Column, Row, error::SqlState, types::Type};
 use super::cells::{DatabaseType, base_of};
 use crate::{
     read::NoteKind,
-    table::{FeatureWriter, geometry_type},
+    source::EarlierKey,
+    table::{FeatureWriter, SourceKey, geometry_type},
 };
 
 /// Numbers of the columns in the primary key of a table, in its order.
@@ -33,6 +34,8 @@ pub(super) struct TableQuery {
     geometry: Option<usize>,
     /// OID and name of the table or view, unless the user has written the query.
     pub(super) relation: Option<(u32, String)>,
+    /// Whether the user has named the column with the geometries.
+    pub(super) is_named: bool,
     pub(super) is_geography: bool,
     pub(super) kind: Option<GeometryKind>,
     /// The SRID in the type of the column, and its system; `None` if each row has its own.
@@ -128,6 +131,7 @@ impl TableQuery {
             is_geography: geometry
                 .is_some_and(|at| base_of(columns[at].type_()).name() == "geography"),
             relation: None,
+            is_named: !named.is_empty(),
             kind: None,
             system: None,
             others: others
@@ -164,6 +168,36 @@ impl TableQuery {
             }
         }
         Ok(query)
+    }
+
+    /// Describes the same query with the geometries of another column.
+    pub(super) async fn with_geometry(&self, client: &Client, name: &str) -> Result<Self, Fault> {
+        Ok(Self {
+            relation: self.relation.clone(),
+            unreadable: self.unreadable.clone(),
+            is_named: false,
+            ..Self::of(client, self.sql.clone(), &[name.to_owned()], true).await?
+        })
+    }
+
+    /// Keeps to the key that the table has had, if it still has those columns. Returns the key.
+    pub(super) fn keep_key(&mut self, earlier: &EarlierKey) -> SourceKey {
+        let columns = &self.schema.columns;
+        let own = SourceKey::of(self.key.iter().map(|at| columns[*at].name.clone()));
+        let EarlierKey::Columns(names) = earlier else {
+            return own;
+        };
+        let place = |name: &String| columns.iter().position(|it| it.name == *name);
+        let places: Option<Vec<usize>> = names.iter().map(place).collect();
+        let Some(places) = places.filter(|it| *it != self.key) else {
+            return own;
+        };
+        self.key = places;
+        self.schema.id_column = names.first().filter(|_| names.len() == 1).cloned();
+        SourceKey {
+            unused: own.columns,
+            ..SourceKey::of(names.clone())
+        }
     }
 
     /// Takes the type and the reference system from the modifier of a column, as in `geometry(Point, 2056)`.

@@ -194,6 +194,31 @@ impl WebDownload {
         self.file.validators.as_ref()
     }
 
+    /// Tells of a global id that some rows lack or share. A stream would get each feature again under its object id.
+    fn check_global_id(&self, opening: &Opening) -> Result<(), String> {
+        let run = &opening.run;
+        let uses_key = matches!(run.id_rule, crate::IdRule::Member | crate::IdRule::Content);
+        let Some((field, key)) = self.file.unfit_id.as_ref().filter(|_| uses_key) else {
+            return Ok(());
+        };
+        let cause = format!("some rows lack or share the global id {field:?}");
+        if run.earlier.key == crate::source::EarlierKey::Columns(vec![field.clone()]) {
+            return Err(format!(
+                "{cause}, which has the ids of the dataset; let the owner of the layer correct them"
+            ));
+        }
+        if run.is_stream {
+            return Err(Setting::IdColumns.after(format!(
+                "{cause}; let the owner of the layer correct them, or, unless the topic has global ids already, take the ids from {key:?}"
+            )));
+        }
+        opening.notes.add(
+            NoteKind::UnfitGlobalId,
+            format_args!("{field:?} of {}", self.shown),
+        );
+        Ok(())
+    }
+
     pub(in crate::source) fn path(&self) -> &PathBuf {
         &self.file.path
     }
@@ -216,10 +241,9 @@ impl WebDownload {
         let download = Arc::clone(self);
         let open = source.open;
         let open = move |opening: &Opening| {
-            if let Some(field) = &download.file.unfit_id {
-                let note = format_args!("{field:?} of {}", download.shown);
-                opening.notes.add(NoteKind::UnfitGlobalId, note);
-            }
+            download
+                .check_global_id(opening)
+                .map_err(io::Error::other)?;
             for field in &download.file.left_out {
                 let note = format_args!("{field:?} of {}", download.shown);
                 opening.notes.add(NoteKind::FieldLeftOut, note);

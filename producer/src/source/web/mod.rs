@@ -38,8 +38,8 @@ struct FetchedFile {
     is_of_service: bool,
     /// Column that identifies the rows, instead of the primary key.
     id_column: Option<String>,
-    /// Field with a global id that some rows lack or share.
-    unfit_id: Option<String>,
+    /// Field with a global id that some rows lack or share, and the field with the object id.
+    unfit_id: Option<(String, String)>,
     /// Fields of a service that the file lacks.
     left_out: Vec<String>,
 }

@@ -193,12 +193,18 @@ impl<'a> StagedLayer<'a> {
             .global_id()
             .filter(|name| self.fields.iter().any(|it| it.name == *name));
         let id_column = self.id_column(global_id)?;
+        let key = "SELECT name FROM pragma_table_info(?1) WHERE pk > 0";
+        let key: String = self
+            .connection
+            .query_row(key, [&self.table], |row| row.get(0))?;
         self.connection.execute_batch("COMMIT")?;
         Ok(FetchedFile {
             path: self.path,
             validators: None,
             is_of_service: true,
-            unfit_id: global_id.filter(|_| id_column.is_none()).map(str::to_owned),
+            unfit_id: global_id
+                .filter(|_| id_column.is_none())
+                .map(|it| (it.to_owned(), key)),
             id_column,
             left_out: self.left_out.into_iter().collect(),
         })

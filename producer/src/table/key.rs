@@ -1,0 +1,46 @@
+//! What gives the rows of a table their member `id`.
+
+use geoclaim_common::schema::{ColumnType, Schema};
+
+use crate::read::ColumnChoice;
+
+/// Usual names of a key that says nothing about its row.
+const SURROGATES: [&str; 4] = ["id", "globalid", "guid", "uuid"];
+
+/// The key of a table.
+#[derive(Clone, Debug, Default)]
+pub struct SourceKey {
+    /// Its columns; none if the rows have no key.
+    pub columns: Vec<String>,
+    /// Whether the numbers of the rows take its place.
+    pub is_positional: bool,
+    /// A better key, which is not used because the dataset has other ids.
+    pub unused: Vec<String>,
+    /// Those of its columns whose values are not to be published.
+    pub withheld: Vec<String>,
+}
+
+impl SourceKey {
+    pub(crate) fn of(columns: impl IntoIterator<Item = String>) -> Self {
+        Self {
+            columns: columns.into_iter().collect(),
+            ..Self::default()
+        }
+    }
+
+    /// Notes the columns that a choice withholds. A list of the kept columns need not name a surrogate key.
+    pub(crate) fn apply(&mut self, choice: &ColumnChoice, schema: &Schema) {
+        use ColumnType::{Int16, Int32, Int64, Uint64, Uuid};
+        let is_surrogate = |name: &String| {
+            let column = schema.columns.iter().find(|it| it.name == *name);
+            self.columns.len() == 1
+                && (SURROGATES.contains(&&*name.to_lowercase())
+                    || column
+                        .is_none_or(|it| matches!(it.kind, Int16 | Int32 | Int64 | Uint64 | Uuid)))
+        };
+        let is_withheld = |name: &&String| {
+            choice.dropped.contains(name) || !(choice.has(name) || is_surrogate(name))
+        };
+        self.withheld = self.columns.iter().filter(is_withheld).cloned().collect();
+    }
+}

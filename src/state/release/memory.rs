@@ -1,0 +1,158 @@
+//! What a release says about other releases: which of their tables and columns it withholds, and where ids come from.
+
+use geoclaim_consumer::sink::table::TableKey;
+use geoclaim_producer::IdRule;
+
+use super::{
+    manifest::{Release, ReleasedTable},
+    rules::{IdSource, InputRules, add_names, has_name, token_of},
+};
+
+/// What a table shows, and a release withholds.
+#[derive(Debug, Default)]
+pub(crate) struct Exposure {
+    pub(crate) is_whole: bool,
+    pub(crate) columns: Vec<String>,
+    /// Whether its ids come from a withheld column.
+    pub(crate) has_ids: bool,
+    /// Whether its geometries do.
+    pub(crate) has_geometries: bool,
+}
+
+impl ReleasedTable {
+    pub(crate) fn column_names(&self) -> Vec<String> {
+        Vec::from_iter(self.schema.columns.iter().map(|it| it.name.clone()))
+    }
+
+    /// Returns what its ids are; `None` if the manifest of an earlier version does not show that.
+    pub(crate) fn id_source(&self) -> Option<IdSource> {
+        let rule = self.rules.id_rule();
+        match &self.schema.key {
+            _ if self.rules.id_source.is_some() => self.rules.id_source.clone(),
+            _ if rule == IdRule::Index => Some(IdSource::Positions),
+            _ if !rule.columns().is_empty() => Some(IdSource::Key(rule.columns().to_vec())),
+            TableKey::Column(name) | TableKey::Whole(Some(name)) => {
+                Some(IdSource::Key(vec![name.clone()]))
+            }
+            _ => None,
+        }
+    }
+
+    /// Returns whether its ids are the numbers of its rows, or can be.
+    pub(crate) fn has_positional_ids(&self) -> bool {
+        match self.id_source() {
+            Some(source) => matches!(source, IdSource::Positions | IdSource::Mixed),
+            None => {
+                self.schema.key == TableKey::Whole(None) && self.rules.id_rule() == IdRule::Member
+            }
+        }
+    }
+}
+
+impl Release {
+    /// Returns the rules of a table that it has, or that the dataset has had.
+    pub(crate) fn rules_of(&self, table: &str) -> Option<&InputRules> {
+        let present = self.table(table).map(|it| &it.rules);
+        present.or_else(|| self.rules.gone.get(&token_of(table)))
+    }
+
+    /// Returns its rules for a table of another release. If it lacks that table, each one that only it has can be the
+    /// same under another name, and so their limits apply too.
+    pub(crate) fn limits_for(&self, table: &ReleasedTable, other: &Self) -> InputRules {
+        let mut limits = self.rules_of(&table.name).unwrap_or(&table.rules).clone();
+        if self.table(&table.name).is_some() {
+            return limits;
+        }
+        let columns = table.column_names();
+        for own in &self.tables {
+            let names = own.column_names();
+            let shared = names.iter().filter(|it| has_name(&columns, it)).count();
+            if other.table(&own.name).is_some() || 2 * shared < names.len() {
+                continue;
+            }
+            let mut dropped = own.rules.dropped.clone();
+            dropped.retain(|it| has_name(&columns, it));
+            add_names(&mut limits.dropped, &dropped);
+            if own.rules.kept.is_some() {
+                let kept = limits.kept.get_or_insert_with(|| columns.clone());
+                kept.retain(|it| has_name(&names, it));
+            }
+            if own.rules.names_geometry {
+                limits
+                    .geometry_columns
+                    .clone_from(&own.rules.geometry_columns);
+            }
+        }
+        limits
+    }
+
+    /// Returns what it withholds of a table of another release.
+    pub(crate) fn exposure(&self, table: &ReleasedTable, other: &Self) -> Exposure {
+        let own = self.table(&table.name);
+        let limits = self.limits_for(table, other);
+        let shown = own.map(ReleasedTable::column_names).unwrap_or_default();
+        let is_withheld = |name: &String| !shown.contains(name) && limits.withholds(name);
+        let all = table.column_names();
+        let columns = Vec::from_iter(all.iter().filter(|it| is_withheld(it)).cloned());
+        let own_ids = own.map_or_else(|| limits.id_source.clone(), ReleasedTable::id_source);
+        let has_ids = match table.id_source() {
+            source if source == own_ids => false,
+            // The numbers that a GeoPackage gives its rows are no column.
+            Some(IdSource::Key(key)) => key.iter().any(|it| {
+                columns.contains(it) || (limits.id != table.rules.id && limits.dropped.contains(it))
+            }),
+            None => {
+                table.schema.key == TableKey::Text
+                    && limits.id != table.rules.id
+                    && !columns.is_empty()
+            }
+            Some(_) => false,
+        };
+        let own_geometry = &limits.geometry_columns;
+        let was_property = own_geometry.iter().any(|it| has_name(&all, it));
+        let has_geometries = match &table.rules.geometry_columns[..] {
+            [] => was_property && limits.is_limited() && !table.schema.lacks_geometry,
+            names => names.iter().any(|it| {
+                let is_chosen = limits.names_geometry || was_property;
+                is_withheld(it)
+                    && !has_name(own_geometry, it)
+                    && (is_chosen || has_name(&limits.dropped, it))
+            }),
+        };
+        let is_recased = has_name(&self.names(), &table.name)
+            && !self.rules.passed.contains(&token_of(&table.name));
+        Exposure {
+            is_whole: own.is_none() && !is_recased && self.rules.passes(&table.name),
+            columns,
+            has_ids,
+            has_geometries,
+        }
+    }
+
+    /// Names all that another release shows, and that this one withholds.
+    pub(crate) fn withheld_in(&self, other: &Self) -> Vec<String> {
+        let named = |table: &ReleasedTable| self.exposure(table, other).named(&table.name);
+        other.tables.iter().flat_map(named).collect()
+    }
+
+    /// Returns whether an older release shows a table, a column, ids or geometries that this one withholds.
+    pub(crate) fn withholds_from(&self, older: &Self) -> bool {
+        !self.withheld_in(older).is_empty()
+    }
+}
+
+impl Exposure {
+    /// Returns a phrase for each part.
+    pub(crate) fn named(&self, table: &str) -> Vec<String> {
+        if self.is_whole {
+            return vec![format!("the table {table:?}")];
+        }
+        let mut all = Vec::from_iter(self.columns.iter().map(|it| format!("the column {it:?}")));
+        all.extend(self.has_ids.then(|| "the ids".to_owned()));
+        all.extend(self.has_geometries.then(|| "the geometries".to_owned()));
+        if table.is_empty() {
+            return all;
+        }
+        all.iter().map(|it| format!("{it} of {table:?}")).collect()
+    }
+}

@@ -1,0 +1,104 @@
+"""The source of a table's ids changes only on request."""
+
+from pathlib import Path
+
+import pyarrow.csv
+import pyarrow.parquet
+import pytest
+
+from portal import Portal
+from private_tables import ALL, ALLOW, Register
+from program import Program, tool
+
+SHARES = "parcel,person,lon,lat\n1,a/b,8,47\n1,c,8,47\n2,c,8,47\n"
+ROWS = "INSERT INTO shares (parcel, person) VALUES (1, 'a/b'), (1, 'c'), (2, 'c')"
+KEYED = f"CREATE TABLE shares (person TEXT, parcel INTEGER, PRIMARY KEY (parcel, person)); {ROWS}"
+IDS = ["1/a%2Fb", "1/c", "2/c"]
+
+
+@pytest.mark.parametrize("has_geometry", [False, True])
+def test_a_composite_key_identifies_the_rows(program: Program, has_geometry: bool) -> None:
+    register = Register(program)
+    if has_geometry:
+        Path("town.gpkg").unlink()
+        Path("shares.csv").write_text(SHARES)
+        tool("ogr2ogr", "town.gpkg", "shares.csv", "-nlt", "POINT", "-a_srs", "EPSG:4326", "-lco", "SPATIAL_INDEX=NO")
+    register.execute(f"DROP TABLE IF EXISTS shares; {KEYED}" + "; ALTER TABLE shares ADD geom POINT" * has_geometry)
+    register.push(ALL)
+    assert register.ids("shares") == IDS
+
+
+@pytest.mark.parametrize("ending", ["csv", "parquet", "geojson", "gpkg"])
+def test_several_columns_can_be_named_and_are_remembered(program: Program, ending: str) -> None:
+    register = Register(program, f"shares.{ending}")
+    Path("shares.csv").write_text(SHARES)
+    if ending == "parquet":
+        pyarrow.parquet.write_table(pyarrow.csv.read_csv("shares.csv"), register.source)
+    elif ending != "csv":
+        tool("ogr2ogr", register.source, "shares.csv")
+    register.push("--id-columns=parcel,nobody", code=1).says("nobody")
+    register.push("--id-columns=parcel,person")
+    assert "no changes" in register.push().said and register.ids() == IDS
+
+
+def test_an_earlier_dataset_keeps_its_positions_and_is_told_of_the_key(program: Program) -> None:
+    register = Register(program)
+    register.execute(f"CREATE TABLE shares (person TEXT, parcel INTEGER); {ROWS}")
+    register.push(ALL)
+    register.age()
+    register.execute(f"DROP TABLE shares; {KEYED}")
+    register.push().says("shares.parcel,shares.person", "--id-columns")
+    assert register.ids("shares") == ["1", "2", "3"]
+    register.push("--id-columns=shares.parcel,shares.person", "--max-delete=100%", ALLOW)
+    assert register.ids("shares") == IDS
+
+
+def test_a_rule_for_all_tables_leaves_a_remembered_one_alone(program: Program) -> None:
+    register = Register(program)
+    register.push(ALL, "--id-property=parcels.nr")
+    register.execute(f"CREATE TABLE shares (person TEXT, parcel INTEGER); {ROWS}")
+    for options in [["--add-tables=shares", "--id=content"], ["--id=index"]]:
+        register.push(*options, "--max-delete=100%", ALLOW).says("--table-id")
+        assert (register.ids("parcels"), register.ids("roads")) == (["a", "b", "c"], ["1", "2"])
+    register.push("--table-id=parcel=member", code=2).says("parcel")
+    register.push("--table-id=parcels=member", "--max-delete=100%", ALLOW)
+    assert register.ids("parcels") == ["1", "2", "3"]
+
+
+def test_a_column_does_not_give_way_to_positions(program: Program) -> None:
+    register = Register(program)
+    register.execute("CREATE TABLE uses (id INTEGER, label TEXT); INSERT INTO uses VALUES (1, 'a'), (2, 'b'), (3, 'c')")
+    register.push(ALL)
+    register.execute("UPDATE uses SET id = 2 WHERE id = 3")
+    register.push(ALLOW, code=1).says("uses", '"2"')
+    register.execute("ALTER TABLE uses DROP id")
+    register.push(ALLOW, code=1).says("positions")
+
+
+def test_the_object_id_is_taken_on_request_beside_a_global_id(program: Program) -> None:
+    with Portal(3) as portal:
+        register = Register(program, portal.layer_url)
+        register.push("--columns=OBJECTID,GlobalID")
+        assert register.columns() == {"": ["OBJECTID", "GlobalID"]}
+        register.push("--id-property=OBJECTID", "--max-delete=100%")
+        assert register.ids() == sorted(str(it["attributes"]["OBJECTID"]) for it in portal.features)
+
+
+def test_one_row_does_not_change_the_kind_of_ids(program: Program) -> None:
+    with Portal(3) as portal:
+        register = Register(program, portal.layer_url)
+        publish = "publish", portal.layer_url, "--local=data"
+        other = "push", portal.layer_url, "--store=store", "--dataset=other", "--max-delete=100%", ALLOW
+        program.run(*publish)
+        program.run(*other)
+        row = portal.features[0]["attributes"]
+        known = row["GlobalID"]
+        row["GlobalID"] = None
+        program.run(*publish, code=1).says("lack or share", "OBJECTID")
+        program.run(*publish, "--topic=numbered", "--id-columns=OBJECTID")
+        program.run(*other, code=1).says("lack or share")
+        register.push()
+        numbers = register.ids()
+        row["GlobalID"] = known
+        register.push().says("GlobalID", "--id-columns")
+        assert register.ids() == numbers
