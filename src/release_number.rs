@@ -1,6 +1,6 @@
 //! Finds the number of a release that is named in another way.
 
-use geoclaim_common::{Fault, store::open_source};
+use geoclaim_common::{Fault, FaultKind, store::open_source};
 
 use crate::{
     Connection,
@@ -17,9 +17,19 @@ impl Connection {
         check_name(name)?;
         let (store, _) = open_source(self.store_url(), self.held_store())?;
         let files = ReleaseFiles::of(&store, name);
-        let pointer = files.pointer().await?;
-        let pointer = pointer.ok_or_else(|| no_dataset(self.store_url(), Some(name)))?;
-        let latest = files.release(&pointer.sha256).await?;
+        let latest = match files.pointer().await {
+            Ok(Some(pointer)) => {
+                files
+                    .release_or_twin(pointer.number, &pointer.sha256)
+                    .await?
+            }
+            Err(fault) if fault.kind != FaultKind::Corrupt => return Err(fault),
+            // A publisher can list the store, and so needs no pointer.
+            lost => match files.committed().await {
+                Ok(Some(release)) => release,
+                _ => return lost.and(Err(no_dataset(self.store_url(), Some(name)))),
+            },
+        };
         Ok(files.chosen(latest, choice).await?.number)
     }
 }

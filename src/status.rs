@@ -39,6 +39,9 @@ pub struct StoreStatus {
     /// The status of each of these, after [`Self::with_streams`].
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub stream_details: Vec<DatasetStatus>,
+    /// Why each damaged dataset is not among [`Self::datasets`].
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub problems: Vec<String>,
 }
 
 /// A dataset at its latest release. Of a stream, only the name, the features, the extent and the groups are known.
@@ -143,8 +146,17 @@ impl StoreStatus {
             }
         };
         let mut found = Vec::new();
+        let mut damaged = Vec::new();
         for name in names {
-            found.extend(DatasetStatus::of(&store, &name, u64::MAX).await?);
+            match DatasetStatus::of(&store, &name, u64::MAX).await {
+                Err(fault) if fault.kind == FaultKind::Corrupt => damaged.push(fault),
+                status => found.extend(status?),
+            }
+        }
+        if found.is_empty()
+            && let Some(fault) = damaged.pop()
+        {
+            return Err(fault);
         }
         // The state of a local topic has its id after its name.
         let is_local_id =
@@ -163,6 +175,7 @@ impl StoreStatus {
             datasets: found,
             streams,
             stream_details: Vec::new(),
+            problems: damaged.iter().map(|it| it.message().to_owned()).collect(),
         })
     }
 
@@ -194,7 +207,11 @@ impl DatasetStatus {
             return Ok(None);
         };
         let latest = files.release(&pointer.sha256).await?;
-        let releases = files.history(latest, first).await?;
+        let mut releases = files.history(latest, first).await?;
+        if releases.len() > 1 {
+            let given_up = files.accepted_damage().await?.releases;
+            releases.retain(|it| it.digest == pointer.sha256 || !given_up.contains(&it.digest));
+        }
         let (mut status, summary) =
             tokio::try_join!(Self::of_releases(&files, &releases), files.summary())?;
         // A server need not offer the settings, and can answer with anything then.

@@ -49,7 +49,7 @@ impl KeptSnapshots {
         let list = snapshots.list().await?;
         let (mut obsolete, mut stray) = (list.numbers, list.folders);
         if obsolete.is_empty() {
-            let mut files = snapshots.store.list(Some(&snapshots.folder));
+            let mut files = snapshots.own_files(&snapshots.folder);
             return match files.try_next().await? {
                 None => Ok(None),
                 Some(_) => Err(Fault::new(
@@ -258,7 +258,7 @@ impl SnapshotClaim {
     }
 }
 
-/// Deletes a folder of the store with all that is in it.
+/// Deletes the files of snapshots in a folder of the store, and the folder if it has no others.
 pub(super) async fn delete_folder(
     connection: &Connection,
     snapshots: &Snapshots,
@@ -266,10 +266,27 @@ pub(super) async fn delete_folder(
 ) -> Result<(), Fault> {
     snapshots.delete_parts(folder).await?;
     if let Some(directory) = crate::connection::directory_of(connection.store_url()) {
-        // Only empty directories are left, which take little space.
-        let _ = tokio::fs::remove_dir_all(directory.join(folder.as_ref())).await;
+        let folder = directory.join(folder.as_ref());
+        // What stays takes little space.
+        let _ = tokio::task::spawn_blocking(move || remove_remains(&directory, &folder)).await;
     }
     Ok(())
+}
+
+/// Removes the staging files of snapshots below a folder, and the folders of snapshots that are then empty.
+fn remove_remains(root: &std::path::Path, folder: &std::path::Path) -> std::io::Result<()> {
+    for entry in std::fs::read_dir(folder)? {
+        let entry = entry?;
+        let path = entry.path();
+        if entry.file_type()?.is_dir()
+            && store::is_own_path(root, &path.join("index-00000.parquet"))
+        {
+            let _ = remove_remains(root, &path);
+        } else if store::is_own_path(root, &path) {
+            std::fs::remove_file(path)?;
+        }
+    }
+    std::fs::remove_dir(folder)
 }
 
 fn modified(file: &ObjectMeta) -> Timestamp {

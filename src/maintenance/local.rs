@@ -13,14 +13,14 @@ use geoclaim_common::{
     store::{
         self, Store,
         layout::{BODIES, RELEASES, folders},
-        staging_files,
+        own_staging_files,
     },
     stream::{FileTopic, ReplayFrom, StoredRecord},
 };
 use object_store::{ObjectStore as _, ObjectStoreExt as _, path::Path};
 
 use super::kept::{DAY, KeepRule, KeptSnapshots, SnapshotClaim};
-use super::releases::{KeepRequest, KeptReleases};
+use super::releases::{KeepRequest, KeptReleases, SweepContext};
 use crate::state::release::{ReleaseFiles, datasets};
 use crate::{
     Connection,
@@ -133,11 +133,12 @@ pub(crate) async fn clean_local_releases(
         return Ok(());
     }
     let files = ReleaseFiles::of(store, connection.topic_name());
-    let kept = KeptReleases::find(files, KeepRequest::Remembered).await?;
-    if !kept.has_obsolete() {
+    if !KeptReleases::has_obsolete(&files).await? {
         return Ok(());
     }
-    kept.remove_others(true).await?;
+    let context = SweepContext::new(connection, &StateProgress::default());
+    let kept = KeptReleases::find(files, KeepRequest::Remembered, &context).await?;
+    kept.remove_others(true, &context).await?;
     clean_local(connection, true).await
 }
 
@@ -147,8 +148,8 @@ fn remove_staging_files(directory: &LocalDirectory) -> io::Result<()> {
     let now = SystemClock.now();
     for folder in folders() {
         let is_old = |changed| folder == BODIES || now.since(changed) > LONGEST_WRITE;
-        let folder = PathBuf::from(directory.store()).join(folder);
-        for (file, _) in staging_files(&folder, &is_old)? {
+        let root = PathBuf::from(directory.store());
+        for (file, _) in own_staging_files(&root, folder, &is_old)? {
             fs::remove_file(file)?;
         }
     }
@@ -269,9 +270,12 @@ async fn unreferenced(
 ) -> Result<HashSet<Digest>, Fault> {
     let (mut other_topics, mut other_states) = (topics(store).await?, states(store).await?);
     for name in datasets(store).await? {
-        let kept = KeptReleases::find(ReleaseFiles::of(store, &name), KeepRequest::ALL).await?;
-        let claims = kept.claims(&StateProgress::default()).await?;
-        unused.retain(|digest| !claims.contains(digest));
+        let context = SweepContext::new(connection, &StateProgress::default());
+        let kept =
+            KeptReleases::find(ReleaseFiles::of(store, &name), KeepRequest::ALL, &context).await?;
+        for (digest, _) in kept.inventory.bodies.values() {
+            unused.remove(digest);
+        }
     }
     for name in directory.topics()? {
         // Publishers register a local topic with a prefix, and consumers without.

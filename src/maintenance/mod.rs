@@ -3,7 +3,10 @@
 
 #[cfg(feature = "kafka")]
 mod audit;
+mod dataset_check;
+mod derived;
 mod kept;
+mod leftovers;
 #[cfg(feature = "gpkg")]
 mod local;
 mod owners;
@@ -30,6 +33,7 @@ pub use {
     sweep::{OpenSweep, SweepStatus, Swept},
 };
 pub use {
+    dataset_check::{CheckedDataset, DatasetCheck},
     release_sweep::ReleaseSweep,
     releases::{SweptDataset, SweptReleases},
 };

@@ -1,17 +1,20 @@
 //! The releases of a dataset, as a sweep with Kafka reads and trims them.
 
 use std::{
-    sync::{Arc, atomic::Ordering::Relaxed},
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
     time::Duration,
 };
 
-use geoclaim_common::{Fault, retention::LogRetention};
+use geoclaim_common::{Fault, FaultKind, retention::LogRetention};
 use geoclaim_producer::sweep::{BodyReference, ReferenceLog};
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 
 use super::{
-    releases::{KeepRequest, KeptReleases},
+    releases::{KeepRequest, KeptReleases, SweepContext},
     state_log::StateCounters,
 };
 use crate::{site::DatasetSite, state::release::ReleaseFiles};
@@ -24,7 +27,9 @@ pub(super) struct ReleaseLog {
     pub(super) rule: KeepRequest,
     pub(super) site: DatasetSite,
     pub(super) deletes: bool,
-    pub(super) notices: crate::notice::NoticeList,
+    pub(super) context: SweepContext,
+    /// Whether the dataset has turned out to be damaged.
+    pub(super) is_damaged: AtomicBool,
     pub(super) runtime: Handle,
     pub(super) counters: Arc<StateCounters>,
     pub(super) plan: Mutex<Option<KeptReleases>>,
@@ -48,21 +53,22 @@ impl ReferenceLog for ReleaseLog {
         &self,
         visit: &mut dyn FnMut(BodyReference<'_>) -> Result<(), Fault>,
     ) -> Result<(), Fault> {
-        let (files, progress) = (self.files.clone(), &self.counters.progress);
-        let kept = match self.deletes {
-            true => self.runtime.block_on(KeptReleases::prepare(
-                files,
-                self.rule,
-                progress,
-                &self.notices,
-            ))?,
-            false => self
-                .runtime
-                .block_on(KeptReleases::find(files, self.rule))?,
+        let files = self.files.clone();
+        let found = if self.deletes {
+            self.runtime
+                .block_on(KeptReleases::prepare(files, self.rule, &self.context))
+        } else {
+            self.runtime
+                .block_on(KeptReleases::find(files, self.rule, &self.context))
         };
-        for (_, envelope) in self.runtime.block_on(kept.envelopes(progress))? {
+        let kept = found.inspect_err(|it| {
+            self.is_damaged
+                .store(it.kind == FaultKind::Corrupt, Relaxed)
+        })?;
+        kept.warn(&self.context);
+        for (_, envelope) in kept.inventory.bodies.values() {
             visit(BodyReference {
-                value: Some(&envelope),
+                value: Some(envelope),
                 ..BodyReference::default()
             })?;
         }
@@ -74,10 +80,38 @@ impl ReferenceLog for ReleaseLog {
         let Some(kept) = self.plan.lock().take() else {
             return Ok(());
         };
-        self.runtime.block_on(kept.remove_others(true))?;
+        if !kept.kept.is_empty() {
+            self.runtime.block_on(self.site.recognise_downloads())?;
+        }
+        let deleted = self
+            .runtime
+            .block_on(kept.remove_others(true, &self.context))?;
         self.counters
             .releases_deleted
             .fetch_add(kept.obsolete.len() as u64, Relaxed);
-        self.runtime.block_on(self.site.refresh()).map(drop)
+        if !kept.kept.is_empty() {
+            self.runtime.block_on(self.site.refresh())?;
+        }
+        self.counters
+            .release_files_deleted
+            .fetch_add(deleted.files + self.site.removed().0, Relaxed);
+        Ok(())
     }
+}
+
+/// Deletes the old releases of the sound datasets, if a damaged one has stopped the sweep of the bodies. Blocks.
+pub(super) fn trim_beside_damage(logs: &[Arc<ReleaseLog>]) -> Result<(), Fault> {
+    if !logs
+        .iter()
+        .any(|it| it.deletes && it.is_damaged.load(Relaxed))
+    {
+        return Ok(());
+    }
+    for log in logs {
+        match log.read(&mut |_| Ok(())) {
+            Err(fault) if fault.kind == FaultKind::Corrupt => {}
+            read => read.and_then(|()| log.trim())?,
+        }
+    }
+    Ok(())
 }

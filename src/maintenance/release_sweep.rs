@@ -1,21 +1,26 @@
 //! Sweep without brokers: deletes old releases, and the bodies that only they have needed.
 
-use std::collections::HashSet;
+use std::{collections::HashSet, sync::Arc};
 
 use futures_util::TryStreamExt as _;
 use geoclaim_common::{
-    Fault, FaultKind, Setting, key,
+    Digest, Fault, FaultKind, Setting, key,
     retention::{states, topics},
-    store::{self, Store, layout::BODIES},
+    store::{
+        self, Store,
+        layout::{BODIES, STATE},
+    },
 };
 use object_store::{ObjectStore as _, ObjectStoreExt as _, path::Path};
 
-use super::releases::{DatasetTurns, KeepRequest, KeptReleases, SweptReleases};
+use super::{
+    leftovers::{FileCount, remove_staged},
+    releases::{DatasetTurns, KeepRequest, KeptReleases, SweepContext, SweptReleases},
+};
 use crate::{
-    Connection, JobFuture, StateProgress,
-    notice::NoticeList,
+    Connection, JobFuture, Notice, StateProgress,
     site::DatasetSite,
-    state::release::{KeepReleases, ReleaseFiles, datasets, no_dataset},
+    state::release::{FileSizes, KeepReleases, ReleaseFiles, check_name, datasets, no_dataset},
 };
 
 /// Job that deletes the old releases of a dataset. It waits for running pushes, and they for it.
@@ -28,6 +33,7 @@ pub struct ReleaseSweep {
     rule: Option<KeepReleases>,
     deletes: bool,
     takes_all: bool,
+    reports_damage: bool,
     progress: StateProgress,
 }
 
@@ -40,6 +46,7 @@ impl Connection {
             rule: None,
             deletes: false,
             takes_all: false,
+            reports_damage: false,
             progress: StateProgress::default(),
         }
     }
@@ -64,6 +71,12 @@ impl ReleaseSweep {
     /// Sweeps all datasets of the store, and not only that of the connection.
     pub fn all_datasets(mut self) -> Self {
         self.takes_all = true;
+        self
+    }
+
+    /// Returns the damaged datasets in [`SweptReleases::problems`]. By default, they are an error after the others are swept.
+    pub fn report_damage(mut self) -> Self {
+        self.reports_damage = true;
         self
     }
 
@@ -94,84 +107,163 @@ impl ReleaseSweep {
                 .await
         };
         let swept = turns.take(None).await?.during(Box::pin(work)).await?;
+        if let Some(problem) = swept.problems.first().filter(|_| !self.reports_damage) {
+            return Err(Fault::new(FaultKind::Corrupt, problem.clone()));
+        }
         #[cfg(feature = "gpkg")]
         if self.deletes
+            && swept.problems.is_empty()
             && connection.place().is_local()
             && connection.place().has_topic(own).await?
         {
+            let before = stored_files(&store).await?;
             super::local::clean_local(connection, true).await?;
+            let after = stored_files(&store).await?;
+            let mut swept = swept;
+            for (_, bytes) in before.iter().filter(|(key, _)| !after.contains_key(key)) {
+                swept.files_deleted += 1;
+                swept.bytes_deleted += bytes;
+            }
+            return Ok(swept);
         }
         Ok(swept)
     }
 
     async fn sweep(&self, store: &Store, names: Vec<String>) -> Result<SweptReleases, Fault> {
-        let (mut swept, mut needed, mut all) =
-            (SweptReleases::default(), HashSet::new(), Vec::new());
-        let notices = NoticeList::new(self.connection.notice_handler());
+        let bodies = Arc::new(stored_files(store).await?);
+        let mut context = SweepContext::new(&self.connection, &self.progress);
+        context.bodies = Some(Arc::clone(&bodies));
+        let mut swept = SweptReleases::default();
+        let mut deleted = FileCount::default();
+        let mut needed = HashSet::new();
+        let mut of_others = Vec::new();
+        for name in names {
+            // No push can have made a folder with an invalid name, so it is someone's backup.
+            let is_own = (self.takes_all || name == self.connection.topic_name())
+                && check_name(&name).is_ok();
+            let files = ReleaseFiles::of(store, &name);
+            match Box::pin(self.sweep_dataset(files, is_own, &context, &mut deleted)).await {
+                Ok(kept) => {
+                    needed.extend(kept.inventory.bodies.values().map(|it| it.0));
+                    if is_own && !kept.kept.is_empty() {
+                        swept.datasets.push(kept.summary(name));
+                    }
+                }
+                Err(fault) if fault.kind != FaultKind::Corrupt => return Err(fault),
+                Err(fault) if is_own => swept.problems.push(fault.message().to_owned()),
+                Err(fault) => of_others.push(format!(
+                    "all bodies stay, because another dataset may need them: {}",
+                    fault.message()
+                )),
+            }
+        }
+        swept.releases_kept = swept.datasets.iter().map(|it| it.releases_kept).sum();
+        swept.releases_deleted = swept.datasets.iter().map(|it| it.releases_deleted).sum();
+        let unused = unused_bodies(&bodies, &needed);
+        if !has_topics(store).await? {
+            swept.bodies_deleted = Some(0);
+            deleted += remove_staged(self.connection.store_url(), BODIES, self.deletes).await?;
+            if swept.problems.is_empty() && of_others.is_empty() {
+                self.delete_bodies(store, &unused).await?;
+                swept.bodies_deleted = Some(unused.len() as u64);
+                deleted += FileCount::of(unused.values().copied());
+            } else if !unused.is_empty()
+                && swept.datasets.iter().any(|it| it.keep_releases.erases())
+            {
+                // An erasure that leaves old geometries has failed.
+                swept.problems.append(&mut of_others);
+            }
+        }
+        for cause in of_others {
+            context.notices.give(Notice::StoreDamage { cause });
+        }
+        swept.files_deleted = deleted.files;
+        swept.bytes_deleted = deleted.bytes;
+        Ok(swept)
+    }
+
+    /// Sweeps a dataset that `is_own`, and finds what any other one needs.
+    async fn sweep_dataset(
+        &self,
+        files: ReleaseFiles,
+        is_own: bool,
+        context: &SweepContext,
+        deleted: &mut FileCount,
+    ) -> Result<KeptReleases, Fault> {
         let request = match self.rule {
+            _ if !is_own => KeepRequest::ALL,
             None => KeepRequest::Remembered,
             Some(rule) if self.takes_all => KeepRequest::AtLeast(rule),
             Some(rule) => KeepRequest::Exactly(rule),
         };
-        // All are read first, so that a damaged dataset stops the sweep before it deletes.
-        for name in names {
-            let (files, is_own) = (
-                ReleaseFiles::of(store, &name),
-                self.takes_all || name == self.connection.topic_name(),
-            );
-            let kept = match is_own {
-                true if self.deletes => {
-                    KeptReleases::prepare(files, request, &self.progress, &notices).await?
-                }
-                true => KeptReleases::find(files, request).await?,
-                false => KeptReleases::find(files, KeepRequest::ALL).await?,
-            };
-            needed.extend(kept.claims(&self.progress).await?);
-            if is_own && !kept.kept.is_empty() {
-                swept.datasets.push(kept.summary(name));
-            }
-            // Any sweep removes what a failed first push has left.
-            all.extend((is_own || kept.kept.is_empty()).then_some(kept));
-        }
-        swept.releases_kept = swept.datasets.iter().map(|it| it.releases_kept).sum();
-        swept.releases_deleted = swept.datasets.iter().map(|it| it.releases_deleted).sum();
-        for kept in all {
-            swept.bytes_deleted += kept.remove_others(self.deletes).await?;
-            if self.deletes {
-                let site = DatasetSite::new(
-                    &self.connection,
-                    &kept.files,
-                    self.progress.spool(),
-                    &notices,
-                );
-                Box::pin(site.refresh()).await?;
-            }
-        }
-        let mut bodies: Vec<_> = store.list(Some(&Path::from(BODIES))).try_collect().await?;
-        bodies.retain(|body| {
-            key::parse(body.location.as_ref()).is_some_and(|(digest, _)| !needed.contains(&digest))
-        });
-        // A publisher lists its topic before it stores a body.
-        let has_topics = async || {
-            Ok::<_, Fault>(!(topics(store).await?.is_empty() && states(store).await?.is_empty()))
+        let kept = if is_own && self.deletes {
+            KeptReleases::prepare(files, request, context).await?
+        } else {
+            KeptReleases::find(files, request, context).await?
         };
-        if has_topics().await? {
-            return Ok(swept);
+        kept.warn(context);
+        let site = DatasetSite::new(
+            &self.connection,
+            &kept.files,
+            self.progress.spool(),
+            &context.notices,
+        );
+        let refreshes = is_own && self.deletes && !kept.kept.is_empty();
+        if refreshes {
+            Box::pin(site.recognise_downloads()).await?;
+        }
+        // Any sweep removes what a failed first push has left.
+        if is_own || kept.kept.is_empty() {
+            *deleted += kept.remove_others(self.deletes, context).await?;
+        }
+        if refreshes {
+            Box::pin(site.refresh()).await?;
+            let (files, bytes) = site.removed();
+            *deleted += FileCount { files, bytes };
+        }
+        Ok(kept)
+    }
+
+    async fn delete_bodies(&self, store: &Store, unused: &FileSizes) -> Result<(), Fault> {
+        if !self.deletes {
+            return Ok(());
         }
         let deleter = self.connection.open_store(store::open_without_retries)?;
-        for (at, body) in bodies.iter().enumerate().filter(|_| self.deletes) {
-            if at % 100 == 99 && has_topics().await? {
+        for (at, key) in unused.keys().enumerate() {
+            if at % 100 == 99 && has_topics(store).await? {
                 return Err(Fault::new(
                     FaultKind::Fenced,
                     "cannot continue the sweep: a topic has begun to use the store; sweep with its brokers",
                 ));
             }
-            store::found(deleter.delete(&body.location).await)?;
+            store::found(deleter.delete(key).await)?;
         }
-        swept.bodies_deleted = Some(bodies.len() as u64);
-        swept.bytes_deleted += bodies.iter().map(|body| body.size).sum::<u64>();
-        Ok(swept)
+        Ok(())
     }
+}
+
+/// A publisher lists its topic before it stores a body.
+async fn has_topics(store: &Store) -> Result<bool, Fault> {
+    Ok(!(topics(store).await?.is_empty() && states(store).await?.is_empty()))
+}
+
+/// Lists the bodies and the snapshots.
+async fn stored_files(store: &Store) -> Result<FileSizes, Fault> {
+    let mut all = FileSizes::new();
+    for folder in [BODIES, STATE] {
+        let mut files = store.list(Some(&Path::from(folder)));
+        while let Some(file) = files.try_next().await? {
+            all.insert(file.location, file.size);
+        }
+    }
+    Ok(all)
+}
+
+fn unused_bodies(stored: &FileSizes, needed: &HashSet<Digest>) -> FileSizes {
+    let is_unused =
+        |path: &Path| key::parse(path.as_ref()).is_some_and(|it| !needed.contains(&it.0));
+    let unused = stored.iter().filter(|it| is_unused(it.0));
+    unused.map(|(key, bytes)| (key.clone(), *bytes)).collect()
 }
 
 impl IntoFuture for ReleaseSweep {

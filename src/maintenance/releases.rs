@@ -1,19 +1,25 @@
 //! The releases of a dataset that stay, and the removal of all others.
 
-use std::collections::{BTreeSet, HashSet};
+use std::{collections::BTreeSet, sync::Arc};
 
 use geoclaim_common::{
-    Clock as _, Digest, Envelope, Fault, Timestamp, clock::SystemClock, envelope::Content,
-    store::Store,
+    Clock as _, Fault, FaultKind, Timestamp,
+    clock::SystemClock,
+    platform::shell_word,
+    store::{Store, without_token},
 };
 use serde::Serialize;
 
+use super::leftovers::{FileCount, remove_staged};
 use crate::{
-    Connection, StateProgress,
+    Connection, Notice, StateProgress,
     notice::NoticeList,
     state::{
         Worker,
-        release::{KeepReleases, Release, ReleaseFiles},
+        release::{
+            DamagedFile, DatasetSettings, FileSizes, Inventory, KeepReleases, Lineage,
+            ManifestMend, Release, ReleaseFiles, Scrutiny,
+        },
     },
     turn::Turn,
 };
@@ -34,11 +40,23 @@ impl KeepRequest {
     pub(super) const ALL: Self = Self::Exactly(KeepReleases::Forever);
 
     /// Returns the rule for a dataset with these releases.
-    async fn rule(self, files: &ReleaseFiles, releases: &[Release]) -> Result<KeepReleases, Fault> {
+    async fn rule(
+        self,
+        files: &ReleaseFiles,
+        releases: &[Release],
+        notices: &NoticeList,
+    ) -> Result<KeepReleases, Fault> {
         let given = match self {
             Self::Exactly(rule) => return Ok(rule),
             Self::AtLeast(rule) if rule.erases() => return Ok(rule),
+            _ if releases.is_empty() => return Ok(KeepReleases::Forever),
             Self::AtLeast(rule) => Some(rule),
+            Self::Remembered if files.doubts_retention().await? => {
+                notices.give(Notice::RetentionUnknown {
+                    dataset: name_of(files),
+                });
+                return Ok(KeepReleases::Forever);
+            }
             Self::Remembered => None,
         };
         let rules = given
@@ -48,6 +66,10 @@ impl KeepRequest {
             .max_by_key(|it| (count_kept(*it, releases), !it.erases()))
             .unwrap_or_default())
     }
+}
+
+fn name_of(files: &ReleaseFiles) -> String {
+    files.0.folder.filename().unwrap_or_default().to_owned()
 }
 
 /// Returns how many of some releases a rule keeps. The newest comes first.
@@ -75,10 +97,15 @@ pub struct SweptReleases {
     /// Number of bodies that nothing refers to. `None` if the store has topics, whose records only a
     /// sweep with their brokers, or the cleaning of their directory, can read.
     pub bodies_deleted: Option<u64>,
+    /// Number of all files: those of the old releases, bodies, pages, downloads, and what killed pushes have left.
+    pub files_deleted: u64,
     /// Size of all of these, in bytes.
     pub bytes_deleted: u64,
     /// The datasets whose releases were looked at.
     pub datasets: Vec<SweptDataset>,
+    /// Why each damaged dataset was left alone, after [`ReleaseSweep::report_damage`](crate::ReleaseSweep::report_damage).
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub problems: Vec<String>,
 }
 
 /// What a sweep does to one dataset.
@@ -97,32 +124,128 @@ pub struct SweptDataset {
     pub keep_releases: KeepReleases,
 }
 
-/// The releases of one dataset, the newest first.
+/// What the sweeps of all datasets of a store share.
+#[derive(Clone, Debug)]
+pub(super) struct SweepContext {
+    url: String,
+    progress: StateProgress,
+    pub(super) notices: NoticeList,
+    /// The listing of the bodies, if the sweep has one.
+    pub(super) bodies: Option<Arc<FileSizes>>,
+}
+
+impl SweepContext {
+    pub(super) fn new(connection: &Connection, progress: &StateProgress) -> Self {
+        Self {
+            url: connection.store_url().to_owned(),
+            progress: progress.clone(),
+            notices: NoticeList::new(connection.notice_handler()),
+            bodies: None,
+        }
+    }
+
+    /// Returns the error for a dataset whose kept releases have damaged files.
+    fn damage(&self, files: &ReleaseFiles, first: &DamagedFile) -> Fault {
+        let store = without_token(&self.url).trim_end_matches('/');
+        let address = shell_word(&format!("{store}/{}/", files.0.folder));
+        let detail = format!(
+            "cannot sweep the dataset {}: {first}; `geoclaim verify {address} --no-copy` names all damage and its repair",
+            name_of(files)
+        );
+        Fault::new(FaultKind::Corrupt, detail)
+    }
+}
+
+/// The releases of one dataset, the newest first. Each sweep and cleaning needs one to delete anything, and gets none
+/// if a kept release is damaged: the older ones may be the way back, and its lost files may name others.
 #[derive(Clone, Debug)]
 pub(super) struct KeptReleases {
     pub(super) files: ReleaseFiles,
     rule: KeepReleases,
     pub(super) kept: Vec<Release>,
     pub(super) obsolete: Vec<Release>,
+    /// What the kept releases need.
+    pub(super) inventory: Inventory,
+    unused: FileSizes,
+    mends: Vec<ManifestMend>,
     /// Number of the release that the sweep has made.
     new_release: Option<u64>,
 }
 
 impl KeptReleases {
-    pub(super) async fn find(files: ReleaseFiles, request: KeepRequest) -> Result<Self, Fault> {
-        let mut kept = match files.committed().await? {
-            Some(latest) => files.whole_history(latest).await?,
-            None => Vec::new(),
+    pub(super) async fn find(
+        files: ReleaseFiles,
+        request: KeepRequest,
+        context: &SweepContext,
+    ) -> Result<Self, Fault> {
+        let latest = files.committed().await?;
+        let sizes = files.sizes().await?;
+        let Lineage {
+            releases: mut kept,
+            mut lost,
+            mut mends,
+        } = match latest {
+            Some(latest) => files.lineage(&latest, Some(&sizes), false).await?,
+            None => Lineage::default(),
         };
-        let rule = request.rule(&files, &kept).await?;
+        let rule = request.rule(&files, &kept, &context.notices).await?;
         let obsolete = kept.split_off(count_kept(rule, &kept));
+        if let Some(oldest) = kept
+            .last()
+            .filter(|_| !obsolete.is_empty() || rule.erases())
+        {
+            lost.retain(|it| it.releases.last() > Some(&oldest.number));
+            mends.retain(|it| it.number >= oldest.number);
+        }
+        let scrutiny = Scrutiny::Lengths {
+            files: sizes,
+            bodies: context.bodies.clone(),
+        };
+        let own = files.clone();
+        let releases = kept.clone();
+        let inventory = Worker::run(&context.progress, move |worker| {
+            own.inventory(&releases, &scrutiny, worker)
+        })
+        .await?;
+        lost.extend(inventory.damaged.values().cloned());
+        if !lost.is_empty() {
+            let accepted = files.accepted_damage().await?;
+            if let Some(first) = lost.iter().find(|it| !accepted.covers(it)) {
+                return Err(context.damage(&files, first));
+            }
+        }
+        let unused = files.unused(&inventory.keys, &obsolete).await?;
         Ok(Self {
             files,
             rule,
             kept,
             obsolete,
+            inventory,
+            unused,
+            mends,
             new_release: None,
         })
+    }
+
+    /// Returns whether the retention of a dataset lets a release go. Reads only manifests.
+    #[cfg(feature = "gpkg")]
+    pub(super) async fn has_obsolete(files: &ReleaseFiles) -> Result<bool, Fault> {
+        let Some(latest) = files.committed().await? else {
+            return Ok(false);
+        };
+        let releases = files.whole_history(latest).await?;
+        let rule = files.settings().await?.keep_releases.unwrap_or_default();
+        Ok(count_kept(rule, &releases) < releases.len() && !files.doubts_retention().await?)
+    }
+
+    /// Warns of a retention that may be a slip.
+    pub(super) fn warn(&self, context: &SweepContext) {
+        if let Some(time) = self.rule.if_brief() {
+            context.notices.give(Notice::BriefRetention {
+                dataset: name_of(&self.files),
+                time,
+            });
+        }
     }
 
     /// Returns the latest release if the sweep must make one more.
@@ -150,13 +273,27 @@ impl KeptReleases {
     pub(super) async fn prepare(
         files: ReleaseFiles,
         request: KeepRequest,
-        progress: &StateProgress,
-        notices: &NoticeList,
+        context: &SweepContext,
     ) -> Result<Self, Fault> {
         if files.committed().await?.is_some() {
             files.recovered().await?;
         }
-        let found = Self::find(files.clone(), request).await?;
+        let found = Self::find(files.clone(), request, context).await?;
+        for mend in &found.mends {
+            files.mend(mend).await?;
+            let cause = format!(
+                "{}, so it was restored from its second copy",
+                DamagedFile::new(&mend.key, mend.flaw)
+            );
+            context.notices.give(Notice::StoreDamage { cause });
+        }
+        // The next push mends the settings if a sweep may only delete.
+        if !found.kept.is_empty()
+            && let Err(fault) = files.change_settings(DatasetSettings::default()).await
+            && fault.kind != FaultKind::Configuration
+        {
+            return Err(fault);
+        }
         let Some(latest) = found.to_compact().cloned() else {
             return Ok(found);
         };
@@ -167,72 +304,38 @@ impl KeptReleases {
             .is_format_1
             .then(|| crate::Notice::upgraded(name, number));
         let own = files.clone();
-        let next = Worker::run(progress, move |worker| own.compacted(&latest, worker)).await?;
+        let next = Worker::run(&context.progress, move |worker| {
+            own.compacted(&latest, worker)
+        })
+        .await?;
         files
             .commit(Release {
                 written_ms: SystemClock.now().as_millis(),
                 ..next
             })
             .await?;
-        upgrade.into_iter().for_each(|it| notices.give(it));
+        upgrade.into_iter().for_each(|it| context.notices.give(it));
         Ok(Self {
             new_release: Some(number),
-            ..Self::find(files, KeepRequest::Exactly(found.rule)).await?
+            ..Self::find(files, KeepRequest::Exactly(found.rule), context).await?
         })
     }
 
-    #[cfg(feature = "gpkg")]
-    pub(super) fn has_obsolete(&self) -> bool {
-        !self.obsolete.is_empty()
-    }
-
-    /// Deletes the obsolete releases, and what killed or refused pushes have left. Returns their size in
-    /// bytes. The caller has the turn of the dataset.
-    pub(super) async fn remove_others(&self, deletes: bool) -> Result<u64, Fault> {
-        let (keys, _) = self.files.keys_of(&self.kept).await?;
-        let bytes = self
-            .files
-            .remove_others(&keys, &self.obsolete, deletes)
-            .await?;
-        if deletes && self.kept.is_empty() {
-            self.files.remove_reservation().await?;
-        }
-        Ok(bytes)
-    }
-
-    /// Returns the envelopes with a claim check that the kept releases have, one for each body.
-    pub(super) async fn envelopes(
+    /// Deletes the obsolete releases, and what killed or refused pushes have left. The caller has had the turn of
+    /// the dataset since it has found them.
+    pub(super) async fn remove_others(
         &self,
-        progress: &StateProgress,
-    ) -> Result<Vec<(Digest, bytes::Bytes)>, Fault> {
-        let (_, parts) = self.files.keys_of(&self.kept).await?;
-        let (files, kept) = (self.files.clone(), self.kept.clone());
-        Worker::run(progress, move |worker| {
-            worker.begin("features of releases read");
-            let (mut known, mut found) = (HashSet::new(), Vec::new());
-            for (table, mut parts) in kept.iter().flat_map(|it| &it.tables).zip(parts) {
-                parts.retain(|part| part.has_claims);
-                files.each_claim(table, parts, worker, |envelope| {
-                    if let Content::Claim(claim) = Envelope::decode(envelope)?.content
-                        && known.insert(claim.digest)
-                    {
-                        found.push((claim.digest, bytes::Bytes::copy_from_slice(envelope)));
-                    }
-                    Ok(())
-                })?;
-            }
-            Ok(found)
-        })
-        .await
-    }
-
-    pub(super) async fn claims(&self, progress: &StateProgress) -> Result<HashSet<Digest>, Fault> {
-        Ok(self
-            .envelopes(progress)
-            .await?
-            .into_iter()
-            .map(|(digest, _)| digest)
-            .collect())
+        deletes: bool,
+        context: &SweepContext,
+    ) -> Result<FileCount, Fault> {
+        let mut count = remove_staged(&context.url, self.files.0.folder.as_ref(), deletes).await?;
+        count += FileCount::of(self.unused.values().copied());
+        if deletes {
+            self.files
+                .remove(self.unused.clone(), &self.obsolete)
+                .await?;
+        }
+        Ok(count)
     }
 }
 

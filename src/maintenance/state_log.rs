@@ -32,6 +32,7 @@ pub(super) struct StateCounters {
     pub(super) snapshots_deleted: AtomicU64,
     pub(super) records_deleted: AtomicU64,
     pub(super) releases_deleted: AtomicU64,
+    pub(super) release_files_deleted: AtomicU64,
 }
 
 /// The kept snapshots of a topic, and its records.

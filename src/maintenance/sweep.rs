@@ -21,8 +21,8 @@ use tokio::runtime::Handle;
 use super::{
     Referrers,
     kept::{KeepRule, KeptSnapshots},
-    release_log::ReleaseLog,
-    releases::{DatasetTurns, KeepRequest},
+    release_log::{ReleaseLog, trim_beside_damage},
+    releases::{DatasetTurns, KeepRequest, SweepContext},
     state_log::{StateCounters, StateLog},
 };
 use crate::state::release::{KeepReleases, ReleaseFiles, datasets};
@@ -49,6 +49,8 @@ pub struct Swept {
     pub records_deleted: u64,
     /// Number of old releases that were deleted.
     pub releases_deleted: u64,
+    /// Number of files that were deleted from the folders of datasets.
+    pub release_files_deleted: u64,
 }
 
 /// Progress of a sweep, which other tasks can read.
@@ -67,6 +69,7 @@ impl SweepStatus {
             snapshots_written: self.states.snapshots_written.load(Relaxed),
             snapshots_deleted: self.states.snapshots_deleted.load(Relaxed),
             releases_deleted: self.states.releases_deleted.load(Relaxed),
+            release_files_deleted: self.states.release_files_deleted.load(Relaxed),
             records_deleted: self.states.records_deleted.load(Relaxed),
         }
     }
@@ -238,6 +241,8 @@ impl OpenSweep {
         datasets: &BTreeSet<String>,
         shutdown: impl Future<Output = ()>,
     ) -> Result<SweepReport, Fault> {
+        let context = SweepContext::new(&self.connection, &self.status.states.progress);
+        let mut logs = Vec::new();
         for name in datasets {
             let is_own = self.releases.0.contains(name);
             let rule = if is_own {
@@ -246,21 +251,31 @@ impl OpenSweep {
                 KeepRequest::ALL
             };
             let files = ReleaseFiles::of(&self.sweep.store, name);
-            let notices = crate::notice::NoticeList::new(self.connection.notice_handler());
-            let site = DatasetSite::new(&self.connection, &files, &self.sweep.spool(), &notices);
-            self.sweep.logs.push(Arc::new(ReleaseLog {
+            let site = DatasetSite::new(
+                &self.connection,
+                &files,
+                &self.sweep.spool(),
+                &context.notices,
+            );
+            logs.push(Arc::new(ReleaseLog {
                 name: format!("releases/{name}"),
                 files,
                 rule,
                 site,
                 deletes: self.sweep.settings.delete,
-                notices,
+                context: context.clone(),
+                is_damaged: Default::default(),
                 runtime: Handle::current(),
                 counters: Arc::clone(&self.status.states),
                 plan: Default::default(),
             }));
         }
-        self.sweep.run(shutdown).await
+        for log in &logs {
+            self.sweep.logs.push(log.clone());
+        }
+        let report = self.sweep.run(shutdown).await;
+        crate::topics::blocking(move || trim_beside_damage(&logs)).await?;
+        report
     }
 
     async fn write_snapshots(&self) -> Result<(), Fault> {

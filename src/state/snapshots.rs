@@ -28,7 +28,7 @@ use crate::topics::blocking;
 pub(super) const MANIFEST_BYTES: u64 = 64 << 20;
 
 /// Maximum size of a part, in bytes.
-const PART_BYTES: u64 = 600 << 20;
+pub(super) const PART_BYTES: u64 = 600 << 20;
 
 /// Number of attempts to create a manifest while the store reports a conflict.
 const CONFLICTS: u32 = 6;
@@ -88,10 +88,11 @@ impl Snapshots {
         let found = self.store.list_with_delimiter(Some(&self.folder)).await?;
         let number = |path: &Path, end| path.filename()?.split_once(end)?.0.parse::<u64>().ok();
         let files = found.objects.iter().map(|file| &file.location);
-        let manifests = files.filter(|path| path.extension() == Some("json"));
+        let manifests = files.filter(|path| store::is_own_key(path.as_ref()));
         let mut numbers: Vec<u64> = manifests.filter_map(|path| number(path, '.')).collect();
         numbers.sort_unstable();
-        let folders = found.common_prefixes.into_iter();
+        let is_for_parts = |path: &Path| store::is_own_key(&format!("{path}/index-00000.parquet"));
+        let folders = found.common_prefixes.into_iter().filter(is_for_parts);
         let folders = folders.filter_map(|path| Some((number(&path, '-')?, path)));
         Ok(SnapshotList {
             numbers,
@@ -186,9 +187,20 @@ impl Snapshots {
         written.map(drop).map_err(Fault::from)
     }
 
-    /// Deletes a folder of parts.
+    /// Lists a folder, without the files of others.
+    pub(crate) fn own_files(
+        &self,
+        folder: &Path,
+    ) -> stream::BoxStream<'static, object_store::Result<object_store::ObjectMeta>> {
+        let files = self.store.list(Some(folder));
+        files
+            .try_filter(|it| std::future::ready(store::is_own_key(it.location.as_ref())))
+            .boxed()
+    }
+
+    /// Deletes the files of snapshots in a folder.
     pub(crate) async fn delete_parts(&self, folder: &Path) -> Result<(), Fault> {
-        let files = self.store.list(Some(folder)).map_err(Fault::from);
+        let files = self.own_files(folder).map_err(Fault::from);
         let delete = async |file: object_store::ObjectMeta| {
             store::found(self.store.delete(&file.location).await).map(drop)
         };

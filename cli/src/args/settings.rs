@@ -17,7 +17,7 @@ pub(crate) struct DatasetSettingArgs {
     /// Offer the last two releases as plain files: parquet for a GeoParquet file of each table, gpkg for one GeoPackage, or none
     #[arg(long, value_name = "FORMAT", alias = "downloads")]
     download: Option<DownloadFormat>,
-    /// Releases that a sweep keeps: forever, their number, or a time such as 365d, which keeps at least two [default: 30d]
+    /// Releases that a sweep keeps: forever, their number, or a time such as 90d, 6mo or 2y, which keeps at least two [default: 30d]
     #[arg(long, value_name = "N|TIME|forever")]
     keep_releases: Option<KeepReleases>,
 }

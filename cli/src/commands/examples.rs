@@ -46,6 +46,7 @@ pub(super) const CONSUME: &str = "Examples:
 
 pub(super) const VERIFY: &str = "Examples:
   geoclaim verify --sink pulled.gpkg
+  geoclaim verify store/releases/trees/
   geoclaim verify --local data --aoi=5,45,11,48 --sink alps.gpkg
   geoclaim verify https://example.org/releases/trees/ pulled.gpkg
   geoclaim verify --aoi areas.geojson --sink postgres://me@db/gis --repair";

@@ -68,7 +68,7 @@ pub(crate) enum Command {
     /// Apply the events of your areas of interest to a GeoPackage, a database or another sink
     #[command(after_help = examples::CONSUME)]
     Consume(consume::ConsumeArgs),
-    /// Check that a regional copy is complete and current, and with --repair, make it so
+    /// Check that a regional copy is complete and current, or that a dataset is sound, and with --repair, make it so
     #[command(after_help = examples::VERIFY, mut_args(consume::verify::without_effect), mut_args(address::described))]
     #[command(override_usage = "geoclaim verify [OPTIONS] [ADDRESS] [COPY]")]
     Verify(consume::verify::VerifyArgs),

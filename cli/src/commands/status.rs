@@ -69,10 +69,13 @@ pub(crate) async fn run(args: StatusArgs) -> Result<ExitCode, Failure> {
             .and_then(|_| args.connection.connect().ok());
         let store = StoreStatus::of(&args.connection.store()?).await?;
         let store = store.with_streams(local).await?;
-        match is_json {
-            true => output::json(&store)?,
-            false => print_store(&store),
+        let failure = Failure::of_damage(&store.problems);
+        if is_json {
+            output::failures::json_with(&store, failure.as_ref())?;
+        } else {
+            print_store(&store);
         }
+        failure.map_or(Ok(()), Err)?;
     }
     Ok(ExitCode::SUCCESS)
 }
@@ -172,7 +175,7 @@ fn print_dataset(dataset: &DatasetStatus) {
         }
         print_offer(dataset.page.as_deref(), &dataset.downloads);
         if let Some(rule) = dataset.keep_releases {
-            output::line(&format!("keeps releases: {rule}"));
+            output::line(&format!("keeps releases: {}", rule.in_words()));
         }
         output::line("releases:");
     }

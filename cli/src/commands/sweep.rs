@@ -36,7 +36,7 @@ pub(crate) struct SweepArgs {
     /// only if the broker keeps the records forever
     #[arg(long, value_name = "TIME", value_parser = time::duration, default_value = "7d")]
     keep_events: Duration,
-    /// Releases of a dataset that stay in this sweep: forever, their number, or a time, which keeps at least two. Without a name, each
+    /// Releases of a dataset that stay in this sweep: forever, their number, or a time such as 90d, 6mo or 2y, which keeps at least two. Without a name, each
     /// dataset also keeps what it remembers, except with 1. With 1, no release, download or page has an older value; the records and
     /// snapshots of a topic keep theirs until they are deleted [default: what push --keep-releases has set, or else 30d]
     #[arg(long, value_name = "N|TIME|forever")]
@@ -152,6 +152,7 @@ async fn sweep_releases(args: &SweepArgs, store: String) -> Result<ExitCode, Fai
     };
     let job = connection
         .sweep_releases()
+        .report_damage()
         .given(args.keep_releases, ReleaseSweep::keep)
         .when(args.delete, ReleaseSweep::delete)
         .when(topic.is_none(), ReleaseSweep::all_datasets);
@@ -159,8 +160,10 @@ async fn sweep_releases(args: &SweepArgs, store: String) -> Result<ExitCode, Fai
         swept = ProgressLine::of_state(job.progress(), job) => swept?,
         () = signals::shutdown() => return Err(Failure::interrupted("cannot finish the sweep: interrupted; run it again to continue")),
     };
+    let failure = Failure::of_damage(&swept.problems);
     if args.report.is_json() {
-        return output::json(&swept).map(|()| ExitCode::SUCCESS);
+        output::failures::json_with(&swept, failure.as_ref())?;
+        return failure.map_or(Ok(ExitCode::SUCCESS), Err);
     }
     for dataset in swept.datasets.iter().filter(|it| it.releases_deleted > 0) {
         let old = output::counted(dataset.releases_deleted, "old release", "old releases");
@@ -181,8 +184,9 @@ async fn sweep_releases(args: &SweepArgs, store: String) -> Result<ExitCode, Fai
         .bodies_deleted
         .map(|it| format!(" and {}", output::counted(it, "body", "bodies")));
     let what = format!(
-        "{releases}{} ({})",
+        "{releases}{} ({} in all, {})",
         bodies.unwrap_or_default(),
+        output::counted(swept.files_deleted, "file", "files"),
         output::bytes(swept.bytes_deleted)
     );
     output::line(&match args.delete {
@@ -194,7 +198,7 @@ async fn sweep_releases(args: &SweepArgs, store: String) -> Result<ExitCode, Fai
             "bodies stay, because topics use this store; sweep them with --brokers or --local",
         );
     }
-    Ok(ExitCode::SUCCESS)
+    failure.map_or(Ok(ExitCode::SUCCESS), Err)
 }
 
 /// Says where the rule of the command line is not the one that counts, now or in later sweeps.
@@ -203,7 +207,7 @@ fn note_other_rules(given: KeepReleases, swept: &SweptReleases) {
         output::note(&format!(
             "{} keeps releases by its own rule, {}; to overrule that, name it with --dataset",
             output::one_line(&dataset.topic),
-            dataset.keep_releases
+            dataset.keep_releases.in_words()
         ));
     }
     if given != KeepReleases::Count(1) {
@@ -264,7 +268,7 @@ async fn sweep_with_kafka(args: SweepArgs) -> Result<ExitCode, Failure> {
         }
     }
     if let Some(refused) = &report.refused {
-        let trimmed = swept.snapshots_deleted + swept.records_deleted + swept.releases_deleted;
+        let trimmed = swept.snapshots_deleted + swept.records_deleted + swept.release_files_deleted;
         let deleted = match (report.deleted, trimmed) {
             (0, 0) => "nothing was deleted".to_owned(),
             (0, _) => "no body was deleted".to_owned(),
@@ -281,6 +285,7 @@ fn print_states(swept: &Swept) {
         ("snapshots written", swept.snapshots_written),
         ("replaced snapshots deleted", swept.snapshots_deleted),
         ("old releases deleted", swept.releases_deleted),
+        ("files of datasets deleted", swept.release_files_deleted),
         ("old records deleted", swept.records_deleted),
     ];
     for (what, count) in counts.iter().filter(|(_, count)| *count > 0) {

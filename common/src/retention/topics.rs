@@ -17,7 +17,7 @@ use object_store::{Error, ObjectStore as _, ObjectStoreExt as _, path::Path};
 use crate::{
     Fault, FaultKind,
     store::{
-        Store, exists, fault_of,
+        Store, exists, fault_of, is_own_key,
         layout::{STATE, TOPICS},
     },
 };
@@ -158,7 +158,7 @@ fn with_colon(entry: &str) -> String {
     local.map_or_else(|| entry.to_owned(), |it| format!("file:{it}"))
 }
 
-/// Returns the names of the folders in `state/` that have an object: one for each topic with a state.
+/// Returns the names of the folders in `state/` that have a file of a snapshot: one for each topic with a state.
 ///
 /// # Errors
 /// Returns the errors of the store.
@@ -167,7 +167,10 @@ pub async fn states(store: &Store) -> Result<BTreeSet<String>, Fault> {
     let mut names = BTreeSet::new();
     for folder in folders.common_prefixes {
         // A directory remains after its last file is deleted.
-        if store.list(Some(&folder)).try_next().await?.is_some() {
+        let keys = store
+            .list(Some(&folder))
+            .map_ok(|it| is_own_key(it.location.as_ref()));
+        if keys.try_any(std::future::ready).await? {
             names.extend(folder.filename().map(str::to_owned));
         }
     }

@@ -36,6 +36,7 @@ mod local;
 mod location;
 #[cfg(feature = "cloud")]
 mod netrc;
+mod own_keys;
 pub(crate) mod pace;
 #[cfg(feature = "aws")]
 mod profile;
@@ -86,6 +87,7 @@ pub use staging::staging_files;
 pub use update::update;
 #[doc(hidden)]
 pub use {
+    own_keys::{is_own_key, is_own_path, own_staging_files},
     read::read_whole,
     source::{has_token, lasting_url, open_source, without_token},
     traffic::Traffic,

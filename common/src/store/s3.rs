@@ -192,8 +192,7 @@ impl S3 {
             // The bucket can have uploads of other programs, too.
             let is_ours = |upload: &ListedUpload| {
                 let key = upload.key.strip_prefix(&under);
-                let folder = key.and_then(|key| key.split('/').next());
-                folder.is_some_and(|folder| layout::folders().any(|ours| ours == folder))
+                key.is_some_and(super::own_keys::is_own_key)
             };
             uploads.extend(page.uploads.into_iter().filter(is_ours).map(|upload| {
                 Upload {

@@ -18,12 +18,12 @@ use geoclaim_common::{
     Body, ClaimCheck, Clock as _, Fault, FaultKind, Spool,
     clock::SystemClock,
     fetch::{BodyDestination, fetch},
-    store::Store,
+    store::{Store, is_own_path},
     telemetry,
 };
 use object_store::{ObjectStoreExt as _, local::LocalFileSystem};
 
-/// Folder in the directory of the user. Only the cache writes there, so it can delete every file.
+/// Folder in the directory of the user. It has the layout of a store.
 const FOLDER: &str = "geoclaim-bodies";
 
 /// Part of the maximum size to which the cache shrinks when it is full.
@@ -173,14 +173,15 @@ fn plain(claim: ClaimCheck) -> ClaimCheck {
 
 /// Deletes the oldest files if all files together are larger than `max_bytes`. Files of an
 /// interrupted write also count.
-fn shrink(folder: &Path, max_bytes: u64) -> io::Result<()> {
+fn shrink(root: &Path, max_bytes: u64) -> io::Result<()> {
     let mut files = Vec::new();
-    let mut folders = vec![folder.to_owned()];
+    let mut folders = vec![root.to_owned()];
     while let Some(folder) = folders.pop() {
         for entry in fs::read_dir(folder)? {
             let entry = entry?;
             match entry.metadata() {
                 Ok(file) if file.is_dir() => folders.push(entry.path()),
+                Ok(_) if !is_own_path(root, &entry.path()) => {}
                 Ok(file) => files.push((file.modified()?, file.len(), entry.path())),
                 // Another process has deleted it.
                 Err(_) => {}
@@ -215,7 +216,7 @@ mod tests {
     #[tokio::test]
     async fn a_full_cache_deletes_the_bodies_that_were_not_used_for_the_longest_time() {
         let folder = tempfile::tempdir().unwrap();
-        let other = folder.path().join("new/other.txt");
+        let other = folder.path().join("new/geoclaim-bodies/other.txt");
         let cache = BodyCache::open(&folder.path().join("new"), 350).unwrap();
         std::fs::write(&other, [0; 1000]).unwrap();
         for number in 0..3 {

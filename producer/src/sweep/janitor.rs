@@ -14,9 +14,9 @@ use geoclaim_common::{
     Clock as _, Fault, FaultKind, Timestamp,
     clock::SystemClock,
     store::{
-        Bucket, Store, StoreClock, Upload, fault_of,
+        Bucket, Store, StoreClock, Upload, fault_of, is_own_key,
         layout::{CLOCKS, LEASES, SELF_TESTS, folders},
-        staging_files,
+        own_staging_files,
     },
 };
 use object_store::{Error, ObjectMeta, ObjectStore as _, ObjectStoreExt as _, path::Path};
@@ -101,9 +101,9 @@ impl Janitor {
         let mut found = Vec::new();
         // The directory can have files of other programs, too.
         let directory = self.bucket.directory().into_iter();
-        for folder in directory.flat_map(|directory| folders().map(|folder| directory.join(folder)))
-        {
-            let files = staging_files(&folder, &is_old).map_err(|error| {
+        for (root, folder) in directory.flat_map(|root| folders().map(move |it| (root, it))) {
+            let files = own_staging_files(root, folder, &is_old).map_err(|error| {
+                let folder = root.join(folder);
                 let folder = folder.display();
                 Fault::configuration(format!("cannot read {folder}: {error}; make it readable"))
             })?;
@@ -143,6 +143,7 @@ impl Janitor {
     async fn objects(&self, folder: &str) -> Result<Vec<ObjectMeta>, Fault> {
         self.store
             .list(Some(&Path::from(folder)))
+            .try_filter(|it| std::future::ready(is_own_key(it.location.as_ref())))
             .try_collect()
             .await
             .map_err(Fault::from)

@@ -56,10 +56,7 @@ impl ReleaseFiles {
 
     async fn latest_at(&self, mut release: Release, time: Timestamp) -> Result<Release, Fault> {
         while release.written_ms > time.as_millis() {
-            let earlier = match &release.parent {
-                Some(parent) => self.release_if_kept(parent).await?,
-                None => None,
-            };
+            let earlier = self.parent_of(&release).await?;
             release = earlier.ok_or_else(|| none_so_old(&release, time))?;
         }
         Ok(release)

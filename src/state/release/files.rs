@@ -3,13 +3,12 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use futures_util::TryStreamExt as _;
 use geoclaim_common::{
     Digest, Fault, FaultKind, Setting,
     description::TableDescription,
     store::{self, Store, layout::RELEASES},
 };
-use object_store::{ObjectStore as _, ObjectStoreExt as _, path::Path};
+use object_store::{ObjectStore as _, path::Path};
 use serde::{Deserialize, Serialize};
 
 use super::{
@@ -24,8 +23,8 @@ use super::{
 /// Maximum size of the pointer and of other notes, in bytes.
 pub(super) const NOTE_BYTES: u64 = 1 << 20;
 
-/// Name of the empty file that a first push writes before all others.
-const RESERVATION: &str = "dataset";
+/// Name of the file that a first push writes before all others. It is empty until it gets a copy of the settings.
+pub(super) const RESERVATION: &str = "dataset";
 
 /// Name of the folder with the plain files of whole releases.
 pub(crate) const DOWNLOADS: &str = "downloads";
@@ -90,17 +89,20 @@ pub(crate) fn no_dataset(url: &str, name: Option<&str>) -> Fault {
     }
 }
 
-/// Returns the names of the datasets of a store, also of those without a release yet.
+/// Returns the names of the datasets of a store, also of those without a release yet. Other folders are not ours.
 pub(crate) async fn datasets(store: &Store) -> Result<BTreeSet<String>, Fault> {
     let listed = store
         .list_with_delimiter(Some(&Path::from(RELEASES)))
         .await?;
     let mut names = BTreeSet::new();
     for folder in listed.common_prefixes {
-        // A directory remains after its last file is deleted.
-        if store.list(Some(&folder)).try_next().await?.is_some() {
-            names.extend(folder.filename().map(str::to_owned));
-        }
+        let name = folder.filename().unwrap_or_default();
+        let is_ours = match ReleaseFiles::of(store, name).has_proof().await {
+            // A folder that this client may not read can be a dataset, and can need bodies.
+            Err(fault) if fault.kind == FaultKind::Configuration => true,
+            is_ours => is_ours?,
+        };
+        names.extend(is_ours.then(|| name.to_owned()));
     }
     Ok(names)
 }
@@ -124,7 +126,31 @@ impl ReleaseFiles {
         })
     }
 
-    fn pointer_key(&self) -> Path {
+    /// Returns whether the content of a file shows that geoclaim has made the folder.
+    async fn has_proof(&self) -> Result<bool, Fault> {
+        let pointer = self.note(&self.pointer_key()).await?.unwrap_or_default();
+        let pointer = serde_json::from_slice::<ReleasePointer>(&pointer);
+        if pointer.is_ok_and(|it| it.sha256.parse::<Digest>().is_ok()) || self.is_reserved().await?
+        {
+            return Ok(true);
+        }
+        for number in self.0.list().await?.numbers {
+            if self.commit_at(number).await?.is_some() {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// Reads a small file. One that is too long gets a text that is no note.
+    pub(super) async fn note(&self, key: &Path) -> Result<Option<Bytes>, Fault> {
+        match store::read(&self.0.store, key, NOTE_BYTES).await {
+            Err(fault) if fault.kind == FaultKind::TooLarge => Ok(Some(Bytes::from_static(b"?"))),
+            text => text,
+        }
+    }
+
+    pub(crate) fn pointer_key(&self) -> Path {
         self.0.below("latest.json")
     }
 
@@ -186,36 +212,21 @@ impl ReleaseFiles {
 
     /// Returns a release and those before it that a reader can get, down to the number `first`.
     pub(crate) async fn history(&self, latest: Release, first: u64) -> Result<Vec<Release>, Fault> {
-        self.ancestry(latest, first, true).await
-    }
-
-    /// Returns a release and all kept ones before it. A refusal is an error, because a sweep deletes
-    /// what this list lacks.
-    pub(crate) async fn whole_history(&self, latest: Release) -> Result<Vec<Release>, Fault> {
-        self.ancestry(latest, 0, false).await
-    }
-
-    async fn ancestry(
-        &self,
-        latest: Release,
-        first: u64,
-        ends_at_refusal: bool,
-    ) -> Result<Vec<Release>, Fault> {
         let mut all = vec![latest];
-        while let Some(parent) = all
-            .last()
-            .filter(|it| it.number > first)
-            .and_then(|it| it.parent.as_ref())
-        {
-            let found = if ends_at_refusal {
-                self.release_if_kept(parent).await?
-            } else {
-                self.release_if_present(parent).await?
+        while let Some(last) = all.last().filter(|it| it.number > first) {
+            let Some(release) = self.parent_of(last).await? else {
+                break;
             };
-            let Some(release) = found else { break };
             all.push(release);
         }
         Ok(all)
+    }
+
+    /// Returns a release and all kept ones before it, also those before a gap. Needs the right to list.
+    #[cfg_attr(not(feature = "gpkg"), allow(dead_code))]
+    pub(crate) async fn whole_history(&self, latest: Release) -> Result<Vec<Release>, Fault> {
+        let sizes = self.sizes().await?;
+        Ok(self.lineage(&latest, Some(&sizes), false).await?.releases)
     }
 
     /// Returns whether a pointer names a release from which the one with this digest descends. A cache can have
@@ -244,6 +255,13 @@ impl ReleaseFiles {
     pub(crate) async fn numbered(&self, latest: Release, number: u64) -> Result<Release, Fault> {
         let (newest, mut history) = (latest.number, self.history(latest, number).await?);
         let oldest = history.last().map_or(newest, |it| it.number);
+        // A lost manifest hides the releases before it from their descendants.
+        if number < oldest
+            && let Some(commit) = self.commit_if_offered(number).await?
+            && commit.dataset == history[0].dataset
+        {
+            history.extend(self.release_if_kept(&commit.digest).await?);
+        }
         history
             .pop()
             .filter(|it| it.number == number)
@@ -298,15 +316,10 @@ impl ReleaseFiles {
 
     /// Makes the folder appear in the list of the datasets.
     pub(crate) async fn reserve(&self) -> Result<(), Fault> {
-        self.0.put(&self.0.below(RESERVATION), Bytes::new()).await
-    }
-
-    /// Removes the notes of a dataset without a commit. The caller has its turn.
-    pub(crate) async fn remove_reservation(&self) -> Result<(), Fault> {
-        for name in ["announced.json", RESERVATION] {
-            store::found(self.0.store.delete(&self.0.below(name)).await)?;
+        if self.is_reserved().await? {
+            return Ok(());
         }
-        Ok(())
+        self.0.put(&self.0.below(RESERVATION), Bytes::new()).await
     }
 
     /// Returns the last release that was committed, also if the pointer does not name it yet. Needs the
@@ -336,24 +349,56 @@ impl ReleaseFiles {
 
     /// Also returns the text of the release, if readers cannot find it.
     async fn last_commit(&self) -> Result<Option<(Release, Option<Bytes>)>, Fault> {
-        let last = self.0.list().await?.numbers.pop();
-        let offered = async {
-            match self.pointer().await?.filter(|it| Some(it.number) >= last) {
-                Some(pointer) => self.release(&pointer.sha256).await.map(Some),
-                None => Ok(None),
+        let numbers = self.0.list().await?.numbers;
+        let pointer = match self.pointer().await {
+            Err(fault) if fault.kind != FaultKind::Corrupt => return Err(fault),
+            pointer => pointer,
+        };
+        let mut last = Ok(None);
+        let mut offered = 0;
+        match pointer {
+            Ok(None) => {}
+            Ok(Some(pointer)) => match self.release(&pointer.sha256).await {
+                Ok(release)
+                    if release.number == pointer.number && release.dataset == pointer.dataset =>
+                {
+                    offered = release.number;
+                    last = Ok(Some((release, None)));
+                }
+                Ok(_) => last = Err(damaged(&self.pointer_key(), &"it contradicts its manifest")),
+                Err(fault) if fault.kind == FaultKind::Corrupt => {
+                    offered = pointer.number.saturating_sub(1);
+                    last = Err(self.lost_commit(pointer.number));
+                }
+                Err(fault) => return Err(fault),
+            },
+            Err(fault) => last = Err(fault),
+        }
+        // A file of someone else, such as 2025.json, is no commit.
+        for &number in numbers[numbers.partition_point(|it| *it <= offered)..]
+            .iter()
+            .rev()
+        {
+            if let Some((release, text)) = self.commit_at(number).await? {
+                last = Ok(Some((release, Some(text))));
+                break;
             }
-        };
-        let key = match (offered.await, last) {
-            (Ok(Some(release)), _) => return Ok(Some((release, None))),
-            (Ok(None), Some(last)) => self.0.key(last),
-            (Err(fault), Some(last)) if fault.kind == FaultKind::Corrupt => self.0.key(last),
-            (other, _) => return other.map(|_| None),
-        };
-        let text = self.0.read(&key, MANIFEST_BYTES).await?;
-        let release = Release::decode(&text, Digest::of(&text).to_string(), |why| {
-            damaged(&key, why)
-        })?;
-        Ok(Some((release, Some(text))))
+        }
+        let last = last?;
+        let next = last.as_ref().map_or(1, |it| it.0.number + 1);
+        if numbers.contains(&next) {
+            return Err(self.lost_commit(next));
+        }
+        Ok(last)
+    }
+
+    fn lost_commit(&self, number: u64) -> Fault {
+        let detail = format!(
+            "cannot read release {number}: neither {} nor a file that {} names has its manifest; restore them, or move both out of the store, which goes back to the release before and to what that has withheld",
+            self.0.key(number),
+            self.pointer_key()
+        );
+        Fault::new(FaultKind::Corrupt, detail)
     }
 
     /// Commits a release whose files are stored, and moves the pointer to it.
@@ -384,79 +429,5 @@ impl ReleaseFiles {
             return Ok(());
         }
         self.0.put_uncached(&key, pointer.into()).await
-    }
-
-    /// Returns the keys of all files that some releases need, the newest first, and for each of their tables the parts that
-    /// no later one has. The change sets up to a base are needed only between these releases.
-    pub(crate) async fn keys_of(
-        &self,
-        releases: &[Release],
-    ) -> Result<(BTreeSet<Path>, Vec<Vec<PartFile>>), Fault> {
-        let (mut keys, mut all) = (BTreeSet::new(), Vec::new());
-        let oldest = releases.last().map_or(0, |it| it.number);
-        for release in releases {
-            keys.extend([
-                self.0.key(release.number),
-                self.0.by_digest(&release.digest, "json")?,
-            ]);
-            for table in &release.tables {
-                if let Some(digest) = &table.description {
-                    keys.insert(self.0.by_digest(digest, "json")?);
-                }
-                let mut parts = Vec::new();
-                let sets = table
-                    .changes
-                    .iter()
-                    .filter(|it| it.number > table.base.number.min(oldest));
-                for list in [&table.base.parts, &table.base.index]
-                    .into_iter()
-                    .chain(sets.map(|it| &it.parts))
-                {
-                    if keys.insert(self.0.by_digest(list, "json")?) {
-                        for part in self.parts(list).await? {
-                            parts.extend(keys.insert(self.0.key_of(&part)?).then_some(part));
-                        }
-                    }
-                }
-                all.push(parts);
-            }
-        }
-        Ok((keys, all))
-    }
-
-    /// Deletes the commits and files that are not `kept`: first the `obsolete` manifests, the newest of
-    /// them first, so that no release can be found without its parts. Returns the number of bytes.
-    pub(crate) async fn remove_others(
-        &self,
-        kept: &BTreeSet<Path>,
-        obsolete: &[Release],
-        deletes: bool,
-    ) -> Result<u64, Fault> {
-        let store = &self.0.store;
-        let downloads = self.0.below(DOWNLOADS);
-        let is_managed = |key: &Path| {
-            !key.prefix_matches(&downloads)
-                && key.filename().is_some_and(|it| {
-                    it.len() > 64 || it.starts_with(|it: char| it.is_ascii_digit())
-                })
-        };
-        let mut others: Vec<_> = store.list(Some(&self.0.folder)).try_collect().await?;
-        others.retain(|it| is_managed(&it.location) && !kept.contains(&it.location));
-        if deletes {
-            for release in obsolete {
-                store::found(
-                    store
-                        .delete(&self.0.by_digest(&release.digest, "json")?)
-                        .await,
-                )?;
-            }
-            let keys = futures_util::stream::iter(Vec::from_iter(
-                others.iter().map(|it| Ok(it.location.clone())),
-            ));
-            let delete = async |key: Path| store::found(store.delete(&key).await).map(drop);
-            keys.try_for_each_concurrent(super::super::TRANSFERS, delete)
-                .await?;
-        }
-        Ok(others.iter().map(|it| it.size).sum())
     }
 }

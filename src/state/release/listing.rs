@@ -77,7 +77,10 @@ impl ReleaseFiles {
 }
 
 /// Servers refuse the request for a missing file, or answer it with a page. Both count as no file.
-async fn read_derived<T: DeserializeOwned>(store: &Store, key: &Path) -> Result<Option<T>, Fault> {
+pub(super) async fn read_derived<T: DeserializeOwned>(
+    store: &Store,
+    key: &Path,
+) -> Result<Option<T>, Fault> {
     match store::read(store, key, MANIFEST_BYTES).await {
         Err(fault) if fault.kind != FaultKind::Unavailable => Ok(None),
         text => Ok(text?.and_then(|it| serde_json::from_slice(&it).ok())),

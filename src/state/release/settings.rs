@@ -3,18 +3,18 @@
 use std::{fmt, str::FromStr, time::Duration};
 
 use geoclaim_common::{
-    Fault, FaultKind,
+    Fault,
     clock::{UNITS, short_duration},
-    store,
 };
-use object_store::path::Path;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error as _};
 
-use super::{ReleaseFiles, files::NOTE_BYTES};
+/// Length of a day, in seconds.
+pub(super) const DAY_SECONDS: u64 = 86_400;
 
 /// Which releases of a dataset stay. The default keeps those of 30 days.
 ///
-/// As text, it is `forever`, a number, or a time such as `90d`.
+/// As text, it is `forever`, a number, or a time such as `90d`. Its units are `s`, `m` (minutes), `h`, `d`, `w`, `mo`
+/// (31 days) and `y` (366 days), so that no calendar month or year is cut short.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum KeepReleases {
@@ -30,6 +30,28 @@ pub enum KeepReleases {
 }
 
 impl KeepReleases {
+    /// Returns the rule for a person: with the whole name of its unit, such as `6 minutes`.
+    pub fn in_words(self) -> String {
+        let text = self.to_string();
+        let names = [
+            ('s', "second"),
+            ('m', "minute"),
+            ('h', "hour"),
+            ('d', "day"),
+        ];
+        let spelled = names.iter().find_map(|(unit, name)| {
+            let count = text.strip_suffix(*unit)?;
+            let plural = if count == "1" { "" } else { "s" };
+            Some(format!("{count} {name}{plural}"))
+        });
+        spelled.unwrap_or(text)
+    }
+
+    /// Returns the time in words if it is less than a day, as when `6m` is meant as months.
+    pub(crate) fn if_brief(self) -> Option<String> {
+        matches!(self, Self::Age(age) if age.as_secs() < DAY_SECONDS).then(|| self.in_words())
+    }
+
     /// Returns whether the rule asks that no old value stays.
     pub(crate) fn erases(self) -> bool {
         matches!(self, Self::Count(..=1))
@@ -60,6 +82,16 @@ impl FromStr for KeepReleases {
             let count: u64 = text.strip_suffix(*unit)?.parse().ok()?;
             count.checked_mul(*seconds).map(Duration::from_secs)
         });
+        let age = age.or_else(|| {
+            [("w", 7), ("mo", 31), ("y", 366)]
+                .iter()
+                .find_map(|(unit, days)| {
+                    let count: u64 = text.strip_suffix(unit)?.parse().ok()?;
+                    count
+                        .checked_mul(days * DAY_SECONDS)
+                        .map(Duration::from_secs)
+                })
+        });
         match (text.parse(), age) {
             (Ok(0), _) => Err(Fault::configuration(
                 "expected at least 1, because the latest release stays",
@@ -68,7 +100,7 @@ impl FromStr for KeepReleases {
             (_, Some(age)) => Ok(Self::Age(age)),
             _ if text == "forever" => Ok(Self::Forever),
             _ => Err(Fault::configuration(
-                "expected forever, a number of releases, or a number with s, m, h or d, such as 365d",
+                "expected forever, a number of releases, or a number with y (years), mo (months), w, d, h, m (minutes) or s, such as 6mo",
             )),
         }
     }
@@ -133,45 +165,11 @@ pub(crate) struct DatasetSettings {
 
 impl DatasetSettings {
     /// Returns its settings, and those of another one where it has none.
-    fn or(self, other: Self) -> Self {
+    pub(super) fn or(self, other: Self) -> Self {
         Self {
             keep_releases: self.keep_releases.or(other.keep_releases),
             pages: self.pages.or(other.pages),
             download: self.download.or(other.download),
         }
-    }
-}
-
-impl ReleaseFiles {
-    fn settings_key(&self) -> Path {
-        self.0.below("settings.json")
-    }
-
-    /// A damaged file is an error, because a sweep would otherwise delete what the dataset is to keep.
-    pub(crate) async fn settings(&self) -> Result<DatasetSettings, Fault> {
-        let key = self.settings_key();
-        let Some(text) = store::read(&self.0.store, &key, NOTE_BYTES).await? else {
-            return Ok(DatasetSettings::default());
-        };
-        serde_json::from_slice(&text).map_err(|why| {
-            let detail = format!(
-                "cannot read {key}: {why}; delete the file, and push again with the retention, pages and downloads that the dataset shall have"
-            );
-            Fault::new(FaultKind::Corrupt, detail)
-        })
-    }
-
-    /// Stores these settings, and keeps the others. The caller has the turn of the dataset.
-    pub(crate) async fn change_settings(&self, given: DatasetSettings) -> Result<(), Fault> {
-        if given == DatasetSettings::default() {
-            return Ok(());
-        }
-        let before = self.settings().await?;
-        let now = given.or(before);
-        if now == before {
-            return Ok(());
-        }
-        let text = serde_json::to_vec(&now).unwrap_or_default();
-        self.0.put_uncached(&self.settings_key(), text.into()).await
     }
 }

@@ -112,10 +112,11 @@ impl CleanedDirectory {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_files_of_killed_writes_go_but_not_that_of_a_running_one() {
     let local = CleanedDirectory::with_releases().await;
+    let state = format!("state/features.{}", local.topic("features").id().unwrap());
     let names = [
         &format!("{}#1", key_of("a", 1)),
-        "state/9.json#1",
-        "state/9.json#2",
+        &format!("{state}/9.json#1"),
+        &format!("{state}/9.json#2"),
     ];
     let files = names.map(|name| local.0.path().join("bodies").join(name));
     for file in &files {

@@ -295,12 +295,20 @@ async fn leftovers_are_listed_and_removed_when_they_are_old() {
         .store
         .ask(
             "POST",
-            &format!("/{}/bodies/geom/ab/part.json?uploads", place.name),
+            &format!(
+                "/{}/bodies/geom/ab/{}.json?uploads",
+                place.name,
+                "ab".repeat(32)
+            ),
             b"",
         )
         .unwrap();
     assert_eq!(status, 200, "{answer}");
-    for other in ["elsewhere/part.json", "bodies/backups/part.json"] {
+    for other in [
+        "elsewhere/part.json",
+        "bodies/backups/part.json",
+        "bodies/geom/ab/part.json",
+    ] {
         let upload = format!("/{}/{other}?uploads", place.name);
         let (status, answer) = real.store.ask("POST", &upload, b"").unwrap();
         assert_eq!(status, 200, "{answer}");

@@ -173,9 +173,9 @@ async fn a_sweep_deletes_only_what_no_kept_snapshot_needs() {
     assert_eq!(scene.offsets(), 2..4);
 
     // Parts of a writer that has lost, of one that has just lost, and of one that is still at work.
-    let stray = ["3-lost", "3-recent", "4-running"].map(|folder| {
+    let stray = ["3-00000000000a", "3-00000000000b", "4-00000000000c"].map(|folder| {
         fs::create_dir(scene.state().join(folder)).unwrap();
-        let part = scene.state().join(folder).join("part.parquet");
+        let part = scene.state().join(folder).join("index-00000.parquet");
         fs::write(&part, "").map(|()| part).unwrap()
     });
     scene.make_all_old();

@@ -7,6 +7,7 @@ mod replay;
 mod report;
 mod status;
 pub(super) mod verify;
+mod verify_store;
 
 use std::{io::IsTerminal as _, process::ExitCode};
 

@@ -9,7 +9,7 @@ use geoclaim::{
 };
 use serde::Serialize;
 
-use super::ConsumeArgs;
+use super::{ConsumeArgs, verify_store};
 use crate::{
     args::Given as _,
     failure::{Failure, status},
@@ -22,12 +22,19 @@ const PRINTED: usize = 10;
 
 #[derive(Debug, Args)]
 pub(crate) struct VerifyArgs {
-    /// Copy to verify, instead of --sink: FILE.gpkg or postgres://USER@HOST/DATABASE
+    /// Copy to verify, instead of --sink: FILE.gpkg or postgres://USER@HOST/DATABASE. With an ADDRESS and no copy,
+    /// the files of the dataset in its store are verified
     #[arg(value_name = "COPY")]
     copy: Option<SinkUrl>,
-    /// Make the copy equal first. A running consumer pauses meanwhile
+    /// Make the copy equal first. A running consumer pauses meanwhile. Without a copy, restore the files that the store can make again
     #[arg(long)]
     repair: bool,
+    /// Repair the dataset at an ADDRESS, and give up its damaged earlier releases, so that sweeps continue
+    #[arg(long, conflicts_with = "copy")]
+    give_up_damaged: bool,
+    /// Verify the store, although GEOCLAIM_SINK or a settings file names a copy, or geoclaim.gpkg exists
+    #[arg(long, conflicts_with = "copy")]
+    no_copy: bool,
     #[command(flatten)]
     consume: ConsumeArgs,
 }
@@ -67,8 +74,18 @@ pub(crate) async fn run(args: VerifyArgs) -> Result<ExitCode, Failure> {
     let VerifyArgs {
         copy,
         repair,
+        give_up_damaged,
+        no_copy,
         mut consume,
     } = args;
+    if copy.is_none() && verify_store::is_meant(&consume, no_copy || give_up_damaged) {
+        return verify_store::run(&consume, repair, give_up_damaged).await;
+    }
+    if no_copy || give_up_damaged {
+        return Err(Failure::misuse(
+            "cannot verify both a store and a copy: --no-copy and --give-up-damaged are for a store; leave out --sink and --aoi",
+        ));
+    }
     if let Some(copy) = copy {
         if is_typed("--sink") {
             return Err(Failure::misuse(

@@ -5,7 +5,10 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use geoclaim::{Connection, sink::SinkUrl, stream::FileTopic, topics::LocalDirectory};
+use geoclaim::{
+    Connection, common::store::is_own_path, sink::SinkUrl, stream::FileTopic,
+    topics::LocalDirectory,
+};
 
 use crate::{failure::Failure, output};
 
@@ -41,7 +44,26 @@ fn is_result(path: &Path) -> bool {
     let name = name.trim_end_matches("-wal").trim_end_matches("-shm");
     [MARKER, MAP, GEOPACKAGE, DATASET, PULLED, "bodies"].contains(&name)
         || ["publishers.lock", "features.publishing", "features.reading"].contains(&name)
-        || name.starts_with("features.") && (name.ends_with(".topic") || name.ends_with(".lock"))
+        || ["features.topic", "features.dead-letters.topic"].contains(&name)
+        || name.starts_with("features.") && name.ends_with(".lock")
+}
+
+/// Returns a file below `path` that geoclaim has not written to the store at `root`.
+fn foreign_in(root: &Path, path: &Path) -> io::Result<Option<PathBuf>> {
+    let found = path.symlink_metadata()?;
+    if !found.is_dir() {
+        // Locks and the entries of topics have free names, and no content.
+        let is_mark = found.len() == 0
+            && (path.starts_with(root.join("topics")) || path.to_string_lossy().ends_with(".lock"));
+        let is_ours = path == root || is_mark || is_own_path(root, path);
+        return Ok((!is_ours).then(|| path.to_owned()));
+    }
+    for entry in std::fs::read_dir(path)? {
+        if let Some(foreign) = foreign_in(root, &entry?.path())? {
+            return Ok(Some(foreign));
+        }
+    }
+    Ok(None)
 }
 
 /// Directory of a demo. It has the layout of `--local`, so other commands can go on from it.
@@ -64,8 +86,17 @@ impl DemoDirectory {
                     .collect()
             })
             .map_err(|error| cannot("read", &error))?;
-        let is_ours = entries.is_empty() || path.join(MARKER).is_file();
-        let foreign = entries.iter().find(|entry| !is_ours || !is_result(entry));
+        let marker = std::fs::read_to_string(path.join(MARKER)).unwrap_or_default();
+        let is_ours = marker.lines().next() == EXPLANATION.lines().next();
+        let mut foreign = entries
+            .iter()
+            .find(|entry| !is_ours || !is_result(entry))
+            .cloned();
+        for entry in &entries {
+            if foreign.is_none() {
+                foreign = foreign_in(entry, entry).map_err(|error| cannot("read", &error))?;
+            }
+        }
         if let Some(foreign) = foreign {
             return Err(Failure::misuse(format!(
                 "cannot write the results to {}: it has other files, such as {}; name a new directory with --dir",

@@ -1,0 +1,116 @@
+//! `geoclaim verify` of a dataset, without a copy.
+
+use std::{collections::BTreeSet, path::Path, process::ExitCode};
+
+use geoclaim::{CheckedDataset, Connection, DatasetCheck, FileRemedy, sink::SinkUrl};
+
+use super::ConsumeArgs;
+use crate::{
+    args::Given as _,
+    failure::{Failure, status},
+    invocation::has_address,
+    output::{self, progress::ProgressLine},
+    settings_file::env::is_typed,
+};
+
+/// Returns whether the options name a dataset and no copy. A copy can also come from the environment or a settings
+/// file, or be the default one.
+pub(super) fn is_meant(args: &ConsumeArgs, is_asked: bool) -> bool {
+    if is_typed("--sink") || is_typed("--output") || is_typed("--aoi") {
+        return false;
+    }
+    let lacks_copy = matches!(&args.sink, SinkUrl::GeoPackage(file) if file == "geoclaim.gpkg" && !Path::new(file).exists());
+    let names_dataset = args.connection.given_topic().is_some()
+        && args.connection.optional_store().is_some()
+        && args.areas.value().is_none();
+    is_asked || (lacks_copy && (has_address() || names_dataset))
+}
+
+pub(super) async fn run(
+    args: &ConsumeArgs,
+    repairs: bool,
+    gives_up: bool,
+) -> Result<ExitCode, Failure> {
+    let store = args.connection.store()?;
+    let job = Connection::dataset(&store, args.connection.topic()?)
+        .on_notice(output::notice)
+        .verify_dataset()
+        .when(repairs, DatasetCheck::repair)
+        .when(gives_up, DatasetCheck::give_up_damaged);
+    let checked = ProgressLine::of_state(job.progress(), job).await?;
+    if args.report.is_json() {
+        output::json(&checked)?;
+    } else {
+        print(&checked);
+        let remedies = BTreeSet::from_iter(checked.damaged.iter().map(|it| it.remedy));
+        for remedy in remedies {
+            output::line(&advice(remedy, &checked, &store));
+        }
+    }
+    Ok(status(!checked.is_sound))
+}
+
+/// Returns numbers as a text such as `1 to 4, 7`.
+fn ranges(numbers: &BTreeSet<u64>) -> String {
+    let numbers = Vec::from_iter(numbers.iter().copied());
+    let runs = numbers
+        .chunk_by(|one, next| one + 1 == *next)
+        .map(|run| match run {
+            [first, .., last] => format!("{first} to {last}"),
+            _ => run[0].to_string(),
+        });
+    Vec::from_iter(runs).join(", ")
+}
+
+fn print(checked: &CheckedDataset) {
+    for path in &checked.repaired {
+        output::line(&format!("settled: {}", output::one_line(path)));
+    }
+    output::line(&format!(
+        "the dataset {} is {}: {} checked",
+        checked.topic,
+        output::strong(if checked.is_sound { "sound" } else { "damaged" }),
+        output::counted(checked.files, "file", "files")
+    ));
+    for file in &checked.damaged {
+        output::line(&output::one_line(&match &*ranges(&file.releases) {
+            "" => file.to_string(),
+            releases => format!("{file}; releases that need it: {releases}"),
+        }));
+    }
+    for (label, numbers) in [
+        ("sound releases", &checked.sound_releases),
+        ("releases given up", &checked.given_up),
+    ] {
+        if !numbers.is_empty() {
+            output::line(&format!("{label}: {}", ranges(numbers)));
+        }
+    }
+    checked.warnings.iter().for_each(|it| output::warning(it));
+}
+
+fn advice(remedy: FileRemedy, checked: &CheckedDataset, store: &str) -> String {
+    let verify = |option: &str| {
+        if store.starts_with("http://") || store.starts_with("https://") {
+            return format!("let the publisher verify the directory or bucket with {option}");
+        }
+        let address = format!(
+            "{}/releases/{}/",
+            store.trim_end_matches('/'),
+            checked.topic
+        );
+        format!(
+            "run `geoclaim verify {} {option}`",
+            output::shell_word(address.as_ref())
+        )
+    };
+    match remedy {
+        FileRemedy::Repair => format!("to repair without any loss, {}", verify("--no-copy --repair")),
+        FileRemedy::SetRetention => "restore the settings from a backup, or repeat the push with --keep-releases forever or a shorter time, and with its pages and downloads".to_owned(),
+        FileRemedy::Resend => {
+            let back = checked.sound_releases.last().map(|it| format!(", or roll back to release {it}"));
+            format!("the latest release is damaged: restore its files from a backup, or repeat the push with --resend{}; then verify again", back.unwrap_or_default())
+        }
+        _ => format!("restore the files of the earlier releases from a backup; to do without these releases, {}", verify("--give-up-damaged")),
+    }
+}

@@ -1,0 +1,318 @@
+//! Checks the files of a dataset in its store, without a copy, and repairs them.
+
+use std::collections::BTreeSet;
+
+use geoclaim_common::{
+    Fault, FaultKind, retention::bar_sweeps_without_releases, store::open_source,
+};
+use object_store::{ObjectStore as _, path::Path};
+use serde::Serialize;
+
+use super::derived::{remove_emptied, site_damage};
+use crate::{
+    Connection, JobFuture, Notice, StateProgress,
+    notice::NoticeList,
+    site::DatasetSite,
+    state::{
+        Worker,
+        release::{
+            AcceptedDamage, DamagedFile, DatasetSettings, FileFlaw, FileRemedy, FileSizes, Lineage,
+            Release, ReleaseFiles, Scrutiny, check_name, no_dataset,
+        },
+    },
+    turn::Turn,
+};
+
+/// Number of checks while a push or a sweep changes the dataset.
+const ATTEMPTS: usize = 3;
+
+/// Folder of the entry that keeps versions without datasets from sweeping the store.
+const BAR_FOLDER: &str = "topics/releases";
+
+/// Job that reads each file of each kept release, and compares it with its digest.
+///
+/// Made by [`Connection::verify_dataset`].
+#[derive(Debug)]
+#[must_use = "a job does nothing until it is awaited"]
+pub struct DatasetCheck {
+    connection: Connection,
+    repairs: bool,
+    gives_up: bool,
+    progress: StateProgress,
+}
+
+/// Result of a [`DatasetCheck`]. After a repair, it describes the repaired dataset.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct CheckedDataset {
+    /// Name of the dataset.
+    pub topic: String,
+    /// Whether no file is damaged, apart from those that were given up.
+    pub is_sound: bool,
+    /// Number of the latest release.
+    pub release: u64,
+    /// Number of the files of the releases, with their bodies.
+    pub files: u64,
+    /// The kept releases that have all their data.
+    pub sound_releases: BTreeSet<u64>,
+    /// The damaged releases that the publisher has given up.
+    pub given_up: BTreeSet<u64>,
+    /// The files that need a remedy.
+    pub damaged: Vec<DamagedFile>,
+    /// Paths of the files that this job has mended or given up.
+    pub repaired: Vec<String>,
+    /// What may be damage, but cannot be proven to be.
+    pub warnings: Vec<String>,
+}
+
+/// A result, and what a repair needs to know.
+struct DatasetFindings {
+    report: CheckedDataset,
+    lineage: Lineage,
+    /// The damaged files that nothing in the store can restore, also the accepted ones.
+    lost: Vec<DamagedFile>,
+    accepted: AcceptedDamage,
+}
+
+impl Connection {
+    /// Checks the dataset in its store, which can be a web server. Damage is no error, but part of the result.
+    pub fn verify_dataset(&self) -> DatasetCheck {
+        DatasetCheck {
+            connection: self.clone(),
+            repairs: false,
+            gives_up: false,
+            progress: StateProgress::default(),
+        }
+    }
+}
+
+impl DatasetCheck {
+    /// Restores the files that the store can make again: manifests, the pointer, settings, pages and downloads.
+    /// That needs the rights of a push, and waits for one that runs.
+    pub fn repair(mut self) -> Self {
+        self.repairs = true;
+        self
+    }
+
+    /// Repairs, and gives up the damaged releases before the latest one, so that sweeps continue. All sound releases stay.
+    pub fn give_up_damaged(mut self) -> Self {
+        self.gives_up = true;
+        self.repair()
+    }
+
+    /// Returns a handle for the progress, which other tasks can read.
+    pub fn progress(&self) -> StateProgress {
+        self.progress.clone()
+    }
+
+    async fn run(self) -> Result<CheckedDataset, Fault> {
+        let name = self.connection.topic_name();
+        let url = self.connection.store_url();
+        check_name(name)?;
+        if self.repairs {
+            let store = self.connection.readable_store().await?;
+            let files = ReleaseFiles::of(&store, name);
+            // Before the turn creates a file.
+            self.latest(&files, true).await?;
+            let notices = NoticeList::new(self.connection.notice_handler());
+            let turn = Turn::of_dataset(url, &store, Some(name), &notices).await?;
+            return turn.during(Box::pin(self.mend(&files, &notices))).await;
+        }
+        let (store, _) = open_source(url, self.connection.held_store())?;
+        let files = ReleaseFiles::of(&store, name);
+        for _ in 1..ATTEMPTS {
+            let before = (listing(&files).await?, files.pointer().await.ok());
+            let report = Box::pin(self.look(&files)).await?.report;
+            if report.is_sound || before == (listing(&files).await?, files.pointer().await.ok()) {
+                return Ok(report);
+            }
+        }
+        Ok(Box::pin(self.look(&files)).await?.report)
+    }
+
+    async fn latest(&self, files: &ReleaseFiles, can_list: bool) -> Result<Release, Fault> {
+        let none = || {
+            no_dataset(
+                self.connection.store_url(),
+                Some(self.connection.topic_name()),
+            )
+        };
+        if can_list {
+            return files.committed().await?.ok_or_else(none);
+        }
+        let pointer = files.pointer().await?.ok_or_else(none)?;
+        files.release_or_twin(pointer.number, &pointer.sha256).await
+    }
+
+    async fn look(&self, files: &ReleaseFiles) -> Result<DatasetFindings, Fault> {
+        let sizes = listing(files).await?;
+        let latest = self.latest(files, sizes.is_some()).await?;
+        let mut report = CheckedDataset {
+            topic: self.connection.topic_name().to_owned(),
+            release: latest.number,
+            ..CheckedDataset::default()
+        };
+        check_notes(files, &latest, sizes.as_ref(), &mut report).await?;
+        let lineage = files.lineage(&latest, sizes.as_ref(), true).await?;
+        let own = files.clone();
+        let releases = lineage.releases.clone();
+        let inventory = Worker::run(&self.progress, move |worker| {
+            own.inventory(&releases, &Scrutiny::Content, worker)
+        })
+        .await?;
+        let accepted = files.accepted_damage().await?;
+        report.files = (inventory.keys.len() + inventory.bodies.len()) as u64;
+        report.sound_releases = lineage.releases.iter().map(|it| it.number).collect();
+        report.damaged.extend(
+            lineage
+                .mends
+                .iter()
+                .map(|it| DamagedFile::new(&it.key, it.flaw)),
+        );
+        let mut lost = lineage.lost.clone();
+        lost.extend(inventory.damaged.into_values());
+        for file in &lost {
+            report
+                .sound_releases
+                .retain(|it| !file.releases.contains(it));
+            if accepted.covers(file) {
+                report.given_up.extend(&file.releases);
+            } else {
+                report.damaged.push(file.clone());
+            }
+        }
+        report.is_sound = report.damaged.is_empty();
+        Ok(DatasetFindings {
+            report,
+            lineage,
+            lost,
+            accepted,
+        })
+    }
+
+    async fn mend(
+        &self,
+        files: &ReleaseFiles,
+        notices: &NoticeList,
+    ) -> Result<CheckedDataset, Fault> {
+        let found = Box::pin(self.look(files)).await?;
+        let accepted = found.accepting(self.gives_up);
+        if accepted != found.accepted {
+            files.accept_damage(&accepted).await?;
+        }
+        if found.report.is_sound {
+            return Ok(found.report);
+        }
+        for mend in &found.lineage.mends {
+            files.mend(mend).await?;
+        }
+        files.recovered().await?;
+        files.reserve().await?;
+        files.change_settings(DatasetSettings::default()).await?;
+        bar_sweeps_without_releases(&files.0.store).await?;
+        remove_emptied(files, &found.report.damaged).await?;
+        let site = DatasetSite::new(&self.connection, files, self.progress.spool(), notices);
+        // The second look names the damage that stops the site.
+        if let Err(fault) = Box::pin(site.refresh()).await
+            && fault.kind != FaultKind::Corrupt
+        {
+            return Err(fault);
+        }
+        let mut report = Box::pin(self.look(files)).await?.report;
+        let before = found.report.damaged.into_iter().map(|it| it.path);
+        report.repaired = before
+            .filter(|path| report.damaged.iter().all(|it| it.path != *path))
+            .collect();
+        Ok(report)
+    }
+}
+
+impl DatasetFindings {
+    /// Returns the accepted damage after a repair. A file that no release needs is always accepted.
+    fn accepting(&self, gives_up: bool) -> AcceptedDamage {
+        let mut note = AcceptedDamage::default();
+        for file in &self.lost {
+            if file.releases.is_empty()
+                || self.accepted.covers(file)
+                || (gives_up && file.remedy == FileRemedy::GiveUp)
+            {
+                let releases = self
+                    .lineage
+                    .releases
+                    .iter()
+                    .filter(|it| file.releases.contains(&it.number));
+                note.releases.extend(releases.map(|it| it.digest.clone()));
+                note.files.insert(file.path.clone());
+            }
+        }
+        note
+    }
+}
+
+/// Returns `None` for a web server, and for a client that may not list.
+async fn listing(files: &ReleaseFiles) -> Result<Option<FileSizes>, Fault> {
+    match files.sizes().await {
+        Err(fault) if fault.kind == FaultKind::Configuration => Ok(None),
+        sizes => sizes.map(Some),
+    }
+}
+
+/// Checks the files that belong to no release.
+async fn check_notes(
+    files: &ReleaseFiles,
+    latest: &Release,
+    sizes: Option<&FileSizes>,
+    report: &mut CheckedDataset,
+) -> Result<(), Fault> {
+    let flaw = match files.pointer().await {
+        Ok(None) => Some(FileFlaw::Missing),
+        Ok(Some(it))
+            if it.sha256 == latest.digest
+                && it.number == latest.number
+                && it.dataset == latest.dataset =>
+        {
+            None
+        }
+        Err(fault) if fault.kind != FaultKind::Corrupt => return Err(fault),
+        _ => Some(FileFlaw::Wrong),
+    };
+    report
+        .damaged
+        .extend(flaw.map(|it| DamagedFile::new(&files.pointer_key(), it)));
+    match files.settings_damage(sizes.is_some()).await {
+        // A server need not offer the settings.
+        Err(fault) if fault.kind == FaultKind::Configuration && sizes.is_none() => {}
+        damaged => report.damaged.extend(damaged?),
+    }
+    report
+        .damaged
+        .extend(site_damage(files, sizes, &mut report.warnings).await?);
+    if sizes.is_none() {
+        return Ok(());
+    }
+    if files.doubts_retention().await? {
+        let dataset = report.topic.clone();
+        report
+            .warnings
+            .push(Notice::RetentionUnknown { dataset }.to_string());
+    }
+    // Earlier versions spell the entry in other ways. A reader need not have access to it.
+    let folder = Path::from(BAR_FOLDER);
+    let entries = files.0.store.list_with_delimiter(Some(&folder)).await;
+    if entries.is_ok_and(|it| it.objects.is_empty()) {
+        let bar = folder.join("needs=geoclaim-with-releases");
+        report
+            .damaged
+            .push(DamagedFile::new(&bar, FileFlaw::Missing));
+    }
+    Ok(())
+}
+
+impl IntoFuture for DatasetCheck {
+    type Output = Result<CheckedDataset, Fault>;
+    type IntoFuture = JobFuture<CheckedDataset>;
+
+    fn into_future(self) -> Self::IntoFuture {
+        Box::pin(self.run())
+    }
+}
