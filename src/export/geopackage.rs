@@ -9,8 +9,8 @@ use geoclaim_common::{
     table::{Destination, Rows},
 };
 use geoclaim_consumer::sink::table::{
-    GroupChange, IdOrigin, LayerDescription, RowScope, TableChange, TableHeights, TableKey,
-    TablePlace, TableRow, TableShape,
+    GroupChange, IdOrigin, LayerDescription, LayerLineage, RowScope, TableChange, TableHeights,
+    TableKey, TablePlace, TableRow, TableShape,
 };
 
 use super::{ExportTable, RowOrder, columns::TableSchema};
@@ -147,6 +147,7 @@ fn add_layer(
         shape: &shape,
         ids_before: &IdOrigin::default(),
         ids: &IdOrigin::default(),
+        lineage: &LayerLineage::default(),
         scope: RowScope::Whole,
         rows: &|| TableRow::all(table.rows.all().map(batch), 0),
         has_rows: !table.is_empty(),

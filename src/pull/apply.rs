@@ -57,6 +57,9 @@ impl LayerOutcome {
             added: differences.missing,
             changed: differences.different,
             deleted: differences.extra,
+            own_values_set_aside: differences.own.set_aside,
+            own_values_restored: differences.own.restored,
+            own_values_rejected: differences.own.rejected,
             ..Pulled::default()
         };
         Self {
@@ -69,6 +72,22 @@ impl LayerOutcome {
         let mut outcome = Self::of(layer, note, TableDifferences::default());
         outcome.pulled.release_before = Some(note.number);
         outcome
+    }
+
+    /// Returns the notices about own values that the layer lacks now.
+    fn notices(&self) -> impl Iterator<Item = Notice> {
+        let counts = [
+            (self.pulled.own_values_set_aside, false),
+            (self.pulled.own_values_rejected, true),
+        ];
+        counts
+            .into_iter()
+            .filter(|it| it.0 > 0)
+            .map(|(count, are_rejected)| Notice::OwnValuesAside {
+                layer: self.pulled.layer.clone(),
+                count,
+                are_rejected,
+            })
     }
 
     /// Counts the rows of a layer that goes. Blocks.
@@ -106,7 +125,7 @@ impl PullJob {
                 .dropped
                 .iter()
                 .map(|it| LayerOutcome::of_dropped(&place, it));
-            let dropped = dropped.collect::<Result<Vec<_>, _>>()?;
+            let mut dropped = dropped.collect::<Result<Vec<_>, _>>()?;
             let Some(outcome) = write(&place, &group, &staged, scope, (&on_notice, worker))? else {
                 return Ok(None);
             };
@@ -117,7 +136,13 @@ impl PullJob {
             for cause in outcome.remarks {
                 on_notice(&Notice::ForeignKeyChanged { cause });
             }
+            for (layer, count) in dropped.iter_mut().zip(outcome.set_aside) {
+                layer.pulled.own_values_set_aside = count;
+            }
             all.extend(dropped);
+            all.iter()
+                .flat_map(LayerOutcome::notices)
+                .for_each(|it| on_notice(&it));
             Ok(Some(all))
         })
         .await
@@ -246,7 +271,7 @@ impl StagedChange {
 
     /// Compares the layer with its rows. One that the copy lacks misses all.
     fn compare(&self, change: &TableChange<'_>) -> Result<Option<TableDifferences>, Fault> {
-        if self.plan.held.is_some() {
+        if self.plan.held.as_ref().is_some_and(|it| !it.is_renamed) {
             return self.plan.place.compare(&self.plan.layer, change);
         }
         Ok(Some(TableDifferences {
@@ -270,6 +295,18 @@ impl StagedChange {
             on_notice(&Notice::DescriptionDiffers {
                 layer: layer.clone(),
                 cause,
+            });
+        }
+        if let Some(former) = self
+            .plan
+            .lineage
+            .former_name
+            .clone()
+            .filter(|_| self.scope != RowScope::Check)
+        {
+            on_notice(&Notice::LayerRenamed {
+                former,
+                layer: layer.clone(),
             });
         }
         let mut outcome = LayerOutcome::of(layer, note, differences);
@@ -315,6 +352,7 @@ fn write(
             shape: &plan.shape,
             ids_before: &plan.ids_before,
             ids: &plan.ids,
+            lineage: &plan.lineage,
             scope: staged.scope,
             rows,
             has_rows: staged.rows.rows > 0,
@@ -339,12 +377,19 @@ fn write(
         let differences = compared.collect::<Result<Option<_>, _>>()?;
         return Ok(differences.map(|differences| GroupOutcome {
             differences,
-            remarks: Vec::new(),
+            ..GroupOutcome::default()
         }));
     }
+    let scope_of = |it: &TableStatus| CopyNote::of(it).map(|note| note.scope(&it.shape));
+    let scopes = group
+        .dropped
+        .iter()
+        .map(scope_of)
+        .collect::<Result<Vec<_>, _>>()?;
     place.apply(&GroupChange {
         changes: &changes,
         dropped: &group.dropped,
+        dropped_scopes: &scopes,
         are_related: staged.iter().any(|it| it.plan.note.table.is_some())
             || !group.dropped.is_empty(),
         is_partial: staged

@@ -17,6 +17,10 @@ const ANY: &str = "*";
 pub(super) struct HeldLayer {
     pub(super) status: TableStatus,
     pub(super) note: CopyNote,
+    /// Whether the pull gives it the name of another table.
+    pub(super) is_renamed: bool,
+    /// Whether the rows prove that this other table is its own, under a new name.
+    pub(super) is_same_table: bool,
 }
 
 /// The pattern of a group, with its schema if that is needed, and the name of its dataset.
@@ -28,10 +32,44 @@ pub(super) struct Pairing {
     pub(super) dropped: Vec<TableStatus>,
 }
 
+impl Pairing {
+    /// Gives each table without a layer that of its predecessor, instead of dropping that.
+    fn rename(&mut self, tables: &[&str], predecessors: &[(String, HeldLayer)]) {
+        for ((_, own), table) in self.layers.iter_mut().zip(tables) {
+            if own.is_none()
+                && let Some((_, layer)) = predecessors.iter().find(|it| it.0 == *table)
+                && let Some(at) = self
+                    .dropped
+                    .iter()
+                    .position(|it| it.layer == layer.status.layer)
+            {
+                self.dropped.remove(at);
+                *own = Some(HeldLayer {
+                    is_renamed: true,
+                    ..layer.clone()
+                });
+            }
+        }
+    }
+}
+
 impl HeldLayer {
     pub(super) fn all(statuses: Vec<TableStatus>) -> Result<Vec<Self>, Fault> {
-        let held = |status| CopyNote::of(&status).map(|note| Self { status, note });
+        let held = |status| {
+            CopyNote::of(&status).map(|note| Self {
+                status,
+                note,
+                is_renamed: false,
+                is_same_table: false,
+            })
+        };
         statuses.into_iter().map(held).collect()
+    }
+
+    /// Returns whether it has something of the user that a new layer would lack.
+    pub(super) fn is_customised(&self) -> bool {
+        let choice = &self.note.choice;
+        self.status.has_own_columns || choice.filter.is_some() || choice.columns.is_some()
     }
 
     /// Returns the name of its table; an empty one for the only table of a dataset.
@@ -41,7 +79,7 @@ impl HeldLayer {
 }
 
 impl PullJob {
-    fn is_postgis(&self) -> bool {
+    pub(super) fn is_postgis(&self) -> bool {
         matches!(self.copy, SinkUrl::Postgis(_))
     }
 
@@ -154,6 +192,7 @@ impl PullJob {
         tables: &[&str],
         held: &[HeldLayer],
         note: &CopyNote,
+        predecessors: &[(String, HeldLayer)],
     ) -> Result<Option<Pairing>, Fault> {
         let first = held.first().map_or("", |it| &it.status.layer);
         let pattern = note.layers.as_ref().map(|it| self.beside(first, it));
@@ -174,13 +213,7 @@ impl PullJob {
             layers.push((name, own));
         }
         self.check_distinct(&layers, tables)?;
-        // A table can take over the layer of one that goes.
-        for (name, own) in layers.iter_mut().filter(|it| it.1.is_none()) {
-            *own = rest
-                .iter()
-                .position(|it| self.means(name, &it.status.layer))
-                .map(|at| rest.remove(at));
-        }
+        self.take_over(&mut layers, &mut rest);
         let new = Vec::from_iter(
             layers
                 .iter()
@@ -218,10 +251,36 @@ impl PullJob {
             }
             *own = Some(other.clone());
         }
-        Ok(Some(Pairing {
+        let mut pairing = Pairing {
             layers,
             dropped: rest.into_iter().map(|it| it.status).collect(),
-        }))
+        };
+        pairing.rename(tables, predecessors);
+        Ok(Some(pairing))
+    }
+
+    /// Gives each table without a layer the one among the `rest` that has its name.
+    fn take_over(&self, layers: &mut [(String, Option<HeldLayer>)], rest: &mut Vec<HeldLayer>) {
+        // A table can take over the layer of one that goes.
+        for (name, own) in layers.iter_mut().filter(|it| it.1.is_none()) {
+            *own = rest
+                .iter()
+                .position(|it| self.means(name, &it.status.layer))
+                .map(|at| rest.remove(at));
+        }
+        // The user can have given a layer the new name of its table.
+        for (name, own) in layers.iter_mut().filter(|it| it.1.is_none()) {
+            let has_name = |it: &HeldLayer| {
+                it.status
+                    .given_name
+                    .as_ref()
+                    .is_some_and(|given| self.means(name, given))
+            };
+            *own = rest.iter().position(has_name).map(|at| HeldLayer {
+                is_renamed: true,
+                ..rest.remove(at)
+            });
+        }
     }
 
     fn check_distinct(

@@ -7,6 +7,7 @@
 
 #[warn(clippy::too_many_lines, clippy::match_bool)]
 mod apply;
+mod aside;
 #[warn(clippy::too_many_lines, clippy::match_bool)]
 mod group;
 mod layers;
@@ -15,6 +16,7 @@ mod plan;
 #[cfg(feature = "parquet")]
 #[warn(clippy::too_many_lines, clippy::match_bool)]
 mod preview;
+mod renamed;
 mod run;
 mod status;
 mod target;
@@ -39,6 +41,7 @@ use crate::{
     state::release::ReleaseChoice,
 };
 
+pub use aside::SetAsideValue;
 pub use status::LayerStatus;
 
 /// Job that makes a layer of a GeoPackage, or a table of PostGIS, equal to the latest release of a dataset.
@@ -110,6 +113,15 @@ pub struct Pulled {
     pub changed: u64,
     /// Rows that were deleted.
     pub deleted: u64,
+    /// Values in the user's own columns that were [set aside](PullJob::list_set_aside), because their features left.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub own_values_set_aside: u64,
+    /// Such values that are back, because their features returned.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub own_values_restored: u64,
+    /// Such values that stay aside, because a constraint, a trigger or the type of their column refuses them.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub own_values_rejected: u64,
     /// Whether a GeoPackage is whole only together with the file `NAME-wal`. A [`Notice::LogRemains`] says why.
     pub needs_log: bool,
     /// For each column with values that the copy cannot hold as they are, what becomes of them in the written rows.
@@ -126,6 +138,10 @@ pub struct Pulled {
     pub requests: u64,
     /// Duration of the job, in seconds.
     pub seconds: f64,
+}
+
+fn is_zero(count: &u64) -> bool {
+    *count == 0
 }
 
 impl Connection {

@@ -1,6 +1,6 @@
 //! What a pulled layer knows about itself. It is stored with the rows, and has no secret.
 
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
 use geo_types::{LineString, Polygon};
 use geoclaim_common::{
@@ -11,7 +11,7 @@ use geoclaim_common::{
 };
 use geoclaim_consumer::{
     areas::{Area, AreaError, AreaForms, AreaSet, WrittenAreas},
-    sink::table::{IdOrigin, TableStatus},
+    sink::table::{FeatureScope, IdOrigin, TableKey, TableShape, TableStatus},
 };
 use serde::{Deserialize, Serialize};
 
@@ -38,6 +38,12 @@ pub(super) struct CopyNote {
     /// Rule for the ids of that release. Earlier versions have not noted it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) id_rule: Option<String>,
+    /// Whether the ids are positions, if a release has said so, and the shape does not tell.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) has_positions: Option<bool>,
+    /// The dropped layers of its group that had a selection or own columns, by their tables.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) absent: BTreeMap<String, AbsentLayer>,
     pub(super) is_pinned: bool,
     /// Name of its table, if that has one, and its [version](ReleasedTable::version).
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -74,6 +80,13 @@ pub(super) struct CopyNote {
     pub(super) choice: crate::selection::TableChoice,
 }
 
+/// A layer whose table the copy does not get at present.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(super) struct AbsentLayer {
+    pub(super) layer: String,
+    pub(super) choice: crate::selection::TableChoice,
+}
+
 fn is_zero(count: &usize) -> bool {
     *count == 0
 }
@@ -101,6 +114,7 @@ impl CopyNote {
             version: own.version,
             description: own.description,
             id_rule: own.id_rule,
+            has_positions: own.has_positions,
             keeps_geometry_column: own.keeps_geometry_column,
             filter_types: own.filter_types,
             choice: own.choice,
@@ -144,6 +158,32 @@ impl CopyNote {
         IdOrigin {
             rule: format!("{} {:?} {rule}", self.dataset, self.table),
             property: rule.strip_prefix("property:").map(str::to_owned),
+        }
+    }
+
+    /// Returns what identifies the features of a layer with this shape.
+    pub(super) fn scope(&self, shape: &TableShape) -> FeatureScope {
+        let rule = self.id_rule.as_deref().unwrap_or("member");
+        // With a wildcard, the name of the layer stands for the table, and follows a renaming.
+        let is_fixed = self.layers.as_ref().is_some_and(|it| !it.contains('*'));
+        let table = self.table.as_deref().filter(|_| is_fixed);
+        let ids = self.ids(rule);
+        let column = ids
+            .column(shape)
+            .filter(|_| rule == "member")
+            .unwrap_or("id");
+        let is_guessed =
+            self.has_positions.is_none() && rule == "member" && shape.key == TableKey::Whole(None);
+        FeatureScope {
+            topic: self.topic.clone(),
+            origin: serde_json::json!([self.dataset, table, rule, column.to_lowercase()])
+                .to_string(),
+            is_by_content: is_guessed
+                || self.has_positions == Some(true)
+                || matches!(rule, "index" | "content"),
+            is_guessed,
+            is_narrowed: self.choice.columns.is_some(),
+            salt: self.salt(),
         }
     }
 
@@ -228,7 +268,13 @@ impl CopyNote {
         self.table = Some(table.name.clone()).filter(|it| !it.is_empty());
         self.version = table.version();
         self.description.clone_from(&table.description);
+        let has_same_rule = self.id_rule.as_ref() == Some(&table.rules.id);
         self.id_rule = Some(table.rules.id.clone());
+        let is_numbered = table.schema.key == TableKey::Whole(None);
+        self.has_positions = match table.rules.id_source {
+            Some(_) => Some(table.has_positional_ids()).filter(|it| *it || is_numbered),
+            None => self.has_positions.filter(|_| is_numbered && has_same_rule),
+        };
         // With other types, a filter can select other rows among the same ones.
         let digest = || number_of(&serde_json::to_vec(&table.schema.columns).unwrap_or_default());
         self.filter_types = self.choice.filter.as_ref().map(|_| digest());

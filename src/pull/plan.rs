@@ -7,7 +7,7 @@ use geoclaim_common::{
     table::{BatchCursor, HeadBuilder, RowHead, RowSort, SortedBatches, by_id},
 };
 use geoclaim_consumer::sink::table::{
-    IdOrigin, RowScope, TablePlace, TableRow, TableShape, TableStatus,
+    IdOrigin, LayerLineage, RowScope, TablePlace, TableRow, TableShape, TableStatus,
 };
 
 use super::{group::HeldLayer, note::CopyNote};
@@ -44,6 +44,7 @@ pub(super) struct PullPlan {
     /// Where the ids of the layer have come from, and where those of the release do.
     pub(super) ids_before: IdOrigin,
     pub(super) ids: IdOrigin,
+    pub(super) lineage: LayerLineage,
     pub(super) files: ReleaseFiles,
     pub(super) table: ReleasedTable,
     pub(super) choice: crate::selection::TableChoice,
@@ -69,7 +70,10 @@ impl PullPlan {
     /// Returns the shortest way for a run, and what its rows then stand for.
     pub(super) fn way(&self, scope: RowScope) -> (Way, RowScope) {
         let continues = |it: &&HeldLayer| {
-            it.status.is_intact && it.status.shape == self.shape && self.ids == self.ids_before
+            it.status.is_intact
+                && !it.is_renamed
+                && it.status.shape == self.shape
+                && self.ids == self.ids_before
         };
         match (scope, self.held.as_ref().filter(continues)) {
             (RowScope::Changes, Some(held)) => {

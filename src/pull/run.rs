@@ -15,7 +15,7 @@ use geoclaim_consumer::sink::{
 use super::{PullJob, Pulled, apply::LayerOutcome, group::HeldLayer, note::CopyNote};
 use crate::{
     Verified,
-    state::release::{ReleaseFiles, ReleasePointer, check_name, no_dataset},
+    state::release::{ReleaseFiles, ReleasePointer, awaiting_mirror, check_name, no_dataset},
 };
 
 /// Number of times that a pull begins, while its release or its copy is replaced.
@@ -58,6 +58,9 @@ impl PullOutcome {
                 added: sum(|it| it.added),
                 changed: sum(|it| it.changed),
                 deleted: sum(|it| it.deleted),
+                own_values_set_aside: sum(|it| it.own_values_set_aside),
+                own_values_restored: sum(|it| it.own_values_restored),
+                own_values_rejected: sum(|it| it.own_values_rejected),
                 body_bytes: sum(|it| it.body_bytes),
                 losses: losses.collect(),
                 tables,
@@ -162,6 +165,7 @@ impl PullJob {
             {
                 Ok(None)
             }
+            Err(fault) if scope != RowScope::Check => Err(awaiting_mirror(fault)),
             done => Ok(done?.map(|(layers, note)| PullOutcome::of(layers, &note, &topic))),
         }
     }

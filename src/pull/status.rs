@@ -66,7 +66,7 @@ impl PullJob {
             layers = self.held().await?;
         }
         let mut answers = BTreeMap::new();
-        for HeldLayer { status, note } in layers {
+        for HeldLayer { status, note, .. } in layers {
             let latest =
                 match answers.entry([&note.store, &note.topic, &note.release].map(String::clone)) {
                     Entry::Occupied(known) => known.into_mut(),

@@ -1,14 +1,14 @@
 //! What the layers of a job should have: what they remember, with the options of the job, at a release.
 
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
 use geoclaim_common::{Fault, Setting};
-use geoclaim_consumer::sink::table::IdOrigin;
+use geoclaim_consumer::sink::table::{IdOrigin, LayerLineage, TableShape};
 
 use super::{
     PullJob,
     group::HeldLayer,
-    note::CopyNote,
+    note::{AbsentLayer, CopyNote},
     plan::{GroupPlan, PullPlan},
 };
 use crate::{
@@ -33,6 +33,36 @@ async fn ids_of(
     Ok(held.ids(&own.as_ref().map_or(wanted.1, Release::first_table).rules.id))
 }
 
+/// Returns how the features of a layer relate to those that it gets with a note and a shape.
+fn lineage_of(
+    held: Option<&HeldLayer>,
+    note: &CopyNote,
+    shape: &TableShape,
+    release: &Release,
+) -> LayerLineage {
+    let mut lineage = LayerLineage {
+        now: note.scope(shape),
+        ..LayerLineage::default()
+    };
+    let Some(held) = held else {
+        let departed = note
+            .absent
+            .iter()
+            .filter(|it| release.table(it.0).is_none());
+        lineage.departed = departed.map(|it| it.1.layer.clone()).collect();
+        return lineage;
+    };
+    // A note of an earlier version says less about the same ids.
+    let mut before = held.note.clone();
+    before.id_rule = before.id_rule.or_else(|| note.id_rule.clone());
+    if before.id_rule == note.id_rule && held.status.shape.key == shape.key {
+        before.has_positions = before.has_positions.or(note.has_positions);
+    }
+    lineage.before = before.scope(&held.status.shape);
+    lineage.former_name = held.is_renamed.then(|| held.status.layer.clone());
+    lineage
+}
+
 impl PullJob {
     /// Returns a note with the source, the areas and the other options that all layers share.
     pub(super) async fn wanted(&self, held: Option<CopyNote>) -> Result<CopyNote, Fault> {
@@ -50,6 +80,7 @@ impl PullJob {
         self.areas
             .iter()
             .for_each(|areas| note.set_areas(areas.as_deref()));
+        self.forget_absent_choices(&mut note);
         note.tables = self.tables.clone().unwrap_or(note.tables);
         note.choice.epsg = self.crs.map_or(note.choice.epsg, TargetCrs::code);
         note.is_clipping = self.is_clipping.unwrap_or(note.is_clipping);
@@ -62,6 +93,36 @@ impl PullJob {
             return Err(Fault::configuration(detail).about(Setting::CargoFeatures));
         }
         Ok(note)
+    }
+
+    fn forget_absent_choices(&self, note: &mut CopyNote) {
+        for absent in note.absent.values_mut().filter(|_| self.forgets) {
+            absent.choice = TableChoice::default();
+        }
+    }
+
+    /// Lets the shared note remember the layers that go. Returns those that return, by their tables.
+    fn note_absences(
+        &self,
+        shared: &mut CopyNote,
+        tables: &[&str],
+        dropped: Vec<HeldLayer>,
+    ) -> BTreeMap<String, AbsentLayer> {
+        for held in dropped.into_iter().filter(HeldLayer::is_customised) {
+            let table = held.table().to_owned();
+            shared.absent.insert(
+                table,
+                AbsentLayer {
+                    layer: held.status.layer,
+                    choice: held.note.choice,
+                },
+            );
+        }
+        self.forget_absent_choices(shared);
+        tables
+            .iter()
+            .filter_map(|it| shared.absent.remove_entry(*it))
+            .collect()
     }
 
     /// Returns the chosen ones of some tables, each with the filter and the columns that the job gives for it.
@@ -105,6 +166,7 @@ impl PullJob {
         let tables = Vec::from_iter(held.iter().map(|it| it.table().to_owned()));
         let is_current = |(held, (_, given)): (&HeldLayer, (String, TableChoice))| {
             held.status.is_intact
+                && !held.status.has_rejected_values
                 && !held.note.has_unbound_filter()
                 && held.note == self.note_of(shared, Some(held), given)
         };
@@ -145,19 +207,37 @@ impl PullJob {
             0
         };
         let tables = Vec::from_iter(choices.iter().map(|it| &*it.0));
-        let Some(pairing) = self.paired(&tables, held, &shared).await? else {
+        let predecessors = self.predecessors(&tables, held, (files, release)).await?;
+        let Some(pairing) = self.paired(&tables, held, &shared, &predecessors).await? else {
             return Ok(None);
         };
+        let mut returning = self.note_absences(
+            &mut shared,
+            &tables,
+            HeldLayer::all(pairing.dropped.clone())?,
+        );
         let mut layers = Vec::new();
         let chosen = release
             .tables
             .iter()
             .filter(|it| tables.contains(&&*it.name));
         for ((table, (_, given)), (layer, held)) in chosen.zip(&choices).zip(pairing.layers) {
-            let note = self.note_of(&shared, held.as_ref(), given.clone());
+            let mut note = self.note_of(&shared, held.as_ref(), given.clone());
+            if let Some(absent) = returning.remove(&table.name) {
+                note.choice.filter = note.choice.filter.or(absent.choice.filter);
+                note.choice.columns = note.choice.columns.or(absent.choice.columns);
+            }
+            let has_returned = held.is_none() && note.choice != *given;
             let plan = self
                 .plan_layer((layer, held), note, (files, release, table))
                 .await;
+            let plan = plan.map_err(|fault| {
+                if has_returned {
+                    fault.advising("the copy remembers this selection from before the table left")
+                } else {
+                    fault
+                }
+            });
             layers.push(Arc::new(plan.map_err(|it| in_table(&table.name, it))?));
         }
         Ok(Some(GroupPlan {
@@ -176,7 +256,14 @@ impl PullJob {
     ) -> Result<PullPlan, Fault> {
         let before = held.as_ref().map(|it| &it.note);
         note.note_table(table);
-        let ids_before = ids_of(before, files, (release, table)).await?;
+        let mut continued = before.cloned();
+        if let Some(continued) = continued
+            .as_mut()
+            .filter(|_| held.as_ref().is_some_and(|it| it.is_same_table))
+        {
+            continued.table.clone_from(&note.table);
+        }
+        let ids_before = ids_of(continued.as_ref(), files, (release, table)).await?;
         let chosen = note
             .choice
             .of_dataset(&table.upgraded().schema, note.clips());
@@ -198,6 +285,7 @@ impl PullJob {
         let is_straight = earlier.is_some_and(|it| shape.stay_usable_as(it));
         note.keeps_geometry_column = shape != wanted;
         Ok(PullPlan {
+            lineage: lineage_of(held.as_ref(), &note, &shape, release),
             areas: table.areas_for(note.areas().as_ref())?,
             is_straight,
             place: self.place()?,

@@ -5,8 +5,8 @@ use std::{path::PathBuf, process::ExitCode, time::Duration};
 use bytesize::ByteSize;
 use clap::Args;
 use geoclaim::{
-    ConsumeSettings, PullJob, Pulled, ReleaseChoice, TargetCrs, common::limits, sink::SinkUrl,
-    topics::LocalDirectory,
+    ConsumeSettings, PullJob, Pulled, ReleaseChoice, SetAsideValue, TargetCrs, common::limits,
+    sink::SinkUrl, topics::LocalDirectory,
 };
 
 use crate::{
@@ -17,6 +17,16 @@ use crate::{
     settings_file::env::is_typed,
     signals,
 };
+
+/// Options that make sense only for a pull.
+const OF_PULLING: [&str; 6] = [
+    "follow",
+    "release",
+    "replace",
+    "all",
+    "all_tables",
+    "tables",
+];
 
 #[derive(Debug, Args)]
 pub(crate) struct PullArgs {
@@ -69,6 +79,12 @@ pub(crate) struct PullArgs {
     /// Let the layer follow another dataset than so far
     #[arg(long)]
     replace: bool,
+    /// Instead of pulling, list the values of your own columns that the copy keeps for features that have left; --layer and --dataset limit them
+    #[arg(long, conflicts_with_all = OF_PULLING)]
+    list_set_aside: bool,
+    /// Instead of pulling, delete the values that --list-set-aside shows
+    #[arg(long, conflicts_with_all = OF_PULLING, conflicts_with = "list_set_aside")]
+    purge_set_aside: bool,
     /// Exit with 1 if a GeoPackage is not whole without its write-ahead log, as while another program reads it
     #[arg(long, conflicts_with = "follow")]
     require_whole_file: bool,
@@ -148,6 +164,9 @@ fn job(args: &PullArgs) -> Result<PullJob, Failure> {
 }
 
 pub(crate) async fn run(args: PullArgs) -> Result<ExitCode, Failure> {
+    if args.list_set_aside || args.purge_set_aside {
+        return show_set_aside(&args).await.map(|()| ExitCode::SUCCESS);
+    }
     let (job, stop) = (job(&args)?, signals::shutdown());
     if args.follow {
         let (health, is_first) = (args.monitoring.start().await?, std::cell::Cell::new(true));
@@ -184,6 +203,34 @@ pub(crate) async fn run(args: PullArgs) -> Result<ExitCode, Failure> {
         ended = each_layer => ended,
         () = stop => Err(Failure::interrupted("cannot finish the pull: interrupted; run the command again")),
     }
+}
+
+async fn show_set_aside(args: &PullArgs) -> Result<(), Failure> {
+    let job = job(args)?;
+    let (values, state) = if args.purge_set_aside {
+        (job.purge_set_aside().await?, "purged")
+    } else {
+        (job.list_set_aside().await?, "set aside")
+    };
+    if args.report.is_json() {
+        return output::json(
+            &serde_json::json!({ "is_purged": args.purge_set_aside, "values": values }),
+        );
+    }
+    for SetAsideValue {
+        layer,
+        id,
+        column,
+        value,
+        ..
+    } in values.iter().filter(|_| args.list_set_aside)
+    {
+        let cells = [layer, id, column, value.as_deref().unwrap_or("NULL")];
+        output::out(&(cells.map(output::one_line).join("\t") + "\n"))?;
+    }
+    let count = output::counted(values.len() as u64, "own value is", "own values are");
+    output::line(&format!("{count} {state}"));
+    Ok(())
 }
 
 /// Returns the line for one of several layers, unless it is as it was.
@@ -236,6 +283,15 @@ fn print(pulled: &Pulled, args: &PullArgs) -> Result<(), Failure> {
         ),
     });
     news.iter().for_each(|line| output::line(line));
+    if pulled.own_values_restored > 0 {
+        output::line(&format!(
+            "restored {} of your own values",
+            pulled.own_values_restored
+        ));
+    }
+    if pulled.own_values_set_aside + pulled.own_values_rejected > 0 {
+        output::note("--list-set-aside shows the values that are set aside");
+    }
     if pulled.is_pinned {
         output::note("it stays at this release until you give --release latest");
     }

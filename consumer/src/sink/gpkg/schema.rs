@@ -77,7 +77,7 @@ const GEOMETRY_COLUMN: &str =
     "INSERT INTO gpkg_geometry_columns VALUES ({features_name}, 'geom', 'GEOMETRY', 4326, 2, 0)";
 
 /// Tables that can still list a layer after `DROP TABLE`.
-const CATALOGS: [&str; 6] = [
+pub(super) const CATALOGS: [&str; 6] = [
     "gpkg_geometry_columns",
     "gpkg_extensions",
     "gpkg_ogr_contents",

@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     described::{LayerDescription, WrittenDescriptions},
+    ownership::{LayerLineage, OwnOutcome},
     shape::{TableKey, TableShape},
 };
 use crate::sink::RowDifference;
@@ -30,7 +31,8 @@ pub struct IdOrigin {
 }
 
 impl IdOrigin {
-    pub(super) fn column<'a>(&'a self, shape: &'a TableShape) -> Option<&'a str> {
+    /// Returns the name that the ids have in the source.
+    pub fn column<'a>(&'a self, shape: &'a TableShape) -> Option<&'a str> {
         self.property.as_deref().or(match &shape.key {
             TableKey::Column(name) => Some(name),
             TableKey::Whole(name) => name.as_deref(),
@@ -56,6 +58,18 @@ pub struct TableStatus {
     /// Whether both are still those of the last writer, and the table has all its columns.
     #[serde(skip)]
     pub is_intact: bool,
+    /// Whether values of the user wait for a constraint to accept them.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_rejected_values: bool,
+    /// Whether the user has added a column.
+    #[serde(skip)]
+    pub has_own_columns: bool,
+    /// Whether no table has the name of the layer.
+    #[serde(skip)]
+    pub is_missing: bool,
+    /// Name that the user has given to that table, without its schema.
+    #[serde(skip)]
+    pub given_name: Option<String>,
 }
 
 /// A feature, or its absence.
@@ -152,6 +166,8 @@ pub struct TableChange<'a> {
     pub ids_before: &'a IdOrigin,
     /// Where the ids of the rows come from.
     pub ids: &'a IdOrigin,
+    /// How its features relate to those that the copy has had.
+    pub lineage: &'a LayerLineage,
     /// What the rows stand for.
     pub scope: RowScope,
     /// Returns the rows, each time it is called.
@@ -189,6 +205,8 @@ pub struct TableDifferences {
     pub index_flaw: Option<String>,
     /// After a write, a sentence for each description that the table has not got.
     pub remarks: Vec<String>,
+    /// After a write, what has become of the user's own values.
+    pub own: OwnOutcome,
 }
 
 impl TableDifferences {
@@ -219,6 +237,11 @@ impl TableChange<'_> {
             && (self.scope != RowScope::Changes || status.is_some_and(continues))
     }
 
+    /// Returns whether the change leaves all rows of a table with this status alone.
+    pub(in crate::sink) fn is_idle(&self, status: &TableStatus) -> bool {
+        self.scope == RowScope::Changes && !self.has_rows && !status.has_rejected_values
+    }
+
     /// Returns the text of the status after the change.
     pub(in crate::sink) fn status(
         &self,
@@ -233,6 +256,10 @@ impl TableChange<'_> {
             identity,
             described,
             is_intact: true,
+            has_rejected_values: false,
+            has_own_columns: false,
+            is_missing: false,
+            given_name: None,
         };
         serde_json::to_string(&status).ok()
     }

@@ -5,6 +5,7 @@ use geoclaim_common::{Fault, FaultKind, description::is_table_of_qgis};
 use super::{
     change::{TableChange, TableDifferences, TableStatus},
     layout::{Dialect, TableLayout},
+    ownership::FeatureScope,
 };
 
 /// Changes of several layers.
@@ -14,6 +15,8 @@ pub struct GroupChange<'a> {
     pub changes: &'a [(&'a str, TableChange<'a>)],
     /// The layers that go, as they were when the change was made.
     pub dropped: &'a [TableStatus],
+    /// What identifies the features of each of these.
+    pub dropped_scopes: &'a [FeatureScope],
     /// Whether the layers are the tables of one database. A foreign key between their columns then describes the
     /// release: it needs no care while the rows change, and never changes a row.
     pub are_related: bool,
@@ -28,6 +31,8 @@ pub struct GroupOutcome {
     pub differences: Vec<TableDifferences>,
     /// A sentence for each foreign key of the user that is not as it was.
     pub remarks: Vec<String>,
+    /// For each dropped layer, the number of the user's values that it has set aside.
+    pub set_aside: Vec<u64>,
 }
 
 /// A related layer, and the columns that a pull writes in it.
@@ -45,7 +50,7 @@ impl GroupChange<'_> {
         let mut new = self
             .changes
             .iter()
-            .filter(|it| it.1.expected.is_none())
+            .filter(|it| it.1.expected.is_none() || it.1.lineage.former_name.is_some())
             .map(|it| it.0);
         match new.find(|it| is_table_of_qgis(it.rsplit('.').next().unwrap_or_default())) {
             Some(layer) => Err(Fault::configuration(format!(
@@ -78,7 +83,7 @@ impl GroupChange<'_> {
 /// Returns the error for a layer that must go, although something of the user needs it.
 pub(in crate::sink) fn needed(layer: &str, object: &str) -> Fault {
     let detail = format!(
-        "cannot drop the layer {layer:?}, whose table the copy no longer gets: {object} would be lost or broken; the copy is unchanged; rename the layer to keep it, or remove that, and pull again"
+        "cannot drop the layer {layer:?}, whose table the copy no longer gets: {object} would be lost or broken; the copy is unchanged; rename the layer to keep it (with the new name of its table, it goes on following that), or remove that, and pull again"
     );
     Fault::new(FaultKind::Rejected, detail)
 }

@@ -6,10 +6,11 @@
 //! What a user adds to the table is safe, by the same steps in both kinds of database:
 //!
 //! 1. If the ids come from another place than before, `succession.rs` finds the feature of each row.
-//! 2. The rows that go are deleted, while the table has its old columns and the user's triggers.
+//! 2. `own` sets aside the user's values in the rows that go. These rows are deleted, while the table has its old columns and the user's triggers.
 //! 3. The columns change, as `columns.rs` says. Tables that refer to a row follow its key.
 //! 4. The other rows are written. A unique index of the user must hold at the end, and not in between.
 //! 5. Its descriptions follow, as `described.rs` says.
+//! 6. After the last table of the group, `own` restores the values of the features that have returned.
 //!
 //! A step that would lose something of the user fails, and with it the transaction.
 
@@ -21,6 +22,9 @@ mod columns;
 mod described;
 mod group;
 mod layout;
+#[cfg(any(feature = "gpkg", feature = "postgis"))]
+pub(super) mod own;
+mod ownership;
 mod place;
 mod shape;
 mod succession;
@@ -35,6 +39,7 @@ pub use described::LayerDescription;
 #[cfg(any(feature = "gpkg", feature = "postgis"))]
 pub(super) use group::PeerColumns;
 pub use group::{GroupChange, GroupOutcome};
+pub use ownership::{AsideCell, AsideRequest, FeatureScope, LayerLineage, OwnOutcome};
 pub use place::TablePlace;
 pub use shape::{TableHeights, TableKey, TableShape};
 #[cfg(any(feature = "gpkg", feature = "postgis"))]
@@ -43,5 +48,5 @@ pub(super) use {
     described::{DescriptionMerge, text_of_style},
     group::needed,
     layout::{Dialect, TableLayout},
-    succession::{Succession, Successors},
+    succession::{RowPairing, Succession, Successors},
 };

@@ -7,6 +7,7 @@ use geoclaim_common::{Fault, Setting};
 use super::{
     change::{HeldGeometry, TableChange, TableDifferences, TableStatus},
     group::{GroupChange, GroupOutcome},
+    ownership::{AsideCell, AsideRequest},
 };
 
 /// File or database with tables.
@@ -108,6 +109,25 @@ impl TablePlace {
             Self::GeoPackage(file) => crate::sink::gpkg::pulled::compare(file, layer, change),
             #[cfg(feature = "postgis")]
             Self::Postgis(url) => wait(crate::sink::postgis::pulled::compare(url, layer, change)),
+            #[allow(unreachable_patterns)]
+            _ => Err(not_compiled()),
+        }
+    }
+
+    /// Returns the user's values that are set aside, and deletes them on request.
+    ///
+    /// # Errors
+    /// Returns an error if the place cannot be read or written.
+    #[cfg_attr(
+        not(any(feature = "gpkg", feature = "postgis")),
+        allow(unused_variables)
+    )]
+    pub fn set_aside(&self, request: AsideRequest<'_>) -> Result<Vec<AsideCell>, Fault> {
+        match self {
+            #[cfg(feature = "gpkg")]
+            Self::GeoPackage(file) => crate::sink::gpkg::pulled::set_aside(file, request),
+            #[cfg(feature = "postgis")]
+            Self::Postgis(url) => wait(crate::sink::postgis::pulled::set_aside(url, request)),
             #[allow(unreachable_patterns)]
             _ => Err(not_compiled()),
         }

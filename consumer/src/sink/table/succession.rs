@@ -4,7 +4,7 @@
 //! old rows with the new ones is checked against their geometries and values. If none holds, the change is refused.
 
 use std::{
-    collections::HashMap,
+    collections::{HashMap, HashSet},
     hash::{DefaultHasher, Hash, Hasher as _},
 };
 
@@ -19,6 +19,13 @@ use super::{
 
 /// New id of each row that stays, by its old id.
 pub(in crate::sink) type Successors = HashMap<String, String>;
+
+/// The rows that stay.
+pub(in crate::sink) struct RowPairing {
+    pub(in crate::sink) successors: Successors,
+    /// Old ids of those that may be other features now, and so must not keep the user's values.
+    pub(in crate::sink) doubtful: HashSet<String>,
+}
 
 /// What identifies a row, apart from its key.
 struct Portrait {
@@ -40,6 +47,8 @@ pub(in crate::sink) struct Succession<'a, 'c> {
     layout: &'a TableLayout,
     /// Whether only the type of the ids has changed, so that another id is another feature.
     has_same_origin: bool,
+    /// Whether the ids come from a column with the same name.
+    has_same_column: bool,
     /// Column of the table with the new ids.
     new_ids: Option<&'a str>,
     /// Index in the new layout of the column with the old ids.
@@ -86,6 +95,7 @@ impl<'a, 'c> Succession<'a, 'c> {
             change,
             layout,
             has_same_origin: change.ids_before == change.ids && earlier == now,
+            has_same_column: earlier == now,
             new_ids: now.filter(is_other).and_then(in_table).map(|it| &*it.name),
             old_ids: earlier.filter(is_other).and_then(|it| layout.place_of(it)),
             shared: (before.columns.iter())
@@ -122,7 +132,7 @@ impl<'a, 'c> Succession<'a, 'c> {
     ///
     /// # Errors
     /// Returns an error if a value of the user could be lost, or reach another feature.
-    pub(in crate::sink) fn finish(self, layer: &str) -> Result<Successors, Fault> {
+    pub(in crate::sink) fn finish(self, layer: &str) -> Result<RowPairing, Fault> {
         let (old, new) = (&self.held, &self.new_rows()?);
         let keeps_values = |pairs: &Pairs| {
             let mut all = old.iter().zip(pairs);
@@ -165,9 +175,39 @@ impl<'a, 'c> Succession<'a, 'c> {
             );
             return Err(Fault::new(FaultKind::Rejected, detail));
         };
-        let ids =
-            |(row, pair): (&Portrait, Option<usize>)| Some((row.id.clone(), new[pair?].id.clone()));
-        Ok(old.iter().zip(pairs).filter_map(ids).collect())
+        let paired = || {
+            old.iter()
+                .zip(&pairs)
+                .filter_map(|(row, pair)| Some((row, &new[(*pair)?])))
+        };
+        let doubtful = paired().filter(|(old, new)| self.is_doubtful(old, new));
+        Ok(RowPairing {
+            successors: paired()
+                .map(|(old, new)| (old.id.clone(), new.id.clone()))
+                .collect(),
+            doubtful: doubtful.map(|it| it.0.id.clone()).collect(),
+        })
+    }
+
+    /// Returns whether a pair rests only on an id that has another meaning now.
+    fn is_doubtful(&self, old: &Portrait, new: &Portrait) -> bool {
+        let names = |one: &Portrait, other: &Portrait| {
+            one.other_id.clone().map(plain) == Some(plain(other.id.clone()))
+        };
+        if !old.has_user_values
+            || (old.geometry, old.values) == (new.geometry, new.values)
+            || names(old, new)
+            || names(new, old)
+        {
+            return false;
+        }
+        let lineage = self.change.lineage;
+        let has_positions = [&lineage.before, &lineage.now]
+            .iter()
+            .any(|it| it.is_by_content && !it.is_guessed);
+        let is_alike = (old.geometry.is_some() && old.geometry == new.geometry)
+            || (!self.shared.is_empty() && old.values == new.values);
+        has_positions || !(self.has_same_column || is_alike)
     }
 
     fn new_rows(&self) -> Result<Vec<Portrait>, Fault> {

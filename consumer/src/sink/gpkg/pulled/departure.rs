@@ -4,20 +4,21 @@ use geoclaim_common::description::TableDescription;
 
 use super::{
     super::{connection::LayerConnection, schema},
-    create, definitions, described, referrers,
-    reshape::working_views,
+    create, described, own, referrers,
+    reshape::{own_index, working_views},
     rows::RowFailure,
 };
-use crate::sink::{
-    attributes::quoted,
-    table::{DescriptionMerge, Dialect, LayerDescription, TableLayout, TableStatus, needed},
+use crate::sink::table::{
+    DescriptionMerge, Dialect, FeatureScope, LayerDescription, TableLayout, TableStatus, needed,
 };
 
 /// Drops the layer with its bookkeeping and its descriptions, unless that would lose or break something of the user.
+/// Returns the number of the user's values that it has set aside.
 pub(super) fn drop_layer(
     connection: LayerConnection<'_>,
     status: &TableStatus,
-) -> Result<(), RowFailure> {
+    scope: &FeatureScope,
+) -> Result<u64, RowFailure> {
     let layout = TableLayout::of(&status.shape, Dialect::Sqlite);
     let tables = &connection
         .tables
@@ -28,26 +29,13 @@ pub(super) fn drop_layer(
     };
     let (file, layer, table) = (connection.file, tables.name(), connection.features());
     let views = working_views(file)?;
+    let mut set_aside = 0;
     if connection.has_table("features")? {
         if !create::has_mark(connection)? {
             return Err(needed(layer, "a table that has replaced it").into());
         }
-        let own = create::columns(connection, &status.shape, &status.shape)?.own();
-        for column in definitions::of(connection)?.columns {
-            let filled = format!(
-                "SELECT 1 FROM {table} WHERE {} NOT NULL",
-                quoted(&column.name)
-            );
-            if !column.is_generated
-                && own.contains(&column.name)
-                && file.prepare(&filled)?.exists([])?
-            {
-                return Err(needed(
-                    layer,
-                    &format!("your values in the column {:?}", column.name),
-                )
-                .into());
-            }
+        if let Some(index) = own_index(connection)? {
+            return Err(needed(layer, &format!("your index {index}")).into());
         }
         if let Some(referrer) = referrers::of(connection)?.first() {
             return Err(needed(
@@ -56,6 +44,7 @@ pub(super) fn drop_layer(
             )
             .into());
         }
+        set_aside = own::before_drop(connection, status, scope)?;
     }
     // A document of the whole file stays for the other layers.
     let mut written = status.described.clone();
@@ -81,6 +70,6 @@ pub(super) fn drop_layer(
     let working = working_views(file)?;
     match views.iter().find(|view| !working.contains(view)) {
         Some(view) => Err(needed(layer, &format!("the view {view}")).into()),
-        None => Ok(()),
+        None => Ok(set_aside),
     }
 }

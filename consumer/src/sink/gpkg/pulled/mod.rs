@@ -5,8 +5,10 @@ mod definitions;
 mod departure;
 mod described;
 mod fill;
+mod own;
 mod referrers;
 mod removal;
+mod rename;
 mod reshape;
 mod rows;
 mod update;
@@ -28,8 +30,9 @@ use super::{
 use crate::sink::{
     attributes::quoted,
     table::{
-        DescriptionMerge, Dialect, GroupChange, GroupOutcome, HeldGeometry, RowScope, TableChange,
-        TableDifferences, TableLayout, TableStatus,
+        AsideCell, AsideRequest, DescriptionMerge, Dialect, GroupChange, GroupOutcome,
+        HeldGeometry, RowScope, TableChange, TableDifferences, TableLayout, TableStatus,
+        own::restore,
     },
     tables::LayerTables,
 };
@@ -126,7 +129,13 @@ fn status(connection: LayerConnection<'_>) -> Result<Option<TableStatus>, RowFai
         };
     }
     let mut status = stored_status(file, &tables.table("geoclaim_pull"))?;
-    let flaws = create::columns(connection, &status.shape, &status.shape)?.flaws();
+    let columns = create::columns(connection, &status.shape, &status.shape)?;
+    let flaws = columns.flaws();
+    status.has_own_columns = !columns.own().is_empty();
+    status.is_missing = columns.present.is_empty();
+    if status.is_missing {
+        status.given_name = rename::given_name(connection)?;
+    }
     let is_same_table = identity(connection)? == status.identity;
     // Another table that has taken the name lacks the mark and the columns.
     if connection.has_table("features")?
@@ -327,6 +336,26 @@ fn compare_in(
     }))
 }
 
+pub(in crate::sink) fn set_aside(
+    path: &Path,
+    request: AsideRequest<'_>,
+) -> Result<Vec<AsideCell>, Fault> {
+    let listing = AsideRequest {
+        purges: false,
+        ..request
+    };
+    let listed = read(path, |file| own::answer(file, listing))?;
+    if !request.purges || listed.is_empty() {
+        return Ok(listed);
+    }
+    let purge = |file: &Connection| {
+        own::answer(file, request)
+            .map(Some)
+            .map_err(|it| it.in_file(path))
+    };
+    in_transaction(path, purge).map(Option::unwrap_or_default)
+}
+
 /// Applies a change. Returns `None` if another writer has changed a layer since it was made.
 pub(in crate::sink) fn apply(
     path: &Path,
@@ -347,6 +376,17 @@ fn write_all(
     };
     let mut before = Vec::new();
     for (layer, change) in group.changes {
+        if let Some(former) = &change.lineage.former_name {
+            let Some(status) = status_of(former)?.filter(|it| change.fits(Some(it))) else {
+                return Ok(None);
+            };
+            let tables = &tables_of(file, former)?;
+            rename::rename_layer(
+                LayerConnection { file, tables },
+                &status,
+                &tables_of(file, layer)?,
+            )?;
+        }
         let status = status_of(layer)?;
         if !change.fits(status.as_ref()) {
             return Ok(None);
@@ -354,15 +394,16 @@ fn write_all(
         before.push(status);
     }
     let peers: Arc<[_]> = group.peers(&before, Dialect::Sqlite).into();
-    for dropped in group.dropped {
+    let mut outcome = GroupOutcome::default();
+    for (dropped, scope) in group.dropped.iter().zip(group.dropped_scopes) {
         if status_of(&dropped.layer)?.is_none_or(|it| it.note != dropped.note) {
             return Ok(None);
         }
         let tables = &tables_of(file, &dropped.layer)?.among(Arc::clone(&peers));
-        departure::drop_layer(LayerConnection { file, tables }, dropped)?;
+        let set_aside = departure::drop_layer(LayerConnection { file, tables }, dropped, scope)?;
+        outcome.set_aside.push(set_aside);
     }
-    let mut outcome = GroupOutcome::default();
-    for ((layer, change), status) in group.changes.iter().zip(before) {
+    for ((layer, change), status) in group.changes.iter().zip(before.clone()) {
         let tables = tables_of(file, layer)?.among(Arc::clone(&peers));
         let written =
             write(file, tables, change, status).map_err(|failure| match failure.is_constraint() {
@@ -370,6 +411,16 @@ fn write_all(
                 false => failure,
             });
         outcome.differences.push(written?);
+    }
+    for (at, (layer, change)) in group.changes.iter().enumerate() {
+        if restore::is_due(change, before[at].as_ref()) {
+            let tables = &tables_of(file, layer)?;
+            own::after_change(
+                LayerConnection { file, tables },
+                change,
+                &mut outcome.differences[at].own,
+            )?;
+        }
     }
     Ok(Some(outcome))
 }
@@ -400,11 +451,9 @@ fn write(
         create::complete_file(connection)?;
     }
     let differences = match status.filter(|_| !is_new) {
-        Some(_) if change.scope == RowScope::Changes && !change.has_rows => {
-            TableDifferences::default()
-        }
-        Some(_) if change.scope == RowScope::Changes => {
-            update::with_changes(connection, &layout, change)?
+        Some(status) if change.is_idle(&status) => TableDifferences::default(),
+        Some(status) if change.scope == RowScope::Changes => {
+            update::with_changes(connection, &layout, change, &status)?
         }
         Some(status) => {
             let differences = update::with_all(connection, &layout, change, &status)?;

@@ -10,7 +10,7 @@ use super::{
 };
 use crate::sink::{
     attributes::quoted,
-    table::{Succession, Successors, TableChange, TableColumns, TableLayout},
+    table::{RowPairing, Succession, Successors, TableChange, TableColumns, TableLayout},
 };
 
 /// Deletes the rows without a digest. Returns their number.
@@ -75,7 +75,7 @@ pub(super) fn successors(
     layout: &TableLayout,
     columns: &TableColumns,
     mut succession: Succession<'_, '_>,
-) -> Result<Option<Successors>, RowFailure> {
+) -> Result<Option<RowPairing>, RowFailure> {
     let (file, table) = (connection.file, connection.features());
     let of_layer = |name: &str| format!("layer.{}", quoted(name));
     let mut conditions = vec!["FALSE".to_owned()];

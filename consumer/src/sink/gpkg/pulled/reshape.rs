@@ -37,6 +37,13 @@ fn objects(connection: LayerConnection<'_>, condition: &str) -> Result<Vec<UserO
     all.query_map(names, object)?.collect()
 }
 
+/// Returns the name of an index that the user has added.
+pub(super) fn own_index(connection: LayerConnection<'_>) -> Result<Option<String>> {
+    Ok(objects(connection, "type = 'index'")?
+        .pop()
+        .map(|it| it.name))
+}
+
 /// Drops the unique indexes of the layer, and returns them.
 pub(super) fn lift_unique_indexes(connection: LayerConnection<'_>) -> Result<Vec<UserObject>> {
     let is_unique =

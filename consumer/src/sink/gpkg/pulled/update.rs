@@ -2,7 +2,7 @@
 
 use super::{
     super::{check, connection::LayerConnection, index},
-    create,
+    create, own,
     referrers::{self, Links},
     removal,
     reshape::{self, lift_unique_indexes},
@@ -17,12 +17,18 @@ pub(super) fn with_changes(
     connection: LayerConnection<'_>,
     layout: &TableLayout,
     change: &TableChange<'_>,
+    status: &TableStatus,
 ) -> Result<TableDifferences, RowFailure> {
+    let own = own::before_change(connection, status, change, None)?;
     let extra = removal::remove_listed(connection, change)?;
     let links = Links::note(connection)?;
     let written = write_rows(connection, layout, change)?;
     links.follow(connection, &[])?;
-    Ok(TableDifferences { extra, ..written })
+    Ok(TableDifferences {
+        extra,
+        own,
+        ..written
+    })
 }
 
 /// Gives the table a shape and all its rows.
@@ -48,10 +54,12 @@ pub(super) fn with_all(
     if !status.is_intact {
         removal::note_rows_again(connection, &old, &columns)?;
     }
-    let successors = match Succession::of(change, (before, &old), layout, &columns) {
+    let pairing = match Succession::of(change, (before, &old), layout, &columns) {
         Some(succession) => removal::successors(as_before, &old, &columns, succession)?,
         None => None,
     };
+    let own = own::before_change(as_before, status, change, pairing.as_ref())?;
+    let successors = pairing.map(|it| it.successors);
     let extra = removal::remove_others(connection, change, successors.as_ref())?;
     let links = Links::note(as_before)?;
 
@@ -79,7 +87,11 @@ pub(super) fn with_all(
     if !old.key.0.eq_ignore_ascii_case(&layout.key.0) {
         referrers::keep_unique(connection, &old.key.0)?;
     }
-    Ok(TableDifferences { extra, ..written })
+    Ok(TableDifferences {
+        extra,
+        own,
+        ..written
+    })
 }
 
 /// Writes the rows. If two of them have the same value meanwhile, begins again without the unique indexes.

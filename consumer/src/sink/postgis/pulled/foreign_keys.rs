@@ -39,6 +39,10 @@ impl PeerKey {
         let tables = peers.iter().map(table).collect::<Result<Vec<_>, Fault>>()?;
         let mut keys = Vec::new();
         for row in session.query(KEYS, &[&tables]).await? {
+            // The key was dropped meanwhile.
+            let Some(definition) = row.get::<_, Option<String>>(3) else {
+                continue;
+            };
             let ends = [0, 1].map(|at| row.get::<_, i32>(at).unsigned_abs() as usize);
             if row
                 .get::<_, Vec<String>>(5)
@@ -49,7 +53,7 @@ impl PeerKey {
                     ends,
                     tables: ends.map(|at| tables[at].clone()),
                     name: quoted(row.get(2)),
-                    definition: row.get(3),
+                    definition,
                     only_refuses: row.get(4),
                     comment: row.get(6),
                 });

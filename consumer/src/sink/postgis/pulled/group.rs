@@ -4,12 +4,14 @@ use std::collections::BTreeSet;
 
 use geoclaim_common::{Fault, FaultKind, description::TableDescription};
 
-use super::{create, described, foreign_keys::PeerKey, session::Session, status, take_turn, write};
+use super::{
+    create, described, foreign_keys::PeerKey, own, rename, session::Session, status, take_turn,
+    write,
+};
 use crate::sink::{
-    attributes::quoted,
     table::{
-        DescriptionMerge, Dialect, GroupChange, GroupOutcome, RowScope, TableDifferences,
-        TableLayout, TableStatus, needed,
+        DescriptionMerge, Dialect, FeatureScope, GroupChange, GroupOutcome, RowScope,
+        TableDifferences, TableLayout, TableStatus, needed, own::restore,
     },
     tables::LayerTables,
 };
@@ -20,11 +22,25 @@ pub(in crate::sink) async fn apply(
     group: &GroupChange<'_>,
 ) -> Result<Option<GroupOutcome>, Fault> {
     let session = Session::begin(url).await?;
-    for layer in BTreeSet::from_iter(group.layers()) {
+    let former = group
+        .changes
+        .iter()
+        .filter_map(|it| it.1.lineage.former_name.as_deref());
+    for layer in BTreeSet::from_iter(group.layers().chain(former)) {
         take_turn(&session, &LayerTables::of_postgis(layer)?).await?;
     }
     let mut before = Vec::new();
     for (layer, change) in group.changes {
+        if let Some(former) = &change.lineage.former_name {
+            let old = &LayerTables::of_postgis(former)?;
+            if !change.fits(status(&session, old).await?.as_ref()) {
+                return session.end(None).await;
+            }
+            let new = &LayerTables::of_postgis(layer)?;
+            rename::rename_layer(&session, old, new, change)
+                .await
+                .map_err(|fault| in_layer(former, fault))?;
+        }
         let found = status(&session, &LayerTables::of_postgis(layer)?).await?;
         if !change.fits(found.as_ref()) {
             return session.end(None).await;
@@ -37,7 +53,15 @@ pub(in crate::sink) async fn apply(
             return session.end(None).await;
         }
     }
-    let outcome = write_related(&session, group, &before).await?;
+    let mut outcome = write_related(&session, group, &before).await?;
+    for (at, (layer, change)) in group.changes.iter().enumerate() {
+        if restore::is_due(change, before[at].as_ref()) {
+            let tables = &LayerTables::of_postgis(layer)?;
+            own::after_change(&session, tables, change, &mut outcome.differences[at].own)
+                .await
+                .map_err(|fault| in_layer(layer, fault))?;
+        }
+    }
     session.commit().await.map(|()| Some(outcome))
 }
 
@@ -66,7 +90,7 @@ async fn write_related(
         if let Ok(differences) = session.trial(plain).await? {
             return Ok(GroupOutcome {
                 differences,
-                remarks: Vec::new(),
+                ..GroupOutcome::default()
             });
         }
     }
@@ -80,14 +104,16 @@ async fn write_related(
     }
     let mut outcome = GroupOutcome {
         differences: write_all(session, group, before).await?,
-        remarks: Vec::new(),
+        ..GroupOutcome::default()
     };
     if !keys.is_empty() || !group.dropped.is_empty() {
         // A table with deferred checks cannot be altered.
         session.run("SET CONSTRAINTS ALL IMMEDIATE").await?;
     }
-    for dropped in group.dropped {
-        drop_layer(session, dropped).await?;
+    for (dropped, scope) in group.dropped.iter().zip(group.dropped_scopes) {
+        outcome
+            .set_aside
+            .push(drop_layer(session, dropped, scope).await?);
     }
     for key in keys.iter().filter(|it| change(it.ends[0]).is_some()) {
         outcome
@@ -156,9 +182,23 @@ fn in_layer(layer: &str, fault: Fault) -> Fault {
 }
 
 /// Drops a layer with its bookkeeping and its styles, unless that would lose or break something of the user.
-async fn drop_layer(session: &Session, status: &TableStatus) -> Result<(), Fault> {
-    const STORED: &str = "SELECT attname::text FROM pg_attribute
-      WHERE attrelid = to_regclass($1) AND attname = ANY ($2::text[]) AND attgenerated = ''";
+/// Returns the number of the user's values that it has set aside.
+async fn drop_layer(
+    session: &Session,
+    status: &TableStatus,
+    scope: &FeatureScope,
+) -> Result<u64, Fault> {
+    // The indexes and the grants that the table would not get again. `$2` is its geometry column.
+    const ADDED: &str = "SELECT 'index ' || indexrelid::regclass FROM pg_index WHERE indrelid = to_regclass($1) AND NOT indisprimary
+        AND indexrelid NOT IN (SELECT indexrelid FROM pg_index JOIN pg_attribute ON (attrelid, attnum) = (indrelid, indkey[0])
+          WHERE indrelid = to_regclass($1) AND attname = $2::text AND indnatts = 1 AND indpred IS NULL ORDER BY 1 LIMIT 1)
+      UNION ALL
+      SELECT format('grant of %s to %s', given.privilege_type, coalesce(nullif(given.grantee, 0)::regrole::text, 'PUBLIC'))
+      FROM pg_class, LATERAL (SELECT relacl AS list UNION ALL SELECT attacl FROM pg_attribute WHERE attrelid = pg_class.oid AND NOT attisdropped) AS lists,
+        aclexplode(list) AS given
+      WHERE pg_class.oid = to_regclass($1) AND given.grantee <> relowner AND NOT EXISTS (SELECT FROM pg_default_acl, aclexplode(defaclacl) AS usual
+        WHERE defaclobjtype = 'r' AND pg_get_userbyid(defaclrole) = current_user AND defaclnamespace IN (0, relnamespace)
+          AND (usual.grantee, usual.privilege_type) = (given.grantee, given.privilege_type))";
     const DEPENDENT: &str = "SELECT pg_describe_object(classid, objid, 0) FROM pg_depend WHERE refclassid = 'pg_class'::regclass
       AND refobjid = to_regclass($1) AND deptype = 'n' AND (classid, objid) NOT IN
         (SELECT classid, objid FROM pg_depend WHERE refclassid = 'pg_class'::regclass AND refobjid = to_regclass($1) AND deptype IN ('a', 'i'))";
@@ -167,26 +207,18 @@ async fn drop_layer(session: &Session, status: &TableStatus) -> Result<(), Fault
     if !status.is_intact && create::has_table(session, &table).await? {
         return Err(needed(layer, "a table that has replaced or changed it"));
     }
-    let own = create::columns(session, tables, &status.shape, &status.shape)
-        .await?
-        .own();
-    for column in session.texts(STORED, &[&table, &own]).await? {
-        let filled = format!(
-            "SELECT FROM {table} WHERE {} IS NOT NULL LIMIT 1",
-            quoted(&column)
-        );
-        if session.has_row(&filled, &[]).await? {
-            return Err(needed(
-                layer,
-                &format!("your values in the column {column:?}"),
-            ));
-        }
-    }
     if let Some(object) = session.texts(DEPENDENT, &[&table]).await?.first() {
         let object = object.trim_start_matches("rule _RETURN on ");
         return Err(needed(layer, &format!("the {object}")));
     }
     let layout = &TableLayout::of(&status.shape, Dialect::Postgres);
+    let added = session.texts(ADDED, &[&table, &layout.geometry]).await?;
+    if !added.is_empty() {
+        return Err(needed(layer, &format!("your {}", added.join(", "))));
+    }
+    let set_aside = own::before_drop(session, tables, status, scope)
+        .await
+        .map_err(|fault| in_layer(layer, fault))?;
     let (nothing, mut merge) = (
         TableDescription::default(),
         DescriptionMerge::after(status.described.clone()),
@@ -208,5 +240,6 @@ async fn drop_layer(session: &Session, status: &TableStatus) -> Result<(), Fault
     session
         .run(&dropped)
         .await
+        .map(|()| set_aside)
         .map_err(|fault| in_layer(layer, fault))
 }

@@ -4,7 +4,9 @@ mod create;
 mod described;
 mod foreign_keys;
 mod group;
+mod own;
 mod removal;
+mod rename;
 mod reshape;
 mod rows;
 mod session;
@@ -22,15 +24,16 @@ use crate::sink::{
     tables::LayerTables,
 };
 pub(in crate::sink) use group::apply;
+pub(in crate::sink) use own::set_aside;
 use session::Session;
 
 /// Tables with a status that the user may read: the name, the schema unless the name finds it, and
 /// whether the user may write.
-const STATUS_TABLES: &str = "SELECT pg_class.oid::regclass::text, CASE WHEN NOT pg_table_is_visible(pg_class.oid) THEN nspname::text END,
-    has_table_privilege(pg_class.oid, 'UPDATE')
+const STATUS_TABLES: &str = "SELECT format('%I.%I', nspname, relname), CASE WHEN NOT pg_table_is_visible(pg_class.oid) THEN nspname::text END,
+    has_table_privilege(pg_class.oid, 'UPDATE') IS TRUE
   FROM pg_class JOIN pg_namespace ON pg_namespace.oid = relnamespace
   WHERE relname LIKE 'geoclaim\\_%pull' AND relkind = 'r' AND has_schema_privilege(relnamespace, 'USAGE')
-    AND has_table_privilege(pg_class.oid, 'SELECT') ORDER BY 1";
+    AND has_table_privilege(pg_class.oid, 'SELECT') ORDER BY pg_class.oid::regclass::text";
 
 /// A table that is restored, truncated or rewritten gets another file.
 const IDENTITY: &str = "SELECT coalesce(string_agg(concat(oid, '/', relfilenode), ' ' ORDER BY relname), '') FROM pg_class
@@ -47,7 +50,10 @@ pub(in crate::sink) async fn statuses(
         // The layers of other users count only for one who has none.
         let has_own = all.iter().any(|row| row.get(2));
         for row in all.iter().filter(|row| !has_own || row.get(2)) {
-            let name = stored_status(&session, row.get(0)).await?.layer;
+            let stored = session.unless_dropped(stored_status(&session, row.get(0)));
+            let Some(name) = stored.await?.map(|it| it.layer) else {
+                continue;
+            };
             layers.push(
                 row.get::<_, Option<&str>>(1)
                     .map_or(name.clone(), |schema| format!("{schema}.{name}")),
@@ -56,7 +62,11 @@ pub(in crate::sink) async fn statuses(
     }
     let mut found = Vec::new();
     for layer in layers {
-        let status = status(&session, &LayerTables::of_postgis(&layer)?).await?;
+        let tables = LayerTables::of_postgis(&layer)?;
+        let status = session
+            .unless_dropped(status(&session, &tables))
+            .await?
+            .flatten();
         found.extend(status.map(|status| TableStatus { layer, ..status }));
     }
     session.end(found).await
@@ -90,9 +100,13 @@ async fn status(session: &Session, tables: &LayerTables) -> Result<Option<TableS
     }
     let mut status = stored_status(session, &tables.table("geoclaim_pull")).await?;
     let layout = TableLayout::of(&status.shape, Dialect::Postgres);
-    let flaws = create::columns(session, tables, &status.shape, &status.shape)
-        .await?
-        .flaws();
+    let columns = create::columns(session, tables, &status.shape, &status.shape).await?;
+    let flaws = columns.flaws();
+    status.has_own_columns = !columns.own().is_empty();
+    status.is_missing = !has_table;
+    if status.is_missing {
+        status.given_name = rename::given_name(session, tables, &status).await?;
+    }
     let is_same_table = identity(session, tables).await? == status.identity;
     // Another table that has taken the name lacks the key, or most of the columns.
     let lacking = Vec::from_iter(flaws.iter().filter(|it| it.1.is_none()));
@@ -178,13 +192,11 @@ async fn write(
         create::system(session, change.shape).await?;
     }
     let differences = match status.filter(|_| has_table) {
-        Some(_) if change.scope == RowScope::Changes && !change.has_rows => {
-            TableDifferences::default()
+        Some(status) if change.is_idle(&status) => TableDifferences::default(),
+        Some(status) if change.scope == RowScope::Changes => {
+            update::with_changes(session, tables, layout, change, &status).await?
         }
-        Some(_) if change.scope == RowScope::Changes => {
-            update::with_changes(session, tables, layout, change).await?
-        }
-        Some(status) => update::with_all(session, tables, layout, change, &status.shape).await?,
+        Some(status) => update::with_all(session, tables, layout, change, &status).await?,
         None => {
             create::table(session, tables, change.shape).await?;
             rows::fill(session, tables, layout, change).await?

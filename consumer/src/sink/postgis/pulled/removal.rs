@@ -12,7 +12,7 @@ use tokio_postgres::Row;
 use super::session::{Session, failed};
 use crate::sink::{
     attributes::quoted,
-    table::{Succession, Successors, TableChange, TableColumns, TableLayout},
+    table::{RowPairing, Succession, Successors, TableChange, TableColumns, TableLayout},
     tables::LayerTables,
 };
 
@@ -203,7 +203,7 @@ pub(super) async fn successors(
     tables: &LayerTables,
     (layout, columns): (&TableLayout, &TableColumns),
     succession: Option<Succession<'_, '_>>,
-) -> Result<Option<Successors>, Fault> {
+) -> Result<Option<RowPairing>, Fault> {
     let has_key = columns.has(&layout.key.0);
     if has_key && succession.is_none() {
         return Ok(None);

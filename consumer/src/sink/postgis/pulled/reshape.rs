@@ -148,6 +148,10 @@ impl Reshaping<'_, '_> {
             .query(REFERRERS, &[&table, &from, &key.name])
             .await?
         {
+            // The key was dropped meanwhile.
+            let Some(definition) = row.get::<_, Option<&str>>(4) else {
+                continue;
+            };
             let (child, constraint): (&str, _) = (row.get(0), quoted(row.get(1)));
             let (column, has): (&str, &str) = (row.get(2), row.get(3));
             session
@@ -171,7 +175,6 @@ impl Reshaping<'_, '_> {
                     ))
                     .await?;
             }
-            let definition: &str = row.get(4);
             references.push(format!(
                 "ALTER TABLE {child} ADD CONSTRAINT {constraint} {definition}"
             ));

@@ -35,7 +35,7 @@ const PATIENCE: Duration = Duration::from_secs(600);
 /// Other sessions that have locked one of the tables.
 const HOLDERS: &str = "SELECT string_agg(DISTINCT concat('the session ', pid, ' of ' || usename, ' (' || nullif(application_name, '') || ')'), ', ')
   FROM pg_locks LEFT JOIN pg_stat_activity USING (pid)
-  WHERE granted AND pid <> pg_backend_pid() AND relation = ANY ($1::text[]::regclass[])
+  WHERE granted AND pid <> pg_backend_pid() AND relation = ANY (ARRAY(SELECT to_regclass(unnest($1::text[]))))
     AND database = (SELECT oid FROM pg_database WHERE datname = current_database())";
 
 /// Converts an error. One that is no outage is a refusal of the database, and no wrong setting.
@@ -89,14 +89,14 @@ impl Session {
         Ok(!self.query(sql, values).await?.is_empty())
     }
 
-    /// Returns the first column of a result.
+    /// Returns the first column of a result, without the nulls that the catalog has for what is dropped meanwhile.
     pub(super) async fn texts(
         &self,
         sql: &str,
         values: &[&(dyn ToSql + Sync)],
     ) -> Result<Vec<String>, Fault> {
         let rows = self.query(sql, values).await?;
-        Ok(rows.iter().map(|row| row.get(0)).collect())
+        Ok(rows.iter().filter_map(|row| row.get(0)).collect())
     }
 
     /// Runs some work, and undoes it if the server refuses. The inner error is that refusal; the transaction goes on.
@@ -127,6 +127,18 @@ impl Session {
             self.run("SET LOCAL lock_timeout = '10min'").await
         })
         .await
+    }
+
+    /// Runs work on a table from a listing. Returns `None` if another session has dropped it since.
+    pub(super) async fn unless_dropped<T>(
+        &self,
+        work: impl Future<Output = Result<T, Fault>>,
+    ) -> Result<Option<T>, Fault> {
+        let absences = [SqlState::UNDEFINED_TABLE, SqlState::INVALID_SCHEMA_NAME];
+        match self.trial(work).await? {
+            Err(fault) if absences.iter().any(|it| has_code(&fault, it)) => Ok(None),
+            done => done.map(Some),
+        }
     }
 
     /// Returns whether the server runs a query without an error. The transaction goes on in any case.

@@ -4,13 +4,13 @@ use geoclaim_common::Fault;
 use tokio_postgres::error::SqlState;
 
 use super::{
-    create, removal,
+    create, own, removal,
     reshape::Reshaping,
     rows,
     session::{Session, has_code},
 };
 use crate::sink::{
-    table::{Dialect, Succession, TableChange, TableDifferences, TableLayout, TableShape},
+    table::{Dialect, Succession, TableChange, TableDifferences, TableLayout, TableStatus},
     tables::LayerTables,
 };
 
@@ -29,27 +29,35 @@ pub(super) async fn with_changes(
     tables: &LayerTables,
     layout: &TableLayout,
     change: &TableChange<'_>,
+    status: &TableStatus,
 ) -> Result<TableDifferences, Fault> {
+    let own = own::before_change(session, tables, status, change, None).await?;
     let extra = removal::remove_listed(session, tables, layout, change).await?;
     let written = write_rows(session, tables, layout, change).await?;
-    Ok(TableDifferences { extra, ..written })
+    Ok(TableDifferences {
+        extra,
+        own,
+        ..written
+    })
 }
 
-/// Gives a table that had the shape `before` another one, and all its rows.
+/// Gives a table another shape, and all its rows.
 pub(super) async fn with_all(
     session: &Session,
     tables: &LayerTables,
     layout: &TableLayout,
     change: &TableChange<'_>,
-    before: &TableShape,
+    status: &TableStatus,
 ) -> Result<TableDifferences, Fault> {
+    let before = &status.shape;
     let old = &TableLayout::of(before, Dialect::Postgres);
     let columns = &create::columns(session, tables, before, change.shape).await?;
     columns.spare_own(tables.name())?;
     create::restore_bookkeeping(session, tables).await?;
     let succession = Succession::of(change, (before, old), layout, columns);
-    let successors = removal::successors(session, tables, (old, columns), succession).await?;
-    let mut moved = successors.clone().unwrap_or_default();
+    let pairing = removal::successors(session, tables, (old, columns), succession).await?;
+    let successors = pairing.as_ref().map(|it| &it.successors);
+    let mut moved = successors.cloned().unwrap_or_default();
     moved.retain(|old, new| old != new);
     let reshaping = Reshaping {
         session,
@@ -62,15 +70,20 @@ pub(super) async fn with_all(
         moved,
     };
     reshaping.lock().await?;
+    let own = own::before_change(session, tables, status, change, pairing.as_ref()).await?;
     let id = removal::held_id(old, columns);
-    let extra = removal::remove_others(session, tables, &id, change, successors.as_ref()).await?;
+    let extra = removal::remove_others(session, tables, &id, change, successors).await?;
     let later = reshaping.apply().await?;
     let written = write_rows(session, tables, layout, change).await?;
     for step in later {
         let table = tables.table("features");
         session.run(&format!("ALTER TABLE {table} {step}")).await?;
     }
-    Ok(TableDifferences { extra, ..written })
+    Ok(TableDifferences {
+        extra,
+        own,
+        ..written
+    })
 }
 
 /// Writes the rows. If two of them have the same value meanwhile, begins again without the unique indexes.
@@ -86,7 +99,9 @@ async fn write_rows(
         Err(fault) if conflicts.iter().any(|it| has_code(&fault, it)) => {
             session.run("ROLLBACK TO geoclaim_rows").await?;
             let table = tables.table("features");
-            let indexes = session.query(UNIQUE_INDEXES, &[&table]).await?;
+            let mut indexes = session.query(UNIQUE_INDEXES, &[&table]).await?;
+            // An index that is dropped meanwhile has no definition.
+            indexes.retain(|it| it.get::<_, Option<&str>>(1).is_some());
             if indexes.is_empty() {
                 return Err(fault);
             }

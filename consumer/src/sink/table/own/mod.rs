@@ -1,0 +1,12 @@
+//! Keeps the values in the user's own columns while their features are not in the copy.
+//!
+//! `leave.rs` copies them into the table of `shelf.rs` before a row is deleted, or becomes another feature.
+//! `restore.rs` moves them back after all layers are written. Both kinds of database run this same code.
+
+pub(in crate::sink) mod database;
+pub(in crate::sink) mod layer;
+pub(in crate::sink) mod leave;
+mod likeness;
+mod memo;
+pub(in crate::sink) mod restore;
+pub(in crate::sink) mod shelf;

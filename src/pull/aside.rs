@@ -1,0 +1,78 @@
+//! Lists and purges the user's own values that a copy has set aside.
+
+use geoclaim_common::Fault;
+use geoclaim_consumer::sink::table::AsideRequest;
+use serde::Serialize;
+
+use super::PullJob;
+use crate::topics::blocking;
+
+/// A value from a column of the user, which a copy keeps until its feature returns.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct SetAsideValue {
+    /// Name of the layer, which can have been dropped.
+    pub layer: String,
+    /// Id that the feature had.
+    pub id: String,
+    /// Name of the column at the last pull.
+    pub column: String,
+    /// The value as text; `None` for a null in a column with another default.
+    pub value: Option<String>,
+}
+
+impl PullJob {
+    /// Returns the user's own values that the copy has set aside, instead of pulling. A [layer](Self::layer) or a
+    /// [dataset](Self::topic) of the job limits them. Needs no source, and changes nothing.
+    ///
+    /// # Errors
+    /// Returns an error if the copy cannot be read.
+    pub async fn list_set_aside(self) -> Result<Vec<SetAsideValue>, Fault> {
+        self.set_aside(false).await
+    }
+
+    /// Deletes the values that [`list_set_aside`](Self::list_set_aside) finds, and returns them.
+    ///
+    /// # Errors
+    /// Returns an error if the copy cannot be written, or the job has a selection, which would not limit the purge.
+    pub async fn purge_set_aside(self) -> Result<Vec<SetAsideValue>, Fault> {
+        let has_filter = self.filter.is_some() || !self.table_filters.is_empty();
+        if has_filter || self.areas.is_some() || self.columns.is_some() || self.tables.is_some() {
+            return Err(Fault::configuration(
+                "cannot purge a selection of the values that are set aside: only a layer or a dataset limits them; leave out the areas, filters, columns and tables",
+            ));
+        }
+        self.set_aside(true).await
+    }
+
+    async fn set_aside(self, purges: bool) -> Result<Vec<SetAsideValue>, Fault> {
+        let cells = blocking(move || {
+            let is_meant = |layer: &str, topic: &str| {
+                self.topic.as_ref().is_none_or(|it| it == topic)
+                    && self.layer.as_ref().is_none_or(|it| self.covers(it, layer))
+            };
+            self.place()?.set_aside(AsideRequest {
+                is_meant: &is_meant,
+                purges,
+            })
+        });
+        let value = |(layer, id, column, value)| SetAsideValue {
+            layer,
+            id,
+            column,
+            value,
+        };
+        Ok(cells.await?.into_iter().map(value).collect())
+    }
+
+    /// Returns whether a name or a pattern stands for a layer.
+    fn covers(&self, name: &str, layer: &str) -> bool {
+        match name.split_once('*') {
+            Some((start, end)) => layer
+                .strip_prefix(start)
+                .is_some_and(|it| it.ends_with(end)),
+            None if self.is_postgis() => name == layer,
+            None => name.eq_ignore_ascii_case(layer),
+        }
+    }
+}
