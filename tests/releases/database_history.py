@@ -2,11 +2,13 @@
 
 After a pull that exits with 0, a copy is its selection of the release that the store offers. After any other end, it is wholly
 that, or wholly as it was. A seed decides the steps. Only the point at which a kill arrives differs between runs. With
-TEST_POSTGRES, each fourth history has a copy in PostGIS, and each eighth also its source.
+TEST_POSTGRES, each fourth history has a copy in PostGIS, and each eighth also its source. The store is checked with
+`oracles.py` after each step, and a copy after each pull.
 """
 
 import json
 import os
+import re
 import sys
 import time
 from copy import deepcopy
@@ -17,8 +19,9 @@ import shapely
 
 from copies import GeoPackage
 from mishaps import main
+from oracles import MARKER, NOTE, ForeignFiles, Notes, Secrets, age, change, without_note
 from program import Program
-from town import NORTH, Database, Relation, Town, aoi, area, difference, layers_of, place_of, write
+from town import NORTH, Database, Relation, Town, aoi, area, difference, layers_of, place_of, quoted, write
 
 WEIGHTS = {
     "change_rows": 5,
@@ -46,6 +49,8 @@ VALUES = {
 AREAS = [None, NORTH, area(-10, -10, 230, 1000), area(2000, 2000, 3000, 3000)]
 # A name can return with another table. Some are the beginning of others, or of the names of bookkeeping.
 NAMES = ["roads", "roads_rows", "roads_geom", "trees", "codes", "Lamps", "bus stops", "order"]
+# The source always has this table, and no command asks for it.
+PRIVATE = {"staff": Relation("id", {"name": "TEXT"}, {1: {"name": MARKER}})}
 
 
 @dataclass(frozen=True)
@@ -56,7 +61,11 @@ class Choice:
     names: tuple = None
     box: tuple = None
 
+    def layers(self):
+        return set(self.names or self.tables)
+
     def fault_in(self, layers):
+        layers = {name: list(map(without_note, rows)) for name, rows in layers.items()}
         return difference(layers, {name: it for name, it in self.tables.items() if name in (self.names or [name])}, self.box)
 
 
@@ -72,12 +81,19 @@ class DatabaseHistory:
         # How long each command last took. A kill comes after a part of that.
         self.seconds = {"push": 0.1, "pull": 0.1}
         self.steps = []
+        self.secrets = Secrets()
+        self.foreign = ForeignFiles()
+        # The notes in the first copy, and the key that each of its layers last had.
+        self.notes = Notes()
+        self.keys = {}
 
     def play(self, steps):
         try:
             for step in ["push", "pull", *steps, "end"]:
                 self.steps.append(step)
                 getattr(self, step)()
+                self.secrets.check(self.town.place.store)
+                self.foreign.check(self.town.place.store)
         except Exception as error:
             error.add_note(f"steps: {' '.join(self.steps)}")
             raise
@@ -136,7 +152,7 @@ class DatabaseHistory:
     # The publisher
 
     def kept(self):
-        return sorted(int(it.stem) for it in self.town.place.releases.glob("[0-9]*.json"))
+        return sorted(int(it.stem) for it in self.town.place.releases.iterdir() if re.fullmatch(r"[1-9]\d*\.json", it.name))
 
     def note(self, tables):
         """Each release that is new in the store has these tables."""
@@ -149,14 +165,14 @@ class DatabaseHistory:
     def push_arguments(self):
         """Writes the source, and gives only the options that its changes need."""
         tables, last = self.town.tables, self.releases[max(self.releases)] if self.releases else None
-        write(self.town.source, tables)
+        write(self.town.source, tables | PRIVATE)
         args = ["push", self.town.source, *self.town.address, "--inline-limit=2048", "--max-delete=100%"]
         if last is None:
-            return [*args, "--all-tables", *["--describe"] * self.random.choice([0, 1])]
+            return [*args, f"--tables={','.join(tables)}", *["--describe"] * self.random.choice([0, 1])]
         kind = lambda table: (table.key, table.shape)  # noqa: E731
         fits = lambda old, new: new and kind(old) == kind(new) and old.columns.items() <= new.columns.items()  # noqa: E731
         if not all(fits(it, tables.get(name)) for name, it in last.items()):
-            return [*args, "--allow-schema-change", *["--all-tables"] * bool(tables.keys() - last.keys())]
+            args.append("--allow-schema-change")
         return [*args, *(f"--add-tables={it}" for it in tables if it not in last)]
 
     def push(self):
@@ -215,6 +231,8 @@ class DatabaseHistory:
             self.town.tables = deepcopy(self.releases[number])
 
     def sweep(self):
+        if len(self.steps) % 2:
+            age(self.town.place.store)
         self.town.run("sweep", "--delete", "--keep-releases", self.random.choice([1, 1, 2, 3]))
         self.note(self.releases[max(self.releases)])
 
@@ -228,6 +246,8 @@ class DatabaseHistory:
         held = self.held.get(copy, Choice({}))
         goal = replace(held, tables=self.releases[self.offered()], **parts)
         goal = replace(goal, names=tuple(it for it in goal.names or [] if it in goal.tables) or None)
+        if copy is self.copies[0]:
+            self.give_up_notes(held, goal)
         args = ["pull", copy, *self.town.address * (copy not in self.held)]
         if held.box and not goal.box:
             args.append("--all")
@@ -236,11 +256,30 @@ class DatabaseHistory:
             args.append(f"--tables={','.join(goal.names)}" if goal.names else "--all-tables")
         return goal, args + ([aoi(goal.box)] if goal.box != held.box else [])
 
+    def give_up_notes(self, held, goal):
+        """A table with another key is another table, so the user removes the notes of the layer with its name."""
+        if goal.layers() - held.layers():
+            # If this is a renaming, the notes go to the new name.
+            for name in held.layers() - goal.layers():
+                self.notes.give_up(name)
+        for name in [name for name, it in goal.tables.items() if self.keys.get(name, it.key) != it.key]:
+            self.notes.give_up(name)
+            if name in held.tables and any(it.get(NOTE) for it in layers_of(self.copies[0]).get(name, [])):
+                change(self.copies[0], f"UPDATE {quoted(name)} SET {NOTE} = NULL")
+
+    def check_and_write_notes(self, copy, layers):
+        for name, rows in layers.items() if copy is self.copies[0] else []:
+            self.keys[name] = self.held[copy].tables[name].key
+            self.notes.check(name, self.keys[name], rows)
+            self.notes.write(copy, name, self.keys[name], [it for it in rows if it[self.keys[name]] % 2])
+
     def finish(self, copy, goal, args):
         assert self.timed(*args)["release"] == self.offered()
-        fault = goal.fault_in(layers_of(copy))
+        layers = layers_of(copy)
+        fault = goal.fault_in(layers)
         assert fault is None, f"after {args}: {fault}"
         self.held[copy] = goal
+        self.check_and_write_notes(copy, layers)
 
     def pull(self, copy=None, **parts):
         copy = copy or self.random.choice(self.copies)
@@ -273,6 +312,7 @@ class DatabaseHistory:
             self.finish(copy, goal, args)
         elif new is None:
             self.held[copy] = goal
+        self.check_and_write_notes(copy, layers_of(copy))
 
     def end(self):
         self.push()

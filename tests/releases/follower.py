@@ -1,10 +1,11 @@
 """A pulled copy in a history, with what it must contain."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 import shapely
 
 from copies import GeoPackage
+from oracles import NOTE, Notes
 from selection import TOLERANCE, Selection
 from source import Source
 
@@ -49,6 +50,7 @@ class Holding:
 class Follower:
     copy: object
     holding: Holding = None
+    notes: Notes = field(default_factory=Notes)
 
     def key(self, source):
         return {"column": "code", "text": "id", "whole": "fid" if isinstance(self.copy, GeoPackage) else "id"}[source.ids]
@@ -87,9 +89,17 @@ class Follower:
     def assert_holds(self, *holdings):
         """Reads the copy, which must equal one of the holdings. Returns those that it equals."""
         table = self.copy.read(LAYER)
+        if table:
+            table.columns.pop(NOTE, None)
         faults = [self.fault(table, it) for it in holdings]
         assert None in faults, f"{self.copy}: {faults}"
+        if table:
+            self.notes.check(LAYER, self.key(holdings[faults.index(None)].release.source), table.rows)
         return [holding for holding, fault in zip(holdings, faults, strict=True) if fault is None]
+
+    def annotate(self):
+        """Gives each third row a note."""
+        self.notes.write(self.copy, LAYER, self.key(self.holding.release.source), self.copy.read(LAYER).rows[1::3])
 
     def keys(self):
         """Returns the keys of the rows of a GeoPackage by their ids."""

@@ -2,11 +2,12 @@
 
 After a pull that exits with 0, the copy is its selection of the release that the store offers, or of the one that it is pinned
 to. After any other end, it is as it was. A seed decides the steps. Only the point at which a kill arrives, and the winner of a
-race, differ between runs.
+race, differ between runs. The store is checked with `oracles.py` after each step, and a copy whenever it is read.
 """
 
 import contextlib
 import json
+import re
 import time
 from dataclasses import replace
 from random import Random
@@ -15,10 +16,17 @@ import shapely
 
 from copies import GeoPackage
 from follower import LAYER, Follower, Holding, Release, counts, difference
+from oracles import MARKER, ForeignFiles, Secrets, age
+from places import Directory
 from program import changes, wait_until
 from selection import Selection
 from source import AREAS, Source
 from spellings import Spellings
+
+
+def with_marker(line):
+    """Gives a feature the property `private`."""
+    return re.sub(r'("properties": ?{)(}?)', lambda it: f'{it[1]}"private":"{MARKER}"{it[2] or ","}', line, count=1)
 
 
 class History:
@@ -37,12 +45,18 @@ class History:
         # How long each command last took. A kill comes after a part of that.
         self.seconds = {"push": 0.1, "pull": 0.1}
         self.steps, self.names = [], 0
+        self.withholds = seed % 3 != 0
+        self.secrets = Secrets()
+        self.foreign = ForeignFiles()
 
     def play(self, steps):
         try:
             for step in ["push", *steps, "push", "end"]:
                 self.steps.append(step)
                 getattr(self, step)()
+                if isinstance(self.place, Directory):
+                    self.secrets.check(self.place.path)
+                    self.foreign.check(self.place.store)
         except Exception as error:
             error.add_note(f"ids: {self.source.ids}; steps: {' '.join(self.steps)}")
             raise
@@ -72,9 +86,11 @@ class History:
         file = self.new_path(".geojsonl")
         earlier = [self.offered().source, *self.pending] if self.known else []
         is_known = bool(earlier) and all(it.columns == source.columns for it in earlier)
-        file.write_text("".join(self.spellings.kept(source, source.lines(self.random, is_known), is_known)), encoding="utf-8")
+        lines = self.spellings.kept(source, source.lines(self.random, is_known), is_known)
+        file.write_text("".join(map(with_marker, lines) if self.withholds else lines), encoding="utf-8")
         options = ["--inline-limit=2048", "--max-delete=100%", "--report=json"]
         if not self.known:
+            options += ["--drop-columns=private"] * self.withholds
             options += ["--id-property=code"] * (source.ids == "column")
             options += ["--create-topic", "--partitions=2"] * ("--brokers" in self.place.writing)
         elif not all(source.keeps_columns_of(it) for it in earlier):
@@ -139,6 +155,8 @@ class History:
 
     def sweep(self):
         before, keep = self.offered(), self.random.choice([1, 1, 2, 3])
+        if isinstance(self.place, Directory) and len(self.steps) % 2:
+            age(self.place.store)
         self.program.run("sweep", *self.place.writing, "--delete", "--keep-releases", keep)
         if self.place.digest() != before.digest:
             self.pending = self.pending or [before.source]
@@ -205,6 +223,8 @@ class History:
         if held and held.shape() == goal.shape():
             assert changes(report) == counts(held.cells(), goal.cells()), report
         assert all(keys.get(name, key) == key for name, key in follower.keys().items()), "a row has another key"
+        if follower is self.followers[0]:
+            follower.annotate()
 
     def start_and_kill_pull(self, follower, goal):
         moments = [self.after_part_of("pull")]

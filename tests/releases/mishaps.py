@@ -4,6 +4,7 @@ import shutil
 import sys
 import tempfile
 import traceback
+from copy import deepcopy
 from dataclasses import replace
 from random import Random
 
@@ -50,13 +51,15 @@ class Mishaps(Choices):
         super().push()
         self.pointers.append(self.place.read("latest.json"))
         if not self.store_backups or self.random.random() < 0.3:
-            self.store_backups.append((shutil.copytree(self.place.path, self.new_path()), list(self.pointers)))
+            self.store_backups.append(
+                (shutil.copytree(self.place.path, self.new_path()), list(self.pointers), deepcopy(self.foreign))
+            )
 
     def pull(self, follower=None, goal=None):
         super().pull(follower, goal)
         follower = self.random.choice(self.followers)
         if follower.holding and self.random.random() < 0.5:
-            self.copy_backups.append((follower.copy.path.read_bytes(), follower.holding))
+            self.copy_backups.append((follower.copy.path.read_bytes(), follower.holding, deepcopy(follower.notes)))
 
     def sweep(self):
         super().sweep()
@@ -81,7 +84,8 @@ class Mishaps(Choices):
         self.place.path = self.place.path.rename(self.new_path())
 
     def restore_store(self):
-        backup, pointers = self.random.choice(self.store_backups)
+        backup, pointers, foreign = self.random.choice(self.store_backups)
+        self.foreign = deepcopy(foreign)
         shutil.rmtree(self.place.path)
         shutil.copytree(backup, self.place.path)
         self.pointers, self.pending = list(pointers), []
@@ -100,7 +104,8 @@ class Mishaps(Choices):
             return
         if self.random.random() < 0.5:
             self.start_and_kill_pull(follower, goal)
-        content, follower.holding = self.random.choice(self.copy_backups)
+        content, follower.holding, notes = self.random.choice(self.copy_backups)
+        follower.notes = deepcopy(notes)
         follower.copy.path.write_bytes(content)
         goal = self.unpinned(follower, area=goal.selection.area)
         goal = replace(goal, selection=goal.selection.fitted_to(goal.release.source))
