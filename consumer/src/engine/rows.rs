@@ -3,7 +3,10 @@
 //! A row is fetched, verified and clipped like an event. It has no offset to commit, and passes no
 //! prefilter, because the caller has chosen it.
 
-use std::sync::{Arc, atomic::Ordering};
+use std::sync::{
+    Arc,
+    atomic::{AtomicBool, Ordering},
+};
 
 use bytes::Bytes;
 use geoclaim_common::{
@@ -121,8 +124,7 @@ impl Consumer {
     ) -> Result<RowFaults, Fault> {
         self.reports_progress = false;
         self.counters.announce();
-        let unfinished = || self.counters.unfinished.load(Ordering::Relaxed);
-        let unfinished_before = unfinished();
+        let has_unfinished = Arc::new(AtomicBool::new(false));
         let mut tasks = ConsumerTasks::start(&self, Some(purpose));
         let (room, assignment) = (Arc::new(Semaphore::new(IN_FLIGHT_BYTES)), Arc::default());
         let take = |bytes: usize| Arc::clone(&room).acquire_many_owned(bytes as u32);
@@ -146,7 +148,9 @@ impl Consumer {
                     Ok(permit) = take(row.bytes()) => permit,
                     fault = tasks.failed() => break 'rows fault,
                 };
-                tasks.pass(row.lane(), self.admit(row, purpose, permit, &assignment));
+                let lane = row.lane();
+                let record = self.admit(row, purpose, permit, &assignment, &has_unfinished);
+                tasks.pass(lane, record);
             }
         };
         drop(batches);
@@ -157,12 +161,12 @@ impl Consumer {
             return Err(fault);
         }
         tasks.update_gauges();
-        match unfinished() == unfinished_before {
-            true => Ok(tasks.row_faults()),
-            false => Err(Fault::unavailable(
+        if has_unfinished.load(Ordering::Relaxed) {
+            return Err(Fault::unavailable(
                 "cannot load the state: a feature was left unfinished; run the consumer again",
-            )),
+            ));
         }
+        Ok(tasks.row_faults())
     }
 
     fn admit(
@@ -171,6 +175,7 @@ impl Consumer {
         purpose: RowPurpose,
         _room: OwnedSemaphorePermit,
         assignment: &Arc<Assignment>,
+        has_unfinished: &Arc<AtomicBool>,
     ) -> InFlightRecord {
         let (id, value, position, absence) = match row {
             StateRow::Present(id, envelope, position) => (id, Some(envelope), position, None),
@@ -179,6 +184,7 @@ impl Consumer {
         let receipt = Receipt::Row {
             position,
             counts_unchanged: purpose != RowPurpose::Check,
+            has_unfinished: Arc::clone(has_unfinished),
             _room,
         };
         let since = position.timestamp.unwrap_or_else(|| self.clock.now());

@@ -1,6 +1,9 @@
 //! Ticket of a record in flight, which also counts the record's outcome.
 
-use std::sync::Arc;
+use std::sync::{
+    Arc,
+    atomic::{AtomicBool, Ordering},
+};
 
 use geoclaim_common::{
     Timestamp,
@@ -21,6 +24,9 @@ pub(super) enum Receipt {
         position: LogPosition,
         /// Whether the row is counted if it changes nothing.
         counts_unchanged: bool,
+        /// Shared by the rows of one call. The counters cannot tell this, because they also count the records
+        /// that another engine gives up in a rebalance.
+        has_unfinished: Arc<AtomicBool>,
         _room: OwnedSemaphorePermit,
     },
 }
@@ -131,9 +137,11 @@ impl Drop for RecordTicket {
     fn drop(&mut self) {
         self.counters.in_flight.end(self.since);
         if let Some(receipt) = &self.receipt {
-            // The prefilter has counted a record.
-            let is_row = matches!(receipt, Receipt::Row { .. });
-            add(&self.counters.received, is_row.into());
+            if let Receipt::Row { has_unfinished, .. } = receipt {
+                has_unfinished.store(true, Ordering::Relaxed);
+                // The prefilter has counted a record, but no row.
+                add(&self.counters.received, 1);
+            }
             add(&self.counters.unfinished, 1);
         }
     }

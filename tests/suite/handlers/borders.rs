@@ -119,3 +119,40 @@ async fn a_job_says_that_its_group_has_run_without_the_rule_or_with_other_areas(
     );
     assert_eq!(job(MIDDLE).await.unwrap().notices, [Notice::SelectionMoved]);
 }
+
+#[cfg(feature = "servers")]
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_outlives_a_rebalance_in_the_middle_of_a_move() {
+    use crate::support::site::wait_until;
+
+    let Some(site) = Site::kafka("handler-rebalance") else {
+        return;
+    };
+    let table = HandlerTable::default();
+    let first = Release::of(40);
+    site.publish(&first).await;
+    table.follow(&site, WEST).await;
+    // These records wait for the move, and some are given up in the rebalance.
+    let second = first.edited(0..40);
+    site.publish(&second).await;
+
+    let (begun, mut has_begun) = tokio::sync::watch::channel(false);
+    let events = table.events.clone();
+    let after_the_other = move |_: &RegionEvent| {
+        begun.send_replace(true);
+        if events.lock().is_empty() {
+            return Err(Fault::unavailable("the other member has not begun"));
+        }
+        Ok(())
+    };
+    let slow = tokio::spawn(table.checking(&site, MIDDLE, after_the_other).into_future());
+    has_begun.wait_for(|it| *it).await.unwrap();
+    let other = tokio::spawn(table.job(&site, MIDDLE).into_future());
+    wait_until("the table equals the source", || {
+        *table.rows.lock() == second.rows(MIDDLE, false)
+    });
+    other.abort();
+    slow.abort();
+    let ended = slow.await;
+    assert!(ended.is_err(), "{ended:?}");
+}
