@@ -107,7 +107,7 @@ impl Histories {
         let was_near = match &before {
             Some(before) if before.is_near => Some(true),
             _ if !self.is_complete && before == base => None,
-            None if is_ahead && base.is_none_or(|it| !it.history.earlier.is_empty()) => None,
+            _ if is_ahead && base.is_none_or(|it| !it.history.earlier.is_empty()) => None,
             _ => Some(false),
         };
         if let Some(mut folded) =

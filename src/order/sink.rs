@@ -40,12 +40,14 @@ impl OrderState {
         let mut passed = Vec::new();
         for change in batch {
             let id = change.feature_id.as_str();
+            let may_repeat = self.may_repeat(change);
             let effect = match self.deliveries.get(id) {
                 Some(known) => {
                     let plan = planned.entry(id).or_insert(*known);
                     let effect = plan.withholds(change);
                     if matches!(effect, None | Some(Effect::NotStored)) {
                         plan.finish(change);
+                        plan.is_held |= may_repeat && effect.is_none();
                     }
                     effect
                 }
@@ -65,6 +67,13 @@ impl OrderState {
             withheld.push(effect);
         }
         (withheld, passed)
+    }
+
+    /// Returns whether a change can be the repeat of a much older event. A sink that ignores such a removal still
+    /// has the feature.
+    fn may_repeat(&self, change: &Change) -> bool {
+        let partition = self.partitions.get(&change.position.partition);
+        partition.is_some_and(|it| change.position.offset < it.doubts_before)
     }
 
     /// Returns the number of the move that gives a change its meaning, if there is one. A sink that remembers
@@ -107,11 +116,13 @@ impl OrderState {
 
     /// Notes that the sink has had a change, or has not needed it.
     fn finish(&mut self, change: &Change, effect: &Effect) {
+        let may_repeat = self.may_repeat(change);
         let Some(known) = self.deliveries.get(&change.feature_id) else {
             return;
         };
         known.finish(change);
         known.is_held |= matches!(effect, Effect::Rejected(_));
+        known.is_held |= may_repeat && *effect == Effect::Duplicate;
         if let Some(partition) = self.partitions.get_mut(&known.awaited.partition)
             && !known.is_open()
         {

@@ -16,7 +16,7 @@ use parking_lot::Mutex;
 
 use super::table::{HandlerTable, send};
 use crate::support::{
-    release::{Release, WEST},
+    release::{Release, WEST, area},
     site::Site,
 };
 
@@ -108,6 +108,31 @@ async fn a_sink_that_ignores_known_events_does_not_end_with_an_older_one_after_a
         site.file_topic().group("once").rewind().unwrap();
     }
     assert_eq!(*applied.lock(), ["a2", "b1", "a1", "a2@again"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_repeated_removal_behind_the_only_snapshot_does_not_hide_the_real_one() {
+    let site = Site::local();
+    let applied = Arc::default();
+    let follow = async || {
+        let job = site.data.consume_into(OncePerEvent {
+            applied: Arc::clone(&applied),
+            is_broken: false,
+        });
+        let job = job.areas(area(WEST).parse().unwrap()).group("once");
+        _ = job.ordered(true).until_end().await.unwrap();
+    };
+    send(&site, "a1:1 a2:25 a3:1").await;
+    follow().await;
+    let read = site.ends();
+    send(&site, "a2:25 a4:26").await;
+    site.data.snapshot().await.unwrap();
+    site.trim(&read);
+    for older in &site.manifest_files()[1..] {
+        std::fs::remove_file(older).unwrap();
+    }
+    follow().await;
+    assert_eq!(*applied.lock(), ["a1", "a2", "a3", "a4"]);
 }
 
 #[cfg(feature = "servers")]
