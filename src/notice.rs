@@ -458,6 +458,14 @@ pub enum Notice {
         /// Name of the dataset.
         dataset: String,
     },
+    /// A sweep of a whole store has left a folder alone, because it has only releases of another dataset.
+    #[non_exhaustive]
+    BackupKept {
+        /// Name of the folder.
+        folder: String,
+        /// Name of the other dataset.
+        dataset: String,
+    },
     /// A sweep has met damage that has not stopped it.
     #[non_exhaustive]
     StoreDamage {
@@ -678,6 +686,7 @@ impl fmt::Display for Notice {
             Self::NoSnapshot { cause } => format!("a snapshot is due, but was not written: {cause}"),
             Self::BriefRetention { dataset, time } => format!("old releases of {dataset} are kept for only {time}; the unit m means minutes, so write mo for months, or y for years"),
             Self::RetentionUnknown { dataset } => format!("all releases of {dataset} stay, because its retention may have been lost with releases/{dataset}/settings.json; restore that file, or push once with the retention that it shall have, which is 30d by default"),
+            Self::BackupKept { folder, dataset } => format!("releases/{folder} keeps all its releases and their old values, because it looks like a backup of {dataset}; move the backup out of the store, or sweep each dataset by its name"),
             Self::StoreDamage { cause } => cause.clone(),
             Self::NotCleaned { cause } => format!("the events are published, but old data stay in the directory: {cause}"),
             Self::MaybeRenumbered { changed } => Setting::IdRule.after(format!("{changed} features have changed, which is most of their table, and their ids are the numbers of the rows; if the source has numbered them anew, own values in copies are now at other features, so roll back, and take the ids from a column")),

@@ -1,6 +1,8 @@
 """Push, pull, diff and rollback, with the frames as the oracle."""
 
+import contextlib
 import datetime
+import sqlite3
 import subprocess
 import sys
 import threading
@@ -54,6 +56,37 @@ def test_a_bad_night_is_seen_and_undone(dataset: geoclaim.Connection, parcels: G
     assert [it["number"] for it in dataset.status()["releases"]] == [3, 2, 1]
     assert list(dataset.read().to_geopandas().owner) == list(parcels.owner)
     assert list(dataset.read(where="parcel_id = 5", release=2).to_geopandas().owner) == ["nobody"]
+
+
+def test_own_values_are_set_aside_until_they_are_purged(dataset: geoclaim.Connection, parcels: GeoDataFrame) -> None:
+    dataset.pull("copy.gpkg")
+    with contextlib.closing(sqlite3.connect("copy.gpkg")) as copy:
+        # The triggers of the spatial index name these functions, but no geometry changes here.
+        for name in ["IsEmpty", "MinX", "MaxX", "MinY", "MaxY"]:
+            copy.create_function(f"ST_{name}", 1, lambda _: None)
+        copy.executescript("ALTER TABLE parcels ADD note TEXT; UPDATE parcels SET note = 'on ' || parcel_id")
+    dataset.push(bad_night(parcels), id="parcel_id")
+    dataset.pull("copy.gpkg")
+    values = [{"layer": "parcels", "id": "3", "column": "note", "value": "on 3"}]
+    assert dataset.set_aside("copy.gpkg") == values
+    assert dataset.set_aside("copy.gpkg", layer="other", purge=True) == []
+    assert dataset.set_aside("copy.gpkg", purge=True) == values
+    assert dataset.set_aside("copy.gpkg") == []
+
+
+def test_a_lost_file_of_the_store_is_named_and_restored(dataset: geoclaim.Connection) -> None:
+    assert dataset.verify_dataset()["sound_releases"] == [1]
+    key = "releases/parcels/1.json"
+    manifest = Path("store", key)
+    intact = manifest.read_bytes()
+    manifest.unlink()
+    report = dataset.verify_dataset()
+    assert not report["is_sound"]
+    assert not manifest.exists()
+    assert [(it["path"], it["flaw"], it["remedy"]) for it in report["damaged"]] == [(key, "missing", "repair")]
+    assert dataset.verify_dataset(repair=True)["repaired"] == [key]
+    assert manifest.read_bytes() == intact
+    assert dataset.verify_dataset(give_up_damaged=True)["is_sound"]
 
 
 def test_an_export_names_its_system(dataset: geoclaim.Connection, parcels: GeoDataFrame) -> None:

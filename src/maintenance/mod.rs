@@ -3,6 +3,7 @@
 
 #[cfg(feature = "kafka")]
 mod audit;
+mod backups;
 mod dataset_check;
 mod derived;
 mod kept;

@@ -1,6 +1,9 @@
 //! Sweep without brokers: deletes old releases, and the bodies that only they have needed.
 
-use std::{collections::HashSet, sync::Arc};
+use std::{
+    collections::{BTreeMap, HashSet},
+    sync::Arc,
+};
 
 use futures_util::TryStreamExt as _;
 use geoclaim_common::{
@@ -14,6 +17,7 @@ use geoclaim_common::{
 use object_store::{ObjectStore as _, ObjectStoreExt as _, path::Path};
 
 use super::{
+    backups::backups,
     leftovers::{FileCount, remove_staged},
     releases::{DatasetTurns, KeepRequest, KeptReleases, SweepContext, SweptReleases},
 };
@@ -116,9 +120,9 @@ impl ReleaseSweep {
             && connection.place().is_local()
             && connection.place().has_topic(own).await?
         {
-            let before = stored_files(&store).await?;
+            let before = cleanable_files(connection, &store).await?;
             super::local::clean_local(connection, true).await?;
-            let after = stored_files(&store).await?;
+            let after = cleanable_files(connection, &store).await?;
             let mut swept = swept;
             for (_, bytes) in before.iter().filter(|(key, _)| !after.contains_key(key)) {
                 swept.files_deleted += 1;
@@ -137,10 +141,30 @@ impl ReleaseSweep {
         let mut deleted = FileCount::default();
         let mut needed = HashSet::new();
         let mut of_others = Vec::new();
+        let backups = if self.takes_all {
+            Box::pin(backups(store, &names)).await?
+        } else {
+            BTreeMap::new()
+        };
+        for (folder, dataset) in &backups {
+            let notice = Notice::BackupKept {
+                folder: folder.clone(),
+                dataset: dataset.clone(),
+            };
+            // Unless its name tells, the folder can be the dataset that is to be erased.
+            if self.rule.is_some_and(KeepReleases::erases) && !folder.contains(dataset.as_str()) {
+                swept
+                    .problems
+                    .push(format!("cannot erase {folder}: {notice}"));
+            } else {
+                context.notices.give(notice);
+            }
+        }
         for name in names {
             // No push can have made a folder with an invalid name, so it is someone's backup.
             let is_own = (self.takes_all || name == self.connection.topic_name())
-                && check_name(&name).is_ok();
+                && check_name(&name).is_ok()
+                && !backups.contains_key(&name);
             let files = ReleaseFiles::of(store, &name);
             match Box::pin(self.sweep_dataset(files, is_own, &context, &mut deleted)).await {
                 Ok(kept) => {
@@ -257,6 +281,26 @@ async fn stored_files(store: &Store) -> Result<FileSizes, Fault> {
         }
     }
     Ok(all)
+}
+
+/// Lists what the cleaning of a local topic can delete. The listing of a store lacks the staging files.
+#[cfg(feature = "gpkg")]
+async fn cleanable_files(connection: &Connection, store: &Store) -> Result<FileSizes, Fault> {
+    let mut all = stored_files(store).await?;
+    let Some(root) = crate::connection::directory_of(connection.store_url()) else {
+        return Ok(all);
+    };
+    crate::topics::blocking(move || {
+        for folder in store::layout::folders() {
+            // The cleaning reports a folder that it cannot read.
+            let staged = store::own_staging_files(&root, folder, &|_| true).unwrap_or_default();
+            for (file, bytes) in staged {
+                all.insert(Path::from(file.display().to_string()), bytes);
+            }
+        }
+        Ok(all)
+    })
+    .await
 }
 
 fn unused_bodies(stored: &FileSizes, needed: &HashSet<Digest>) -> FileSizes {

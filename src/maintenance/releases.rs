@@ -39,6 +39,12 @@ pub(super) enum KeepRequest {
 impl KeepRequest {
     pub(super) const ALL: Self = Self::Exactly(KeepReleases::Forever);
 
+    /// Returns whether a dataset can have lost its retention. A rule of the sweep explains old releases, but no pages.
+    async fn lacks_retention(self, files: &ReleaseFiles) -> Result<bool, Fault> {
+        Ok(files.doubts_retention().await?
+            && (matches!(self, Self::Remembered) || files.summary().await?.is_some()))
+    }
+
     /// Returns the rule for a dataset with these releases.
     async fn rule(
         self,
@@ -50,13 +56,13 @@ impl KeepRequest {
             Self::Exactly(rule) => return Ok(rule),
             Self::AtLeast(rule) if rule.erases() => return Ok(rule),
             _ if releases.is_empty() => return Ok(KeepReleases::Forever),
-            Self::AtLeast(rule) => Some(rule),
-            Self::Remembered if files.doubts_retention().await? => {
+            _ if self.lacks_retention(files).await? => {
                 notices.give(Notice::RetentionUnknown {
                     dataset: name_of(files),
                 });
                 return Ok(KeepReleases::Forever);
             }
+            Self::AtLeast(rule) => Some(rule),
             Self::Remembered => None,
         };
         let rules = given

@@ -2,6 +2,7 @@
 
 import json
 import os
+import shutil
 from pathlib import Path
 
 import pytest
@@ -49,6 +50,7 @@ def test_files_with_similar_names_stay_in_every_folder(program, place):
         dataset.push()
         if place is Local:
             program.run("snapshot", *dataset.place.writing)
+    Path(f"{min(set(store.glob('geom/*/*.zst')) - set(planted))}#1").write_text("half")
     before = contents(store)
     [report] = program.run("sweep", *dataset.place.writing[:2], "--delete", "--keep-releases=1", "--report=json").reports
     gone = [it for path, it in before.items() if not path.exists()]
@@ -57,6 +59,22 @@ def test_files_with_similar_names_stay_in_every_folder(program, place):
     assert [path for path, it in planted.items() if not path.exists() or path.read_bytes() != it] == []
     assert not list(store.glob("state/*/1.json"))
     program.run("verify", dataset.place.releases)
+
+
+@pytest.mark.parametrize(("name", "code"), [("parcels.bak", 0), ("old", 1)])
+def test_a_backup_beside_its_dataset_is_swept_only_by_its_name(dataset, name, code):
+    dataset.push("--keep-releases=2")
+    dataset.change()
+    dataset.change()
+    backup = shutil.copytree(dataset.place.releases, dataset.place.releases.with_name(name))
+    before = contents(backup)
+    sweep = ["sweep", "--store=store", "--delete"]
+    dataset.program.run(*sweep).says("warning", f"releases/{name} keeps all")
+    dataset.change()
+    dataset.program.run(*sweep, "--keep-releases=1", code=code).says(f"releases/{name} keeps all")
+    dataset.program.run(*sweep)
+    assert contents(backup) == before and not (dataset.place.releases / "3.json").exists()
+    dataset.program.run(*sweep, "--dataset", name).says("deleted 1 old release")
 
 
 def test_a_sweep_erases_the_staging_files_of_a_killed_push(dataset):

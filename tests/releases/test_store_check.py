@@ -177,10 +177,28 @@ def test_a_damaged_release_does_not_block_a_rollback(archive, kind):
     archive.program.run("verify", ADDRESS)
 
 
+def test_a_dataset_without_its_latest_manifest_can_go_back(archive):
+    manifest(5).unlink()
+    (FOLDER / "5.json").write_text("")
+    before = files()
+    for command in [SWEEP, ["verify", ADDRESS]]:
+        run = archive.program.run(*command, code=1).says("5.json", "latest.json", "move both out of the store")
+        assert "releases kept: 0" not in run.said
+    assert files() == before
+    for name in ["5.json", "latest.json"]:
+        (FOLDER / name).rename(name)
+    follow_advice(archive, archive.program.run("verify", ADDRESS, code=1)).says("sound releases: 1 to 4")
+    assert_has(archive, "latest", rows_of=4)
+    archive.program.run(*SWEEP)
+    assert archive.push()["release"] == 5
+    archive.program.run("verify", ADDRESS).says("sound releases: 1 to 5")
+
+
 def test_a_dataset_of_an_earlier_program_outlasts_the_loss_of_its_retention(archive):
     (FOLDER / "dataset").write_text("")
-    for name in ["settings.json", "summary.json"]:
-        (FOLDER / name).unlink()
+    (FOLDER / "settings.json").unlink()
+    archive.program.run(*SWEEP, "--keep-releases=30d").says("warning", "settings.json")
+    (FOLDER / "summary.json").unlink(missing_ok=True)
     archive.change()
     archive.program.run("verify", ADDRESS).says("settings.json")
     archive.program.run(*SWEEP).says("warning", "settings.json")

@@ -190,6 +190,8 @@ async fn sweep_releases(args: &SweepArgs, store: String) -> Result<ExitCode, Fai
         output::bytes(swept.bytes_deleted)
     );
     output::line(&match args.delete {
+        // The count lacks the releases of the datasets that were left alone.
+        true if failure.is_some() => format!("deleted {what}"),
         true => format!("deleted {what}; releases kept: {}", swept.releases_kept),
         false => format!("{what} can be deleted; give --delete"),
     });

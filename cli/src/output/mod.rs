@@ -58,6 +58,7 @@ pub(crate) fn notice(notice: &Notice) {
         Notice::UnregisteredTopic { .. }
         | Notice::BriefRetention { .. }
         | Notice::RetentionUnknown { .. }
+        | Notice::BackupKept { .. }
         | Notice::StoreDamage { .. }
         | Notice::LargeDeletion { .. }
         | Notice::PipedDeletion { .. }

@@ -394,7 +394,7 @@ impl ReleaseFiles {
 
     fn lost_commit(&self, number: u64) -> Fault {
         let detail = format!(
-            "cannot read release {number}: neither {} nor a file that {} names has its manifest; restore them, or move both out of the store, which goes back to the release before and to what that has withheld",
+            "cannot read release {number}: neither {} nor a file that {} names has its manifest; restore them, or move both out of the store and repair the dataset with verify, which goes back to the release before and to what that has withheld",
             self.0.key(number),
             self.pointer_key()
         );

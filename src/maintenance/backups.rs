@@ -1,0 +1,52 @@
+//! Finds the folders in `releases/` that someone has copied from that of a dataset.
+
+use std::collections::BTreeMap;
+
+use geoclaim_common::{Fault, FaultKind, store::Store};
+
+use crate::state::release::{Release, ReleaseFiles};
+
+/// Returns each folder that has only releases of another one, with the name of that one. Of two equal folders, either
+/// can be the backup, so both are returned, unless one name is part of the other, as `trees` is of `trees.bak`.
+pub(super) async fn backups(
+    store: &Store,
+    names: &[String],
+) -> Result<BTreeMap<String, String>, Fault> {
+    let mut latest = BTreeMap::new();
+    for name in names {
+        match ReleaseFiles::of(store, name).committed().await {
+            Ok(Some(release)) => {
+                latest.insert(name.clone(), release);
+            }
+            Err(fault) if fault.kind != FaultKind::Corrupt => return Err(fault),
+            // The sweep reports the damage.
+            _ => {}
+        }
+    }
+    let mut found = BTreeMap::new();
+    for (name, release) in &latest {
+        for (other, of_other) in &latest {
+            if release.dataset == of_other.dataset
+                && !other.contains(name.as_str())
+                && has_had(&ReleaseFiles::of(store, other), release).await?
+            {
+                found.insert(name.clone(), other.clone());
+                break;
+            }
+        }
+    }
+    Ok(found)
+}
+
+/// Returns whether a folder has a release, or has only later ones.
+async fn has_had(files: &ReleaseFiles, release: &Release) -> Result<bool, Fault> {
+    for number in files.0.list().await?.numbers {
+        if number >= release.number
+            && let Some((own, _)) = files.commit_at(number).await?
+        {
+            let is_later = number > release.number && own.written_ms >= release.written_ms;
+            return Ok(is_later || own.digest == release.digest);
+        }
+    }
+    Ok(false)
+}
