@@ -26,8 +26,9 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 
-# Names of columns; for several tables, the names for each table.
+# The column or the columns with the ids.
 Key = Union[str, list[str], tuple[str, ...]]
+# Names of columns; for several tables, the names for each table.
 Columns = Union[Iterable[str], Mapping[str, Iterable[str]]]
 
 

@@ -10,6 +10,7 @@ use super::{
     draft::{ColumnRequest, ReleaseDraft},
     examine::{ExaminedTable, Predecessor},
     guards::Guards,
+    ids::check_successor,
     recall::recall,
     renamed::Renamings,
     withhold,
@@ -109,6 +110,9 @@ impl PushJob {
             let name = input.name.clone();
             let mut request = ColumnRequest::of(&input);
             let is_unasked = input.is_unasked;
+            let has_default_ids = input.id_rule.is_none()
+                && input.general_id_rule.is_none()
+                && release.is_some_and(|it| it.rules_of(&name).is_none());
             let is_piped = input.sources.iter().any(Source::is_pipe);
             let read = self.read(input, &rules, before, notices, worker);
             let (mut staged, ids) = match read.map_err(|it| in_table(&name, it)) {
@@ -123,7 +127,10 @@ impl PushJob {
             }
             request.note(&staged.facts);
             candidate.requests.insert(name.clone(), request);
-            let key = ids.check_key(&staged.table, &staged.facts, notices);
+            let mut key = ids.check_key(&staged.table, &staged.facts, notices);
+            if has_default_ids && !is_unasked {
+                key = key.and_then(|()| check_successor(&staged.table, &renamings.lost));
+            }
             sources.push(SourceDescription::of(&staged.facts, &staged.table.rules));
             candidate.notes.append(&mut staged.notes);
             let examined = self.judge(staged, rules.describes, before, worker);

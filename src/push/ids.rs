@@ -1,13 +1,13 @@
 //! Keeps the source of a table's ids from changing unasked, and a withheld key from becoming the ids.
 
-use geoclaim_common::{Fault, FaultKind, Setting};
+use geoclaim_common::{Fault, FaultKind, Setting, schema::ColumnType};
 use geoclaim_producer::{IdRule, publish::table::SourceFacts, source::EarlierKey};
 
 use super::{input::InputFacts, tables::InputTable};
 use crate::{
     Notice,
     notice::NoticeList,
-    state::release::{IdSource, InputRules, Release, ReleasedTable},
+    state::release::{IdSource, InputRules, Release, ReleasedTable, has_name},
 };
 
 /// How the rows of a table are going to be identified.
@@ -54,6 +54,37 @@ fn refusal(table: &str, cause: &str) -> Fault {
         return fault.about(Setting::IdRule);
     }
     fault.about(Setting::IdColumns).about(Setting::TableIdRule)
+}
+
+/// Returns whether a table has positions although it has a column `id`. Only then can its source choose otherwise than
+/// before. An earlier manifest does not tell positions from a key of floating-point numbers.
+fn ignores_id_column(table: &ReleasedTable) -> bool {
+    use ColumnType::{Int16, Int32, Int64, Text};
+    let mut columns = table.schema.columns.iter();
+    table.has_positional_ids()
+        && columns.any(|it| {
+            it.name.eq_ignore_ascii_case("id") && matches!(it.kind, Int16 | Int32 | Int64 | Text)
+        })
+}
+
+/// Refuses the default ids for a new table that has the columns of a lost one, whose ids the publisher has chosen.
+pub(super) fn check_successor(table: &ReleasedTable, lost: &[&ReleasedTable]) -> Result<(), Fault> {
+    let columns = table.column_names();
+    for old in lost {
+        let Some(source) = old.id_source() else {
+            continue;
+        };
+        let is_chosen = !old.rules.id_rule().columns().is_empty() || source == IdSource::Content;
+        let is_alike = old.column_names().iter().all(|it| has_name(&columns, it));
+        if is_chosen && is_alike && table.rules.id_source.as_ref() != Some(&source) {
+            let cause = format!(
+                "it has the columns of a table that is gone, whose ids have come from {}; nothing was sent; name the source of the ids",
+                described(&source)
+            );
+            return Err(refusal(&table.name, &cause));
+        }
+    }
+    Ok(())
 }
 
 impl IdPlan {
@@ -119,7 +150,9 @@ impl IdPlan {
                 _ if !matches!(rule, IdRule::Member | IdRule::Content) => EarlierKey::Unknown,
                 Some(IdSource::Key(names)) => EarlierKey::Columns(names.clone()),
                 Some(IdSource::Positions | IdSource::Content) => EarlierKey::Absent,
-                None if is_positional && input.sources.len() == 1 => EarlierKey::Absent,
+                None if earlier.is_some_and(ignores_id_column) && input.sources.len() == 1 => {
+                    EarlierKey::Absent
+                }
                 _ => EarlierKey::Unknown,
             },
             hides_key: old.id_source == Some(IdSource::Content),
@@ -210,7 +243,9 @@ impl IdPlan {
         if !is_established {
             return Err(refusal(
                 name,
-                &format!("{cause}; nothing was sent; take other ids"),
+                &format!(
+                    "{cause}; nothing was sent; take other ids, or, if the key is public, name it among the columns to release"
+                ),
             ));
         }
         tell(

@@ -15,7 +15,7 @@ use crate::state::{
 pub(super) struct Renamings<'a> {
     before: &'a Predecessor,
     /// The tables that have no new name so far.
-    lost: Vec<&'a ReleasedTable>,
+    pub(super) lost: Vec<&'a ReleasedTable>,
     /// Each new table with the columns of a lost one but other rows, and that one.
     doubtful: Vec<(String, &'a ReleasedTable)>,
     /// The first new table that cannot be read.

@@ -53,6 +53,24 @@ def test_an_earlier_dataset_keeps_its_positions_and_is_told_of_the_key(program: 
     assert register.ids("shares") == IDS
 
 
+def test_an_earlier_dataset_keeps_its_key_of_floating_point_numbers(program: Program) -> None:
+    register = Register(program)
+    register.execute("CREATE TABLE uses (id REAL, label TEXT); INSERT INTO uses VALUES (1, 'a'), (3, 'b'), (4, 'c')")
+    register.push("--tables=uses")
+    register.age()
+    register.push()
+    assert register.ids("uses") == ["1", "3", "4"]
+
+
+def test_a_renamed_table_does_not_fall_back_to_the_default_ids(program: Program) -> None:
+    register = Register(program)
+    register.push(ALL, "--id-property=parcels.nr")
+    register.execute("ALTER TABLE parcels RENAME TO plots")
+    register.push("--add-tables=plots", ALLOW, code=1).says("plots", '"nr"', "--id-columns")
+    register.push("--add-tables=plots", ALLOW, "--id-columns=plots.nr")
+    assert register.ids("plots") == ["a", "b", "c"]
+
+
 def test_a_rule_for_all_tables_leaves_a_remembered_one_alone(program: Program) -> None:
     register = Register(program)
     register.push(ALL, "--id-property=parcels.nr")

@@ -149,6 +149,17 @@ def test_a_withheld_key_is_in_no_id(program: Program, source: str, choice: str, 
     assert register.columns() == {"": ["name"]}
 
 
+def test_a_key_of_numbers_is_released_only_if_it_is_listed(program: Program) -> None:
+    register = Register(program, "town.gpkg|layername=people")
+    register.execute("CREATE TABLE people (ssn INTEGER PRIMARY KEY, name TEXT); INSERT INTO people VALUES (7561234, 'Ann')")
+    register.push("--columns=name", code=1).says("ssn", "other ids")
+    register.push("--columns=ssn,name")
+    assert register.ids() == ["7561234"]
+    register.push("--columns=name", "--id=content", "--max-delete=100%", ALLOW).says("older releases still have the ids")
+    register.run("rollback", 1, code=1).says("the ids")
+    assert "no changes" in register.push().said and "7561234" not in str(register.features())
+
+
 def test_a_rollback_does_not_restore_withheld_ids(register: Register) -> None:
     register.push(ALL, "--id-property=parcels.owner")
     register.push("--id-property=parcels.nr", "--drop-columns=parcels.owner", ALLOW, "--max-delete=100%")

@@ -175,6 +175,31 @@ fn without_positional_logins(text: &str) -> String {
     clean + &text[done..]
 }
 
+/// Returns a word without the login of Oracle, `user/password@database`. Paths, mail addresses and expressions stay.
+fn without_oracle_login(word: &str) -> Option<&str> {
+    let (login, database) = word.rsplit_once('@')?;
+    let (user, password) = login.split_once('/')?;
+    let is_user = user.starts_with(char::is_alphabetic)
+        && user
+            .chars()
+            .all(|it| it.is_alphanumeric() || "_$#".contains(it));
+    let is_password = !password.is_empty()
+        && !password.contains('/')
+        && !password.ends_with(|it| "+-*^%|(,<>".contains(it));
+    let database = database
+        .trim_start_matches('/')
+        .trim_end_matches(|it: char| !it.is_alphanumeric());
+    let is_alias = database.starts_with(char::is_alphabetic) && !database.contains('.');
+    (is_user && is_password && (is_alias || database.contains([':', '/'])))
+        .then(|| &word[login.len()..])
+}
+
+fn without_oracle_logins(text: &str) -> String {
+    text.split_inclusive(|it: char| it.is_whitespace() || "\"'=".contains(it))
+        .map(|word| without_oracle_login(word).unwrap_or(word))
+        .collect()
+}
+
 /// Returns the length of the login at the start of what follows `://`.
 fn login_length(text: &str) -> usize {
     let authority = &text[..length_until(text, "/?#\"<>")];
@@ -291,6 +316,7 @@ fn is_plain_start(start: &str) -> bool {
 pub(super) fn bare_text(text: &str) -> String {
     let bare_line = |line: &str| {
         let bare = with_bare_addresses(&without_named_secrets(&without_positional_logins(line)));
+        let bare = without_oracle_logins(&bare);
         if is_connection(line) {
             return with_harmless_parameters(&bare).0;
         }
@@ -334,6 +360,8 @@ mod tests {
             "OCI:u/sesame@h:t",
             "OCI:u/\"open sesame\"",
             "georaster:u,sesame,h",
+            "Loaded with sqlplus clerk/sesame@db.",
+            "userid=clerk/sesame@db.a.test:1521/gis",
             "https://a.test/x and https://u:a/sesame@b.test/x",
             "https://sesame@a.test/",
             "https://a.test/x?f=json&amp;zugang=sesame",
@@ -365,6 +393,7 @@ mod tests {
             "'https://a.test/?parcel=' || \"id\"",
             "See https://a.test/R&D/wms?SERVICE=WMS&lang=de#top, or ask a@a.test.",
             "Authorization: granted by the council",
+            "icons/tree@2x.png by info/sales@a.test at area/2*@map_scale",
             "+proj=utm +zone=32 +ellps=GRS80",
         ] {
             assert_eq!(bare_text(text), text);

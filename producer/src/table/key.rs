@@ -5,7 +5,7 @@ use geoclaim_common::schema::{ColumnType, Schema};
 use crate::read::ColumnChoice;
 
 /// Usual names of a key that says nothing about its row.
-const SURROGATES: [&str; 4] = ["id", "globalid", "guid", "uuid"];
+const SURROGATES: &str = "fid gid globalid guid id objectid ogc_fid oid uuid";
 
 /// The key of a table.
 #[derive(Clone, Debug, Default)]
@@ -28,15 +28,20 @@ impl SourceKey {
         }
     }
 
+    /// Returns whether a name is a usual one of a key that says nothing about its row. Any other number can be private.
+    pub fn is_surrogate(name: &str) -> bool {
+        SURROGATES
+            .split(' ')
+            .any(|it| it.eq_ignore_ascii_case(name))
+    }
+
     /// Notes the columns that a choice withholds. A list of the kept columns need not name a surrogate key.
     pub(crate) fn apply(&mut self, choice: &ColumnChoice, schema: &Schema) {
-        use ColumnType::{Int16, Int32, Int64, Uint64, Uuid};
         let is_surrogate = |name: &String| {
             let column = schema.columns.iter().find(|it| it.name == *name);
             self.columns.len() == 1
-                && (SURROGATES.contains(&&*name.to_lowercase())
-                    || column
-                        .is_none_or(|it| matches!(it.kind, Int16 | Int32 | Int64 | Uint64 | Uuid)))
+                && (Self::is_surrogate(name)
+                    || column.is_some_and(|it| it.kind == ColumnType::Uuid))
         };
         let is_withheld = |name: &&String| {
             choice.dropped.contains(name) || !(choice.has(name) || is_surrogate(name))

@@ -1,7 +1,7 @@
 //! What a release says about other releases: which of their tables and columns it withholds, and where ids come from.
 
 use geoclaim_consumer::sink::table::TableKey;
-use geoclaim_producer::IdRule;
+use geoclaim_producer::{IdRule, publish::table::SourceKey};
 
 use super::{
     manifest::{Release, ReleasedTable},
@@ -95,11 +95,14 @@ impl Release {
         let all = table.column_names();
         let columns = Vec::from_iter(all.iter().filter(|it| is_withheld(it)).cloned());
         let own_ids = own.map_or_else(|| limits.id_source.clone(), ReleasedTable::id_source);
+        let has_other_ids = limits.id != table.rules.id || own_ids == Some(IdSource::Content);
         let has_ids = match table.id_source() {
             source if source == own_ids => false,
             // The numbers that a GeoPackage gives its rows are no column.
             Some(IdSource::Key(key)) => key.iter().any(|it| {
-                columns.contains(it) || (limits.id != table.rules.id && limits.dropped.contains(it))
+                let is_private = limits.dropped.contains(it)
+                    || (is_withheld(it) && !SourceKey::is_surrogate(it));
+                columns.contains(it) || (has_other_ids && is_private)
             }),
             None => {
                 table.schema.key == TableKey::Text
