@@ -222,6 +222,43 @@ def test_a_table_returns_with_its_selection_and_its_notes(town, office, hydrants
     assert noted(office, "plugs", "fid") == len(hydrants)
 
 
+def test_a_layer_is_not_dropped_with_what_would_not_return(town, office, hydrants):
+    sql(office, "ALTER TABLE hydrants ADD grade INTEGER CHECK (grade > 0)")
+    words = ["trigger audit", "generated column twice"]
+    generated = "ALTER TABLE hydrants ADD twice BIGINT GENERATED ALWAYS AS (fid * 2)"
+    removal = "ALTER TABLE hydrants DROP twice; DROP TRIGGER audit"
+    if isinstance(office, PostGis):
+        sql(office, f"{generated} STORED, ADD ticket int GENERATED ALWAYS AS IDENTITY")
+        # That rewrites the table, which counts as replaced until the next pull.
+        town.pull(office)
+        words += ["generated column ticket", "constraint differs", "policy mine"]
+        making = """ALTER TABLE hydrants ADD CONSTRAINT differs CHECK (note <> state);
+            CREATE TRIGGER audit BEFORE UPDATE ON hydrants FOR EACH ROW EXECUTE FUNCTION suppress_redundant_updates_trigger();
+            CREATE POLICY mine ON hydrants USING (true)"""
+        removal += " ON hydrants; DROP POLICY mine ON hydrants; ALTER TABLE hydrants DROP ticket, DROP CONSTRAINT differs"
+    else:
+        making = f"{generated}; CREATE TRIGGER audit AFTER DELETE ON hydrants BEGIN SELECT 1; END"
+    sql(office, making)
+    del town.tables["hydrants"]
+    town.push(ALLOW)
+    town.program.run("pull", office, code=1).says(*words)
+    sql(office, removal)
+    assert counts(town.pull(office)) == [len(hydrants), 0, 0]
+
+
+def test_notes_are_recovered_after_a_renaming_with_a_new_column(town, office, hydrants):
+    town.tables["plugs"] = town.tables.pop("hydrants")
+    town.tables["plugs"].columns["colour"] = "TEXT"
+    for row in town.rows("plugs").values():
+        row["colour"] = "red"
+    town.push(ALLOW, "--add-tables=plugs")
+    assert counts(town.pull(office)) == [len(hydrants), 0, 0]
+    town.pull(office, "--release=1")
+    office.execute("ALTER TABLE hydrants RENAME TO plugs")
+    town.pull(office, "--release=latest")
+    assert office.query("SELECT * FROM plugs ORDER BY fid") == hydrants
+
+
 @pytest.mark.parametrize("is_by_hand", [False, True])
 def test_a_layer_follows_its_renamed_table(town, office, hydrants, is_by_hand):
     sql(office, "CREATE INDEX mine ON hydrants (note); CREATE VIEW seen AS SELECT fid, note FROM hydrants")

@@ -51,14 +51,17 @@ pub(super) fn of(connection: LayerConnection<'_>) -> Result<TableDefinition> {
         })
     })?;
     let columns = columns.collect::<Result<_>>()?;
-    let is_key = |sql: &&str| tokens(sql).any(|(_, it)| it.eq_ignore_ascii_case("PRIMARY"));
     Ok(TableDefinition {
         columns,
         constraints: written
-            .filter(|it| !is_key(it))
+            .filter(|it| !has_keyword(it, "PRIMARY"))
             .map(str::to_owned)
             .collect(),
     })
+}
+
+pub(super) fn has_keyword(sql: &str, keyword: &str) -> bool {
+    tokens(sql).any(|(_, it)| it.eq_ignore_ascii_case(keyword))
 }
 
 /// Returns the words, texts and signs of SQL with their starts, without spaces and comments.

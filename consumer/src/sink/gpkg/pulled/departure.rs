@@ -4,8 +4,10 @@ use geoclaim_common::description::TableDescription;
 
 use super::{
     super::{connection::LayerConnection, schema},
-    create, described, own, referrers,
-    reshape::{own_index, working_views},
+    create,
+    definitions::{self, has_keyword},
+    described, own, referrers,
+    reshape::{own_objects, working_views},
     rows::RowFailure,
 };
 use crate::sink::table::{
@@ -34,8 +36,9 @@ pub(super) fn drop_layer(
         if !create::has_mark(connection)? {
             return Err(needed(layer, "a table that has replaced it").into());
         }
-        if let Some(index) = own_index(connection)? {
-            return Err(needed(layer, &format!("your index {index}")).into());
+        let added = additions(connection, status)?;
+        if !added.is_empty() {
+            return Err(needed(layer, &format!("your {}", added.join(", "))).into());
         }
         if let Some(referrer) = referrers::of(connection)?.first() {
             return Err(needed(
@@ -72,4 +75,27 @@ pub(super) fn drop_layer(
         Some(view) => Err(needed(layer, &format!("the view {view}")).into()),
         None => Ok(set_aside),
     }
+}
+
+/// Describes what the user has added to a layer, and what it would lack on its return.
+fn additions(
+    connection: LayerConnection<'_>,
+    status: &TableStatus,
+) -> Result<Vec<String>, RowFailure> {
+    let own = create::columns(connection, &status.shape, &status.shape)?.own();
+    let table = definitions::of(connection)?;
+    let mut all = own_objects(connection)?;
+    for column in table.columns {
+        let has = |keyword| has_keyword(&column.constraints, keyword);
+        if column.is_generated {
+            all.push(format!("generated column {}", column.name));
+        } else if has("UNIQUE") || (has("CHECK") && !own.contains(&column.name)) {
+            all.push(format!("constraint on the column {}", column.name));
+        }
+    }
+    // A GeoPackage enforces no foreign key.
+    let constraints = table.constraints.iter();
+    let enforced = constraints.filter(|it| !has_keyword(it, "FOREIGN"));
+    all.extend(enforced.map(|it| format!("constraint {}", it.trim_end())));
+    Ok(all)
 }

@@ -37,11 +37,11 @@ fn objects(connection: LayerConnection<'_>, condition: &str) -> Result<Vec<UserO
     all.query_map(names, object)?.collect()
 }
 
-/// Returns the name of an index that the user has added.
-pub(super) fn own_index(connection: LayerConnection<'_>) -> Result<Option<String>> {
-    Ok(objects(connection, "type = 'index'")?
-        .pop()
-        .map(|it| it.name))
+/// Describes the indexes and triggers that the user has added. Those of the spatial index and of GDAL are none.
+pub(super) fn own_objects(connection: LayerConnection<'_>) -> Result<Vec<String>> {
+    const IS_OWN: &str = "(type = 'index' OR type = 'trigger' AND name NOT GLOB 'rtree_*' AND name NOT GLOB 'trigger_*_feature_count_*')";
+    let all = objects(connection, IS_OWN)?.into_iter();
+    Ok(all.map(|it| format!("{} {}", it.kind, it.name)).collect())
 }
 
 /// Drops the unique indexes of the layer, and returns them.

@@ -188,10 +188,23 @@ async fn drop_layer(
     status: &TableStatus,
     scope: &FeatureScope,
 ) -> Result<u64, Fault> {
-    // The indexes and the grants that the table would not get again. `$2` is its geometry column.
+    // What the table would not get again. `$2` is its geometry column, `$3` the user's columns, `$4` the check of a pull.
     const ADDED: &str = "SELECT 'index ' || indexrelid::regclass FROM pg_index WHERE indrelid = to_regclass($1) AND NOT indisprimary
         AND indexrelid NOT IN (SELECT indexrelid FROM pg_index JOIN pg_attribute ON (attrelid, attnum) = (indrelid, indkey[0])
           WHERE indrelid = to_regclass($1) AND attname = $2::text AND indnatts = 1 AND indpred IS NULL ORDER BY 1 LIMIT 1)
+      UNION ALL
+      SELECT format('trigger %I', tgname) FROM pg_trigger WHERE tgrelid = to_regclass($1) AND NOT tgisinternal
+      UNION ALL
+      SELECT format('policy %I', polname) FROM pg_policy WHERE polrelid = to_regclass($1)
+      UNION ALL
+      SELECT format('rule %I', rulename) FROM pg_rewrite WHERE ev_class = to_regclass($1)
+      UNION ALL
+      SELECT format('generated column %I', attname) FROM pg_attribute WHERE attrelid = to_regclass($1) AND NOT attisdropped
+        AND (attgenerated <> '' OR attnum IN (SELECT refobjsubid FROM pg_depend JOIN pg_sequence ON seqrelid = objid
+          WHERE classid = 'pg_class'::regclass AND refclassid = classid AND refobjid = to_regclass($1)))
+      UNION ALL
+      SELECT format('constraint %I', conname) FROM pg_constraint WHERE conrelid = to_regclass($1) AND contype IN ('c', 'f') AND conname <> $4::text
+        AND NOT EXISTS (SELECT FROM pg_attribute WHERE attrelid = conrelid AND conkey = ARRAY[attnum] AND attname = ANY ($3::text[]))
       UNION ALL
       SELECT format('grant of %s to %s', given.privilege_type, coalesce(nullif(given.grantee, 0)::regrole::text, 'PUBLIC'))
       FROM pg_class, LATERAL (SELECT relacl AS list UNION ALL SELECT attacl FROM pg_attribute WHERE attrelid = pg_class.oid AND NOT attisdropped) AS lists,
@@ -212,7 +225,14 @@ async fn drop_layer(
         return Err(needed(layer, &format!("the {object}")));
     }
     let layout = &TableLayout::of(&status.shape, Dialect::Postgres);
-    let added = session.texts(ADDED, &[&table, &layout.geometry]).await?;
+    let columns = create::columns(session, tables, &status.shape, &status.shape).await?;
+    let own = columns.own();
+    let added = session
+        .texts(
+            ADDED,
+            &[&table, &layout.geometry, &own, &create::SYSTEM_CHECK],
+        )
+        .await?;
     if !added.is_empty() {
         return Err(needed(layer, &format!("your {}", added.join(", "))));
     }
