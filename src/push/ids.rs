@@ -1,7 +1,13 @@
 //! Keeps the source of a table's ids from changing unasked, and a withheld key from becoming the ids.
 
+use std::collections::BTreeSet;
+
 use geoclaim_common::{Fault, FaultKind, Setting, schema::ColumnType};
-use geoclaim_producer::{IdRule, publish::table::SourceFacts, source::EarlierKey};
+use geoclaim_producer::{
+    IdRule,
+    publish::table::{SourceFacts, SourceKey},
+    source::EarlierKey,
+};
 
 use super::{input::InputFacts, tables::InputTable};
 use crate::{
@@ -190,6 +196,7 @@ impl IdPlan {
         if !matches!(self.rule, IdRule::Member | IdRule::Content) {
             return Ok(());
         }
+        self.check_member(table, facts, notices)?;
         let ReleasedTable { name, rules, .. } = table;
         let keys = || facts.sources.iter().map(|it| &it.key);
         if let Some(key) = keys()
@@ -255,6 +262,33 @@ impl IdPlan {
                 "{cause}, so each reader gets them; if they are private, take other ids"
             )),
         );
+        Ok(())
+    }
+
+    /// Refuses to begin dropping a property of GeoJSON whose values are also the ids. Tells of any other left-out one.
+    fn check_member(
+        &self,
+        table: &ReleasedTable,
+        facts: &InputFacts,
+        notices: &NoticeList,
+    ) -> Result<(), Fault> {
+        let copies = facts.sources.iter().filter_map(|it| it.id_copies.get());
+        for name in BTreeSet::from_iter(copies.flatten()) {
+            let cause = format!("the ids are the values of {name:?}, which the dataset leaves out");
+            let is_dropped = |rules: &InputRules| rules.dropped.contains(name);
+            if is_dropped(&table.rules) && !self.standing.as_ref().is_some_and(is_dropped) {
+                let detail = format!(
+                    "cannot push the input: {cause}; nothing was sent; take the ids from other columns, or, if they are public, do not drop that one"
+                );
+                return Err(Fault::new(FaultKind::Rejected, detail).about(Setting::IdColumns));
+            }
+            if is_dropped(&table.rules) || !SourceKey::is_surrogate(name) {
+                let cause = format!(
+                    "{cause}, so each reader gets them; if they are private, take other ids"
+                );
+                tell(notices, &table.name, Setting::IdColumns.after(cause));
+            }
+        }
         Ok(())
     }
 

@@ -1,6 +1,9 @@
 //! Reads sources as one table, in batches that any thread can look at. Stores and sends nothing.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, OnceLock},
+};
 
 use bytes::Bytes;
 use geoclaim_common::{
@@ -52,6 +55,8 @@ pub struct SourceFacts {
     pub left_out: Vec<String>,
     /// The key of a table.
     pub key: SourceKey,
+    /// Left-out properties of GeoJSON that its member `id` repeats. Known at the end of the source.
+    pub id_copies: OnceLock<Vec<String>>,
     /// Columns of a CSV file that the options declare as text.
     pub text_columns: Vec<String>,
 }
@@ -271,7 +276,7 @@ fn each_batch(
         batch.bodies = spelled;
         visit(std::mem::replace(&mut batch, next))?;
     }
-    for body in bodies {
+    for body in &mut bodies {
         batch.bytes += body.as_ref().map_or(0, |it| it.raw.bytes.len());
         batch.bodies.push(body);
         if batch.bodies.len() >= BATCH.0 || batch.bytes >= BATCH.1 {
@@ -279,6 +284,9 @@ fn each_batch(
             visit(std::mem::replace(&mut batch, next))?;
         }
     }
+    source
+        .id_copies
+        .get_or_init(|| bodies.id_copies.names().to_vec());
     visit(batch)
 }
 

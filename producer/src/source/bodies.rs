@@ -18,7 +18,7 @@ use geoclaim_geometry::{
 };
 use memchr::memmem::Finder;
 
-use super::{InputRun, OpenedText, Source, columns::UnseenColumns};
+use super::{InputRun, OpenedText, Source, columns::UnseenColumns, id_copies::IdCopies};
 use crate::{
     identity::{IdRule, number_id},
     read::{
@@ -54,6 +54,7 @@ pub struct SourceBodies {
     unseen: Option<UnseenColumns>,
     /// The same for the columns that an earlier run has dropped.
     unseen_earlier: Option<UnseenColumns>,
+    pub(crate) id_copies: IdCopies,
     /// Number of items so far.
     count: u64,
     /// Number of items since the last one that can be GeoJSON.
@@ -86,6 +87,7 @@ impl Source {
             choice: None,
             unseen: None,
             unseen_earlier: None,
+            id_copies: IdCopies::default(),
             count: 0,
             strangers: 0,
             plausible: None,
@@ -197,9 +199,24 @@ impl SourceBodies {
         }
         self.check_id(&raw)?;
         self.check_degrees(&raw, crs)?;
-        let mut body = InputBody::new(raw, crs, self.rule).with_choice(self.choice.clone());
+        let choice = self.choice_for(&raw);
+        let mut body = InputBody::new(raw, crs, self.rule).with_choice(choice);
         body.wkb = wkb;
         Ok(body)
+    }
+
+    /// Returns the choice for a feature. In a push of GeoJSON with other ids, it leaves out a member `id` that repeats
+    /// a left-out property.
+    fn choice_for(&mut self, raw: &RawBody) -> Option<Arc<ColumnChoice>> {
+        let mut choice = self.choice.clone()?;
+        if self.table.is_none() && self.run.wants_batches {
+            self.id_copies.see(&raw.bytes, &choice);
+            let uses_member = matches!(self.run.id_rule, IdRule::Member | IdRule::Content);
+            if !uses_member && !self.id_copies.names().is_empty() {
+                Arc::make_mut(&mut choice).drops_id = true;
+            }
+        }
+        Some(choice)
     }
 
     /// Returns the next rows of a table that gives batches, and the bodies of the spelled ones. `first` is the

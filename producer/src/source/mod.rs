@@ -10,6 +10,7 @@ mod decompress;
 mod files;
 mod gdal;
 mod gpkg;
+mod id_copies;
 mod layer_ids;
 mod layers;
 mod names;
