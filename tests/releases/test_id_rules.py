@@ -124,7 +124,7 @@ def test_one_row_does_not_change_the_kind_of_ids(program: Program) -> None:
 
 def test_the_member_id_of_geojson_does_not_release_a_dropped_property(program: Program) -> None:
     register = Register(program, "people.geojsonl")
-    line = '{"type":"Feature","id":"SECRET#","properties":{"ssn":"SECRET#","nr":#},"geometry":{"type":"Point","coordinates":[8,47]}}\n'
+    line = '{"type":"Feature","id":"SECRET#","properties":{"ssn":"SECRET#","nr":#},"geometry":null}\n'
     Path(register.source).write_text("".join(line.replace("#", it) for it in "123"))
     register.push("--drop-columns=ssn", code=1).says("ssn", "--id-columns")
     register.push("--drop-columns=ssn", "--id=content", code=1)
