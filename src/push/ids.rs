@@ -265,7 +265,8 @@ impl IdPlan {
         Ok(())
     }
 
-    /// Refuses to begin dropping a property of GeoJSON whose values are also the ids. Tells of any other left-out one.
+    /// Refuses to begin dropping a property of GeoJSON whose values are also the ids. Only warns if it is a surrogate
+    /// key, or merely not chosen.
     fn check_member(
         &self,
         table: &ReleasedTable,
@@ -276,13 +277,17 @@ impl IdPlan {
         for name in BTreeSet::from_iter(copies.flatten()) {
             let cause = format!("the ids are the values of {name:?}, which the dataset leaves out");
             let is_dropped = |rules: &InputRules| rules.dropped.contains(name);
-            if is_dropped(&table.rules) && !self.standing.as_ref().is_some_and(is_dropped) {
+            let can_be_private = !SourceKey::is_surrogate(name);
+            if can_be_private
+                && is_dropped(&table.rules)
+                && !self.standing.as_ref().is_some_and(is_dropped)
+            {
                 let detail = format!(
                     "cannot push the input: {cause}; nothing was sent; take the ids from other columns, or, if they are public, do not drop that one"
                 );
                 return Err(Fault::new(FaultKind::Rejected, detail).about(Setting::IdColumns));
             }
-            if is_dropped(&table.rules) || !SourceKey::is_surrogate(name) {
+            if is_dropped(&table.rules) || can_be_private {
                 let cause = format!(
                     "{cause}, so each reader gets them; if they are private, take other ids"
                 );
