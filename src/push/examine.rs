@@ -36,6 +36,8 @@ pub(super) struct StagedInput {
     pub(super) rows: StagedTable,
     pub(super) facts: InputFacts,
     pub(super) notes: Vec<InputNote>,
+    /// Whether the job asks for these ids, by a new rule or by a rollback.
+    pub(super) has_chosen_ids: bool,
 }
 
 /// A table that was compared with the features before it.
@@ -111,6 +113,7 @@ impl PushJob {
             mut table,
             rows,
             facts,
+            has_chosen_ids,
             ..
         } = input;
         table.tally = rows.tally;
@@ -143,6 +146,7 @@ impl PushJob {
                 &table.name,
                 &comparison,
                 breaks.unwrap_or_default(),
+                has_chosen_ids,
             ),
             is_declared: facts.sources.iter().any(|it| it.schema.is_some()),
             description: None,
@@ -274,6 +278,7 @@ impl PushJob {
             rows,
             facts,
             notes,
+            has_chosen_ids: ids.is_requested,
         };
         Ok((staged, ids))
     }

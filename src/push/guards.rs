@@ -63,17 +63,23 @@ impl Guards {
         table: &str,
         comparison: &TableComparison,
         breaks: Vec<String>,
+        has_chosen_ids: bool,
     ) -> Vec<Objection> {
         let own = self.of_tables.get(table).copied().unwrap_or_default();
         let deletions = Self::of_deletions(own.max_delete.unwrap_or(self.max_delete), comparison);
         let counts = comparison.counts;
         let has_other_ids =
             deletions.is_some() && counts.deleted == comparison.existing && counts.added > 0;
-        let other_ids =
-            "all its ids are new, as if they came from another column or were numbered anew";
+        let other_ids = if has_chosen_ids {
+            ("all its ids are new".to_owned(), Setting::MaxDelete)
+        } else {
+            let cause =
+                "all its ids are new, as if they came from another column or were numbered anew";
+            (cause.to_owned(), Setting::IdRule)
+        };
         let all = [
             self.of_schema(breaks),
-            has_other_ids.then(|| (other_ids.to_owned(), Setting::IdRule)),
+            has_other_ids.then_some(other_ids),
             deletions.map(|it| (it, Setting::MaxDelete)),
             Self::of_changes(own.max_change.or(self.max_change), comparison)
                 .map(|it| (it, Setting::MaxChange)),

@@ -21,6 +21,8 @@ pub(super) struct IdPlan {
     pub(super) rule: IdRule,
     pub(super) key: EarlierKey,
     pub(super) hides_key: bool,
+    /// Whether the job names a rule that the table has not had.
+    pub(super) is_requested: bool,
     /// The remembered rules; `None` if the table is new, or the job asks for other ids.
     standing: Option<InputRules>,
 }
@@ -50,12 +52,16 @@ fn tell(notices: &NoticeList, table: &str, cause: String) {
     });
 }
 
-/// Returns the refusal of the ids of a table.
-fn refusal(table: &str, cause: &str) -> Fault {
-    let fault = Fault::new(
+fn rejected(cause: &str) -> Fault {
+    Fault::new(
         FaultKind::Rejected,
         format!("cannot push the input: {cause}"),
-    );
+    )
+}
+
+/// Returns the refusal of the ids of a table.
+fn refusal(table: &str, cause: &str) -> Fault {
+    let fault = rejected(cause);
     if table.is_empty() {
         return fault.about(Setting::IdRule);
     }
@@ -109,6 +115,7 @@ impl IdPlan {
                 EarlierKey::Open
             },
             hides_key: rule == IdRule::Content,
+            is_requested: input.id_rule.is_some() || input.general_id_rule.is_some(),
             standing: None,
             rule,
         };
@@ -162,6 +169,7 @@ impl IdPlan {
                 _ => EarlierKey::Unknown,
             },
             hides_key: old.id_source == Some(IdSource::Content),
+            is_requested: false,
             standing: Some(old),
             rule,
         }
@@ -196,7 +204,7 @@ impl IdPlan {
         if !matches!(self.rule, IdRule::Member | IdRule::Content) {
             return Ok(());
         }
-        self.check_member(table, facts, notices)?;
+        self.check_withheld(table, facts, notices)?;
         let ReleasedTable { name, rules, .. } = table;
         let keys = || facts.sources.iter().map(|it| &it.key);
         if let Some(key) = keys()
@@ -216,85 +224,73 @@ impl IdPlan {
             );
             tell(notices, name, cause);
         }
-        let Some(key) = keys().find(|it| !it.withheld.is_empty()) else {
-            let is_unlisted = |column: &&String| {
-                facts.sources.iter().any(|it| it.left_out.contains(column))
-                    && self
-                        .standing
-                        .as_ref()
-                        .is_none_or(|it| !it.withholds(column))
-            };
-            if let Some(column) = keys().flat_map(|it| &it.columns).find(is_unlisted) {
-                tell(
-                    notices,
-                    name,
-                    format!(
-                        "the column {column:?} is not chosen, but its values are released as the ids; if they are private, take other ids"
-                    ),
-                );
-            }
-            return Ok(());
+        let is_unlisted = |column: &&String| {
+            facts.sources.iter().any(|it| it.left_out.contains(column))
+                && self
+                    .standing
+                    .as_ref()
+                    .is_none_or(|it| !it.withholds(column))
         };
-        // An earlier version has released these ids without their column, so they are not withheld.
-        let is_established = self.standing.as_ref().is_some_and(|old| {
-            let is_as_before = |it: &String| {
-                old.withholds(it) && old.dropped.contains(it) == rules.dropped.contains(it)
-            };
-            (old.id_source.is_none() || old.id_source == rules.id_source)
-                && key.withheld.iter().all(is_as_before)
-        });
-        let cause = format!(
-            "the ids are the values of {:?}, which the dataset leaves out",
-            key.withheld
-        );
-        if !is_established {
-            return Err(refusal(
-                name,
-                &format!(
-                    "{cause}; nothing was sent; take other ids, or, if the key is public, name it among the columns to release"
-                ),
-            ));
+        if let Some(column) = keys().flat_map(|it| &it.columns).find(is_unlisted) {
+            let cause = format!(
+                "the column {column:?} is not chosen, but its values are released as the ids; if they are private, take other ids"
+            );
+            tell(notices, name, cause);
         }
-        tell(
-            notices,
-            name,
-            Setting::IdColumns.after(format!(
-                "{cause}, so each reader gets them; if they are private, take other ids"
-            )),
-        );
         Ok(())
     }
 
-    /// Refuses to begin dropping a property of GeoJSON whose values are also the ids. Only warns if it is a surrogate
-    /// key, or merely not chosen.
-    fn check_member(
+    /// Refuses to begin withholding a column of the key, or a property that the member `id` of GeoJSON repeats. Only
+    /// warns if the dataset does so already, or drops a property with the name of a surrogate key.
+    fn check_withheld(
         &self,
         table: &ReleasedTable,
         facts: &InputFacts,
         notices: &NoticeList,
     ) -> Result<(), Fault> {
+        let ReleasedTable { name, rules, .. } = table;
+        let keys = facts.sources.iter().flat_map(|it| &it.key.withheld);
         let copies = facts.sources.iter().filter_map(|it| it.id_copies.get());
-        for name in BTreeSet::from_iter(copies.flatten()) {
-            let cause = format!("the ids are the values of {name:?}, which the dataset leaves out");
-            let is_dropped = |rules: &InputRules| rules.dropped.contains(name);
-            let can_be_private = !SourceKey::is_surrogate(name);
-            if can_be_private
-                && is_dropped(&table.rules)
-                && !self.standing.as_ref().is_some_and(is_dropped)
-            {
-                let detail = format!(
-                    "cannot push the input: {cause}; nothing was sent; take the ids from other columns, or, if they are public, do not drop that one"
-                );
-                return Err(Fault::new(FaultKind::Rejected, detail).about(Setting::IdColumns));
-            }
-            if is_dropped(&table.rules) || can_be_private {
-                let cause = format!(
-                    "{cause}, so each reader gets them; if they are private, take other ids"
-                );
-                tell(notices, &table.name, Setting::IdColumns.after(cause));
-            }
+        let (surrogates, copies): (Vec<_>, Vec<_>) =
+            copies.flatten().partition(|it| SourceKey::is_surrogate(it));
+        let mut columns = BTreeSet::from_iter(keys.chain(copies.iter().copied()));
+        let is_allowed = columns.iter().all(|it| self.is_established(it, rules));
+        columns.extend(
+            surrogates
+                .into_iter()
+                .filter(|it| rules.dropped.contains(it)),
+        );
+        if columns.is_empty() {
+            return Ok(());
         }
-        Ok(())
+        let cause = format!(
+            "the ids are the values of {:?}, which the dataset leaves out",
+            Vec::from_iter(columns)
+        );
+        if is_allowed {
+            let cause =
+                format!("{cause}, so each reader gets them; if they are private, take other ids");
+            tell(notices, name, Setting::IdColumns.after(cause));
+            return Ok(());
+        }
+        let cause = format!(
+            "{cause}; nothing was sent; take other ids, or, if the key is public, name it among the columns to release"
+        );
+        if copies.is_empty() {
+            return Err(refusal(name, &cause));
+        }
+        // Ids from the content would not replace the member.
+        Err(rejected(&cause).about(Setting::IdColumns))
+    }
+
+    /// Returns whether the release before has left out a column in the same way, and has had the same source of ids.
+    fn is_established(&self, column: &str, rules: &InputRules) -> bool {
+        let drops = |rules: &InputRules| rules.dropped.iter().any(|it| it == column);
+        self.standing.as_ref().is_some_and(|old| {
+            (old.id_source.is_none() || old.id_source == rules.id_source)
+                && old.withholds(column)
+                && drops(old) == drops(rules)
+        })
     }
 
     /// Refuses a compared table whose ids have another source, although the job has not asked for that.

@@ -124,6 +124,7 @@ impl PushJob {
             rows: before.files.staged_without(old, number, left_out, worker)?,
             facts: InputFacts::default(),
             notes: Vec::new(),
+            has_chosen_ids: true,
         };
         self.judge(input, true, before, worker)
     }

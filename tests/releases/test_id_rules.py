@@ -1,5 +1,6 @@
 """The source of a table's ids changes only on request."""
 
+import json
 from pathlib import Path
 
 import pyarrow.csv
@@ -7,7 +8,7 @@ import pyarrow.parquet
 import pytest
 
 from portal import Portal
-from private_tables import ALL, ALLOW, Register
+from private_tables import ALL, ALLOW, FOLDER, Register
 from program import Program, tool
 
 SHARES = "parcel,person,lon,lat\n1,a/b,8,47\n1,c,8,47\n2,c,8,47\n"
@@ -130,3 +131,47 @@ def test_the_member_id_of_geojson_does_not_release_a_dropped_property(program: P
     register.push("--drop-columns=ssn", "--id=content", code=1)
     register.push("--drop-columns=ssn", "--id-columns=nr")
     assert "no changes" in register.push().said and len(register.features()) == 3
+
+
+def people(program: Program, rows: dict[object, dict[str, object]]) -> Register:
+    """Writes GeoJSON with these ids and properties, and with the public property `nr`."""
+    features = [
+        {"type": "Feature", "id": key, "properties": row | {"nr": f"n{number}"}, "geometry": None}
+        for number, (key, row) in enumerate(rows.items())
+    ]
+    Path("people.geojson").write_text(json.dumps({"type": "FeatureCollection", "features": features}))
+    return Register(program, "people.geojson")
+
+
+@pytest.mark.parametrize("option", ["--drop-columns=ssn", "--columns=nr"])
+@pytest.mark.parametrize("first", [{}, {"ssn": None}, {"ssn": "unknown"}])
+def test_one_feature_does_not_hide_that_the_ids_are_withheld(program: Program, option: str, first: dict[str, object]) -> None:
+    register = people(program, {"SECRET1": first, "SECRET2": {"ssn": "SECRET2"}, "SECRET3": {"ssn": "SECRET3"}})
+    register.push(option, code=1).says("ssn", "--id-columns")
+    register.push(option, "--id-columns=nr")
+    assert "no changes" in register.push().said and register.ids() == ["n0", "n1", "n2"]
+
+
+def test_surrogates_and_coincidences_need_not_be_listed(program: Program) -> None:
+    register = people(program, {it: {"fid": it, "floors": it % 4, "lifts": 1 if it == 1 else None} for it in range(1, 6)})
+    assert "leaves out" not in register.push("--columns=nr").said
+
+
+def test_an_earlier_dataset_keeps_the_ids_that_repeat_an_unlisted_property(program: Program) -> None:
+    register = people(program, {it: {"code": it} for it in "abc"})
+    register.push("--columns=nr,code")
+    register.push("--columns=nr", ALLOW, code=1).says("code")
+    manifest = register.manifest()
+    manifest["tables"][0]["rules"]["kept"] = ["nr"]
+    (FOLDER / "1.json").write_text(json.dumps(manifest))
+    register.age()
+    for options in [["--columns=nr", ALLOW], ["--columns=nr"], []]:
+        register.push(*options).says("code", "each reader gets them")
+
+
+def test_a_requested_change_of_ids_is_only_told_of_the_limit(program: Program) -> None:
+    register = people(program, {it: {} for it in range(20)})
+    register.push()
+    said = register.push("--id-property=nr", code=1).says("all its ids are new").said
+    assert "--id" not in said and said.count("--max-delete") == 1
+    register.push("--id-property=nr", "--max-delete=100%")

@@ -284,9 +284,7 @@ fn each_batch(
             visit(std::mem::replace(&mut batch, next))?;
         }
     }
-    source
-        .id_copies
-        .get_or_init(|| bodies.id_copies.names().to_vec());
+    source.id_copies.get_or_init(|| bodies.id_copies.names());
     visit(batch)
 }
 

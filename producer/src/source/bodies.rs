@@ -18,7 +18,11 @@ use geoclaim_geometry::{
 };
 use memchr::memmem::Finder;
 
-use super::{InputRun, OpenedText, Source, columns::UnseenColumns, id_copies::IdCopies};
+use super::{
+    InputRun, OpenedText, Source,
+    columns::UnseenColumns,
+    id_copies::{IdCopies, LOOK_AHEAD},
+};
 use crate::{
     identity::{IdRule, number_id},
     read::{
@@ -111,6 +115,9 @@ impl Source {
             let mut opened = (self.open)(&opening)?;
             bodies.withhold_key(&mut opened);
             bodies.check_columns(&opened, self.is_file, &options)?;
+            if self.is_file {
+                bodies.look_for_id_copies(&opened, &options)?;
+            }
             Ok(opened)
         };
         let opened = catch_unwind(AssertUnwindSafe(open));
@@ -210,13 +217,34 @@ impl SourceBodies {
     fn choice_for(&mut self, raw: &RawBody) -> Option<Arc<ColumnChoice>> {
         let mut choice = self.choice.clone()?;
         if self.table.is_none() && self.run.wants_batches {
-            self.id_copies.see(&raw.bytes, &choice);
-            let uses_member = matches!(self.run.id_rule, IdRule::Member | IdRule::Content);
-            if !uses_member && !self.id_copies.names().is_empty() {
+            let is_copy = self.id_copies.see(&raw.bytes, &choice);
+            if is_copy && self.has_other_ids() {
                 Arc::make_mut(&mut choice).drops_id = true;
             }
         }
         Some(choice)
+    }
+
+    /// Returns whether the ids do not come from the member `id`.
+    fn has_other_ids(&self) -> bool {
+        !matches!(self.run.id_rule, IdRule::Member | IdRule::Content)
+    }
+
+    /// Compares the start of a file, so that its first features lose their member `id` even if they lack the property.
+    fn look_for_id_copies(&mut self, opened: &OpenedText, options: &ReadOptions) -> io::Result<()> {
+        if opened.table.is_none()
+            && self.run.wants_batches
+            && self.has_other_ids()
+            && let Some(choice) = &self.choice
+            && let Some(reopen) = &opened.reopen
+        {
+            let context = ReadContext::new("".into(), InputNotes::default(), Some(self.rule));
+            let features = Reader::in_context(reopen()?, options.clone(), context);
+            for raw in features.take(LOOK_AHEAD).flatten() {
+                self.id_copies.see(&raw.bytes, choice);
+            }
+        }
+        Ok(())
     }
 
     /// Returns the next rows of a table that gives batches, and the bodies of the spelled ones. `first` is the

@@ -1,6 +1,8 @@
 //! Checks that a source has the properties that are chosen or dropped. A typing error would otherwise
 //! empty a column in all copies, or publish one that should stay private.
 
+use std::borrow::Cow;
+
 use geoclaim_common::{Setting, values::members};
 use geoclaim_geometry::geojson::{Mending, member};
 
@@ -18,6 +20,22 @@ pub(super) struct UnseenColumns {
     others: Vec<String>,
     setting: Setting,
     run: InputRun,
+}
+
+/// Returns a feature as it is going to be accepted.
+pub(super) fn mended(body: &[u8]) -> Cow<'_, [u8]> {
+    Mending::of(body)
+        .apply(body)
+        .map_or(Cow::Borrowed(body), Cow::Owned)
+}
+
+/// Passes the name and the JSON of each property of a feature to `visit`.
+pub(super) fn each_property(body: &[u8], mut visit: impl FnMut(&str, &str)) {
+    let properties = member(body, 0..body.len(), "properties");
+    let properties = properties.and_then(|at| members(str::from_utf8(&body[at]).ok()?));
+    for (name, value) in properties.unwrap_or_default() {
+        visit(&name, value.get());
+    }
 }
 
 impl ColumnChoice {
@@ -93,13 +111,7 @@ impl UnseenColumns {
 
     /// Notes the properties of a feature.
     pub(super) fn see_feature(&mut self, body: &[u8]) {
-        let mended = Mending::of(body).apply(body);
-        let body = mended.as_deref().unwrap_or(body);
-        let properties = member(body, 0..body.len(), "properties");
-        let properties = properties.and_then(|at| members(str::from_utf8(&body[at]).ok()?));
-        for (name, _) in properties.unwrap_or_default() {
-            self.see(&name);
-        }
+        each_property(&mended(body), |name, _| self.see(name));
     }
 
     /// Returns the problem if a name is still unseen, although the source has had columns.

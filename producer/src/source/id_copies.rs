@@ -1,64 +1,114 @@
 //! Finds left-out properties whose values the member `id` of GeoJSON repeats, and would publish after all.
 
-use geoclaim_common::values::members;
-use geoclaim_geometry::geojson::{Mending, member, scalar_text};
+use std::collections::BTreeMap;
 
+use geoclaim_geometry::geojson::{member, scalar_text};
+
+use super::columns::{each_property, mended};
 use crate::read::ColumnChoice;
 
-/// The left-out properties that have equalled the id in each feature of a source so far.
+/// Number of features at the start of a file that are compared before the first one is returned.
+pub(super) const LOOK_AHEAD: usize = 1000;
+
+/// How often the values of a property have equalled the ids.
 #[derive(Debug, Default)]
-pub(crate) struct IdCopies(Option<Vec<String>>);
+struct Matches {
+    compared: u64,
+    equal: u64,
+    /// The equal values that are no small integers.
+    distinctive: u64,
+}
+
+impl Matches {
+    /// Returns whether there are too many for a coincidence.
+    const fn is_copy(&self) -> bool {
+        (self.distinctive > 0 && self.distinctive * 10 >= self.compared)
+            || (self.equal > 1 && self.equal * 4 >= self.compared * 3)
+    }
+}
+
+/// Compares the left-out properties of a source with its ids.
+#[derive(Debug, Default)]
+pub(crate) struct IdCopies {
+    properties: BTreeMap<String, Matches>,
+    /// Number of those that count as copies so far.
+    copies: usize,
+}
 
 impl IdCopies {
-    pub(crate) fn names(&self) -> &[String] {
-        self.0.as_deref().unwrap_or_default()
+    /// Returns the properties that the ids repeat. The order of the features does not matter.
+    pub(crate) fn names(&self) -> Vec<String> {
+        let copies = self.properties.iter().filter(|it| it.1.is_copy());
+        copies.map(|it| it.0.clone()).collect()
     }
 
-    /// Compares a feature. One without an id proves nothing, and neither does a later one without the property.
-    pub(super) fn see(&mut self, body: &[u8], choice: &ColumnChoice) {
-        if self.0.as_ref().is_some_and(Vec::is_empty) {
-            return;
+    /// Compares a feature, and returns whether its id can be a left-out value. A missing value proves nothing.
+    pub(super) fn see(&mut self, body: &[u8], choice: &ColumnChoice) -> bool {
+        if choice.kept.is_none() && choice.dropped.is_empty() {
+            return false;
         }
-        let Some(id) = member(body, 0..body.len(), "id").and_then(|at| scalar_text(&body[at]))
+        let body = mended(body);
+        let Some(id) = member(&body, 0..body.len(), "id").and_then(|at| comparable(&body[at]))
         else {
-            return;
+            return false;
         };
-        let mended = Mending::of(body).apply(body);
-        let body = mended.as_deref().unwrap_or(body);
-        let properties = member(body, 0..body.len(), "properties");
-        let properties = properties.and_then(|at| members(str::from_utf8(&body[at]).ok()?));
-        let mut equal = Vec::new();
-        let mut different = Vec::new();
-        for (name, value) in properties.iter().flatten().filter(|it| !choice.has(&it.0)) {
-            match scalar_text(value.get().as_bytes()) {
-                Some(text) if text == id => equal.push(name.to_string()),
-                Some(_) => different.push(name.to_string()),
-                None => {}
+        let is_distinctive = !id.parse::<i8>().is_ok_and(|it| it.unsigned_abs() < 100);
+        let mut is_repeated = false;
+        each_property(&body, |name, value| {
+            if choice.has(name) {
+                return;
             }
-        }
-        let names = self.0.get_or_insert(equal);
-        names.retain(|it| !different.contains(it));
+            let Some(value) = comparable(value.as_bytes()) else {
+                return;
+            };
+            let matches = self.properties.entry(name.to_owned()).or_default();
+            self.copies -= usize::from(matches.is_copy());
+            matches.compared += 1;
+            if value == id {
+                matches.equal += 1;
+                matches.distinctive += u64::from(is_distinctive);
+                is_repeated |= is_distinctive || matches.equal == matches.compared;
+            }
+            self.copies += usize::from(matches.is_copy());
+        });
+        is_repeated || self.copies > 0
     }
+}
+
+/// Returns a number or a string as text, unless it is empty. Data frames write `7.0` in a column of integers with nulls.
+fn comparable(json: &[u8]) -> Option<String> {
+    scalar_text(json.strip_suffix(b".0").unwrap_or(json)).filter(|it| !it.is_empty())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    #[test]
-    fn only_a_left_out_property_that_always_equals_the_id_counts() {
+    /// Returns whether a dropped property with these values repeats the ids that count up from `first`.
+    fn is_copy(first: u32, values: &str) -> bool {
         let choice = ColumnChoice {
-            dropped: vec!["ssn".into(), "floors".into()],
+            dropped: vec!["ssn".into()],
             ..ColumnChoice::default()
         };
         let mut copies = IdCopies::default();
-        for feature in [
-            r#"{"id":1,"properties":{"ssn":"1","floors":1,"nr":1}}"#,
-            r#"{"id":2,"properties":{"ssn":null,"floors":1,"nr":2}}"#,
-            r#"{"properties":{"ssn":"3"}}"#,
-        ] {
+        for (value, id) in values.split(' ').zip(first..) {
+            let feature = format!(r#"{{"id":{id},"properties":{{"ssn":{value},"nr":{id}}}}}"#);
             copies.see(feature.as_bytes(), &choice);
         }
-        assert_eq!(copies.names(), ["ssn"]);
+        !copies.names().is_empty()
+    }
+
+    #[test]
+    fn gaps_and_exceptions_do_not_hide_a_copy() {
+        assert!(is_copy(1, r#"null "2" 3.0"#));
+        assert!(is_copy(1, "9 2 3 4"));
+        assert!(is_copy(501, "7 7 503"));
+    }
+
+    #[test]
+    fn a_coincidence_is_no_copy() {
+        assert!(!is_copy(1, "null 2 null"));
+        assert!(!is_copy(1, "1 2 3 1 2"));
+        assert!(!is_copy(501, "501 7 7 7 7 7 7 7 7 7 7"));
     }
 }
