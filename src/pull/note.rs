@@ -20,6 +20,9 @@ use crate::state::{number_of, release::ReleasedTable};
 /// Version of the note.
 const FORMAT: u32 = 1;
 
+/// Names that exports and imports give to the column in which they number the rows.
+const ROW_NUMBERS: [&str; 5] = ["fid", "gid", "oid", "ogc_fid", "objectid"];
+
 /// Id of an area, and the rings of each of its polygons.
 type StoredArea = (String, Vec<Vec<Vec<[f64; 2]>>>);
 
@@ -174,6 +177,11 @@ impl CopyNote {
             .unwrap_or("id");
         let is_guessed =
             self.has_positions.is_none() && rule == "member" && shape.key == TableKey::Whole(None);
+        let is_row_number = match &shape.key {
+            TableKey::Whole(name) => name.is_some(),
+            TableKey::Column(name) => ROW_NUMBERS.contains(&name.to_lowercase().as_str()),
+            TableKey::Text => false,
+        };
         FeatureScope {
             topic: self.topic.clone(),
             origin: serde_json::json!([self.dataset, table, rule, column.to_lowercase()])
@@ -182,6 +190,7 @@ impl CopyNote {
                 || self.has_positions == Some(true)
                 || matches!(rule, "index" | "content"),
             is_guessed,
+            is_surrogate: is_row_number && rule == "member" && self.has_positions != Some(true),
             is_narrowed: self.choice.columns.is_some(),
             salt: self.salt(),
         }

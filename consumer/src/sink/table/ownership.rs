@@ -2,6 +2,9 @@
 
 use std::collections::{HashMap, HashSet};
 
+#[cfg(any(feature = "gpkg", feature = "postgis"))]
+use super::own::marks::MarkedRows;
+
 /// What identifies the features of a layer.
 #[derive(Clone, Debug, Default)]
 pub struct FeatureScope {
@@ -13,6 +16,8 @@ pub struct FeatureScope {
     pub is_by_content: bool,
     /// Whether that is a guess, because the release does not say whether its numbers are positions.
     pub is_guessed: bool,
+    /// Whether the ids are a key that an export can number anew.
+    pub is_surrogate: bool,
     /// Whether the layer has only some columns, so that different features can look equal.
     pub is_narrowed: bool,
     /// Number that has entered the digest of each row.
@@ -49,6 +54,9 @@ pub struct OwnOutcome {
     pub(super) remaining: Option<(Vec<String>, HashMap<i64, String>)>,
     /// If the ids may be no positions: some columns, and the likeness that each id had in them.
     pub(super) earlier: Option<(Vec<String>, HashMap<String, String>)>,
+    /// If the rows may get other numbers: some columns, and the marks that each row had in them.
+    #[cfg(any(feature = "gpkg", feature = "postgis"))]
+    pub(super) marked: Option<(Vec<String>, MarkedRows)>,
 }
 
 /// A request for the values that are set aside.

@@ -14,6 +14,8 @@ use super::{
     database::{BATCH_ROWS, OwnDatabase, json, literal, sent},
     layer::{FilledRow, OwnLayer},
     likeness,
+    marks::MarkedRows,
+    renumber,
     shelf::{COLUMNS, Shelf},
 };
 use crate::sink::attributes::quoted;
@@ -44,13 +46,20 @@ pub(in crate::sink) async fn before_change<D: OwnDatabase>(
     if let Some(shelf) = &shelf {
         shelf.follow_columns(layer, &scope.topic).await?;
     }
-    match pairing {
+    let mut outcome = match pairing {
         Some(pairing) => of_unpaired(layer, &scope, pairing).await,
         None if change.scope == RowScope::Changes && !scope.is_by_content => {
             of_deleted(layer, change, shelf).await
         }
         None => of_replaced(layer, change, &scope, is_intact).await,
+    }?;
+    if change.lineage.now.is_surrogate && !scope.is_by_content && pairing.is_none() {
+        outcome.marked = renumber::survey(layer, change).await?;
+        if let Some(((_, rows), first)) = outcome.marked.as_ref().zip(outcome.first_entry) {
+            renumber::mark_entries(layer, &scope, first, rows).await?;
+        }
     }
+    Ok(outcome)
 }
 
 /// Sets aside all values of a layer that is dropped, and the definitions of their columns. Returns their number.
@@ -70,7 +79,41 @@ pub(in crate::sink) async fn before_drop<D: OwnDatabase>(
         ))
         .await?;
     let leaving = LeavingRows::of(layer, scope, layer.filled_rows().await?).await?;
-    Ok(leaving.store(layer, scope).await?.set_aside)
+    let outcome = leaving.store(layer, scope).await?;
+    if let Some(first) = outcome.first_entry.filter(|_| scope.is_surrogate) {
+        let rows = likeness::marked(layer, &likeness::compared(layer.layout), scope).await?;
+        renumber::mark_entries(layer, scope, first, &rows).await?;
+    }
+    Ok(outcome.set_aside)
+}
+
+/// Sets aside the values of rows that are other features already. `old` has the features that they were.
+pub(super) async fn of_displaced<D: OwnDatabase>(
+    layer: &OwnLayer<'_, D>,
+    scope: &FeatureScope,
+    ids: &[i64],
+    old: &MarkedRows,
+    outcome: &mut OwnOutcome,
+) -> Result<(), Fault> {
+    let mut rows = layer
+        .filled_among(ids.iter().map(|it| Ok(it.to_string())))
+        .await?;
+    for row in &mut rows {
+        let before = row.id.parse().ok().and_then(|id: i64| old.get(&id)?.digest);
+        row.digest = before.map(|it| it ^ scope.salt);
+        outcome.staying.remove(&row.id);
+    }
+    let leaving = LeavingRows {
+        rows,
+        likenesses: None,
+    };
+    let stored = leaving.store(layer, scope).await?;
+    if let Some(first) = stored.first_entry {
+        outcome.set_aside += stored.set_aside;
+        outcome.first_entry.get_or_insert(first);
+        renumber::mark_entries(layer, scope, first, old).await?;
+    }
+    leaving.clear(layer, |_| true).await
 }
 
 /// Reads only the rows that a change set deletes.
@@ -170,6 +213,8 @@ async fn of_replaced<D: OwnDatabase>(
     if scope.is_guessed && change.lineage.now.is_guessed && !leaving.rows.is_empty() {
         let all = likeness::of_rows(layer, &remaining, true).await?;
         outcome.earlier = Some((remaining.clone(), all));
+        let marked = likeness::marked(layer, &remaining, scope).await?;
+        outcome.marked = Some((remaining.clone(), marked));
     }
     if let Some(first) = outcome
         .first_entry

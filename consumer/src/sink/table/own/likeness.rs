@@ -7,9 +7,13 @@ use std::collections::HashMap;
 use geoclaim_common::{Digest, Fault};
 
 use super::{
-    super::layout::{Dialect, TableLayout},
+    super::{
+        layout::{Dialect, TableLayout},
+        ownership::FeatureScope,
+    },
     database::{OwnDatabase, TextRow, as_text, json},
     layer::OwnLayer,
+    marks::{self, MarkedRow, MarkedRows},
 };
 use crate::sink::attributes::quoted;
 
@@ -40,22 +44,10 @@ pub(super) async fn of_rows<D: OwnDatabase>(
 ) -> Result<HashMap<String, String>, Fault> {
     let mut query = format!("SELECT {}", layer.id());
     for name in columns {
-        let name = if name == GEOMETRY {
-            &layer.layout.geometry
-        } else {
-            name
-        };
-        if !layer.columns.has(name) {
+        let Some(value) = column(layer, name) else {
             return Ok(HashMap::new());
-        }
-        let mut value = format!("held.{}", quoted(name));
-        if D::DIALECT == Dialect::Sqlite {
-            // A whole number stays the same in a column of doubles.
-            value = format!(
-                "iif(typeof({value}) = 'real' AND {value} = CAST({value} AS INTEGER), CAST({value} AS INTEGER), {value})"
-            );
-        }
-        query += &format!(", '=' || {}", as_text(D::DIALECT, &value));
+        };
+        query += &format!(", {value}");
     }
     query += &format!(" FROM {}", layer.all_rows());
     let mut rows = Vec::new();
@@ -66,6 +58,59 @@ pub(super) async fn of_rows<D: OwnDatabase>(
         layer.database.each(&query, &[], &mut add).await?;
     }
     Ok(ranked(rows, is_partial))
+}
+
+/// Returns the expression for the text of a compared column, if the layer has it.
+pub(super) fn column<D: OwnDatabase>(layer: &OwnLayer<'_, D>, name: &str) -> Option<String> {
+    let name = if name == GEOMETRY {
+        &layer.layout.geometry
+    } else {
+        name
+    };
+    if !layer.columns.has(name) {
+        return None;
+    }
+    let mut value = format!("held.{}", quoted(name));
+    if D::DIALECT == Dialect::Sqlite {
+        // A whole number stays the same in a column of doubles.
+        value = format!(
+            "iif(typeof({value}) = 'real' AND {value} = CAST({value} AS INTEGER), CAST({value} AS INTEGER), {value})"
+        );
+    }
+    Some(format!("'=' || {}", as_text(D::DIALECT, &value)))
+}
+
+/// Returns the marks, in some columns, of the features whose ids are numbers.
+pub(super) async fn marked<D: OwnDatabase>(
+    layer: &OwnLayer<'_, D>,
+    columns: &[String],
+    scope: &FeatureScope,
+) -> Result<MarkedRows, Fault> {
+    let attributes = columns
+        .iter()
+        .map(String::as_str)
+        .filter(|it| *it != GEOMETRY);
+    let mut query = format!("SELECT {}, CAST(notes.digest AS TEXT)", layer.id());
+    for name in [GEOMETRY].into_iter().chain(attributes) {
+        let value = column(layer, name).filter(|_| columns.iter().any(|it| it == name));
+        query += &format!(", {}", value.as_deref().unwrap_or("''"));
+    }
+    query += &format!(" FROM {}", layer.all_rows());
+    let mut rows = MarkedRows::new();
+    let mut add = |row: TextRow| {
+        let id = row[0]
+            .parse::<i64>()
+            .ok()
+            .filter(|it| it.to_string() == row[0]);
+        if let Some((id, digest)) = id.zip(row[1].parse::<i64>().ok()) {
+            let digest = Some(digest ^ scope.salt);
+            let marks = marks::of_row(&row[3..], &row[2]);
+            rows.insert(id, MarkedRow { digest, marks });
+        }
+    };
+    layer.database.each(&query, &[], &mut add).await?;
+    marks::drop_shared(&mut rows);
+    Ok(rows)
 }
 
 fn ranked(mut rows: Vec<(Digest, String)>, is_partial: bool) -> HashMap<String, String> {

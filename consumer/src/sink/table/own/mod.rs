@@ -7,6 +7,8 @@ pub(in crate::sink) mod database;
 pub(in crate::sink) mod layer;
 pub(in crate::sink) mod leave;
 mod likeness;
+pub(super) mod marks;
 mod memo;
+mod renumber;
 pub(in crate::sink) mod restore;
 pub(in crate::sink) mod shelf;

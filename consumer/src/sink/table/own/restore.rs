@@ -12,7 +12,7 @@ use super::{
     },
     database::{BATCH_ROWS, OwnDatabase, TextRow, json, literal, sent},
     layer::OwnLayer,
-    likeness,
+    likeness, marks, renumber,
     shelf::Shelf,
 };
 use crate::sink::{attributes::quoted, tables::LayerTables};
@@ -48,10 +48,21 @@ pub(in crate::sink) async fn after_change<D: OwnDatabase>(
     outcome: &mut OwnOutcome,
 ) -> Result<(), Fault> {
     let database = layer.database;
-    let shelf = match Shelf::find(database, layer.tables).await? {
+    let mut shelf = match Shelf::find(database, layer.tables).await? {
         None => inherit(&layer, scope, departed).await?,
         shelf => shelf,
     };
+    let mut moved = BTreeMap::new();
+    if scope.is_surrogate && (shelf.is_some() || outcome.marked.is_some()) {
+        moved = renumber::follow(&layer, scope, outcome).await?;
+        shelf = Shelf::find(database, layer.tables).await?;
+    } else if let Some((columns, old)) = outcome.marked.take() {
+        let new = likeness::marked(&layer, &columns, scope).await?;
+        if marks::renumbering(&old, &new).is_some() {
+            // The numbers are positions.
+            outcome.earlier = None;
+        }
+    }
     let Some(shelf) = shelf else { return Ok(()) };
     if D::DIALECT == Dialect::Postgres {
         // A deferred constraint must refuse one value, and not the commit.
@@ -60,8 +71,9 @@ pub(in crate::sink) async fn after_change<D: OwnDatabase>(
     add_columns(&mut layer, &shelf).await?;
     if !layer.own.is_empty() {
         let entries = entries(&layer, &shelf, scope).await?;
-        let targets = targets(&layer, &entries, outcome).await?;
-        for (columns, targets) in free_cells(&layer, &entries, targets, outcome).await? {
+        moved.retain(|number, _| entries.contains_key(number));
+        moved.extend(targets(&layer, &entries, outcome).await?);
+        for (columns, targets) in free_cells(&layer, &entries, moved, outcome).await? {
             put_back(&layer, &shelf, &columns, &targets, outcome).await?;
         }
     }
