@@ -29,6 +29,11 @@ impl OrderedRun {
             let partition = state.partition(*id, TakeoverPhase::Running);
             if let Some(partition) = partition.filter(|it| it.note.owner.is_empty()) {
                 self.continue_note(*id, partition, stored, now);
+                // They leave the stored note, because a kill would leave them outdated.
+                let applied = std::mem::take(&mut partition.note.applied);
+                let repeated = partition.done..partition.horizon;
+                state.repeats.watch(*id, repeated.end, applied);
+                state.repeats.advance(*id, repeated.start);
             }
         }
         Ok(())
@@ -101,7 +106,6 @@ impl OrderedRun {
             .unwrap_or(log.end)
             .min(log.end)
             .max(partition.done);
-        partition.repeats_before = partition.horizon;
         note.select(&self.selection);
         if !note.earlier.is_empty() {
             note.moved_before = partition.horizon;

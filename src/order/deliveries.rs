@@ -32,8 +32,6 @@ pub(super) struct FeatureDelivery {
     pub(super) awaited: AwaitedChange,
     /// Whether the sink may have the feature.
     pub(super) is_held: bool,
-    /// Whether the sink has applied a change since this member has the partition, and not taken it for a duplicate.
-    pub(super) has_changed: bool,
     /// The last change that is done.
     done: Option<(EventHash, LogPosition)>,
 }
@@ -81,7 +79,6 @@ impl Deliveries {
                 let first = FeatureDelivery {
                     awaited,
                     is_held,
-                    has_changed: false,
                     done: None,
                 };
                 self.features.insert(id.into(), first);

@@ -83,6 +83,7 @@ impl OrderedRun {
         note.failed_from = None;
         let release = async {
             drop(self.applying.lock().await);
+            note.applied = self.state.lock().repeats.release(id);
             let _noting = self.noting.lock().await;
             if let Err(fault) = self.notes.update(id, &note).await {
                 telemetry::minor_failure("note the end of a partition", &fault);
@@ -133,6 +134,7 @@ impl PositionKeeper for OrderKeeper {
             return None;
         }
         state.partition(id, TakeoverPhase::Done)?.done = next;
+        state.repeats.advance(id, next);
         if let Some(baseline) = &mut state.baseline {
             let reached = baseline.reached.entry(id).or_default();
             *reached = next.max(*reached);

@@ -13,7 +13,7 @@
 //! - `journal.rs`, `histories.rs`: the ids and versions of all records, and the ruling on one.
 //! - `baseline.rs`: fills them from a snapshot and the log.
 //! - `note.rs`, `note_store.rs`, `outline.rs`: what the store keeps of a partition and of a selection.
-//! - `deliveries.rs`: the changes on their way to the sink.
+//! - `deliveries.rs`, `repeats.rs`: the changes on their way to the sink, and those that it has had before.
 //! - `run.rs`: what the threads of a run share. The source uses it through `keeper.rs`, and the engine
 //!   through `referee.rs` and `sink.rs`.
 //! - `takeover.rs`, `claim.rs`, `relay.rs`: the work beside the engine.
@@ -29,6 +29,7 @@ mod note_store;
 mod outline;
 mod referee;
 mod relay;
+mod repeats;
 mod run;
 mod sink;
 mod takeover;

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use geoclaim_common::Timestamp;
 use serde::{Deserialize, Serialize};
 
+use super::repeats::AppliedOffsets;
 use crate::state::number_of;
 
 /// Number of failed features up to which each is stored at once. The others are stored when the partition is given up.
@@ -29,6 +30,9 @@ pub(super) struct PartitionNote {
     pub(super) disputed: BTreeSet<i64>,
     /// Offset from which on the sink has had no record. `None` while a member has the partition, and after a kill.
     pub(super) horizon: Option<i64>,
+    /// What the last owner has applied among repeated records, if it gave up the partition before their end.
+    #[serde(skip_serializing_if = "AppliedOffsets::is_empty")]
+    pub(super) applied: AppliedOffsets,
     /// Offset at which the group began. Of earlier records, the sink has had only the results.
     pub(super) began: i64,
     /// Offset of the snapshot that gave these results, until the selection changes.

@@ -16,6 +16,7 @@ use super::{
     note::PartitionNote,
     note_store::{GroupPast, NoteStore},
     outline::name_of,
+    repeats::RepeatedRanges,
 };
 use crate::{CopyGap, copy::CopyContext};
 
@@ -43,8 +44,6 @@ pub(super) struct OwnedPartition {
     pub(super) doubts_before: i64,
     /// Offset from which on the sink has had no record.
     pub(super) horizon: i64,
-    /// The horizon at the takeover. The sink can have had the records before it.
-    pub(super) repeats_before: i64,
     /// Whether the group begins the partition with this takeover.
     pub(super) is_new: bool,
     /// Has no owner before the takeover has read it.
@@ -57,6 +56,7 @@ pub(super) struct OrderState {
     pub(super) baseline: Option<Baseline>,
     pub(super) partitions: BTreeMap<i32, OwnedPartition>,
     pub(super) deliveries: Deliveries,
+    pub(super) repeats: RepeatedRanges,
     /// Parts of the index for which records wait.
     pub(super) wanted_parts: BTreeSet<usize>,
     /// Whether the topic has deleted records ahead of the source. All records then wait for the next run.

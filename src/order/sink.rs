@@ -84,30 +84,6 @@ impl OrderState {
         (awaited.is_move || note.is_disputed(id, offset)).then_some(note.moves)
     }
 
-    /// Returns the changes that the sink has taken for duplicates, although it has just applied an earlier one.
-    /// That happens after a kill, if the earlier one had failed or was withheld the first time.
-    fn overwritten<'a>(&mut self, changes: &'a [Change], effects: &[Effect]) -> Vec<&'a Change> {
-        let mut found = HashMap::new();
-        for (change, effect) in changes.iter().zip(effects) {
-            let Some(known) = self.deliveries.get(&change.feature_id) else {
-                continue;
-            };
-            let partition = self.partitions.get(&known.awaited.partition);
-            let is_repeat = partition.is_some_and(|it| change.position.offset < it.repeats_before);
-            match effect {
-                Effect::Applied | Effect::Left => {
-                    known.has_changed = true;
-                    found.remove(&change.feature_id);
-                }
-                Effect::Duplicate if is_repeat && known.has_changed => {
-                    found.insert(&change.feature_id, change);
-                }
-                _ => {}
-            }
-        }
-        found.into_values().collect()
-    }
-
     fn assume_held(&mut self, id: &str) {
         if let Some(known) = self.deliveries.get(id) {
             known.is_held = true;
@@ -145,13 +121,19 @@ impl OrderedSink {
             .apply_with_progress(Arc::clone(&changes), progress)
             .await?;
         Effect::check_count(&effects, changes.len())?;
-        let overwritten = self.run.state.lock().overwritten(&changes, &effects);
+        let overwritten = self
+            .run
+            .state
+            .lock()
+            .repeats
+            .overwritten(&changes, &effects);
         for change in overwritten {
             let again = Change {
                 event_id: format!("{}@again", change.event_id),
                 ..change.clone()
             };
             self.sink.apply(Arc::new(vec![again])).await?;
+            self.run.state.lock().repeats.note_applied(change);
         }
         Ok(effects)
     }

@@ -110,6 +110,44 @@ async fn a_sink_that_ignores_known_events_does_not_end_with_an_older_one_after_a
     assert_eq!(*applied.lock(), ["a2", "b1", "a1", "a2@again"]);
 }
 
+/// Ends its job instead of applying a change again.
+#[derive(Debug)]
+struct EndsBeforeRepair(OncePerEvent);
+
+#[async_trait]
+impl Sink for EndsBeforeRepair {
+    async fn apply(&self, batch: Arc<Vec<Change>>) -> Result<Vec<Effect>, Fault> {
+        if batch.iter().any(|it| it.event_id.ends_with("@again")) {
+            return Err(Fault::configuration("the service ends"));
+        }
+        self.0.apply(batch).await
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_next_owner_repairs_what_an_older_event_has_overwritten() {
+    let site = Site::local();
+    send(&site, "a1:1 a2:2").await;
+    let applied = Arc::default();
+    let sink = |is_broken| OncePerEvent {
+        applied: Arc::clone(&applied),
+        is_broken,
+    };
+    let job = site.data.consume_into(sink(true));
+    _ = job.ordered(true).group("once").until_end().await.unwrap();
+    site.file_topic().group("once").rewind().unwrap();
+    let job = site.data.consume_into(EndsBeforeRepair(sink(false)));
+    job.ordered(true)
+        .group("once")
+        .until_end()
+        .await
+        .unwrap_err();
+    assert_eq!(*applied.lock(), ["a2", "a1"]);
+    let job = site.data.consume_into(sink(false));
+    _ = job.ordered(true).group("once").until_end().await.unwrap();
+    assert_eq!(*applied.lock(), ["a2", "a1", "a2@again"]);
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_repeated_removal_behind_the_only_snapshot_does_not_hide_the_real_one() {
     let site = Site::local();
