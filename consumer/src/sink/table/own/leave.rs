@@ -15,7 +15,7 @@ use super::{
     layer::{FilledRow, OwnLayer},
     likeness,
     marks::MarkedRows,
-    renumber,
+    numbered,
     shelf::{COLUMNS, Shelf},
 };
 use crate::sink::attributes::quoted;
@@ -54,9 +54,9 @@ pub(in crate::sink) async fn before_change<D: OwnDatabase>(
         None => of_replaced(layer, change, &scope, is_intact).await,
     }?;
     if change.lineage.now.is_surrogate && !scope.is_by_content && pairing.is_none() {
-        outcome.marked = renumber::survey(layer, change).await?;
+        outcome.marked = numbered::survey(layer, change).await?;
         if let Some(((_, rows), first)) = outcome.marked.as_ref().zip(outcome.first_entry) {
-            renumber::mark_entries(layer, &scope, first, rows).await?;
+            numbered::mark_entries(layer, &scope, first, rows).await?;
         }
     }
     Ok(outcome)
@@ -82,7 +82,7 @@ pub(in crate::sink) async fn before_drop<D: OwnDatabase>(
     let outcome = leaving.store(layer, scope).await?;
     if let Some(first) = outcome.first_entry.filter(|_| scope.is_surrogate) {
         let rows = likeness::marked(layer, &likeness::compared(layer.layout), scope).await?;
-        renumber::mark_entries(layer, scope, first, &rows).await?;
+        numbered::mark_entries(layer, scope, first, &rows).await?;
     }
     Ok(outcome.set_aside)
 }
@@ -111,7 +111,7 @@ pub(super) async fn of_displaced<D: OwnDatabase>(
     if let Some(first) = stored.first_entry {
         outcome.set_aside += stored.set_aside;
         outcome.first_entry.get_or_insert(first);
-        renumber::mark_entries(layer, scope, first, old).await?;
+        numbered::mark_entries(layer, scope, first, old).await?;
     }
     leaving.clear(layer, |_| true).await
 }

@@ -9,6 +9,7 @@ pub(in crate::sink) mod leave;
 mod likeness;
 pub(super) mod marks;
 mod memo;
+mod numbered;
 mod renumber;
 pub(in crate::sink) mod restore;
 pub(in crate::sink) mod shelf;

@@ -7,110 +7,13 @@ use std::collections::{BTreeMap, HashSet};
 use geoclaim_common::Fault;
 
 use super::{
-    super::{
-        change::{RowScope, TableChange},
-        layout::TableLayout,
-        ownership::{FeatureScope, OwnOutcome},
-    },
-    database::{BATCH_ROWS, OwnDatabase, json, sent},
+    super::ownership::{FeatureScope, OwnOutcome},
+    database::OwnDatabase,
     layer::OwnLayer,
     leave, likeness,
-    marks::{self, MarkedRow, MarkedRows},
-    shelf::Shelf,
+    marks::{self, MarkedRows},
+    numbered::{entries, save},
 };
-
-/// Stands in the column `compared` of an entry whose number no longer identifies its feature.
-const STALE: &str = "[]";
-
-struct NumberedEntry {
-    number: i64,
-    id: i64,
-    row: MarkedRow,
-    is_stale: bool,
-}
-
-async fn entries<D: OwnDatabase>(
-    layer: &OwnLayer<'_, D>,
-    scope: &FeatureScope,
-) -> Result<Vec<NumberedEntry>, Fault> {
-    let Some(shelf) = Shelf::find(layer.database, layer.tables).await? else {
-        return Ok(Vec::new());
-    };
-    let query = format!(
-        "SELECT DISTINCT CAST(entry AS TEXT), id, digest, likeness, compared FROM {} WHERE origin = $1 AND compared IN ('', '{STALE}')",
-        shelf.table
-    );
-    let rows = layer.database.all(&query, &[&scope.origin]).await?;
-    let entries = rows.iter().filter_map(|row| {
-        Some(NumberedEntry {
-            number: row[0].parse().ok()?,
-            id: row[1].parse().ok()?,
-            row: MarkedRow {
-                digest: row[2].parse().ok(),
-                marks: serde_json::from_str(&row[3]).unwrap_or_default(),
-            },
-            is_stale: row[4] == STALE,
-        })
-    });
-    Ok(entries.collect())
-}
-
-/// Writes the marks of some entries, and whether they are stale.
-async fn save<D: OwnDatabase>(
-    layer: &OwnLayer<'_, D>,
-    entries: &[NumberedEntry],
-) -> Result<(), Fault> {
-    let (table, _) = layer.database.find_shelf(layer.tables).await?;
-    let update = format!(
-        "UPDATE {table} SET likeness = sent.c1, compared = sent.c2 FROM {} WHERE entry = CAST(sent.c0 AS bigint)",
-        sent(D::DIALECT, 3)
-    );
-    for batch in entries.chunks(BATCH_ROWS) {
-        let lines = Vec::from_iter(batch.iter().map(|it| {
-            let compared = if it.is_stale { STALE } else { "" };
-            (it.number, json(&it.row.marks), compared)
-        }));
-        layer.database.all(&update, &[&json(&lines)]).await?;
-    }
-    Ok(())
-}
-
-/// Gives the entries from `first` on the marks of their rows.
-pub(super) async fn mark_entries<D: OwnDatabase>(
-    layer: &OwnLayer<'_, D>,
-    scope: &FeatureScope,
-    first: i64,
-    rows: &MarkedRows,
-) -> Result<(), Fault> {
-    let mut entries = entries(layer, scope).await?;
-    entries.retain(|it| it.number >= first && rows.contains_key(&it.id));
-    for entry in &mut entries {
-        entry.row = rows[&entry.id];
-    }
-    save(layer, &entries).await
-}
-
-/// Returns the columns that outlast a change, and the marks in them, if the change can concern a value of the user.
-pub(super) async fn survey<D: OwnDatabase>(
-    layer: &OwnLayer<'_, D>,
-    change: &TableChange<'_>,
-) -> Result<Option<(Vec<String>, MarkedRows)>, Fault> {
-    let scope = &change.lineage.before;
-    let filled = if change.scope == RowScope::Changes {
-        let ids = (change.rows)().map(|row| Ok(row?.id));
-        layer.filled_among(ids).await?
-    } else {
-        layer.filled_rows().await?
-    };
-    if filled.is_empty() && entries(layer, scope).await?.is_empty() {
-        return Ok(None);
-    }
-    let wanted = likeness::compared(&TableLayout::of(change.shape, D::DIALECT));
-    let mut columns = likeness::compared(layer.layout);
-    columns.retain(|it| wanted.contains(it) && likeness::column(layer, it).is_some());
-    let rows = likeness::marked(layer, &columns, scope).await?;
-    Ok(Some((columns, rows)))
-}
 
 /// Sets aside the values of the rows that have become other features. Returns the ids for stale entries.
 pub(super) async fn follow<D: OwnDatabase>(
