@@ -1,6 +1,6 @@
 """Runs the cases of pytest for `tests/run`: python -m cases quick|all [ARGUMENTS of Rust's test harness]
 
-TEST_PROGRAM names the program. Each group of cases is one process of pytest, and all run at the same time.
+TEST_PROGRAM names the program. Each group of cases has its own processes of pytest, and all run at the same time.
 """
 
 import os
@@ -20,6 +20,9 @@ SERVERS = "postgis or s3 or kafka or nginx"
 QUICK_GROUPS = [("releases", f"not ({SERVERS})"), ("input", f"not ({SERVERS})")]
 SERVER_GROUPS = [("releases", SERVERS), ("input", SERVERS), ("python", "")]
 
+# The quick level has little else to run, so the cases of releases are divided among this many processes.
+QUICK_SHARES = 3
+
 
 def run(command: list[str | Path], variables: dict[str, str], folder: Path) -> subprocess.CompletedProcess[str]:
     environment = os.environ | variables
@@ -37,7 +40,7 @@ def install_wheel(folder: Path) -> Path:
     return folder / "installed/bin/python"
 
 
-def run_group(subject: str, marks: str, arguments: list[str]) -> bool:
+def run_group(subject: str, marks: str, arguments: list[str], share: str) -> bool:
     """Runs a group, and prints its output at once. Returns whether no case has failed."""
     with tempfile.TemporaryDirectory(prefix="geoclaim-cases-") as name:
         folder, python = Path(name), Path(sys.executable)
@@ -56,6 +59,7 @@ def run_group(subject: str, marks: str, arguments: list[str]) -> bool:
             variables = {"TEST_PACKAGES": str(folder / "dist"), "TEST_GDAL": str(cache_folder() / "gdal/bin/ogrinfo")}
         options = ["-q", "--tb=short", "-p", "no:cacheprovider", "-p", "cases.plugin", "-o", "console_output_style=classic"]
         options += ["--basetemp", str(folder / "cases"), "-m", marks, *(f"--filter={it}" for it in arguments)]
+        options.append(f"--share={share}")
         if Filters(arguments).shows_output:
             options.append("--capture=no")
         variables["PYTHONPATH"] = os.pathsep.join(modules)
@@ -72,8 +76,11 @@ def main(level: str, *arguments: str) -> int:
     filters = Filters(list(arguments))
     groups = QUICK_GROUPS + (SERVER_GROUPS if level == "all" else [])
     groups = [group for group in groups if group[0] != "python" or filters.may_choose_in("python")]
-    with ThreadPoolExecutor(len(groups)) as threads:
-        runs = [threads.submit(run_group, *group, list(arguments)) for group in groups]
+    runs = []
+    with ThreadPoolExecutor(len(groups) + QUICK_SHARES) as threads:
+        for subject, marks in groups:
+            shares = QUICK_SHARES if level == "quick" and subject == "releases" else 1
+            runs += [threads.submit(run_group, subject, marks, list(arguments), f"{it}/{shares}") for it in range(shares)]
     return 0 if all(it.result() for it in runs) else 1
 
 

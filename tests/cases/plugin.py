@@ -34,6 +34,7 @@ COMPONENTS = {
 
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--filter", action="append", default=[], help="an argument of Rust's test harness")
+    parser.addoption("--share", default="0/1", help="K/N runs every Nth file, from the Kth on")
 
 
 def pytest_configure(config: pytest.Config) -> None:
@@ -45,6 +46,9 @@ def pytest_configure(config: pytest.Config) -> None:
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
     filters = Filters(config.getoption("--filter"))
     items[:] = [it for it in items if filters.chooses([name_of(it.path, it.name), f"{it.path.relative_to(ROOT)}::{it.name}"])]
+    first, step = map(int, config.getoption("--share").split("/"))
+    files = sorted({it.path for it in items})[first::step]
+    items[:] = [it for it in items if it.path in files]
     if filters.only_lists:
         print("".join(f"{name_of(it.path, it.name)}: test\n" for it in items), end="")
         items.clear()
