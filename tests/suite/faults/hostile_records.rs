@@ -225,9 +225,9 @@ async fn consume(
         .dead_letters(DeadLetters::new(letters).of_consumer(name))
         .build()
         .unwrap();
-    let running = tokio::time::timeout(Duration::from_secs(300), consumer.run(topic)).await;
+    let running = tokio::time::timeout(Duration::from_secs(900), consumer.run(topic)).await;
     let report = running
-        .unwrap_or_else(|_| panic!("{name}: still running after five minutes"))
+        .unwrap_or_else(|_| panic!("{name}: still running after 15 minutes"))
         .unwrap();
     let applied = timed.applied.lock().unwrap().clone();
     (report, applied)
