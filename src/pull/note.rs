@@ -191,6 +191,7 @@ impl CopyNote {
                 || matches!(rule, "index" | "content"),
             is_guessed,
             is_surrogate: is_row_number && rule == "member" && self.has_positions != Some(true),
+            table_rows: None,
             is_narrowed: self.choice.columns.is_some(),
             salt: self.salt(),
         }

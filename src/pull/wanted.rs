@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use geoclaim_common::{Fault, Setting};
-use geoclaim_consumer::sink::table::{IdOrigin, LayerLineage, TableShape};
+use geoclaim_consumer::sink::table::{FeatureScope, IdOrigin, LayerLineage, TableShape};
 
 use super::{
     PullJob,
@@ -40,8 +40,13 @@ fn lineage_of(
     shape: &TableShape,
     release: &Release,
 ) -> LayerLineage {
+    let table = release.table(note.table.as_deref().unwrap_or_default());
+    let whole = table.filter(|it| it.rules.bbox.is_none());
     let mut lineage = LayerLineage {
-        now: note.scope(shape),
+        now: FeatureScope {
+            table_rows: whole.map(|it| it.tally.features),
+            ..note.scope(shape)
+        },
         ..LayerLineage::default()
     };
     let Some(held) = held else {

@@ -45,7 +45,6 @@ VALUES = {
     "REAL": [0.1, -2.5],
     "DATE": ["2026-03-01", "1999-12-31"],
 }
-LABEL = "label"
 # The last one has no parcel.
 AREAS = [None, NORTH, area(-10, -10, 230, 1000), area(2000, 2000, 3000, 3000)]
 # A name can return with another table. Some are the beginning of others, or of the names of bookkeeping.
@@ -114,17 +113,13 @@ class DatabaseHistory:
 
     def new_table(self):
         columns = {f"c_{it}": kind for it, kind in enumerate(self.random.sample(sorted(VALUES), 2))}
-        columns[LABEL] = "TEXT"
         table = Relation(self.random.choice(["fid", "id", "code"]), columns, {}, self.random.choice([None, "POINT", "POLYGON"]))
-        table.rows = {key: self.new_row(table, key) for key in range(1, self.random.choice([1, 4, 13, 30]))}
+        table.rows = {key: self.new_row(table) for key in range(1, self.random.choice([1, 4, 13, 30]))}
         return table
 
-    def new_row(self, table, key):
-        """No row has the attributes or the geometry of one with another key, which would look like a renumbering."""
-        row = {name: self.random.choice([*VALUES[kind], None]) for name, kind in table.columns.items() if name != LABEL}
-        row[LABEL] = f"Row {key}"
+    def new_row(self, table):
+        row = {name: self.random.choice([*VALUES[kind], None]) for name, kind in table.columns.items()}
         x, y = place_of(self.random.randint(1, 12))
-        x += key / 32
         # A square with so many positions is a stored body.
         square = shapely.segmentize(shapely.box(x, y, x + 64, y + 64), self.random.choice([64, 64, 64, 1]))
         shape = {None: None, "POINT": shapely.Point(x, y), "POLYGON": square}[table.shape]
@@ -139,7 +134,7 @@ class DatabaseHistory:
     def edit_rows(self):
         for _ in range(self.random.choice([1, 3, 12])):
             table, key = self.town.tables[self.any_name()], self.random.randint(1, 15)
-            table.rows[key] = self.new_row(table, key)
+            table.rows[key] = self.new_row(table)
             if self.random.random() < 0.3:
                 del table.rows[key]
 
@@ -195,9 +190,8 @@ class DatabaseHistory:
 
     def change_columns(self):
         table = self.town.tables[self.any_name()]
-        names = [it for it in table.columns if it != LABEL]
-        name, kind = self.random.choice([*names, f"new_{len(self.steps)}"]), self.random.choice(sorted(VALUES))
-        if name in names and len(names) > 1 and self.random.random() < 0.5:
+        name, kind = self.random.choice([*table.columns, f"new_{len(self.steps)}"]), self.random.choice(sorted(VALUES))
+        if name in table.columns and len(table.columns) > 1 and self.random.random() < 0.5:
             del table.columns[name]
         else:
             table.columns[name] = kind

@@ -50,6 +50,17 @@ def test_notes_follow_their_features_and_outlast_edits(program, copy):
     program.run("verify", copy)
 
 
+def test_notes_stay_with_stable_numbers_whose_rows_exchange_their_content(program, copy):
+    export(program, "abcdef")
+    program.pull(copy, *PLACE)
+    annotate(copy)
+    before = copy.query("SELECT fid, note FROM parcels ORDER BY fid")
+    for names in ["bacdef", "bfcdex"]:
+        export(program, names)
+        program.pull(copy)
+        assert copy.query("SELECT fid, note FROM parcels ORDER BY fid") == before
+
+
 def test_notes_find_features_that_were_renumbered_while_away(program, copy):
     export(program, "abcdef")
     program.pull(copy, *PLACE)

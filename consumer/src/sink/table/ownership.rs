@@ -18,6 +18,8 @@ pub struct FeatureScope {
     pub is_guessed: bool,
     /// Whether the ids are a key that an export can number anew.
     pub is_surrogate: bool,
+    /// Number of rows of the publisher's table, if a release is known to have all of them.
+    pub table_rows: Option<u64>,
     /// Whether the layer has only some columns, so that different features can look equal.
     pub is_narrowed: bool,
     /// Number that has entered the digest of each row.

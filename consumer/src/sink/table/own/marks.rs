@@ -9,6 +9,9 @@ pub(super) const CONTENT: usize = 0;
 pub(super) const GEOMETRY: usize = 1;
 const ATTRIBUTES: usize = 2;
 
+/// Number of moved parts that show a renumbering although the numbers have gaps.
+const PARTS_DESPITE_GAPS: usize = 12;
+
 /// Digests of the parts of a row. A part that is missing, or that another row shares, has none.
 pub(super) type Marks = [Option<u64>; 3];
 
@@ -94,12 +97,52 @@ fn recognised(old: &MarkedRows, new: &MarkedRows) -> BTreeMap<i64, i64> {
     found
 }
 
-/// Returns the new number of each row that has one, if some number has passed from one feature to another.
-pub(super) fn renumbering(old: &MarkedRows, new: &MarkedRows) -> Option<BTreeMap<i64, i64>> {
+/// Returns how many parts a recognised row has kept: its geometry, its attributes, or both.
+fn matching_parts(old: &Marks, new: &Marks) -> usize {
+    let has_both = old[CONTENT].is_some() && !old[GEOMETRY..].contains(&old[CONTENT]);
+    1 + usize::from(has_both && old[CONTENT] == new[CONTENT])
+}
+
+/// Returns whether the recognised rows have moved as an export moves them. Edits can also give a row what another had.
+fn looks_exported(
+    found: &BTreeMap<i64, i64>,
+    old: &MarkedRows,
+    new: &MarkedRows,
+    has_gaps: bool,
+) -> bool {
+    let moved = || found.iter().filter(|(id, now)| id != now);
+    let evidence: usize = moved()
+        .map(|(id, now)| matching_parts(&old[id].marks, &new[now].marks))
+        .sum();
+    let keeps_order = found.values().is_sorted();
+    let explains_most = moved().count() > old.len().min(new.len()) - found.len();
+    // An export leaves no gap between its numbers, but an edit of the exported file can.
+    if has_gaps {
+        return (keeps_order || explains_most) && evidence >= PARTS_DESPITE_GAPS;
+    }
+    // A shift moves all rows behind it, so a single one must be the last.
+    let moves_last = moved().any(|(id, _)| Some(id) == old.keys().next_back());
+    let is_shift = keeps_order && (evidence > 1 || moves_last);
+    let is_shuffle = explains_most && moved().count() > 2 && evidence > 3;
+    is_shift || is_shuffle
+}
+
+/// Returns whether some rows of a table show that its numbers have gaps.
+pub(super) fn has_gaps(rows: &MarkedRows, table_rows: Option<u64>) -> bool {
+    let highest = rows.keys().next_back().map_or(0, |it| it.unsigned_abs());
+    table_rows.is_some_and(|count| highest > count)
+}
+
+/// Returns the new number of each row that has one, if the rows are numbered anew.
+pub(super) fn renumbering(
+    old: &MarkedRows,
+    new: &MarkedRows,
+    has_gaps: bool,
+) -> Option<BTreeMap<i64, i64>> {
     let mut found = recognised(old, new);
     let is_reused =
         |(id, now): (&i64, &i64)| id != now && (new.contains_key(id) || old.contains_key(now));
-    if !found.iter().any(is_reused) {
+    if !found.iter().any(is_reused) || !looks_exported(&found, old, new, has_gaps) {
         return None;
     }
     // A row between two that have stayed was edited. One of several equal rows can have moved unseen.
@@ -120,19 +163,22 @@ pub(super) fn renumbering(old: &MarkedRows, new: &MarkedRows) -> Option<BTreeMap
 mod tests {
     use super::*;
 
-    /// Each word is a row: a letter for its attributes, and a digit for its geometry.
+    /// Each word is a row: a letter for its attributes, and a digit for its geometry. A dash is a gap.
     fn rows(words: &str) -> MarkedRows {
         let row = |word: &str| MarkedRow {
             digest: i64::from_str_radix(word, 36).ok(),
             marks: of_row(&[word[..1].to_owned()], &word[1..]),
         };
-        let mut all = (1..).zip(words.split(' ').map(row)).collect();
+        let numbered = (1..).zip(words.split(' ')).filter(|it| it.1 != "-");
+        let mut all = numbered.map(|(id, word)| (id, row(word))).collect();
         drop_shared(&mut all);
         all
     }
 
     fn moves(old: &str, new: &str) -> Option<Vec<(i64, i64)>> {
-        renumbering(&rows(old), &rows(new)).map(Vec::from_iter)
+        let new = rows(new);
+        let has_gaps = has_gaps(&new, Some(new.len() as u64));
+        renumbering(&rows(old), &new, has_gaps).map(Vec::from_iter)
     }
 
     #[test]
@@ -141,6 +187,27 @@ mod tests {
             assert_eq!(moves("a1 b2 c3", new), None, "{new}");
         }
         assert_eq!(moves("a a b", "b a a"), None);
+    }
+
+    #[test]
+    fn stable_numbers_outweigh_a_few_rows_that_look_moved() {
+        for new in [
+            "b2 a1 c3 d4",
+            "d4 b2 c3 x9",
+            "x2 y9 c3 d4",
+            "- c3 x9 d4",
+            "a1 b2 x9 d4 c3",
+        ] {
+            assert_eq!(moves("a1 b2 c3 d4", new), None, "{new}");
+        }
+    }
+
+    #[test]
+    fn many_moved_rows_show_a_shuffle_and_outweigh_a_gap() {
+        let shuffled = moves("a1 b2 c3", "b2 c3 a1");
+        assert_eq!(shuffled, Some(vec![(1, 3), (2, 1), (3, 2)]));
+        let shifted = moves("a1 b2 c3 d4 e5 f6 g7 h8", "b2 c3 - e5 f6 g7 h8");
+        assert_eq!(shifted.map(|it| it[0]), Some((2, 1)));
     }
 
     #[test]

@@ -27,7 +27,8 @@ pub(super) async fn follow<D: OwnDatabase>(
         None => (likeness::compared(layer.layout), MarkedRows::new()),
     };
     let new = likeness::marked(layer, &columns, scope).await?;
-    let moves = marks::renumbering(&old, &new);
+    let has_gaps = marks::has_gaps(&new, scope.table_rows);
+    let moves = marks::renumbering(&old, &new, has_gaps);
     let successor = |id: i64| match &moves {
         Some(moves) => moves.get(&id).copied(),
         None => new.contains_key(&id).then_some(id),
@@ -43,14 +44,16 @@ pub(super) async fn follow<D: OwnDatabase>(
         .filter(|it| !it.is_stale && !old.contains_key(&it.id));
     let mut absent: MarkedRows = absent.map(|it| (it.id, it.row)).collect();
     marks::drop_shared(&mut absent);
-    let returns = marks::renumbering(&absent, &new);
+    let known: HashSet<_> = old.keys().filter_map(|it| successor(*it)).collect();
+    let arrived = new.iter().filter(|it| !known.contains(it.0));
+    let arrived: MarkedRows = arrived.map(|(id, row)| (*id, *row)).collect();
+    let returns = marks::renumbering(&absent, &arrived, has_gaps);
     let is_renumbered = moves.is_some() || returns.is_some();
     entries.retain(|it| it.is_stale || is_renumbered);
     if entries.is_empty() {
         return Ok(BTreeMap::new());
     }
 
-    let known: HashSet<_> = old.keys().filter_map(|it| successor(*it)).collect();
     let contents = marks::index(&new, marks::CONTENT);
     let mut geometries = marks::index(&new, marks::GEOMETRY);
     geometries.retain(|_, id| !known.contains(id));
@@ -64,7 +67,7 @@ pub(super) async fn follow<D: OwnDatabase>(
             own[marks::CONTENT]
                 .and_then(|it| contents.get(&it))
                 .or_else(|| geometries.get(&own[marks::GEOMETRY]?))
-                .or_else(|| returns?.get(&entry.id).filter(|it| !known.contains(*it)))
+                .or_else(|| returns?.get(&entry.id))
                 .copied()
         } else {
             successor(entry.id)

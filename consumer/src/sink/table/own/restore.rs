@@ -58,7 +58,7 @@ pub(in crate::sink) async fn after_change<D: OwnDatabase>(
         shelf = Shelf::find(database, layer.tables).await?;
     } else if let Some((columns, old)) = outcome.marked.take() {
         let new = likeness::marked(&layer, &columns, scope).await?;
-        if marks::renumbering(&old, &new).is_some() {
+        if marks::renumbering(&old, &new, marks::has_gaps(&new, scope.table_rows)).is_some() {
             // The numbers are positions.
             outcome.earlier = None;
         }
