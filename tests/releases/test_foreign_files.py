@@ -38,8 +38,10 @@ def plant(store):
     return planted
 
 
+# Only the program with the client of Kafka has a janitor.
+@pytest.mark.parametrize("has_janitor", [False, pytest.param(True, marks=pytest.mark.kafka)])
 @pytest.mark.parametrize("place", [Directory, Local])
-def test_files_with_similar_names_stay_in_every_folder(program, place):
+def test_files_with_similar_names_stay_in_every_folder(program, place, has_janitor):
     dataset = Dataset(program, place(program.folder / "data"))
     store = dataset.place.store
     dataset.rows["lake"] = lake()
@@ -55,7 +57,8 @@ def test_files_with_similar_names_stay_in_every_folder(program, place):
     [report] = program.run("sweep", *dataset.place.writing[:2], "--delete", "--keep-releases=1", "--report=json").reports
     gone = [it for path, it in before.items() if not path.exists()]
     assert (report["files_deleted"], report["bytes_deleted"]) == (len(gone), sum(map(len, gone))) and gone
-    program.run("janitor", "--store", store, "--delete")
+    if has_janitor:
+        program.run("janitor", "--store", store, "--delete")
     assert [path for path, it in planted.items() if not path.exists() or path.read_bytes() != it] == []
     assert not list(store.glob("state/*/1.json"))
     program.run("verify", dataset.place.releases)
