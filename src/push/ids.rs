@@ -13,7 +13,7 @@ use super::{input::InputFacts, tables::InputTable};
 use crate::{
     Notice,
     notice::NoticeList,
-    state::release::{IdSource, InputRules, Release, ReleasedTable, has_name},
+    state::release::{IdSource, InputRules, Release, ReleasedTable, has_name, token_of},
 };
 
 /// How the rows of a table are going to be identified.
@@ -254,7 +254,8 @@ impl IdPlan {
         let (surrogates, copies): (Vec<_>, Vec<_>) =
             copies.flatten().partition(|it| SourceKey::is_surrogate(it));
         let mut columns = BTreeSet::from_iter(keys.chain(copies.iter().copied()));
-        let is_allowed = columns.iter().all(|it| self.is_established(it, rules));
+        let is_allowed = columns.iter().all(|it| self.is_established(it, rules))
+            && !copies.iter().any(|it| self.is_new_copy(it));
         columns.extend(
             surrogates
                 .into_iter()
@@ -290,6 +291,13 @@ impl IdPlan {
             (old.id_source.is_none() || old.id_source == rules.id_source)
                 && old.withholds(column)
                 && drops(old) == drops(rules)
+        })
+    }
+
+    /// Returns whether the release before is known to have had ids that did not repeat a property.
+    fn is_new_copy(&self, property: &str) -> bool {
+        self.standing.as_ref().is_some_and(|old| {
+            old.id_source == Some(IdSource::Member) && !old.repeated.contains(&token_of(property))
         })
     }
 

@@ -75,6 +75,7 @@ fn inherit(latest: &mut Release, older: &Release, shown: &ShownColumns) {
                     && !table.has_positional_ids()
                 {
                     table.rules.id_source.clone_from(&old.id_source);
+                    table.rules.repeated.clone_from(&old.repeated);
                 }
                 &mut table.rules
             }

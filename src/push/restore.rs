@@ -149,6 +149,7 @@ fn table_rules(table: &ReleasedTable, limits: InputRules) -> InputRules {
     rules.dropped = limits.dropped;
     add_names(&mut rules.dropped, &table.rules.dropped);
     add_names(&mut rules.superseded, &limits.superseded);
+    add_names(&mut rules.repeated, &limits.repeated);
     add_names(&mut rules.text_columns, &limits.text_columns);
     if limits.names_geometry
         && (rules.geometry_columns.is_empty() || rules.geometry_columns == limits.geometry_columns)

@@ -152,6 +152,14 @@ def test_one_feature_does_not_hide_that_the_ids_are_withheld(program: Program, o
     assert "no changes" in register.push().said and register.ids() == ["n0", "n1", "n2"]
 
 
+@pytest.mark.parametrize("option", ["--drop-columns=ssn", "--columns=nr"])
+def test_ids_that_begin_to_repeat_a_withheld_property_are_refused(program: Program, option: str) -> None:
+    people(program, {it: {"ssn": f"SECRET{it}"} for it in "abc"}).push(option)
+    register = people(program, {f"SECRET{it}": {"ssn": f"SECRET{it}"} for it in "abc"})
+    register.push("--max-delete=100%", code=1).says("ssn", "--id-columns")
+    assert register.ids() == ["a", "b", "c"]
+
+
 def test_surrogates_and_coincidences_need_not_be_listed(program: Program) -> None:
     register = people(program, {it: {"fid": it, "floors": it % 4, "lifts": 1 if it == 1 else None} for it in range(1, 6)})
     assert "leaves out" not in register.push("--columns=nr").said

@@ -58,6 +58,9 @@ pub(crate) struct InputRules {
     /// The dropped columns that the input has lost, and whose successors the publisher has dropped.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) superseded: Vec<String>,
+    /// A short digest of the name of each withheld property that the members `id` have repeated.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) repeated: Vec<String>,
     /// For a table that has gone, whether another one came in the same release.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_replaced: bool,
