@@ -1,6 +1,7 @@
 """A user's own values stay with their features when an export numbers the rows of a GeoPackage anew."""
 
 import contextlib
+import json
 import sqlite3
 import struct
 from pathlib import Path
@@ -59,6 +60,18 @@ def test_notes_stay_with_stable_numbers_whose_rows_exchange_their_content(progra
         export(program, names)
         program.pull(copy)
         assert copy.query("SELECT fid, note FROM parcels ORDER BY fid") == before
+
+
+def test_notes_outlast_edits_of_features_that_have_ids_despite_the_rule_of_content(program, copy):
+    for size in [1, 2]:
+        point = {"type": "Point", "coordinates": [8, 47]}
+        features = [{"type": "Feature", "id": it, "geometry": point, "properties": {"name": it, "size": size}} for it in "abc"]
+        Path("rows.geojsonl").write_text("\n".join(map(json.dumps, features)))
+        program.push("rows.geojsonl", *PLACE, "--id=content")
+        program.pull(copy, *PLACE)
+        if size == 1:
+            annotate(copy)
+    assert noted(copy) == 3
 
 
 def test_notes_find_features_that_were_renumbered_while_away(program, copy):

@@ -14,6 +14,8 @@ pub struct FeatureScope {
     pub origin: String,
     /// Whether only its content identifies a row, as when the ids are positions.
     pub is_by_content: bool,
+    /// Whether an id can pass to another feature, as a position does. A digest of the content cannot.
+    pub is_positional: bool,
     /// Whether that is a guess, because the release does not say whether its numbers are positions.
     pub is_guessed: bool,
     /// Whether the ids are a key that an export can number anew.

@@ -42,6 +42,7 @@ pub(in crate::sink) async fn before_change<D: OwnDatabase>(
     }
     let mut scope = change.lineage.before.clone();
     scope.is_by_content |= pairing.is_none() && change.lineage.now.is_by_content;
+    scope.is_positional |= pairing.is_none() && change.lineage.now.is_positional;
     let shelf = Shelf::find(layer.database, layer.tables).await?;
     if let Some(shelf) = &shelf {
         shelf.follow_columns(layer, &scope.topic).await?;
@@ -192,7 +193,7 @@ async fn of_replaced<D: OwnDatabase>(
     }
     let leaves = |row: &mut FilledRow| match next[&row.id] {
         None => !is_partial || row.digest.is_some(),
-        digest => scope.is_by_content && (digest != held(row) || !is_intact),
+        digest => scope.is_positional && (digest != held(row) || !is_intact),
     };
     let mut leaving = LeavingRows::of(layer, scope, rows.extract_if(.., leaves).collect()).await?;
     if let Some(likenesses) = &leaving.likenesses {

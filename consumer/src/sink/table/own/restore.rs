@@ -195,7 +195,7 @@ async fn entries<D: OwnDatabase>(
         let Some((number, column)) = number.parse::<i64>().ok().zip(column) else {
             return;
         };
-        let is_by_id = compared.is_empty() && !scope.is_by_content;
+        let is_by_id = !scope.is_positional && (compared.is_empty() || scope.is_by_content);
         let is_back = is_by_id || is_equal(&digest, &noted, scope);
         let id = (!noted.is_empty()).then_some(id);
         let entry = AsideEntry {
