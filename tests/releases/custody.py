@@ -37,6 +37,8 @@ class Custody:
         self.hidden = []
         # The tables whose ids the user has changed, so that values which are set aside need not return.
         self.rekeyed = set()
+        # The releases before this one may have been given up as damaged.
+        self.first_sound = 1
         self.log = []
 
     def own_files(self, folder):
@@ -81,6 +83,8 @@ class Custody:
             if is_push:
                 self.pushed(register, args)
             self.assert_clean([*self.own_files(self.folder / "downloads"), *self.store.rglob("index.html")])
+        if run.code == 0 and "--give-up-damaged" in args:
+            self.first_sound = self.latest()
         self.check_store()
         for copy in self.notes:
             if str(copy) in args:
@@ -177,7 +181,8 @@ class Custody:
         return [f"{option[0]}={','.join(values)}"] * bool(values)
 
     def kept(self):
-        return sorted(int(it.stem) for it in self.folder.iterdir() if re.fullmatch(r"[1-9]\d*\.json", it.name))
+        numbers = [int(it.stem) for it in self.folder.iterdir() if re.fullmatch(r"[1-9]\d*\.json", it.name)]
+        return sorted(it for it in numbers if it >= self.first_sound)
 
     def latest(self):
         return json.loads((self.folder / "latest.json").read_bytes())["number"]

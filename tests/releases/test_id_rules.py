@@ -154,8 +154,10 @@ def test_one_feature_does_not_hide_that_the_ids_are_withheld(program: Program, o
 
 @pytest.mark.parametrize("option", ["--drop-columns=ssn", "--columns=nr"])
 def test_ids_that_begin_to_repeat_a_withheld_property_are_refused(program: Program, option: str) -> None:
-    people(program, {it: {"ssn": f"SECRET{it}"} for it in "abc"}).push(option)
-    register = people(program, {f"SECRET{it}": {"ssn": f"SECRET{it}"} for it in "abc"})
+    register = people(program, {it: {"ssn": f"SECRET{it}"} for it in "abc"})
+    register.push(option)
+    source = Path(register.source)
+    source.write_text(source.read_text().replace('"id": "', '"id": "SECRET'))
     register.push("--max-delete=100%", code=1).says("ssn", "--id-columns")
     assert register.ids() == ["a", "b", "c"]
 
