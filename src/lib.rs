@@ -166,6 +166,8 @@ mod read;
 mod release_cursor;
 #[cfg(any(feature = "kafka", feature = "gpkg"))]
 mod release_number;
+#[cfg(feature = "kafka")]
+mod route;
 #[cfg(any(feature = "kafka", feature = "gpkg"))]
 mod selection;
 #[cfg(any(feature = "kafka", feature = "gpkg"))]
@@ -206,7 +208,7 @@ pub use {
         SnapshotJob, SnapshotReport, StateProgress,
         release::{DatasetDownload, DownloadFormat, KeepReleases, ReleaseChoice},
     },
-    status::{DatasetStatus, GroupLag, ReleaseSummary, StoreStatus},
+    status::{DatasetStatus, GroupLag, ReleaseSummary, RouterStatus, StoreStatus},
     typed::NewFeature,
 };
 #[cfg(all(feature = "parquet", any(feature = "kafka", feature = "gpkg")))]

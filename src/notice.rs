@@ -458,6 +458,22 @@ pub enum Notice {
         /// Name of the dataset.
         dataset: String,
     },
+    /// A router has made a regional topic equal to its source, as after a change of its area.
+    #[non_exhaustive]
+    RouteRenewed {
+        /// Name of the regional topic.
+        topic: String,
+        /// Number of features that it has got.
+        sent: u64,
+        /// Number of features that it has lost.
+        removed: u64,
+    },
+    /// A regional topic does not get all changes of its source.
+    #[non_exhaustive]
+    Routing {
+        /// Why, and what to do.
+        cause: String,
+    },
     /// A sweep of a whole store has left a folder alone, because it has only releases of another dataset.
     #[non_exhaustive]
     BackupKept {
@@ -628,6 +644,7 @@ impl Notice {
                 | Self::WaitingForLock { .. }
                 | Self::WaitingForTransaction { .. }
                 | Self::Loaded { .. }
+                | Self::RouteRenewed { .. }
         )
     }
 }
@@ -687,7 +704,8 @@ impl fmt::Display for Notice {
             Self::BriefRetention { dataset, time } => format!("old releases of {dataset} are kept for only {time}; the unit m means minutes, so write mo for months, or y for years"),
             Self::RetentionUnknown { dataset } => format!("all releases of {dataset} stay, because its retention may have been lost with releases/{dataset}/settings.json; restore that file, or push once with the retention that it shall have, which is 30d by default"),
             Self::BackupKept { folder, dataset } => format!("releases/{folder} keeps all its releases and their old values, because it looks like a backup of {dataset}; move the backup out of the store, or sweep each dataset by its name"),
-            Self::StoreDamage { cause } => cause.clone(),
+            Self::StoreDamage { cause } | Self::Routing { cause } => cause.clone(),
+            Self::RouteRenewed { topic, sent, removed } => format!("compared topic {topic} with the source: sent {sent} features, and removed {removed}"),
             Self::NotCleaned { cause } => format!("the events are published, but old data stay in the directory: {cause}"),
             Self::MaybeRenumbered { changed } => Setting::IdRule.after(format!("{changed} features have changed, which is most of their table, and their ids are the numbers of the rows; if the source has numbered them anew, own values in copies are now at other features, so roll back, and take the ids from a column")),
             Self::ForeignPage { path } => format!("{path} in the store stays as it is, because geoclaim has not written it or it was edited; delete it to get that of geoclaim"),

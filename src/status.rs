@@ -88,6 +88,25 @@ pub struct DatasetStatus {
     pub downloads: Vec<DatasetDownload>,
     /// The consumer groups that have read its topic.
     pub groups: Vec<GroupLag>,
+    /// The router that fills its topic, if that is a regional one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub router: Option<RouterStatus>,
+}
+
+/// The router of a regional topic.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct RouterStatus {
+    /// Topic that it reads.
+    pub source: String,
+    /// Its consumer group.
+    pub group: String,
+    /// Id of the area of the regional topic.
+    pub area: String,
+    /// Number of records of the source that it has not routed; `None` if this client cannot find out.
+    pub lag: Option<u64>,
+    /// Whether it no longer has the area, so that the topic gets no further changes.
+    pub is_retired: bool,
 }
 
 /// A release, and how it differs from the one before.
@@ -325,8 +344,27 @@ impl Connection {
                 .into_iter()
                 .map(|(group, lag)| GroupLag { group, lag })
                 .collect();
+            #[cfg(feature = "kafka")]
+            {
+                status.router = self.router_status(&store).await;
+            }
         }
         Ok(status)
+    }
+
+    #[cfg(feature = "kafka")]
+    async fn router_status(&self, store: &Store) -> Option<RouterStatus> {
+        self.place().kafka()?;
+        let record = crate::route::RouteRecord::read(store, self.topic_name()).await;
+        let record = record.ok()??;
+        let progress = self.place().progress(&record.source, &record.group).await;
+        Some(RouterStatus {
+            lag: progress.ok().map(|it| it.unread + it.missed),
+            source: record.source,
+            group: record.group,
+            area: record.area,
+            is_retired: record.is_retired,
+        })
     }
 
     /// Returns `None` for a plain topic, and if this client cannot read all of the state.

@@ -15,11 +15,14 @@ mod live;
 mod loads;
 mod names;
 mod open;
+mod opened;
 mod ordering;
 mod parts;
 mod plan;
 mod questions;
 mod replayed;
+#[cfg(feature = "kafka")]
+mod routing;
 mod run;
 mod shared_group;
 mod start;
@@ -47,7 +50,7 @@ use crate::{
     sink::{SinkOptions, SinkUrl},
 };
 pub use layers::ConsumedLayer;
-pub use run::OpenConsume;
+pub use opened::OpenConsume;
 pub use status::{ConsumeStatus, Consumed};
 pub use verify::{Verified, VerifyJob};
 
@@ -99,6 +102,9 @@ pub struct ConsumeJob {
 impl Connection {
     /// Keeps the sink at this [URL](SinkUrl) up to date, such as `alps.gpkg` or
     /// `postgres://user@host/database`.
+    ///
+    /// With `kafka:PREFIX{area}`, the job is a *router*. It copies each envelope to the topic of each area that the
+    /// feature may touch, and fetches no body. Several routers of one group share the work.
     pub fn consume(&self, sink: impl Into<SinkUrl>) -> ConsumeJob {
         ConsumeJob::new(self, Some(sink.into()), None)
     }

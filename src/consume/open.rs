@@ -12,7 +12,12 @@ use geoclaim_consumer::{ConsumeSettings, Consumer, DeadLetters, sink::OnLeft};
 use geoclaim_producer::identity::new_run;
 
 use super::{
-    ConsumeJob, input::ConsumerInput, parts::JobParts, run::OpenConsume, status::ConsumeStatus,
+    ConsumeJob,
+    input::ConsumerInput,
+    opened::{OpenConsume, OpenJob},
+    parts::JobParts,
+    run::SinkJob,
+    status::ConsumeStatus,
 };
 use crate::{
     Notice,
@@ -52,6 +57,11 @@ impl ConsumeJob {
     pub async fn open(mut self) -> Result<OpenConsume, Fault> {
         self.check()?;
         self.read_selection();
+        #[cfg(feature = "kafka")]
+        if let Some(pattern) = self.route_pattern().map(str::to_owned) {
+            let router = Box::pin(self.open_router(pattern)).await?;
+            return Ok(OpenConsume(OpenJob::Router(Box::new(router))));
+        }
         let notices = NoticeList::new(self.connection.notice_handler());
         let source = self.source_settings();
         let group = source.group.clone();
@@ -60,6 +70,8 @@ impl ConsumeJob {
         let default_name = self.default_name(input.topic_id.as_deref()).await;
         let name = self.name.clone().unwrap_or_else(|| default_name.clone());
         let state = CurrentState::find(&self.connection, &store).await?;
+        #[cfg(feature = "kafka")]
+        crate::route::check_areas(&state, &self.areas, &notices).await?;
         if let Some(token) = self.token.as_ref().filter(|_| self.changes.is_some()) {
             crate::changes::check_token(token, &state).await?;
         }
@@ -132,7 +144,8 @@ impl ConsumeJob {
             loads: Default::default(),
             lifecycle: Default::default(),
         };
-        OpenConsume::new(parts, state).await
+        let job = SinkJob::new(parts, state).await?;
+        Ok(OpenConsume(OpenJob::Sink(Box::new(job))))
     }
 
     /// Checks that the settings fit together, before any request.
@@ -196,7 +209,7 @@ impl ConsumeJob {
 
     /// Returns the settings of the source. A replay has its own group, and ends at the end of the
     /// topic.
-    fn source_settings(&self) -> SourceSettings {
+    pub(super) fn source_settings(&self) -> SourceSettings {
         let source = SourceSettings {
             group: self.group_name(),
             in_flight_bytes: self.settings.record_bytes(),
@@ -281,11 +294,20 @@ impl ConsumeJob {
 
     /// Registers the topics that this consumer writes in the store, so that a sweep reads them. The
     /// consumer may lack the permission to write to the store.
-    async fn register_topics(&self, store: &Store, cluster: Option<&str>, notices: &NoticeList) {
+    pub(super) async fn register_topics(
+        &self,
+        store: &Store,
+        cluster: Option<&str>,
+        notices: &NoticeList,
+    ) {
         let output = match &self.url {
             // Records that are no envelopes refer to no bodies, and a sweep could not read them.
             #[cfg(feature = "kafka")]
-            Some(SinkUrl::Topic(topic)) if self.emits_envelopes() => Some(topic.clone()),
+            Some(SinkUrl::Topic(topic))
+                if self.emits_envelopes() && self.route_pattern().is_none() =>
+            {
+                Some(topic.clone())
+            }
             _ => None,
         };
         for topic in std::iter::once(self.connection.dead_letter_topic_name()).chain(output) {

@@ -2,7 +2,6 @@
 
 use std::{
     convert::Infallible,
-    fmt,
     future::pending,
     sync::{Arc, atomic::Ordering},
     time::Duration,
@@ -50,10 +49,8 @@ const NOTING_INTERVAL: Duration = Duration::from_secs(30);
 /// Time between two prunings of the ledger.
 const PRUNING_INTERVAL: Duration = Duration::from_secs(3_600);
 
-/// Consume job whose topics, store and sink are open. Made by
-/// [`ConsumeJob::open`](super::ConsumeJob::open).
-#[must_use = "a job does nothing until `run_until` is called"]
-pub struct OpenConsume {
+/// An open job that applies its events to one sink.
+pub(super) struct SinkJob {
     parts: JobParts,
     start: RunStart,
     first: Step,
@@ -90,7 +87,7 @@ async fn prepare(parts: &JobParts, start: RunStart) -> Result<(RunStart, Step), 
     Ok((start, step))
 }
 
-impl OpenConsume {
+impl SinkJob {
     /// Plans the first step of a job.
     pub(super) async fn new(parts: JobParts, state: CurrentState) -> Result<Self, Fault> {
         let start = RunStart::read(&parts, state).await?;
@@ -106,17 +103,14 @@ impl OpenConsume {
         })
     }
 
-    /// Returns a handle for progress and health, which other tasks can read.
-    pub fn status(&self) -> ConsumeStatus {
+    pub(super) fn status(&self) -> ConsumeStatus {
         self.parts.status.clone()
     }
 
-    /// Consumes until `shutdown` completes or, if the job says so, to the end of the topic. Then
-    /// finishes the records in flight, commits their offsets, and closes the sink.
-    ///
-    /// # Errors
-    /// The errors of [`Consumer::run_until`](crate::Consumer::run_until).
-    pub async fn run_until(self, shutdown: impl Future<Output = ()>) -> Result<Consumed, Fault> {
+    pub(super) async fn run_until(
+        self,
+        shutdown: impl Future<Output = ()>,
+    ) -> Result<Consumed, Fault> {
         let (job, status) = (&self.parts.job, self.status());
         let (sink, has_end) = (Arc::clone(&self.parts.context.sink), self.parts.has_end());
         #[cfg(feature = "gpkg")]
@@ -492,6 +486,13 @@ impl OpenConsume {
     async fn prepare(&self) -> Result<(RunStart, Step), Fault> {
         let parts = &self.parts;
         let state = CurrentState::find(&parts.job.connection, &parts.context.store).await?;
+        #[cfg(feature = "kafka")]
+        crate::route::check_areas(
+            &state,
+            &parts.context.selection.areas,
+            &parts.status.notices,
+        )
+        .await?;
         // The group may have committed its old offsets in the new topic.
         if !state.span.has_id(&self.start.state.span.id) {
             parts.commit(state.span.starts()).await;
@@ -513,13 +514,5 @@ impl OpenConsume {
                 prepared => return prepared,
             }
         }
-    }
-}
-
-impl fmt::Debug for OpenConsume {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("OpenConsume")
-            .field("status", &self.parts.status)
-            .finish_non_exhaustive()
     }
 }

@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, path::PathBuf, time::Duration};
 
 use geoclaim_common::{
-    Fault, Setting,
+    Fault, FaultKind, Setting,
     kafka::{KafkaSettings, TopicFacts, topic_facts},
     retention::{listed_name, remove_topic, states, topics},
     store::{Lifecycle, Store},
@@ -12,6 +12,7 @@ use geoclaim_common::{
 use super::kept::delete_folder;
 use crate::{
     Connection, Notice,
+    route::RouteRecord,
     state::Snapshots,
     state::release::ReleaseFiles,
     topics::{blocking, default_dead_letters},
@@ -20,7 +21,7 @@ use crate::{
 /// Default topic of the load test.
 const LOAD_TOPIC: &str = "geoclaim-load";
 
-/// What refers to the bodies of a store, besides the topic of the connection and its dead letters.
+/// What refers to the bodies of a store, besides the topic of the connection, its dead letters, and the topics of its routers.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct Referrers {
@@ -62,7 +63,9 @@ impl Referrers {
         }
         let mut topics = vec![connection.topic_name().to_owned()];
         topics.extend(letters.clone());
-        for topic in &self.also_topics {
+        let mut others = self.also_topics.clone();
+        others.extend(regional_topics(kafka, store, connection.topic_name(), &others).await?);
+        for topic in &others {
             let letters = default_dead_letters(topic);
             topics.push(topic.clone());
             topics.extend(facts_of(kafka, &letters).await?.map(|_| letters));
@@ -124,6 +127,9 @@ impl Referrers {
             }
             // A topic of this cluster continues the state of one with its name in another cluster.
             let snapshots = Snapshots::of(store, name, None);
+            if !exists && is_kafka {
+                RouteRecord::remove(store, name).await?;
+            }
             if !exists && states.contains(name) {
                 delete_folder(connection, &snapshots, &snapshots.folder).await?;
             }
@@ -134,6 +140,36 @@ impl Referrers {
         }
         Ok(())
     }
+}
+
+/// Returns the existing topics that routers fill or have filled from the named ones, also through further routers.
+/// Also returns the dead letters that a deleted one has left.
+async fn regional_topics(
+    kafka: &KafkaSettings,
+    store: &Store,
+    topic: &str,
+    others: &[String],
+) -> Result<Vec<String>, Fault> {
+    let mut routed = match RouteRecord::all(store).await {
+        // A sweep then refuses, because it does not read a registered topic.
+        Err(fault) if fault.kind != FaultKind::Corrupt => return Ok(Vec::new()),
+        routed => routed?,
+    };
+    let mut sources = Vec::from_iter(others.iter().cloned().chain([topic.to_owned()]));
+    let mut found = Vec::new();
+    while let Some(source) = sources.pop() {
+        let of_source = Vec::from_iter(routed.extract_if(.., |it| it.1.source == source));
+        for (name, _) in of_source {
+            for candidate in [name.clone(), default_dead_letters(&name)] {
+                if facts_of(kafka, &candidate).await?.is_some() {
+                    found.push(candidate);
+                    break;
+                }
+            }
+            sources.push(name);
+        }
+    }
+    Ok(found)
 }
 
 /// Returns the registered topics that need not be named: those of load tests, and the default topics for

@@ -158,7 +158,7 @@ impl Histories {
 }
 
 impl JournalEntry {
-    pub(super) fn of_state(entry: &StateEntry, is_near: bool) -> Self {
+    pub(crate) fn of_state(entry: &StateEntry, is_near: bool) -> Self {
         Self {
             history: entry.history(),
             position: entry.position,
@@ -198,7 +198,7 @@ impl JournalEntry {
     }
 
     /// Applies the rule to this record, as if it were at a position.
-    fn ruling(&self, before: Option<&Self>, at: LogPosition) -> Ruling {
+    pub(crate) fn ruling(&self, before: Option<&Self>, at: LogPosition) -> Ruling {
         let Some(before) = before.filter(|it| it.counts_for(self)) else {
             return Ruling::Wins;
         };
@@ -212,7 +212,7 @@ impl JournalEntry {
     }
 
     /// Returns the last change after this record.
-    fn onto(&self, before: Option<Self>) -> Option<Self> {
+    pub(crate) fn onto(&self, before: Option<Self>) -> Option<Self> {
         if self.ruling(before.as_ref(), self.position) != Ruling::Wins {
             return before;
         }

@@ -24,14 +24,14 @@ const LINK_BYTES: usize = 7;
 
 /// A change of a feature: one record, or the result of many.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct JournalEntry {
-    pub(super) history: FeatureHistory,
-    pub(super) position: LogPosition,
-    pub(super) is_deletion: bool,
+pub(crate) struct JournalEntry {
+    pub(crate) history: FeatureHistory,
+    pub(crate) position: LogPosition,
+    pub(crate) is_deletion: bool,
     /// Whether the change may put the feature into the selection.
-    pub(super) is_near: bool,
+    pub(crate) is_near: bool,
     /// For the result of all earlier entries, the partition and the offset of the last record.
-    pub(super) folded_to: Option<(i32, i64)>,
+    pub(crate) folded_to: Option<(i32, i64)>,
 }
 
 /// Where the entries of a feature are. A link is an offset plus 1, or 0 for none.
@@ -130,40 +130,9 @@ impl EventJournal {
         };
         let mut header = [0; HEADER_BYTES];
         self.entries.read(start, &mut header)?;
-        let mut from = &header[..];
-        let before = from.get_u64_le();
-        let flags = from.get_u8();
-        let [
-            has_time,
-            has_version,
-            is_of_last,
-            is_folded,
-            is_deletion,
-            is_near,
-        ] = std::array::from_fn(|bit| flags >> bit & 1 == 1);
-        let position = LogPosition {
-            partition: from.get_i32_le(),
-            offset: from.get_i64_le(),
-            timestamp: has_time.then_some(Timestamp::from_millis(from.get_i64_le())),
-        };
-        let folded_to = is_folded.then_some((from.get_i32_le(), from.get_i64_le()));
-        let mut history = FeatureHistory {
-            last: from.get_u64_le().to_le_bytes(),
-            versions: VersionMark {
-                highest: has_version.then_some(from.get_i64_le()),
-                is_of_last,
-            },
-            earlier: vec![0; from.get_u16_le().into()],
-        };
+        let (mut entry, before) = entry_of(&header);
         self.entries
-            .read(start + HEADER_BYTES as u64, &mut history.earlier)?;
-        let entry = JournalEntry {
-            history,
-            position,
-            is_deletion,
-            is_near,
-            folded_to,
-        };
+            .read(start + HEADER_BYTES as u64, &mut entry.history.earlier)?;
         Ok(Some((entry, before)))
     }
 
@@ -187,6 +156,57 @@ fn append(file: &mut ScratchFile, entry: &JournalEntry, before: u64) -> io::Resu
     file.append(&header_of(entry, before))?;
     file.append(&entry.history.earlier)?;
     Ok(link)
+}
+
+/// Returns the entry of a header, with zeros for its earlier events, and the link to the entry before.
+fn entry_of(mut from: &[u8]) -> (JournalEntry, u64) {
+    let before = from.get_u64_le();
+    let flags = from.get_u8();
+    let [
+        has_time,
+        has_version,
+        is_of_last,
+        is_folded,
+        is_deletion,
+        is_near,
+    ] = std::array::from_fn(|bit| flags >> bit & 1 == 1);
+    let position = LogPosition {
+        partition: from.get_i32_le(),
+        offset: from.get_i64_le(),
+        timestamp: has_time.then_some(Timestamp::from_millis(from.get_i64_le())),
+    };
+    let folded_to = is_folded.then_some((from.get_i32_le(), from.get_i64_le()));
+    let history = FeatureHistory {
+        last: from.get_u64_le().to_le_bytes(),
+        versions: VersionMark {
+            highest: has_version.then_some(from.get_i64_le()),
+            is_of_last,
+        },
+        earlier: vec![0; from.get_u16_le().into()],
+    };
+    let entry = JournalEntry {
+        history,
+        position,
+        is_deletion,
+        is_near,
+        folded_to,
+    };
+    (entry, before)
+}
+
+#[cfg(feature = "kafka")]
+impl JournalEntry {
+    pub(crate) fn to_bytes(&self) -> Vec<u8> {
+        [&header_of(self, 0)[..], &self.history.earlier].concat()
+    }
+
+    /// Returns the entry at the start of some bytes, and the bytes after it.
+    pub(crate) fn from_bytes(bytes: &[u8]) -> (Self, &[u8]) {
+        let (mut entry, _) = entry_of(bytes);
+        let mut rest = &bytes[HEADER_BYTES..];
+        rest.copy_to_slice(&mut entry.history.earlier);
+        (entry, rest)
+    }
 }
 
 fn header_of(entry: &JournalEntry, before: u64) -> [u8; HEADER_BYTES] {

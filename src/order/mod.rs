@@ -34,6 +34,8 @@ mod run;
 mod sink;
 mod takeover;
 
+#[cfg(feature = "kafka")]
+pub(crate) use journal::JournalEntry;
 pub(crate) use keeper::Resumption;
 pub(crate) use note_store::{GroupPast, NoteStore};
 pub(crate) use outline::name_of;

@@ -4,7 +4,7 @@ use std::sync::LazyLock;
 
 use bytes::Bytes;
 use geoclaim_common::{
-    Envelope,
+    Envelope, Fault,
     digest::Digester,
     envelope::{Content, check_id},
     limits,
@@ -48,6 +48,25 @@ pub(crate) struct FeatureRow {
     pub(crate) bbox: Option<[f64; 4]>,
 }
 
+/// Returns the envelope that a record stands for. A tombstone is the deletion of its key.
+pub(crate) fn envelope_of(
+    topic: &str,
+    key: Option<&[u8]>,
+    value: Option<&[u8]>,
+    position: &LogPosition,
+) -> Result<Envelope, Fault> {
+    let text = |bytes| {
+        std::str::from_utf8(bytes)
+            .map_err(|error| Fault::malformed(format!("cannot decode the record: {error}")))
+    };
+    if let Some(value) = value {
+        return Envelope::decode(text(value)?.as_bytes());
+    }
+    let key = text(key.unwrap_or_default())?;
+    check_id("the key", key, limits::FEATURE_ID_BYTES)?;
+    Ok(Envelope::deleted(key, tombstone_event_id(topic, position)))
+}
+
 impl FeatureRow {
     /// Returns the change that a record makes, with its envelope if `keeps` accepts that.
     ///
@@ -66,14 +85,13 @@ impl FeatureRow {
             offset: record.offset,
             timestamp: record.timestamp,
         };
-        let envelope = match &record.value {
-            Some(value) => Envelope::decode(std::str::from_utf8(value).ok()?.as_bytes()).ok()?,
-            None => {
-                let key = std::str::from_utf8(record.key.as_deref()?).ok()?;
-                check_id("the key", key, limits::FEATURE_ID_BYTES).ok()?;
-                Envelope::deleted(key, tombstone_event_id(topic, &position))
-            }
-        };
+        let envelope = envelope_of(
+            topic,
+            record.key.as_deref(),
+            record.value.as_deref(),
+            &position,
+        )
+        .ok()?;
         let content = content_of(&envelope);
         let is_kept = content.is_some() && keeps(&envelope);
         Some(Self {

@@ -44,6 +44,8 @@ mod write;
 
 pub(crate) use difference::{Delta, difference};
 pub(crate) use digests::{number_of, values_of};
+#[cfg(feature = "kafka")]
+pub(crate) use entry::envelope_of;
 pub(crate) use entry::{FeatureRow, StateEntry, content_of, in_order_of_time};
 pub(crate) use extent::StateExtent;
 pub use job::{SnapshotJob, SnapshotReport};
@@ -53,7 +55,7 @@ pub(crate) use near::{near_rows, reaches};
 pub(crate) use reader::{EntryLookup, StateReader};
 pub(crate) use region::Region;
 pub(crate) use snapshots::{Snapshots, TRANSFERS};
-#[cfg(feature = "parquet")]
+#[cfg(any(feature = "kafka", feature = "parquet"))]
 pub(crate) use sorted::first_of;
 pub(crate) use sorted::{RowSorter, SortedRows, failed};
 pub(crate) use table::{IdTable, Value as IdValue};

@@ -52,6 +52,9 @@ pub(crate) struct SnapshotList {
     pub(crate) numbers: Vec<u64>,
     /// Folders of parts, with the number that they were written for.
     pub(crate) folders: Vec<(u64, Path)>,
+    /// Whether it has the [record of a router](Snapshots::route_key).
+    #[cfg(feature = "kafka")]
+    pub(crate) is_routed: bool,
 }
 
 /// A downloaded part whose digest is right.
@@ -97,7 +100,18 @@ impl Snapshots {
         Ok(SnapshotList {
             numbers,
             folders: folders.collect(),
+            #[cfg(feature = "kafka")]
+            is_routed: found
+                .objects
+                .iter()
+                .any(|it| it.location == self.route_key()),
         })
+    }
+
+    /// Returns the key of the file in which a router describes the topic.
+    #[cfg(feature = "kafka")]
+    pub(crate) fn route_key(&self) -> Path {
+        self.below("route.json")
     }
 
     /// Returns the key of a manifest.

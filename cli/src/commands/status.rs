@@ -194,6 +194,17 @@ fn print_dataset(dataset: &DatasetStatus) {
             .trim_end(),
         );
     }
+    if let Some(it) = &dataset.router {
+        let state = match it.lag {
+            _ if it.is_retired => "no longer has that area".to_owned(),
+            Some(lag) => format!("is {} behind", output::counted(lag, "event", "events")),
+            None => "is behind by an unknown number of events".to_owned(),
+        };
+        output::line(&one_line(&format!(
+            "it has the area {} of the topic {}; the router {} {state}",
+            it.area, it.source, it.group
+        )));
+    }
     for it in &dataset.groups {
         output::line(&format!(
             "the group {} is {} behind",

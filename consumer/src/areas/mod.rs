@@ -23,6 +23,8 @@ mod refine;
 mod shape;
 mod systems;
 pub mod watch;
+#[cfg(feature = "clip")]
+mod within;
 mod written;
 
 pub use area::Area;
@@ -38,5 +40,8 @@ pub(crate) use planar::boxes_meet;
 pub use refine::{refine, refine_places};
 pub(crate) use refine::{refine_reduced, shifted, turns};
 pub(crate) use shape::is_own_box;
+#[cfg(feature = "clip")]
+#[doc(hidden)]
+pub use within::first_outside;
 #[doc(hidden)]
 pub use {systems::AreaForms, written::WrittenAreas};

@@ -284,8 +284,11 @@ impl PartitionTable {
     }
 
     /// Returns the next offset of each partition that has no records in flight and whose watermark
-    /// has moved.
+    /// has moved. Returns none while the keeper is busy, because a watermark can have passed deleted records.
     pub(super) fn idle(&self) -> Vec<(i32, i64)> {
+        if self.prefilter.keeper().is_some_and(|it| it.is_busy()) {
+            return Vec::new();
+        }
         let moved = self.partitions.iter().filter(|(_, partition)| {
             partition.in_flight == 0 && !partition.assignment.is_revoked()
         });

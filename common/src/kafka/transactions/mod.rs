@@ -58,6 +58,8 @@ pub struct InputTopic {
 pub struct TransactionalWriter {
     settings: KafkaSettings,
     topic: String,
+    /// Whether each record names its topic. `topic` then only stands for them in errors.
+    has_many_topics: bool,
     message_bytes: usize,
     transactional_id: String,
     input: InputTopic,
@@ -83,22 +85,53 @@ impl TransactionalWriter {
         transactional_id: &str,
         input: InputTopic,
     ) -> Result<Self, Fault> {
-        settings.validate()?;
-        input.membership.be_transactional();
+        Self::new(settings, topic, message_bytes, transactional_id, input).opened()
+    }
+
+    /// Opens a writer whose records [name their topics](TransactionRecord::for_topic). `topics` stands for these in errors.
+    ///
+    /// # Errors
+    /// As [`Self::open`].
+    #[doc(hidden)]
+    pub fn for_topics(
+        settings: &KafkaSettings,
+        topics: &str,
+        message_bytes: usize,
+        transactional_id: &str,
+        input: InputTopic,
+    ) -> Result<Self, Fault> {
+        let mut writer = Self::new(settings, topics, message_bytes, transactional_id, input);
+        writer.has_many_topics = true;
+        writer.opened()
+    }
+
+    fn new(
+        settings: &KafkaSettings,
+        topic: &str,
+        message_bytes: usize,
+        transactional_id: &str,
+        input: InputTopic,
+    ) -> Self {
         let topic = topic.to_owned();
         let transactional_id = transactional_id.to_owned();
         let settings = settings.clone();
-        let writer = Self {
+        Self {
             settings,
             topic,
+            has_many_topics: false,
             message_bytes,
             transactional_id,
             input,
             producer: Mutex::new(None),
             last_batches: Mutex::default(),
-        };
-        *writer.producer.lock() = Some(writer.connect()?);
-        Ok(writer)
+        }
+    }
+
+    fn opened(self) -> Result<Self, Fault> {
+        self.settings.validate()?;
+        self.input.membership.be_transactional();
+        self.ensure_connected()?;
+        Ok(self)
     }
 
     /// Returns the membership whose offsets are committed.
@@ -204,6 +237,14 @@ impl TransactionalWriter {
         producer
             .init_transactions(STEP)
             .map_err(|error| self.fault_for("initialize transactions", &error))?;
+        if self.has_many_topics {
+            // Each of their partitions can have an unfilled batch.
+            *self.last_batches.lock() = RecordAmount {
+                records: usize::MAX,
+                bytes: usize::MAX,
+            };
+            return Ok(Arc::new(producer));
+        }
         let found = producer.client().fetch_metadata(Some(&self.topic), STEP)?;
         let partitions = found.topics().iter().map(|topic| topic.partitions().len());
         let partitions = partitions.sum::<usize>().max(1);

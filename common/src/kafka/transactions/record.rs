@@ -12,6 +12,8 @@ use crate::{envelope::record_bytes, limits, stream::OutgoingRecord};
 /// Record to write in a transaction. It borrows its key, and can borrow its value.
 #[derive(Debug)]
 pub struct TransactionRecord<'a> {
+    /// `None` for the topic of the writer.
+    topic: Option<&'a str>,
     key: Option<&'a [u8]>,
     value: Option<Cow<'a, [u8]>>,
     headers: Option<OwnedHeaders>,
@@ -23,11 +25,20 @@ impl<'a> TransactionRecord<'a> {
     pub fn new(key: Option<&'a [u8]>, value: Option<Cow<'a, [u8]>>) -> Self {
         let value_bytes = value.as_deref().map_or(0, <[u8]>::len);
         Self {
+            topic: None,
             key,
             value,
             headers: None,
             bytes: record_bytes(key.unwrap_or_default(), value_bytes, []),
         }
+    }
+
+    /// Sends the record to this topic.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn for_topic(mut self, topic: &'a str) -> Self {
+        self.topic = Some(topic);
+        self
     }
 
     /// Appends a copy of a header.
@@ -58,7 +69,7 @@ impl<'a> TransactionRecord<'a> {
             key: self.key,
             payload: self.value.as_deref(),
             headers: self.headers.take(),
-            ..BaseRecord::with_opaque_to(topic, number)
+            ..BaseRecord::with_opaque_to(self.topic.unwrap_or(topic), number)
         }
     }
 }

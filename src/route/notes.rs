@@ -1,0 +1,78 @@
+//! The note of a partition in the store: which regional topics have its features.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use geoclaim_common::{Fault, store};
+use object_store::{Error, ObjectStore as _, PutMode};
+use serde::{Deserialize, Serialize};
+
+use super::regions::{RegionNumber, RegionalTopics, RouteSource};
+use crate::state::CurrentState;
+
+/// Maximum size of a note, in bytes.
+const NOTE_BYTES: u64 = 16 << 20;
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(super) struct RouteNote {
+    /// [Basis](CurrentState::basis) of the source.
+    basis: String,
+    /// Offset of the last renewal. The records before it must not be routed again, because they would undo that.
+    from: i64,
+    /// Mark of each topic that has all changes before the offset of the group.
+    pub(super) marks: BTreeMap<String, String>,
+}
+
+impl RouteNote {
+    /// Returns the note of a partition for which all topics except some are right.
+    pub(super) fn new(
+        source: &CurrentState,
+        from: i64,
+        regions: &RegionalTopics,
+        outdated: &BTreeSet<RegionNumber>,
+    ) -> Self {
+        let numbered = regions.numbers().zip(&regions.topics);
+        let right = numbered.filter(|it| !outdated.contains(&it.0));
+        Self {
+            basis: source.basis(),
+            from,
+            marks: right
+                .map(|(_, it)| (it.name.clone(), it.mark.clone()))
+                .collect(),
+        }
+    }
+
+    /// Returns whether the records from an offset on continue what the topics have.
+    pub(super) fn continues_at(&self, source: &CurrentState, next: i64) -> bool {
+        source.has_basis(&self.basis) && self.from <= next
+    }
+
+    /// Returns the topics that it does not vouch for.
+    pub(super) fn outdated(&self, regions: &RegionalTopics) -> BTreeSet<RegionNumber> {
+        let numbered = regions.numbers().zip(&regions.topics);
+        let outdated = numbered.filter(|(_, it)| self.marks.get(&it.name) != Some(&it.mark));
+        outdated.map(|it| it.0).collect()
+    }
+}
+
+impl RouteSource {
+    /// Returns `None` if the note is missing or damaged. All topics are then renewed.
+    pub(super) async fn note(&self, partition: i32) -> Result<Option<RouteNote>, Fault> {
+        let text = store::read(&self.store, &self.note_key(partition), NOTE_BYTES).await?;
+        Ok(text.and_then(|it| serde_json::from_slice(&it).ok()))
+    }
+
+    /// Stores a note. With [`PutMode::Create`], an existing one stays.
+    pub(super) async fn write_note(
+        &self,
+        partition: i32,
+        note: &RouteNote,
+        mode: PutMode,
+    ) -> Result<(), Fault> {
+        let key = self.note_key(partition);
+        let text = serde_json::to_vec(note).unwrap_or_default();
+        match self.store.put_opts(&key, text.into(), mode.into()).await {
+            Ok(_) | Err(Error::AlreadyExists { .. } | Error::Precondition { .. }) => Ok(()),
+            Err(error) => Err(error.into()),
+        }
+    }
+}

@@ -1,0 +1,122 @@
+//! The partitions that this member has. The polling thread reports them.
+
+use std::{
+    collections::BTreeMap,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+};
+
+use geoclaim_common::stream::{
+    Assignment, Decision, PartitionProgress, PositionKeeper, Prefilter, RecordView,
+};
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct RoutedPartition {
+    pub(super) assignment: Arc<Assignment>,
+    /// Offset of the first record that the regional topics do not stand for.
+    pub(super) next: i64,
+    /// Whether a takeover has ended.
+    pub(super) is_ready: bool,
+    /// Whether its records from `next` on cannot be routed one by one.
+    pub(super) has_gap: bool,
+    /// Changes whenever it needs another takeover.
+    round: u64,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct RouterShare {
+    partitions: Mutex<BTreeMap<i32, RoutedPartition>>,
+    rounds: AtomicU64,
+    /// Signals that a partition needs a takeover.
+    pub(super) changed: Notify,
+}
+
+impl RouterShare {
+    pub(super) fn all(&self) -> BTreeMap<i32, RoutedPartition> {
+        self.partitions.lock().clone()
+    }
+
+    /// Ends the takeover of some partitions, unless they need another one by now.
+    pub(super) fn make_ready(&self, taken: &BTreeMap<i32, RoutedPartition>) {
+        for (id, partition) in self.partitions.lock().iter_mut() {
+            if let Some(taken) = taken.get(id).filter(|it| it.round == partition.round) {
+                partition.next = taken.next;
+                partition.is_ready = true;
+                partition.has_gap = false;
+            }
+        }
+    }
+
+    /// Notes the offsets of a transaction.
+    pub(super) fn note_committed(&self, progress: &[PartitionProgress]) {
+        let mut partitions = self.partitions.lock();
+        for committed in progress.iter().filter(|it| !it.assignment.is_revoked()) {
+            if let Some(partition) = partitions.get_mut(&committed.partition) {
+                partition.next = committed.next;
+            }
+        }
+    }
+
+    /// Lets the next takeover pass over the unread records of some partitions.
+    pub(super) fn note_gap(&self, is_meant: impl Fn(i32) -> bool) {
+        for (id, partition) in self.partitions.lock().iter_mut() {
+            if is_meant(*id) {
+                partition.has_gap = true;
+                partition.is_ready = false;
+                partition.round = self.next_round();
+            }
+        }
+        self.changed.notify_one();
+    }
+
+    fn next_round(&self) -> u64 {
+        self.rounds.fetch_add(1, Ordering::Relaxed)
+    }
+}
+
+impl PositionKeeper for RouterShare {
+    fn start(&self, id: i32, committed: i64) -> i64 {
+        let partition = RoutedPartition {
+            next: committed,
+            round: self.next_round(),
+            ..RoutedPartition::default()
+        };
+        self.partitions.lock().insert(id, partition);
+        self.changed.notify_one();
+        committed
+    }
+
+    fn advance(&self, _: i32, next: i64) -> Option<i64> {
+        Some(next)
+    }
+
+    fn missed(&self) {
+        self.note_gap(|_| true);
+    }
+
+    fn is_busy(&self) -> bool {
+        self.partitions.lock().values().any(|it| !it.is_ready)
+    }
+
+    fn flush(&self) {}
+
+    fn release(&self, id: i32) {
+        if let Some(partition) = self.partitions.lock().remove(&id) {
+            partition.assignment.revoke();
+        }
+    }
+}
+
+impl Prefilter for RouterShare {
+    fn decide(&self, _: &RecordView<'_>) -> Decision {
+        Decision::Process
+    }
+
+    fn keeper(&self) -> Option<&dyn PositionKeeper> {
+        Some(self)
+    }
+}
