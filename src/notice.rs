@@ -286,10 +286,10 @@ pub enum Notice {
         /// Bytes of the snapshot that were downloaded.
         snapshot_bytes: u64,
     },
-    /// A comparison of the copy with the state is due, but the snapshot is damaged.
+    /// A comparison of the copy with the state is due, but the snapshot is damaged or cannot be read.
     #[non_exhaustive]
     NotCompared {
-        /// What is damaged.
+        /// What has failed.
         cause: String,
     },
     /// The copy may differ from the published state, and the consumer cannot make it equal.
@@ -457,6 +457,14 @@ pub enum Notice {
     RetentionUnknown {
         /// Name of the dataset.
         dataset: String,
+    },
+    /// The content of some rows of a layer has moved to other numbers, and the user's values have stayed with the numbers.
+    #[non_exhaustive]
+    RowsExchanged {
+        /// Name of the layer.
+        layer: String,
+        /// Number of these rows.
+        count: u64,
     },
     /// A router has made a regional topic equal to its source, as after a change of its area.
     #[non_exhaustive]
@@ -705,6 +713,7 @@ impl fmt::Display for Notice {
             Self::RetentionUnknown { dataset } => format!("all releases of {dataset} stay, because its retention may have been lost with releases/{dataset}/settings.json; restore that file, or push once with the retention that it shall have, which is 30d by default"),
             Self::BackupKept { folder, dataset } => format!("releases/{folder} keeps all its releases and their old values, because it looks like a backup of {dataset}; move the backup out of the store, or sweep each dataset by its name"),
             Self::StoreDamage { cause } | Self::Routing { cause } => cause.clone(),
+            Self::RowsExchanged { layer, count } => format!("in the layer {layer:?}, the content of {count} rows now has other numbers, and your own values have stayed with the numbers; if the publisher numbers the rows anew, check these values, and ask for ids from a column"),
             Self::RouteRenewed { topic, sent, removed } => format!("compared topic {topic} with the source: sent {sent} features, and removed {removed}"),
             Self::NotCleaned { cause } => format!("the events are published, but old data stay in the directory: {cause}"),
             Self::MaybeRenumbered { changed } => Setting::IdRule.after(format!("{changed} features have changed, which is most of their table, and their ids are the numbers of the rows; if the source has numbered them anew, own values in copies are now at other features, so roll back, and take the ids from a column")),

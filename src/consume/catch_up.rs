@@ -87,8 +87,11 @@ async fn look(
     let mut others = OtherBookmarks::new();
     let facts = start.later_facts(parts, &state, Some(&mut others)).await?;
     let step = parts.decide(&facts).await?;
-    if step != Step::Follow {
-        return Ok(CatchUpFinding::Due(step));
+    match step {
+        Step::Follow => {}
+        // The next look of the job begins that comparison, unless it is running.
+        Step::Compare(_) => return Ok(CatchUpFinding::Unknown),
+        step => return Ok(CatchUpFinding::Due(step)),
     }
     if parts.status.is_unchecked() || bookmarks.is_some_and(Bookmarks::is_lost) {
         return Ok(CatchUpFinding::Unknown);

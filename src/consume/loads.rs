@@ -86,6 +86,16 @@ impl LoadHistory {
         }
     }
 
+    /// Notes that a comparison beside the engine has found no difference. It has covered `unsure` events.
+    pub(super) fn add_equal(&mut self, kind: LoadKind, unsure: u64) {
+        self.judged.0 = self.judged.0.max(unsure);
+        if kind == LoadKind::Events {
+            self.calm = Some(LoadPause::after(self.calm));
+        } else {
+            self.unclean_run = None;
+        }
+    }
+
     /// Ends the pause before failed features are tried again.
     pub(super) fn retry_now(&mut self) {
         self.retry = Some(LoadPause(Stopwatch::start(), Duration::ZERO));

@@ -4,6 +4,7 @@
 //! decides the next step from them; and `run.rs` takes that step, with `steps.rs`.
 
 mod catch_up;
+mod comparing;
 mod explain;
 mod facts;
 mod filter;

@@ -118,6 +118,8 @@ pub(super) enum Step {
     Wait,
     /// Compare the copy with the state, and make it equal.
     Load(LoadKind),
+    /// Apply the records, and compare the copy with the state meanwhile. A difference leads to this load.
+    Compare(LoadKind),
     /// Give the sink what the state has of missed records, and move past them.
     PassMissed,
     /// Move the position of the copy to the start of the log.
@@ -220,6 +222,10 @@ fn judge_copy(facts: &Facts, copy: CopyFacts, go_on: Step) -> NextStep {
         // A running consumer that is behind the snapshot gets its events first.
         CopyPlace::InLog | CopyPlace::Nowhere { .. } if go_on == Step::Follow => {
             go_on.with(standing)
+        }
+        // Nothing is known against the copy, so its events need not wait.
+        _ if facts.moment == Occasion::Running && standing == Standing::Right => {
+            Step::Compare(kind).with(standing)
         }
         _ => Step::Load(kind).with(standing),
     };

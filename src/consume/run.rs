@@ -16,6 +16,7 @@ use tokio::sync::watch;
 
 use super::{
     catch_up,
+    comparing::LiveComparisons,
     live::LiveSelection,
     parts::JobParts,
     plan::{Reading, StateKind, Step},
@@ -322,6 +323,7 @@ impl SinkJob {
         let (parts, start) = (&self.parts, &self.start);
         let (mut state, mut others) = (start.state.clone(), OtherBookmarks::new());
         let (mut pruned, mut noted) = (None::<Stopwatch>, Stopwatch::start());
+        let mut comparisons = LiveComparisons::new(parts, start);
         loop {
             let look = async {
                 // Another member removes its note when it ends.
@@ -332,7 +334,8 @@ impl SinkJob {
                 parts.decide(&facts).await
             };
             match look.await {
-                Ok(Step::Follow) => {}
+                Ok(Step::Follow) => comparisons.note_none_due(),
+                Ok(Step::Compare(kind)) => comparisons.begin(kind, &state),
                 Ok(step) => return step,
                 Err(fault) => telemetry::minor_failure("read the status of the copy", &fault),
             }
@@ -349,7 +352,10 @@ impl SinkJob {
                 parts.note_offsets().await;
                 noted = Stopwatch::start();
             }
-            tokio::time::sleep(LOOK_INTERVAL).await;
+            tokio::select! {
+                kind = comparisons.difference() => return Step::Load(kind),
+                () = tokio::time::sleep(LOOK_INTERVAL) => {}
+            }
             match state.again().await {
                 Ok(now) => state = now,
                 // The engine outlives an outage, and reports it.

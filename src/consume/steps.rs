@@ -245,6 +245,7 @@ impl JobParts {
                 // The next run must compare the copy, whichever other job ends meanwhile.
                 if is_unsure {
                     stamp.compared.snapshot = CopyStamp::UNSURE.to_owned();
+                    stamp.compared.unsure_run = Some(self.run.clone());
                 }
                 stamp.last_record = last_record.or(stamp.last_record);
             });

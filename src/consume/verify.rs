@@ -1,6 +1,6 @@
 //! Job that compares a regional copy with the state of its topic.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::collections::BTreeMap;
 
 use geoclaim_common::{Fault, FaultKind, Setting, clock::Stopwatch};
 use geoclaim_consumer::sink::{ColumnFlaw, RowDifference};
@@ -9,17 +9,17 @@ use serde::Serialize;
 use super::ConsumeJob;
 use crate::{
     CopyGap, JobFuture, SinkOwner, StateProgress,
-    copy::{CopyContext, Depth, Findings, LoadEnd, LoadKind, RegionalCopy, records_behind},
+    copy::{
+        BOOKMARK_PATIENCE, CopyContext, Depth, Findings, LoadEnd, LoadKind, RegionalCopy,
+        records_behind, without_later_changes,
+    },
     notice::{COMPLETING, NoticeList},
     sink::SinkUrl,
-    state::{CurrentState, Worker},
+    state::CurrentState,
 };
 
 /// Number of features of each kind that the result names.
 const EXAMPLES: usize = 100;
-
-/// Time within which the bookmarks of a running consumer move.
-const PATIENCE: Duration = Duration::from_millis(1_500);
 
 /// Job that answers whether a copy is complete and current. It compares the values of all rows, so
 /// it downloads the stored bodies of the region. It also checks the spatial index and the types of the
@@ -205,7 +205,7 @@ async fn verify(
         return Err(unknown(state));
     }
     let behind = match context.bookmarks(&state).await? {
-        Some(bookmarks) => records_behind(&bookmarks, &state, PATIENCE).await?,
+        Some(bookmarks) => records_behind(&bookmarks, &state, BOOKMARK_PATIENCE).await?,
         None => None,
     };
     let (findings, strangers) = context
@@ -215,7 +215,7 @@ async fn verify(
         equal,
         named,
         mut unnamed,
-    } = without_later_changes(findings, state, &context.progress).await?;
+    } = without_later_changes(findings, state, &context.progress, |_| true).await?;
     let (index_flaw, column_flaws) = match check {
         Some(check) => (
             check.index_flaw().await?,
@@ -224,6 +224,7 @@ async fn verify(
         None => Default::default(),
     };
     let mut shown = [0; 3];
+    let named = named.into_iter().map(|(id, (kind, _))| (id, kind));
     let examples = BTreeMap::from_iter(named).into_iter().filter(|(_, kind)| {
         let at = Findings::place(*kind);
         (unnamed[at], shown[at]) = (unnamed[at] + 1, shown[at] + 1);
@@ -257,31 +258,6 @@ fn unknown(state: CurrentState) -> Fault {
     };
     let fault = || Fault::new(FaultKind::Missing, format!("cannot verify the copy: {why}"));
     state.damage.unwrap_or_else(fault)
-}
-
-/// Drops the differences of features that were published again since the state was read. A running
-/// consumer may have applied these records.
-async fn without_later_changes(
-    mut findings: Findings,
-    state: CurrentState,
-    progress: &StateProgress,
-) -> Result<Findings, Fault> {
-    if findings.named.is_empty() {
-        return Ok(findings);
-    }
-    let mut later = state.again().await?.span.offsets;
-    for (partition, range) in &mut later {
-        let end = state.span.offsets.get(partition).map_or(0, |old| old.end);
-        range.start = end.clamp(range.start, range.end);
-    }
-    Worker::run(progress, move |worker| {
-        let read = state.entries_in(&later, worker, |entry| {
-            findings.named.remove(&entry.feature_id);
-            Ok(())
-        });
-        read.map(|_| findings)
-    })
-    .await
 }
 
 impl IntoFuture for VerifyJob {

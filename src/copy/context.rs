@@ -93,6 +93,7 @@ impl CopyContext {
                 .map_or_else(|| state.manifest.identity(), |it| it.identity.clone()),
             table,
             marks: self.marks,
+            unsure_run: None,
         })
     }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use geoclaim_common::Fault;
 use geoclaim_consumer::{
     RowPurpose,
-    sink::{CopyEntry, Replica},
+    sink::{CopyEntry, Replica, RowDifference},
 };
 use parking_lot::Mutex;
 
@@ -40,6 +40,8 @@ struct Diff<'a> {
     is_shared: bool,
     /// Whether the rows are those of a release, which no record can follow.
     is_release: bool,
+    /// Whether the engine of the copy skips no area of the region.
+    has_all_areas: bool,
     strangers: Strangers,
 }
 
@@ -58,6 +60,21 @@ impl Diff<'_> {
                 && (self.marks || !entry.is_marked)
                 && (!is_in_areas || is_last(&entry.row_event_id))
         });
+        let needs_event = |entry: &CopyEntry| {
+            !entry.is_foreign && ((entry.has_row && !entry.is_marked) || row.has_claim())
+        };
+        // Usually the engine has applied a later event, so the body of this one is not worth a download.
+        if let Some(findings) = self.sink.live_findings()
+            && !has_event
+            && self.has_all_areas
+            && entry.as_ref().is_some_and(needs_event)
+        {
+            let found = RowDifference::Different;
+            findings
+                .lock()
+                .name(&last.feature_id, &last.event_id, found);
+            return Ok(());
+        }
         let has_history = entry
             .as_ref()
             .is_some_and(|it| it.history == Some(last.history()));
@@ -133,7 +150,7 @@ impl Diff<'_> {
 }
 
 /// Returns the entries of a sink in the order of their ids.
-fn entries_of<'a>(
+pub(super) fn entries_of<'a>(
     replica: &'a dyn Replica,
     worker: &'a Worker,
 ) -> impl Iterator<Item = Result<CopyEntry, Fault>> + 'a {
@@ -180,6 +197,8 @@ impl CopyContext {
             Depth::Bodies => RowPurpose::Read,
         };
         let (reconciler, marks) = (Arc::clone(&sink), self.marks);
+        let areas = &self.selection.areas;
+        let has_all_areas = areas.selected_digests().count() == areas.digests().len();
         let walk = move |rows: &mut RowSender, worker: &Worker| {
             let (replica, dataset) = (reconciler.copy.replica()?, reconciler.copy.dataset);
             let mut diff = Diff {
@@ -191,6 +210,7 @@ impl CopyContext {
                 marks,
                 is_shared: worker.wait(replica.is_shared(dataset))?,
                 is_release: region.reader.state.ahead.is_some(),
+                has_all_areas,
                 strangers: Strangers::default(),
             };
             worker.begin("features compared");

@@ -10,11 +10,15 @@
 //! - `rows.rs`: passes them to the engine.
 //! - `reconcile.rs`: the sink at the engine's end.
 //! - `load.rs`: the steps of a load.
+//! - `live_check.rs`: the same comparison beside a running engine, without a fence and without a repair.
+//! - `later.rs`: which differences come from events that were published during a comparison.
 //! - `relay.rs`: the same difference for a sink that has no rows to compare, such as a topic.
 //! - `output.rs`: the status of such a topic.
 
 mod context;
 mod diff;
+mod later;
+mod live_check;
 mod load;
 #[cfg(feature = "kafka")]
 mod output;
@@ -27,11 +31,13 @@ mod stamp;
 mod status;
 
 pub(crate) use context::CopyContext;
+pub(crate) use later::without_later_changes;
+pub(crate) use live_check::LiveCheckEnd;
 pub(crate) use load::{LoadEnd, LoadKind};
 #[cfg(feature = "kafka")]
 pub(crate) use output::Output;
 pub(crate) use owners::{KnownOwner, LayerAddress, names_of_copies};
-pub(crate) use position::{position_in_tail, records_behind};
+pub(crate) use position::{BOOKMARK_PATIENCE, position_in_tail, records_behind};
 pub(crate) use reconcile::{Depth, Findings};
 pub(crate) use rows::{RowSender, apply_rows};
 pub(crate) use stamp::CopyStamp;

@@ -7,6 +7,9 @@ use geoclaim_consumer::Bookmarks;
 
 use crate::state::CurrentState;
 
+/// Time within which the bookmarks of a running consumer move.
+pub(crate) const BOOKMARK_PATIENCE: Duration = Duration::from_millis(1_500);
+
 /// Returns whether the copy has bookmarks, and all of them are for its areas.
 fn has_position(bookmarks: &Bookmarks) -> bool {
     !bookmarks.all().is_empty() && !bookmarks.have_other_areas()
@@ -26,6 +29,19 @@ pub(crate) fn position_in_tail(
     let is_mine = has_position(bookmarks);
     let all: Option<_> = state.tail().into_iter().map(reached).collect();
     all.filter(|_| is_mine)
+}
+
+/// Does the same for bookmarks that keep moving. One that has passed the end of the state counts as there.
+pub(super) fn position_within(
+    bookmarks: &Bookmarks,
+    state: &CurrentState,
+) -> Option<BTreeMap<i32, i64>> {
+    let reached = |(id, tail): (i32, std::ops::Range<i64>)| {
+        let next = bookmarks.reached(id);
+        (tail.start <= next).then_some((id, next.min(tail.end)))
+    };
+    let all: Option<_> = state.tail().into_iter().map(reached).collect();
+    all.filter(|_| has_position(bookmarks))
 }
 
 /// Returns how many records of a state the copy has not read; `None` if it has no position for its

@@ -6,7 +6,10 @@ use std::{
 };
 
 use async_trait::async_trait;
-use geoclaim_common::{Fault, order::FeatureHistory};
+use geoclaim_common::{
+    Fault,
+    order::{EventHash, FeatureHistory, event_hash},
+};
 use geoclaim_consumer::sink::{Change, Effect, MatchedEnvelope, Replica, RowDifference, Sink};
 use parking_lot::Mutex;
 
@@ -46,8 +49,8 @@ const MAX_NAMED: usize = 100_000;
 pub(crate) struct Findings {
     /// Features in the areas whose rows are right.
     pub(crate) equal: u64,
-    /// The first differences, by feature.
-    pub(crate) named: HashMap<String, RowDifference>,
+    /// The first differences by feature, each with the last event that the state has of it.
+    pub(crate) named: HashMap<String, (RowDifference, EventHash)>,
     /// Numbers of the others: missing, extra, different.
     pub(crate) unnamed: [u64; 3],
 }
@@ -65,11 +68,22 @@ impl Findings {
     fn add(&mut self, change: &Change, difference: Option<RowDifference>) {
         match difference {
             None => self.equal += u64::from(change.state().is_some()),
-            Some(found) if self.named.len() < MAX_NAMED => {
-                self.named.insert(change.feature_id.clone(), found);
-            }
-            Some(found) => self.unnamed[Self::place(found)] += 1,
+            Some(found) => self.name(&change.feature_id, &change.event_id, found),
         }
+    }
+
+    pub(super) fn name(&mut self, feature_id: &str, event_id: &str, found: RowDifference) {
+        if self.named.len() < MAX_NAMED {
+            let difference = (found, event_hash(event_id));
+            self.named.insert(feature_id.to_owned(), difference);
+        } else {
+            self.unnamed[Self::place(found)] += 1;
+        }
+    }
+
+    /// Returns whether there is no difference.
+    pub(super) fn is_empty(&self) -> bool {
+        self.named.is_empty() && self.unnamed == [0; 3]
     }
 }
 
@@ -89,6 +103,25 @@ pub(super) struct Reconciler {
 }
 
 impl Reconciler {
+    /// Returns the findings of a comparison beside the engine of the copy. A verification has no position.
+    pub(super) fn live_findings(&self) -> Option<&Mutex<Findings>> {
+        self.findings.as_ref().filter(|_| self.expects_equal)
+    }
+
+    /// Stores the histories that the sink lacks, as it does for each feature that has entered the areas.
+    /// That needs no fence, because the sink skips a feature with another last event.
+    async fn complete_histories(&self, batch: &[Change]) -> Result<(), Fault> {
+        let due = |change: &Change| {
+            let (history, is_due) = self.histories.lock().get(&change.feature_id).cloned()?;
+            is_due.then(|| (change.feature_id.clone(), history))
+        };
+        let histories = Vec::from_iter(batch.iter().filter_map(due));
+        match self.copy.replica()?.bookkeeping() {
+            Some(bookkeeping) if !histories.is_empty() => bookkeeping.remember(histories).await,
+            _ => Ok(()),
+        }
+    }
+
     /// Writes a batch, and then the histories of its features.
     async fn overrule(&self, batch: Arc<Vec<Change>>) -> Result<Vec<Effect>, Fault> {
         let replica = self.copy.replica()?;
@@ -133,6 +166,9 @@ impl Sink for Reconciler {
             None => self.overrule(Arc::clone(&batch)).await?,
             Some(findings) => {
                 let found = self.copy.replica()?.differences(Arc::clone(&batch)).await?;
+                if self.live_findings().is_some() {
+                    self.complete_histories(&batch).await?;
+                }
                 let mut findings = findings.lock();
                 for (change, difference) in batch.iter().zip(found) {
                     findings.add(change, difference);

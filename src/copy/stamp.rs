@@ -53,6 +53,9 @@ pub(crate) struct ComparedWith {
     pub(crate) table: String,
     /// Whether rows of features that leave are marked, and not removed.
     pub(crate) marks: bool,
+    /// Last job that has set [`CopyStamp::UNSURE`]. A comparison that began before must not replace that.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) unsure_run: Option<String>,
 }
 
 impl ComparedWith {

@@ -56,6 +56,8 @@ pub enum Behaviour {
     Flipped,
     /// Waits for this duration, then passes the call to the inner store.
     Slow(Duration),
+    /// Keeps a read waiting until the script chooses another behaviour for it.
+    Held,
 }
 
 /// A recorded call.
@@ -185,14 +187,16 @@ impl ObjectStore for FaultyStore {
 
     async fn get_opts(&self, key: &Path, options: GetOptions) -> Result<GetResult> {
         let head = options.head;
-        let act = self.act(
-            if head {
-                Operation::Head
-            } else {
-                Operation::Get
-            },
-            key,
-        );
+        let op = if head {
+            Operation::Head
+        } else {
+            Operation::Get
+        };
+        let mut act = self.act(op, key);
+        while act == Behaviour::Held {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+            act = (self.script)(op, key.as_ref(), 0);
+        }
         match act {
             Behaviour::Unavailable => return Err(unavailable()),
             Behaviour::Missing => {

@@ -37,7 +37,7 @@ fn facts(event: Event) -> Facts {
 #[rustfmt::skip]
 fn event_of(row: &str) -> Event {
     const NOWHERE: fn(bool) -> CopyPlace = |needs_load| CopyPlace::Nowhere { needs_load };
-    let events: [(&str, Event); 20] = [
+    let events: [(&str, Event); 22] = [
         ("Nothing.", |_, _| {}),
         ("the log is whole and short", |f, c| (f.moment, c.place) = (Occasion::Start, NOWHERE(false))),
         ("the log is long or trimmed", |f, c| (f.moment, c.place) = (Occasion::Start, NOWHERE(true))),
@@ -46,7 +46,9 @@ fn event_of(row: &str) -> Event {
         ("shorter than the position", |f, c| (f.moment, c.place) = (Occasion::Start, CopyPlace::Beyond)),
         ("Another consumer is loading", |_, c| c.phase = CopyPhase::Loading),
         ("a new snapshot", |_, c| c.is_due = true),
+        ("The same, for a running consumer", |f, c| (f.moment, c.is_due) = (Occasion::Running, true)),
         ("could not judge alone", |_, c| c.is_unsure = true),
+        ("A running consumer had such an event", |f, c| (f.moment, c.is_unsure) = (Occasion::Running, true)),
         ("Partitions were added", |_, c| c.has_basis = false),
         ("in an earlier run", |_, c| c.phase = CopyPhase::Doubtful),
         ("in this run", |_, c| (c.phase, c.resting) = (CopyPhase::Doubtful, Some(CopyGap::FailedFeatures))),
@@ -76,6 +78,8 @@ fn words_for(facts: &Facts) -> &'static str {
         (Step::Load(LoadKind::Fill), _) => "loads",
         (Step::Load(LoadKind::Routine | LoadKind::Check), _) => "compares the values",
         (Step::Load(LoadKind::Events), _) => "compares the event ids",
+        (Step::Compare(LoadKind::Routine), _) => "compares the values, and keeps reading",
+        (Step::Compare(LoadKind::Events), _) => "compares the event ids, and keeps reading",
         (Step::Renew, _) => "passes on the state",
         (Step::PassMissed, _) => "passes on the missed changes",
         other => panic!("the table has no words for {other:?}"),
@@ -93,7 +97,7 @@ fn the_consumer_does_what_the_manual_says() {
         let cells = Vec::from_iter(row.split('|').map(str::trim));
         assert_eq!(words_for(&facts(event_of(cells[1]))), cells[2], "{row}");
     }
-    assert_eq!(rows.len(), 20);
+    assert_eq!(rows.len(), 22);
 }
 
 #[test]
@@ -124,7 +128,16 @@ fn a_running_consumer_reads_its_events_before_a_comparison() {
         facts(|f, c| (f.moment, c.place, c.is_due) = (Occasion::Running, CopyPlace::InLog, true));
     assert_eq!(next(&behind).step, Step::Follow);
     let after = facts(|f, c| (f.moment, c.is_due) = (Occasion::Running, true));
-    assert_eq!(next(&after).step, Step::Load(LoadKind::Routine));
+    assert_eq!(next(&after).step, Step::Compare(LoadKind::Routine));
+}
+
+#[test]
+fn a_running_consumer_stops_for_the_comparison_of_a_doubtful_copy() {
+    let doubtful = facts(|f, c| {
+        f.moment = Occasion::Running;
+        c.phase = CopyPhase::Doubtful;
+    });
+    assert_eq!(next(&doubtful).step, Step::Load(LoadKind::Check));
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! Throughput benchmarks. `tests/bench` runs all of them, or those that are named:
 //!
 //! ```text
-//! tests/bench [--save] [buildings] [extents] [discard] [fetch] [fleet] [growth] [handlers] [memory] [parts] [peers] [publish] [scale] [state] [stream] [tables] [topics] [watch]
+//! tests/bench [--save] [buildings] [extents] [discard] [fetch] [fleet] [growth] [handlers] [memory] [parts] [pauses] [peers] [publish] [scale] [state] [stream] [tables] [topics] [watch]
 //! ```
 //!
 //! Each rate is printed next to a reference rate from the same run. Both are medians of alternating
@@ -17,6 +17,7 @@ mod growth;
 mod handlers;
 mod memory;
 mod parts;
+mod pauses;
 mod peers;
 mod publish;
 mod rounds;
@@ -25,7 +26,7 @@ mod tables;
 mod topics;
 mod watch;
 
-const BENCHMARKS: [(&str, fn()); 17] = [
+const BENCHMARKS: [(&str, fn()); 18] = [
     ("tables", tables::print),
     ("scale", tables::scale::print),
     ("stream", tables::stream::print),
@@ -38,6 +39,7 @@ const BENCHMARKS: [(&str, fn()); 17] = [
     ("handlers", handlers::print),
     ("memory", memory::print),
     ("parts", parts::print),
+    ("pauses", pauses::print),
     ("peers", peers::print),
     ("publish", publish::print),
     ("state", state::print),

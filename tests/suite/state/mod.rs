@@ -8,6 +8,7 @@ mod copies;
 mod damage;
 pub(crate) mod export;
 mod forgetting;
+mod live_comparisons;
 mod lost_stores;
 mod missed_deletions;
 mod other_sinks;

@@ -175,7 +175,7 @@ fn forget_removed(
 ) -> Result<()> {
     const DUE: &str =
         "FROM {geoclaim_features} AS last WHERE (record_time IS NULL OR record_time < ?1) AND near_areas IS NULL
-      AND NOT EXISTS (SELECT 1 FROM {features} AS stored WHERE stored.feature_id = last.feature_id)";
+      AND held IS NOT TRUE AND NOT EXISTS (SELECT 1 FROM {features} AS stored WHERE stored.feature_id = last.feature_id)";
     let due = connection.tables.sql(DUE);
     let (from, writers) = (
         kept_from(now),

@@ -118,13 +118,15 @@ impl Replica for PostgisSink {
 impl Bookkeeping for PostgisSink {
     async fn remember(&self, histories: Vec<(String, FeatureHistory)>) -> Result<(), Fault> {
         // An insert finds its rows by key, whatever the statistics say. The digest is `event_hash`.
+        // Another member that has locked a feature is about to give it another last event.
         const STORE: &str = "INSERT INTO {geoclaim_features} (consumer, feature_id, version, versioned, earlier)
           SELECT $1::text, feature_id, version, versioned, earlier
           FROM unnest($2::text[], $3::bytea[], $4::bigint[], $5::boolean[], $6::bytea[])
             AS given (feature_id, event, version, versioned, earlier)
           WHERE event = (SELECT substr(sha256(convert_to(event_id, 'UTF8')), 1, 8) FROM {geoclaim_features}
             WHERE consumer = $1 AND feature_id = given.feature_id
-              AND (dataset IN (SELECT dataset FROM {geoclaim_copies} WHERE consumer = $1 AND dataset <> $7)) IS NOT TRUE)
+              AND (dataset IN (SELECT dataset FROM {geoclaim_copies} WHERE consumer = $1 AND dataset <> $7)) IS NOT TRUE
+            FOR UPDATE SKIP LOCKED)
           ON CONFLICT (consumer, feature_id) DO UPDATE
             SET version = excluded.version, versioned = excluded.versioned, earlier = excluded.earlier";
         let all = || histories.iter().map(|(_, history)| history);
@@ -150,7 +152,7 @@ impl Bookkeeping for PostgisSink {
 
     async fn forget_removed(&self, now: Timestamp) -> Result<(), Fault> {
         const FORGET: &str = "DELETE FROM {geoclaim_features} AS last
-          WHERE consumer = $1 AND (record_time IS NULL OR record_time < $2) AND near_areas IS NULL
+          WHERE consumer = $1 AND (record_time IS NULL OR record_time < $2) AND near_areas IS NULL AND NOT held
             AND (SELECT true FROM {features} WHERE consumer = $1 AND feature_id = last.feature_id) IS NULL
             AND (dataset IN (SELECT dataset FROM {geoclaim_copies} WHERE consumer = $1 AND dataset <> $3)) IS NOT TRUE";
         self.behind_fence(FORGET, &[&self.consumer, &kept_from(now), &self.dataset()])

@@ -1,0 +1,121 @@
+//! Comparison of a copy beside its running engine.
+//!
+//! It takes no turn and changes no row, so it can be dropped at any point. A [load](super::load) repairs
+//! what it finds.
+
+use std::sync::Arc;
+
+use geoclaim_common::{Fault, Timestamp};
+use geoclaim_consumer::{ConsumeSettings, sink::CopyPhase};
+
+use super::{
+    context::CopyContext,
+    later::without_applied_changes,
+    load::LoadKind,
+    position::{BOOKMARK_PATIENCE, position_within, records_behind},
+    reconcile::Depth,
+    stamp::CopyStamp,
+    status::RegionalCopy,
+};
+use crate::state::CurrentState;
+
+/// Number and size of the rows that are compared at once. The engine shares the connection of the sink,
+/// and waits for that long.
+const BATCH_ROWS: usize = 250;
+const BATCH_BYTES: u64 = 512 << 10;
+
+/// How a comparison beside the engine has ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum LiveCheckEnd {
+    /// `is_whole` says that no feature was left out, because the copy had read all records of the state.
+    Equal { is_whole: bool },
+    /// A load has to repair the copy, or to say why it cannot.
+    Different,
+    /// The state cannot be read whole.
+    Unreadable,
+    /// The copy or the topic is no longer what was to be compared.
+    Outdated,
+}
+
+impl CopyContext {
+    /// Returns the context for a comparison beside an engine with these settings. Its rows are not counted
+    /// among the events of the job.
+    pub(crate) fn beside_engine(&self, settings: &ConsumeSettings) -> Self {
+        let settings = ConsumeSettings {
+            batch_events: settings.batch_events.min(BATCH_ROWS),
+            batch_bytes: settings.batch_bytes.min(BATCH_BYTES),
+            ledger_retention: None,
+            ..settings.clone()
+        };
+        Self {
+            engine: self.engine.clone().settings(settings),
+            counters: Arc::default(),
+            ..self.clone()
+        }
+    }
+
+    /// Compares a copy as a load of this kind would. Stamps it if it is equal; `note_run` can add to the
+    /// stamp of a comparison of values.
+    pub(crate) async fn check_live(
+        &self,
+        copy: &RegionalCopy,
+        found: &CurrentState,
+        kind: LoadKind,
+        note_run: impl Fn(&mut CopyStamp),
+    ) -> Result<LiveCheckEnd, Fault> {
+        let before = copy.status("").await?;
+        let stamped = CopyStamp::of(&before.basis);
+        if !found.has_basis(&stamped.basis) {
+            return Ok(LiveCheckEnd::Outdated);
+        }
+        // Before the rows are read, so that a table that is replaced meanwhile stays due.
+        let compared = self.compared_with(found).await?;
+        let region = self.region(found.clone()).await?;
+        if !region.reader.is_complete() {
+            return Ok(LiveCheckEnd::Unreadable);
+        }
+        let (state, latest) = (region.reader.state.clone(), region.reader.latest);
+        let Some(bookmarks) = self.bookmarks(&state).await? else {
+            return Ok(LiveCheckEnd::Outdated);
+        };
+        let Some(behind) = records_behind(&bookmarks, &state, BOOKMARK_PATIENCE).await? else {
+            return Ok(LiveCheckEnd::Different);
+        };
+        let is_whole = behind == 0;
+        let depth = match position_within(&bookmarks, &state) {
+            Some(next) if kind == LoadKind::Events => Depth::Events(next),
+            Some(next) => Depth::Values(next),
+            None => return Ok(LiveCheckEnd::Outdated),
+        };
+        let written = Timestamp::from_millis(state.manifest.written_ms);
+        let (findings, strangers) = self.reconcile(copy, region, depth, false).await?;
+        let findings = without_applied_changes(findings, state, copy, &self.progress).await?;
+        let now = copy.status("").await?;
+        if now.token != before.token || now.phase != CopyPhase::Current {
+            return Ok(LiveCheckEnd::Outdated);
+        }
+        let unreadable = self.counters.report(0.0).dead_lettered;
+        if !findings.is_empty() || unreadable + strangers.unknown > 0 {
+            return Ok(LiveCheckEnd::Different);
+        }
+        if let Some(bookkeeping) = copy.replica()?.bookkeeping() {
+            bookkeeping.forget_removed(written).await?;
+        }
+        let last_record = self.last_record().await?;
+        let restamp = |stamp: &mut CopyStamp| {
+            // Another member has compared the copy meanwhile, or has asked for a further comparison.
+            if stamp.compared != stamped.compared || stamp.basis != stamped.basis {
+                return;
+            }
+            stamp.basis = found.basis();
+            stamp.last_record = last_record;
+            stamp.known_since_ms = stamp.known_since_ms.max(Some(latest.as_millis()));
+            if kind != LoadKind::Events {
+                stamp.compared = compared.clone();
+                note_run(stamp);
+            }
+        };
+        copy.restamp(restamp).await?;
+        Ok(LiveCheckEnd::Equal { is_whole })
+    }
+}
