@@ -74,12 +74,13 @@ impl LayerOutcome {
         outcome
     }
 
-    /// Returns the notices about own values that the layer lacks now.
+    /// Returns the notices about own values that the layer lacks now, or may have at other features.
     fn notices(&self) -> impl Iterator<Item = Notice> {
         let counts = [
             (self.pulled.own_values_set_aside, false),
             (self.pulled.own_values_rejected, true),
         ];
+        let exchanged = Some(self.differences.own.exchanged).filter(|it| *it > 0);
         counts
             .into_iter()
             .filter(|it| it.0 > 0)
@@ -88,6 +89,10 @@ impl LayerOutcome {
                 count,
                 are_rejected,
             })
+            .chain(exchanged.map(|count| Notice::RowsExchanged {
+                layer: self.pulled.layer.clone(),
+                count,
+            }))
     }
 
     /// Counts the rows of a layer that goes. Blocks.

@@ -15,10 +15,7 @@ use geoclaim_consumer::{
 };
 use serde::{Deserialize, Serialize};
 
-use crate::state::{
-    number_of,
-    release::{IdSource, ReleasedTable},
-};
+use crate::state::{number_of, release::ReleasedTable};
 
 /// Version of the note.
 const FORMAT: u32 = 1;
@@ -47,9 +44,6 @@ pub(super) struct CopyNote {
     /// Whether the ids are positions, if a release has said so, and the shape does not tell.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) has_positions: Option<bool>,
-    /// Whether the ids are a key, although the rule would take the content of a table without one.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    has_key: bool,
     /// The dropped layers of its group that had a selection or own columns, by their tables.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(super) absent: BTreeMap<String, AbsentLayer>,
@@ -124,7 +118,6 @@ impl CopyNote {
             description: own.description,
             id_rule: own.id_rule,
             has_positions: own.has_positions,
-            has_key: own.has_key,
             keeps_geometry_column: own.keeps_geometry_column,
             filter_types: own.filter_types,
             choice: own.choice,
@@ -190,14 +183,17 @@ impl CopyNote {
             TableKey::Text => false,
         };
         let is_positional = is_guessed || self.has_positions == Some(true) || rule == "index";
+        // The rule of content applies only to a table without a key.
+        let has_key = matches!(shape.key, TableKey::Whole(Some(_)) | TableKey::Column(_));
+        let is_unchosen = rule == "member" || (rule == "content" && has_key);
         FeatureScope {
             topic: self.topic.clone(),
             origin: serde_json::json!([self.dataset, table, rule, column.to_lowercase()])
                 .to_string(),
-            is_by_content: is_positional || (rule == "content" && !self.has_key),
+            is_by_content: is_positional || (rule == "content" && !has_key),
             is_positional,
             is_guessed,
-            is_surrogate: is_row_number && rule == "member" && self.has_positions != Some(true),
+            is_surrogate: is_row_number && is_unchosen && self.has_positions != Some(true),
             table_rows: None,
             is_narrowed: self.choice.columns.is_some(),
             salt: self.salt(),
@@ -292,8 +288,6 @@ impl CopyNote {
             Some(_) => Some(table.has_positional_ids()).filter(|it| *it || is_numbered),
             None => self.has_positions.filter(|_| is_numbered && has_same_rule),
         };
-        self.has_key =
-            table.rules.id == "content" && matches!(table.rules.id_source, Some(IdSource::Key(_)));
         // With other types, a filter can select other rows among the same ones.
         let digest = || number_of(&serde_json::to_vec(&table.schema.columns).unwrap_or_default());
         self.filter_types = self.choice.filter.as_ref().map(|_| digest());

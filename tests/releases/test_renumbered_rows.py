@@ -21,14 +21,14 @@ TABLES = """
 """
 
 
-def export(program, names: str, size: int = 1, north: int = 47) -> None:
+def export(program, names: str, size: int = 1, north: int = 47, *options: str) -> None:
     Path("export.gpkg").unlink(missing_ok=True)
     header = b"GP\0\1" + struct.pack("<i", 4326)
     rows = [(it, size, header + shapely.Point(ord(it), north).wkb) for it in names]
     with contextlib.closing(sqlite3.connect("export.gpkg")) as file, file:
         file.executescript(TABLES)
         file.executemany("INSERT INTO parcels VALUES (NULL, ?, ?, ?)", rows)
-    program.push("export.gpkg", *PLACE, "--max-delete=100%")
+    program.push("export.gpkg", *PLACE, "--max-delete=100%", *options)
 
 
 def test_notes_follow_their_features_and_outlast_edits(program, copy):
@@ -58,7 +58,7 @@ def test_notes_stay_with_stable_numbers_whose_rows_exchange_their_content(progra
     before = copy.query("SELECT fid, note FROM parcels ORDER BY fid")
     for names in ["bacdef", "bfcdex"]:
         export(program, names)
-        program.pull(copy)
+        program.run("pull", copy).says("stayed with the numbers")
         assert copy.query("SELECT fid, note FROM parcels ORDER BY fid") == before
 
 
@@ -72,6 +72,15 @@ def test_notes_outlast_edits_of_features_that_have_ids_despite_the_rule_of_conte
         if size == 1:
             annotate(copy)
     assert noted(copy) == 3
+
+
+def test_the_rule_of_content_does_not_hide_a_renumbering(program, copy):
+    export(program, "abcdef", 1, 47, "--id=content")
+    program.pull(copy, *PLACE)
+    annotate(copy)
+    export(program, "bcdef")
+    program.pull(copy)
+    assert noted(copy) == 5
 
 
 def test_notes_find_features_that_were_renumbered_while_away(program, copy):

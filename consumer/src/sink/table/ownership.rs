@@ -50,6 +50,8 @@ pub struct OwnOutcome {
     pub restored: u64,
     /// Values that stay aside, because their column refuses them.
     pub rejected: u64,
+    /// Rows whose content has moved to another number, although they are too few to show a renumbering.
+    pub exchanged: u64,
     /// Number of the first entry that this change has set aside.
     pub(super) first_entry: Option<i64>,
     /// Ids of rows that have stayed, and whose values no entry may overwrite.

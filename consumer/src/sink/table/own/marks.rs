@@ -129,8 +129,19 @@ fn looks_exported(
 
 /// Returns whether some rows of a table show that its numbers have gaps.
 pub(super) fn has_gaps(rows: &MarkedRows, table_rows: Option<u64>) -> bool {
-    let highest = rows.keys().next_back().map_or(0, |it| it.unsigned_abs());
-    table_rows.is_some_and(|count| highest > count)
+    let ends = rows.keys().next().zip(rows.keys().next_back());
+    let span = ends.map_or(0, |(lowest, highest)| highest.abs_diff(*lowest));
+    table_rows.is_some_and(|count| span >= count.max(1))
+}
+
+/// Returns the number of rows whose number has passed to another row, while their whole content has another number.
+pub(super) fn exchanged(old: &MarkedRows, new: &MarkedRows) -> usize {
+    let numbers = index(new, CONTENT);
+    let is_elsewhere = |(id, row): &(&i64, &MarkedRow)| {
+        let now = row.marks[CONTENT].and_then(|it| numbers.get(&it));
+        now.is_some_and(|now| now != *id && new.contains_key(id))
+    };
+    old.iter().filter(is_elsewhere).count()
 }
 
 /// Returns the new number of each row that has one, if the rows are numbered anew.
@@ -195,11 +206,19 @@ mod tests {
             "b2 a1 c3 d4",
             "d4 b2 c3 x9",
             "x2 y9 c3 d4",
-            "- c3 x9 d4",
+            "c3 - x9 d4",
             "a1 b2 x9 d4 c3",
         ] {
             assert_eq!(moves("a1 b2 c3 d4", new), None, "{new}");
         }
+    }
+
+    #[test]
+    fn numbers_without_gaps_can_begin_anywhere() {
+        assert_eq!(
+            moves("- - a1 b2 c3", "- - b2 c3"),
+            Some(vec![(4, 3), (5, 4)])
+        );
     }
 
     #[test]

@@ -29,6 +29,9 @@ pub(super) async fn follow<D: OwnDatabase>(
     let new = likeness::marked(layer, &columns, scope).await?;
     let has_gaps = marks::has_gaps(&new, scope.table_rows);
     let moves = marks::renumbering(&old, &new, has_gaps);
+    if moves.is_none() {
+        outcome.exchanged = marks::exchanged(&old, &new) as u64;
+    }
     let successor = |id: i64| match &moves {
         Some(moves) => moves.get(&id).copied(),
         None => new.contains_key(&id).then_some(id),
