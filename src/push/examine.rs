@@ -24,7 +24,7 @@ use crate::{
         CurrentState, Worker,
         release::{
             Basis, Comparer, DatasetRules, InputRules, Release, ReleaseFiles, ReleasedTable,
-            RowProblem, StagedTable, TableComparison, add_names, digest_of_entry, token_of,
+            RowProblem, StagedTable, TableComparison, digest_of_entry, token_of,
         },
     },
 };
@@ -376,8 +376,7 @@ impl InputFacts {
         }
         rules.superseded.retain(|it| self.gone_columns.contains(it));
         let copies = self.sources.iter().filter_map(|it| it.id_copies.get());
-        let tokens = Vec::from_iter(copies.flatten().map(|it| token_of(it)));
-        add_names(&mut rules.repeated, &tokens);
+        rules.repeated = copies.flatten().map(|it| token_of(it)).collect();
         rules.is_replaced = false;
     }
 
