@@ -29,11 +29,9 @@ impl OrderedRun {
             let partition = state.partition(*id, TakeoverPhase::Running);
             if let Some(partition) = partition.filter(|it| it.note.owner.is_empty()) {
                 self.continue_note(*id, partition, stored, now);
-                // They leave the stored note, because a kill would leave them outdated.
-                let applied = std::mem::take(&mut partition.note.applied);
                 let repeated = partition.done..partition.horizon;
-                state.repeats.watch(*id, repeated.end, applied);
-                state.repeats.advance(*id, repeated.start);
+                let (applied, doubting_owner) = partition.note.take_applied(&repeated);
+                state.repeats.watch(*id, repeated, applied, doubting_owner);
             }
         }
         Ok(())
@@ -92,6 +90,7 @@ impl OrderedRun {
         }
         let failed_from = note.failed_from.take();
         note.miss_from(failed_from);
+        note.make_up_for_lists();
         if partition.done >= note.moved_before {
             note.disputed.clear();
         }

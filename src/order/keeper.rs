@@ -83,7 +83,7 @@ impl OrderedRun {
         note.failed_from = None;
         let release = async {
             drop(self.applying.lock().await);
-            note.applied = self.state.lock().repeats.release(id);
+            note.leave_applied(self.state.lock().repeats.release(id));
             let _noting = self.noting.lock().await;
             if let Err(fault) = self.notes.update(id, &note).await {
                 telemetry::minor_failure("note the end of a partition", &fault);

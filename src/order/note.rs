@@ -1,6 +1,6 @@
 //! What the offset of a partition cannot say about a sink.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, ops::Range};
 
 use geoclaim_common::Timestamp;
 use serde::{Deserialize, Serialize};
@@ -10,6 +10,9 @@ use crate::state::number_of;
 
 /// Number of failed features up to which each is stored at once. The others are stored when the partition is given up.
 const PROMPT_FAILURES: usize = 256;
+
+/// Maximum number of applied repeats in a note. With them, it has up to 4.3 MB, which a rebalance can wait for.
+const APPLIED_REPEATS: usize = 100_000;
 
 /// Note of one partition of a group. Only the member that has the partition writes it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -33,6 +36,8 @@ pub(super) struct PartitionNote {
     /// What the last owner has applied among repeated records, if it gave up the partition before their end.
     #[serde(skip_serializing_if = "AppliedOffsets::is_empty")]
     pub(super) applied: AppliedOffsets,
+    /// Before this offset, `applied` can lack features, because they were too many.
+    pub(super) unlisted_before: i64,
     /// Offset at which the group began. Of earlier records, the sink has had only the results.
     pub(super) began: i64,
     /// Offset of the snapshot that gave these results, until the selection changes.
@@ -47,6 +52,8 @@ pub(super) struct PartitionNote {
     pub(super) noted_from: i64,
     /// Whether the sink has had records that the topic has lost.
     pub(super) has_lost_log: bool,
+    /// Whether `failed` and `disputed` were too long to be stored.
+    pub(super) lacks_lists: bool,
 }
 
 impl PartitionNote {
@@ -57,6 +64,53 @@ impl PartitionNote {
             moves: now.as_millis().unsigned_abs(),
             ..Self::default()
         }
+    }
+
+    /// Returns the text of the note. It lacks the lists of features if it would exceed `most_bytes` with them.
+    pub(super) fn encode(&self, most_bytes: u64) -> serde_json::Result<Vec<u8>> {
+        let text = serde_json::to_vec(self)?;
+        if text.len() as u64 <= most_bytes {
+            return Ok(text);
+        }
+        serde_json::to_vec(&Self {
+            failed: BTreeSet::new(),
+            disputed: BTreeSet::new(),
+            lacks_lists: true,
+            ..self.clone()
+        })
+    }
+
+    /// Asks for the whole state, if the note has lost its lists. The sink can then have any feature, and lack any change.
+    pub(super) fn make_up_for_lists(&mut self) {
+        if std::mem::take(&mut self.lacks_lists) {
+            // No selection has this name, so it counts as unknown.
+            self.earlier.insert(String::new());
+            self.moves += 1;
+            self.first_snapshot = None;
+            // An offset of 0 would stand for the last one that the group has committed, if Kafka has deleted that.
+            self.miss_from(Some(-1));
+        }
+    }
+
+    /// Leaves the applied repeats to the next owner, or else the offset before which it must doubt each duplicate.
+    pub(super) fn leave_applied(&mut self, applied: AppliedOffsets) {
+        if applied.len() <= APPLIED_REPEATS {
+            self.applied = applied;
+        } else {
+            self.unlisted_before = self.horizon.unwrap_or(i64::MAX);
+        }
+    }
+
+    /// Takes the applied repeats, which a kill would leave outdated. Also returns the owner, if it must doubt each
+    /// duplicate among the `repeated` records. That doubt stays in the note, because its repeats overwrite changes too.
+    pub(super) fn take_applied(
+        &mut self,
+        repeated: &Range<i64>,
+    ) -> (AppliedOffsets, Option<String>) {
+        let is_doubting = repeated.start < self.unlisted_before;
+        self.unlisted_before = if is_doubting { repeated.end } else { 0 };
+        let applied = std::mem::take(&mut self.applied);
+        (applied, is_doubting.then(|| self.owner.clone()))
     }
 
     /// Begins a move, unless the note has this selection.
@@ -113,6 +167,58 @@ mod tests {
         }
         assert_eq!(note.moves, 2);
         assert_eq!(Vec::from_iter(note.earlier), ["a", "b"]);
+    }
+
+    #[test]
+    fn too_many_applied_repeats_become_a_doubt_that_lasts_until_their_records_are_done() {
+        let after = |count: usize| {
+            let mut note = PartitionNote {
+                owner: "x".into(),
+                horizon: Some(50),
+                ..PartitionNote::default()
+            };
+            note.leave_applied(
+                (0..count as i64)
+                    .map(|n| (i64::MIN + n, i64::MAX))
+                    .collect(),
+            );
+            note
+        };
+        let mut full = after(APPLIED_REPEATS);
+        assert!(full.encode(u64::MAX).unwrap().len() < 4_400_000);
+        let (applied, doubting_owner) = full.take_applied(&(10..50));
+        assert_eq!((applied.len(), doubting_owner), (APPLIED_REPEATS, None));
+
+        let mut note = after(APPLIED_REPEATS + 1);
+        assert!(note.encode(u64::MAX).unwrap().len() < 1_000);
+        // The second takeover follows a kill.
+        for (repeated, is_doubting) in [
+            (10..50, true),
+            (49..80, true),
+            (60..80, true),
+            (80..90, false),
+        ] {
+            assert_eq!(note.take_applied(&repeated).1.is_some(), is_doubting);
+        }
+    }
+
+    #[test]
+    fn a_note_with_too_long_lists_stays_readable_and_asks_for_the_whole_state() {
+        let note = PartitionNote {
+            failed: (0..1_000).map(|n| n.to_string()).collect(),
+            disputed: (0..1_000).collect(),
+            ..PartitionNote::default()
+        };
+        let read = |most_bytes: u64| {
+            let text = note.encode(most_bytes).unwrap();
+            assert!(text.len() as u64 <= most_bytes);
+            let mut stored: PartitionNote = serde_json::from_slice(&text).unwrap();
+            stored.make_up_for_lists();
+            stored
+        };
+        assert_eq!(read(20_000), note);
+        let short = read(1_000);
+        assert_eq!((short.earlier.len(), short.missed_from), (1, Some(-1)));
     }
 
     #[test]

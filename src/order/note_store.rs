@@ -14,7 +14,6 @@ use geoclaim_common::{
 };
 use object_store::{Error, ObjectStore as _, PutMode, path::Path};
 use parking_lot::Mutex;
-use serde::Serialize;
 
 use super::{
     Offsets,
@@ -85,7 +84,8 @@ impl NoteStore {
     }
 
     pub(super) async fn write(&self, partition: i32, note: &PartitionNote) -> Result<(), Fault> {
-        self.write_file(&partition.to_string(), note).await
+        self.write_file(&partition.to_string(), note.encode(FILE_BYTES))
+            .await
     }
 
     /// Writes a note, unless another member has taken the partition over.
@@ -119,7 +119,8 @@ impl NoteStore {
         name: &str,
         selection: &Selection,
     ) -> Result<(), Fault> {
-        self.write_file(name, &StoredOutline::of(selection)).await
+        let text = serde_json::to_vec(&StoredOutline::of(selection));
+        self.write_file(name, text).await
     }
 
     pub(super) async fn read_outline(
@@ -162,10 +163,10 @@ impl NoteStore {
         }
     }
 
-    async fn write_file(&self, name: &str, content: &(impl Serialize + Sync)) -> Result<(), Fault> {
+    async fn write_file(&self, name: &str, text: serde_json::Result<Vec<u8>>) -> Result<(), Fault> {
         let key = self.key(name);
         let cannot = |error| Fault::configuration(format!("cannot write {key}: {error}"));
-        let text = Bytes::from(serde_json::to_vec(content).map_err(cannot)?);
+        let text = Bytes::from(text.map_err(cannot)?);
         if let Some(store) = &self.store {
             let refusal = self.refused.lock().get(&key).cloned();
             let mode = refusal

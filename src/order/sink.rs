@@ -127,13 +127,9 @@ impl OrderedSink {
             .lock()
             .repeats
             .overwritten(&changes, &effects);
-        for change in overwritten {
-            let again = Change {
-                event_id: format!("{}@again", change.event_id),
-                ..change.clone()
-            };
-            self.sink.apply(Arc::new(vec![again])).await?;
-            self.run.state.lock().repeats.note_applied(change);
+        for again in overwritten {
+            self.sink.apply(Arc::new(vec![again.clone()])).await?;
+            self.run.state.lock().repeats.note_applied(&again);
         }
         Ok(effects)
     }
