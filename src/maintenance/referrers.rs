@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, path::PathBuf, time::Duration};
 
 use geoclaim_common::{
-    Fault, FaultKind, Setting,
+    Fault, Setting,
     kafka::{KafkaSettings, TopicFacts, topic_facts},
     retention::{listed_name, remove_topic, states, topics},
     store::{Lifecycle, Store},
@@ -150,11 +150,8 @@ async fn regional_topics(
     topic: &str,
     others: &[String],
 ) -> Result<Vec<String>, Fault> {
-    let mut routed = match RouteRecord::all(store).await {
-        // A sweep then refuses, because it does not read a registered topic.
-        Err(fault) if fault.kind != FaultKind::Corrupt => return Ok(Vec::new()),
-        routed => routed?,
-    };
+    // After an error, a sweep refuses, because it does not read a registered topic.
+    let mut routed = RouteRecord::all(store).await.unwrap_or_default();
     let mut sources = Vec::from_iter(others.iter().cloned().chain([topic.to_owned()]));
     let mut found = Vec::new();
     while let Some(source) = sources.pop() {

@@ -59,7 +59,7 @@ impl RouteRecord {
         let record = text.map(|it| serde_json::from_slice(&it)).transpose();
         record.map_err(|error| {
             let detail = format!(
-                "cannot read {key}: {error}; restart the router of {topic}, which writes it again"
+                "cannot read {key}: {error}; restart the router of {topic}, which writes it again, or delete the file"
             );
             Fault::new(FaultKind::Corrupt, detail)
         })
@@ -83,7 +83,13 @@ impl RouteRecord {
         let names = Vec::from_iter(names.filter(|it| !it.contains(':')));
         let read = |name: String| {
             let store = Store::clone(store);
-            async move { Ok(Self::read(&store, &name).await?.map(|it| (name, it))) }
+            async move {
+                match Self::read(&store, &name).await {
+                    // A sweep then refuses until that topic is named, and its router writes the file again.
+                    Err(fault) if fault.kind == FaultKind::Corrupt => Ok(None),
+                    record => record.map(|it| Some((name, it?))),
+                }
+            }
         };
         let found = stream::iter(names).map(read).buffered(TRANSFERS);
         found

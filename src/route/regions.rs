@@ -1,6 +1,9 @@
 //! The areas of a router with their topics.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use geoclaim_common::{
@@ -50,6 +53,7 @@ pub(super) struct RegionalTopic {
     /// Changes with the area, and whenever the topic can have lost records.
     pub(super) mark: String,
     pub(super) is_empty: bool,
+    pub(super) record: RouteRecord,
 }
 
 #[derive(Debug)]
@@ -178,6 +182,7 @@ impl RouteSource {
             mark: format!("{:016x} {}", area.digest(), state.basis()),
             name,
             is_empty,
+            record,
         })
     }
 
@@ -241,13 +246,22 @@ impl RouteSource {
         Ok(())
     }
 
+    /// Returns the topics that the store lists for this group, without those of removed areas.
+    pub(super) async fn active_records(&self) -> Result<BTreeMap<String, RouteRecord>, Fault> {
+        let is_active = |it: &RouteRecord| {
+            it.source == self.connection.topic_name()
+                && it.pattern == self.pattern
+                && it.group == self.group
+                && !it.is_retired
+        };
+        let all = RouteRecord::all(&self.store).await?.into_iter();
+        Ok(all.filter(|it| is_active(&it.1)).collect())
+    }
+
     /// Marks the topics of areas that the router has had before. They keep their records.
     async fn retire_others(&self, names: &[String]) -> Result<(), Fault> {
-        for (name, mut record) in RouteRecord::all(&self.store).await? {
-            let is_own =
-                record.source == self.connection.topic_name() && record.pattern == self.pattern;
-            if is_own && record.group == self.group && !record.is_retired && !names.contains(&name)
-            {
+        for (name, mut record) in self.active_records().await? {
+            if !names.contains(&name) {
                 record.is_retired = true;
                 record.write(&self.store, &name).await?;
                 self.notices.give(Notice::Routing {

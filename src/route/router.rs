@@ -62,7 +62,7 @@ impl Router {
         check_areas(&first, &areas, &source.notices).await?;
         let regions = RegionalTopics::open(source, areas).await?;
         // Empty topics have all that precedes the first record, so the regions get the whole log.
-        if regions.topics.iter().all(|it| it.is_empty) {
+        if first.manifest.epoch == 0 && regions.topics.iter().all(|it| it.is_empty) {
             let note = RouteNote::new(&first, 0, &regions, &BTreeSet::new());
             let router = Arc::clone(self);
             for (id, at) in blocking(move || router.group_positions()).await? {

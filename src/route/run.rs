@@ -14,12 +14,16 @@ use geoclaim_common::{
 };
 
 use super::{features::FeatureRoutes, router::RouterRun};
+use crate::Notice;
 
 /// Maximum number of records that are routed together. The source limits their size.
 const BATCH_RECORDS: usize = 10_000;
 
 /// Time between two looks at the source.
 const LOOK_INTERVAL: Duration = Duration::from_secs(10);
+
+/// Time between two looks at what the store says about the regional topics.
+const RECORDS_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Time for which a run waits until it has left its group.
 const LEAVING_TIME: Duration = Duration::from_secs(10);
@@ -36,6 +40,7 @@ impl RouterRun {
             followed = Box::pin(self.follow(&mut source)) => followed.map(|()| true),
             () = stop => Ok(false),
             () = self.source_changed() => Ok(false),
+            () = self.topic_recreated() => Ok(false),
         };
         source.stop();
         // The source waits for the tickets of the records that were not routed.
@@ -48,7 +53,7 @@ impl RouterRun {
         let mut features = None;
         while let Some(records) = self.next_records(source).await? {
             // The source reports a partition before its first record, and a gap before the record after it.
-            while self.share.is_busy() {
+            while self.share.is_busy() || (features.is_none() && !records.is_empty()) {
                 drop(features.take());
                 features = self.take_over_patiently().await?;
             }
@@ -95,6 +100,31 @@ impl RouterRun {
                     tokio::time::sleep(pause(failures, &RetrySettings::default())).await;
                 }
                 taken => return taken,
+            }
+        }
+    }
+
+    /// Completes when another member has recreated a regional topic. Warns meanwhile if one has other areas.
+    async fn topic_recreated(&self) {
+        let source = &self.router.source;
+        let own = &self.regions.topics;
+        loop {
+            tokio::time::sleep(RECORDS_INTERVAL).await;
+            let Ok(stored) = source.active_records().await else {
+                continue;
+            };
+            let mut is_same = stored.len() == own.len();
+            for topic in own {
+                let record = stored.get(&topic.name);
+                if record.is_some_and(|it| it.topic_id != topic.record.topic_id) {
+                    return;
+                }
+                is_same &= record == Some(&topic.record);
+            }
+            if !is_same {
+                source.notices.give(Notice::Routing {
+                    cause: format!("another router has started with other areas, or in another group than {}, so the regional topics can lack features; give all routers the same areas and group, and restart this one", source.group),
+                });
             }
         }
     }
