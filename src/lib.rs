@@ -237,7 +237,8 @@ pub use geoclaim_common::{
     schema, store, stream,
 };
 pub use geoclaim_consumer::{
-    ConsumeReport, ConsumeSettings, Consumer, ConsumerBuilder, DeadLetters, Omissions,
+    ConsumeOrder, ConsumeReport, ConsumeSettings, Consumer, ConsumerBuilder, DeadLetters,
+    Omissions,
     areas::{self, AreaSet},
     lease,
     resolve::{BodyBytes, BodyCache},

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use geoclaim_common::{Clock, Fault, Timestamp, clock::SystemClock, store::Store};
 
 use crate::{
-    Bookmarks, ConsumeCounters, ConsumeSettings, Consumer, DeadLetters,
+    Bookmarks, ConsumeCounters, ConsumeOrder, ConsumeSettings, Consumer, DeadLetters,
     areas::{AreaSet, LiveAreas},
     resolve::BodyCache,
     sink::Sink,
@@ -30,6 +30,7 @@ pub struct ConsumerBuilder {
     referee: Option<Arc<dyn crate::Referee>>,
     bookmarks: Option<Arc<Bookmarks>>,
     knows_since: Option<Timestamp>,
+    order: ConsumeOrder,
 }
 
 impl Consumer {
@@ -51,6 +52,7 @@ impl Consumer {
             referee: None,
             bookmarks: None,
             knows_since: None,
+            order: ConsumeOrder::default(),
         }
     }
 }
@@ -118,6 +120,12 @@ impl ConsumerBuilder {
         self
     }
 
+    /// Sets the order in which the sink gets the events of a partition. Default: [`ConsumeOrder::Partition`].
+    pub fn order(mut self, order: ConsumeOrder) -> Self {
+        self.order = order;
+        self
+    }
+
     /// Sets the clock that the age of an envelope is measured with. Default: the system's clock.
     pub fn clock(mut self, clock: impl Clock + 'static) -> Self {
         self.clock = Arc::new(clock);
@@ -169,6 +177,7 @@ impl ConsumerBuilder {
             features: Arc::default(),
             bookmarks: self.bookmarks,
             knows_since: self.knows_since,
+            order: self.order,
             clock: self.clock,
             counters: self.counters,
             closes_sink: self.closes_sink,

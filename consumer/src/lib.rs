@@ -78,4 +78,4 @@ pub use engine::{
 pub use engine::{Consumer, tombstone_event_id};
 pub use omissions::Omissions;
 pub use report::{ConsumeCounters, ConsumeReport, Outcome};
-pub use settings::ConsumeSettings;
+pub use settings::{ConsumeOrder, ConsumeSettings};

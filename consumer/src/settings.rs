@@ -15,6 +15,19 @@ const DATABASE_BATCH: usize = 10_000;
 /// What the default means for a sink that is no replica. Its batch can be a request, or need a lease.
 const OTHER_BATCH: usize = 500;
 
+/// Order in which a consumer applies the events of a partition. In each, no offset is committed past an
+/// unfinished record.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[cfg_attr(feature = "clap", derive(clap::ValueEnum))]
+#[non_exhaustive]
+pub enum ConsumeOrder {
+    /// The order of the partition. Each event waits for the downloads before it.
+    #[default]
+    Partition,
+    /// An event waits only for the earlier events of its own feature.
+    Feature,
+}
+
 /// Settings of a consumer. They contain only values; [`crate::ConsumerBuilder`] takes the
 /// components.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -32,7 +45,7 @@ pub struct ConsumeSettings {
     pub partial_fetch_bytes: u64,
     /// Disk space for large bodies. Default: bodies of at least 64 MiB, up to 4 GiB in total.
     pub spool: Spool,
-    /// Maximum number of records of a partition that are processed concurrently. Default: 8.
+    /// Maximum number of bodies of a partition that are fetched at the same time. Default: 8.
     pub concurrency: usize,
     /// Maximum number of events in one transaction of the sink. Batches become that large only while
     /// there is a backlog. Default: 10,000 for a GeoPackage and PostGIS, and 500 for other sinks.

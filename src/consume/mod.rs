@@ -37,7 +37,7 @@ use std::{path::PathBuf, sync::Arc};
 
 use geoclaim_common::{Fault, stream::ReplayFrom};
 use geoclaim_consumer::{
-    ConsumeSettings,
+    ConsumeOrder, ConsumeSettings,
     areas::AreaSet,
     resolve::BodyCache,
     sink::{OnLeft, Sink},
@@ -90,6 +90,7 @@ pub struct ConsumeJob {
     trusts_group: bool,
     replay: Option<ReplayFrom>,
     settings: ConsumeSettings,
+    order: ConsumeOrder,
     cache: Option<BodyCache>,
     /// Whether the job applies the ordering rule for its sink; `None` if the caller has not chosen.
     is_ordered: Option<bool>,
@@ -174,6 +175,7 @@ impl ConsumeJob {
             trusts_group: false,
             replay: None,
             settings: ConsumeSettings::default(),
+            order: ConsumeOrder::default(),
             cache: None,
             is_ordered: None,
             handler: None,
@@ -345,6 +347,14 @@ impl ConsumeJob {
     /// [`ConsumeSettings::default`].
     pub fn settings(mut self, settings: ConsumeSettings) -> Self {
         self.settings = settings;
+        self
+    }
+
+    /// Sets the order in which the sink gets the events of a partition. With [`ConsumeOrder::Feature`], an event does
+    /// not wait for the download of another feature; [`Connection::changes`] refuses that. Default:
+    /// [`ConsumeOrder::Partition`].
+    pub fn order(mut self, order: ConsumeOrder) -> Self {
+        self.order = order;
         self
     }
 

@@ -162,6 +162,11 @@ impl ConsumeJob {
             let detail = "cannot follow changes with a selection that can change: their group is bound to its areas; name a new group for other areas, or consume into a GeoPackage or PostGIS";
             return cannot(detail, Setting::Group);
         }
+        if self.changes.is_some() && self.order != crate::ConsumeOrder::Partition {
+            return Err(Fault::configuration(
+                "cannot follow changes in the order by feature: the token of a batch must stand for all earlier batches; keep the order of the partition, or use a handler",
+            ));
+        }
         if self.areas_file.is_some() && self.selection.is_some() {
             return Err(Fault::configuration(
                 "cannot follow both a file of areas and a selection handle: each would overrule the other; use one of them",
@@ -268,6 +273,7 @@ impl ConsumeJob {
         };
         let engine = Consumer::builder(Arc::clone(&store), Arc::clone(&sink))
             .settings(self.settings.clone())
+            .order(self.order)
             .cache(self.cache.take())
             .waits_for_room(input.is_some() && !self.until_end && self.replay.is_none())
             .removal_guard(Some(guard))

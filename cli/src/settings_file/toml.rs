@@ -278,6 +278,10 @@ fn general_argument<'a>(command: &'a Command, name: &str) -> Option<&'a Arg> {
     if name == "keep-releases" && command.get_name() == "push" {
         return None;
     }
+    // The order of a publisher has other values, and must not change that of its consumers.
+    if name == "order" && ["consume", "verify"].contains(&command.get_name()) {
+        return None;
+    }
     let mut arguments = command.get_arguments();
     arguments.find(|argument| {
         argument

@@ -3,7 +3,12 @@
 //! If the sink rejects the content of a batch, the batch is split in halves until the rejected
 //! record is alone. That record becomes a dead letter, and all other records are applied.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{
+    cell::LazyCell,
+    collections::{BTreeMap, HashSet},
+    sync::Arc,
+    time::Duration,
+};
 
 use ::metrics::histogram;
 use geoclaim_common::{
@@ -320,7 +325,7 @@ async fn apply_part(
 /// Returns the next offset to read in each partition, for sinks that commit offsets with the batch.
 ///
 /// Changes of a partition arrive in offset order: all earlier records have ended, or are in this
-/// batch or an earlier one. Records that wait for their bodies are the exception. The returned
+/// batch or an earlier one. Records that later ones have overtaken are the exception. The returned
 /// offset never passes the first of them.
 fn progress(context: &EngineContext, batch: &[InFlightRecord]) -> Vec<PartitionProgress> {
     let mut partitions: BTreeMap<i32, PartitionProgress> = BTreeMap::new();
@@ -337,13 +342,10 @@ fn progress(context: &EngineContext, batch: &[InFlightRecord]) -> Vec<PartitionP
         progress.next = progress.next.max(next);
     }
     // A delayed record in this batch is applied with it, so it does not limit the progress.
+    let place = |it: &InFlightRecord| (it.ticket.partition(), it.ticket.offset());
+    let places = LazyCell::new(|| batch.iter().map(place).collect::<HashSet<_>>());
     for progress in partitions.values_mut() {
-        let is_in_batch = |offset| {
-            let tickets = batch.iter().map(|in_flight| &in_flight.ticket);
-            tickets
-                .into_iter()
-                .any(|ticket| ticket.partition() == progress.partition && ticket.offset() == offset)
-        };
+        let is_in_batch = |offset| places.contains(&(progress.partition, offset));
         if let Some(first) = context.overtaken.first(&progress.assignment, is_in_batch) {
             progress.next = progress.next.min(first);
         }

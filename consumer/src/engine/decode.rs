@@ -16,9 +16,10 @@ use super::record::{EngineContext, InFlightRecord, ParsedRecord, RecordStep};
 use super::referee::{Admission, SubmittedRecord, UNDECIDED_PAUSE};
 use super::{check_body, prefilter::tombstone_event_id, ticket::RecordTicket};
 use crate::{
-    Bookmarks,
+    Bookmarks, ConsumeOrder,
     areas::{AreaMatch, AreaSet},
     dead_letter::redriven_from,
+    feature_index::hash,
     report::{Outcome, add},
     resolve::{BodyBytes, BodyReservation},
     sink::{Change, ChangeKind, MatchedEnvelope, Sink},
@@ -56,7 +57,7 @@ impl EngineContext {
         }
     }
 
-    /// Decodes the envelope, filters by bbox and cover, and reserves memory for a fetch.
+    /// Decodes the envelope, and filters by bbox and cover.
     ///
     /// `latest` is the latest broker timestamp in the partition so far, this record included.
     pub(super) async fn decode(
@@ -87,6 +88,7 @@ impl EngineContext {
             ..here
         });
         let is_loaded = |marks: &Arc<Bookmarks>| marks.is_replay && marks.begin_after(&here);
+        let mut feature = None;
         let step = match (&record.value, defect) {
             // Fencing: the new owner of the partition processes this record.
             _ if ticket.is_fenced() => Err(Fault::new(
@@ -101,8 +103,11 @@ impl EngineContext {
             (Some(value), None) => match Envelope::decode_shared(value) {
                 Ok(envelope) => {
                     trace::identify(ticket.span(), &envelope);
+                    if self.order == ConsumeOrder::Feature {
+                        feature = Some(hash(&envelope.feature_id));
+                    }
                     match self.early_end(&envelope, ticket, here, original).await {
-                        Ok(None) => self.filter(envelope, position).await,
+                        Ok(None) => self.filter(envelope, position),
                         Ok(Some(outcome)) => Ok(RecordStep::End(outcome)),
                         Err(fault) => Err(fault),
                     }
@@ -127,6 +132,7 @@ impl EngineContext {
             in_flight,
             since,
             position,
+            feature,
             step: step.unwrap_or_else(RecordStep::Bad),
         }
     }
@@ -221,7 +227,7 @@ impl EngineContext {
     }
 
     /// Returns the next step of an envelope: by its bbox and cover, then by the feature index.
-    pub(super) async fn filter(
+    pub(super) fn filter(
         &self,
         envelope: Envelope,
         position: LogPosition,
@@ -260,7 +266,6 @@ impl EngineContext {
             }
             (Content::Claim(claim), AreaMatch::Selected) => {
                 let crs = check_body::crs_of(&envelope)?;
-                let reservation = self.admit(claim, envelope.vertex_count).await?;
                 Ok(RecordStep::Fetch(
                     Box::new(MatchedEnvelope {
                         envelope,
@@ -269,7 +274,6 @@ impl EngineContext {
                         near_areas: None,
                     }),
                     claim,
-                    reservation,
                 ))
             }
             (Content::Inline(inline), AreaMatch::Selected) => {

@@ -1,30 +1,49 @@
-//! Offsets of records that wait for their bodies while later records of the partition continue.
+//! Offsets of records that wait while later records of the partition continue.
 //!
 //! A sink that commits offsets in its own transaction must not commit past these records.
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 use geoclaim_common::stream::Assignment;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 
 use super::ticket::RecordTicket;
 
 /// Unfinished records that later ones have overtaken, by assignment and offset.
 #[derive(Debug, Default)]
-pub(super) struct DelayedOffsets(Mutex<Vec<(Arc<Assignment>, i64)>>);
+pub(super) struct DelayedOffsets(Mutex<Vec<(Arc<Assignment>, BTreeSet<i64>)>>);
 
 impl DelayedOffsets {
     /// Adds a record. A record that is dropped unfinished stays until its partition is revoked.
     pub(super) fn add(&self, ticket: &RecordTicket) {
-        let mut records = self.records();
-        records.retain(|(assignment, _)| !assignment.is_revoked());
-        records.push((Arc::clone(ticket.assignment()), ticket.offset()));
+        self.add_offset(ticket.assignment(), ticket.offset());
+    }
+
+    /// Adds the record at an offset.
+    pub(super) fn add_offset(&self, assignment: &Arc<Assignment>, offset: i64) {
+        let mut all = self.0.lock();
+        all.retain(|(of, _)| !of.is_revoked());
+        match all.iter_mut().find(|(of, _)| Arc::ptr_eq(of, assignment)) {
+            Some((_, offsets)) => offsets.extend([offset]),
+            None => all.push((Arc::clone(assignment), [offset].into())),
+        }
     }
 
     /// Removes a record that has ended.
     pub(super) fn remove(&self, assignment: &Arc<Assignment>, offset: i64) {
-        self.records()
-            .retain(|(of, at)| *at != offset || !Arc::ptr_eq(of, assignment));
+        self.0.lock().retain_mut(|(of, offsets)| {
+            if Arc::ptr_eq(of, assignment) {
+                offsets.remove(&offset);
+            }
+            !offsets.is_empty()
+        });
+    }
+
+    /// Returns whether a record was added, and has not ended.
+    pub(super) fn has(&self, assignment: &Arc<Assignment>, offset: i64) -> bool {
+        let all = self.0.lock();
+        all.iter()
+            .any(|(of, offsets)| Arc::ptr_eq(of, assignment) && offsets.contains(&offset))
     }
 
     /// Returns the lowest unfinished offset of an assignment. Ignores offsets for which `ends`
@@ -34,22 +53,16 @@ impl DelayedOffsets {
         assignment: &Arc<Assignment>,
         ends: impl Fn(i64) -> bool,
     ) -> Option<i64> {
-        let records = self.records();
-        let of = records
-            .iter()
-            .filter(|(of, offset)| Arc::ptr_eq(of, assignment) && !ends(*offset));
-        of.map(|(_, offset)| *offset).min()
+        let all = self.0.lock();
+        let (_, offsets) = all.iter().find(|(of, _)| Arc::ptr_eq(of, assignment))?;
+        offsets.iter().copied().find(|offset| !ends(*offset))
     }
 
     /// Returns whether an earlier record may be left to the next owner of the partition.
     pub(super) fn has_dropped_before(&self, ticket: &RecordTicket) -> bool {
         let assignment = ticket.assignment();
-        let is_later = |offset| offset >= ticket.offset();
-        assignment.is_ending() && self.first(assignment, is_later).is_some()
-    }
-
-    fn records(&self) -> MutexGuard<'_, Vec<(Arc<Assignment>, i64)>> {
-        self.0.lock()
+        let is_earlier = |offset| offset < ticket.offset();
+        assignment.is_ending() && self.first(assignment, |_| false).is_some_and(is_earlier)
     }
 }
 

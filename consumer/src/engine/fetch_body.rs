@@ -13,8 +13,10 @@ use tracing::Instrument as _;
 use super::{
     fetch_chunks::ChunkResult,
     record::{BodyRequest, DelayedRecord, EngineContext, RecordResult},
+    slots::PartitionSlots,
 };
 use crate::{
+    ConsumeOrder,
     dead_letter::FinalFault,
     report::Outcome,
     resolve::{BodyBytes, BodyReservation, FetchFailure, rest_while_assigned},
@@ -36,7 +38,8 @@ impl EngineContext {
         let reservation = Arc::new(reservation);
         // If later records wait for this one, it keeps its memory while its body is missing.
         // Otherwise, later records could take the memory, and no record could continue.
-        let kept = (!self.sink.keeps_newest()).then(|| Arc::clone(&reservation));
+        let is_awaited = self.order == ConsumeOrder::Partition && !self.sink.keeps_newest();
+        let kept = is_awaited.then(|| Arc::clone(&reservation));
         self.try_fetch(request, reservation, kept).await
     }
 
@@ -119,6 +122,7 @@ impl EngineContext {
     pub(super) async fn wait_for_body(
         &self,
         mut waiting: DelayedRecord,
+        slots: &PartitionSlots,
     ) -> Result<RecordResult, Fault> {
         let mut since_failure = Stopwatch::start();
         // Fault of the last request, if the store did not say whether it has the body.
@@ -184,13 +188,15 @@ impl EngineContext {
                 reservation: kept,
                 failed,
             } = waiting;
-            let reservation = match &kept {
-                Some(kept) => Arc::clone(kept),
+            let (_slot, reservation) = match &kept {
+                Some(kept) => (None, Arc::clone(kept)),
                 // Memory is reserved only now, because a waiting record must not block other
                 // fetches.
                 None => {
                     let vertex_count = request.wanted.envelope.vertex_count;
-                    Arc::new(self.admit(request.claim, vertex_count).await?)
+                    let slot = slots.for_fetch().await;
+                    let reservation = self.admit(request.claim, vertex_count).await?;
+                    (slot, Arc::new(reservation))
                 }
             };
             match self.try_fetch(request, reservation, kept).await? {

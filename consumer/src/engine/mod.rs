@@ -3,9 +3,10 @@
 //! ```text
 //! prefilter.rs   on the polling thread: skips records that meet no area ───▶ offset advances
 //!      │
-//! partition.rs   one task for each partition, in offset order
+//! partition.rs   one task for each partition, in offset order; or by_feature.rs
 //!      ├─ decode.rs    decodes the envelope, and decides on the next step
 //!      ├─ process.rs   executes this step
+//!      │    ├─ slots.rs          waits until the partition may fetch another body, and for its memory
 //!      │    ├─ applied_check.rs  asks the sink whether it has applied the event before
 //!      │    ├─ fetch_body.rs     fetches the body, or waits for it
 //!      │    ├─ fetch_chunks.rs   instead, fetches only the chunks near the areas
@@ -21,6 +22,7 @@
 mod applied_check;
 mod apply;
 mod area_labels;
+mod by_feature;
 mod check_body;
 mod decode;
 mod delayed;
@@ -35,6 +37,7 @@ mod record;
 mod referee;
 mod removal_guard;
 mod rows;
+mod slots;
 mod tasks;
 mod ticket;
 
@@ -49,7 +52,7 @@ use geoclaim_common::{
 use tokio::time::MissedTickBehavior;
 
 use crate::{
-    Bookmarks, ConsumeSettings,
+    Bookmarks, ConsumeOrder, ConsumeSettings,
     areas::LiveAreas,
     dead_letter::DeadLetters,
     feature_index::FeatureIndex,
@@ -90,6 +93,7 @@ pub struct Consumer {
     pub(crate) referee: Option<Arc<dyn Referee>>,
     pub(crate) bookmarks: Option<Arc<Bookmarks>>,
     pub(crate) knows_since: Option<Timestamp>,
+    pub(crate) order: ConsumeOrder,
 }
 
 impl Consumer {

@@ -1,28 +1,29 @@
-//! Processing of one partition: from a received record to a change for the sink.
+//! Processing of one partition in offset order: from a received record to a change for the sink.
 //!
 //! Bodies of a partition are fetched concurrently, and the results are handled in offset order.
-//! Partitions do not wait for each other. Each record reserves memory in offset order before its
-//! fetch begins, so the first unfinished record can always proceed.
+//! Partitions do not wait for each other. Each record takes its slot and its memory in offset order
+//! before its fetch begins, so the first unfinished record can always proceed. It keeps the slot
+//! until its turn, so a fetch that hangs cannot fill the memory of other partitions with later bodies.
 //!
 //! A record whose body is missing waits ([`super::delayed`]) while later records continue. This
 //! requires a sink that ignores states older than the stored one ([`Sink::keeps_newest`]). With
 //! other sinks, the whole partition waits.
 
-use std::sync::Arc;
+use std::{future, sync::Arc};
 
-use futures_util::{StreamExt, stream, stream::FuturesUnordered};
+use futures_util::{
+    StreamExt,
+    future::Either,
+    stream::{self, FuturesOrdered, FuturesUnordered},
+};
 use geoclaim_common::{Fault, telemetry};
 use tokio::sync::{mpsc, watch};
 
-use super::record::{EngineContext, InFlightRecord, PendingChange, RecordResult};
+use super::{
+    record::{EngineContext, InFlightRecord, PendingChange, Processing, RecordResult},
+    slots::{MAX_WAITING, PartitionSlots},
+};
 use crate::sink::Sink;
-
-/// Maximum number of records of a partition that wait for their bodies while later records
-/// continue.
-///
-/// Must be below the number of unfinished records at which the source pauses the partition. Records
-/// in flight can exceed it.
-const MAX_WAITING: usize = 1_500;
 
 /// Processes the records of one partition until the channel closes.
 ///
@@ -32,50 +33,67 @@ pub(super) async fn run(
     context: Arc<EngineContext>,
     records: mpsc::UnboundedReceiver<InFlightRecord>,
     ready: mpsc::Sender<PendingChange>,
-    concurrency: usize,
+    slots: PartitionSlots,
 ) -> Result<(), Fault> {
+    let context = &context;
+    let slots = &slots;
     let incoming = stream::unfold(records, |mut records| async move {
         records.recv().await.map(|record| (record, records))
     });
-    let parser = Arc::clone(&context);
     let mut latest = None;
     let (is_full, room) = watch::channel(false);
-    // `then` decodes one record at a time, so that memory is reserved in offset order.
-    let parsed = incoming.then(move |record: InFlightRecord| {
-        let context = Arc::clone(&parser);
+    // `then` starts one record at a time, so that memory is reserved in offset order.
+    let started = incoming.then(move |record: InFlightRecord| {
         latest = latest.max(record.timestamp);
         let mut room = room.clone();
         async move {
             // The sender lives as long as the stream.
             let _ = room.wait_for(|is_full| !is_full).await;
-            context.decode(record, latest).await
+            let parsed = context.decode(record, latest).await;
+            match context.process(parsed) {
+                Processing::Done(result) => Either::Left(result),
+                Processing::Slow(work) => Either::Right(context.start(work, slots).await),
+            }
         }
     });
-    let processor = Arc::clone(&context);
-    let processing = parsed.map(move |parsed| processor.process(parsed));
-    // `buffered` fetches concurrently, but returns the results in offset order.
-    let mut processed = std::pin::pin!(processing.buffered(concurrency));
+    let mut started = std::pin::pin!(started);
     let keeps_newest = context.sink.keeps_newest();
+    // Records with slow work, and those behind them.
+    let mut queued = FuturesOrdered::new();
+    // Records whose bodies are missing.
     let mut waiting = FuturesUnordered::new();
     let mut has_more = true;
-    while has_more || !waiting.is_empty() {
+    loop {
         // Records in flight still pass, because the waiting ones may need their memory.
         is_full.send_if_modified(|is_full| {
             let was_full = std::mem::replace(is_full, waiting.len() >= MAX_WAITING);
             was_full != *is_full
         });
-        let processed = tokio::select! {
+        let may_pass = keeps_newest || waiting.is_empty();
+        let may_start = has_more && may_pass && queued.len() < MAX_WAITING;
+        let (processed, slot) = tokio::select! {
             biased;
-            Some(ended) = waiting.next() => ended?,
-            next = processed.next(), if has_more && (keeps_newest || waiting.is_empty()) => match next {
-                Some(next) => next?,
+            Some(ended) = waiting.next() => (ended, None),
+            // Before the results, so that the next fetches run while the sink works.
+            next = started.next(), if may_start => match next {
+                Some(Either::Left(result)) if queued.is_empty() => (Ok(result), None),
+                Some(Either::Left(result)) => {
+                    queued.push_back(Either::Left(future::ready((Ok(result), None))));
+                    continue;
+                }
+                Some(Either::Right(work)) => {
+                    queued.push_back(Either::Right(work));
+                    continue;
+                }
                 None => {
                     has_more = false;
                     continue;
                 }
             },
+            Some(next) = queued.next(), if may_pass => next,
+            else => break,
         };
-        match processed {
+        match processed? {
             RecordResult::Ended => {}
             // The next owner would apply the earlier record after this one.
             RecordResult::PendingChange(change)
@@ -103,8 +121,13 @@ pub(super) async fn run(
                     let longest = context.retry.fresh_window;
                     telemetry::body_awaited(feature_id, &record.failed.fault, longest);
                 }
-                let context = Arc::clone(&context);
-                waiting.push(async move { context.wait_for_body(*record).await });
+                // A record that keeps its memory needs its slot for the same reason.
+                let slot = slot.filter(|_| record.reservation.is_some());
+                waiting.push(async move {
+                    let result = context.wait_for_body(*record, slots).await;
+                    drop(slot);
+                    result
+                });
             }
         }
     }

@@ -1,22 +1,15 @@
 //! Executes the next step of a record.
 
-use std::{
-    future::{Ready, ready},
-    sync::Arc,
-};
+use std::sync::Arc;
 
-use futures_util::{
-    FutureExt,
-    future::{BoxFuture, Either},
-};
+use futures_util::FutureExt;
 use geoclaim_common::{Fault, stream::LogPosition};
-use tokio::task::JoinSet;
 
 use super::{
     check_body,
     record::{
-        BodyRequest, EngineContext, InFlightRecord, ParsedRecord, PendingChange, RecordResult,
-        RecordStep,
+        BodyRequest, EngineContext, InFlightRecord, ParsedRecord, PendingChange, Processing,
+        RecordResult, RecordStep, SlowWork,
     },
 };
 use crate::{
@@ -27,36 +20,6 @@ use crate::{
 
 /// Largest body that is checked on an async thread. Larger bodies are checked on a blocking thread.
 const SMALL_BODY_BYTES: usize = 64 << 10;
-
-/// Runs work in a task of its own, which ends early if the returned future is dropped.
-///
-/// A partition does not poll the futures of its records while it waits for the sink or for a
-/// missing body. A task continues, so other partitions can wait for its work, such as a shared
-/// fetch.
-async fn in_task<T: Send + 'static>(
-    work: impl Future<Output = T> + Send + 'static,
-) -> Result<T, Fault> {
-    let mut task = JoinSet::new();
-    task.spawn(work);
-    match task.join_next().await {
-        Some(Ok(done)) => Ok(done),
-        Some(Err(error)) => Err(Fault::unavailable(format!(
-            "cannot fetch the body: its task failed: {error}"
-        ))),
-        None => Err(Fault::unavailable(
-            "cannot fetch the body: its task did not start",
-        )),
-    }
-}
-
-/// Work on a record. Records that need no I/O are ready at once, because a future of all steps has
-/// several KiB.
-type Processing =
-    Either<Ready<Result<RecordResult, Fault>>, BoxFuture<'static, Result<RecordResult, Fault>>>;
-
-fn done(result: RecordResult) -> Processing {
-    Either::Left(ready(Ok(result)))
-}
 
 /// Checks a body against its envelope and the areas. Returns the change for the sink, if there is
 /// one.
@@ -70,41 +33,42 @@ fn compare(
 }
 
 impl EngineContext {
-    /// Executes the next step of a record.
+    /// Executes the next step of a record, or returns the work that is left.
     pub(super) fn process(self: &Arc<Self>, parsed: ParsedRecord) -> Processing {
         let ParsedRecord {
             in_flight,
             since,
             position,
             step,
+            ..
         } = parsed;
         // Fencing: dropping the record leaves its offset unfinished for the new owner.
         if in_flight.ticket.is_fenced() {
-            return done(RecordResult::Ended);
+            return Processing::Done(RecordResult::Ended);
         }
         let context = Arc::clone(self);
         let fault = match step {
             RecordStep::End(outcome) => {
                 self.end(in_flight.ticket, outcome);
-                return done(RecordResult::Ended);
+                return Processing::Done(RecordResult::Ended);
             }
             RecordStep::Tell(change) => {
                 let change = PendingChange { change, in_flight };
-                return done(RecordResult::PendingChange(Box::new(change)));
+                return Processing::Done(RecordResult::PendingChange(Box::new(change)));
             }
             RecordStep::Examine(wanted, body) if body.bytes().len() <= SMALL_BODY_BYTES => {
                 match compare(*wanted, body, position) {
-                    Ok(change) => return done(self.examined(in_flight, change)),
+                    Ok(change) => return Processing::Done(self.examined(in_flight, change)),
                     Err(fault) => fault,
                 }
             }
             RecordStep::Examine(wanted, body) => {
                 let examining =
                     async move { context.examine(in_flight, *wanted, body, position).await };
-                return Either::Right(examining.boxed());
+                return Processing::Slow(SlowWork::Other(examining.boxed()));
             }
             RecordStep::Bad(fault) => fault,
-            RecordStep::Fetch(wanted, claim, reservation) => {
+            RecordStep::Fetch(wanted, claim) => {
                 let request = BodyRequest {
                     in_flight,
                     since,
@@ -112,11 +76,11 @@ impl EngineContext {
                     wanted: *wanted,
                     claim,
                 };
-                let fetching = async move { context.fetch_and_examine(request, reservation).await };
-                return Either::Right(async { in_task(fetching).await? }.boxed());
+                return Processing::Slow(SlowWork::Fetch(Box::new(request)));
             }
         };
-        Either::Right(async move { context.give_up(in_flight, fault.into()).await }.boxed())
+        let giving_up = async move { context.give_up(in_flight, fault.into()).await };
+        Processing::Slow(SlowWork::Other(giving_up.boxed()))
     }
 
     /// Checks a body against its envelope and the areas.

@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use futures_util::future::BoxFuture;
 use geoclaim_common::{
     ClaimCheck, Clock, Fault, Timestamp,
     clock::Stopwatch,
@@ -15,7 +16,7 @@ use super::{
     ticket::RecordTicket,
 };
 use crate::{
-    Bookmarks,
+    Bookmarks, ConsumeOrder,
     areas::LiveAreas,
     dead_letter::{DeadLetters, FinalFault},
     feature_index::FeatureIndex,
@@ -56,6 +57,7 @@ pub(super) struct EngineContext {
     pub(super) clock: Arc<dyn Clock>,
     pub(super) retry: RetrySettings,
     pub(super) counters: Arc<ConsumeCounters>,
+    pub(super) order: ConsumeOrder,
     pub(super) overtaken: DelayedOffsets,
     pub(super) area_labels: AreaLabels,
     pub(super) applied_check: AppliedCheck,
@@ -93,6 +95,8 @@ pub(super) struct ParsedRecord {
     /// Start of the retry window of a missing body.
     pub(super) since: Timestamp,
     pub(super) position: LogPosition,
+    /// Hash of the feature id in its envelope. Only the order by feature has it.
+    pub(super) feature: Option<u64>,
     pub(super) step: RecordStep,
 }
 
@@ -103,11 +107,25 @@ pub(super) enum RecordStep {
     /// Pass a change without a body to the sink.
     Tell(Change),
     /// Fetch the body, then check it.
-    Fetch(Box<MatchedEnvelope>, ClaimCheck, BodyReservation),
+    Fetch(Box<MatchedEnvelope>, ClaimCheck),
     /// Check the inline body.
     Examine(Box<MatchedEnvelope>, BodyBytes),
     /// Handle the fault.
     Bad(Fault),
+}
+
+/// A record after its next step.
+pub(super) enum Processing {
+    /// It needed no I/O. It has no future, because one of all steps has several KiB.
+    Done(RecordResult),
+    Slow(SlowWork),
+}
+
+/// Work on a record that has not begun.
+pub(super) enum SlowWork {
+    Fetch(Box<BodyRequest>),
+    /// The check of a large inline body, or a dead letter.
+    Other(BoxFuture<'static, Result<RecordResult, Fault>>),
 }
 
 /// A record whose body must be fetched.

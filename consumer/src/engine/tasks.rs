@@ -12,10 +12,11 @@ use tokio::{sync::mpsc, task::JoinSet};
 use super::{
     Consumer,
     applied_check::AppliedCheck,
-    apply, partition,
+    apply, by_feature, partition,
     record::{EngineContext, InFlightRecord, PendingChange, RowFaults, RowPurpose},
+    slots::PartitionSlots,
 };
-use crate::{ConsumeSettings, resolve::Resolver};
+use crate::{ConsumeOrder, ConsumeSettings, resolve::Resolver};
 
 /// Maximum time that the tasks and the source get to end after the last record.
 pub(super) const LAST_WORK: Duration = Duration::from_secs(5);
@@ -51,6 +52,7 @@ impl ConsumerTasks {
             referee,
             bookmarks,
             knows_since,
+            order,
         } = consumer.clone();
         let resolver = Resolver::new(
             store,
@@ -73,6 +75,8 @@ impl ConsumerTasks {
             clock,
             retry,
             counters,
+            // Each row has another feature, and the offsets of rows can repeat.
+            order: rows.map_or(order, |_| ConsumeOrder::Partition),
             overtaken: Default::default(),
             area_labels: Default::default(),
             applied_check,
@@ -122,12 +126,18 @@ impl ConsumerTasks {
         };
         let lane = self.lanes.entry(lane).or_insert_with(|| {
             let (sender, records) = mpsc::unbounded_channel();
-            self.tasks.spawn(partition::run(
-                Arc::clone(&self.context),
-                records,
-                ready.clone(),
-                self.concurrency,
-            ));
+            let context = Arc::clone(&self.context);
+            let ready = ready.clone();
+            let slots = PartitionSlots::new(self.concurrency);
+            let tasks = &mut self.tasks;
+            match context.order {
+                ConsumeOrder::Partition => {
+                    tasks.spawn(partition::run(context, records, ready, slots))
+                }
+                ConsumeOrder::Feature => {
+                    tasks.spawn(by_feature::run(context, records, ready, slots))
+                }
+            };
             sender
         });
         let _ = lane.send(waiting);

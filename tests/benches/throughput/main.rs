@@ -1,13 +1,14 @@
 //! Throughput benchmarks. `tests/bench` runs all of them, or those that are named:
 //!
 //! ```text
-//! tests/bench [--save] [buildings] [extents] [discard] [fetch] [fleet] [growth] [handlers] [memory] [parts] [pauses] [peers] [publish] [scale] [state] [stream] [tables] [topics] [watch]
+//! tests/bench [--save] [buildings] [delays] [extents] [discard] [fetch] [fleet] [growth] [handlers] [memory] [parts] [pauses] [peers] [publish] [scale] [state] [stream] [tables] [topics] [watch]
 //! ```
 //!
 //! Each rate is printed next to a reference rate from the same run. Both are medians of alternating
 //! runs. On a shared machine, only their ratio is meaningful.
 
 mod buildings;
+mod delays;
 mod discard;
 mod extents;
 mod fetch;
@@ -33,6 +34,7 @@ const BENCHMARKS: [(&str, fn()); 18] = [
     ("buildings", buildings::print),
     ("fleet", fleet::print),
     ("extents", extents::print),
+    ("delays", delays::print),
     ("discard", discard::print),
     ("fetch", fetch::print),
     ("growth", growth::print),

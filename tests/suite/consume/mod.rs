@@ -6,7 +6,10 @@ mod areas_reload;
 mod backfill_areas;
 mod exits;
 #[cfg(feature = "servers")]
+mod hanging_download;
+#[cfg(feature = "servers")]
 mod memory_budget;
+mod overlap;
 pub(crate) mod partial_bodies;
 #[cfg(feature = "servers")]
 mod plain_envelopes;

@@ -5,7 +5,7 @@ use std::{path::PathBuf, time::Duration};
 use bytesize::ByteSize;
 use clap::Args;
 use geoclaim::{
-    BodyCache, ConsumeSettings, Fault,
+    BodyCache, ConsumeOrder, ConsumeSettings, Fault,
     common::{fault::RetrySettings, limits},
     sink::{OnLeft, SinkUrl},
 };
@@ -36,7 +36,8 @@ pub(crate) struct ConsumeArgs {
     #[arg(long, value_name = "NAME")]
     pub(super) consumer: Option<String>,
     /// Destination of the features: gpkg:FILE, postgres://USER@HOST/DATABASE (password in
-    /// PGPASSWORD), kafka:TOPIC, file:///DIR, s3://BUCKET/PREFIX, gs://… or az://… (one clipped
+    /// PGPASSWORD), kafka:TOPIC, kafka:PREFIX{area} (a router, with a topic for each area),
+    /// file:///DIR, s3://BUCKET/PREFIX, gs://… or az://… (one clipped
     /// copy per body and area), or stdout: for lines of GeoJSON on standard output
     #[arg(
         long,
@@ -82,9 +83,13 @@ pub(crate) struct ConsumeArgs {
     pub(super) spool: SpoolArgs,
     #[command(flatten)]
     pub(super) cache: CacheArgs,
-    /// Number of records of one partition that are processed at the same time
+    /// Number of bodies of one partition that are downloaded at the same time
     #[arg(long, value_name = "N", default_value_t = ConsumeSettings::default().concurrency)]
     pub(super) concurrency: usize,
+    /// Order in which the events of a partition are applied. With feature, an event does not wait for the
+    /// download of another feature
+    #[arg(long, value_name = "ORDER", default_value = "partition")]
+    pub(super) order: ConsumeOrder,
     /// How long the consumer waits for a missing body, from the envelope's timestamp on. Then the
     /// record is dead-lettered
     #[arg(long, value_name = "TIME", value_parser = time::duration_in_seconds, default_value = "1m")]

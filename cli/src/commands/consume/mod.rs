@@ -134,6 +134,7 @@ fn job(args: &ConsumeArgs, connection: &Connection) -> Result<ConsumeJob, Failur
         .given(args.layer.as_ref(), ConsumeJob::layer)
         .copies(args.objects.options())
         .settings(args.settings()?)
+        .order(args.order)
         .given(args.cache.open()?, ConsumeJob::cache))
 }
 

@@ -47,6 +47,7 @@ pub(crate) fn without_effect(option: Arg) -> Arg {
     let names = [
         "until_end",
         "require_whole_file",
+        "order",
         "status",
         "metrics",
         "ledger_retention",
