@@ -186,8 +186,9 @@ services:
 
   producer:
     <<: *geoclaim
-    # With a name for the run, the publisher sends only what differs from the state.
-    command: ["publish", "/data/features.geojson", "--run", "sample"]
+    # With a name for the run, the publisher sends only what differs from the state. Each consumer reads
+    # every record, so the publisher compresses them.
+    command: ["publish", "/data/features.geojson", "--run", "sample", "-X", "compression.codec=zstd"]
     volumes:
       - ./cli/sample:/data:ro
 

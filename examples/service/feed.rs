@@ -34,7 +34,9 @@ struct ZoneEvent {
 
 /// Publishes the zones until the input ends, a line is wrong, or a signal comes.
 pub(crate) async fn run() -> Result<()> {
-    let (job, feed) = connect()?.0.feed();
+    // Each shard reads every record, so compression saves their traffic. It needs no setting there.
+    let (zones, _) = connect(&[("compression.codec", "zstd")])?;
+    let (job, feed) = zones.feed();
     // A small zone does not wait for the upload of a large one.
     let job = job
         .order(EventOrder::Feature)

@@ -60,7 +60,7 @@ async fn run(address: &str, arguments: &[String]) -> Result<()> {
     let listener = TcpListener::bind(address)
         .await
         .map_err(|error| format!("cannot listen on {address}: {error}"))?;
-    let (zones, bucket) = connect()?;
+    let (zones, bucket) = connect(&[])?;
     let mut opened = Vec::<(Shard, _)>::new();
     for argument in arguments {
         let (name, areas) = argument.split_once('=').unzip();
@@ -101,7 +101,8 @@ async fn run(address: &str, arguments: &[String]) -> Result<()> {
 }
 
 /// Returns the connection, and the client of the bucket, which the service also uses for its own objects.
-fn connect() -> Result<(Connection, Store)> {
+/// `properties` are further settings of the Kafka clients.
+fn connect(properties: &[(&str, &str)]) -> Result<(Connection, Store)> {
     geoclaim::common::tls::install_provider();
     let url = variable("GEOCLAIM_STORE")?;
     let bucket: Store = Arc::new(AmazonS3Builder::from_env().with_url(&url).build()?);
@@ -109,6 +110,9 @@ fn connect() -> Result<(Connection, Store)> {
     let mut kafka = KafkaSettings::new(variable("GEOCLAIM_BROKERS")?);
     // A shard that was killed delays its successor for this time.
     kafka.properties.set("session.timeout.ms", "10000");
+    for (name, value) in properties {
+        kafka.properties.set(*name, *value);
+    }
     let zones = Connection::kafka(kafka, variable("GEOCLAIM_TOPIC")?, url);
     Ok((zones.object_store(Arc::new(bodies)), bucket))
 }

@@ -16,18 +16,18 @@ use std::{
 };
 
 use async_trait::async_trait;
-use rdkafka::{
-    error::KafkaError,
-    message::{Header as KafkaHeader, OwnedHeaders},
-    producer::{DeliveryFuture, FutureProducer, FutureRecord, Producer},
-    types::RDKafkaErrorCode as Code,
-};
+use rdkafka::{error::KafkaError, producer::Producer, types::RDKafkaErrorCode as Code};
 use tokio::sync::{mpsc, oneshot};
 
-use super::{KafkaSettings, fault::TopicAccess, statistics::StatisticsExporter};
+use super::{
+    KafkaSettings,
+    enqueue::{Delivery, MeasuredProducer, enqueue},
+    fault::TopicAccess,
+    statistics::StatisticsExporter,
+};
 use crate::{
     Fault, FaultKind,
-    stream::{EnvelopeWriter, Header, OutgoingRecord, PendingWrite, TopicProperties},
+    stream::{EnvelopeWriter, OutgoingRecord, PendingWrite, TopicProperties},
     telemetry,
 };
 
@@ -182,9 +182,6 @@ struct ProducerFactory {
     topic: String,
 }
 
-/// Producer whose statistics are exported as metrics.
-type MeasuredProducer = FutureProducer<StatisticsExporter>;
-
 impl ProducerFactory {
     fn build(&self) -> Result<MeasuredProducer, Fault> {
         self.config
@@ -201,30 +198,6 @@ struct UnacknowledgedRecord {
     record: OutgoingRecord,
     delivery: Delivery,
     sender: AcknowledgementSender,
-}
-
-/// Delivery result of a record that the client has accepted.
-enum Delivery {
-    Pending(DeliveryFuture),
-    Known(Result<(), KafkaError>),
-}
-
-impl Delivery {
-    /// Waits for the result. Can be cancelled and called again.
-    async fn wait(&mut self) -> &Result<(), KafkaError> {
-        if let Self::Pending(future) = self {
-            let fate = match future.await {
-                Ok(Ok(_delivered)) => Ok(()),
-                Ok(Err((error, _message))) => Err(error),
-                Err(_canceled) => Err(KafkaError::Canceled),
-            };
-            *self = Self::Known(fate);
-        }
-        match self {
-            Self::Known(fate) => fate,
-            Self::Pending(_) => &Err(KafkaError::Canceled),
-        }
-    }
 }
 
 struct ProducerTask {
@@ -384,32 +357,4 @@ async fn first_settles(in_flight: &mut VecDeque<UnacknowledgedRecord>) {
     if let Some(first) = in_flight.front_mut() {
         first.delivery.wait().await;
     }
-}
-
-fn enqueue(
-    producer: &MeasuredProducer,
-    topic: &str,
-    record: &OutgoingRecord,
-) -> Result<Delivery, KafkaError> {
-    let mut outgoing = FutureRecord::<[u8], [u8]>::to(topic);
-    outgoing.key = record.key.as_deref();
-    outgoing.payload = record.value.as_deref();
-    if !record.headers.is_empty() {
-        outgoing = outgoing.headers(outgoing_headers(&record.headers));
-    }
-    producer
-        .send_result(outgoing)
-        .map(Delivery::Pending)
-        .map_err(|(error, _)| error)
-}
-
-/// Converts the headers of a record.
-fn outgoing_headers(headers: &[Header]) -> OwnedHeaders {
-    let empty = OwnedHeaders::new_with_capacity(headers.len());
-    headers.iter().fold(empty, |all, (key, value)| {
-        all.insert(KafkaHeader {
-            key,
-            value: value.as_deref(),
-        })
-    })
 }

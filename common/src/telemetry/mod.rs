@@ -106,6 +106,15 @@ pub fn history_not_written(run: &str, fault: &Fault) {
     );
 }
 
+/// Logs that a body cannot wait for memory in the spool.
+#[doc(hidden)]
+pub fn body_not_spooled(error: &std::io::Error) {
+    tracing::warn!(
+        detail = %error,
+        "cannot move a waiting body to the spool, so later events wait for it; free the disk, or choose another directory"
+    );
+}
+
 /// Logs that a record becomes a dead letter, before the dead letter is written.
 pub fn dead_lettered(fault: &Fault, topic: &str, partition: i32, offset: i64) {
     tracing::warn!(

@@ -24,8 +24,9 @@ use super::{
     identify::IdentifiedEvent,
     input::InputItem,
     lanes::{FeatureLanes, ReleasedEvent},
-    order::BodyRoom,
+    measure::off_thread,
     receipts::{FeedReply, ReceiptTurn, UNANSWERED_EVENTS},
+    room::{BodyRoom, BodyShare},
 };
 use crate::{
     history::forget_deleted,
@@ -73,11 +74,16 @@ pub struct FeedInput {
 
 /// Event that has left the queue.
 struct AdmittedEvent {
-    content: FeedContent,
+    content: AdmittedContent,
     metadata: EventMetadata,
     place: SourceLocation,
-    share: Reservation,
     reply: FeedReply,
+}
+
+/// What such an event says, with its share of the memory.
+enum AdmittedContent {
+    Body(Bytes, BodyShare),
+    Deletion(String, Reservation),
 }
 
 impl FeedInput {
@@ -98,11 +104,10 @@ impl FeedInput {
                 content,
                 metadata,
                 place,
-                share,
                 reply,
             } = event;
             let identifying = match content {
-                FeedContent::Body(bytes) => {
+                AdmittedContent::Body(bytes, share) => {
                     let item = publisher.body_of_feed(RawBody { bytes, place }, metadata);
                     let begun = publisher.begin(InputItem {
                         source: SOURCE.into(),
@@ -110,7 +115,7 @@ impl FeedInput {
                     });
                     publisher.identify(begun, &putter)
                 }
-                FeedContent::Deletion(id) => {
+                AdmittedContent::Deletion(id, share) => {
                     let event = publisher.deletion(id, metadata, place, share, has_histories);
                     Either::Left(ready(event))
                 }
@@ -150,7 +155,7 @@ impl FeedInput {
         let mut ids = EventIds::default();
         let admit = move |(number, event): (usize, FeedEvent)| {
             let number = number as u64;
-            let room = room.clone();
+            let room = Arc::clone(&room);
             let unanswered = unanswered.clone();
             let is_deletion = matches!(event.content, FeedContent::Deletion(_));
             let mut reply = FeedReply {
@@ -165,14 +170,12 @@ impl FeedInput {
                     let permit = unanswered.acquire_owned().await.ok();
                     reply.turn = permit.map(|_room| ReceiptTurn { number, _room });
                 }
-                let (budget, bytes) = room.share_of(event.content.length());
-                let share = budget.take(bytes).await;
+                let content = event.content.admitted(room).await;
                 drop(event.room);
                 AdmittedEvent {
-                    content: event.content,
+                    content,
                     metadata: event.metadata,
                     place: SourceLocation::in_table(number, false),
-                    share,
                     reply,
                 }
             }
@@ -198,6 +201,22 @@ impl FeedContent {
             Self::Body(bytes) => bytes.len() as u64,
             Self::Deletion(id) => id.len() as u64,
         }
+    }
+
+    /// Waits until there is room for it, in memory or in the spool.
+    async fn admitted(self, room: Arc<BodyRoom>) -> AdmittedContent {
+        let (share, file) = room.reserve(self.length()).await;
+        let bytes = match self {
+            Self::Body(bytes) => bytes,
+            Self::Deletion(id) => return AdmittedContent::Deletion(id, share.granted().await),
+        };
+        if let Some(file) = file {
+            let body = bytes.clone();
+            if let Some(spooled) = off_thread(move || room.spooled(&body, file)).await {
+                return AdmittedContent::Body(spooled, share);
+            }
+        }
+        AdmittedContent::Body(bytes, BodyShare::Held(share.granted().await))
     }
 }
 

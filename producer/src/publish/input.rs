@@ -1,12 +1,13 @@
 //! Reads the sources of a publisher on a separate thread. Before it passes on a body, the thread
-//! waits until the memory budget has room for it.
+//! waits until the memory budget has room for it, or moves the body to the spool.
 
 use std::sync::Arc;
 
-use geoclaim_common::{Budget, budget::Reservation};
+use bytes::Bytes;
+use geoclaim_common::Spool;
 use tokio::{runtime::Handle, sync::mpsc};
 
-use super::order::BodyRoom;
+use super::room::{BodyRoom, BodyShare};
 use crate::{
     Source,
     read::{InputBody, InputNotes, ReadOptions, ReadProblem},
@@ -19,7 +20,7 @@ pub(super) const BATCH: usize = 512;
 #[derive(Debug)]
 pub(super) struct InputItem {
     pub(super) source: Arc<str>,
-    pub(super) item: Result<(InputBody, Reservation), ReadProblem>,
+    pub(super) item: Result<(InputBody, BodyShare), ReadProblem>,
 }
 
 /// Reads all sources in order, on a separate thread. Takes the next source only when the last one
@@ -28,36 +29,19 @@ pub(super) fn read_all(
     sources: impl Iterator<Item = Source> + Send + 'static,
     options: ReadOptions,
     notes: InputNotes,
-    room: BodyRoom,
+    room: Arc<BodyRoom>,
 ) -> mpsc::Receiver<InputItem> {
     let (sender, receiver) = mpsc::channel(4 * BATCH);
     let spool = options.spool.clone();
-    let spool_budget = Budget::new(spool.max_bytes);
     let runtime = Handle::current();
     tokio::task::spawn_blocking(move || {
         for source in sources {
             let name: Arc<str> = source.name().into();
             for item in source.bodies(options.clone(), &notes) {
-                let item = match item {
-                    Ok(body) => {
-                        let length = body.raw.bytes.len() as u64;
-                        // A spooled body is in a file, so it does not count as memory.
-                        let (budget, length) = if spool.takes(length) {
-                            (&spool_budget, length)
-                        } else {
-                            room.share_of(length)
-                        };
-                        let share = runtime.block_on(async {
-                            // Otherwise each acknowledgement would wake this thread.
-                            if budget.free_bytes() < length {
-                                drop(budget.take(budget.all_bytes() / 16).await);
-                            }
-                            budget.take(length).await
-                        });
-                        Ok((body, share))
-                    }
-                    Err(problem) => Err(problem),
-                };
+                let item = item.map(|mut body| {
+                    let share = runtime.block_on(admit(&mut body.raw.bytes, &room, &spool));
+                    (body, share)
+                });
                 if sender
                     .blocking_send(InputItem {
                         source: Arc::clone(&name),
@@ -71,4 +55,27 @@ pub(super) fn read_all(
         }
     });
     receiver
+}
+
+/// Waits until there is room for a body. `spool` says which bodies the reader has put into a file. Blocks.
+async fn admit(body: &mut Bytes, room: &BodyRoom, spool: &Spool) -> BodyShare {
+    let length = body.len() as u64;
+    let (budget, length) = if spool.takes(length) {
+        // The body is in a file, so it does not count as memory.
+        (&room.files, length)
+    } else if room.may_spool(length) {
+        let (share, file) = room.reserve(length).await;
+        let Some(spooled) = file.and_then(|file| room.spooled(body, file)) else {
+            return BodyShare::Held(share.granted().await);
+        };
+        *body = spooled;
+        return share;
+    } else {
+        room.share_of(length)
+    };
+    // Otherwise each acknowledgement would wake this thread.
+    if budget.free_bytes() < length {
+        drop(budget.take(budget.all_bytes() / 16).await);
+    }
+    BodyShare::Held(budget.take(length).await)
 }

@@ -1,7 +1,7 @@
 //! Lets events pass the uploads of other features.
 //!
 //! A feature has a *lane* while one of its events is not ready. Its later events queue there, and all
-//! other events pass. Each waiting event keeps its share of the memory budget, which bounds the lanes.
+//! other events pass. Each waiting event keeps its share of the memory or of the spool, which bounds the lanes.
 
 use std::{
     collections::{HashMap, VecDeque},

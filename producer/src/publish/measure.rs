@@ -16,6 +16,7 @@ use super::{
     origin::EventOrigin,
     prepare::prepare_with_facts,
     report::add,
+    room::BodyShare,
 };
 use crate::read::{InputBody, NoteKind};
 
@@ -28,13 +29,13 @@ const BATCHES: usize = 4;
 /// Item of the input after its batch, with the length of its body. The large values are boxed, because
 /// several queues move them.
 pub(super) enum MeasuredItem {
-    /// The body is large, and not measured yet.
+    /// The body is large or waits for memory, and is not measured yet.
     Due(Box<UnmeasuredBody>, usize),
     Done(MeasuredEvent, usize),
 }
 
 /// Body with the name of its source, and its share of the memory.
-pub(super) type UnmeasuredBody = (Arc<str>, InputBody, Reservation);
+pub(super) type UnmeasuredBody = (Arc<str>, InputBody, BodyShare);
 
 /// Event with the body that must be stored first, if any.
 pub(super) type MeasuredEvent =
@@ -60,14 +61,14 @@ impl Publisher {
         measuring.flat_map(stream::iter).take_until(shutdown)
     }
 
-    /// Measures the body of an item, unless it is large.
+    /// Measures the body of an item, unless it is large or waits for memory.
     pub(super) fn begin(&self, InputItem { source, item }: InputItem) -> MeasuredItem {
         match item {
-            Ok((body, share)) => match body.raw.bytes.len() {
-                bytes @ ..=SMALL_BODY_BYTES => {
+            Ok((body, share)) => match (body.raw.bytes.len(), share) {
+                (bytes @ ..=SMALL_BODY_BYTES, BodyShare::Held(share)) => {
                     MeasuredItem::Done(self.measure(source, body, share), bytes)
                 }
-                bytes => MeasuredItem::Due(Box::new((source, body, share)), bytes),
+                (bytes, share) => MeasuredItem::Due(Box::new((source, body, share)), bytes),
             },
             Err(problem) => {
                 let span = trace::publish(&source);
@@ -87,6 +88,8 @@ impl Publisher {
     pub(super) async fn measure_apart(&self, due: Box<UnmeasuredBody>) -> MeasuredEvent {
         let publisher = self.clone();
         let (source, body, share) = *due;
+        // Also a body in the spool needs its share: its corrected and compressed forms are in memory.
+        let share = share.granted().await;
         off_thread(move || publisher.measure(source, body, share)).await
     }
 

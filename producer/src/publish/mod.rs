@@ -27,6 +27,7 @@ mod other_members;
 mod prepare;
 mod receipts;
 mod report;
+mod room;
 mod settings;
 mod store;
 #[doc(hidden)]
@@ -51,7 +52,7 @@ use crate::{
 use delivery::PublishRun;
 use input::read_all;
 use missing_ids::MissingIds;
-use order::BodyRoom;
+use room::BodyRoom;
 
 pub use crate::source::{Source, is_compressed};
 pub use builder::PublisherBuilder;

@@ -30,6 +30,9 @@ use crate::support::{
 /// Size of a body that is stored, and measured on a thread of its own.
 const LARGE: usize = 100_000;
 
+/// Time in which an event would arrive that must wait.
+const PATIENCE: Duration = Duration::from_millis(300);
+
 /// Returns a point at latitude 1, with properties of about this size. Its longitude tells its events apart.
 fn point(id: &str, x: u64, bytes: usize) -> NewFeature {
     let properties = json!({"text": "x".repeat(bytes)});
@@ -145,8 +148,7 @@ async fn a_receipt_waits_for_the_events_that_it_has_passed_and_a_full_feed_for_r
     assert_eq!(logged(&site), ["b@2"]);
 
     let mut waiting = 0;
-    let patience = Duration::from_millis(300);
-    while let Ok(sent) = tokio::time::timeout(patience, feed.send(point("a", 3, 0))).await {
+    while let Ok(sent) = tokio::time::timeout(PATIENCE, feed.send(point("a", 3, 0))).await {
         sent.unwrap();
         waiting += 1;
         assert!(waiting < 2_000, "the events of one feature have no limit");
@@ -178,7 +180,7 @@ async fn the_error_of_an_event_waits_for_the_events_that_it_has_passed() {
     feed.send(point("c", 3, 0)).await.unwrap();
     wait_until("the small event", || site.records() == 1);
     // A sender that skips the invalid event would acknowledge its source beyond the large one.
-    let early = tokio::time::timeout(Duration::from_millis(300), &mut refusal).await;
+    let early = tokio::time::timeout(PATIENCE, &mut refusal).await;
     assert!(early.is_err(), "{early:?}");
 
     is_held.store(false, Ordering::Relaxed);
@@ -187,6 +189,85 @@ async fn the_error_of_an_event_waits_for_the_events_that_it_has_passed() {
     drop(feed);
     job.await.unwrap().unwrap();
     assert_eq!(logged(&site), ["c@3", "a@1"]);
+}
+
+/// Settings with memory for one large body, and room for five more in the spool.
+fn with_room_for_six(settings: &mut PublishSettings) {
+    settings.in_flight_bytes = 256 << 10;
+    settings.spool.max_bytes = LARGE as u64 * 11 / 2;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn small_events_pass_waiting_bodies_until_the_spool_is_full() {
+    for is_feed in [false, true] {
+        let site = Site::local();
+        let (connection, is_held) = with_held_uploads(&site);
+        let large = [("a", 1), ("b", 2), ("a", 3), ("c", 4), ("d", 5), ("a", 6)];
+        let mut features = Vec::from(large.map(|(id, x)| point(id, x, LARGE)));
+        features.extend([point("a", 7, 0), point("p", 8, 0), point("q", 9, 0)]);
+        features.extend([point("b", 10, LARGE), point("r", 11, 0)]);
+        let job = if is_feed {
+            let (job, feed) = connection.feed();
+            for feature in features {
+                feed.send(feature).await.unwrap();
+            }
+            job
+        } else {
+            connection.publish([NewFeature::source(features)])
+        };
+        // More waiting bodies than may be uploaded at the same time.
+        let job = by_feature(job, |it| {
+            with_room_for_six(it);
+            it.concurrency = 2;
+        });
+        let job = tokio::spawn(job.open().await.unwrap().run_until(std::future::pending()));
+        wait_until("the small events", || site.records() >= 2);
+        tokio::time::sleep(PATIENCE).await;
+        assert_eq!(logged(&site), ["p@8", "q@9"]);
+
+        is_held.store(false, Ordering::Relaxed);
+        assert!(job.await.unwrap().unwrap().is_complete());
+        let all = "a@1 b@2 a@3 c@4 d@5 a@6 a@7 p@8 q@9 b@10 r@11";
+        let all = Vec::from_iter(all.split(' ').map(String::from));
+        assert_eq!(of_each_feature(&logged(&site)), of_each_feature(&all));
+        let file = site.path("c.gpkg");
+        super::copy(&site.data, &file, 50).await.check().unwrap();
+        let last = ["a@7", "b@10", "c@4", "d@5", "p@8", "q@9", "r@11"];
+        assert_eq!(rows(&file), last);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_input_waits_and_loses_nothing_if_the_spool_cannot_be_written() {
+    let site = Site::local();
+    let (connection, is_held) = with_held_uploads(&site);
+    let spool = site.directory.join("spool");
+    std::fs::create_dir(&spool).unwrap();
+    let (job, feed) = connection.feed();
+    let job = by_feature(job, |it| {
+        with_room_for_six(it);
+        it.spool.directory.clone_from(&spool);
+    });
+    let job = tokio::spawn(job.open().await.unwrap().run_until(std::future::pending()));
+    std::fs::remove_dir(&spool).unwrap();
+    for (id, x, bytes) in [("a", 1, LARGE), ("p", 2, 0), ("b", 3, LARGE), ("b", 4, 0)] {
+        feed.send(point(id, x, bytes)).await.unwrap();
+    }
+    let last = feed.send(point("q", 5, 0)).await.unwrap();
+    wait_until("the small event", || site.records() >= 1);
+    tokio::time::sleep(PATIENCE).await;
+    assert_eq!(logged(&site), ["p@2"]);
+
+    is_held.store(false, Ordering::Relaxed);
+    last.durable().await.unwrap();
+    // The snapshot at the end may need it.
+    std::fs::create_dir(&spool).unwrap();
+    drop(feed);
+    assert!(job.await.unwrap().unwrap().is_complete());
+    let mut log = logged(&site);
+    log.retain(|it| it != "q@5");
+    assert_eq!(log, ["p@2", "a@1", "b@3", "b@4"]);
+    assert_eq!(site.records(), 5);
 }
 
 /// Event of a source: the feature, and its size unless it is deleted.
@@ -232,7 +313,12 @@ async fn feed_with_kills(seed: u64) -> usize {
     let mut reordered = 0;
     while checkpoint < source.len() {
         let (job, feed) = connection.feed();
-        let job = by_feature(job, |it| it.concurrency = 3);
+        let job = by_feature(job, |it| {
+            it.concurrency = 3;
+            if seed % 2 == 1 {
+                with_room_for_six(it);
+            }
+        });
         let job = job.open().await.unwrap();
         let before = site.records() as usize;
         // The end of its runtime ends all tasks of the job.

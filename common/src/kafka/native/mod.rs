@@ -21,7 +21,7 @@ use rdkafka::{
     consumer::{BaseConsumer, Consumer, ConsumerContext},
     error::IsError as _,
     message::BorrowedMessage,
-    producer::{Producer, ProducerContext, ThreadedProducer},
+    producer::{BaseProducer, Producer, ProducerContext},
     types::RDKafkaErrorCode,
 };
 
@@ -134,7 +134,7 @@ pub(super) fn poll<C: ConsumerContext>(consumer: &BaseConsumer<C>, wait: Duratio
 /// delivered. The caller must check the delivery reports.
 ///
 /// The binding's own flush notices the last delivery up to 100 ms late.
-pub(super) fn flush<C: ProducerContext + 'static>(producer: &ThreadedProducer<C>, most: Duration) {
+pub(super) fn flush<C: ProducerContext>(producer: &BaseProducer<C>, most: Duration) {
     let most = milliseconds(most);
     // SAFETY: the client is alive for the whole call. The thread of the producer serves the
     // delivery reports.

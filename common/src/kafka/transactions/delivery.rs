@@ -5,17 +5,17 @@ use std::time::Duration;
 use parking_lot::{Condvar, Mutex, MutexGuard};
 use rdkafka::{
     ClientContext, Message,
-    producer::{DeliveryResult, ProducerContext, ThreadedProducer},
+    producer::{DeliveryResult, ProducerContext},
 };
 
-use crate::kafka::iam::signs_tokens;
+use crate::kafka::{iam::signs_tokens, polled_producer::PolledProducer};
 
 /// Partition and offset of a delivered record. `None` if the broker did not report them, for
 /// example after a retry.
 pub type DeliveredPosition = Option<(i32, i64)>;
 
 /// Client that writes transactions.
-pub(super) type TransactionalProducer = ThreadedProducer<DeliveryReports>;
+pub(super) type TransactionalProducer = PolledProducer<DeliveryReports>;
 
 /// Number and total size of records.
 #[derive(Clone, Copy, Debug, Default)]

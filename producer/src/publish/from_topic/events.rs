@@ -18,7 +18,7 @@ use crate::{
     foreign::{ForeignChange, ForeignEvent, ForeignFeature, ForeignRecord, convert},
     publish::{
         Problem, ProblemKind, Publisher, event::PreparedEvent, input::InputItem,
-        prepare::record_of, report::add,
+        prepare::record_of, report::add, room::BodyShare,
     },
     put::PutReceipt,
     read::{EventUnit, SourceLocation},
@@ -190,7 +190,7 @@ impl TopicRun {
         let bodies = text.bodies(publisher.settings.read_options(), &publisher.notes);
         for (index, raw) in bodies.enumerate() {
             let item = match raw {
-                Ok(raw) => Ok((raw, budget.take(1).await)),
+                Ok(raw) => Ok((raw, BodyShare::Held(budget.take(1).await))),
                 Err(problem) => Err(problem),
             };
             let item = InputItem {

@@ -1,0 +1,149 @@
+//! Room for the bodies in flight: in memory, and in the spool for those that wait for memory.
+//!
+//! Bodies get their shares of the memory in the order of the input. So a body that waits for an earlier
+//! event of its feature never has the memory that this event needs.
+
+use std::{
+    fmt,
+    sync::{Arc, Once},
+};
+
+use bytes::Bytes;
+use futures_util::{FutureExt as _, future::BoxFuture};
+use geoclaim_common::{Budget, Spool, budget::Reservation, telemetry};
+
+use super::{EventOrder, PublishSettings};
+
+/// Maximum number of bodies that wait in the spool. Each is a memory map, and a process has few of those.
+const SPOOLED_BODIES: u64 = 4_096;
+
+/// Share of a body in the memory budget.
+pub(super) enum BodyShare {
+    Held(Reservation),
+    /// The request has its place in the queue of the budget.
+    Requested(BoxFuture<'static, Reservation>),
+}
+
+impl BodyShare {
+    /// Waits until the body has its share.
+    pub(super) async fn granted(self) -> Reservation {
+        match self {
+            Self::Held(share) => share,
+            Self::Requested(request) => request.await,
+        }
+    }
+}
+
+impl fmt::Debug for BodyShare {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str(match self {
+            Self::Held(_) => "Held",
+            Self::Requested(_) => "Requested",
+        })
+    }
+}
+
+/// Bytes in a file, which keep their room in the spool for as long as they exist.
+struct WaitingBytes {
+    bytes: Bytes,
+    _room: Reservation,
+}
+
+impl AsRef<[u8]> for WaitingBytes {
+    fn as_ref(&self) -> &[u8] {
+        &self.bytes
+    }
+}
+
+/// Budgets for the bodies in flight.
+#[derive(Debug)]
+pub(super) struct BodyRoom {
+    order: EventOrder,
+    /// For bodies below the inline limit.
+    small: Budget,
+    large: Budget,
+    /// For bodies in the spool.
+    pub(super) files: Budget,
+    spool: Spool,
+    inline_limit_bytes: u64,
+    /// Most bytes that one large body counts with.
+    largest_share_bytes: u64,
+    /// Warning that the spool cannot be written.
+    unwritable: Once,
+}
+
+impl BodyRoom {
+    /// With [`EventOrder::Feature`], uploads must not take the memory of the events that pass them. So
+    /// small bodies have a quarter for themselves. A large one counts with at most half, which leaves room
+    /// for further uploads, but not for a second one of its size.
+    pub(super) fn new(settings: &PublishSettings, order: EventOrder) -> Arc<Self> {
+        let all = settings.in_flight_bytes;
+        let (small, large, largest_share_bytes) = match order {
+            EventOrder::Input => {
+                let shared = Budget::new(all);
+                (shared.clone(), shared, u64::MAX)
+            }
+            EventOrder::Feature => (Budget::new(all / 4), Budget::new(all - all / 4), all / 2),
+        };
+        Arc::new(Self {
+            order,
+            small,
+            large,
+            files: Budget::new(settings.spool.max_bytes),
+            spool: settings.spool.clone(),
+            inline_limit_bytes: settings.inline_limit_bytes as u64,
+            largest_share_bytes,
+            unwritable: Once::new(),
+        })
+    }
+
+    /// Returns the memory budget of a body, and the bytes that it takes there.
+    pub(super) fn share_of(&self, length: u64) -> (&Budget, u64) {
+        if length < self.inline_limit_bytes {
+            (&self.small, length)
+        } else {
+            (&self.large, length.min(self.largest_share_bytes))
+        }
+    }
+
+    /// Returns whether a body waits for memory in the spool, so that later events can pass it.
+    pub(super) fn may_spool(&self, length: u64) -> bool {
+        self.order == EventOrder::Feature && length >= self.inline_limit_bytes
+    }
+
+    /// Waits until a body has its share of the memory, or else room in the spool. Pass that room to
+    /// [`Self::spooled`].
+    pub(super) async fn reserve(&self, length: u64) -> (BodyShare, Option<Reservation>) {
+        let (budget, bytes) = self.share_of(length);
+        if !self.may_spool(length) {
+            return (BodyShare::Held(budget.take(bytes).await), None);
+        }
+        let budget = budget.clone();
+        // The first poll must enter the queue of the budget, also if tokio wants this task to yield.
+        let mut request =
+            tokio::task::coop::unconstrained(async move { budget.take(bytes).await }).boxed();
+        let file_bytes = length.max(self.spool.max_bytes / SPOOLED_BODIES);
+        tokio::select! {
+            biased;
+            share = &mut request => (BodyShare::Held(share), None),
+            room = self.files.take(file_bytes) => (BodyShare::Requested(request), Some(room)),
+        }
+    }
+
+    /// Returns a copy of a body in a file, or `None` if that cannot be written. The input must then wait
+    /// for the share of the body. Blocks.
+    pub(super) fn spooled(&self, body: &[u8], room: Reservation) -> Option<Bytes> {
+        let written = self.spool.begin().and_then(|mut file| {
+            file.write(body)?;
+            file.finish()
+        });
+        match written {
+            Ok(bytes) => Some(Bytes::from_owner(WaitingBytes { bytes, _room: room })),
+            Err(error) => {
+                self.unwritable
+                    .call_once(|| telemetry::body_not_spooled(&error));
+                None
+            }
+        }
+    }
+}
