@@ -1,7 +1,7 @@
 //! Throughput benchmarks. `tests/bench` runs all of them, or those that are named:
 //!
 //! ```text
-//! tests/bench [--save] [buildings] [delays] [extents] [discard] [fetch] [fleet] [growth] [handlers] [memory] [parts] [pauses] [peers] [publish] [scale] [state] [stream] [tables] [topics] [watch]
+//! tests/bench [--save] [buildings] [delays] [extents] [discard] [fetch] [fleet] [growth] [handlers] [memory] [parts] [pauses] [peers] [publish] [router] [scale] [state] [stream] [tables] [topics] [watch]
 //! ```
 //!
 //! Each rate is printed next to a reference rate from the same run. Both are medians of alternating
@@ -22,12 +22,13 @@ mod pauses;
 mod peers;
 mod publish;
 mod rounds;
+mod router;
 mod state;
 mod tables;
 mod topics;
 mod watch;
 
-const BENCHMARKS: [(&str, fn()); 18] = [
+const BENCHMARKS: [(&str, fn()); 19] = [
     ("tables", tables::print),
     ("scale", tables::scale::print),
     ("stream", tables::stream::print),
@@ -44,6 +45,7 @@ const BENCHMARKS: [(&str, fn()); 18] = [
     ("pauses", pauses::print),
     ("peers", peers::print),
     ("publish", publish::print),
+    ("router", router::print),
     ("state", state::print),
     ("topics", topics::print),
     ("watch", watch::print),

@@ -1,0 +1,67 @@
+"""A proxy on loopback that counts the bytes between clients and one Kafka broker."""
+
+import contextlib
+import socket
+import socketserver
+import threading
+
+ZSTD_MAGIC = bytes.fromhex("28b52ffd")
+
+
+def frames(connection):
+    with connection.makefile("rb") as stream:
+        while len(length := stream.read(4)) == 4:
+            yield length + stream.read(int.from_bytes(length))
+
+
+def announced(port):
+    """Returns an address as the answers of a broker have it."""
+    return b"127.0.0.1" + port.to_bytes(4)
+
+
+class CountingProxy(socketserver.ThreadingTCPServer):
+    """Names itself as the broker, so that no connection passes it by. The counts are final after its `with` block."""
+
+    request_queue_size = 128
+
+    def __init__(self, broker):
+        super().__init__(("127.0.0.1", 0), None)
+        self.broker_port = int(broker.rpartition(":")[2])
+        self.port = self.server_address[1]
+        self.address = f"127.0.0.1:{self.port}"
+        self.option = f"--brokers={self.address}"
+        self.has_seen_zstd = False
+        self.requests, self.answers = [], []
+
+    def __enter__(self):
+        threading.Thread(target=self.serve_forever, args=[0.02]).start()
+        return self
+
+    def __exit__(self, *_):
+        self.shutdown()
+        self.server_close()
+
+    @property
+    def bytes_in(self):
+        return sum(self.requests)
+
+    @property
+    def bytes_out(self):
+        return sum(self.answers)
+
+    def finish_request(self, client, _):
+        with socket.create_connection(("127.0.0.1", self.broker_port)) as broker:
+            asking = threading.Thread(target=self.forward, args=[client, broker, self.requests])
+            asking.start()
+            self.forward(broker, client, self.answers)
+            asking.join()
+
+    def forward(self, source, target, sizes):
+        with contextlib.suppress(OSError):
+            target.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            for frame in frames(source):
+                sizes.append(len(frame))
+                self.has_seen_zstd = self.has_seen_zstd or ZSTD_MAGIC in frame
+                target.sendall(frame.replace(announced(self.broker_port), announced(self.port)))
+        with contextlib.suppress(OSError):
+            target.shutdown(socket.SHUT_RDWR)

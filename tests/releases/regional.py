@@ -1,0 +1,161 @@
+"""A topic in Kafka with a router, its regional topics, and copies of them."""
+
+import contextlib
+import hashlib
+import json
+import os
+import sqlite3
+import time
+import uuid
+from concurrent.futures import ThreadPoolExecutor
+
+import shapely
+from confluent_kafka import Consumer, KafkaError, Producer, TopicPartition
+
+from program import PATIENCE, wait_until
+
+PARTITIONS = 3
+# With these, a sweep deletes a body five seconds after it has planned that.
+SCALED = [
+    "--publish-deadline=2s",
+    "--margin=19s",
+    "--grace=5s",
+    "--settle=2s",
+    "--delete-deadline=1s",
+    "-Xmessage.timeout.ms=900",
+]
+SHORT_SESSION = ["-Xsession.timeout.ms=3000", "-Xheartbeat.interval.ms=300"]
+
+
+def feature(name, shape, **properties):
+    return {"type": "Feature", "id": name, "properties": properties, "geometry": shapely.geometry.mapping(shape)}
+
+
+def upsert(name, event, shape, **members):
+    """Returns an inline envelope. Its feature has the id of the event as a property."""
+    return {"bbox": shape.bounds, "feature_id": name, "event_id": event, "geojson": feature(name, shape, event=event), **members}
+
+
+def deletion(name, event, **members):
+    return {"bbox": None, "feature_id": name, "event_id": event, "deleted": True, **members}
+
+
+class RoutedTopic:
+    """A new topic with a state, whose store is a folder. It is written as by a foreign publisher."""
+
+    def __init__(self, program, areas):
+        self.program, self.areas = program, dict(areas)
+        self.name = f"world-{uuid.uuid4().hex[:8]}"
+        self.group = f"{self.name}-router"
+        self.store = program.folder / "store"
+        self.brokers = os.environ["TEST_BROKERS"]
+        self.producer = Producer({"bootstrap.servers": self.brokers, "partitioner": "murmur2_random"})
+        program.env |= {"GEOCLAIM_BROKERS": self.brokers, "GEOCLAIM_TOPIC": self.name, "GEOCLAIM_STORE": str(self.store)}
+
+    def create(self):
+        self.store.mkdir(exist_ok=True)
+        self.publish([feature("pole", shapely.Point(0, -89))], "--create-topic", f"--partitions={PARTITIONS}")
+        return self
+
+    def publish(self, features, *options):
+        path = self.program.folder / "input.geojsonl"
+        path.write_text("".join(f"{json.dumps(it)}\n" for it in features))
+        return self.program.run("publish", path, *options)
+
+    def topic_of(self, area):
+        return f"{self.name}.in.{area}"
+
+    def stored(self, envelope):
+        """Returns the envelope with a claim check instead of its feature."""
+        members = dict(envelope)
+        body = json.dumps(members.pop("geojson")).encode()
+        digest = hashlib.sha256(body).hexdigest()
+        key = f"geom/{digest[:2]}/{digest}.json"
+        (self.store / key).parent.mkdir(parents=True, exist_ok=True)
+        (self.store / key).write_bytes(body)
+        return members | {"body_key": key, "body_sha256": digest, "body_bytes": len(body)}
+
+    def send(self, *envelopes):
+        for envelope in envelopes:
+            self.producer.produce(self.name, json.dumps(envelope), envelope["feature_id"])
+        assert self.producer.flush(PATIENCE) == 0
+
+    def send_bytes(self, key, value, topic=None, headers=()):
+        self.producer.produce(topic or self.name, value, key, headers=list(headers))
+        assert self.producer.flush(PATIENCE) == 0
+
+    def file_of(self, areas):
+        text = json.dumps({"type": "FeatureCollection", "features": [feature(*it) for it in areas.items()]})
+        path = self.program.folder / f"areas-{hashlib.sha256(text.encode()).hexdigest()[:8]}.geojson"
+        if not path.exists():
+            path.write_text(text)
+        return path
+
+    def router(self, member=0):
+        """Returns the arguments of a router. It ends the open transaction of an earlier one with its number."""
+        names = [f"--sink=kafka:{self.topic_of('{area}')}", f"--group={self.group}", f"--transactional-id={self.group}-{member}"]
+        return ["consume", "--aoi", self.file_of(self.areas), *names]
+
+    def route(self, *options, code=0):
+        return self.program.run(*self.router(), "--until-end", *options, code=code)
+
+    def consume(self, area, *options, copy=None, shape=None, code=0):
+        copy = copy or area
+        areas = self.file_of({area: shape or self.areas[area]})
+        names = [f"--topic={self.topic_of(area)}", f"--sink={copy}.gpkg", f"--group={self.name}-{copy}"]
+        return self.program.run("consume", "--aoi", areas, *names, "--until-end", *options, code=code)
+
+    def copy_of(self, area, *options, copy=None, shape=None):
+        """Brings a GeoPackage up to date. Returns the property `event` of each feature."""
+        self.consume(area, *options, copy=copy, shape=shape)
+        with contextlib.closing(sqlite3.connect(self.program.folder / f"{copy or area}.gpkg")) as file:
+            return {name: json.loads(it)["event"] for name, it in file.execute("SELECT feature_id, properties FROM features")}
+
+    def copies(self, *options):
+        """Does that for all areas, a few at a time."""
+        with ThreadPoolExecutor(4) as threads:
+            return dict(zip(self.areas, threads.map(lambda it: self.copy_of(it, *options), self.areas), strict=True))
+
+    def client(self):
+        settings = {"bootstrap.servers": self.brokers, "group.id": self.group, "enable.auto.commit": False}
+        return contextlib.closing(Consumer(settings | {"enable.partition.eof": True, "fetch.wait.max.ms": 10}))
+
+    def records(self, topic):
+        """Returns the committed records, in the order of each partition."""
+        with self.client() as client:
+            partitions = client.list_topics(topic, PATIENCE).topics[topic].partitions
+            client.assign([TopicPartition(topic, it, 0) for it in partitions])
+            records, ended = [], set()
+            while len(ended) < len(partitions):
+                record = client.poll(PATIENCE)
+                if record.error():
+                    assert record.error().code() == KafkaError._PARTITION_EOF
+                    ended.add(record.partition())
+                else:
+                    records.append(record)
+            return records
+
+    def envelopes(self, area):
+        return [json.loads(it.value()) for it in self.records(self.topic_of(area))]
+
+    def positions(self):
+        """Returns the first offset of each partition, that of the routers, and the end."""
+        with self.client() as client:
+            committed = client.committed([TopicPartition(self.name, it) for it in range(PARTITIONS)], PATIENCE)
+            bounds = [client.get_watermark_offsets(it, PATIENCE) for it in committed]
+            return [(start, max(it.offset, 0), end) for it, (start, end) in zip(committed, bounds, strict=True)]
+
+    def wait_for(self, *routers):
+        def is_routed():
+            assert not any(it.has_ended() for it in routers), [it.output(1) for it in routers]
+            return all(at == end for _, at, end in self.positions())
+
+        wait_until(is_routed, 0.2)
+
+    def sweep(self):
+        """Deletes all that a sweep may delete when the bodies and snapshots are three months old."""
+        then = time.time() - 90 * 86_400
+        for path in [*self.store.glob("geom/**/*"), *self.store.glob("state/**/*")]:
+            if path.stat().st_mtime > then + 86_400:
+                os.utime(path, (then, then))
+        return self.program.run("sweep", "--delete", "--keep-events=0s", "--max-share=100", "--report=json", *SCALED).reports[-1]

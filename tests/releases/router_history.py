@@ -1,0 +1,161 @@
+"""A random history of a routed topic. After each step, the regional copies must equal the source within their areas."""
+
+import contextlib
+import itertools
+import time
+from dataclasses import dataclass, field
+from random import Random
+
+import shapely
+
+from program import wait_until
+from regional import SHORT_SESSION, RoutedTopic, deletion, upsert
+
+# Two share a slanted border, and the third overlaps both.
+AREAS = {
+    "west": shapely.Polygon([(0, 0), (6, 0), (4, 10), (0, 10)]),
+    "east": shapely.Polygon([(6, 0), (10, 0), (10, 10), (4, 10)]),
+    "middle": shapely.Polygon([(2, 2), (9, 3), (5, 9)]),
+}
+FEATURES = 60
+
+
+@dataclass
+class SourceFeature:
+    """The ordering rule of the manual, for fewer than 128 changes."""
+
+    events: list = field(default_factory=list)
+    highest: int = 0
+    has_version: bool = False
+    shape: object = None
+
+    def apply(self, envelope, shape):
+        version = envelope.get("version")
+        loses = version is not None and (version < self.highest or (version == self.highest and self.has_version))
+        if not loses and envelope["event_id"] not in self.events:
+            self.events.append(envelope["event_id"])
+            self.highest = version or self.highest
+            self.has_version = version is not None
+            self.shape = shape
+
+
+class RouterHistory:
+    def __init__(self, program, seed):
+        self.random = Random(seed)
+        self.world = RoutedTopic(program, AREAS).create()
+        self.source = {f"f{it}": SourceFeature() for it in range(FEATURES)}
+        self.sent = []
+        self.numbers = itertools.count()
+        # The shape and the last features of each removed area.
+        self.removed = {}
+
+    def play(self):
+        steps = [self.kill_routers, self.add_area, self.move_border_and_back, self.remove_area, self.trim_source]
+        self.random.shuffle(steps)
+        self.change(150)
+        self.route()
+        for step in steps:
+            print(step.__name__)
+            step()
+        self.sweep_and_copy_anew()
+
+    def event(self):
+        random = self.random
+        if self.sent and random.random() < 0.15:
+            return random.choice(self.sent)
+        number = random.randrange(FEATURES)
+        name, event, members = f"f{number}", f"e{next(self.numbers)}", {}
+        is_deletion = random.random() < 0.2
+        # A third of the features never has a version.
+        if number % 3 and not (is_deletion and random.random() < 0.5):
+            members["version"] = max(1, self.source[name].highest + random.choice([-2, -1, 0, 0, 1, 1, 1, 3]))
+        if is_deletion:
+            return deletion(name, event, **members), None
+        x, y, size = random.uniform(-2, 12), random.uniform(-1, 11), random.uniform(0.1, 3)
+        shape = random.choice([shapely.Point(x, y), shapely.Polygon([(x, y), (x + size, y), (x, y + size)])])
+        envelope = upsert(name, event, shape, **members)
+        return self.world.stored(envelope) if random.random() < 0.3 else envelope, shape
+
+    def change(self, count=60):
+        for _ in range(count):
+            envelope, shape = self.event()
+            self.source[envelope["feature_id"]].apply(envelope, shape)
+            self.sent.append((envelope, shape))
+        self.world.send(*(it for it, _ in self.sent[-count:]))
+
+    def within(self, area):
+        return {name: it.events[-1] for name, it in self.source.items() if it.shape and it.shape.intersects(area)}
+
+    def compare(self):
+        for name, copy in self.world.copies().items():
+            assert copy == self.within(self.world.areas[name]), name
+
+    def route(self):
+        self.world.route()
+        self.compare()
+
+    def kill_routers(self):
+        with contextlib.ExitStack() as stack:
+
+            def start(member):
+                return stack.enter_context(self.world.program.start(*self.world.router(member), *SHORT_SESSION))
+
+            routers = [start(0), start(1)]
+            for member in self.random.sample([0, 1], 2):
+                self.change()
+                self.world.wait_for(*routers)
+                self.change(200)
+                # The kill comes before, in or after the transaction of these changes.
+                time.sleep(self.random.uniform(0, 0.06))
+                routers[member].process.kill()
+                routers[member].end(-9)
+                self.change()
+                routers[member] = start(member)
+            self.change()
+            self.world.wait_for(*routers)
+            self.compare()
+            for router in routers:
+                router.process.terminate()
+            for router in routers:
+                router.end()
+
+    def add_area(self):
+        self.change()
+        self.world.areas["north"] = shapely.box(-1, self.random.uniform(4, 7), 11, 12)
+        self.route()
+
+    def move_border_and_back(self):
+        """With few changes between, most features return with the event and the version that the region has had."""
+        for area in [shapely.box(self.random.uniform(7, 9), 0, 13, 10), AREAS["east"]]:
+            self.change(15)
+            self.world.areas["east"] = area
+            self.route()
+
+    def remove_area(self):
+        area = self.world.areas.pop("middle")
+        self.removed["middle"] = area, self.within(area)
+        self.change()
+        self.route()
+
+    def trim_source(self):
+        for _ in range(2):
+            self.change()
+            self.world.program.run("snapshot")
+        self.world.sweep()
+        assert any(at < start for start, at, _ in self.world.positions()), "the sweep has trimmed no unrouted record"
+        self.change(15)
+        self.route()
+
+    def sweep_and_copy_anew(self):
+        """Only the topic of the removed area still needs some bodies."""
+        world = self.world
+        for _ in range(2):
+            self.change(150)
+            world.route()
+            world.program.run("snapshot")
+        orphan = world.store / world.stored(upsert("orphan", "unsent", shapely.Point(1, 1)))["body_key"]
+        wait_until(lambda: world.sweep() and not orphan.exists(), 5)
+        world.program.run("audit", "--all")
+        present = {name: (area, self.within(area)) for name, area in world.areas.items()}
+        for name, (area, features) in (present | self.removed).items():
+            assert world.copy_of(name, copy=f"new-{name}", shape=area) == features, name
