@@ -28,7 +28,7 @@ mod tables;
 mod topics;
 mod watch;
 
-const BENCHMARKS: [(&str, fn()); 19] = [
+const BENCHMARKS: [(&str, fn()); 20] = [
     ("tables", tables::print),
     ("scale", tables::scale::print),
     ("stream", tables::stream::print),
