@@ -6,7 +6,7 @@ use futures_util::FutureExt as _;
 use geoclaim_common::{
     Fault, Setting,
     fault::pause,
-    kafka::{TransactionalWriter, facts_of_existing},
+    kafka::{KafkaSettings, KafkaTopic, TransactionalWriter, facts_of_existing},
     telemetry,
 };
 use geoclaim_consumer::{DeadLetters, areas::AreaSet};
@@ -27,6 +27,22 @@ use crate::{
     sink::SinkUrl,
     topics::{blocking, wait_for_transactions},
 };
+
+/// Size of a fetch from one partition, in bytes. A batch that is cut off at its end is fetched again, so it holds many.
+const FETCH_BYTES: &str = "8388608";
+
+/// Properties of the Kafka client, each with its alias.
+const FETCH_NAMES: [&str; 2] = ["fetch.message.max.bytes", "max.partition.fetch.bytes"];
+const CODEC_NAMES: [&str; 2] = ["compression.codec", "compression.type"];
+
+/// Returns the settings with a value for a property, unless the caller has set that.
+fn with_default(kafka: &KafkaSettings, names: [&str; 2], value: &str) -> KafkaSettings {
+    let mut settings = kafka.clone();
+    if names.iter().all(|it| kafka.properties.get(it).is_none()) {
+        settings.properties.set(names[0], value);
+    }
+    settings
+}
 
 /// A routing job whose topics are open.
 #[derive(Debug)]
@@ -79,7 +95,9 @@ impl ConsumeJob {
         let name = self.name.clone().unwrap_or_else(|| group.clone());
         let notices = NoticeList::new(self.connection.notice_handler());
         let opened = ConsumerInput::open(&self, self.source_settings(), &notices).await?;
-        let input = opened.kafka.ok_or_else(crate::topics::no_topic)?;
+        let reading = with_default(&kafka, FETCH_NAMES, FETCH_BYTES);
+        let input = KafkaTopic::new(reading, self.connection.topic_name())
+            .source_settings(self.source_settings());
         let store = self.connection.readable_store().await?;
         self.guard = Some(Arc::new(FilterGuard::new(&store, input.name())));
         self.register_topics(&store, opened.cluster.as_deref(), &notices)
@@ -90,13 +108,7 @@ impl ConsumeJob {
         let member = member.map_or_else(new_run, str::to_owned);
         let id = self.options.output.transactional_id.clone();
         let id = id.unwrap_or_else(|| format!("geoclaim.{group}.{member}"));
-        let mut compressing = kafka.clone();
-        let has_codec = ["compression.codec", "compression.type"]
-            .iter()
-            .any(|it| kafka.properties.get(it).is_some());
-        if !has_codec {
-            compressing.properties.set("compression.codec", "zstd");
-        }
+        let compressing = with_default(&kafka, CODEC_NAMES, "zstd");
         let of_input = input.input();
         let topics = pattern.clone();
         let (facts, writer) = blocking(move || {
