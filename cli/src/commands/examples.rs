@@ -42,6 +42,7 @@ pub(super) const PUBLISH: &str = "Examples:
 pub(super) const CONSUME: &str = "Examples:
   geoclaim consume --local data --aoi=5,45,11,48 --sink alps.gpkg --until-end
   geoclaim consume --aoi areas.geojson --sink postgres://me@localhost/gis
+  geoclaim consume --aoi regions.geojson --sink 'kafka:region.{area}'
   geoclaim consume --aoi areas.geojson --sink kafka:alps --from-start";
 
 pub(super) const VERIFY: &str = "Examples:
