@@ -16,6 +16,9 @@ use crate::sent::{EventTables, ExpectedState, SentEvent};
 /// Number of features that are read in one query.
 const PAGE: u32 = 1_000;
 
+/// Features of a sink, and the log of its writes.
+pub(crate) type CheckedSink = (Box<dyn FeatureReader>, Box<dyn WriteLog>);
+
 /// Difference between the sink and what was sent.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Difference {
@@ -70,24 +73,30 @@ impl fmt::Display for Difference {
     }
 }
 
-/// Finds all differences.
+/// Finds all differences in some sinks, which have the areas together. Each has the name of its consumer.
 ///
 /// # Errors
 /// Returns an error if the sink cannot be read.
 pub(crate) async fn check(
     events: &EventTables,
     prefix: &str,
-    features: &dyn FeatureReader,
-    writes: &dyn WriteLog,
-    consumer: &str,
+    sinks: &[(&str, &CheckedSink)],
 ) -> Result<Vec<Difference>, Fault> {
     let mut differences: Vec<Difference> = lost(events, prefix).collect();
-    let repeated = writes.repeated(consumer).await?;
+    let mut repeated: Vec<(String, u64)> = Vec::new();
+    let mut held: HashMap<u32, Option<i64>> = HashMap::new();
+    for (consumer, sink) in sinks {
+        repeated.extend(sink.1.repeated(consumer).await?);
+        for (feature, version) in read(sink.0.as_ref(), prefix).await? {
+            // A region that has missed a move has an older version than the others.
+            let oldest = held.entry(feature).or_insert(version);
+            *oldest = version.min(*oldest);
+        }
+    }
     let ours = repeated
         .into_iter()
         .filter(|(event, _)| events.sent.contains_key(event));
     differences.extend(ours.map(|(event_id, writes)| Difference::Doubled { event_id, writes }));
-    let held = read(features, prefix).await?;
     differences.extend(wrong(events, prefix, &held));
     differences.sort();
     Ok(differences)

@@ -28,7 +28,7 @@ use tokio::sync::mpsc;
 
 use crate::{
     ahead::{EventsAhead, ahead},
-    check::check,
+    check::{CheckedSink, check},
     deletions::{Deletion, send_all},
     latency::{Latencies, follow, of_small_events, summarize},
     recording::RecordingWriter,
@@ -76,6 +76,7 @@ pub struct LoadTest {
     settings: LoadSettings,
     order: EventOrder,
     target: LoadTarget,
+    regions: Vec<(String, CheckedSink)>,
     events: Arc<SentEvents>,
     small_latencies: Arc<Mutex<Latencies>>,
 }
@@ -99,6 +100,7 @@ impl LoadTest {
             settings,
             order: EventOrder::default(),
             target,
+            regions: Vec::new(),
             events: Arc::default(),
             small_latencies: Arc::default(),
         })
@@ -108,6 +110,12 @@ impl LoadTest {
     #[must_use]
     pub fn order(self, order: EventOrder) -> Self {
         Self { order, ..self }
+    }
+
+    /// Adds the sink of one region of a fleet to the check. These sinks must have all areas together.
+    #[doc(hidden)]
+    pub fn check_region(&mut self, consumer: String, sink: CheckedSink) {
+        self.regions.push((consumer, sink));
     }
 
     /// Returns a function that reads the latencies of the events of up to 256 KiB, after the test.
@@ -136,16 +144,38 @@ impl LoadTest {
         shutdown: impl Future<Output = ()>,
         failure: impl Future<Output = Fault>,
     ) -> Result<LoadReport, Fault> {
-        let ended = tokio::select! {
-            ended = self.measure(store, topic, shutdown) => ended,
+        let drained = std::future::ready(Ok(()));
+        self.run_and_drain(store, topic, shutdown, failure, drained)
+            .await
+    }
+
+    /// Runs as [`Self::run_until`] does, but awaits `drained` before the check.
+    #[doc(hidden)]
+    pub async fn run_and_drain(
+        self,
+        store: Store,
+        topic: Arc<dyn EnvelopeWriter>,
+        shutdown: impl Future<Output = ()>,
+        failure: impl Future<Output = Fault>,
+        drained: impl Future<Output = Result<(), Fault>>,
+    ) -> Result<LoadReport, Fault> {
+        let mut ended = tokio::select! {
+            ended = self.measure(store, topic, shutdown, drained) => ended,
             fault = failure => Err(fault),
         };
-        if let Some((_, writes)) = &self.target.check {
+        for (_, sink) in self.checked() {
             // Remove the trigger also after an error.
-            let removed = writes.remove().await;
-            return ended.and_then(|report| removed.map(|()| report));
+            let removed = sink.1.remove().await;
+            ended = ended.and_then(|report| removed.map(|()| report));
         }
         ended
+    }
+
+    fn checked(&self) -> Vec<(&str, &CheckedSink)> {
+        let consumer = self.target.consumer.as_str();
+        let own = self.target.check.iter().map(|it| (consumer, it));
+        let regions = self.regions.iter().map(|it| (it.0.as_str(), &it.1));
+        own.chain(regions).collect()
     }
 
     async fn measure(
@@ -153,12 +183,10 @@ impl LoadTest {
         store: Store,
         topic: Arc<dyn EnvelopeWriter>,
         shutdown: impl Future<Output = ()>,
+        drained: impl Future<Output = Result<(), Fault>>,
     ) -> Result<LoadReport, Fault> {
-        let LoadTarget {
-            consumer,
-            ledger,
-            check: checked,
-        } = &self.target;
+        let consumer = &self.target.consumer;
+        let ledger = &self.target.ledger;
         let mut following = pin!(follow(ledger.as_ref(), consumer, Arc::clone(&self.events)));
         let mut report = LoadReport::default();
         let started = SystemClock.now();
@@ -173,17 +201,10 @@ impl LoadTest {
         }
         let tables = std::mem::take(&mut *self.events.tables());
         self.summarize(&tables, started, &mut report);
-        if let Some((features, writes)) = checked {
-            let writes = writes.as_ref();
-            let found = check(
-                &tables,
-                &self.settings.run,
-                features.as_ref(),
-                writes,
-                consumer,
-            )
-            .await?;
-            report.set_differences(found);
+        drained.await?;
+        let sinks = self.checked();
+        if !sinks.is_empty() {
+            report.set_differences(check(&tables, &self.settings.run, &sinks).await?);
         }
         Ok(report)
     }

@@ -104,6 +104,7 @@ pub(super) const AUDIT: &str = "Examples:
 
 pub(super) const LOAD_TEST: &str = "Examples:
   geoclaim load --rate 200 --duration 1m --check
+  geoclaim load --regions 16 --router --check
   geoclaim load --rate max --sink postgres://me@localhost/gis --plot load.svg";
 
 pub(super) const URL: &str = "Examples:

@@ -33,6 +33,31 @@ fn each_region_of_a_fleet_verifies_and_reports_its_bytes() {
     }
 }
 
+#[cfg(feature = "servers")]
+#[test]
+fn behind_a_router_each_region_reads_less_than_the_router() {
+    let Some(site) = Site::kafka("routed-fleet") else {
+        return;
+    };
+    let options = "--router --check --moves 30 --topic routed-fleet --report json";
+    let report = site.run(0, &format!("{FLEET} {options}"), "").report();
+    assert!(report["applied"].as_u64().unwrap() > 10, "{report}");
+    for name in ["lost", "doubled", "wrong"] {
+        assert_eq!(report[name], 0, "{report}");
+    }
+    let of_router = report["router"]["broker_bytes"].as_u64().unwrap();
+    let regions = report["regions"].as_array().unwrap();
+    assert_eq!(regions.len(), 3);
+    let mut sum = of_router;
+    for region in regions {
+        assert_eq!(region["verified"], true);
+        let bytes = region["broker_bytes"].as_u64().unwrap();
+        assert!(bytes > 0 && bytes < of_router, "{report}");
+        sum += bytes;
+    }
+    assert_eq!(report["broker_bytes"], sum);
+}
+
 #[test]
 fn a_region_with_a_foreign_row_fails_the_test() {
     let site = Site::local();

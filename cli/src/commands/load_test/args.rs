@@ -37,6 +37,9 @@ pub(crate) struct LoadTestArgs {
         conflicts_with_all = ["consumers", "group"]
     )]
     pub(super) regions: Option<u16>,
+    /// Start a router, and let each region read only its own topic, TOPIC.region-N. Needs Kafka
+    #[arg(long, requires = "regions")]
+    pub(super) router: bool,
 
     /// Areas of interest of the consumers: one box WEST,SOUTH,EAST,NORTH in degrees, or a GeoJSON
     /// file

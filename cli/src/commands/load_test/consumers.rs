@@ -25,7 +25,7 @@ use super::{LoadTestArgs, copies::TestedCopy};
 use crate::{failure::Failure, monitoring::process};
 
 /// Maximum time until all consumers have joined their group.
-const LONGEST_START: Duration = Duration::from_secs(60);
+pub(super) const LONGEST_START: Duration = Duration::from_secs(60);
 
 /// Maximum time until a consumer ends after SIGTERM. It waits up to 15 seconds for the events in
 /// flight.
@@ -73,6 +73,7 @@ pub(super) struct ProcessUse {
 }
 
 /// Running consumers. Dropping this value kills them.
+#[derive(Default)]
 pub(super) struct Consumers(Vec<ConsumerProcess>);
 
 struct ConsumerProcess {
@@ -81,11 +82,12 @@ struct ConsumerProcess {
 }
 
 impl Consumers {
-    /// Starts the consumers of each copy.
-    pub(super) fn start(args: &LoadTestArgs, copies: &[TestedCopy]) -> Result<Self, Failure> {
-        let start = |copy| (0..args.consumers).map(move |_| ConsumerProcess::start(args, copy));
-        let started: Result<_, _> = copies.iter().flat_map(start).collect();
-        started.map(Self)
+    /// Starts the consumers of a copy.
+    pub(super) fn start(&mut self, args: &LoadTestArgs, copy: &TestedCopy) -> Result<(), Failure> {
+        for _ in 0..args.consumers {
+            self.0.push(ConsumerProcess::start(args, copy)?);
+        }
+        Ok(())
     }
 
     /// Waits until a group has its members.
@@ -95,9 +97,10 @@ impl Consumers {
         kafka: &KafkaSettings,
         group: &str,
         members: u16,
+        longest: Duration,
     ) -> Result<(), Fault> {
         let waiting = Stopwatch::start();
-        while !self.0.is_empty() && waiting.elapsed() < LONGEST_START {
+        while !self.0.is_empty() && waiting.elapsed() < longest {
             self.check()?;
             let kafka = kafka.clone();
             let group = group.to_owned();
@@ -198,6 +201,9 @@ impl ConsumerProcess {
                 Some(value) => command.env(name, value),
                 None => command.env_remove(name),
             };
+        }
+        if let Some(topic) = &copy.topic {
+            command.env("GEOCLAIM_TOPIC", topic);
         }
         if let Some(topic) = args.dead_letters.given() {
             command.env("GEOCLAIM_DEAD_LETTER_TOPIC", topic);

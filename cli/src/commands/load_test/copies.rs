@@ -19,6 +19,8 @@ pub(super) struct TestedCopy {
     pub(super) sink: String,
     /// Also the name in the ledger.
     pub(super) group: String,
+    /// Its regional topic, behind a router.
+    pub(super) topic: Option<String>,
 }
 
 impl TestedCopy {
@@ -39,6 +41,7 @@ impl TestedCopy {
                 _ => format!("gpkg:{}/load{suffix}.gpkg", folder.display()),
             },
             group: format!("{group}{suffix}"),
+            topic: None,
         };
         let Some(count) = args.regions else {
             return Ok(vec![copy(args.aoi.clone(), "")]);
@@ -63,8 +66,10 @@ impl TestedCopy {
         SinkUrl::from(&self.sink)
     }
 
-    /// Compares the copy with the topic.
+    /// Compares the copy with the topic that it reads.
     pub(super) async fn verify(&self, connection: &Connection) -> Result<Verified, Failure> {
+        let topic = self.topic.as_deref().unwrap_or(connection.topic_name());
+        let connection = connection.clone().topic(topic);
         let job = connection.consume(self.url()).group(&self.group);
         Ok(job
             .areas(AreaSet::new(read_areas(&self.aoi)?))

@@ -9,6 +9,8 @@ mod copies;
 #[cfg(feature = "load-test")]
 mod regions;
 #[cfg(feature = "load-test")]
+mod routing;
+#[cfg(feature = "load-test")]
 mod run;
 
 pub(crate) use args::LoadTestArgs;

@@ -11,11 +11,14 @@ use geoclaim::{
 use geoclaim_load::{LoadProgress, LoadReport, LoadSettings, LoadTarget, LoadTest, plot};
 use serde::Serialize;
 
+#[cfg(feature = "kafka")]
+use super::consumers::LONGEST_START;
 use super::{
     LoadTestArgs,
-    consumers::{ConsumerUse, Consumers},
+    consumers::{ConsumerUse, Consumers, ProcessUse},
     copies::{self, TestedCopy},
     regions::{self, RegionOutput},
+    routing,
 };
 use crate::{
     args::areas::read_areas,
@@ -46,15 +49,25 @@ pub(crate) async fn run(mut args: LoadTestArgs) -> Result<ExitCode, Failure> {
             "cannot start several consumers without Kafka: a consumer group of a local topic has one member; give --brokers, or --consumers 1",
         ));
     }
+    if args.router && place.is_local() {
+        return Err(Failure::misuse(
+            "cannot start a router without Kafka: it needs transactions; give --brokers, or leave out --router",
+        ));
+    }
     // Short, because each feature id begins with it.
     let run = format!("load{}", &new_run().replace('-', "")[20..]);
-    let copies = TestedCopy::all(&args, args.group.as_ref().unwrap_or(&run), folder.path())?;
-    let (sink, group) = (copies[0].url(), &copies[0].group);
+    let mut copies = TestedCopy::all(&args, args.group.as_ref().unwrap_or(&run), folder.path())?;
+    let sink = copies[0].url();
     sink.check()?;
     let topic = place
         .writer(connection.topic_name(), Some(args.partitions))
         .await?;
     let store = connection.writable_store().await?;
+    let router = match args.router {
+        true => Some(routing::prepare(&connection, &mut copies, folder.path()).await?),
+        false => None,
+    };
+    let group = &copies[0].group;
 
     #[cfg(feature = "kafka")]
     if let (None, None, Some(kafka)) = (&args.group, args.regions, place.kafka()) {
@@ -74,11 +87,23 @@ pub(crate) async fn run(mut args: LoadTestArgs) -> Result<ExitCode, Failure> {
     }
     // From now on, a signal ends the test in order.
     let stop = Stop::listen();
-    let mut consumers = Consumers::start(&args, &copies)?;
+    let mut consumers = Consumers::default();
+    #[cfg(feature = "kafka")]
+    if let (Some(router), Some(kafka)) = (&router, place.kafka()) {
+        consumers.start(&args, router)?;
+        // It joins its group when it has created the topics of all regions.
+        let longest = LONGEST_START * (1 + u32::from(args.regions.unwrap_or(0)) / 50);
+        consumers.join(kafka, &router.group, 1, longest).await?;
+    }
+    for copy in &copies {
+        consumers.start(&args, copy)?;
+    }
     #[cfg(feature = "kafka")]
     if let Some(kafka) = place.kafka() {
         for copy in &copies {
-            consumers.join(kafka, &copy.group, args.consumers).await?;
+            consumers
+                .join(kafka, &copy.group, args.consumers, LONGEST_START)
+                .await?;
         }
     }
     let ledger = copies::ledger(&copies).await?;
@@ -87,7 +112,7 @@ pub(crate) async fn run(mut args: LoadTestArgs) -> Result<ExitCode, Failure> {
         false => None,
     };
     let settings = LoadSettings {
-        run,
+        run: run.clone(),
         rate: args.rate.0,
         duration: args.duration,
         mix: args.mix.mix(),
@@ -106,13 +131,24 @@ pub(crate) async fn run(mut args: LoadTestArgs) -> Result<ExitCode, Failure> {
         ledger,
         check,
     };
-    let test = LoadTest::new(settings, target)?.order(args.order);
+    let mut test = LoadTest::new(settings, target)?.order(args.order);
+    if args.check && args.router {
+        // `verify` compares a copy only with its regional topic, so it misses a fault of the router.
+        for (number, copy) in copies.iter().enumerate() {
+            let sink = copy.url();
+            let features = sink.features(&copy.group).await?;
+            let writes = sink.log_writes(&format!("{run}_{number}")).await?;
+            test.check_region(copy.group.clone(), (features, writes));
+        }
+    }
     let small_latencies = test.small_latencies();
     let progress = test.progress();
     let line = ProgressLine::of_work();
     let look = |bar: &indicatif::ProgressBar| bar.set_message(described(progress()));
     let report = {
-        let running = test.run_until(store, topic, stop.requested(), consumers.failed());
+        let drained = routing::drain(&connection, router.as_ref(), &copies, args.patience);
+        let failed = consumers.failed();
+        let running = test.run_and_drain(store, topic, stop.requested(), failed, drained);
         line.during(running, look).await?
     };
     let publisher_cpu_seconds = process::cpu_seconds(std::process::id()).unwrap_or(0.0);
@@ -121,9 +157,13 @@ pub(crate) async fn run(mut args: LoadTestArgs) -> Result<ExitCode, Failure> {
         // Waits until the consumer has read the topic to its end.
         verified.push(copy.verify(&connection).await?);
     }
-    let used = consumers
+    let mut used = consumers
         .stop(args.regions.is_some() && !place.is_local())
         .await;
+    let broker_bytes: Option<u64> = used.iter().map(|it| it.broker_bytes).sum();
+    let broker_bytes = broker_bytes.filter(|_| !used.is_empty());
+    // The router was started first.
+    let router = args.router.then(|| used.remove(0));
     let consumers = (args.consumers > 0).then(|| ConsumerUse::of(&used));
     let regions = copies.into_iter().zip(used).zip(verified);
     let regions = Vec::from_iter(regions.map(|((copy, used), verified)| RegionOutput {
@@ -145,6 +185,8 @@ pub(crate) async fn run(mut args: LoadTestArgs) -> Result<ExitCode, Failure> {
         small_p99_ms: small_latencies().percentile(99.0),
         consumers,
         publisher_cpu_seconds,
+        broker_bytes,
+        router,
         regions,
     };
     match args.report.is_json() {
@@ -165,6 +207,11 @@ struct LoadTestOutput {
     consumers: Option<ConsumerUse>,
     /// CPU time of the test itself: generator and publisher, in seconds.
     publisher_cpu_seconds: f64,
+    /// Bytes that all regions of a fleet and their router have read from the broker.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    broker_bytes: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    router: Option<ProcessUse>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     regions: Vec<RegionOutput>,
 }
@@ -185,6 +232,8 @@ fn print(output: &LoadTestOutput) {
         small_p99_ms,
         consumers,
         publisher_cpu_seconds,
+        broker_bytes,
+        router,
         regions,
     } = output;
     let mut rows = vec![
@@ -241,6 +290,18 @@ fn print(output: &LoadTestOutput) {
                 "{publisher_cpu_seconds:.1} s generator and publisher, {:.1} s consumers",
                 consumers.consumer_cpu_seconds
             ),
+        ));
+    }
+    if let Some(bytes) = broker_bytes {
+        rows.push(("broker", format!("{} read in all", output::bytes(*bytes))));
+    }
+    if let Some(router) = router {
+        let read = router.broker_bytes.map(output::bytes);
+        let read = read.map(|it| format!("{it} from the broker, "));
+        let seconds = router.cpu_seconds;
+        rows.push((
+            "router",
+            format!("{}{seconds:.1} s of CPU time", read.unwrap_or_default()),
         ));
     }
     if let (Some(doubled), Some(wrong)) = (report.doubled, report.wrong) {
