@@ -202,6 +202,12 @@ impl PartitionRelay {
             .any(|it| it != Presence::Outside);
         let is_held = was_selected || is_retried || self.doubted(id).contains(&offset);
         if self.outline.presence(&row) != Presence::Outside {
+            // The body can still miss the selection, and later records rely on this answer. The sink can have
+            // another change than this one: an older after a failure, or an uncommitted one from before the move.
+            let note = &partition.note;
+            let is_held = is_held
+                || note.failed.contains(&row.entry.feature_id)
+                || partition.done < note.moved_before;
             if self.announce(id, &row.entry, true, is_move, is_held) {
                 rows.feature(row)?;
             }

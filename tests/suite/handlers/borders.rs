@@ -2,11 +2,11 @@
 
 use std::{fs, future::pending};
 
-use geoclaim::{Fault, Notice, RegionEvent, SelectionHandle};
+use geoclaim::{CopyGap, Fault, FaultKind, Notice, PublishSettings, RegionEvent, SelectionHandle};
 
 use super::table::{HandlerTable, send};
 use crate::support::{
-    release::{Release, Strip, WEST, area},
+    release::{INLINE_BYTES, Release, Strip, WEST, area},
     site::Site,
 };
 
@@ -59,13 +59,7 @@ async fn a_border_can_move_after_a_crash_with_an_uncommitted_change() {
     let site = Site::local();
     let table = HandlerTable::default();
     let crash_in = async |strip| {
-        let kept = table.clone();
-        let crash = move |event: &RegionEvent| {
-            kept.apply(event.clone());
-            Err(Fault::configuration("crashed"))
-        };
-        let job = table.checking(&site, strip, crash).until_end();
-        assert_eq!(job.await.unwrap_err().detail, "crashed");
+        crash(&table, &site, strip).await;
         table.take()
     };
     send(&site, "a1:1").await;
@@ -75,6 +69,64 @@ async fn a_border_can_move_after_a_crash_with_an_uncommitted_change() {
     assert_eq!(crash_in(WEST).await, "a1@move-2");
     assert_eq!(crash_in(WEST).await, "a1@move-2");
     assert_eq!(table.follow(&site, MIDDLE).await, "-a1@move-3");
+}
+
+/// Runs a job that ends at its first change, before a commit. The table gets that change.
+async fn crash(table: &HandlerTable, site: &Site, strip: Strip) {
+    let kept = table.clone();
+    let crash = move |event: &RegionEvent| {
+        kept.apply(event.clone());
+        Err(Fault::configuration("crashed"))
+    };
+    let job = table.checking(site, strip, crash).until_end();
+    assert_eq!(job.await.unwrap_err().detail, "crashed");
+}
+
+/// Publishes one feature with a stored body in [`MIDDLE`]. Only that body shows that it misses a filter.
+async fn publish_stored(site: &Site) {
+    let stored = Release::of(1)
+        .moved([0])
+        .with([0], |it| it.is_padded = true);
+    let settings = PublishSettings {
+        inline_limit_bytes: INLINE_BYTES,
+        ..PublishSettings::default()
+    };
+    site.whole(&stored).settings(settings).await.unwrap();
+}
+
+/// Moves the border to [`MIDDLE`], with a filter that nothing matches, and checks that the only row leaves.
+async fn assert_leaves_with_move(table: &HandlerTable, site: &Site) {
+    assert_eq!(table.rows.lock().len(), 1);
+    let job = table.job(site, MIDDLE).filter("edit = 7".parse().unwrap());
+    job.until_end().await.unwrap().check().unwrap();
+    assert_eq!(table.rows.lock().len(), 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_uncommitted_feature_of_the_old_areas_leaves_although_its_earlier_body_misses_the_new_ones()
+ {
+    let site = Site::local();
+    let table = HandlerTable::default();
+    publish_stored(&site).await;
+    assert_eq!(table.follow(&site, WEST).await, "");
+    site.publish(&Release::of(1)).await;
+    crash(&table, &site, WEST).await;
+    assert_leaves_with_move(&table, &site).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_failed_removal_arrives_although_a_move_finds_that_its_body_misses_the_new_areas() {
+    let site = Site::local();
+    let table = HandlerTable::default();
+    site.publish(&Release::of(1)).await;
+    table.follow(&site, WEST).await;
+    publish_stored(&site).await;
+    let reject = |_: &RegionEvent| Err(Fault::new(FaultKind::Rejected, "refused"));
+    let consumed = table.checking(&site, WEST, reject).until_end().await;
+    assert_eq!(consumed.unwrap().gap, Some(CopyGap::FailedFeatures));
+    site.publish(&Release::of(1).with([0], |it| it.west = Some(50)))
+        .await;
+    assert_leaves_with_move(&table, &site).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
