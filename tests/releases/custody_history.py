@@ -14,7 +14,7 @@ from random import Random
 from copies import GeoPackage
 from custody import ORACLES, Custody
 from mishaps import main
-from oracles import MARKED_LONGITUDE, MARKER, age
+from oracles import MARKED_LONGITUDE, MARKER, NOTE, age, change
 from program import Program
 from register import CONNECTIONS, KEYS, Register, Sheet
 from town import NORTH, Database, aoi
@@ -311,7 +311,14 @@ class CustodyHistory(Custody):
     def pull(self, copy=None, *options):
         """Then writes some notes."""
         copy = copy or self.any_copy()
-        self.achieve("pull", copy, *options)
+        run = self.achieve("pull", copy, *options, may_fail=bool(self.rekeyed))
+        if run.code:
+            # After a requested change of the ids, this advice is for the user's hands.
+            run.says("cannot be found again", "remove them and pull again")
+            for name in self.rekeyed & self.layers[copy].keys():
+                if any(it.get(NOTE) for it in self.layers[copy][name]):
+                    change(copy, f"UPDATE {name} SET {NOTE} = NULL")
+            self.achieve("pull", copy, *options)
         for name, rows in sorted(self.layers[copy].items()):
             chosen = [it for it in sorted(rows, key=lambda it: it["name"]) if self.random.random() < 0.5]
             if "notes" in ORACLES and (sheet := self.register.sheets.get(name)):
