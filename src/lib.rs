@@ -127,49 +127,28 @@
     allow(dead_code, unused_imports, rustdoc::broken_intra_doc_links)
 )]
 
-mod areas_file;
+// `docs/internals/architecture.md` describes the layers of these modules.
+mod base;
 #[cfg(feature = "contract")]
 pub mod contract;
 mod notice;
-mod owner;
 pub mod sink;
+pub mod stream;
 
-#[cfg(any(feature = "kafka", feature = "gpkg"))]
-mod address;
-#[cfg(any(feature = "kafka", feature = "gpkg"))]
-mod changes;
 #[cfg(any(feature = "kafka", feature = "gpkg"))]
 mod connection;
 #[cfg(any(feature = "kafka", feature = "gpkg"))]
-mod consume;
-#[cfg(any(feature = "kafka", feature = "gpkg"))]
-mod copy;
-#[cfg(all(feature = "parquet", any(feature = "kafka", feature = "gpkg")))]
-mod diff;
-#[cfg(all(feature = "parquet", any(feature = "kafka", feature = "gpkg")))]
-mod export;
-#[cfg(any(feature = "kafka", feature = "gpkg"))]
-mod handler;
+mod dataset;
 #[cfg(any(feature = "kafka", feature = "gpkg"))]
 mod maintenance;
 #[cfg(any(feature = "kafka", feature = "gpkg"))]
-mod order;
-#[cfg(any(feature = "kafka", feature = "gpkg"))]
-mod publish;
-#[cfg(any(feature = "kafka", feature = "gpkg"))]
-mod pull;
-#[cfg(any(feature = "kafka", feature = "gpkg"))]
-mod push;
+mod parts;
 #[cfg(any(feature = "kafka", feature = "gpkg"))]
 mod read;
 #[cfg(any(feature = "kafka", feature = "gpkg"))]
-mod release_cursor;
+mod release;
 #[cfg(any(feature = "kafka", feature = "gpkg"))]
 mod release_number;
-#[cfg(feature = "kafka")]
-mod route;
-#[cfg(any(feature = "kafka", feature = "gpkg"))]
-mod selection;
 #[cfg(any(feature = "kafka", feature = "gpkg"))]
 mod site;
 #[cfg(any(feature = "kafka", feature = "gpkg"))]
@@ -178,63 +157,68 @@ mod state;
 mod status;
 #[cfg(any(feature = "kafka", feature = "gpkg"))]
 pub mod topics;
-#[cfg(any(feature = "kafka", feature = "gpkg"))]
-mod turn;
-#[cfg(any(feature = "kafka", feature = "gpkg"))]
-mod typed;
 
 #[cfg(any(feature = "kafka", feature = "gpkg"))]
 pub use {
-    changes::{ChangeBatch, ChangeBatches},
+    base::{
+        delete_limit::DeleteLimit,
+        new_feature::NewFeature,
+        selection::{SelectionHandle, TargetCrs},
+        verified::Verified,
+        worker::StateProgress,
+    },
     connection::Connection,
-    consume::{
-        ConsumeJob, ConsumeStatus, Consumed, ConsumedLayer, OpenConsume, Verified, VerifyJob,
+    dataset::{
+        pull::{LayerStatus, PullJob, Pulled, SetAsideValue},
+        push::{PushJob, Pushed},
+        release_cursor::ReleaseCursor,
     },
-    handler::{RegionEvent, SendHandler},
-    maintenance::{
-        CheckedDataset, DatasetCheck, LayerOwners, ReleaseSweep, SweptDataset, SweptReleases,
-    },
-    publish::{
-        ChangeCounts, Compression, DeleteLimit, FeedReceipt, FeedSender, OpenPublish, PublishJob,
-        PublishStatus, Published,
-    },
-    pull::{LayerStatus, PullJob, Pulled, SetAsideValue},
-    push::{PushJob, Pushed},
+    maintenance::{CheckedDataset, DatasetCheck, ReleaseSweep, SweptDataset, SweptReleases},
     read::{FeatureChange, FeatureStream, ReadJob, ReadReport, RegionFeature},
-    release_cursor::ReleaseCursor,
-    selection::{SelectionHandle, TargetCrs},
-    state::release::{DamagedFile, FileFlaw, FileRemedy},
-    state::{
-        SnapshotJob, SnapshotReport, StateProgress,
-        release::{DatasetDownload, DownloadFormat, KeepReleases, ReleaseChoice},
+    release::{
+        DamagedFile, DatasetDownload, DownloadFormat, FileFlaw, FileRemedy, KeepReleases,
+        ReleaseChoice,
     },
+    state::{SnapshotJob, SnapshotReport},
     status::{DatasetStatus, GroupLag, ReleaseSummary, RouterStatus, StoreStatus},
-    typed::NewFeature,
+    stream::{
+        changes::{ChangeBatch, ChangeBatches},
+        consume::{ConsumeJob, ConsumeStatus, Consumed, ConsumedLayer, OpenConsume, VerifyJob},
+        handler::{RegionEvent, SendHandler},
+        owners::LayerOwners,
+        publish::{
+            ChangeCounts, Compression, FeedReceipt, FeedSender, OpenPublish, PublishJob,
+            PublishStatus, Published,
+        },
+    },
 };
 #[cfg(all(feature = "parquet", any(feature = "kafka", feature = "gpkg")))]
 pub use {
-    diff::{DiffJob, TableDiff},
-    export::{ExportFormat, ExportTable, RowOrder, TableBuilder},
-    push::PushPreview,
+    dataset::{
+        diff::{DiffJob, TableDiff},
+        push::PushPreview,
+    },
+    read::export::{ExportFormat, ExportTable, RowOrder, TableBuilder},
 };
 #[cfg(feature = "kafka")]
 pub use {
     geoclaim_common::kafka,
     maintenance::{OpenAudit, OpenSweep, Referrers, SweepStatus, Swept},
-    publish::SourceTopic,
+    stream::publish::SourceTopic,
 };
 
 #[cfg(any(feature = "kafka", feature = "gpkg"))]
 #[doc(hidden)]
-pub use address::DatasetAddress;
+pub use base::address::DatasetAddress;
 #[doc(hidden)]
-pub use areas_file::read_area_forms;
-pub use areas_file::{read_area_set, read_areas, read_areas_where, reload_areas};
+pub use base::areas_file::read_area_forms;
+pub use base::areas_file::{read_area_set, read_areas, read_areas_where, reload_areas};
+pub use base::owner::SinkOwner;
 pub use geoclaim_common::{
     Clock, Envelope, Fault, FaultKind, FeatureFilter, Setting, Spool, Timestamp,
     description::About,
     envelope::{self, Content, EnvelopeForm},
-    schema, store, stream,
+    schema, store,
 };
 pub use geoclaim_consumer::{
     ConsumeOrder, ConsumeReport, ConsumeSettings, Consumer, ConsumerBuilder, DeadLetters,
@@ -250,7 +234,6 @@ pub use geoclaim_producer::{
     source::{DecimalMark, FileOptions},
 };
 pub use notice::{CopyGap, Notice, Shortfall};
-pub use owner::SinkOwner;
 
 /// The crates that geoclaim consists of. They have every type that a signature names.
 pub use {

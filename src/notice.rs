@@ -7,7 +7,7 @@ use geoclaim_consumer::areas::watch::Reload;
 use geoclaim_producer::read::InputNote;
 use parking_lot::Mutex;
 
-use crate::owner::SinkOwner;
+use crate::base::owner::SinkOwner;
 
 /// Something that a job wants a person to know, although the job continues.
 ///

@@ -4,7 +4,8 @@ use geoclaim_common::{Fault, FaultKind, store::open_source};
 
 use crate::{
     Connection,
-    state::release::{ReleaseChoice, ReleaseFiles, check_name, no_dataset},
+    base::address::check_name,
+    release::{ReleaseChoice, ReleaseFiles, no_dataset},
 };
 
 impl Connection {

@@ -15,13 +15,12 @@ use serde::Serialize;
 
 use crate::{
     Connection, StateProgress,
-    state::{
-        CurrentState, StateExtent,
-        release::{
-            DatasetDownload, DatasetList, KeepReleases, Release, ReleaseFiles, ReleasedTable,
-            check_name, no_dataset, released,
-        },
+    base::address::check_name,
+    release::{
+        DatasetDownload, DatasetList, KeepReleases, Release, ReleaseFiles, ReleasedTable,
+        no_dataset, released,
     },
+    state::{CurrentState, StateExtent},
     topics::blocking,
 };
 
@@ -355,7 +354,7 @@ impl Connection {
     #[cfg(feature = "kafka")]
     async fn router_status(&self, store: &Store) -> Option<RouterStatus> {
         self.place().kafka()?;
-        let record = crate::route::RouteRecord::read(store, self.topic_name()).await;
+        let record = crate::state::route::RouteRecord::read(store, self.topic_name()).await;
         let record = record.ok()??;
         let progress = self.place().progress(&record.source, &record.group).await;
         Some(RouterStatus {

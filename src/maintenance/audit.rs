@@ -15,10 +15,7 @@ use super::{
     kept::{KeepRule, KeptSnapshots, SnapshotClaim},
     referrers::facts_of,
 };
-use crate::{
-    Connection,
-    state::{Snapshots, StateProgress},
-};
+use crate::{Connection, base::worker::StateProgress, parts::Snapshots};
 
 /// Name of the check of snapshots.
 const CHECK: &str = "state";

@@ -11,16 +11,13 @@ use serde::Serialize;
 use super::derived::{remove_emptied, site_damage};
 use crate::{
     Connection, JobFuture, Notice, StateProgress,
+    base::{address::check_name, turn::Turn, worker::Worker},
     notice::NoticeList,
-    site::DatasetSite,
-    state::{
-        Worker,
-        release::{
-            AcceptedDamage, DamagedFile, DatasetSettings, FileFlaw, FileRemedy, FileSizes, Lineage,
-            Release, ReleaseFiles, Scrutiny, check_name, no_dataset,
-        },
+    release::{
+        AcceptedDamage, DamagedFile, DatasetSettings, FileFlaw, FileRemedy, FileSizes, Lineage,
+        Release, ReleaseFiles, Scrutiny, no_dataset,
     },
-    turn::Turn,
+    site::DatasetSite,
 };
 
 /// Number of checks while a push or a sweep changes the dataset.

@@ -7,9 +7,7 @@ use geoclaim_common::{
 };
 use object_store::{ObjectStoreExt as _, path::Path};
 
-use crate::state::release::{
-    DamagedFile, DatasetList, DownloadFormat, FileFlaw, FileSizes, ReleaseFiles,
-};
+use crate::release::{DamagedFile, DatasetList, DownloadFormat, FileFlaw, FileSizes, ReleaseFiles};
 
 /// The files of a dataset with pages that no one else would have emptied on purpose.
 fn own_pages(files: &ReleaseFiles) -> [Path; 2] {

@@ -11,7 +11,9 @@ use tokio::sync::mpsc;
 
 use crate::{
     Connection,
-    state::{Manifest, Snapshots, StateProgress, TRANSFERS, Worker, span},
+    base::worker::{StateProgress, Worker},
+    parts::{Manifest, Snapshots, TRANSFERS},
+    state::span,
     topics::LogSpan,
 };
 

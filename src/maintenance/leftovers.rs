@@ -4,7 +4,7 @@ use std::{ops::AddAssign, path::Path};
 
 use geoclaim_common::{Fault, store::own_staging_files};
 
-use crate::{connection::directory_of, state::release::DOWNLOADS, topics::blocking};
+use crate::{connection::directory_of, release::DOWNLOADS, topics::blocking};
 
 /// Number and size of some files.
 #[derive(Clone, Copy, Debug, Default)]

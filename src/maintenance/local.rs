@@ -19,12 +19,16 @@ use geoclaim_common::{
 };
 use object_store::{ObjectStore as _, ObjectStoreExt as _, path::Path};
 
-use super::kept::{DAY, KeepRule, KeptSnapshots, SnapshotClaim};
-use super::releases::{KeepRequest, KeptReleases, SweepContext};
-use crate::state::release::{ReleaseFiles, datasets};
+use super::{
+    kept::{DAY, KeepRule, KeptSnapshots, SnapshotClaim},
+    releases::{KeepRequest, KeptReleases, SweepContext},
+};
 use crate::{
     Connection,
-    state::{Snapshots, StateProgress, span},
+    base::worker::StateProgress,
+    parts::Snapshots,
+    release::{ReleaseFiles, datasets},
+    state::span,
     topics::{LocalDirectory, blocking},
 };
 

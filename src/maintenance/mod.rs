@@ -10,7 +10,6 @@ mod kept;
 mod leftovers;
 #[cfg(feature = "gpkg")]
 mod local;
-mod owners;
 #[cfg(feature = "kafka")]
 mod redrive;
 #[cfg(feature = "kafka")]
@@ -23,10 +22,11 @@ mod releases;
 mod state_log;
 #[cfg(feature = "kafka")]
 mod sweep;
+mod upkeep;
 
 #[cfg(feature = "gpkg")]
 pub(crate) use local::{PublisherLock, clean_local, clean_local_releases};
-pub use owners::LayerOwners;
+pub(crate) use upkeep::Upkeep;
 #[cfg(feature = "kafka")]
 pub use {
     audit::OpenAudit,

@@ -12,9 +12,9 @@ use geoclaim_common::{
 use super::kept::delete_folder;
 use crate::{
     Connection, Notice,
-    route::RouteRecord,
-    state::Snapshots,
-    state::release::ReleaseFiles,
+    parts::Snapshots,
+    release::ReleaseFiles,
+    state::route::RouteRecord,
     topics::{blocking, default_dead_letters},
 };
 
@@ -41,7 +41,7 @@ pub struct Referrers {
     pub keep_events: Option<Duration>,
     /// Which releases of the topic's dataset stay. Other datasets of the store keep all of theirs, unless
     /// they are among the other topics. Default: those that the dataset remembers, or else those of 30 days.
-    pub keep_releases: crate::state::release::KeepReleases,
+    pub keep_releases: crate::release::KeepReleases,
     /// Whether `keep_releases` overrules what a dataset remembers even if it has its default value. Default: `false`.
     pub overrules_datasets: bool,
 }

@@ -23,8 +23,9 @@ use super::{
 };
 use crate::{
     Connection, JobFuture, Notice, StateProgress,
+    base::address::check_name,
+    release::{FileSizes, KeepReleases, ReleaseFiles, datasets, no_dataset},
     site::DatasetSite,
-    state::release::{FileSizes, KeepReleases, ReleaseFiles, check_name, datasets, no_dataset},
 };
 
 /// Job that deletes the old releases of a dataset. It waits for running pushes, and they for it.

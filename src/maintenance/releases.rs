@@ -13,15 +13,12 @@ use serde::Serialize;
 use super::leftovers::{FileCount, remove_staged};
 use crate::{
     Connection, Notice, StateProgress,
+    base::{turn::Turn, worker::Worker},
     notice::NoticeList,
-    state::{
-        Worker,
-        release::{
-            DamagedFile, DatasetSettings, FileSizes, Inventory, KeepReleases, Lineage,
-            ManifestMend, Release, ReleaseFiles, Scrutiny,
-        },
+    release::{
+        DamagedFile, DatasetSettings, FileSizes, Inventory, KeepReleases, Lineage, ManifestMend,
+        Release, ReleaseFiles, Scrutiny,
     },
-    turn::Turn,
 };
 
 /// Which releases a sweep is told to keep.

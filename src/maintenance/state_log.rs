@@ -18,11 +18,7 @@ use parking_lot::Mutex;
 use tokio::runtime::Handle;
 
 use super::kept::{KeepRule, KeptSnapshots, SnapshotClaim};
-use crate::{
-    Connection,
-    state::{Snapshots, StateProgress},
-    topics::LogSpan,
-};
+use crate::{Connection, base::worker::StateProgress, parts::Snapshots, topics::LogSpan};
 
 /// Progress of the work on states.
 #[derive(Debug, Default)]

@@ -25,11 +25,12 @@ use super::{
     releases::{DatasetTurns, KeepRequest, SweepContext},
     state_log::{StateCounters, StateLog},
 };
-use crate::state::release::{KeepReleases, ReleaseFiles, datasets};
 use crate::{
     Connection,
+    base::worker::StateProgress,
+    parts::Snapshots,
+    release::{KeepReleases, ReleaseFiles, datasets},
     site::DatasetSite,
-    state::{Snapshots, StateProgress},
 };
 use futures_util::FutureExt as _;
 use std::collections::BTreeSet;

@@ -8,7 +8,7 @@ use geoclaim_common::table::{
 };
 
 use super::{FeatureChange, RegionFeature};
-use crate::state::release::{ReleasedTable, spelling_of, untyped, widened};
+use crate::release::{ReleasedTable, spelling_of, untyped, widened};
 
 /// Flags of the row of a feature that has left, or was deleted. No release has them.
 const LEFT: u8 = 64;

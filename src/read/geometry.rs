@@ -24,7 +24,7 @@ use geoclaim_geometry::{
 use parking_lot::Mutex;
 
 use super::{RegionFeature, receiver::state_of, rows::RowReading};
-use crate::state::release::{feature_of_geometry, straight, widened};
+use crate::release::{feature_of_geometry, straight, widened};
 
 const INVALID: &str = "its geometry is no valid WKB";
 

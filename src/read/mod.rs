@@ -4,14 +4,19 @@
 //! them. `table.rs` does the same for the typed rows of a release. The job writes nothing to the topic or the store, and uses no consumer group.
 
 mod batches;
+#[cfg(feature = "parquet")]
+pub(crate) mod export;
 mod feature;
 mod geometry;
+mod received;
 mod receiver;
 mod rows;
 mod run;
+mod sender;
 mod stored;
 mod stream;
 mod table;
+mod wkb;
 
 use std::{fmt, sync::Arc};
 
@@ -20,13 +25,14 @@ use serde::Serialize;
 
 use crate::{
     Connection, Fault, FaultKind, StateProgress,
+    base::selection::{TableChoice, TableSelection},
     notice::COMPLETING,
-    selection::{TableChoice, TableSelection},
-    state::release::ReleaseChoice,
+    release::ReleaseChoice,
 };
 pub use feature::{FeatureChange, RegionFeature};
 #[cfg(feature = "parquet")]
 pub(crate) use run::OpenedRead;
+pub(crate) use sender::{RowSender, apply_rows};
 pub use stream::FeatureStream;
 pub(crate) use {
     batches::PropertyForm,

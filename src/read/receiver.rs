@@ -23,8 +23,9 @@ use parking_lot::Mutex;
 
 use super::{FeatureChange, ReadReport, RegionFeature};
 use crate::{
-    selection::Selection,
-    state::{FeatureRow, Worker, release::MISSING_BODY},
+    base::{selection::Selection, worker::Worker},
+    parts::FeatureRow,
+    release::MISSING_BODY,
     topics::blocking,
 };
 

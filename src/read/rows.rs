@@ -17,9 +17,12 @@ use super::{
 };
 use crate::{
     StateProgress,
-    copy::{RowSender, apply_rows},
-    selection::{Selection, TableChoice},
-    state::{FeatureRow, OrderedWork, Worker},
+    base::{
+        selection::{Selection, TableChoice},
+        worker::{OrderedWork, Worker},
+    },
+    parts::FeatureRow,
+    read::{RowSender, apply_rows},
     topics::blocking,
 };
 

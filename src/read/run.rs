@@ -21,13 +21,16 @@ use super::{
     stored::last_snapshot,
     table::TakeRows,
 };
-use crate::selection::{in_table, needs_one_table};
-use crate::state::{
-    CurrentState, Manifest, Region, Snapshots, Worker, near_rows,
+use crate::{
+    base::{
+        selection::{in_table, needs_one_table},
+        worker::Worker,
+    },
+    parts::{Manifest, Snapshots, near_rows},
     release::{
         BatchTaker, Release, ReleaseFiles, ReleasedTable, awaiting_mirror, released, straight_rows,
     },
-    span,
+    state::{CurrentState, Region, span},
 };
 
 /// Rows of the state, ready to be read.
@@ -223,7 +226,7 @@ impl ReadJob {
         let chosen = choices
             .iter()
             .filter_map(|(name, choice)| Some((release.table(name)?, choice)));
-        let open = |(source, choice): (&ReleasedTable, &crate::selection::TableChoice)| {
+        let open = |(source, choice): (&ReleasedTable, &crate::base::selection::TableChoice)| {
             let (mut table, mut reading) = (source.upgraded(), reading.again());
             reading.areas = source.areas_for(reading.areas.as_ref())?;
             let is_clipping = reading.clip_bytes().is_some();
@@ -257,8 +260,7 @@ impl ReadJob {
         let (url, topic, memory) = self.origin.address();
         let (store, traffic) = store::open_source(url, memory)?;
         let found = latest_release(&store, topic).await?;
-        let (files, release) =
-            found.ok_or_else(|| crate::state::release::no_dataset(url, topic))?;
+        let (files, release) = found.ok_or_else(|| crate::release::no_dataset(url, topic))?;
         (self.settings.topic, self.settings.retry.fresh_window) =
             (files.0.folder.to_string(), std::time::Duration::ZERO);
         Ok((files, release, self.reading(store), traffic))
@@ -299,7 +301,7 @@ impl ReadJob {
         {
             return Err(source
                 .err()
-                .unwrap_or_else(|| crate::state::release::no_dataset(url, topic)));
+                .unwrap_or_else(|| crate::release::no_dataset(url, topic)));
         }
         match &self.origin {
             StateOrigin::Topic(connection) if !connection.place().is_nowhere() => {
@@ -317,7 +319,7 @@ impl ReadJob {
                 ))
             }
             _ if source.is_ok() && url.starts_with("http") && url.contains("://") => {
-                Err(crate::state::release::no_dataset(url, topic))
+                Err(crate::release::no_dataset(url, topic))
             }
             _ => {
                 let store =

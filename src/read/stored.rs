@@ -6,7 +6,7 @@ use geoclaim_common::{
 };
 use object_store::{ObjectStore as _, path::Path};
 
-use crate::state::{Manifest, Snapshots};
+use crate::parts::{Manifest, Snapshots};
 
 /// Returns the last snapshot of a topic; without a name, of the only topic.
 pub(super) async fn last_snapshot(

@@ -26,8 +26,9 @@ use super::{
     geometry::{GeometryJudge, Verdict},
     rows::{RowReading, TakeRow},
 };
-use crate::state::{
-    FeatureRow, OrderedWork, StateEntry, Worker,
+use crate::{
+    base::worker::{OrderedWork, Worker},
+    parts::{FeatureRow, StateEntry},
     release::{BatchTaker, GeometryClaim, LazyBatch, ReleasedTable, fetch_body, typed},
 };
 
@@ -111,7 +112,7 @@ impl BatchTaker for BatchSelection<'_> {
 
 impl RowReading {
     /// Passes the selected rows to `take`, in no particular order. `produce` gives the candidates from another
-    /// thread. The choice of the reading must be [that for their table](crate::selection::TableChoice::of_dataset).
+    /// thread. The choice of the reading must be [that for their table](crate::base::selection::TableChoice::of_dataset).
     pub(crate) async fn run_table(
         mut self,
         origin: RowOrigin,

@@ -15,7 +15,8 @@ use geoclaim_consumer::sink::{
 use super::{SinkContext, url::wrong};
 use crate::{
     Notice,
-    state::{CurrentState, StateProgress, Worker},
+    base::worker::{StateProgress, Worker},
+    state::CurrentState,
     topics::blocking,
 };
 

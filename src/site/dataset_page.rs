@@ -11,7 +11,7 @@ use super::{
     locator,
 };
 use crate::{
-    state::release::{ListedDataset, Release},
+    release::{ListedDataset, Release},
     status::DatasetStatus,
 };
 

@@ -2,7 +2,7 @@
 
 use geoclaim_common::description::About;
 
-use crate::state::release::DatasetDownload;
+use crate::release::DatasetDownload;
 
 const STYLE: &str = include_str!("style.css");
 

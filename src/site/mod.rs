@@ -31,16 +31,14 @@ use self::{
 };
 use crate::{
     Connection, Notice,
+    base::turn::Turn,
     notice::NoticeList,
-    state::{
-        TRANSFERS,
-        release::{
-            DatasetDownload, DatasetList, DatasetSettings, DownloadFormat, ListedDataset, Release,
-            ReleaseFiles, datasets,
-        },
+    parts::TRANSFERS,
+    release::{
+        DatasetDownload, DatasetList, DatasetSettings, DownloadFormat, ListedDataset, Release,
+        ReleaseFiles, datasets,
     },
     status::DatasetStatus,
-    turn::Turn,
 };
 #[cfg(not(feature = "parquet"))]
 pub(crate) use downloads::without_downloads;

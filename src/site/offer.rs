@@ -3,7 +3,7 @@
 use geoclaim_common::Fault;
 
 use super::DatasetSite;
-use crate::state::release::{Release, ReleasedTable};
+use crate::release::{Release, ReleasedTable};
 
 /// Returns whether a table has the columns and the area of an earlier one. A view or a query can withhold these
 /// without a rule of the dataset.

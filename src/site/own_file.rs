@@ -3,8 +3,8 @@
 use geoclaim_common::{Digest, Fault, FaultKind, store};
 use object_store::path::Path;
 
-use crate::state::{
-    Snapshots,
+use crate::{
+    parts::Snapshots,
     release::{DatasetList, ListedDataset},
 };
 

@@ -17,7 +17,7 @@ use super::{DatasetSite, PAGE};
 use crate::{
     Notice,
     connection::directory_of,
-    state::release::{DOWNLOADS, DownloadFormat, Release},
+    release::{DOWNLOADS, DownloadFormat, Release},
 };
 
 /// No manifest is longer, in bytes.

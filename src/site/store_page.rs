@@ -3,7 +3,7 @@
 use super::html::{
     download_link, escaped, facts, given, number, page, paragraph, rights, time, title_of,
 };
-use crate::state::release::{DatasetList, ListedDataset};
+use crate::release::{DatasetList, ListedDataset};
 
 /// Most characters of a description. The page of its dataset has the rest.
 const DESCRIPTION_LETTERS: usize = 400;

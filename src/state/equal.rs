@@ -9,10 +9,14 @@ use geoclaim_common::{
     fetch::{BodyDestination, fetch},
 };
 
-use super::{
-    FeatureRow, StateEntry, StateReader, Worker,
-    digests::{has_outline, of_body, values_of},
-    sorted::{RowSorter, SortedRows},
+use super::StateReader;
+use crate::{
+    base::worker::Worker,
+    parts::{
+        FeatureRow, StateEntry,
+        digests::{has_outline, of_body, values_of},
+        sorted::{RowSorter, SortedRows},
+    },
 };
 
 impl StateEntry {

@@ -2,7 +2,11 @@
 
 use geoclaim_common::{Fault, table::wkb};
 
-use super::{CurrentState, FeatureRow, StateReader, Worker, place::enlarged};
+use super::{CurrentState, StateReader};
+use crate::{
+    base::worker::Worker,
+    parts::{FeatureRow, place::enlarged},
+};
 
 /// Number and place of the features of a state.
 pub(crate) struct StateExtent {

@@ -3,8 +3,8 @@
 use geoclaim_common::{Fault, Setting, Spool, clock::Stopwatch, store::Store};
 use serde::Serialize;
 
-use super::{CurrentState, Manifest, StateProgress, write::write};
-use crate::{Connection, JobFuture};
+use super::{CurrentState, write::write};
+use crate::{Connection, JobFuture, base::worker::StateProgress, parts::Manifest};
 
 /// Number of attempts while other writers take the number of the snapshot.
 const ATTEMPTS: usize = 5;

@@ -9,11 +9,17 @@ use std::{
 use geoclaim_common::{Envelope, Fault, Spool, envelope::Content, sort::ScratchFile};
 
 use super::{
-    CurrentState, StateEntry, StateReader, Worker,
+    CurrentState, StateReader,
     equal::PublishedValues,
-    sorted::{damaged, failed},
     table::{IdTable, VALUE_BYTES, Value},
     topic::span,
+};
+use crate::{
+    base::worker::Worker,
+    parts::{
+        StateEntry,
+        sorted::{damaged, failed},
+    },
 };
 
 /// What is known about a feature of the input.

@@ -8,11 +8,14 @@ use std::{
 
 use geoclaim_common::{Envelope, Fault, Timestamp, stream::StoredRecord};
 
-use super::{
-    CurrentState, FeatureRow, StateEntry, Worker,
-    entry::fold,
-    sorted::{RowCursor, RowSorter, SortedRows, first_of},
-    worker::OrderedWork,
+use super::CurrentState;
+use crate::{
+    base::worker::{OrderedWork, Worker},
+    parts::{
+        FeatureRow, StateEntry,
+        entry::fold,
+        sorted::{RowCursor, RowSorter, SortedRows, first_of},
+    },
 };
 
 /// Number and size of the records that one thread decodes at once.

@@ -5,12 +5,16 @@ use std::sync::Arc;
 use geoclaim_common::{Envelope, Fault, lock::FileLock};
 use geoclaim_consumer::areas::AreaSet;
 
-use super::{
-    CurrentState, FeatureRow, StateProgress, StateReader, Worker,
-    entry::{content_of, fold},
-    near::{near_rows, reaches},
+use super::{CurrentState, StateReader};
+use crate::{
+    base::worker::{StateProgress, Worker},
+    parts::{
+        FeatureRow,
+        entry::{content_of, fold},
+        near::{near_rows, reaches},
+        sorted::{RowSorter, SortedRows},
+    },
     release::{EnvelopeMaker, ReleaseAhead},
-    sorted::{RowSorter, SortedRows},
 };
 
 /// Features whose envelopes meet some areas. Their exact geometry may miss them.

@@ -9,9 +9,10 @@ use geoclaim_common::{
     store::{Lifecycle, Store},
 };
 
-use super::{Manifest, Snapshots, StateProgress, Worker, snapshots::SnapshotList};
 use crate::{
     Connection, Notice,
+    base::worker::{StateProgress, Worker},
+    parts::{Manifest, Snapshots, snapshots::SnapshotList},
     topics::{LogSpan, blocking},
 };
 
@@ -33,7 +34,7 @@ pub(crate) struct CurrentState {
     /// Why no snapshot can be used, although the topic has some.
     pub(crate) damage: Option<Fault>,
     /// The release that a region has instead, because the log is not exactly at it.
-    pub(crate) ahead: Option<std::sync::Arc<super::release::ReleaseAhead>>,
+    pub(crate) ahead: Option<std::sync::Arc<crate::release::ReleaseAhead>>,
     /// Whether the log has the last records of the snapshot; `None` until they are compared.
     is_tied: Option<bool>,
 }

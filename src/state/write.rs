@@ -8,14 +8,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use geoclaim_common::{Clock as _, Fault, Timestamp, clock::SystemClock, order};
 use geoclaim_producer::identity::new_run;
 
-use super::{
-    CurrentState, FeatureRow, Manifest, StateEntry, StateReader, Worker,
-    digests::number_of,
-    entry::fold,
-    manifest::PartFile,
-    part,
-    sorted::{RowCursor, RowSorter, SortedRows},
-    uploads::{PartUploads, PlaceCutter, index_rows, part_bytes, place_of},
+use super::{CurrentState, StateReader};
+use crate::{
+    base::{number::number_of, worker::Worker},
+    parts::{
+        FeatureRow, Manifest, StateEntry,
+        entry::fold,
+        manifest::PartFile,
+        part,
+        sorted::{RowCursor, RowSorter, SortedRows},
+        uploads::{PartUploads, PlaceCutter, index_rows, part_bytes, place_of},
+    },
 };
 
 /// Writes a snapshot of the state. Returns `None` if another writer has taken its number.

@@ -1,0 +1,154 @@
+//! The address of a dataset, `STORE/releases/NAME/`, which names its store and its name at once.
+
+use std::{fmt, str::FromStr};
+
+use geoclaim_common::{
+    Fault, Setting,
+    store::{layout::RELEASES, without_token},
+};
+use percent_encoding::percent_decode_str;
+
+use crate::Connection;
+
+/// Checks that a name can be that of a folder and of a topic.
+pub(crate) fn check_name(name: &str) -> Result<(), Fault> {
+    let is_allowed = |letter: char| letter.is_ascii_alphanumeric() || "._-".contains(letter);
+    if (1..=200).contains(&name.len()) && !name.starts_with('.') && name.chars().all(is_allowed) {
+        return Ok(());
+    }
+    let detail = format!(
+        "cannot use {name:?} as the name of a dataset; use up to 200 letters, digits, \".\", \"_\" and \"-\""
+    );
+    Err(Fault::configuration(detail).about(Setting::Topic))
+}
+
+/// The two parts of an address.
+#[doc(hidden)]
+#[derive(Clone, PartialEq, Eq)]
+pub struct DatasetAddress {
+    /// URL or directory of the store, with the query of a web address.
+    pub store: String,
+    /// Name of the dataset.
+    pub name: String,
+}
+
+impl DatasetAddress {
+    /// Splits a text that has the form of an address. It does not check the name.
+    pub fn split(text: &str) -> Option<Self> {
+        let is_web = text.split_once("://").is_some_and(|(scheme, _)| {
+            scheme.eq_ignore_ascii_case("http") || scheme.eq_ignore_ascii_case("https")
+        });
+        // A browser adds the place within the page.
+        let text = text
+            .split_once('#')
+            .filter(|_| is_web)
+            .map_or(text, |it| it.0);
+        let (path, query) = text.split_at(without_token(text).len());
+        // Windows has a second separator. Both have one byte, so the store keeps its own spelling.
+        let slashed = path.replace(std::path::is_separator, "/");
+        let folder = slashed.strip_suffix("/index.html").unwrap_or(&slashed);
+        let (releases, name) = folder.trim_end_matches('/').rsplit_once('/')?;
+        let store = match releases.strip_suffix(RELEASES)? {
+            "" => ".",
+            root @ ("/" | "file:///") => root,
+            // The word is the name of a host or of a bucket.
+            scheme if scheme.ends_with("://") => return None,
+            // The root of a drive.
+            root if root.ends_with(":/") => &path[..root.len()],
+            parent => &path[..parent.strip_suffix('/')?.len()],
+        };
+        Some(Self {
+            store: format!("{store}{query}"),
+            name: percent_decode_str(name).decode_utf8_lossy().into_owned(),
+        })
+    }
+}
+
+impl FromStr for DatasetAddress {
+    type Err = Fault;
+
+    fn from_str(text: &str) -> Result<Self, Fault> {
+        // The message lacks the text, which can contain a password.
+        let address = Self::split(text).ok_or_else(|| {
+            Fault::configuration(format!(
+                "cannot use the address of the dataset: it does not end with {RELEASES}/NAME/; write STORE/{RELEASES}/NAME/, or give the address of a whole store as the store"
+            ))
+        })?;
+        check_name(&address.name).map_err(|fault| Fault::configuration(fault.message()))?;
+        Ok(address)
+    }
+}
+
+impl fmt::Debug for DatasetAddress {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        // Not the store, because its URL can contain a token.
+        f.debug_struct("DatasetAddress")
+            .field("name", &self.name)
+            .finish_non_exhaustive()
+    }
+}
+
+impl Connection {
+    /// Connects to the [dataset](Self::dataset) at an address: `STORE/releases/NAME/`.
+    ///
+    /// The last slash can be missing, and `index.html` can follow it. The query of a web address goes with each request.
+    ///
+    /// ```
+    /// let trees = geoclaim::Connection::of_address("https://maps.example.org/site/releases/trees/")?;
+    /// assert_eq!(trees.topic_name(), "trees");
+    /// # Ok::<(), geoclaim::Fault>(())
+    /// ```
+    ///
+    /// # Errors
+    /// Returns an error if the text is no such address.
+    pub fn of_address(address: &str) -> Result<Self, Fault> {
+        let DatasetAddress { store, name } = address.parse()?;
+        Ok(Self::dataset(store, name))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_address_has_a_store_and_a_name() {
+        for (text, store, name) in [
+            ("https://h/a/releases/b/", "https://h/a", "b"),
+            (
+                "https://h/releases/b/index.html?t=1/2#top",
+                "https://h?t=1/2",
+                "b",
+            ),
+            ("s3://releases/releases/a%2Db", "s3://releases", "a-b"),
+            ("file:///releases/b", "file:///", "b"),
+            ("/releases/b", "/", "b"),
+            ("releases/b", ".", "b"),
+            (
+                "a#?/releases/c/releases/releases/",
+                "a#?/releases/c",
+                "releases",
+            ),
+        ] {
+            let address: DatasetAddress = text.parse().unwrap();
+            assert_eq!((&*address.store, &*address.name), (store, name), "{text}");
+        }
+    }
+
+    #[test]
+    fn other_texts_are_no_addresses() {
+        for text in [
+            "b",
+            "a/releases/",
+            "prereleases/b",
+            "a/releases/b/c",
+            "s3://releases/b",
+            "https://h/?a=/releases/b",
+        ] {
+            let fault = text.parse::<DatasetAddress>().unwrap_err();
+            assert!(fault.detail.contains("does not end with"), "{text}");
+        }
+        let fault = "a/releases/%2E%2E".parse::<DatasetAddress>().unwrap_err();
+        assert!(fault.detail.contains("as the name of a dataset"), "{fault}");
+    }
+}

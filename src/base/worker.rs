@@ -1,0 +1,233 @@
+//! Long work on a state: its thread, its progress and its end.
+
+use std::{
+    collections::VecDeque,
+    fmt,
+    sync::{
+        Arc, LazyLock,
+        atomic::{AtomicBool, AtomicU64, Ordering},
+    },
+};
+
+use geoclaim_common::{Fault, Spool};
+use parking_lot::Mutex;
+use tokio::{runtime::Handle, task::JoinHandle};
+
+use crate::topics::blocking;
+
+/// Number of pieces of work that run beside a worker: twice the cores, so that these do not wait for the
+/// worker. Each piece has a few MiB.
+static PIECES: LazyLock<usize> = LazyLock::new(|| {
+    std::thread::available_parallelism()
+        .map_or(1, usize::from)
+        .clamp(2, 8)
+        * 2
+});
+
+/// Progress of a job that reads or writes the state of a topic. Other tasks can read it.
+///
+/// `Display` gives the current step and its count, with the total if that is known. Between two
+/// steps, it gives nothing.
+#[derive(Clone, Debug, Default)]
+pub struct StateProgress(Arc<StepCounters>, Spool);
+
+#[derive(Debug, Default)]
+struct StepCounters {
+    step: Mutex<Option<&'static str>>,
+    count: AtomicU64,
+    /// Count at the end of the step; 0 if it is unknown.
+    total: AtomicU64,
+    input_bytes: AtomicU64,
+    bytes_read: AtomicU64,
+}
+
+impl StateProgress {
+    /// Returns the number of bytes of snapshots that were downloaded.
+    pub fn bytes_read(&self) -> u64 {
+        self.0.bytes_read.load(Ordering::Relaxed)
+    }
+
+    /// Returns whether a step is running.
+    pub fn is_busy(&self) -> bool {
+        self.0.step.lock().is_some()
+    }
+
+    /// Returns what the current step counts, its count, and its total if that is known.
+    #[doc(hidden)]
+    pub fn step(&self) -> Option<(&'static str, u64, Option<u64>)> {
+        let step = (*self.0.step.lock())?;
+        let [count, total] = [&self.0.count, &self.0.total].map(|it| it.load(Ordering::Relaxed));
+        Some((step, count, (total > 0).then_some(total.max(count))))
+    }
+
+    /// Returns the length of the input that the current step has read; 0 if it reads none.
+    #[doc(hidden)]
+    pub fn input_bytes(&self) -> u64 {
+        self.0.input_bytes.load(Ordering::Relaxed)
+    }
+
+    /// Returns a handle for the same progress, whose workers keep their temporary files in `spool`.
+    pub(crate) fn in_spool(&self, spool: &Spool) -> Self {
+        Self(Arc::clone(&self.0), spool.clone())
+    }
+
+    pub(crate) fn spool(&self) -> &Spool {
+        &self.1
+    }
+
+    pub(crate) fn add_bytes(&self, bytes: u64) {
+        self.0.bytes_read.fetch_add(bytes, Ordering::Relaxed);
+    }
+}
+
+impl fmt::Display for StateProgress {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.step() {
+            Some((step, count, Some(total))) => write!(f, "{step}: {count} of {total}"),
+            Some((step, count, None)) => write!(f, "{step}: {count}"),
+            None => Ok(()),
+        }
+    }
+}
+
+/// Context of work on a thread that may block.
+pub(crate) struct Worker {
+    pub(crate) progress: StateProgress,
+    pub(crate) runtime: Handle,
+    is_abandoned: Arc<AtomicBool>,
+}
+
+/// Tells the thread that nobody waits for its result.
+struct Abandon(Arc<AtomicBool>);
+
+impl Drop for Abandon {
+    fn drop(&mut self) {
+        self.0.store(true, Ordering::Relaxed);
+    }
+}
+
+impl Worker {
+    /// Runs `work` on another thread. If the future is dropped, the work fails at its next
+    /// [`count`](Self::count).
+    pub(crate) async fn run<T: Send + 'static>(
+        progress: &StateProgress,
+        work: impl FnOnce(&Self) -> Result<T, Fault> + Send + 'static,
+    ) -> Result<T, Fault> {
+        let abandon = Abandon(Arc::default());
+        let worker = Self {
+            progress: progress.clone(),
+            runtime: Handle::current(),
+            is_abandoned: Arc::clone(&abandon.0),
+        };
+        blocking(move || {
+            let done = work(&worker);
+            *worker.progress.0.step.lock() = None;
+            done
+        })
+        .await
+    }
+
+    /// Returns the place for temporary files.
+    pub(crate) fn spool(&self) -> &Spool {
+        self.progress.spool()
+    }
+
+    /// Begins a step. `step` says what it counts.
+    pub(crate) fn begin(&self, step: &'static str) {
+        *self.progress.0.step.lock() = Some(step);
+        self.progress.0.input_bytes.store(0, Ordering::Relaxed);
+        self.count_to(0);
+    }
+
+    /// Lets the step count from 0 to about `total`.
+    pub(crate) fn count_to(&self, total: u64) {
+        self.progress.0.count.store(0, Ordering::Relaxed);
+        self.progress.0.total.store(total, Ordering::Relaxed);
+    }
+
+    /// Adds to the length of the input that the step has read.
+    pub(crate) fn count_input(&self, bytes: usize) {
+        self.progress
+            .0
+            .input_bytes
+            .fetch_add(bytes as u64, Ordering::Relaxed);
+    }
+
+    /// Counts one item of the step.
+    pub(crate) fn count(&self) -> Result<(), Fault> {
+        self.count_many(1)
+    }
+
+    pub(crate) fn count_many(&self, items: u64) -> Result<(), Fault> {
+        self.progress.0.count.fetch_add(items, Ordering::Relaxed);
+        self.check()
+    }
+
+    /// Starts a request that runs beside this thread.
+    pub(crate) fn start<T: Send + 'static>(
+        &self,
+        set: &mut tokio::task::JoinSet<T>,
+        request: impl Future<Output = T> + Send + 'static,
+    ) {
+        set.spawn_on(request, &self.runtime);
+    }
+
+    /// Waits for a request.
+    pub(crate) fn wait<T>(
+        &self,
+        request: impl Future<Output = Result<T, Fault>>,
+    ) -> Result<T, Fault> {
+        // A runtime that shuts down drives no requests, but waits for this thread.
+        let abandoned = async {
+            loop {
+                self.check()?;
+                tokio::time::sleep(std::time::Duration::from_millis(100)).await;
+            }
+        };
+        self.check()?;
+        self.runtime.block_on(async {
+            tokio::select! {
+                biased;
+                answer = request => answer,
+                stopped = abandoned => stopped,
+            }
+        })
+    }
+
+    fn check(&self) -> Result<(), Fault> {
+        match self.is_abandoned.load(Ordering::Relaxed) {
+            true => Err(Fault::unavailable(
+                "cannot read the state: the job was stopped",
+            )),
+            false => Ok(()),
+        }
+    }
+}
+
+/// Pieces of work that run on other threads. Their results come in the order of the pieces.
+pub(crate) struct OrderedWork<'w, T> {
+    worker: &'w Worker,
+    running: VecDeque<JoinHandle<T>>,
+}
+
+impl<'w, T: Send + 'static> OrderedWork<'w, T> {
+    pub(crate) fn new(worker: &'w Worker) -> Self {
+        let running = VecDeque::new();
+        Self { worker, running }
+    }
+
+    pub(crate) fn push(&mut self, work: impl FnOnce() -> T + Send + 'static) {
+        let piece = self.worker.runtime.spawn_blocking(work);
+        self.running.push_back(piece);
+    }
+
+    /// Waits for the oldest piece, if enough others run or if `is_ending`.
+    pub(crate) fn take(&mut self, is_ending: bool) -> Result<Option<T>, Fault> {
+        let is_due = is_ending || self.running.len() >= *PIECES;
+        let oldest = self.running.pop_front_if(|_| is_due);
+        let stopped = |error| Fault::unavailable(format!("cannot read the state: {error}"));
+        let result =
+            |piece: JoinHandle<T>| self.worker.wait(async { piece.await.map_err(stopped) });
+        oldest.map(result).transpose()
+    }
+}

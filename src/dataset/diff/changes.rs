@@ -1,0 +1,394 @@
+//! Compares the values of the old and the new rows of a diff, and labels those that differ.
+#![warn(clippy::too_many_lines, clippy::match_bool)]
+
+use std::{
+    collections::{BTreeMap, HashMap},
+    sync::Arc,
+};
+
+use geoclaim_common::{
+    Fault,
+    system::{NO_CODE, ReferenceSystem, WGS_84},
+    table::{
+        Cell, CellType, Column, ColumnBuilder, Destination, GeometryKind, Rows, SortedBatches,
+        cell_bytes, common_type, wkb,
+    },
+};
+use geoclaim_consumer::sink::table::TableShape;
+
+use super::TableDiff;
+use crate::{
+    RowOrder,
+    base::worker::Worker,
+    parts::first_of,
+    read::{PropertyForm, export::TableSorter},
+    release::{ReleasedTable, as_format_1, free_name, straight, straight_rows},
+};
+
+/// Names and types of the columns that describe a change.
+const LABELS: [(&str, CellType); 3] = [
+    ("change", CellType::Text),
+    ("side", CellType::Text),
+    ("changed", CellType::Json),
+];
+
+/// Values of the label `side`, by the rank of the row.
+const SIDES: [&str; 2] = ["old", "new"];
+
+/// The selected rows of a side that the other one may lack: in WGS 84, unless its system cannot be transformed.
+pub(super) struct ReadSide {
+    pub(super) number: Option<u64>,
+    /// It has only the chosen columns.
+    pub(super) table: ReleasedTable,
+    pub(super) rows: SortedBatches,
+}
+
+/// Walks through the rows of one side, and passes on those that have a label.
+struct SideWalk<'a> {
+    rank: u8,
+    batches: Box<dyn Iterator<Item = Result<Rows, Fault>>>,
+    /// The shape of a release of format 1, if this side is compared in its terms.
+    terms: Option<&'a TableShape>,
+    /// The columns of both sides, and those of the result.
+    values: &'a Arc<[Column]>,
+    result: &'a Arc<[Column]>,
+    sorter: &'a TableSorter,
+    /// `None` for a side without a table.
+    shape: Option<&'a TableShape>,
+    /// The batch, the same in those terms, and the index of the row.
+    place: Option<(Rows, Rows, usize)>,
+    /// For each of the `values`, its index in that batch.
+    places: Vec<Option<usize>>,
+    labelled: Vec<u32>,
+    labels: [ColumnBuilder; 3],
+}
+
+impl SideWalk<'_> {
+    fn id(&self) -> Option<&str> {
+        self.place.as_ref().map(|(rows, _, row)| rows.id(*row))
+    }
+
+    /// Writes the bytes that stand for the value of this row in one of the `values`.
+    fn write_value(&self, column: usize, to: &mut Vec<u8>) {
+        let cell = self
+            .place
+            .as_ref()
+            .zip(self.places[column])
+            .map(|((_, rows, row), at)| rows.cell(at, *row));
+        to.clear();
+        cell_bytes(&cell.unwrap_or(Cell::Null), to);
+    }
+
+    fn geometry(&self) -> Option<&[u8]> {
+        self.place
+            .as_ref()
+            .and_then(|(rows, _, row)| rows.geometry(*row))
+    }
+
+    /// Returns whether this row, of format 1, has all that this format could record of the geometry of the other.
+    fn has_recorded(&self, other: &Self) -> bool {
+        let (Some(shape), Some(exact)) = (
+            other.shape.filter(|_| other.terms.is_some()),
+            other.geometry(),
+        ) else {
+            return false;
+        };
+        let (Some(own), Ok(straight)) = (self.geometry(), straight(exact, shape.edges.as_deref()))
+        else {
+            return self.geometry().is_none() && wkb::is_empty(exact);
+        };
+        // GDAL and PostGIS have straightened the arcs, each in its own way.
+        let has_arcs = GeometryKind::of(exact).is_some_and(|it| it.number >= 7)
+            && straight.len() > exact.len();
+        let is_near = |(own, exact): ([f64; 4], [f64; 4])| {
+            let size = (exact[2] - exact[0]).max(exact[3] - exact[1]);
+            own.iter()
+                .zip(exact)
+                .all(|(own, exact)| (own - exact).abs() <= size / 100.0)
+        };
+        *own == *straight
+            || (has_arcs
+                && wkb::bounds(own)
+                    .flatten()
+                    .zip(wkb::bounds(&straight).flatten())
+                    .is_some_and(is_near))
+    }
+
+    fn next_batch(&mut self) -> Result<(), Fault> {
+        self.place = self.batches.next().transpose()?.map(|rows| {
+            let names = Vec::from_iter(rows.columns.iter().map(|it| it.name.clone()));
+            let compared = self
+                .terms
+                .map_or_else(|| rows.clone(), |it| as_format_1(&rows, it, &names));
+            let places = HashMap::<_, _>::from_iter(names.iter().zip(0..));
+            self.places = self
+                .values
+                .iter()
+                .map(|it| places.get(&it.name).copied())
+                .collect();
+            (rows, compared, 0)
+        });
+        Ok(())
+    }
+
+    /// Moves to the next row. This one enters the result if it has a change.
+    fn advance(&mut self, change: Option<&str>, differing: &[String]) -> Result<(), Fault> {
+        let Some((rows, _, row)) = &mut self.place else {
+            return Ok(());
+        };
+        if let Some(change) = change {
+            self.labelled.push(*row as u32);
+            self.labels[0].push(Cell::Text(change.into()));
+            self.labels[1].push(Cell::Text(SIDES[usize::from(self.rank)].into()));
+            self.labels[2].push(Cell::Json(
+                serde_json::Value::from(differing).to_string().into(),
+            ));
+        }
+        *row += 1;
+        if *row < rows.len() {
+            return Ok(());
+        }
+        let mut rows = widened(
+            &rows.take(&std::mem::take(&mut self.labelled))?,
+            self.values,
+        )?;
+        rows.cells
+            .splice(0..0, self.labels.iter_mut().map(ColumnBuilder::finish));
+        rows.columns = Arc::clone(self.result);
+        if let Some(shape) = self.shape {
+            rows = straight_rows(rows, shape)?;
+        }
+        self.sorter.push(rows.with_rank(self.rank))?;
+        self.next_batch()
+    }
+}
+
+fn widened(rows: &Rows, columns: &Arc<[Column]>) -> Result<Rows, Fault> {
+    rows.conformed(columns).map_err(|(_, unfit)| {
+        let name = &columns[unfit.column].name;
+        Fault::malformed(format!(
+            "cannot compare the column {name:?}: its type has changed, and no type holds {} and the other values; choose the other columns",
+            unfit.value
+        ))
+    })
+}
+
+/// Returns the columns of both sides, each with a type for the values of both.
+fn columns_of(old: Option<&ReadSide>, new: &ReadSide) -> Arc<[Column]> {
+    let mut columns = new.table.columns().to_vec();
+    for earlier in old.iter().flat_map(|it| it.table.columns().to_vec()) {
+        match columns.iter_mut().find(|it| it.name == earlier.name) {
+            Some(column) => column.kind = lossless_type(&column.kind, &earlier.kind),
+            None => columns.push(earlier),
+        }
+    }
+    columns.into()
+}
+
+fn lossless_type(one: &CellType, other: &CellType) -> CellType {
+    let is_long = |it: &CellType| matches!(it, CellType::Int64 | CellType::Uint64);
+    match common_type(one, other) {
+        CellType::Float64 if is_long(one) || is_long(other) => CellType::Numeric,
+        common => common,
+    }
+}
+
+/// Returns the names of the columns with other values, sorted, and whether the geometry differs.
+fn differing(old: &SideWalk<'_>, new: &SideWalk<'_>) -> (Vec<String>, bool) {
+    let mut before = Vec::new();
+    let mut after = Vec::new();
+    let mut names = Vec::new();
+    for (at, column) in new.values.iter().enumerate() {
+        old.write_value(at, &mut before);
+        new.write_value(at, &mut after);
+        names.extend((before != after).then(|| column.name.clone()));
+    }
+    names.sort_unstable();
+    let is_same =
+        old.geometry() == new.geometry() || old.has_recorded(new) || new.has_recorded(old);
+    (names, !is_same)
+}
+
+/// Returns the system of the rows of a diff. It is unknown if the sides keep different ones.
+fn system_of(old: Option<&ReadSide>, new: &ReadSide) -> ReferenceSystem {
+    let of_rows = |side: &ReadSide| {
+        let ReleasedTable {
+            has_own_boxes,
+            schema,
+            ..
+        } = &side.table;
+        if *has_own_boxes {
+            schema.system.clone()
+        } else {
+            ReferenceSystem::of_code(WGS_84)
+        }
+    };
+    Some(of_rows(new))
+        .filter(|it| old.is_none_or(|old| of_rows(old).is_same(it)))
+        .unwrap_or(ReferenceSystem::of_code(NO_CODE))
+}
+
+/// Numbers of a diff.
+#[derive(Default)]
+struct DiffCounts {
+    added: u64,
+    changed: u64,
+    deleted: u64,
+    geometry: u64,
+    columns: BTreeMap<String, u64>,
+}
+
+impl DiffCounts {
+    fn of(mut old: SideWalk<'_>, mut new: SideWalk<'_>, worker: &Worker) -> Result<Self, Fault> {
+        let mut counts = Self::default();
+        old.next_batch()?;
+        new.next_batch()?;
+        while let Some(order) = first_of(old.id(), new.id()) {
+            worker.count()?;
+            if order.is_eq() {
+                let all = counts.add(differing(&old, &new));
+                let change = (!all.is_empty()).then_some("changed");
+                old.advance(change, &all)?;
+                new.advance(change, &all)?;
+            } else if order.is_lt() {
+                counts.deleted += 1;
+                old.advance(Some("deleted"), &[])?;
+            } else {
+                counts.added += 1;
+                new.advance(Some("added"), &[])?;
+            }
+        }
+        Ok(counts)
+    }
+
+    /// Counts a feature that both sides have. Returns what differs.
+    fn add(&mut self, (mut names, has_moved): (Vec<String>, bool)) -> Vec<String> {
+        for name in &names {
+            *self.columns.entry(name.clone()).or_default() += 1;
+        }
+        self.geometry += u64::from(has_moved);
+        names.extend(has_moved.then(|| "geometry".to_owned()));
+        self.changed += u64::from(!names.is_empty());
+        names
+    }
+}
+
+/// Returns the diff of two sides.
+pub(super) fn between<'s>(
+    old: Option<&'s ReadSide>,
+    new: &'s ReadSide,
+    worker: &Worker,
+) -> Result<TableDiff, Fault> {
+    worker.begin("changes compared");
+    let values = columns_of(old, new);
+    let labels = LABELS.map(|(name, kind)| Column::new(free_name(name, &values), kind));
+    let result: Arc<[Column]> = [&labels[..], &values].concat().into();
+    let sorter = TableSorter::new(
+        RowOrder::Id,
+        PropertyForm::of(&new.table),
+        Arc::clone(&result),
+        worker.spool(),
+    );
+    let format_1 = old.into_iter().chain([new]).find(|it| it.table.is_format_1);
+    let walk = |side: Option<&'s ReadSide>, rank| SideWalk {
+        rank,
+        batches: Box::new(side.map(|it| it.rows.all()).into_iter().flatten()),
+        terms: format_1
+            .map(|it| &it.table.schema)
+            .filter(|_| side.is_some_and(|it| !it.table.is_format_1)),
+        values: &values,
+        result: &result,
+        sorter: &sorter,
+        shape: side.map(|it| &it.table.schema),
+        place: None,
+        places: Vec::new(),
+        labelled: Vec::new(),
+        labels: LABELS.map(|(_, kind)| ColumnBuilder::new(&kind)),
+    };
+    let counts = DiffCounts::of(walk(old, 0), walk(Some(new), 1), worker)?;
+    let mut table = sorter.finish()?;
+    let shape = &new.table.schema;
+    table.describe(
+        system_of(old, new),
+        shape.losses(shape, Destination::GeoJson, false),
+    );
+    table.describe_shape(
+        shape.lacks_geometry && old.is_none_or(|it| it.table.schema.lacks_geometry),
+        Default::default(),
+    );
+    Ok(TableDiff {
+        topic: None,
+        layer: None,
+        name: Some(new.table.name.clone()).filter(|it| !it.is_empty()),
+        tables: Vec::new(),
+        from: old.and_then(|it| it.number),
+        to: new.number,
+        cursor: None,
+        from_time: None,
+        from_message: None,
+        to_time: None,
+        to_message: None,
+        added: counts.added,
+        changed: counts.changed,
+        deleted: counts.deleted,
+        geometry: counts.geometry,
+        columns: counts.columns,
+        schema_changes: old
+            .map(|it| schema_changes(&it.table, &new.table))
+            .unwrap_or_default(),
+        table,
+    })
+}
+
+fn schema_changes(old: &ReleasedTable, new: &ReleasedTable) -> Vec<String> {
+    let is_exact = !old.has_values_of_format_1() && !new.has_values_of_format_1();
+    let of_descriptions =
+        (old.description != new.description).then(|| "the descriptions differ".to_owned());
+    let old = &old.schema;
+    let new = &new.schema;
+    let kind_in = |shape: &TableShape, name: &str| {
+        shape.columns.iter().find(|it| it.name == name).map(|it| {
+            if is_exact {
+                it.type_name()
+            } else {
+                it.kind.to_string()
+            }
+        })
+    };
+    let added = new
+        .columns
+        .iter()
+        .filter(|it| kind_in(old, &it.name).is_none());
+    let of_columns = old.columns.iter().chain(added).filter_map(|column| {
+        let name = &column.name;
+        match (kind_in(old, name), kind_in(new, name)) {
+            (Some(was), Some(is)) => {
+                (was != is).then(|| format!("the column {name:?} was {was}, and is {is}"))
+            }
+            (Some(_), None) => Some(format!("the column {name:?} is gone")),
+            (None, _) => Some(format!("the column {name:?} is new")),
+        }
+    });
+    let is_other =
+        old.system.epsg != new.system.epsg || (is_exact && !old.system.is_same(&new.system));
+    let of_system = is_other.then(|| {
+        format!(
+            "the coordinates were in {}, and are in {}",
+            old.system, new.system
+        )
+    });
+    let edges = |shape: &TableShape| {
+        if shape.edges.is_some() {
+            "geodesic"
+        } else {
+            "straight"
+        }
+    };
+    let of_edges = (is_exact && edges(old) != edges(new))
+        .then(|| format!("the edges were {}, and are {}", edges(old), edges(new)));
+    of_columns
+        .chain(of_system)
+        .chain(of_edges)
+        .chain(of_descriptions)
+        .collect()
+}

@@ -1,0 +1,401 @@
+//! Downloads what the layers of a plan need, and then changes them in one transaction, or compares them.
+
+use std::{sync::Arc, time::Duration};
+
+use geoclaim_common::{
+    Fault, FaultKind,
+    description::TableDescription,
+    table::{Destination, Losses, RowSort, Rows, SortedBatches, by_number},
+};
+use geoclaim_consumer::sink::table::{
+    GroupChange, GroupOutcome, LayerDescription, RowScope, TableChange, TableDifferences,
+    TablePlace, TableRow, TableRows, TableStatus,
+};
+use parking_lot::Mutex;
+
+use super::{
+    PullJob, Pulled,
+    note::CopyNote,
+    plan::{GroupPlan, PullPlan, Way},
+};
+use crate::{
+    Notice,
+    base::{selection::in_table, worker::Worker},
+    notice::NoticeHandler,
+    read::RowReading,
+    release::{BatchTaker, straight_rows},
+};
+
+/// What a run has done to one layer. The report has only what concerns this layer.
+#[derive(Default)]
+pub(super) struct LayerOutcome {
+    pub(super) pulled: Pulled,
+    pub(super) differences: TableDifferences,
+}
+
+/// The rows that a layer needs, in temporary files.
+struct StagedChange {
+    plan: Arc<PullPlan>,
+    scope: RowScope,
+    rows: SortedBatches,
+    /// Bytes that were downloaded for their large geometries.
+    body_bytes: u64,
+    /// What the table cannot hold of them.
+    losses: Losses,
+    /// `None` if the descriptions of the layer stay.
+    description: Option<TableDescription>,
+}
+
+impl LayerOutcome {
+    fn of(layer: &str, note: &CopyNote, differences: TableDifferences) -> Self {
+        let pulled = Pulled {
+            layer: layer.to_owned(),
+            table: note.table.clone(),
+            added: differences.missing,
+            changed: differences.different,
+            deleted: differences.extra,
+            own_values_set_aside: differences.own.set_aside,
+            own_values_restored: differences.own.restored,
+            own_values_rejected: differences.own.rejected,
+            ..Pulled::default()
+        };
+        Self {
+            pulled,
+            differences,
+        }
+    }
+
+    pub(super) fn unchanged(layer: &str, note: &CopyNote) -> Self {
+        let mut outcome = Self::of(layer, note, TableDifferences::default());
+        outcome.pulled.release_before = Some(note.number);
+        outcome
+    }
+
+    /// Returns the notices about own values that the layer lacks now, or may have at other features.
+    fn notices(&self) -> impl Iterator<Item = Notice> {
+        let counts = [
+            (self.pulled.own_values_set_aside, false),
+            (self.pulled.own_values_rejected, true),
+        ];
+        let exchanged = Some(self.differences.own.exchanged).filter(|it| *it > 0);
+        counts
+            .into_iter()
+            .filter(|it| it.0 > 0)
+            .map(|(count, are_rejected)| Notice::OwnValuesAside {
+                layer: self.pulled.layer.clone(),
+                count,
+                are_rejected,
+            })
+            .chain(exchanged.map(|count| Notice::RowsExchanged {
+                layer: self.pulled.layer.clone(),
+                count,
+            }))
+    }
+
+    /// Counts the rows of a layer that goes. Blocks.
+    fn of_dropped(place: &TablePlace, status: &TableStatus) -> Result<Self, Fault> {
+        let mut differences = TableDifferences::default();
+        if status.is_intact {
+            place.each_digest(&status.layer, &mut |_, _| {
+                differences.extra += 1;
+                Ok(())
+            })?;
+        }
+        let note = CopyNote::of(status)?;
+        let mut outcome = Self::of(&status.layer, &note, differences);
+        outcome.pulled.release_before = Some(note.number);
+        outcome.pulled.is_dropped = true;
+        Ok(outcome)
+    }
+}
+
+impl PullJob {
+    /// Returns `None` if another writer has changed a layer meanwhile.
+    pub(super) async fn carry_out(
+        &self,
+        group: GroupPlan,
+        scope: RowScope,
+    ) -> Result<Option<Vec<LayerOutcome>>, Fault> {
+        let mut staged = Vec::new();
+        for plan in &group.layers {
+            let change = Box::pin(self.stage_layer(plan, scope)).await;
+            staged.push(change.map_err(|it| in_table(&plan.table.name, it))?);
+        }
+        let (place, on_notice) = (self.place()?, Arc::clone(&self.on_notice));
+        Worker::run(&self.progress, move |worker| {
+            let dropped = group
+                .dropped
+                .iter()
+                .map(|it| LayerOutcome::of_dropped(&place, it));
+            let mut dropped = dropped.collect::<Result<Vec<_>, _>>()?;
+            let Some(outcome) = write(&place, &group, &staged, scope, (&on_notice, worker))? else {
+                return Ok(None);
+            };
+            let mut all = Vec::new();
+            for (change, differences) in staged.iter().zip(outcome.differences) {
+                all.push(change.outcome(differences, &on_notice));
+            }
+            for cause in outcome.remarks {
+                on_notice(&Notice::ForeignKeyChanged { cause });
+            }
+            for (layer, count) in dropped.iter_mut().zip(outcome.set_aside) {
+                layer.pulled.own_values_set_aside = count;
+            }
+            all.extend(dropped);
+            all.iter()
+                .flat_map(LayerOutcome::notices)
+                .for_each(|it| on_notice(&it));
+            Ok(Some(all))
+        })
+        .await
+    }
+
+    async fn stage_layer(
+        &self,
+        plan: &Arc<PullPlan>,
+        scope: RowScope,
+    ) -> Result<StagedChange, Fault> {
+        let (way, scope) = plan.way(scope);
+        let mut staged = match (self.stage(plan, way.clone()).await, way) {
+            // A sweep deletes the sets before the base, which the region does not need.
+            (Err(fault), Way::Changes(sets))
+                if fault.kind != FaultKind::Unavailable
+                    && sets.len() > plan.table.since_base().len() =>
+            {
+                self.stage(plan, Way::Digests).await?
+            }
+            (staged, _) => staged?,
+        };
+        staged.scope = scope;
+        let has_it = plan
+            .held
+            .as_ref()
+            .is_some_and(|it| it.note.description == plan.table.description);
+        if scope == RowScope::Whole || (scope == RowScope::Changes && !has_it) {
+            staged.description = Some(plan.files.description(&plan.table).await?);
+        }
+        Ok(staged)
+    }
+
+    /// Downloads, verifies and clips the rows that the table needs.
+    async fn stage(&self, plan: &Arc<PullPlan>, way: Way) -> Result<StagedChange, Fault> {
+        let destination = match plan.place {
+            TablePlace::GeoPackage(_) => Destination::GeoPackage,
+            TablePlace::Postgis(_) => Destination::Postgres,
+        };
+        let shape = &plan.table.schema;
+        let staging = Arc::new(Mutex::new((
+            RowSort::new(by_number, &self.settings.spool),
+            Losses::default(),
+        )));
+        let mut body_bytes = 0;
+        if !matches!(&way, Way::Changes(sets) if sets.is_empty()) {
+            staging.lock().1 = shape.losses(&plan.shape, destination, plan.note.clips());
+            let straight = plan.is_straight.then(|| shape.clone());
+            let shared = Arc::clone(&staging);
+            let take = move |rows: Rows| {
+                let rows = match &straight {
+                    Some(shape) => straight_rows(rows, shape)?,
+                    None => rows,
+                };
+                let losses = Losses::of(&rows, destination);
+                let mut staging = shared.lock();
+                staging.1.merge(losses);
+                staging.0.push(rows)
+            };
+            body_bytes = self.download(plan, way, take).await?;
+        }
+        let plan = Arc::clone(plan);
+        let finish = move |_: &Worker| {
+            let mut staging = staging.lock();
+            Ok(StagedChange {
+                plan,
+                scope: RowScope::Changes,
+                rows: staging.0.finish()?,
+                body_bytes,
+                losses: std::mem::take(&mut staging.1),
+                description: None,
+            })
+        };
+        Worker::run(&self.progress, finish).await
+    }
+
+    /// Passes the rows of a way to `take`. Returns the bytes that it has downloaded for large geometries.
+    async fn download(
+        &self,
+        plan: &Arc<PullPlan>,
+        way: Way,
+        take: impl Fn(Rows) -> Result<(), Fault> + Send + Sync + 'static,
+    ) -> Result<u64, Fault> {
+        let mut reading = RowReading {
+            store: Arc::clone(&plan.files.0.store),
+            areas: plan.areas.clone(),
+            is_clipping: plan.note.clips(),
+            choice: plan.choice.clone(),
+            passes_absent: !matches!(way, Way::All),
+            settings: self.settings.clone(),
+            cache: None,
+            progress: self.progress.clone(),
+        };
+        // A body of a release is stored before the release is.
+        reading.settings.retry.fresh_window = Duration::ZERO;
+        reading.settings.topic.clone_from(&plan.note.topic);
+        let origin = plan.origin(&way);
+        let plan = Arc::clone(plan);
+        let produce = move |taker: &mut dyn BatchTaker, worker: &Worker| {
+            plan.each_needed(&way, plan.areas.as_ref(), worker, taker)
+        };
+        let report = reading.run_table(origin, Arc::new(take), produce).await?;
+        if let Some(first) = report.first_unreadable {
+            let detail = format!(
+                "cannot read {} of the features, such as {first}; check that the server gives their bodies (IIS needs a MIME type for .zst), or let the publisher push all features again",
+                report.unreadable
+            );
+            return Err(Fault::new(FaultKind::Corrupt, detail).about(crate::Setting::Resend));
+        }
+        Ok(report.bytes_fetched)
+    }
+}
+
+impl StagedChange {
+    /// Returns the rows. They are read several times, and the count begins anew each time.
+    fn counted<'a>(&'a self, worker: &'a Worker) -> TableRows<'a> {
+        worker.begin(match self.scope {
+            RowScope::Check => "rows compared",
+            _ => "rows written",
+        });
+        worker.count_to(self.rows.rows);
+        let count = |rows: Result<Rows, Fault>| {
+            rows.and_then(|it| worker.count_many(it.len() as u64).map(|()| it))
+        };
+        TableRow::all(self.rows.all().map(count), self.plan.note.salt())
+    }
+
+    /// Compares the layer with its rows. One that the copy lacks misses all.
+    fn compare(&self, change: &TableChange<'_>) -> Result<Option<TableDifferences>, Fault> {
+        if self.plan.held.as_ref().is_some_and(|it| !it.is_renamed) {
+            return self.plan.place.compare(&self.plan.layer, change);
+        }
+        Ok(Some(TableDifferences {
+            missing: self.rows.rows,
+            ..TableDifferences::default()
+        }))
+    }
+
+    fn outcome(
+        &self,
+        mut differences: TableDifferences,
+        on_notice: &NoticeHandler,
+    ) -> LayerOutcome {
+        let PullPlan {
+            layer, note, held, ..
+        } = &*self.plan;
+        let losses = self.losses.sentences();
+        Notice::of_losses(&format!("the layer {layer:?}"), losses.clone())
+            .for_each(|it| on_notice(&it));
+        for cause in std::mem::take(&mut differences.remarks) {
+            on_notice(&Notice::DescriptionDiffers {
+                layer: layer.clone(),
+                cause,
+            });
+        }
+        if let Some(former) = self
+            .plan
+            .lineage
+            .former_name
+            .clone()
+            .filter(|_| self.scope != RowScope::Check)
+        {
+            on_notice(&Notice::LayerRenamed {
+                former,
+                layer: layer.clone(),
+            });
+        }
+        let mut outcome = LayerOutcome::of(layer, note, differences);
+        outcome.pulled.release_before = held.as_ref().map(|it| it.note.number);
+        outcome.pulled.losses = losses;
+        outcome.pulled.body_bytes = self.body_bytes;
+        outcome
+    }
+}
+
+/// Changes all layers, or compares them. Blocks.
+fn write(
+    place: &TablePlace,
+    group: &GroupPlan,
+    staged: &[StagedChange],
+    scope: RowScope,
+    (on_notice, worker): (&NoticeHandler, &Worker),
+) -> Result<Option<GroupOutcome>, Fault> {
+    let told = Mutex::new(String::new());
+    let on_wait = |holders: &str| {
+        if std::mem::replace(&mut *told.lock(), holders.to_owned()) != holders {
+            let layer = match staged {
+                [only] => only.plan.layer.clone(),
+                _ => group.note.layers.clone().unwrap_or_default(),
+            };
+            on_notice(&Notice::WaitingForLock {
+                layer,
+                holders: holders.to_owned(),
+            });
+        }
+        worker.count_many(0)
+    };
+    let parts = Vec::from_iter(
+        staged
+            .iter()
+            .map(|it| (it.plan.note.text(), || it.counted(worker))),
+    );
+    let changes = Vec::from_iter(staged.iter().zip(&parts).map(|(staged, (note, rows))| {
+        let plan = &*staged.plan;
+        let change = TableChange {
+            expected: plan.held.as_ref().map(|it| &*it.status.note),
+            note: Some(note),
+            shape: &plan.shape,
+            ids_before: &plan.ids_before,
+            ids: &plan.ids,
+            lineage: &plan.lineage,
+            scope: staged.scope,
+            rows,
+            has_rows: staged.rows.rows > 0,
+            description: LayerDescription {
+                stamp: &group.stamp,
+                content: staged.description.as_ref(),
+            },
+            // The names of the bookkeeping are released, so only what is newer than they are hides it.
+            hides_bookkeeping: plan.note.layers.is_some()
+                || plan.note.is_like_source
+                || plan.table.description.is_some(),
+            spool: worker.spool(),
+            on_wait: &on_wait,
+        };
+        (&*plan.layer, change)
+    }));
+    if scope == RowScope::Check {
+        let compared = staged
+            .iter()
+            .zip(&changes)
+            .map(|(staged, it)| staged.compare(&it.1));
+        let differences = compared.collect::<Result<Option<_>, _>>()?;
+        return Ok(differences.map(|differences| GroupOutcome {
+            differences,
+            ..GroupOutcome::default()
+        }));
+    }
+    let scope_of = |it: &TableStatus| CopyNote::of(it).map(|note| note.scope(&it.shape));
+    let scopes = group
+        .dropped
+        .iter()
+        .map(scope_of)
+        .collect::<Result<Vec<_>, _>>()?;
+    place.apply(&GroupChange {
+        changes: &changes,
+        dropped: &group.dropped,
+        dropped_scopes: &scopes,
+        are_related: staged.iter().any(|it| it.plan.note.table.is_some())
+            || !group.dropped.is_empty(),
+        is_partial: staged
+            .iter()
+            .any(|it| it.plan.areas.is_some() || it.plan.choice.filter.is_some()),
+    })
+}

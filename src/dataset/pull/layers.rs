@@ -1,0 +1,209 @@
+//! Finds the layers of a copy that a job means.
+
+use geoclaim_common::{Fault, FaultKind, Setting, store::open_source};
+use geoclaim_consumer::sink::table::{TablePlace, TableStatus};
+
+use super::{PullJob, note::CopyNote};
+use crate::{
+    release::{no_dataset, released},
+    sink::SinkUrl,
+    topics::blocking,
+};
+
+impl PullJob {
+    /// Returns the layer, or the pattern of layers, that the job is for, if that is known.
+    #[doc(hidden)]
+    pub fn layer_name(&self) -> Option<&str> {
+        self.layer.as_deref()
+    }
+
+    pub(super) fn place(&self) -> Result<TablePlace, Fault> {
+        match &self.copy {
+            SinkUrl::GeoPackage(file) => Ok(TablePlace::GeoPackage(file.into())),
+            SinkUrl::Postgis(url) => Ok(TablePlace::Postgis(url.clone())),
+            _ => Err(Fault::configuration(
+                "cannot pull into this kind of copy: it has no tables; give FILE.gpkg or postgres://USER@HOST/DATABASE",
+            )),
+        }
+    }
+
+    pub(super) async fn statuses(
+        &self,
+        layers: Option<Vec<String>>,
+    ) -> Result<Vec<TableStatus>, Fault> {
+        let place = self.place()?;
+        blocking(move || place.statuses(layers.as_deref())).await
+    }
+
+    /// Gives a notice if a pull has made an empty layer, or has deleted its last rows.
+    pub(super) async fn warn_if_empty(&self, pulled: &super::Pulled) {
+        if !pulled.tables.is_empty() {
+            return self.warn_if_all_empty(pulled).await;
+        }
+        let is_new = pulled.release_before.is_none();
+        if pulled.added + pulled.changed > 0 || !(is_new || pulled.deleted > 0) {
+            return;
+        }
+        let (place, layer) = (self.place(), pulled.layer.clone());
+        // The error ends the reading at the first row.
+        let mut stop = |_: &str, _: i64| Err(Fault::malformed("the layer has a row"));
+        if blocking(move || place?.each_digest(&layer, &mut stop))
+            .await
+            .is_ok()
+        {
+            (self.on_notice)(&crate::Notice::EmptyLayer {
+                layer: pulled.layer.clone(),
+                release: pulled.release,
+            });
+        }
+    }
+
+    /// Gives a notice if the first pull of several tables has found no feature in its areas. One empty layer is usual.
+    async fn warn_if_all_empty(&self, pulled: &super::Pulled) {
+        if pulled.release_before.is_some() || !matches!(self.areas, Some(Some(_))) {
+            return;
+        }
+        let layers = pulled.tables.iter().map(|it| it.layer.clone()).collect();
+        let statuses = self.statuses(Some(layers)).await.unwrap_or_default();
+        let mut spatial = pulled
+            .tables
+            .iter()
+            .zip(statuses)
+            .filter(|it| !it.1.shape.lacks_geometry)
+            .map(|it| it.0);
+        if let Some(first) = spatial.next().filter(|it| it.added == 0)
+            && spatial.all(|it| it.added == 0)
+        {
+            (self.on_notice)(&crate::Notice::EmptyLayer {
+                layer: first.layer.clone(),
+                release: pulled.release,
+            });
+        }
+    }
+
+    /// Gives a notice if the copy has other pulled layers than these, and than the groups of the dataset.
+    async fn warn_of_others(&self, layers: &[&str]) {
+        // The pull itself reports a copy that cannot be read.
+        let all = self.statuses(None).await.unwrap_or_default().into_iter();
+        let others = Vec::from_iter(
+            all.filter(|it| {
+                !CopyNote::of(it)
+                    .is_ok_and(|it| it.layers.is_some() && Some(it.topic) == self.topic)
+            })
+            .map(|it| it.layer)
+            .filter(|it| !layers.iter().any(|layer| it.eq_ignore_ascii_case(layer))),
+        );
+        if !others.is_empty() {
+            let layer = layers.join(", ");
+            (self.on_notice)(&crate::Notice::OtherLayers { layer, others });
+        }
+    }
+
+    /// Returns a job for each pulled layer of the copy that fits the layer and the dataset of this one. The layers
+    /// of a dataset with several tables share one job.
+    ///
+    /// # Errors
+    /// Returns an error if the copy cannot be read.
+    pub async fn for_pulled_layers(&self) -> Result<Vec<Self>, Fault> {
+        let mut jobs = Vec::<Self>::new();
+        for status in self.statuses(None).await? {
+            let note = CopyNote::of(&status).ok();
+            let group = note
+                .as_ref()
+                .and_then(|it| self.group_of(&status.layer, it));
+            let has_topic = self
+                .topic
+                .as_ref()
+                .is_none_or(|name| note.is_some_and(|it| it.topic == *name));
+            let is_meant = match &self.layer {
+                Some(name) => {
+                    self.means(name, &status.layer)
+                        || (has_topic && group.as_ref().is_some_and(|it| *name == it.0))
+                }
+                None => has_topic,
+            };
+            if is_meant && (group.is_none() || jobs.iter().all(|it| it.group != group)) {
+                let layer = self.layer.clone().or(group.clone().map(|it| it.0));
+                jobs.push(Self {
+                    group,
+                    ..self.clone().layer(layer.unwrap_or(status.layer))
+                });
+            }
+        }
+        Ok(jobs)
+    }
+
+    /// Returns a job for each layer that this one means. That is the one that it names, or else the one with
+    /// the name of its dataset. Without either, it is each pulled layer of the copy.
+    ///
+    /// # Errors
+    /// Returns an error if the copy cannot be read, or no source is known.
+    pub async fn for_each_layer(mut self) -> Result<Vec<Self>, Fault> {
+        if self.layer.is_none() && (self.store.is_none() || self.topic.is_none()) {
+            let jobs = self.for_pulled_layers().await?;
+            if !jobs.is_empty() {
+                if self.keeps_topic && self.topic.is_some() {
+                    let layers = Vec::from_iter(jobs.iter().filter_map(|it| it.layer.as_deref()));
+                    self.warn_of_others(&layers).await;
+                }
+                return Ok(jobs);
+            }
+        }
+        if self.layer.is_none() {
+            let topic = self.topic_of_new_layer().await?;
+            let layer = self.layer_for("*", &topic);
+            if self.keeps_topic {
+                self.warn_of_others(&[&layer]).await;
+            }
+            (self.topic, self.layer) = (Some(topic), Some(layer));
+        }
+        Ok(vec![self])
+    }
+
+    /// Returns the job for one run: with its only layer, and with what its handle has now.
+    pub(super) async fn of_one_layer(mut self) -> Result<Self, Fault> {
+        if let Some(wanted) = self.selection.take().map(|handle| handle.now()) {
+            self.areas = Some(Some(wanted.areas));
+            self.filter = wanted.filter.or(self.filter);
+        }
+        let mut jobs = self.for_each_layer().await?;
+        match jobs.len() {
+            1 => Ok(jobs.remove(0)),
+            _ => {
+                let names =
+                    Vec::from_iter(jobs.iter().filter_map(|it| it.layer.as_deref())).join(", ");
+                Err(Fault::configuration(format!(
+                    "cannot choose a layer: the copy has {names}; name one"
+                ))
+                .about(Setting::Layer))
+            }
+        }
+    }
+
+    /// Returns the dataset that the job names, or the only one in its store.
+    pub(super) async fn topic_of_new_layer(&self) -> Result<String, Fault> {
+        let Some(url) = &self.store else {
+            let detail = "cannot pull: the copy has no pulled layer that knows its source, or does not exist yet; name the store and the dataset";
+            return Err(Fault::configuration(detail).about(Setting::Store));
+        };
+        if let Some(topic) = &self.topic {
+            return Ok(topic.clone());
+        }
+        let mut names = match released(&open_source(url, self.memory.clone())?.0).await {
+            Err(fault) if fault.kind == FaultKind::Configuration && url.starts_with("http") => {
+                return Err(no_dataset(url, None));
+            }
+            names => Vec::from_iter(names?),
+        };
+        match names.len() {
+            0 => Err(no_dataset(url, Some(crate::Connection::LOCAL_TOPIC))),
+            1 => Ok(names.remove(0)),
+            _ => Err(Fault::configuration(format!(
+                "cannot choose a dataset in {}: it has {}; name one",
+                geoclaim_common::store::without_token(url),
+                names.join(", ")
+            ))
+            .about(Setting::Topic)),
+        }
+    }
+}

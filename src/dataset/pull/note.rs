@@ -1,0 +1,326 @@
+//! What a pulled layer knows about itself. It is stored with the rows, and has no secret.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use geo_types::{LineString, Polygon};
+use geoclaim_common::{
+    Fault, Setting,
+    store::{has_token, lasting_url},
+    system::ReferenceSystem,
+    table::wkb,
+};
+use geoclaim_consumer::{
+    areas::{Area, AreaError, AreaForms, AreaSet, WrittenAreas},
+    sink::table::{FeatureScope, IdOrigin, TableKey, TableShape, TableStatus},
+};
+use serde::{Deserialize, Serialize};
+
+use crate::{base::number::number_of, release::ReleasedTable};
+
+/// Version of the note.
+const FORMAT: u32 = 1;
+
+/// Names that exports and imports give to the column in which they number the rows.
+const ROW_NUMBERS: [&str; 5] = ["fid", "gid", "oid", "ogc_fid", "objectid"];
+
+/// Id of an area, and the rings of each of its polygons.
+type StoredArea = (String, Vec<Vec<Vec<[f64; 2]>>>);
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub(super) struct CopyNote {
+    format: u32,
+    pub(super) store: String,
+    /// Whether the address had a query, which the note lacks.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    needs_token: bool,
+    pub(super) topic: String,
+    pub(super) dataset: String,
+    /// Number and digest of its release.
+    pub(super) number: u64,
+    pub(super) release: String,
+    /// Rule for the ids of that release. Earlier versions have not noted it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) id_rule: Option<String>,
+    /// Whether the ids are positions, if a release has said so, and the shape does not tell.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) has_positions: Option<bool>,
+    /// The dropped layers of its group that had a selection or own columns, by their tables.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) absent: BTreeMap<String, AbsentLayer>,
+    pub(super) is_pinned: bool,
+    /// Name of its table, if that has one, and its [version](ReleasedTable::version).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) table: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    version: Option<String>,
+    /// File with the descriptions that the layer has got.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) description: Option<String>,
+    /// Pattern of the layers of its [group](super::group), and their number.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) layers: Option<String>,
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub(super) layer_count: usize,
+    /// The tables that the group takes; `None` for all.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) tables: Option<Vec<String>>,
+    /// Whether it has the source's name of the geometry column, and its widths.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) is_like_source: bool,
+    /// Whether the layer has kept its edges or its reference system, although the release has others.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) keeps_geometry_column: bool,
+    /// `None` for all features.
+    areas: Option<Vec<StoredArea>>,
+    /// The areas with the coordinates that they were given in, unless these are in WGS 84.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    written: Option<(ReferenceSystem, Vec<StoredArea>)>,
+    pub(super) is_clipping: bool,
+    /// Number that stands for the columns to which the filter was bound. Earlier versions have not bound it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    filter_types: Option<i64>,
+    #[serde(flatten)]
+    pub(super) choice: crate::base::selection::TableChoice,
+}
+
+/// A layer whose table the copy does not get at present.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(super) struct AbsentLayer {
+    pub(super) layer: String,
+    pub(super) choice: crate::base::selection::TableChoice,
+}
+
+fn is_zero(count: &usize) -> bool {
+    *count == 0
+}
+
+impl CopyNote {
+    pub(super) fn new(topic: String) -> Self {
+        Self {
+            format: FORMAT,
+            topic,
+            ..Self::default()
+        }
+    }
+
+    pub(super) fn of(status: &TableStatus) -> Result<Self, Fault> {
+        serde_json::from_str(&status.note).ok().filter(|it: &Self| it.format == FORMAT).ok_or_else(|| {
+            let layer = &status.layer;
+            Fault::malformed(format!("cannot read the source of the layer {layer:?}: it is damaged, or of a later version; upgrade geoclaim"))
+        })
+    }
+
+    /// Returns the note with what only one layer has, which it takes from that of the layer.
+    pub(super) fn for_layer(&self, own: Self) -> Self {
+        Self {
+            table: own.table,
+            version: own.version,
+            description: own.description,
+            id_rule: own.id_rule,
+            has_positions: own.has_positions,
+            keeps_geometry_column: own.keeps_geometry_column,
+            filter_types: own.filter_types,
+            choice: own.choice,
+            ..self.clone()
+        }
+    }
+
+    /// Returns what a [change set](crate::release::ChangeSet::parent) calls the state of its table.
+    pub(super) fn state(&self) -> &str {
+        self.version.as_ref().unwrap_or(&self.release)
+    }
+
+    pub(super) fn text(&self) -> String {
+        serde_json::to_string(self).unwrap_or_default()
+    }
+
+    pub(super) fn set_store(&mut self, url: &str) {
+        self.store = lasting_url(url);
+        self.needs_token = has_token(url);
+    }
+
+    /// Adds advice to the error of a request to `url`, if that lacks the token of the source.
+    pub(super) fn advise(&self, url: &str, fault: Fault) -> Fault {
+        if !self.needs_token || url != self.store {
+            return fault;
+        }
+        let cause = Setting::split(&fault.detail)
+            .0
+            .split(';')
+            .next()
+            .unwrap_or_default();
+        let detail = format!(
+            "{cause}; the address had a token, which a copy does not store; give the whole address again"
+        );
+        Fault::new(fault.kind, detail).about(Setting::Store)
+    }
+
+    /// Returns where the ids come from. `assumed` stands for a rule that is not noted.
+    pub(super) fn ids(&self, assumed: &str) -> IdOrigin {
+        let rule = self.id_rule.as_deref().unwrap_or(assumed);
+        IdOrigin {
+            rule: format!("{} {:?} {rule}", self.dataset, self.table),
+            property: rule.strip_prefix("property:").map(str::to_owned),
+        }
+    }
+
+    /// Returns what identifies the features of a layer with this shape.
+    pub(super) fn scope(&self, shape: &TableShape) -> FeatureScope {
+        let rule = self.id_rule.as_deref().unwrap_or("member");
+        // With a wildcard, the name of the layer stands for the table, and follows a renaming.
+        let is_fixed = self.layers.as_ref().is_some_and(|it| !it.contains('*'));
+        let table = self.table.as_deref().filter(|_| is_fixed);
+        let ids = self.ids(rule);
+        let column = ids
+            .column(shape)
+            .filter(|_| rule == "member")
+            .unwrap_or("id");
+        let is_guessed =
+            self.has_positions.is_none() && rule == "member" && shape.key == TableKey::Whole(None);
+        let is_row_number = match &shape.key {
+            TableKey::Whole(name) => name.is_some(),
+            TableKey::Column(name) => ROW_NUMBERS.contains(&name.to_lowercase().as_str()),
+            TableKey::Text => false,
+        };
+        let is_positional = is_guessed || self.has_positions == Some(true) || rule == "index";
+        // The rule of content applies only to a table without a key.
+        let has_key = matches!(shape.key, TableKey::Whole(Some(_)) | TableKey::Column(_));
+        let is_unchosen = rule == "member" || (rule == "content" && has_key);
+        FeatureScope {
+            topic: self.topic.clone(),
+            origin: serde_json::json!([self.dataset, table, rule, column.to_lowercase()])
+                .to_string(),
+            is_by_content: is_positional || (rule == "content" && !has_key),
+            is_positional,
+            is_guessed,
+            is_surrogate: is_row_number && is_unchosen && self.has_positions != Some(true),
+            table_rows: None,
+            is_narrowed: self.choice.columns.is_some(),
+            salt: self.salt(),
+        }
+    }
+
+    pub(super) fn set_areas(&mut self, areas: Option<&AreaSet>) {
+        let ring = |ring: &LineString| ring.0.iter().map(|at| [at.x, at.y]).collect();
+        let rings = |it: &Polygon| {
+            [it.exterior()]
+                .into_iter()
+                .chain(it.interiors())
+                .map(ring)
+                .collect()
+        };
+        let stored = |area: &Area| {
+            (
+                area.id.to_string(),
+                area.polygons.iter().map(rings).collect(),
+            )
+        };
+        self.areas = areas.map(|set| set.all().areas().iter().map(stored).collect());
+        let written = areas.and_then(AreaSet::written);
+        self.written =
+            written.map(|it| (it.system().clone(), it.areas().iter().map(stored).collect()));
+    }
+
+    /// Returns the areas as they are stored, so that each later pull has exactly the same.
+    pub(super) fn areas(&self) -> Option<Arc<AreaSet>> {
+        let polygon = |rings: &Vec<Vec<[f64; 2]>>| {
+            let mut rings = rings
+                .iter()
+                .filter(|it| it.len() > 3)
+                .map(|it| LineString::from(it.clone()));
+            Some(Polygon::new(rings.next()?, rings.collect()))
+        };
+        let area = |(id, polygons): &StoredArea| Area {
+            id: id.as_str().into(),
+            polygons: polygons.iter().filter_map(polygon).collect(),
+        };
+        let areas = self.areas.as_ref()?;
+        let written = self.written.as_ref().map(|(system, areas)| {
+            Arc::new(WrittenAreas::new(
+                system.clone(),
+                areas.iter().map(area).collect(),
+            ))
+        });
+        let in_wgs84 = match &written {
+            Some(written) if areas.is_empty() => Err(AreaError {
+                area: "the areas".to_owned(),
+                problem: format!(
+                    "they are in {}, and the dataset is not; give areas in its system, or in WGS 84",
+                    written.system()
+                ),
+            }),
+            _ => Ok(areas.iter().map(area).collect()),
+        };
+        Some(Arc::new(AreaForms { in_wgs84, written }.into_set()))
+    }
+
+    /// Returns the ids of the areas; `None` for all features.
+    pub(super) fn area_ids(&self) -> Option<Vec<String>> {
+        let areas = self
+            .written
+            .as_ref()
+            .map(|it| &it.1)
+            .or(self.areas.as_ref())?;
+        Some(areas.iter().map(|it| it.0.clone()).collect())
+    }
+
+    /// Returns the box around the areas: west, south, east and north.
+    pub(super) fn extent(&self) -> Option<[f64; 4]> {
+        let polygons = self.areas.iter().flatten().flat_map(|it| &it.1);
+        let boxes = polygons.flatten().flatten().map(|&[x, y]| [x, y, x, y]);
+        boxes.reduce(wkb::joined)
+    }
+
+    /// Returns whether the layer has a filter that an earlier version has applied. That can have lost rows.
+    pub(super) fn has_unbound_filter(&self) -> bool {
+        self.choice.filter.is_some() && self.filter_types.is_none()
+    }
+
+    /// Notes the table of the release.
+    pub(super) fn note_table(&mut self, table: &ReleasedTable) {
+        self.table = Some(table.name.clone()).filter(|it| !it.is_empty());
+        self.version = table.version();
+        self.description.clone_from(&table.description);
+        let has_same_rule = self.id_rule.as_ref() == Some(&table.rules.id);
+        self.id_rule = Some(table.rules.id.clone());
+        let is_numbered = table.schema.key == TableKey::Whole(None);
+        self.has_positions = match table.rules.id_source {
+            Some(_) => Some(table.has_positional_ids()).filter(|it| *it || is_numbered),
+            None => self.has_positions.filter(|_| is_numbered && has_same_rule),
+        };
+        // With other types, a filter can select other rows among the same ones.
+        let digest = || number_of(&serde_json::to_vec(&table.schema.columns).unwrap_or_default());
+        self.filter_types = self.choice.filter.as_ref().map(|_| digest());
+    }
+
+    pub(super) fn clips(&self) -> bool {
+        self.is_clipping && self.areas.is_some()
+    }
+
+    pub(super) fn has_selection_of(&self, other: &Self) -> bool {
+        self.areas == other.areas
+            && self.choice.filter == other.choice.filter
+            && self.written == other.written
+            && self.filter_types == other.filter_types
+            && self.clips() == other.clips()
+    }
+
+    /// Returns whether both have the same areas, filter and columns, whatever their releases are.
+    #[cfg(feature = "parquet")]
+    pub(super) fn selects_like(&self, other: &Self) -> bool {
+        self.areas == other.areas
+            && self.written == other.written
+            && self.clips() == other.clips()
+            && self.choice.filter == other.choice.filter
+            && self.choice.columns == other.choice.columns
+    }
+
+    /// Returns the number that enters the digest of each row. A row that is not clipped is the same in all areas.
+    pub(super) fn salt(&self) -> i64 {
+        match &self.written {
+            _ if !self.clips() => 0,
+            Some(written) => number_of(&serde_json::to_vec(written).unwrap_or_default()),
+            None => number_of(&serde_json::to_vec(&self.areas).unwrap_or_default()),
+        }
+    }
+}

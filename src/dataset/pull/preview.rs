@@ -1,0 +1,241 @@
+//! What the next pull would change in a copy, feature by feature.
+
+use std::{sync::Arc, time::Duration};
+
+use geoclaim_common::{Fault, FaultKind, store::open_source};
+
+use super::{PullJob, group::HeldLayer, note::CopyNote, plan::PullPlan, run::leading};
+use crate::{
+    TableDiff,
+    base::{
+        address::check_name,
+        selection::{TableChoice, TableSelection, in_table},
+    },
+    dataset::diff::{TableSide, compare, compare_table},
+    read::RowReading,
+    release::{
+        InputRules, Release, ReleaseFiles, ReleasePointer, ReleasedTable, awaiting_mirror,
+        no_dataset,
+    },
+};
+
+/// A layer as it is, and as the pull would make it. At least one of both exists.
+struct LayerStep<'a> {
+    held: Option<&'a HeldLayer>,
+    plan: Option<&'a PullPlan>,
+    /// The note that has its table and its selection.
+    note: &'a CopyNote,
+}
+
+impl PullJob {
+    /// Returns what this job would change, instead of pulling: from the release that the copy has to the one that
+    /// it would get, within its selection. Changes nothing.
+    ///
+    /// It compares the two releases, and so does not see edits by hand. Here, [`tables`](Self::tables) only chooses
+    /// among the tables that the copy takes.
+    ///
+    /// # Errors
+    /// Returns the errors of a pull. Also fails if the release of the copy is no longer kept, or the job has
+    /// another selection than the copy.
+    pub async fn diff(self) -> Result<TableDiff, Fault> {
+        Box::pin(self.previewed()).await.map_err(awaiting_mirror)
+    }
+
+    async fn previewed(mut self) -> Result<TableDiff, Fault> {
+        self.settings.validate()?;
+        let shown = TableSelection {
+            names: self.tables.take().flatten(),
+            filters: Vec::new(),
+        };
+        let job = self.of_one_layer().await?;
+        let held = job.held().await?;
+        let note = job.wanted(leading(&held).cloned()).await?;
+        let url = job.store.clone().unwrap_or_else(|| note.store.clone());
+        let topic = job.topic.clone().unwrap_or_else(|| note.topic.clone());
+        check_name(&topic)?;
+        let (store, traffic) = open_source(&url, job.memory.clone())?;
+        let files = ReleaseFiles::of(&store, &topic);
+        let offered = files.pointer().await;
+        let offered = offered.and_then(|it| it.ok_or_else(|| no_dataset(&url, Some(&topic))));
+        let offered = offered.map_err(|fault| note.advise(&url, fault))?;
+        let mut diff = tokio::select! {
+            diff = job.compare_layers(&held, note, (&files, &offered), &shown) => diff?,
+            outage = traffic.outage() => return Err(outage),
+        };
+        diff.topic = Some(topic);
+        Ok(diff)
+    }
+
+    async fn compare_layers(
+        &self,
+        held: &[HeldLayer],
+        mut note: CopyNote,
+        (files, offered): (&ReleaseFiles, &ReleasePointer),
+        shown: &TableSelection,
+    ) -> Result<TableDiff, Fault> {
+        let target = self.target(files, offered, leading(held)).await?;
+        let old = match leading(held) {
+            Some(own) => files.release_if_kept(&own.release).await?,
+            None => None,
+        };
+        let Some(new) = target.or_else(|| old.clone()) else {
+            return self.without_changes(held, &note, files).await;
+        };
+        note.dataset.clone_from(&new.dataset);
+        note.number = new.number;
+        note.release.clone_from(&new.digest);
+        let plan = self.plan(note, held, (files, &new)).await?.ok_or_else(|| {
+            Fault::unavailable(
+                "cannot compare the copy: another pull has just changed it; try again",
+            )
+        })?;
+        let dropped = HeldLayer::all(plan.dropped)?;
+        let planned = plan.layers.iter().map(|it| LayerStep {
+            held: it.held.as_ref(),
+            plan: Some(it),
+            note: &it.note,
+        });
+        let lost = dropped.iter().map(|it| LayerStep {
+            held: Some(it),
+            plan: None,
+            note: &it.note,
+        });
+        let steps = Vec::from_iter(planned.chain(lost));
+        let names = Vec::from_iter(steps.iter().map(|it| it.table().to_owned()));
+        let chosen = shown.choices(&TableChoice::default(), &names)?;
+        let mut diffs = Vec::new();
+        for step in steps
+            .iter()
+            .filter(|step| chosen.iter().any(|it| it.0 == step.table()))
+        {
+            let diff = Box::pin(self.compare_layer(step, files, &new)).await;
+            diffs.extend(diff.map_err(|it| in_table(step.table(), it))?);
+        }
+        let from = leading(held).map(|it| it.number);
+        let mut diff = TableDiff::of_tables(from, Some(new.number), diffs)?;
+        diff.layer = plan.note.layers.or(diff.layer);
+        diff.note_releases(files, old.as_ref(), Some(&new));
+        Ok(diff)
+    }
+
+    async fn compare_layer(
+        &self,
+        step: &LayerStep<'_>,
+        files: &ReleaseFiles,
+        new: &Release,
+    ) -> Result<Option<TableDiff>, Fault> {
+        let old = step.old_release(files).await?;
+        let before = old.as_ref().zip(step.held);
+        let before = before.and_then(|(release, held)| release.table(held.table()));
+        let now = step.plan.map(|it| &it.table);
+        let mut reading = self.reading(files, step.note);
+        let mut gone = Vec::new();
+        // A pull drops a column without counting its rows as changed.
+        if let (Some(before), Some(now), None) = (before, now, &reading.choice.columns) {
+            let names = Vec::from_iter(now.schema.columns.iter().map(|it| it.name.clone()));
+            gone.extend(
+                before
+                    .schema
+                    .columns
+                    .iter()
+                    .filter(|it| !names.contains(&it.name)),
+            );
+            reading.choice.columns = Some(names);
+        }
+        let mut diff = compare_table(files, (old.as_ref(), before), (new, now), reading).await?;
+        if let Some(diff) = &mut diff {
+            let sentences = gone
+                .iter()
+                .map(|it| format!("the column {:?} is gone", it.name));
+            diff.schema_changes.extend(sentences);
+            diff.layer = step.layer().map(str::to_owned);
+        }
+        Ok(diff)
+    }
+
+    /// Returns the diff of layers that stay at a release which is no longer kept.
+    async fn without_changes(
+        &self,
+        held: &[HeldLayer],
+        note: &CopyNote,
+        files: &ReleaseFiles,
+    ) -> Result<TableDiff, Fault> {
+        let number = Some(note.number);
+        let mut diffs = Vec::new();
+        for layer in held {
+            let mut table = ReleasedTable::new(layer.status.shape.clone(), InputRules::default());
+            layer.table().clone_into(&mut table.name);
+            let side = || TableSide::empty(number, &table);
+            let reading = self.reading(files, &CopyNote::default());
+            let mut diff = Box::pin(compare(Some(side()), side(), reading)).await?;
+            diff.layer = Some(layer.status.layer.clone());
+            diffs.push(diff);
+        }
+        let mut diff = TableDiff::of_tables(number, number, diffs)?;
+        diff.layer = note.layers.clone().or(diff.layer);
+        Ok(diff)
+    }
+
+    /// Returns how the rows of a release become those of a layer, but in WGS 84.
+    fn reading(&self, files: &ReleaseFiles, note: &CopyNote) -> RowReading {
+        let mut settings = self.settings.clone();
+        // A body of a release is stored before the release is.
+        settings.retry.fresh_window = Duration::ZERO;
+        settings.topic.clone_from(&note.topic);
+        RowReading {
+            store: Arc::clone(&files.0.store),
+            areas: note.areas(),
+            is_clipping: note.clips(),
+            choice: TableChoice {
+                epsg: None,
+                ..note.choice.clone()
+            },
+            passes_absent: false,
+            settings,
+            cache: None,
+            progress: self.progress.clone(),
+        }
+    }
+}
+
+impl LayerStep<'_> {
+    fn table(&self) -> &str {
+        self.note.table.as_deref().unwrap_or_default()
+    }
+
+    fn layer(&self) -> Option<&str> {
+        let planned = self.plan.map(|it| &*it.layer);
+        planned.or(self.held.map(|it| &*it.status.layer))
+    }
+
+    /// Returns the release that stands for the rows of the layer; `None` for a new layer.
+    async fn old_release(&self, files: &ReleaseFiles) -> Result<Option<Release>, Fault> {
+        let Some(HeldLayer { status, note, .. }) = self.held else {
+            return Ok(None);
+        };
+        let cannot = |kind, cause: &str| {
+            let layer = &status.layer;
+            Fault::new(kind, format!("cannot compare the layer {layer:?}: {cause}"))
+        };
+        if !note.selects_like(self.note) {
+            return Err(cannot(
+                FaultKind::Configuration,
+                "it has other areas, another filter or other columns than those that are given; leave them out",
+            ));
+        }
+        if self.plan.is_some() && !status.is_intact {
+            return Err(cannot(
+                FaultKind::Mismatch,
+                "another program has replaced it, or has removed a column; pull it again",
+            ));
+        }
+        let release = files.release_if_kept(&note.release).await?;
+        release.map(Some).ok_or_else(|| {
+            let cause = format!(
+                "the source no longer keeps its release {}; verify the copy to count the changes, or pull it",
+                note.number
+            );
+            cannot(FaultKind::Missing, &cause)
+        })
+    }
+}

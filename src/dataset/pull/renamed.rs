@@ -1,0 +1,101 @@
+//! Recognises a renamed table, so that its layer keeps the user's columns and selection.
+//!
+//! A release does not record a renaming: one table leaves, and another comes with the same rows.
+
+use std::collections::HashSet;
+
+use geoclaim_common::Fault;
+use geoclaim_consumer::sink::table::TableRow;
+
+use super::{PullJob, group::HeldLayer};
+use crate::{
+    base::worker::Worker,
+    release::{Release, ReleaseFiles, ReleasedTable},
+};
+
+/// Most rows of a layer that are sought in a new table.
+const SAMPLE_ROWS: usize = 100_000;
+
+impl PullJob {
+    /// Returns the layer that each of some new tables continues, by the name of the table.
+    pub(super) async fn predecessors(
+        &self,
+        tables: &[&str],
+        held: &[HeldLayer],
+        (files, release): (&ReleaseFiles, &Release),
+    ) -> Result<Vec<(String, HeldLayer)>, Fault> {
+        let new = tables
+            .iter()
+            .filter(|name| held.iter().all(|it| it.table() != **name));
+        let mut new = Vec::from_iter(new.filter_map(|name| release.table(name)));
+        let mut found = Vec::new();
+        for layer in held {
+            let has_left =
+                layer.note.dataset == release.dataset && release.table(layer.table()).is_none();
+            if !has_left || !layer.is_customised() || layer.status.is_missing {
+                continue;
+            }
+            let mut alike = Vec::new();
+            for table in &new {
+                if self.has_rows_of(layer, table, files).await? {
+                    alike.push(*table);
+                }
+            }
+            let is_proven = !alike.is_empty();
+            // The only table of a dataset has no name to compare, and can come from another format afterwards.
+            if !is_proven && (layer.table().is_empty() || !release.has_names()) {
+                alike.extend(new.iter().copied().filter(|it| has_columns_of(layer, it)));
+            }
+            if let [table] = alike[..] {
+                new.retain(|it| it.name != table.name);
+                let layer = HeldLayer {
+                    is_same_table: is_proven,
+                    ..layer.clone()
+                };
+                found.push((table.name.clone(), layer));
+            }
+        }
+        Ok(found)
+    }
+
+    /// Returns whether a table has more than half of the rows of a layer, with their ids and values.
+    async fn has_rows_of(
+        &self,
+        layer: &HeldLayer,
+        table: &ReleasedTable,
+        files: &ReleaseFiles,
+    ) -> Result<bool, Fault> {
+        let areas = table.areas_for(layer.note.areas().as_ref());
+        let Some(areas) = areas.ok().filter(|_| has_columns_of(layer, table)) else {
+            return Ok(false);
+        };
+        let place = self.place()?;
+        let name = layer.status.layer.clone();
+        let salt = layer.note.salt();
+        let table = table.clone();
+        let files = files.clone();
+        Worker::run(&self.progress, move |worker| {
+            let mut sought = HashSet::new();
+            place.each_digest(&name, &mut |_, digest| {
+                sought.extend((sought.len() < SAMPLE_ROWS).then_some(digest ^ salt));
+                Ok(())
+            })?;
+            let count = sought.len();
+            for rows in files.region(&table, areas.as_ref(), worker)? {
+                let rows = rows?()?;
+                for digest in (0..rows.len()).filter_map(|row| rows.digest(row)) {
+                    sought.remove(&TableRow::short_digest(digest));
+                }
+            }
+            Ok(2 * sought.len() < count)
+        })
+        .await
+    }
+}
+
+fn has_columns_of(layer: &HeldLayer, table: &ReleasedTable) -> bool {
+    let shape = &layer.status.shape;
+    let has = |name: &str| table.schema.columns.iter().any(|it| it.name == name);
+    shape.lacks_geometry == table.schema.lacks_geometry
+        && shape.columns.iter().all(|it| has(&it.name))
+}

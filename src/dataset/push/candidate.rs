@@ -1,0 +1,238 @@
+//! The release that a push would make: all its tables, examined one after the other. Writes nothing.
+
+use std::{collections::BTreeSet, sync::Arc};
+
+use geoclaim_common::{Fault, store::Store};
+
+use super::{
+    PushJob, Pushed, credentials,
+    describe::SourceDescription,
+    draft::{ColumnRequest, ReleaseDraft},
+    examine::{ExaminedTable, Predecessor},
+    guards::Guards,
+    ids::check_successor,
+    recall::recall,
+    renamed::Renamings,
+    withhold,
+};
+use crate::{
+    Notice, Source,
+    base::{selection::in_table, worker::Worker},
+    notice::NoticeList,
+    release::{Release, ReleaseFiles, ReleasedTable},
+    state::CurrentState,
+};
+
+impl PushJob {
+    /// Reads the input, compares it, and applies the guards.
+    pub(super) async fn examine(
+        self: &Arc<Self>,
+        store: &Store,
+        before: Option<&Release>,
+        notices: &NoticeList,
+    ) -> Result<ReleaseDraft, Fault> {
+        self.download_addresses().await?;
+        let place = self.connection.place();
+        let name = self.connection.topic_name();
+        let mut topic = None;
+        if before.is_none() && !place.is_nowhere() && place.has_topic(name).await? {
+            topic = Some(
+                CurrentState::find(&self.connection, store)
+                    .await?
+                    .tied()
+                    .await?,
+            );
+        }
+        let mut before = Predecessor {
+            files: ReleaseFiles::of(store, name),
+            release: before.cloned(),
+            topic,
+            is_damaged: false,
+        };
+        let warnings = match &mut before.release {
+            Some(latest) => recall(&before.files, latest).await?,
+            None => Vec::new(),
+        };
+        let job = Arc::clone(self);
+        let notices = notices.clone();
+        Worker::run(&self.progress, move |worker| {
+            let mut candidate = match job.restored {
+                Some(number) => job.restore_all(number, &mut before, &notices, worker)?,
+                None => job.read_all(&before, &notices, worker)?,
+            };
+            let texts = (&mut candidate.about, &candidate.rules);
+            credentials::remove_stored(&mut candidate.tables, texts, &before, &notices, worker)?;
+            let mut names = before
+                .release
+                .as_ref()
+                .map(Release::names)
+                .unwrap_or_default();
+            names.extend(candidate.tables.iter().map(|it| it.table.name.clone()));
+            job.guards.check_tables(names)?;
+            candidate.rules.is_cumulative = true;
+            // Only a release can record that these were given.
+            candidate.is_due |= !warnings.is_empty();
+            warnings.into_iter().for_each(|it| notices.give(it));
+            let mut names = Vec::new();
+            if let Some(latest) = &before.release {
+                candidate.follow(latest);
+                candidate.refusal = withhold::check(&candidate, latest)
+                    .err()
+                    .or(candidate.refusal.take());
+                names = candidate.outline(latest).withheld_in(latest);
+            }
+            candidate.refusal = candidate.refusal.take().or_else(|| job.refusal(&candidate));
+            if candidate.refusal.is_none() && !names.is_empty() {
+                notices.give(Notice::StillInOlderReleases { names });
+            }
+            Ok(candidate)
+        })
+        .await
+    }
+
+    fn read_all(
+        &self,
+        before: &Predecessor,
+        notices: &NoticeList,
+        worker: &Worker,
+    ) -> Result<ReleaseDraft, Fault> {
+        let release = before.release.as_ref();
+        let mut rules = release.map(|it| it.rules.clone()).unwrap_or_default();
+        self.descriptions.apply_to(&mut rules);
+        let (inputs, set) = self.input_tables(release, &mut rules, notices)?;
+        let mut candidate = ReleaseDraft::default();
+        let mut sources = Vec::new();
+        let mut renamings =
+            Renamings::new(before, &Vec::from_iter(inputs.iter().map(|it| &it.name)));
+        for input in inputs {
+            let name = input.name.clone();
+            let mut request = ColumnRequest::of(&input);
+            let is_unasked = input.is_unasked;
+            let has_default_ids = input.id_rule.is_none()
+                && input.general_id_rule.is_none()
+                && release.is_some_and(|it| it.rules_of(&name).is_none());
+            let is_piped = input.sources.iter().any(Source::is_pipe);
+            let read = self.read(input, &rules, before, notices, worker);
+            let (mut staged, ids) = match read.map_err(|it| in_table(&name, it)) {
+                Err(fault) if is_unasked => {
+                    renamings.skip(name, fault);
+                    continue;
+                }
+                read => read?,
+            };
+            if is_unasked && !renamings.admits(self, &staged, worker)? {
+                continue;
+            }
+            request.note(&staged.facts);
+            candidate.requests.insert(name.clone(), request);
+            let mut key = ids.check_key(&staged.table, &staged.facts, notices);
+            if has_default_ids && !is_unasked {
+                key = key.and_then(|()| check_successor(&staged.table, &renamings.lost));
+            }
+            sources.push(SourceDescription::of(&staged.facts, &staged.table.rules));
+            candidate.notes.append(&mut staged.notes);
+            let examined = self.judge(staged, rules.describes, before, worker);
+            let examined = examined.map_err(|it| in_table(&name, it))?;
+            if let Err(fault) =
+                key.and_then(|()| ids.check_source(&examined.table, before.table(&name)))
+            {
+                candidate.refusal.get_or_insert(in_table(&name, fault));
+            }
+            let deleted = examined.table.counts.deleted;
+            if is_piped && deleted > 0 {
+                notices.give(Notice::PipedDeletion { deleted });
+            }
+            candidate.tables.push(examined);
+        }
+        let names = renamings.finish(candidate.tables.is_empty())?;
+        if !names.is_empty() {
+            notices.give(Notice::OtherTables { names });
+        }
+        set.check_unchanged()?;
+        candidate.rules = rules;
+        candidate.describe(&sources, notices)?;
+        let offered = BTreeSet::from_iter(sources.iter().flat_map(|it| it.description.kinds()));
+        if !candidate.rules.describes && !offered.is_empty() {
+            let kinds = offered.into_iter().map(str::to_owned).collect();
+            notices.give(Notice::Undescribed { kinds });
+        }
+        if candidate.rules.describes {
+            credentials::tell_of_sources(&candidate.tables, sources, before, notices);
+        }
+        Ok(candidate)
+    }
+
+    fn refusal(&self, candidate: &ReleaseDraft) -> Option<Fault> {
+        let lost = candidate.lost.iter().map(|it| match &*it.name {
+            "" => {
+                "it has named tables, and copies would drop the one table that the dataset has had"
+                    .to_owned()
+            }
+            name => format!("the table {name:?} is missing"),
+        });
+        let of_tables = candidate.tables.iter().flat_map(|it| it.objections.clone());
+        let objections = self
+            .guards
+            .of_schema(lost.collect())
+            .into_iter()
+            .chain(of_tables);
+        Guards::refusal(objections.collect())
+    }
+
+    pub(super) fn report(&self, candidate: &ReleaseDraft, before: Option<&Release>) -> Pushed {
+        let differs = |it: &ExaminedTable| {
+            let old = before.and_then(|release| release.table(&it.table.name));
+            !old.is_some_and(|old| {
+                it.table.counts.sum() == 0
+                    && old.describes(&it.table, candidate.rules.describes)
+                    && old.description == it.table.description
+            })
+        };
+        let is_new = self.resends
+            || candidate.is_due
+            || !candidate.lost.is_empty()
+            || candidate.tables.iter().any(differs)
+            || before.is_none_or(|it| {
+                it.about != candidate.about || !it.rules.is_like(&candidate.rules)
+            });
+        let mut all = Pushed {
+            release: before.map_or(0, |it| it.number) + u64::from(is_new),
+            is_new,
+            input_notes: candidate.notes.clone(),
+            ..Pushed::default()
+        };
+        let present = candidate.tables.iter().map(|it| {
+            let ReleasedTable { counts, tally, .. } = it.table;
+            let pushed = Pushed {
+                is_new: differs(it),
+                features: tally.features,
+                added: counts.added,
+                changed: counts.changed,
+                deleted: counts.deleted,
+                unchanged: tally.features - counts.added - counts.changed,
+                ..Pushed::default()
+            };
+            (&it.table.name, pushed)
+        });
+        let lost = candidate.lost.iter().map(|it| {
+            let pushed = Pushed {
+                is_new: true,
+                is_dropped: true,
+                deleted: it.tally.features,
+                ..Pushed::default()
+            };
+            (&it.name, pushed)
+        });
+        for (name, mut table) in present.chain(lost) {
+            all.features += table.features;
+            all.added += table.added;
+            all.changed += table.changed;
+            all.deleted += table.deleted;
+            all.unchanged += table.unchanged;
+            table.release = all.release;
+            table.table = Some(name.clone());
+            all.tables.extend((!name.is_empty()).then_some(table));
+        }
+        all
+    }
+}

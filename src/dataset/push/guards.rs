@@ -1,0 +1,159 @@
+//! Decides whether an input may become a release.
+
+use std::collections::BTreeMap;
+
+use geoclaim_common::{Fault, FaultKind, Setting};
+
+use crate::{DeleteLimit, base::selection::listed, release::TableComparison};
+
+/// Number of columns that an error names.
+const NAMED: usize = 10;
+
+/// Start of an objection to a named table.
+const IN_TABLE: &str = "in the table";
+
+/// Why a release is refused, and the setting that allows it.
+pub(super) type Objection = (String, Setting);
+
+/// What a release may do.
+#[derive(Clone, Debug)]
+pub(super) struct Guards {
+    pub(super) max_delete: DeleteLimit,
+    pub(super) max_change: Option<DeleteLimit>,
+    pub(super) allows_schema_change: bool,
+    pub(super) of_tables: BTreeMap<String, TableLimits>,
+}
+
+/// The limits that one table has instead of the general ones.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct TableLimits {
+    pub(super) max_delete: Option<DeleteLimit>,
+    pub(super) max_change: Option<DeleteLimit>,
+}
+
+impl Guards {
+    pub(super) fn of_table(&mut self, name: String) -> &mut TableLimits {
+        self.of_tables.entry(name).or_default()
+    }
+
+    /// Checks that each limit names one of these tables. A misspelled one would guard nothing.
+    pub(super) fn check_tables(&self, mut names: Vec<String>) -> Result<(), Fault> {
+        names.retain(|it| !it.is_empty());
+        let Some((name, limits)) = self.of_tables.iter().find(|it| !names.contains(it.0)) else {
+            return Ok(());
+        };
+        names.sort();
+        names.dedup();
+        let cause = if names.is_empty() {
+            "the dataset has no named tables; give the limit without a name".to_owned()
+        } else {
+            format!("the dataset has only {}; correct the name", listed(&names))
+        };
+        let fault = Fault::configuration(format!("cannot limit the table {name:?}: {cause}"));
+        Err(fault.about(
+            limits
+                .max_delete
+                .map_or(Setting::MaxChange, |_| Setting::MaxDelete),
+        ))
+    }
+
+    /// Returns their objections to a table. `breaks` is what its shape loses.
+    pub(super) fn objections(
+        &self,
+        table: &str,
+        comparison: &TableComparison,
+        breaks: Vec<String>,
+        has_chosen_ids: bool,
+    ) -> Vec<Objection> {
+        let own = self.of_tables.get(table).copied().unwrap_or_default();
+        let deletions = Self::of_deletions(own.max_delete.unwrap_or(self.max_delete), comparison);
+        let counts = comparison.counts;
+        let has_other_ids =
+            deletions.is_some() && counts.deleted == comparison.existing && counts.added > 0;
+        let other_ids = if has_chosen_ids {
+            ("all its ids are new".to_owned(), Setting::MaxDelete)
+        } else {
+            let cause =
+                "all its ids are new, as if they came from another column or were numbered anew";
+            (cause.to_owned(), Setting::IdRule)
+        };
+        let all = [
+            self.of_schema(breaks),
+            has_other_ids.then_some(other_ids),
+            deletions.map(|it| (it, Setting::MaxDelete)),
+            Self::of_changes(own.max_change.or(self.max_change), comparison)
+                .map(|it| (it, Setting::MaxChange)),
+        ];
+        let named = |(cause, setting): Objection| match table {
+            "" => (cause, setting),
+            _ => (format!("{IN_TABLE} {table:?}, {cause}"), setting),
+        };
+        all.into_iter().flatten().map(named).collect()
+    }
+
+    /// Returns the error for some objections.
+    pub(super) fn refusal(objections: Vec<Objection>) -> Option<Fault> {
+        let is_of_table = |(cause, setting): &Objection| {
+            cause.starts_with(IN_TABLE)
+                && [Setting::MaxDelete, Setting::MaxChange].contains(setting)
+        };
+        let hint = if objections.iter().any(is_of_table) {
+            "; a table can have a limit of its own"
+        } else {
+            ""
+        };
+        let (mut causes, settings): (Vec<_>, Vec<_>) = objections.into_iter().unzip();
+        let others = causes.split_off(causes.len().min(NAMED)).len();
+        causes.extend((others > 0).then(|| format!("{others} more limits are exceeded")));
+        if causes.is_empty() {
+            return None;
+        }
+        let detail = format!(
+            "cannot push the input: {}; nothing was sent; check the input, or allow this{hint}",
+            causes.join(", and ")
+        );
+        Some(
+            settings
+                .into_iter()
+                .fold(Fault::new(FaultKind::Rejected, detail), Fault::about),
+        )
+    }
+
+    pub(super) fn of_schema(&self, mut breaks: Vec<String>) -> Option<Objection> {
+        if breaks.is_empty() || self.allows_schema_change {
+            return None;
+        }
+        let others = breaks.split_off(breaks.len().min(NAMED)).len();
+        breaks.extend((others > 0).then(|| format!("{others} more columns or tables differ")));
+        Some((breaks.join(", "), Setting::SchemaChange))
+    }
+
+    fn of_deletions(
+        limit: DeleteLimit,
+        TableComparison {
+            counts, existing, ..
+        }: &TableComparison,
+    ) -> Option<String> {
+        let deleted = counts.deleted;
+        if limit.allows(deleted, *existing) {
+            return None;
+        }
+        Some(format!(
+            "it lacks {deleted} of {existing} features, and the limit is {limit}"
+        ))
+    }
+
+    fn of_changes(
+        limit: Option<DeleteLimit>,
+        TableComparison {
+            counts, existing, ..
+        }: &TableComparison,
+    ) -> Option<String> {
+        let all = counts.sum();
+        let limit = limit.filter(|it| *existing > 0 && !it.allows(all, *existing))?;
+        Some(format!(
+            "it makes {all} changes to {existing} features ({} added, {} changed, {} deleted), and the limit is {limit}",
+            counts.added, counts.changed, counts.deleted
+        ))
+    }
+}

@@ -1,0 +1,253 @@
+//! Reads the whole input of a push into temporary files, on all cores.
+
+use std::sync::Arc;
+
+use geoclaim_common::{
+    Fault, FaultKind, Setting,
+    table::{RowFile, StoredRows},
+};
+use geoclaim_producer::{
+    Problem, ProblemKind, Source,
+    publish::table::{SourceFacts, TableReader, unfit_problem},
+    source::{EarlierData, advice_for_pages, is_address},
+};
+
+use super::{
+    accept::{AcceptedBatch, AcceptedRows, BatchAcceptor},
+    survey::RowSurvey,
+};
+use crate::{
+    base::{
+        ProblemHandler,
+        worker::{OrderedWork, Worker},
+    },
+    release::{
+        Basis, LARGE_BYTES, ReleasedTable, RowProblem, StagedRows, StagedTable, Staging, spelled,
+        typed,
+    },
+};
+
+/// Rows whose types are known only at the end of the input.
+struct UntypedBatch {
+    stored: StoredRows,
+    source: Arc<SourceFacts>,
+    first: u64,
+}
+
+/// The rows of an input.
+pub(super) struct InputRows {
+    staging: Staging,
+    untyped_file: RowFile,
+    untyped: Vec<UntypedBatch>,
+    basis: Arc<Basis>,
+}
+
+/// What an input shows about its table.
+#[derive(Default)]
+pub(super) struct InputFacts {
+    pub(super) sources: Vec<Arc<SourceFacts>>,
+    pub(super) survey: RowSurvey,
+    /// Columns that the release before has dropped, and that a source lacks.
+    pub(super) gone_columns: Vec<String>,
+}
+
+/// An input that is being read.
+pub(super) struct Input<'a> {
+    rows: InputRows,
+    facts: InputFacts,
+    valid: u64,
+    /// Number of faulty features, and the first one.
+    faulty: Option<(u64, Problem)>,
+    on_problem: Option<&'a ProblemHandler>,
+    worker: &'a Worker,
+}
+
+impl<'a> Input<'a> {
+    pub(super) fn new(
+        basis: Basis,
+        on_problem: Option<&'a ProblemHandler>,
+        worker: &'a Worker,
+    ) -> Self {
+        let rows = InputRows {
+            staging: Staging::new(worker),
+            untyped_file: RowFile::new(worker.spool()),
+            untyped: Vec::new(),
+            basis: Arc::new(basis),
+        };
+        Self {
+            rows,
+            facts: InputFacts::default(),
+            valid: 0,
+            faulty: None,
+            on_problem,
+            worker,
+        }
+    }
+
+    /// Reads all sources.
+    ///
+    /// # Errors
+    /// Returns an error if a feature is faulty, or if a part of the input is missing.
+    pub(super) fn read(
+        mut self,
+        reader: &Arc<TableReader>,
+        sources: Vec<Source>,
+        earlier: EarlierData,
+    ) -> Result<(InputRows, InputFacts), Fault> {
+        let worker = self.worker;
+        worker.begin("features read");
+        let acceptor = BatchAcceptor {
+            reader: Arc::clone(reader),
+            basis: Arc::clone(&self.rows.basis),
+        };
+        let mut accepting = OrderedWork::<Result<AcceptedBatch, Fault>>::new(worker);
+        // The size of the files says nothing about the features in a box.
+        let is_whole = sources.iter().all(|it| it.chosen_box().is_none());
+        let gone_columns = reader.read(sources, earlier, |batch| {
+            if is_whole {
+                worker.count_input(batch.bytes);
+            }
+            let sources = &mut self.facts.sources;
+            if !sources
+                .last()
+                .is_some_and(|last| Arc::ptr_eq(last, &batch.source))
+            {
+                sources.push(Arc::clone(&batch.source));
+            }
+            let is_large =
+                batch.bytes + batch.rows.as_ref().map_or(0, |it| it.memory()) >= LARGE_BYTES;
+            let acceptor = acceptor.clone();
+            accepting.push(move || acceptor.accept(batch));
+            while let Some(batch) = accepting.take(is_large)? {
+                self.add(batch?)?;
+            }
+            Ok(())
+        })?;
+        while let Some(batch) = accepting.take(true)? {
+            self.add(batch?)?;
+        }
+        self.check(reader)?;
+        self.facts.gone_columns = gone_columns;
+        Ok((self.rows, self.facts))
+    }
+
+    fn add(&mut self, batch: AcceptedBatch) -> Result<(), Fault> {
+        self.facts.survey.merge(batch.survey);
+        for problem in batch.problems {
+            self.on_problem.iter().for_each(|tell| tell(&problem));
+            self.faulty.get_or_insert((0, problem)).0 += 1;
+        }
+        self.valid += batch.valid;
+        self.worker.count_many(batch.valid)?;
+        match batch.rows.filter(|_| self.faulty.is_none()) {
+            Some(AcceptedRows::Typed(rows)) => self.rows.staging.add(*rows),
+            Some(AcceptedRows::Untyped {
+                encoded,
+                source,
+                first,
+            }) => {
+                let stored = self.rows.untyped_file.append(encoded)?;
+                self.rows.untyped.push(UntypedBatch {
+                    stored,
+                    source,
+                    first,
+                });
+                Ok(())
+            }
+            None => Ok(()),
+        }
+    }
+
+    fn check(&self, reader: &TableReader) -> Result<(), Fault> {
+        if let Some((faulty, first)) = &self.faulty {
+            return Err(refusal(reader, first, *faulty, self.valid + faulty));
+        }
+        if let Some(cause) = reader.notes.missing_pages(0) {
+            let advice = match &self.facts.sources[..] {
+                [only] if is_address(&only.name) => advice_for_pages(&only.name),
+                _ => "name all pages in one command".to_owned(),
+            };
+            return Err(Fault::malformed(format!(
+                "cannot push the input: {cause}; {advice}"
+            )));
+        }
+        // In a pipe, that shows only now. A dropped column can be there under another name.
+        let mut notes = reader.notes.all().into_iter();
+        match notes.find(|it| it.kind == crate::NoteKind::UnknownColumn) {
+            Some(note) => Err(Fault::malformed(format!("cannot push {note}"))),
+            None => Ok(()),
+        }
+    }
+}
+
+impl InputRows {
+    /// Gives the untyped rows the columns of a table, and returns all rows.
+    pub(super) fn staged(
+        mut self,
+        table: &ReleasedTable,
+        worker: &Worker,
+    ) -> Result<StagedTable, RowProblem> {
+        worker.begin("features typed");
+        worker.count_to(self.untyped.iter().map(|it| it.stored.rows as u64).sum());
+        let shared = Arc::new((
+            self.untyped_file,
+            table.columns(),
+            table.schema.clone(),
+            self.basis,
+        ));
+        let mut typing = OrderedWork::new(worker);
+        let count = self.untyped.len();
+        for (at, batch) in self.untyped.into_iter().enumerate() {
+            worker.count_many(batch.stored.rows as u64)?;
+            let waits = batch.stored.bytes >= LARGE_BYTES || at + 1 == count;
+            let shared = Arc::clone(&shared);
+            typing.push(move || {
+                let (file, columns, shape, basis) = &*shared;
+                let untyped = file.read(&batch.stored)?;
+                let (rows, unfit) = typed(&untyped, columns, shape.binary);
+                if let Some((row, unfit)) = unfit {
+                    let why = unfit_problem(columns, &unfit);
+                    let problem =
+                        batch
+                            .source
+                            .problem_of_row(batch.first + row as u64, rows.id(row), &why);
+                    return Err(RowProblem::Row(Box::new(problem)));
+                }
+                Ok(StagedRows::of(
+                    rows,
+                    spelled(&untyped),
+                    shape.system.epsg,
+                    (batch.source, batch.first),
+                    basis,
+                )?)
+            });
+            while let Some(rows) = typing.take(waits)? {
+                self.staging.add(rows?)?;
+            }
+        }
+        Ok(self.staging.finish()?)
+    }
+}
+
+fn refusal(reader: &TableReader, first: &Problem, faulty: u64, all: u64) -> Fault {
+    let detail = match (first.kind, reader.id_properties().first()) {
+        (ProblemKind::NoId, Some(name)) if faulty == 1 => Setting::IdRule.after(format!(
+            "cannot push {}: it has no id; take the ids from a property, such as {name:?}",
+            first.at()
+        )),
+        (ProblemKind::NoId, Some(name)) => Setting::IdRule.after(format!(
+            "cannot push {faulty} of {all} features: they have no id, such as {}; take the ids from a property, such as {name:?}",
+            first.at()
+        )),
+        // A source that cannot be opened has no place.
+        _ if first.place == Default::default() => format!("cannot push {}: {}", first.source, first.problem),
+        _ if faulty == 1 => format!("cannot push the input: a feature is faulty: {first}"),
+        _ => format!("cannot push the input: {faulty} of {all} features are faulty, such as {first}"),
+    };
+    let kind = if first.kind == ProblemKind::Failed {
+        FaultKind::Unavailable
+    } else {
+        FaultKind::Malformed
+    };
+    Fault::new(kind, detail)
+}

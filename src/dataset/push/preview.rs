@@ -1,0 +1,132 @@
+//! What a push would change, feature by feature.
+
+use geoclaim_common::{
+    Fault,
+    clock::Stopwatch,
+    table::{RowSort, SortedBatches},
+};
+use geoclaim_producer::publish::table::unfit_problem;
+
+use super::{PushJob, Pushed, examine::ExaminedTable};
+use crate::{
+    ConsumeSettings, TableDiff,
+    base::worker::Worker,
+    dataset::diff::{TableSide, compare},
+    notice::NoticeList,
+    read::RowReading,
+    release::{ReleaseFiles, ReleasedTable, RowProblem, StagedTable, lazy},
+};
+
+/// Result of [`PushJob::preview`].
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct PushPreview {
+    /// What the push would report.
+    pub pushed: Pushed,
+    /// How the input differs from the latest release. Before the first one, all features are added.
+    pub diff: TableDiff,
+    /// Why the guards would refuse the push.
+    pub refusal: Option<Fault>,
+}
+
+impl PushJob {
+    /// Compares the sources with the latest release, as a [dry run](Self::dry_run) does, and keeps the old and
+    /// new values of all changes. Writes nothing.
+    ///
+    /// # Errors
+    /// Returns the errors of a push, apart from those of its guards.
+    pub async fn preview(mut self) -> Result<PushPreview, Fault> {
+        let (started, notices) = (
+            Stopwatch::start(),
+            NoticeList::new(self.connection.notice_handler()),
+        );
+        self.prepare().await?;
+        if self.restored.is_some() {
+            return Err(Fault::configuration(
+                "cannot preview a rollback: it has no sources; compare the two releases instead",
+            ));
+        }
+        let (job, store, before, candidate) = Box::pin(self.try_out(&notices)).await?;
+        let pushed = job.report(&candidate, before.as_ref());
+        let files = ReleaseFiles::of(&store, job.connection.topic_name());
+        let mut settings = ConsumeSettings {
+            body_bytes: job.settings.body_bytes,
+            spool: job.settings.spool.clone(),
+            ..ConsumeSettings::default()
+        };
+        settings.retry.fresh_window = std::time::Duration::ZERO;
+        let reading = RowReading {
+            store,
+            areas: None,
+            is_clipping: false,
+            choice: Default::default(),
+            passes_absent: false,
+            settings,
+            cache: None,
+            progress: job.progress(),
+        };
+        let mut diffs = Vec::new();
+        for ExaminedTable { table, rows, .. } in candidate.tables {
+            let earlier = before
+                .as_ref()
+                .and_then(|it| Some((it.number, it.table(&table.name)?)));
+            let (old, new) = match rows {
+                Some(rows) => {
+                    let own = table.clone();
+                    let sort = move |worker: &Worker| by_id(&rows.staged, &own, worker);
+                    let rows = Worker::run(&job.progress, sort).await?;
+                    let old =
+                        earlier.map(|(number, it)| TableSide::of(&files, (number, it), &reading));
+                    let new = TableSide {
+                        number: None,
+                        table,
+                        rows: Box::new(move |_| Ok(lazy(rows.all()))),
+                    };
+                    (old.transpose()?, new)
+                }
+                None => (
+                    earlier.map(|(number, it)| TableSide::empty(Some(number), it)),
+                    TableSide::empty(None, &table),
+                ),
+            };
+            diffs.push(Box::pin(compare(old, new, reading.again())).await?);
+        }
+        let mut diff = TableDiff::of_tables(before.as_ref().map(|it| it.number), None, diffs)?;
+        diff.note_releases(&files, before.as_ref(), None);
+        let lost = candidate
+            .lost
+            .iter()
+            .map(|it| format!("the table {:?} is gone", it.name));
+        diff.schema_changes.extend(lost);
+        let pushed = Pushed {
+            notices: notices.all(),
+            seconds: started.elapsed().as_secs_f64(),
+            ..pushed
+        };
+        Ok(PushPreview {
+            pushed,
+            diff,
+            refusal: candidate.refusal,
+        })
+    }
+}
+
+/// Returns rows with the types of their table, in the order of the ids.
+fn by_id(
+    staged: &StagedTable,
+    table: &ReleasedTable,
+    worker: &Worker,
+) -> Result<SortedBatches, Fault> {
+    let columns = table.columns();
+    let mut sorter = RowSort::new(geoclaim_common::table::by_id, worker.spool());
+    for batch in staged.batches.iter() {
+        let rows = staged.read(batch)?;
+        worker.count_many(rows.len() as u64)?;
+        let typed = rows.conformed(&columns);
+        let problem = |(row, unfit)| {
+            RowProblem::Row(batch.problem(row, rows.id(row), &unfit_problem(&columns, &unfit)))
+        };
+        sorter.push(typed.map_err(problem)?)?;
+    }
+    sorter.finish()
+}

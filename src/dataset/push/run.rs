@@ -1,0 +1,378 @@
+//! Run of a push: opens the store and the topic, takes the turn, and takes the steps in their order.
+
+use std::{collections::BTreeMap, iter, sync::Arc};
+
+use geoclaim_common::{
+    Fault, FaultKind, Setting,
+    clock::Stopwatch,
+    encoding::LEVEL,
+    retention::{bar_sweeps_without_releases, states},
+    store::{self, Store},
+};
+use geoclaim_consumer::sink::table::TableKey;
+use geoclaim_producer::IdRule;
+
+use super::{
+    PushJob, Pushed, announce::Announcer, draft::ReleaseDraft, examine::ExaminedTable,
+    tables::several_with_topic,
+};
+use crate::{
+    Notice,
+    base::{address::check_name, turn::Turn, worker::Worker},
+    maintenance::Upkeep,
+    notice::NoticeList,
+    release::{Announced, Release, ReleaseFiles, check_folder, no_dataset},
+    site::DatasetSite,
+    state::CurrentState,
+};
+
+/// Maximum length of a message, in bytes.
+const MESSAGE_BYTES: usize = 4_096;
+
+/// Fewest changed rows that suggest a new numbering.
+const RENUMBERED_ROWS: u64 = 50;
+
+fn lacks_topic(topic: &str) -> Fault {
+    let detail = format!(
+        "cannot push to the store alone: the dataset {topic} has a topic, whose consumers would miss this release; connect to its brokers or its local directory"
+    );
+    Fault::new(FaultKind::Rejected, detail).about(Setting::Brokers)
+}
+
+impl PushJob {
+    pub(super) async fn run(mut self) -> Result<Pushed, Fault> {
+        let started = Stopwatch::start();
+        let notices = NoticeList::new(self.connection.notice_handler());
+        self.prepare().await?;
+        if let Some(time) = self
+            .dataset_settings
+            .keep_releases
+            .and_then(|it| it.if_brief())
+        {
+            let dataset = self.connection.topic_name().to_owned();
+            notices.give(Notice::BriefRetention { dataset, time });
+        }
+        let pushed = match self.is_dry_run {
+            true => {
+                let (job, _, before, candidate) = self.try_out(&notices).await?;
+                candidate.refusal.clone().map_or(Ok(()), Err)?;
+                let pushed = job.report(&candidate, before.as_ref());
+                let progress = job.progress();
+                let prepare = move |worker: &Worker| {
+                    job.prepare_rows(candidate.tables, before.as_ref(), false, worker)
+                        .map(drop)
+                };
+                if pushed.is_new {
+                    Worker::run(&progress, prepare).await?;
+                }
+                pushed
+            }
+            false => self.push(&notices).await?,
+        };
+        Ok(Pushed {
+            notices: notices.all(),
+            seconds: started.elapsed().as_secs_f64(),
+            ..pushed
+        })
+    }
+
+    /// Checks and completes the settings.
+    pub(super) async fn prepare(&mut self) -> Result<(), Fault> {
+        self.connection.place().validate()?;
+        check_name(self.connection.topic_name())?;
+        if let Some(directory) = crate::connection::directory_of(self.connection.store_url()) {
+            check_folder(&directory, self.connection.topic_name())?;
+        }
+        let cannot = |why: &str| Fault::configuration(format!("cannot push: {why}"));
+        if self.sources.get_mut().is_empty() && self.restored.is_none() {
+            return Err(cannot("there is no input; name a file"));
+        }
+        if self.message.len() > MESSAGE_BYTES {
+            return Err(cannot(&format!(
+                "the message has more than {MESSAGE_BYTES} bytes; shorten it"
+            )));
+        }
+        #[cfg(not(feature = "parquet"))]
+        if self
+            .dataset_settings
+            .download
+            .is_some_and(|it| it != crate::DownloadFormat::None)
+        {
+            return Err(crate::site::without_downloads());
+        }
+        self.check_input().await?;
+        self.settings.version_property = None;
+        self.settings.zstd_level.get_or_insert(LEVEL);
+        #[cfg(feature = "kafka")]
+        if let Some(kafka) = self.connection.place().kafka() {
+            self.settings.delivery_timeout = Some(kafka.delivery_timeout()?);
+        }
+        self.settings.validate(None)?;
+        match CurrentState::has_lifecycle(&self.connection).await {
+            true => Err(cannot("a lifecycle rule of the bucket would delete the bodies; remove the rule, and let the sweep delete them").about(Setting::Store)),
+            false => Ok(()),
+        }
+    }
+
+    /// Examines the input, and writes nothing. Also returns the store and its latest release.
+    pub(super) async fn try_out(
+        self,
+        notices: &NoticeList,
+    ) -> Result<(Arc<Self>, Store, Option<Release>, ReleaseDraft), Fault> {
+        let store = match self.connection.open_store(store::open_existing) {
+            Err(_) if !store::is_remote(self.connection.store_url())? => store::open("memory://")?,
+            store => store?,
+        };
+        let before = ReleaseFiles::of(&store, self.connection.topic_name())
+            .committed()
+            .await?;
+        let job = Arc::new(self);
+        let candidate = job.examine(&store, before.as_ref(), notices).await?;
+        Ok((job, store, before, candidate))
+    }
+
+    async fn push(self, notices: &NoticeList) -> Result<Pushed, Fault> {
+        let connection = self.connection.clone();
+        let (place, topic, url) = (
+            connection.place(),
+            connection.topic_name(),
+            connection.store_url(),
+        );
+        if self.restored.is_some() {
+            // Before anything is created.
+            let store = connection.open_store(store::open_existing)?;
+            if ReleaseFiles::of(&store, topic).committed().await?.is_none() {
+                return Err(no_dataset(url, Some(topic)));
+            }
+        }
+        self.ask_addresses().await?;
+        let mut writer = None;
+        if !place.is_nowhere() {
+            let opened = writer.insert(
+                place
+                    .writer_of_new(topic, self.new_partitions, true)
+                    .await?,
+            );
+            self.settings.validate(opened.topic().max_record_bytes)?;
+        }
+        let store = connection.writable_store().await?;
+        let files = ReleaseFiles::of(&store, topic);
+        if !files.is_dataset().await? {
+            let is_its = |state: &String| {
+                state == topic
+                    || state
+                        .rsplit_once('.')
+                        .is_some_and(|it| it.0 == topic && it.1.len() == 16)
+            };
+            if place.is_nowhere() && states(&store).await?.iter().any(is_its) {
+                return Err(lacks_topic(topic));
+            }
+            files.reserve().await?;
+            // A sweep that began before does not know this dataset, and could delete one of its bodies.
+            Turn::of_dataset(url, &store, None, notices)
+                .await?
+                .during(async { Ok(()) })
+                .await?;
+        }
+        let upkeep = Upkeep {
+            connection: connection.clone(),
+            store: Arc::clone(&store),
+            progress: self.progress.clone(),
+            notices: notices.clone(),
+        };
+        let turn = Turn::of_dataset(url, &store, Some(topic), notices).await?;
+        let work = async {
+            let announcer = match writer {
+                Some(writer) => Some(Arc::new(
+                    Announcer::open(upkeep, writer, self.settings.clone(), self.resends).await?,
+                )),
+                None if files.announced().await?.is_none() => None,
+                None => return Err(lacks_topic(topic)),
+            };
+            let given = self.dataset_settings;
+            let site = DatasetSite::new(&connection, &files, &self.settings.spool, notices);
+            let job = Arc::new(self);
+            let mut pushed = Arc::clone(&job)
+                .release(&files, announcer.as_ref(), notices)
+                .await?;
+            job.remember_addresses(&files, pushed.release).await;
+            let advice = format!("release {} is in the store", pushed.release);
+            // A push without news writes nothing.
+            let has_news = pushed.is_new || !files.has_settings(given).await;
+            let is_in_doubt = has_news
+                && files
+                    .change_settings(given)
+                    .await
+                    .map_err(|fault| fault.advising(&advice))?;
+            if is_in_doubt {
+                notices.give(Notice::RetentionUnknown {
+                    dataset: topic.to_owned(),
+                });
+            }
+            if let Some(announcer) = announcer {
+                announcer.upkeep.keep().await;
+            }
+            if connection.place().is_local() {
+                // The refresh meets the same failure, and reports it.
+                let _ = site.recognise_downloads().await;
+            }
+            #[cfg(feature = "gpkg")]
+            if let Err(fault) = crate::maintenance::clean_local_releases(&connection, &store).await
+            {
+                notices.give(Notice::NotCleaned {
+                    cause: fault.one_line(),
+                });
+            }
+            match Box::pin(site.refresh()).await {
+                Ok(None) => {}
+                Ok(Some(summary)) => {
+                    pushed.page = summary.page;
+                    pushed.downloads = summary.downloads;
+                }
+                Err(fault) => notices.give(Notice::SiteBehind {
+                    cause: fault.one_line(),
+                }),
+            }
+            Ok(pushed)
+        };
+        // Without optimisation, each level above would copy the large future onto its stack.
+        turn.during(Box::pin(work)).await
+    }
+
+    /// Finishes the work of the last writer, and then makes and announces a release if one is due.
+    async fn release(
+        self: Arc<Self>,
+        files: &ReleaseFiles,
+        announcer: Option<&Arc<Announcer>>,
+        notices: &NoticeList,
+    ) -> Result<Pushed, Fault> {
+        let (store, before, mut sent) = (&files.0.store, files.recovered().await?, 0);
+        let mut unannounced = None;
+        if let Some((announcer, before)) = announcer.zip(before.as_ref()) {
+            if before.has_names() {
+                return Err(several_with_topic());
+            }
+            sent += match announcer.announce(before, None).await {
+                Err(fault)
+                    if fault.kind == FaultKind::Corrupt
+                        && (self.resends || self.restored.is_some()) =>
+                {
+                    0
+                }
+                // No envelope can be made of a row. The next release may lack it.
+                Err(fault) if fault.kind == FaultKind::Malformed => {
+                    unannounced = Some(fault);
+                    0
+                }
+                sent => sent?,
+            };
+        }
+        if let Some(pushed) = self.report_of_known_files(before.as_ref()) {
+            return unannounced.map_or(Ok(Pushed { sent, ..pushed }), Err);
+        }
+        let candidate = self.examine(store, before.as_ref(), notices).await?;
+        candidate.refusal.clone().map_or(Ok(()), Err)?;
+        let mut pushed = self.report(&candidate, before.as_ref());
+        if !pushed.is_new {
+            return unannounced.map_or(Ok(Pushed { sent, ..pushed }), Err);
+        }
+        let introduction = before.is_none().then(|| self.introduction(&candidate));
+        for table in candidate
+            .tables
+            .iter()
+            .filter(|it| self.has_numbered_ids(it))
+        {
+            let changed = table.table.counts.changed;
+            if changed >= RENUMBERED_ROWS && changed > table.table.tally.features / 2 {
+                notices.give(Notice::MaybeRenumbered { changed });
+            }
+        }
+        bar_sweeps_without_releases(store).await?;
+        if announcer.is_some() && files.announced().await?.is_none() {
+            files.note_announced(&Announced::default()).await?;
+        }
+        #[cfg(feature = "gpkg")]
+        let bodies = crate::maintenance::PublisherLock::share(&self.connection).await?;
+        let is_upgrade = before
+            .as_ref()
+            .is_some_and(|it| it.first_table().is_format_1);
+        let (job, own, has_topic) = (Arc::clone(&self), files.clone(), announcer.is_some());
+        let write = move |worker: &Worker| job.write(candidate, (&own, before), has_topic, worker);
+        let written = Worker::run(&self.progress, write).await?;
+        let release = files.commit(written.release).await?;
+        #[cfg(feature = "gpkg")]
+        drop(bodies);
+        if is_upgrade {
+            notices.give(Notice::upgraded(
+                self.connection.topic_name(),
+                release.number,
+            ));
+        }
+        introduction
+            .into_iter()
+            .flatten()
+            .for_each(|it| notices.give(it));
+        if let Some(announcer) = announcer {
+            let announced = announcer.announce(&release, written.events).await;
+            let advice = format!(
+                "release {} is in the store, and the next push announces it",
+                release.number
+            );
+            sent += announced.map_err(|fault| fault.advising(&advice))?;
+        }
+        (pushed.sent, pushed.bytes_stored) = (sent, written.bytes);
+        Ok(pushed)
+    }
+
+    /// Returns whether the ids of a table are the numbers of its rows, although no one has chosen these.
+    fn has_numbered_ids(&self, examined: &ExaminedTable) -> bool {
+        let table = &examined.table;
+        let is_chosen =
+            self.id_rules.contains(&IdRule::Member) || table.rules.id_rule() != IdRule::Member;
+        matches!(table.schema.key, TableKey::Whole(_)) && examined.is_declared && !is_chosen
+    }
+
+    /// Tells of a first release, because a wrong name or a forgotten source of the ids is no error in it.
+    fn introduction(&self, candidate: &ReleaseDraft) -> Vec<Notice> {
+        let name = self.connection.topic_name().to_owned();
+        let mut by_key = BTreeMap::<_, Vec<String>>::new();
+        let tables = candidate.tables.iter();
+        for ExaminedTable { table, .. } in tables.filter(|it| self.has_numbered_ids(it)) {
+            if let TableKey::Whole(key) = &table.schema.key {
+                let name = Some(table.name.clone()).filter(|name| !name.is_empty());
+                by_key.entry(key.clone()).or_default().extend(name);
+            }
+        }
+        let numbered = by_key.into_iter();
+        let numbered = numbered.map(|(key, tables)| Notice::NumberedIds { key, tables });
+        iter::once(Notice::NewDataset { name })
+            .chain(numbered)
+            .collect()
+    }
+
+    /// Returns the refusal of an input that is not one table, unless the release is going to have named ones.
+    pub(super) async fn check_input(&self) -> Result<(), Fault> {
+        let refusal = self
+            .sources
+            .lock()
+            .iter()
+            .find_map(|it| it.refusal().cloned());
+        let Some(refusal) = refusal.filter(|_| !self.names_tables()) else {
+            return Ok(());
+        };
+        let Ok(store) = self.connection.open_store(store::open_existing) else {
+            return Err(refusal);
+        };
+        let files = ReleaseFiles::of(&store, self.connection.topic_name());
+        match files.committed().await? {
+            Some(release) if release.has_names() => Ok(()),
+            Some(release)
+                if release.first_table().rules.names_geometry
+                    && refusal.settings().contains(&Setting::GeometryColumns) =>
+            {
+                Ok(())
+            }
+            _ => Err(refusal),
+        }
+    }
+}

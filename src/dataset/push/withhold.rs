@@ -1,0 +1,186 @@
+//! The check that each finished draft passes: it shows nothing that the dataset withholds, unless its job asks for that.
+//!
+//! The draft becomes the release right after the one that it is checked against, or none, because a commit creates its
+//! number conditionally.
+
+use geoclaim_common::{Fault, FaultKind, Setting};
+
+use super::draft::{ColumnRequest, ReleaseDraft};
+use crate::{
+    base::selection::in_table,
+    release::{InputRules, Release, ReleasedTable, has_name},
+};
+
+/// A table of a draft.
+struct Disclosure<'a> {
+    table: &'a ReleasedTable,
+    request: &'a ColumnRequest,
+    /// Its columns that the release before lacks, and that the job does not name.
+    unasked: Vec<String>,
+    before: &'a Release,
+    draft: &'a ReleaseDraft,
+}
+
+/// Returns the refusal of a draft that shows something withheld, or can do so under another name.
+pub(super) fn check(draft: &ReleaseDraft, before: &Release) -> Result<(), Fault> {
+    let outline = draft.outline(before);
+    for table in &outline.tables {
+        let exposure = before.exposure(table, &outline);
+        let Some(request) = draft.requests.get(&table.name) else {
+            check_restored(&exposure.named(&table.name))?;
+            continue;
+        };
+        if request.takes_all {
+            continue;
+        }
+        let mut named = before
+            .table(&table.name)
+            .map(ReleasedTable::column_names)
+            .unwrap_or_default();
+        named.extend(
+            request
+                .kept
+                .iter()
+                .chain(table.rules.id_rule().columns())
+                .cloned(),
+        );
+        let mut unasked = table.column_names();
+        unasked.retain(|it| !named.contains(it));
+        let disclosure = Disclosure {
+            table,
+            request,
+            unasked,
+            before,
+            draft,
+        };
+        let cause = match before.rules_of(&table.name) {
+            Some(rules) => disclosure.renamed_column(rules),
+            None => disclosure
+                .renamed_table()
+                .or_else(|| disclosure.copied_table()),
+        };
+        let cause = cause.or_else(|| disclosure.shown(|it| exposure.columns.contains(it)));
+        let refusal = cause.map(|it| disclosure.refusal(&it));
+        if let Some(refusal) = disclosure
+            .other_geometry(exposure.has_geometries)
+            .or(refusal)
+        {
+            return Err(in_table(&table.name, refusal));
+        }
+    }
+    Ok(())
+}
+
+/// Refuses a rollback that cannot do without some withheld things.
+pub(super) fn check_restored(names: &[String]) -> Result<(), Fault> {
+    if names.is_empty() {
+        return Ok(());
+    }
+    let detail = format!(
+        "cannot roll back: that release cannot do without {}, which the dataset withholds; nothing was sent; choose a later release, or push the earlier input",
+        names.join(", ")
+    );
+    Err(Fault::new(FaultKind::Rejected, detail))
+}
+
+impl Disclosure<'_> {
+    fn refusal(&self, cause: &str) -> Fault {
+        let all = match &*self.table.name {
+            "" => String::new(),
+            name => format!(", or all of them with '{name}.*'"),
+        };
+        let detail = format!(
+            "cannot push the input: {cause}; nothing was sent; leave out these columns too, or name the columns to release{all}"
+        );
+        Fault::new(FaultKind::Rejected, detail)
+            .about(Setting::DropColumns)
+            .about(Setting::Columns)
+    }
+
+    fn shown(&self, is_withheld: impl Fn(&String) -> bool) -> Option<String> {
+        let names = Vec::from_iter(self.unasked.iter().filter(|it| is_withheld(it)));
+        (!names.is_empty())
+            .then(|| format!("it has the columns {names:?}, which the dataset withholds"))
+    }
+
+    /// Finds a dropped column that has gone while another one has come.
+    fn renamed_column(&self, rules: &InputRules) -> Option<String> {
+        let gone = Vec::from_iter(
+            self.request
+                .gone
+                .iter()
+                .filter(|it| !rules.superseded.contains(it)),
+        );
+        // Of a table that returns, the former columns are unknown.
+        let is_settled =
+            self.before.table(&self.table.name).is_none() && self.request.drops_more_than(rules);
+        let is_safe = gone.is_empty()
+            || self.unasked.is_empty()
+            || self.table.rules.kept.is_some()
+            || is_settled;
+        (!is_safe).then(|| format!(
+            "the dataset leaves out the columns {gone:?}, which are gone, and {:?} are new and could have their values",
+            self.unasked
+        ))
+    }
+
+    /// Finds a table with withheld columns that has gone, and that this new one can be.
+    fn renamed_table(&self) -> Option<String> {
+        let lost = self.draft.lost.iter().map(|it| &it.rules);
+        let mut gone = lost
+            .chain(self.before.rules.gone.values())
+            .filter(|it| it.is_limited());
+        let has_choice = !self.request.kept.is_empty() || !self.request.dropped.is_empty();
+        let columns = self.table.column_names();
+        gone.find_map(|rules| {
+            let has_all_kept = rules.kept.iter().flatten().all(|it| has_name(&columns, it));
+            let named = self.shown(|it| has_name(&rules.dropped, it) || (has_all_kept && rules.withholds(it)));
+            let cause = "the dataset leaves out columns of a table that is gone, and this new one could have their values";
+            named.or_else(|| (!has_choice && !rules.is_replaced).then(|| cause.to_owned()))
+        })
+    }
+
+    /// Finds a table that withholds a column of this new one, and shares at least half of its other columns with it.
+    fn copied_table(&self) -> Option<String> {
+        let columns = self.table.column_names();
+        let others = self.draft.tables.iter().map(|it| &it.table);
+        others
+            .filter(|it| self.before.rules_of(&it.name).is_some())
+            .find_map(|other| {
+                let names = other.column_names();
+                let shared = names.iter().filter(|it| has_name(&columns, it)).count();
+                let left_out = self.draft.requests.get(&other.name)?.left_out.as_ref();
+                let is_withheld = |name: &String| {
+                    has_name(&other.rules.dropped, name)
+                        || left_out
+                            .map_or_else(|| other.rules.withholds(name), |it| has_name(it, name))
+                };
+                let cause = self
+                    .shown(is_withheld)
+                    .filter(|_| 2 * shared >= names.len())?;
+                Some(format!("{cause} in the similar table {:?}", other.name))
+            })
+    }
+
+    /// Refuses geometries that can be more exact than those that the publisher has chosen.
+    fn other_geometry(&self, is_withheld: bool) -> Option<Fault> {
+        let now = &self.table.rules.geometry_columns;
+        let is_other = self.before.rules_of(&self.table.name).is_some_and(|old| {
+            old.names_geometry
+                && old.is_limited()
+                && !old.geometry_columns.iter().all(|it| has_name(now, it))
+        });
+        if self.request.names_geometry
+            || self.table.schema.lacks_geometry
+            || !(is_withheld || is_other)
+        {
+            return None;
+        }
+        if now.is_empty() {
+            let detail = "cannot push the input: the dataset takes its geometries from chosen columns, and this format has its own, which can be more exact; nothing was sent; push the former format, or, if these geometries are public, take all columns and drop the private ones again";
+            return Some(Fault::new(FaultKind::Rejected, detail));
+        }
+        let detail = "cannot push the input: its geometries come from other columns than before, which the dataset may withhold; nothing was sent; name the columns with the geometry";
+        Some(Fault::new(FaultKind::Rejected, detail).about(Setting::GeometryColumns))
+    }
+}

@@ -1,0 +1,138 @@
+//! Turns an examined input into the files of a release.
+
+use geoclaim_common::{Clock as _, Fault, clock::SystemClock};
+use geoclaim_producer::identity::new_run;
+
+use super::{
+    PushJob,
+    announce::ReleaseEvents,
+    draft::ReleaseDraft,
+    examine::{ComparedRows, ExaminedTable},
+};
+use crate::{
+    base::{selection::in_table, worker::Worker},
+    release::{BodyStorage, Release, ReleaseFiles, ReleasedTable, Rewrite, TableWriter},
+};
+
+/// A release whose files are stored, and that is not committed yet.
+pub(super) struct WrittenRelease {
+    pub(super) release: Release,
+    pub(super) events: Option<ReleaseEvents>,
+    /// Number of bytes that were written to the store.
+    pub(super) bytes: u64,
+}
+
+/// A table that is ready to be stored.
+pub(super) struct PreparedTable {
+    table: ReleasedTable,
+    /// `None` if it keeps its files.
+    writer: Option<TableWriter>,
+    /// The table that its rows were compared with.
+    parent: Option<ReleasedTable>,
+    /// Text of its file of descriptions, if the store lacks that.
+    description: Option<Vec<u8>>,
+}
+
+impl PushJob {
+    /// Prepares the rows of the next release. That finds the last faults of the input, and stores nothing.
+    pub(super) fn prepare_rows(
+        &self,
+        tables: Vec<ExaminedTable>,
+        before: Option<&Release>,
+        has_topic: bool,
+        worker: &Worker,
+    ) -> Result<Vec<PreparedTable>, Fault> {
+        let mut all = Vec::<PreparedTable>::new();
+        for ExaminedTable {
+            table,
+            rows,
+            description,
+            ..
+        } in tables
+        {
+            if let Some(writer) = all.last_mut().and_then(|it| it.writer.as_mut()) {
+                writer.rest()?;
+            }
+            let earlier = before.and_then(|it| it.table(&table.name));
+            let is_stored = !self.resends
+                && self.restored.is_none()
+                && earlier.is_some_and(|it| it.description == table.description);
+            let parent = earlier.filter(|_| rows.as_ref().is_some_and(|it| it.has_parent));
+            let prepare = |ComparedRows {
+                               staged, comparison, ..
+                           }| {
+                let place = (
+                    before.map_or(1, |it| it.number + 1),
+                    before.zip(parent).map(|(release, it)| release.parent(it)),
+                );
+                let mut writer =
+                    TableWriter::new(table.clone(), place, self.resends, &self.settings, worker);
+                if has_topic {
+                    writer.collect_events(worker);
+                }
+                let rewrite = Rewrite::new(
+                    staged,
+                    comparison,
+                    writer.table(),
+                    &self.settings,
+                    !self.resends,
+                );
+                let done = rewrite.run(&mut writer, worker);
+                done.map(|()| writer)
+                    .map_err(|it| in_table(&table.name, self.told(it)))
+            };
+            all.push(PreparedTable {
+                writer: rows.map(prepare).transpose()?,
+                parent: parent.cloned(),
+                description: description.filter(|_| !is_stored),
+                table,
+            });
+        }
+        Ok(all)
+    }
+
+    /// Stores the bodies, the parts and the descriptions of the next release.
+    pub(super) fn write(
+        &self,
+        candidate: ReleaseDraft,
+        (files, before): (&ReleaseFiles, Option<Release>),
+        has_topic: bool,
+        worker: &Worker,
+    ) -> Result<WrittenRelease, Fault> {
+        let bodies = BodyStorage::new(&files.0.store, &self.settings, self.resends);
+        let (mut tables, mut events, mut bytes) = (Vec::new(), None, 0);
+        for prepared in self.prepare_rows(candidate.tables, before.as_ref(), has_topic, worker)? {
+            if let Some(text) = prepared.description {
+                bytes += text.len() as u64;
+                worker.wait(files.put(text))?;
+            }
+            let Some(writer) = prepared.writer else {
+                tables.push(prepared.table);
+                continue;
+            };
+            let stored = writer.store(files, &bodies, worker)?;
+            let before = prepared.parent;
+            events = stored.events.map(|rows| ReleaseEvents { rows, before });
+            bytes += stored.bytes;
+            tables.push(stored.table);
+        }
+        let release = Release {
+            digest: String::new(),
+            dataset: before
+                .as_ref()
+                .map_or_else(new_run, |it| it.dataset.clone()),
+            number: before.as_ref().map_or(1, |it| it.number + 1),
+            parent: before.map(|it| it.digest),
+            written_ms: SystemClock.now().as_millis(),
+            message: self.message.clone(),
+            about: candidate.about,
+            rules: candidate.rules,
+            tables,
+        };
+        Ok(WrittenRelease {
+            release,
+            events,
+            bytes,
+        })
+    }
+}

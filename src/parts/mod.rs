@@ -1,0 +1,25 @@
+//! The files that snapshots and releases share: Parquet parts in spatial order, their manifests and
+//! their uploads, and the sorting of their rows.
+
+mod difference;
+pub(crate) mod digests;
+pub(crate) mod entry;
+pub(crate) mod manifest;
+pub(crate) mod near;
+pub(crate) mod part;
+pub(crate) mod place;
+pub(crate) mod snapshots;
+pub(crate) mod sorted;
+pub(crate) mod uploads;
+
+pub(crate) use difference::{Delta, difference};
+pub(crate) use digests::values_of;
+#[cfg(feature = "kafka")]
+pub(crate) use entry::envelope_of;
+pub(crate) use entry::{FeatureRow, StateEntry, content_of, in_order_of_time};
+pub(crate) use manifest::Manifest;
+pub(crate) use near::{near_rows, reaches};
+pub(crate) use snapshots::{Snapshots, TRANSFERS};
+#[cfg(any(feature = "kafka", feature = "parquet"))]
+pub(crate) use sorted::first_of;
+pub(crate) use sorted::{RowSorter, SortedRows, failed};

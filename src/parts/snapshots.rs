@@ -1,0 +1,331 @@
+//! Files of the snapshots of one topic.
+
+use std::{
+    fmt::Display,
+    sync::atomic::{AtomicBool, Ordering::Relaxed},
+};
+
+use bytes::Bytes;
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use geoclaim_common::{
+    Digest, Fault, FaultKind, Setting,
+    fault::{RetrySettings, pause},
+    retention::bar_old_sweeps,
+    store::{self, Store, layout::STATE},
+};
+use object_store::{
+    Attribute, Attributes, Error, ObjectStore as _, ObjectStoreExt as _, PutMode, path::Path,
+};
+
+use super::{
+    FeatureRow, Manifest,
+    manifest::PartFile,
+    part::{self, PartRow},
+};
+use crate::{base::worker::Worker, topics::blocking};
+
+/// Maximum size of a manifest, in bytes.
+pub(crate) const MANIFEST_BYTES: u64 = 64 << 20;
+
+/// Maximum size of a part, in bytes.
+pub(crate) const PART_BYTES: u64 = 600 << 20;
+
+/// Number of attempts to create a manifest while the store reports a conflict.
+const CONFLICTS: u32 = 6;
+
+/// Number of parts that are transferred at the same time.
+pub(crate) const TRANSFERS: usize = 4;
+
+/// Folder with the snapshots of a topic: `N.json` is a manifest, and `N-RANDOM/` has its parts.
+///
+/// A damaged or missing file is a [`FaultKind::Corrupt`].
+#[derive(Clone, Debug)]
+pub(crate) struct Snapshots {
+    pub(crate) store: Store,
+    pub(crate) folder: Path,
+}
+
+/// Content of the folder.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct SnapshotList {
+    /// Numbers of the manifests, in rising order.
+    pub(crate) numbers: Vec<u64>,
+    /// Folders of parts, with the number that they were written for.
+    pub(crate) folders: Vec<(u64, Path)>,
+    /// Whether it has the [record of a router](Snapshots::route_key).
+    #[cfg(feature = "kafka")]
+    pub(crate) is_routed: bool,
+}
+
+/// A downloaded part whose digest is right.
+pub(crate) struct VerifiedPart {
+    key: Path,
+    file: Bytes,
+}
+
+impl VerifiedPart {
+    /// Returns what `decode` makes of the file. The Parquet library can panic in one that is no part.
+    pub(crate) fn decoded<T>(
+        self,
+        decode: impl FnOnce(Bytes) -> parquet::errors::Result<T>,
+    ) -> Result<T, Fault> {
+        match std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| decode(self.file))) {
+            Ok(decoded) => decoded.map_err(|why| damaged(&self.key, &why)),
+            Err(_) => Err(damaged(&self.key, &"it is no valid Parquet")),
+        }
+    }
+}
+
+impl Snapshots {
+    /// Returns the snapshots of a Kafka topic, or of the local topic with this id. Several
+    /// directories with the same names of topics can share a store.
+    pub(crate) fn of(store: &Store, topic: &str, local_id: Option<&str>) -> Self {
+        let name = local_id.map_or_else(|| topic.to_owned(), |id| format!("{topic}.{id}"));
+        Self {
+            store: Store::clone(store),
+            folder: Path::from_iter([STATE, &name]),
+        }
+    }
+
+    pub(crate) async fn list(&self) -> Result<SnapshotList, Fault> {
+        let found = self.store.list_with_delimiter(Some(&self.folder)).await?;
+        let number = |path: &Path, end| path.filename()?.split_once(end)?.0.parse::<u64>().ok();
+        let files = found.objects.iter().map(|file| &file.location);
+        let manifests = files.filter(|path| store::is_own_key(path.as_ref()));
+        let mut numbers: Vec<u64> = manifests.filter_map(|path| number(path, '.')).collect();
+        numbers.sort_unstable();
+        let is_for_parts = |path: &Path| store::is_own_key(&format!("{path}/index-00000.parquet"));
+        let folders = found.common_prefixes.into_iter().filter(is_for_parts);
+        let folders = folders.filter_map(|path| Some((number(&path, '-')?, path)));
+        Ok(SnapshotList {
+            numbers,
+            folders: folders.collect(),
+            #[cfg(feature = "kafka")]
+            is_routed: found
+                .objects
+                .iter()
+                .any(|it| it.location == self.route_key()),
+        })
+    }
+
+    /// Returns the key of the file in which a router describes the topic.
+    #[cfg(feature = "kafka")]
+    pub(crate) fn route_key(&self) -> Path {
+        self.below("route.json")
+    }
+
+    /// Returns the key of a manifest.
+    pub(crate) fn key(&self, number: u64) -> Path {
+        self.below(&format!("{number}.json"))
+    }
+
+    /// Returns the key of a file in the folder.
+    pub(crate) fn below(&self, key: &str) -> Path {
+        self.folder.parts().chain(Path::from(key).parts()).collect()
+    }
+
+    /// Returns the key of a file that is named by its digest. No other text can become part of it.
+    pub(crate) fn by_digest(&self, digest: &str, extension: &str) -> Result<Path, Fault> {
+        let digest: Digest = digest.parse().map_err(|why| damaged(&self.folder, &why))?;
+        Ok(self.below(&format!("files/{digest}.{extension}")))
+    }
+
+    pub(crate) fn key_of(&self, part: &PartFile) -> Result<Path, Fault> {
+        match &*part.key {
+            "" => self.by_digest(&part.sha256, "parquet"),
+            key => Ok(self.below(key)),
+        }
+    }
+
+    pub(crate) async fn manifest(&self, number: u64) -> Result<Manifest, Fault> {
+        let key = self.key(number);
+        let text = self.read(&key, MANIFEST_BYTES).await?;
+        Manifest::decode(key.as_ref(), &text, |why| damaged(&key, why))
+    }
+
+    /// Writes a manifest. Returns `false` if its number is taken.
+    pub(crate) async fn commit(&self, manifest: &Manifest) -> Result<bool, Fault> {
+        bar_old_sweeps(&self.store).await?;
+        let key = self.key(manifest.number);
+        let text = manifest.encode().map(Bytes::from);
+        let text =
+            text.map_err(|error| Fault::unavailable(format!("cannot write {key}: {error}")))?;
+        self.create(&key, text).await
+    }
+
+    /// Writes a page or a JSON file that changes. A content delivery network would keep one without a header for up to a day.
+    pub(crate) async fn put_uncached(&self, key: &Path, text: Bytes) -> Result<(), Fault> {
+        let kind = match key.extension() {
+            Some("html") => "text/html; charset=utf-8",
+            _ => "application/json",
+        };
+        let headers = Attributes::from_iter([
+            (Attribute::CacheControl, "no-cache"),
+            (Attribute::ContentType, kind),
+        ]);
+        match self
+            .store
+            .put_opts(key, text.clone().into(), headers.into())
+            .await
+        {
+            // A directory has no headers.
+            Err(Error::NotImplemented { .. } | Error::NotSupported { .. }) => {
+                self.put(key, text).await
+            }
+            written => Ok(written.map(drop)?),
+        }
+    }
+
+    /// Writes a manifest on the condition that its key is free. Returns `false` if another one has it.
+    pub(crate) async fn create(&self, key: &Path, text: Bytes) -> Result<bool, Fault> {
+        for failures in 1..=CONFLICTS {
+            let create = PutMode::Create.into();
+            match self.store.put_opts(key, text.clone().into(), create).await {
+                Err(Error::AlreadyExists { .. } | Error::Precondition { .. }) => {}
+                created => return Ok(created.map(|_| true)?),
+            }
+            match store::read(&self.store, key, MANIFEST_BYTES).await? {
+                // A repeated request finds the manifest of its first attempt.
+                Some(found) => return Ok(found == text),
+                // S3 refuses a request while another one for the key is under way.
+                None => tokio::time::sleep(pause(failures, &RetrySettings::default())).await,
+            }
+        }
+        Err(Fault::unavailable(format!(
+            "cannot write {key}: the store keeps reporting a conflict with another request; try again"
+        )))
+    }
+
+    pub(crate) async fn put(&self, key: &Path, file: Bytes) -> Result<(), Fault> {
+        let written = self.store.put(key, file.into()).await;
+        written.map(drop).map_err(Fault::from)
+    }
+
+    /// Lists a folder, without the files of others.
+    pub(crate) fn own_files(
+        &self,
+        folder: &Path,
+    ) -> stream::BoxStream<'static, object_store::Result<object_store::ObjectMeta>> {
+        let files = self.store.list(Some(folder));
+        files
+            .try_filter(|it| std::future::ready(store::is_own_key(it.location.as_ref())))
+            .boxed()
+    }
+
+    /// Deletes the files of snapshots in a folder.
+    pub(crate) async fn delete_parts(&self, folder: &Path) -> Result<(), Fault> {
+        let files = self.own_files(folder).map_err(Fault::from);
+        let delete = async |file: object_store::ObjectMeta| {
+            store::found(self.store.delete(&file.location).await).map(drop)
+        };
+        files.try_for_each_concurrent(TRANSFERS, delete).await
+    }
+
+    pub(crate) async fn read(&self, key: &Path, max_bytes: u64) -> Result<Bytes, Fault> {
+        self.read_whole(key, max_bytes, |_| true).await
+    }
+
+    async fn read_whole(
+        &self,
+        key: &Path,
+        max_bytes: u64,
+        is_whole: impl Fn(&[u8]) -> bool,
+    ) -> Result<Bytes, Fault> {
+        match store::read_whole(&self.store, key, max_bytes, is_whole).await {
+            Ok(Some(bytes)) => Ok(bytes),
+            Ok(None) => Err(missing(key)),
+            Err(fault) if fault.kind == FaultKind::TooLarge => Err(damaged(key, &"it is too long")),
+            Err(fault) => Err(fault),
+        }
+    }
+
+    /// Downloads and verifies parts, and returns the rows of one after the other.
+    pub(crate) fn rows<'a, R: PartRow>(
+        &self,
+        parts: Vec<PartFile>,
+        worker: &'a Worker,
+    ) -> impl Iterator<Item = Result<Vec<R>, Fault>> + use<'a, R> {
+        self.read_parts(parts, worker, |it| {
+            part::decode(it.file).map_err(|why| damaged(&it.key, &why))
+        })
+    }
+
+    /// Downloads and verifies parts, and passes them to `read` on other threads. The results keep their order.
+    pub(crate) fn read_parts<'a, T, F>(
+        &self,
+        parts: Vec<PartFile>,
+        worker: &'a Worker,
+        read: F,
+    ) -> impl Iterator<Item = Result<T, Fault>> + use<'a, T, F>
+    where
+        T: Send + 'static,
+        F: FnOnce(VerifiedPart) -> Result<T, Fault> + Clone + Send + 'static,
+    {
+        let snapshots = self.clone();
+        let download = move |part: PartFile| {
+            let (snapshots, progress) = (snapshots.clone(), worker.progress.clone());
+            let read = read.clone();
+            // In a task, so that the download continues while this thread works.
+            worker.runtime.spawn(async move {
+                let key = snapshots.key_of(&part)?;
+                let is_right = AtomicBool::new(false);
+                let is_whole = |file: &[u8]| {
+                    is_right.store(Digest::of(file).to_string() == part.sha256, Relaxed);
+                    is_right.load(Relaxed)
+                };
+                let file = snapshots
+                    .read_whole(&key, part.bytes.min(PART_BYTES), is_whole)
+                    .await?;
+                progress.add_bytes(file.len() as u64);
+                match is_right.into_inner() {
+                    true => blocking(move || read(VerifiedPart { key, file })).await,
+                    false => Err(damaged(&key, &"its digest is wrong")),
+                }
+            })
+        };
+        let mut files = stream::iter(parts).map(download).buffered(TRANSFERS);
+        let mut next = move || {
+            worker.wait(async {
+                let joined = files.next().await.transpose();
+                let rows = joined.map_err(|error| Fault::unavailable(error.to_string()))?;
+                rows.transpose()
+            })
+        };
+        std::iter::from_fn(move || next().transpose())
+    }
+
+    /// Passes the value of each record in a snapshot to `visit`.
+    pub(crate) fn envelopes(
+        &self,
+        manifest: &Manifest,
+        worker: &Worker,
+        mut visit: impl FnMut(&[u8]) -> Result<(), Fault>,
+    ) -> Result<(), Fault> {
+        for rows in self.rows::<FeatureRow>(manifest.parts.clone(), worker) {
+            rows?.iter().try_for_each(|row| visit(&row.envelope))?;
+        }
+        Ok(())
+    }
+}
+
+pub(crate) fn missing(key: &Path) -> Fault {
+    if key.as_ref().starts_with(STATE) {
+        return damaged(key, &"it is missing");
+    }
+    let detail = format!(
+        "cannot read {key}: it is missing; if a web server has the file, give it MIME types for .json, .parquet and .zst, as IIS needs them; otherwise restore the file, or let the publisher push all features again"
+    );
+    Fault::new(FaultKind::Corrupt, detail).about(Setting::Resend)
+}
+
+pub(crate) fn damaged(key: &Path, why: &dyn Display) -> Fault {
+    let detail = match key.as_ref().starts_with(STATE) {
+        true => format!(
+            "cannot read {key} of a snapshot: {why}; restore the file, or resend the whole dataset and delete missing features"
+        ),
+        false => format!(
+            "cannot read {key}: {why}; check that the server gives the file and no login page, restore the file, or let the publisher push all features again"
+        ),
+    };
+    Fault::new(FaultKind::Corrupt, detail).about(Setting::Resend)
+}

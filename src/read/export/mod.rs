@@ -1,0 +1,307 @@
+//! Writes features as GeoParquet or GeoJSON.
+//!
+//! The rows are first sorted in temporary files, and the resulting [`ExportTable`] writes them. Those of a dataset
+//! have their types. Those of a stream get them then, because these are known only after the last feature.
+
+mod columns;
+#[cfg(feature = "gpkg")]
+mod geopackage;
+mod geoparquet;
+mod table;
+
+use std::{
+    io::{self, BufWriter, Write},
+    path::Path,
+    sync::Arc,
+};
+
+use geoclaim_common::{
+    Fault,
+    clock::Stopwatch,
+    platform,
+    system::{NO_CODE, ReferenceSystem, WGS_84},
+    table::{Destination, Losses},
+};
+
+use crate::{
+    ReadJob, ReadReport, RegionFeature, StateProgress, TargetCrs,
+    base::worker::Worker,
+    read::{OpenedRead, PropertyForm},
+    release::straight_rows,
+    topics::blocking,
+};
+pub(crate) use table::TableSorter;
+pub use table::{ExportTable, RowOrder, TableBuilder};
+
+/// Format of an export.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum ExportFormat {
+    /// GeoParquet 1.1, with a typed column for each property and a column with bounding boxes.
+    GeoParquet,
+    /// One GeoJSON feature collection.
+    GeoJson,
+    /// One GeoJSON feature on each line.
+    GeoJsonLines,
+}
+
+impl ExportFormat {
+    /// Returns the format that the extension of a file stands for.
+    ///
+    /// # Errors
+    /// [`FaultKind::Configuration`](crate::FaultKind::Configuration) for another extension.
+    pub fn of_path(path: &Path) -> Result<Self, Fault> {
+        let extension = path.extension().unwrap_or_default().to_string_lossy();
+        match &*extension.to_lowercase() {
+            "parquet" | "geoparquet" => Ok(Self::GeoParquet),
+            "geojson" | "json" => Ok(Self::GeoJson),
+            "geojsonl" | "geojsons" | "jsonl" | "ndjson" => Ok(Self::GeoJsonLines),
+            _ => Err(Fault::configuration(format!(
+                "cannot export to {}: its format is unknown; end the name with .parquet, .gpkg, .geojson or .geojsonl, or consume into other formats",
+                path.display()
+            ))),
+        }
+    }
+}
+
+impl ReadJob {
+    /// Writes the features to a file, in the [format of its extension](ExportFormat::of_path), or with
+    /// the extension `.gpkg` to a GeoPackage. That has all chosen tables of a dataset, in their own reference systems. The
+    /// file appears, or replaces an older one, only when it is written to its end. If the report
+    /// fails its [check](ReadReport::check), the file has the features that could be read.
+    ///
+    /// # Errors
+    /// Returns an error if the topic or the store cannot be read, or the file cannot be written.
+    pub async fn export(self, path: impl AsRef<Path>) -> Result<ReadReport, Fault> {
+        let path = path.as_ref().to_owned();
+        #[cfg(feature = "gpkg")]
+        if path
+            .extension()
+            .is_some_and(|it| it.eq_ignore_ascii_case("gpkg"))
+        {
+            return self.export_geopackage(path).await;
+        }
+        let (format, file) = (ExportFormat::of_path(&path)?, draft_of(&path)?);
+        let order = match format {
+            ExportFormat::GeoParquet => RowOrder::Place,
+            _ => RowOrder::Id,
+        };
+        let (file, _, report) = self.write(format, order, file).await?;
+        persist(file, &path).map(|()| report)
+    }
+
+    /// Writes the features to `out`. Returns it, and the table, which can write them again.
+    ///
+    /// # Errors
+    /// Returns an error if the topic or the store cannot be read, or `out` cannot be written.
+    pub async fn write<W: Write + Send + 'static>(
+        self,
+        format: ExportFormat,
+        order: RowOrder,
+        mut out: W,
+    ) -> Result<(W, ExportTable, ReadReport), Fault> {
+        let (started, progress) = (Stopwatch::start(), self.progress());
+        let crs = self.crs;
+        let opened = self.opened(crs).await?;
+        let (table, mut report) = opened
+            .sorted(order, Destination::GeoJson, crs, &progress)
+            .await?;
+        Worker::run(&progress, move |worker| {
+            worker.begin("features written");
+            worker.count_to(table.len());
+            report.losses = table
+                .write_counting(format, &mut out, &|rows| worker.count_many(rows))?
+                .sentences();
+            report.seconds = started.elapsed().as_secs_f64();
+            Ok((out, table, report))
+        })
+        .await
+    }
+}
+
+impl OpenedRead {
+    /// Reads and sorts all features. For another destination than a GeoPackage, they get straight edges. `crs` is the
+    /// system that it was opened with.
+    async fn sorted(
+        self,
+        order: RowOrder,
+        destination: Destination,
+        crs: Option<TargetCrs>,
+        progress: &StateProgress,
+    ) -> Result<(ExportTable, ReadReport), Fault> {
+        let is_exact = destination == Destination::GeoPackage;
+        let form = self
+            .table
+            .as_ref()
+            .map_or(PropertyForm::Text, PropertyForm::of);
+        let columns = self
+            .table
+            .as_ref()
+            .map(|it| it.columns())
+            .unwrap_or_default();
+        let description = self.description().await?;
+        let shape = self.table.as_ref().map(|it| it.schema.clone());
+        let sorter = Arc::new(TableSorter::new(order, form, columns, progress.spool()));
+        let shared = Arc::clone(&sorter);
+        let losses = self.losses(destination);
+        let straight = shape.clone().filter(|_| !is_exact);
+        let take = move |rows| match &straight {
+            Some(shape) => shared.push(straight_rows(rows, shape)?),
+            None => shared.push(rows),
+        };
+        let report = self.rows(Arc::new(take)).await?;
+        let mut table = blocking(move || sorter.finish()).await?;
+        let of_stream = ReferenceSystem::of_code(crs.and_then(TargetCrs::code).unwrap_or(WGS_84));
+        table.describe(
+            shape.as_ref().map_or(of_stream, |it| it.system.clone()),
+            losses,
+        );
+        table.describe_shape(shape.is_some_and(|it| it.lacks_geometry), description);
+        Ok((table, report))
+    }
+}
+
+impl ExportTable {
+    /// Writes all features.
+    ///
+    /// # Errors
+    /// Returns an error if `out` cannot be written, or a temporary file cannot be read.
+    pub fn write(&self, format: ExportFormat, out: impl Write + Send) -> Result<(), Fault> {
+        self.write_counting(format, out, &|_| Ok(())).map(drop)
+    }
+
+    /// Returns a sentence for each column with values that a format cannot hold as they are.
+    ///
+    /// # Errors
+    /// Returns an error if a temporary file cannot be read.
+    pub fn losses(&self, format: ExportFormat) -> Result<Vec<String>, Fault> {
+        let losses = match format {
+            ExportFormat::GeoParquet => self.losses_in_parquet(),
+            _ => self.losses_in(Destination::GeoJson)?,
+        };
+        Ok(losses.sentences())
+    }
+
+    fn losses_in_parquet(&self) -> Losses {
+        let mut losses = self.schema.losses.clone();
+        losses.merge(self.schema.geometry_losses.clone());
+        let system = &self.schema.system;
+        if !system.is_plain() && !system.is_unknown() && system.projjson().is_none() {
+            losses.add("geometry", "the reference system is undefined, because GeoParquet needs PROJJSON, which the source lacks; a GeoPackage keeps it");
+        }
+        losses
+    }
+
+    /// Returns what GeoJSON loses of the geometries.
+    fn losses_in_geojson(&self) -> Losses {
+        let mut losses = self.schema.geometry_losses.clone();
+        let system = &self.schema.system;
+        if !system.is_plain() && system.authority().is_none() && system.has_vertical() {
+            losses.add("geometry", "the reference system lacks the datum of the heights, because GeoJSON names it by one code");
+        }
+        losses
+    }
+
+    fn losses_in(&self, destination: Destination) -> Result<Losses, Fault> {
+        let mut losses = self.schema.geometry_losses.clone();
+        if destination == Destination::GeoJson {
+            losses = self.losses_in_geojson();
+        }
+        for rows in self.rows.all() {
+            losses.merge(Losses::of(&rows?, destination));
+        }
+        Ok(losses)
+    }
+
+    /// Writes all features, and tells `count` the number of each batch. Returns what the format has lost.
+    fn write_counting(
+        &self,
+        format: ExportFormat,
+        out: impl Write + Send,
+        count: &dyn Fn(u64) -> Result<(), Fault>,
+    ) -> Result<Losses, Fault> {
+        let mut out = BufWriter::with_capacity(256 << 10, out);
+        // RFC 7946 has no such member, but GDAL writes and reads it.
+        let system = &self.schema.system;
+        let name = match system.authority() {
+            Some((authority, code)) => format!("urn:ogc:def:crs:{authority}::{code}"),
+            None if system.epsg != NO_CODE => format!("urn:ogc:def:crs:EPSG::{}", system.epsg),
+            None => system
+                .wkt()
+                .unwrap_or_else(|| r#"LOCAL_CS["Undefined SRS"]"#.to_owned()),
+        };
+        let crs = (system.epsg != WGS_84).then(|| {
+            format!(
+                r#""crs":{{"type":"name","properties":{{"name":{}}}}},"#,
+                serde_json::Value::from(name)
+            )
+        });
+        let collection = format!(
+            "{{\"type\":\"FeatureCollection\",{}\"features\":[\n",
+            crs.as_deref().unwrap_or_default()
+        );
+        let [start, between, end] = match format {
+            ExportFormat::GeoParquet => {
+                geoparquet::write(&self.schema, &self.rows, &mut out, count)?;
+                out.flush().map_err(unwritten)?;
+                return Ok(self.losses_in_parquet());
+            }
+            ExportFormat::GeoJson => [&*collection, ",\n", "\n]}\n"],
+            ExportFormat::GeoJsonLines if crs.is_some() => {
+                return Err(Fault::configuration(
+                    "cannot write lines of GeoJSON in this reference system: readers take them for WGS 84; choose another format",
+                ));
+            }
+            ExportFormat::GeoJsonLines => ["", "\n", if self.is_empty() { "" } else { "\n" }],
+        };
+        let mut text = start;
+        let mut losses = self.losses_in_geojson();
+        for rows in self.rows.all() {
+            let rows = rows?;
+            count(rows.len() as u64)?;
+            losses.merge(Losses::of(&rows, Destination::GeoJson));
+            for row in 0..rows.len() {
+                out.write_all(text.as_bytes()).map_err(unwritten)?;
+                let feature = RegionFeature::of_row(&rows, row, self.schema.form);
+                feature.write_geojson(&mut out).map_err(unwritten)?;
+                text = between;
+            }
+        }
+        let start = if self.is_empty() { start } else { "" };
+        let ended = write!(out, "{start}{end}").and_then(|()| out.flush());
+        ended.map(|()| losses).map_err(unwritten)
+    }
+}
+
+fn cannot_write(path: &Path, error: &io::Error) -> Fault {
+    if platform::is_in_use(error) && path.is_file() {
+        let name = path.display();
+        return Fault::unavailable(format!(
+            "cannot replace {name}: it is open in another program, such as QGIS, or protected; close it there, or choose another name"
+        ));
+    }
+    // Without the name of the temporary file.
+    let (name, cause) = (path.display(), error.kind());
+    Fault::configuration(format!("cannot write {name}: {cause}; check the path"))
+}
+
+/// Creates a temporary file, which [`persist`] turns into the file at a path.
+pub(crate) fn draft_of(path: &Path) -> Result<tempfile::NamedTempFile, Fault> {
+    platform::drafts()
+        .prefix(".geoclaim-export-")
+        .tempfile_in(path.parent().unwrap_or(path))
+        .map_err(|error| cannot_write(path, &error))
+}
+
+pub(crate) fn persist(file: tempfile::NamedTempFile, path: &Path) -> Result<(), Fault> {
+    let replace = || {
+        file.as_file().sync_all()?;
+        let (_, draft) = file.keep()?;
+        platform::replace(&draft, path).inspect_err(|_| drop(std::fs::remove_file(&draft)))
+    };
+    replace().map_err(|error| cannot_write(path, &error))
+}
+
+fn unwritten(error: impl std::fmt::Display) -> Fault {
+    Fault::unavailable(format!("cannot write the features: {error}"))
+}

@@ -1,0 +1,232 @@
+//! Rows in temporary files, sorted, with the columns that their values need.
+#![warn(clippy::too_many_lines, clippy::match_bool)]
+
+use std::{panic::AssertUnwindSafe, sync::Arc};
+
+use geoclaim_common::{
+    Fault, Spool,
+    description::TableDescription,
+    system::ReferenceSystem,
+    table::{CellType, Column, Losses, RowKey, RowSort, Rows, SortedBatches, by_number},
+};
+use geoclaim_geometry::hilbert;
+use parking_lot::Mutex;
+
+use super::columns::{ColumnSurvey, TableSchema};
+use crate::{
+    RegionFeature,
+    read::PropertyForm,
+    release::{ordering_box, typed},
+};
+
+/// Most features that wait for the others of their batch, and their size in bytes.
+const BATCH: (usize, usize) = (1_024, 512 << 10);
+
+/// Order of the rows of a table.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum RowOrder {
+    /// By id: whole numbers by their value, then texts.
+    Id,
+    /// Along a Hilbert curve, so that a reader of a box can skip most row groups.
+    Place,
+}
+
+fn along_curve(rows: &Rows, row: usize) -> u128 {
+    let place = ordering_box(rows, row).map_or(u64::MAX, hilbert::place);
+    u128::from(place) << 64 | by_number(rows, row).min(u64::MAX.into())
+}
+
+/// Collects the batches of an [`ExportTable`], from any thread.
+#[derive(Debug)]
+pub(crate) struct TableSorter {
+    form: PropertyForm,
+    columns: Arc<[Column]>,
+    collected: Mutex<(RowSort, ColumnSurvey)>,
+}
+
+impl TableSorter {
+    /// Creates a sorter for rows of this form. Typed ones have these columns.
+    pub(crate) fn new(
+        order: RowOrder,
+        form: PropertyForm,
+        columns: Arc<[Column]>,
+        spool: &Spool,
+    ) -> Self {
+        let key: RowKey = match order {
+            RowOrder::Id => by_number,
+            RowOrder::Place => along_curve,
+        };
+        let collected = Mutex::new((RowSort::new(key, spool), ColumnSurvey::default()));
+        Self {
+            form,
+            columns,
+            collected,
+        }
+    }
+
+    /// Adds rows. Of two with one id, the lower rank comes first.
+    pub(crate) fn push(&self, rows: Rows) -> Result<(), Fault> {
+        let survey = ColumnSurvey::of(&rows, self.form);
+        let mut collected = self.collected.lock();
+        collected.1.merge(survey);
+        collected.0.push(rows)
+    }
+
+    /// Returns the table. The sorter cannot be used after that.
+    pub(crate) fn finish(&self) -> Result<ExportTable, Fault> {
+        let mut collected = self.collected.lock();
+        Ok(ExportTable {
+            rows: collected.0.finish()?,
+            schema: std::mem::take(&mut collected.1).finish(self.form, &self.columns),
+        })
+    }
+}
+
+/// Collects the features of an [`ExportTable`].
+#[derive(Debug)]
+pub struct TableBuilder {
+    /// Only methods with `&mut self` or `self` use it.
+    sorter: AssertUnwindSafe<TableSorter>,
+    has_changes: bool,
+    /// The next batch, and its size.
+    waiting: (Vec<RegionFeature>, usize),
+}
+
+impl TableBuilder {
+    /// Creates a table without features.
+    pub fn new(order: RowOrder) -> Self {
+        Self::in_spool(order, &Spool::default())
+    }
+
+    /// Does the same, with the temporary files in a spool.
+    pub fn in_spool(order: RowOrder, spool: &Spool) -> Self {
+        Self {
+            sorter: AssertUnwindSafe(TableSorter::new(
+                order,
+                PropertyForm::Text,
+                Arc::default(),
+                spool,
+            )),
+            has_changes: false,
+            waiting: Default::default(),
+        }
+    }
+
+    /// Adds the column `change`, with the [name](crate::FeatureChange::name) of each change.
+    #[must_use]
+    pub fn with_changes(mut self) -> Self {
+        self.has_changes = true;
+        self
+    }
+
+    /// Adds a feature.
+    ///
+    /// # Errors
+    /// Returns an error if a temporary file cannot be written.
+    pub fn push(&mut self, feature: &RegionFeature) -> Result<(), Fault> {
+        let (features, bytes) = &mut self.waiting;
+        features.push(feature.clone());
+        *bytes += feature.wkb.as_ref().map_or(0, |it| it.len());
+        *bytes += feature.properties.as_ref().map_or(0, String::len);
+        if features.len() < BATCH.0 && *bytes < BATCH.1 {
+            return Ok(());
+        }
+        self.flush()
+    }
+
+    fn flush(&mut self) -> Result<(), Fault> {
+        let (features, _) = std::mem::take(&mut self.waiting);
+        self.sorter.push(RegionFeature::rows_of(&features))
+    }
+
+    /// Returns the table.
+    ///
+    /// # Errors
+    /// Returns an error if a temporary file cannot be written.
+    pub fn finish(mut self) -> Result<ExportTable, Fault> {
+        self.flush()?;
+        let mut table = self.sorter.finish()?;
+        table.schema.has_changes = self.has_changes;
+        Ok(table)
+    }
+}
+
+/// Sorted features, which can be [written](Self::write) several times. Their temporary files end with the table.
+#[derive(Clone, Debug)]
+pub struct ExportTable {
+    pub(super) rows: SortedBatches,
+    pub(super) schema: TableSchema,
+}
+
+impl ExportTable {
+    /// Returns the number of features.
+    pub fn len(&self) -> u64 {
+        self.rows.rows
+    }
+
+    /// Returns whether there are no features.
+    pub fn is_empty(&self) -> bool {
+        self.len() == 0
+    }
+
+    /// Checks that the features are in WGS 84. Those of a diff are not if their dataset cannot be transformed.
+    ///
+    /// # Errors
+    /// Returns an error that names their system.
+    pub fn check_wgs84(&self) -> Result<(), Fault> {
+        let system = &self.schema.system;
+        if system.epsg == geoclaim_common::system::WGS_84 {
+            return Ok(());
+        }
+        Err(Fault::configuration(format!(
+            "cannot show the features in WGS 84: they are in {system}; write them to a .parquet file"
+        )))
+    }
+
+    /// Describes the geometries of a dataset: their system, and what they have lost.
+    pub(crate) fn describe(&mut self, system: ReferenceSystem, losses: Losses) {
+        self.schema.system = system;
+        self.schema.geometry_losses = losses;
+    }
+
+    /// Says whether the table has no geometry column, and what explains it.
+    pub(crate) fn describe_shape(&mut self, lacks_geometry: bool, description: TableDescription) {
+        self.schema.lacks_geometry = lacks_geometry;
+        self.schema.description = Arc::new(description);
+    }
+
+    /// Returns the features in their order. An error is one of a temporary file.
+    pub fn features(&self) -> impl Iterator<Item = Result<RegionFeature, Fault>> + Send + use<> {
+        let form = self.schema.form;
+        self.rows.all().flat_map(move |batch| {
+            let fault = batch.as_ref().err().cloned();
+            let each = move |rows: Rows| {
+                (0..rows.len()).map(move |row| Ok(RegionFeature::of_row(&rows, row, form)))
+            };
+            batch.into_iter().flat_map(each).chain(fault.map(Err))
+        })
+    }
+}
+
+impl TableSchema {
+    /// Returns rows with the types of the file.
+    pub(super) fn conformed(&self, rows: &Rows) -> Result<Rows, Fault> {
+        if matches!(self.form, PropertyForm::Text) {
+            return Ok(typed(rows, &self.columns, Default::default()).0);
+        }
+        // A text keeps its characters, also that of a time.
+        let mut own = rows.columns.to_vec();
+        for (column, wanted) in own.iter_mut().zip(self.columns.iter()) {
+            if wanted.kind == CellType::Text && column.kind != CellType::Null {
+                column.kind = CellType::Text;
+            }
+        }
+        let rows = Rows {
+            columns: own.into(),
+            ..rows.clone()
+        };
+        rows.conformed(&self.columns)
+            .map_err(|(_, unfit)| super::unwritten(format!("no column holds {}", unfit.value)))
+    }
+}

@@ -1,0 +1,86 @@
+//! Releases of a dataset: whole states that `push` writes, and that need no topic to be read.
+//!
+//! A table of a release is a *base*, which has all rows in [parts](part) by place and an index by id, and the
+//! *change sets* after it. Its rows are Arrow arrays and WKB from the source to the copy. `docs/internals/release-format.md`
+//! describes the files.
+//!
+//! - `staged.rs` keeps a whole table in temporary files, and `compare.rs` finds how it differs from another.
+//! - `write.rs` and `claims.rs` store rows, and `rows.rs` reads them.
+//! - `from_geojson.rs` and `to_geojson.rs` are the only ways between rows and features.
+//! - `settings.rs` has what a dataset remembers beside its releases, and `listing.rs` what it tells a web server's clients.
+//! - `lineage.rs` and `inventory.rs` find the files of the releases and their damage, and `removal.rs` deletes the others.
+//! - `format_1.rs` reads the releases that have envelopes as their rows. Nothing writes these any more.
+//!
+//! Invariants:
+//!
+//! 1. Bodies and parts are stored first. A conditional create then commits the manifest, and the pointer
+//!    moves last. The next writer completes what a killed one has left.
+//! 2. Each file that a reader needs is named by its digest, apart from the pointer.
+//! 3. A row whose digest differs from that in the release before is in the change set, and so is its old
+//!    place if it has moved. So a region can go from one release to the next by its own parts.
+//! 4. All parts that a manifest names have each of their columns in the type that the manifest gives it.
+
+#![warn(clippy::too_many_lines, clippy::match_bool)]
+
+mod announced;
+mod choice;
+mod claims;
+mod compare;
+mod damage;
+mod files;
+mod format_1;
+mod from_geojson;
+mod inventory;
+mod lazy;
+mod lineage;
+mod listing;
+mod manifest;
+mod memory;
+mod mirror;
+mod part;
+mod place;
+mod removal;
+mod restage;
+mod rewrite;
+mod rows;
+mod rules;
+mod settings;
+mod settings_file;
+mod staged;
+mod to_geojson;
+mod write;
+
+pub(crate) use announced::{Announced, ReleaseAhead};
+pub use choice::ReleaseChoice;
+pub(crate) use claims::{BodyStorage, GeometryClaim, fetch_body};
+pub(crate) use compare::{Comparer, TableComparison};
+pub(crate) use damage::{AcceptedDamage, FileSizes};
+pub use damage::{DamagedFile, FileFlaw, FileRemedy};
+pub(crate) use files::{
+    DOWNLOADS, ReleaseFiles, ReleasePointer, check_folder, datasets, no_dataset, released,
+};
+pub(crate) use from_geojson::{feature_head, scan_feature, spelled, typed, untyped, with_spelled};
+pub(crate) use inventory::{Inventory, Scrutiny};
+pub(crate) use lazy::{BatchTaker, LazyBatch};
+pub(crate) use lineage::{Lineage, ManifestMend};
+pub use listing::DatasetDownload;
+pub(crate) use listing::{DatasetList, ListedDataset};
+pub(crate) use manifest::{ChangeSet, Release, ReleaseTally, ReleasedTable, spelling_of};
+pub(crate) use mirror::{MISSING_BODY, awaiting_mirror};
+pub(crate) use place::{feature_of_geometry, straight, straight_rows, widened};
+pub(crate) use rewrite::{LARGE_BYTES, Rewrite, RowProblem};
+pub(crate) use rules::{DatasetRules, IdSource, InputRules, add_names, has_name, token_of};
+pub(crate) use settings::DatasetSettings;
+pub use settings::{DownloadFormat, KeepReleases};
+pub(crate) use staged::{
+    Basis, StagedRows, StagedTable, Staging, digest_of_entry, digest_of_number,
+};
+pub(crate) use to_geojson::EnvelopeMaker;
+pub(crate) use write::TableWriter;
+#[cfg(feature = "parquet")]
+pub(crate) use {
+    from_geojson::as_format_1,
+    lazy::{LazyBatches, lazy},
+    part::free_name,
+    place::ordering_box,
+};

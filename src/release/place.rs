@@ -1,0 +1,163 @@
+//! The place of a row: its box, and the order of the parts. Also its geometry as GeoJSON can hold it.
+
+use std::borrow::Cow;
+
+use bytes::Bytes;
+use geoclaim_common::{
+    Fault,
+    system::WGS_84,
+    table::{GeometryKind, GeometryTree, Rows, arrow_array::BinaryArray, by_id, wkb},
+};
+use geoclaim_geometry::extent::{LongEdges, MeasureOptions, measure};
+use geoclaim_producer::PublishSettings;
+use serde_json::json;
+
+use super::manifest::ReleasedTable;
+use crate::parts::place::key_of_box;
+
+/// Number of metres that count as a degree in the order of rows whose boxes are in their own system.
+const DEGREE: f64 = 131_072.0;
+
+/// Returns a geometry as GeoJSON can hold it. `edges` are those of its table.
+pub(crate) fn straight<'a>(wkb: &'a [u8], edges: Option<&str>) -> Result<Cow<'a, [u8]>, String> {
+    let is_usual = |kind: GeometryKind| kind == kind.straight() && kind.number < 7;
+    if edges.is_none() && GeometryKind::of(wkb).is_some_and(is_usual) {
+        return Ok(wkb.into());
+    }
+    let (tree, _) = GeometryTree::read(wkb).ok_or("its geometry is no valid WKB")?;
+    Ok(geoclaim_producer::straight_geometry(tree, edges)?
+        .wkb()
+        .into())
+}
+
+/// Does the same for all rows of a table with some shape.
+pub(crate) fn straight_rows(
+    rows: Rows,
+    shape: &geoclaim_consumer::sink::table::TableShape,
+) -> Result<Rows, Fault> {
+    if shape.is_straight() {
+        return Ok(rows);
+    }
+    let geometry = |row: usize| {
+        let straight = rows
+            .geometry(row)
+            .map(|it| straight(it, shape.edges.as_deref()))
+            .transpose();
+        straight.map_err(|why| {
+            Fault::malformed(format!("cannot read the feature {:?}: {why}", rows.id(row)))
+        })
+    };
+    let geometries = (0..rows.len())
+        .map(geometry)
+        .collect::<Result<BinaryArray, _>>()?;
+    Ok(Rows { geometries, ..rows })
+}
+
+/// Returns the GeoJSON feature that has only this geometry.
+pub(crate) fn feature_of_geometry(wkb: &[u8]) -> Result<Bytes, String> {
+    let mut text = geoclaim_producer::geojson_of_wkb(wkb)?;
+    text.insert_str(0, r#"{"type":"Feature","properties":null,"geometry":"#);
+    text.push('}');
+    Ok(text.into())
+}
+
+/// Returns the box of a geometry of a table, unless that is empty. `options` has its reference system.
+pub(super) fn box_of(
+    geometry: &[u8],
+    table: &ReleasedTable,
+    options: &MeasureOptions,
+) -> Result<Option<[f32; 4]>, String> {
+    let Some(planar @ [west, south, east, north]) = wkb::bounds(geometry).flatten() else {
+        return Ok(None);
+    };
+    let shape = &table.schema;
+    let edges = shape.edges.as_deref();
+    // Otherwise an edge can cross the antimeridian, or a position can lie on it or on a pole.
+    let is_simple =
+        east - west < 180.0 && west > -180.0 && east < 180.0 && south > -90.0 && north < 90.0;
+    if edges.is_none() && (table.has_own_boxes || (is_simple && shape.system.epsg == WGS_84)) {
+        return Ok(Some(widened(planar)));
+    }
+    let straight = straight(geometry, edges)?;
+    if table.has_own_boxes {
+        let [west, south, east, north] = wkb::bounds(&straight).flatten().unwrap_or(planar);
+        let crosses = west < -180.0 || east > 180.0;
+        return Ok(Some(widened(if crosses {
+            [west.min(-180.0), south, east.max(180.0), north]
+        } else {
+            [west, south, east, north]
+        })));
+    }
+    // An arc reaches farther than the edges that replace it.
+    let has_arcs = edges.is_none() && wkb::bounds(&straight) != Some(Some(planar));
+    let body = if has_arcs {
+        let corners = [
+            [west, south],
+            [east, south],
+            [east, north],
+            [west, north],
+            [west, south],
+        ];
+        json!({"type": "Polygon", "coordinates": [corners]})
+            .to_string()
+            .into()
+    } else {
+        feature_of_geometry(&straight)?
+    };
+    let (extent, _) = measure(&body, options).map_err(|it| it.problem)?;
+    Ok(extent.bbox.map(|it| widened(it.to_array())))
+}
+
+/// Returns the box of single precision around a box, which takes half the space in a part.
+pub(crate) fn widened(exact: [f64; 4]) -> [f32; 4] {
+    let mut edges = std::array::from_fn(|at| match exact[at] as f32 {
+        near if at < 2 && f64::from(near) > exact[at] => near.next_down(),
+        near if at >= 2 && f64::from(near) < exact[at] => near.next_up(),
+        near => near,
+    });
+    // The two ends of a box across the antimeridian have passed each other.
+    if exact[0] > exact[2] && edges[0] <= edges[2] {
+        edges[0] = -180.0;
+        edges[2] = 180.0;
+    }
+    edges
+}
+
+/// Returns the box of a row in double precision.
+pub(crate) fn edges_of(rows: &Rows, row: usize) -> Option<[f64; 4]> {
+    rows.bbox(row).map(|it| it.map(f64::from))
+}
+
+/// Returns the box of a row for its order. One in other units than degrees is shrunk, and moved into their range.
+pub(crate) fn ordering_box(rows: &Rows, row: usize) -> Option<[f64; 4]> {
+    let edges = edges_of(rows, row)?;
+    if edges.iter().all(|it| it.abs() <= 181.0) {
+        return Some(edges);
+    }
+    let turns = [0, 1].map(|axis| (edges[axis] / DEGREE / 360.0).round());
+    Some(std::array::from_fn(|at| {
+        edges[at] / DEGREE - 360.0 * turns[at % 2]
+    }))
+}
+
+/// Sorts by the class of the box, then along a Hilbert curve.
+pub(super) fn by_place(rows: &Rows, row: usize) -> u128 {
+    u128::from(key_of_box(ordering_box(rows, row)).cast_unsigned()) << 64 | by_id(rows, row) >> 64
+}
+
+/// Returns the planar box around two boxes.
+pub(super) fn joined(all: Option<[f64; 4]>, new: Option<[f64; 4]>) -> Option<[f64; 4]> {
+    crate::parts::place::enlarged(all, 0, new).or(all)
+}
+
+/// Returns the settings that give a geometry this box again. Only a push is told that long edges cross the antimeridian.
+pub(super) fn for_box(
+    settings: &PublishSettings,
+    bbox: Option<[f32; 4]>,
+) -> Cow<'_, PublishSettings> {
+    let mut settings = Cow::Borrowed(settings);
+    if bbox.is_some_and(|[west, _, east, _]| west > east) {
+        settings.to_mut().measure.long_edges = LongEdges::Cross;
+    }
+    settings
+}

@@ -1,0 +1,193 @@
+//! Stages the table of a release, of either format: for a rollback, a new base, or the upgrade.
+
+use std::sync::Arc;
+
+use geoclaim_common::{
+    Fault, FaultKind, Spool,
+    table::{HeadBuilder, RowDigest, RowDigester, RowHead, Rows},
+};
+use geoclaim_producer::publish::table::SourceFacts;
+use tokio::runtime::Handle;
+
+use super::{
+    claims::{GeometryClaim, fetch_body},
+    files::ReleaseFiles,
+    format_1::FeatureBatch,
+    from_geojson::scan_feature,
+    lazy::{BatchTaker, LazyBatch},
+    manifest::ReleasedTable,
+    staged::{Basis, StagedRows, StagedTable, Staging},
+};
+use crate::base::worker::{OrderedWork, Worker};
+
+/// Stages batches on all cores.
+struct Restager<'w> {
+    shared: Arc<Restaging>,
+    working: OrderedWork<'w, Result<Vec<StagedRows>, Fault>>,
+    staging: Staging,
+}
+
+struct Restaging {
+    files: ReleaseFiles,
+    table: ReleasedTable,
+    source: Arc<SourceFacts>,
+    spool: Spool,
+    /// Columns that the rows lose.
+    left_out: Vec<String>,
+}
+
+impl Restager<'_> {
+    fn collect(&mut self, is_ending: bool) -> Result<(), Fault> {
+        while let Some(batches) = self.working.take(is_ending)? {
+            batches?
+                .into_iter()
+                .try_for_each(|rows| self.staging.add(rows))?;
+        }
+        Ok(())
+    }
+}
+
+impl BatchTaker for Restager<'_> {
+    fn take(&mut self, rows: LazyBatch) -> Result<(), Fault> {
+        let shared = Arc::clone(&self.shared);
+        self.working.push(move || {
+            let stage = |rows| {
+                StagedRows::of(
+                    shared.narrowed(rows)?,
+                    None,
+                    shared.table.schema.system.epsg,
+                    (Arc::clone(&shared.source), 0),
+                    &Basis::Rows,
+                )
+            };
+            shared.as_input(rows()?)?.into_iter().map(stage).collect()
+        });
+        self.collect(false)
+    }
+
+    fn flush(&mut self) -> Result<(), Fault> {
+        self.collect(true)
+    }
+}
+
+impl Restaging {
+    /// Removes the left-out columns, and gives the rows the digests of what remains.
+    fn narrowed(&self, mut rows: Rows) -> Result<Rows, Fault> {
+        if self.left_out.is_empty() {
+            return Ok(rows);
+        }
+        let all = rows.columns.iter().cloned().zip(rows.cells.iter().cloned());
+        let (columns, cells): (Vec<_>, Vec<_>) =
+            all.filter(|it| !self.left_out.contains(&it.0.name)).unzip();
+        rows.columns = columns.into();
+        rows.cells = cells;
+        // The only member of a row of a CSV file repeats its column `id`.
+        if !self.table.rules.geometry_columns.is_empty() {
+            let mut heads = HeadBuilder::default();
+            (0..rows.len()).for_each(|row| {
+                heads.push(RowHead {
+                    members: None,
+                    ..rows.head(row)
+                })
+            });
+            rows = rows.with_heads(heads);
+        }
+        let mut digester = RowDigester::new(&rows);
+        let digest = |row| match rows.claim(row) {
+            Some(claim) => self.digest_of_large(&rows.take(&[row as u32])?, claim),
+            None => Ok(digester.digest(row, self.table.schema.system.epsg)),
+        };
+        let digests = (0..rows.len())
+            .map(digest)
+            .collect::<Result<Vec<_>, Fault>>()?;
+        Ok(rows.with_digests(digests.into_iter()))
+    }
+
+    /// Returns the digest of one row whose geometry is in the store.
+    fn digest_of_large(&self, row: &Rows, claim: &str) -> Result<RowDigest, Fault> {
+        let system = &self.table.schema.system;
+        let claim = GeometryClaim::parse(claim)?;
+        let is_wkb = claim.is_wkb();
+        let mut body = Handle::current().block_on(fetch_body(
+            &self.files.0.store,
+            claim.check,
+            &self.spool,
+        ))?;
+        if !is_wkb {
+            let scanned = scan_feature(&body, Default::default(), system.body_crs());
+            body = scanned.ok().and_then(|it| it.1).ok_or_else(|| {
+                let detail = format!("cannot read the feature {:?}: its body has no geometry; choose another release", row.id(0));
+                Fault::new(FaultKind::Corrupt, detail)
+            })?;
+        }
+        let mut heads = HeadBuilder::default();
+        heads.push(RowHead {
+            geometry: Some(&body),
+            claim: None,
+            ..row.head(0)
+        });
+        Ok(RowDigester::new(&row.clone().with_heads(heads)).digest(0, system.epsg))
+    }
+
+    /// Clears the flag that only a change set needs. Rows of format 1 lose their digests, and get their bodies.
+    fn as_input(&self, rows: Rows) -> Result<Vec<Rows>, Fault> {
+        if !self.table.is_format_1 {
+            let flags = rows.flags.unary(|it| it & !RowHead::SAME_GEOMETRY);
+            return Ok(vec![Rows { flags, ..rows }]);
+        }
+        let mut large = FeatureBatch::new(&self.table);
+        for head in (0..rows.len()).map(|row| rows.head(row)) {
+            if let Some(claim) = head.claim {
+                let fetch = fetch_body(
+                    &self.files.0.store,
+                    GeometryClaim::parse(claim)?.check,
+                    &self.spool,
+                );
+                large.add(head, &Handle::current().block_on(fetch)?)?;
+            }
+        }
+        let small = rows.retained(|row| rows.claim(row).is_none())?;
+        Ok([small, large.finish()].map(Rows::without_digests).into())
+    }
+}
+
+impl ReleaseFiles {
+    /// Stages all features of a table in the release with a number.
+    pub(crate) fn staged(
+        &self,
+        table: &ReleasedTable,
+        number: u64,
+        worker: &Worker,
+    ) -> Result<StagedTable, Fault> {
+        self.staged_without(table, number, &[], worker)
+    }
+
+    /// Does the same without some columns.
+    pub(crate) fn staged_without(
+        &self,
+        table: &ReleasedTable,
+        number: u64,
+        left_out: &[String],
+        worker: &Worker,
+    ) -> Result<StagedTable, Fault> {
+        let source = SourceFacts {
+            name: format!("release {number}"),
+            ..SourceFacts::default()
+        };
+        let shared = Restaging {
+            files: self.clone(),
+            table: table.clone(),
+            source: Arc::new(source),
+            spool: worker.spool().clone(),
+            left_out: left_out.to_vec(),
+        };
+        let mut restager = Restager {
+            shared: Arc::new(shared),
+            working: OrderedWork::new(worker),
+            staging: Staging::new(worker),
+        };
+        self.each_in_region(table, None, worker, &mut restager)?;
+        restager.flush()?;
+        restager.staging.finish()
+    }
+}

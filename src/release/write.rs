@@ -1,0 +1,411 @@
+//! Writes the files of a table: its large geometries, and a base or a change set or both.
+//!
+//! Rows are collected in temporary files first. Nothing is stored until all are there.
+
+use std::sync::Arc;
+
+use geoclaim_common::{
+    Digest, Fault, Setting,
+    table::{
+        EncodedRows, HeadBuilder, RowFile, RowHead, RowKey, RowSort, Rows, SortedBatches,
+        StoredRows, by_id,
+    },
+};
+use geoclaim_consumer::sink::table::TableShape;
+use geoclaim_producer::PublishSettings;
+use tokio::runtime::Handle;
+
+use super::{
+    claims::{BodyStorage, GeometryClaim, large_bytes},
+    files::ReleaseFiles,
+    manifest::{Base, ChangeSet, ReleasedTable},
+    part,
+    place::{by_place, edges_of, for_box, joined},
+};
+use crate::{
+    base::worker::{OrderedWork, Worker},
+    parts::{
+        manifest::PartFile,
+        place::class_of,
+        uploads::{PartUploads, change_part_bytes, index_rows, part_bytes},
+    },
+};
+
+/// Most change sets in a manifest, and so after a base.
+const SETS: usize = 32;
+
+/// Size from which the values of a row are a part of their own, in bytes. Only a copy near it then downloads them.
+const LONG_ROW_BYTES: usize = 1 << 20;
+
+/// What a row is to a release. It is the rank of the row.
+#[derive(Clone, Copy)]
+pub(super) enum RowRole {
+    Unchanged,
+    Changed,
+    /// The feature is no longer at the place of this row, but at that of another.
+    Moved,
+    Deleted,
+}
+
+impl RowRole {
+    fn is_in(roles: &[Self], rows: &Rows, row: usize) -> bool {
+        roles.iter().any(|it| *it as u8 == rows.ranks.value(row))
+    }
+}
+
+/// Collects the rows for a list of parts.
+struct PartList {
+    sorter: RowSort,
+    /// Long rows, which need no sorting.
+    long: (RowFile, Vec<StoredRows>),
+}
+
+/// Writer of one table.
+pub(crate) struct TableWriter {
+    /// It has the base and the change sets that stay.
+    table: ReleasedTable,
+    /// Number of the release, and the [parent](ChangeSet::parent) of its change set.
+    number: u64,
+    parent: String,
+    settings: PublishSettings,
+    /// The rows of a new base, and its index.
+    base: Option<(PartList, RowSort)>,
+    set: Option<PartList>,
+    events: Option<RowSort>,
+    /// Rows whose large geometries are not stored yet.
+    large: (RowFile, Vec<StoredRows>),
+}
+
+/// A table whose files are stored.
+pub(crate) struct StoredTable {
+    pub(crate) table: ReleasedTable,
+    /// Number of bytes that were written.
+    pub(crate) bytes: u64,
+    /// The changes by their ids, if they were asked for. A deletion has no digest.
+    pub(crate) events: Option<SortedBatches>,
+}
+
+/// Returns whether the parts of a table with one shape are also parts of a table with another.
+fn extends(before: &ReleasedTable, now: &ReleasedTable) -> bool {
+    use geoclaim_common::table::{CellType, Column};
+    let columns = now.columns();
+    let stays = |old: &Column| {
+        columns
+            .iter()
+            .any(|it| it.name == old.name && (it.kind == old.kind || old.kind == CellType::Null))
+    };
+    !before.is_format_1
+        && before.is_from_format_1 == now.is_from_format_1
+        && before.schema.system == now.schema.system
+        && before.schema.lacks_geometry == now.schema.lacks_geometry
+        && before.schema.edges == now.schema.edges
+        && before.has_own_boxes == now.has_own_boxes
+        && before.columns().iter().all(stays)
+}
+
+impl TableWriter {
+    /// Creates the writer of a table, which has its counts and its tally. `parent` is the table that its rows were
+    /// compared with, and its [state](ChangeSet::parent). Without `needs_base`, a new base is made only if it pays.
+    pub(crate) fn new(
+        mut table: ReleasedTable,
+        (number, parent): (u64, Option<(&ReleasedTable, String)>),
+        needs_base: bool,
+        settings: &PublishSettings,
+        worker: &Worker,
+    ) -> Self {
+        let changes = table.counts.sum();
+        let features = table.tally.features;
+        // With more changes, a copy reads its whole region for little more, and the set is saved.
+        let (parent, state) = parent
+            .filter(|it| 2 * changes <= features && extends(it.0, &table))
+            .unzip();
+        let keeps_base = parent.is_some_and(|parent| {
+            let sets = parent.since_base();
+            !needs_base
+                && sets.len() < SETS
+                && 4 * (changes + sets.iter().map(|it| it.rows).sum::<u64>()) <= features
+        });
+        let earlier = parent.map_or(&[][..], |it| &it.changes);
+        table.changes = earlier[earlier.len().saturating_sub(SETS - 1)..].to_vec();
+        table.base = parent.map(|it| it.base.clone()).unwrap_or_default();
+        table.extent = None;
+        table.body_bytes = 0;
+        Self {
+            table,
+            number,
+            parent: state.unwrap_or_default(),
+            settings: settings.clone(),
+            base: (!keeps_base).then(|| {
+                (
+                    PartList::new(by_place, worker),
+                    RowSort::new(by_id, worker.spool()),
+                )
+            }),
+            set: parent.map(|_| PartList::new(by_place, worker)),
+            events: None,
+            large: (RowFile::new(worker.spool()), Vec::new()),
+        }
+    }
+
+    /// Creates the writer of a base for the features of a release, with an empty change set after it.
+    pub(super) fn of_compaction(
+        table: ReleasedTable,
+        (number, parent): (u64, (&ReleasedTable, String)),
+        settings: &PublishSettings,
+        worker: &Worker,
+    ) -> Self {
+        let mut writer = Self::new(table, (number, Some(parent)), true, settings, worker);
+        writer.table.changes.clear();
+        writer
+    }
+
+    /// Also collects the changes for a topic.
+    pub(crate) fn collect_events(&mut self, worker: &Worker) {
+        self.events = Some(RowSort::new(by_id, worker.spool()));
+    }
+
+    /// Moves the rows that wait in memory to its temporary files, while other tables are prepared.
+    pub(crate) fn rest(&mut self) -> Result<(), Fault> {
+        let base = self
+            .base
+            .iter_mut()
+            .flat_map(|(parts, index)| [&mut parts.sorter, index]);
+        let set = self.set.iter_mut().map(|it| &mut it.sorter);
+        base.chain(set).try_for_each(RowSort::rest)
+    }
+
+    pub(crate) fn table(&self) -> &ReleasedTable {
+        &self.table
+    }
+
+    pub(super) fn makes_base(&self) -> bool {
+        self.base.is_some()
+    }
+
+    /// Notes the box around the rows that it does not get, and the length of their large geometries.
+    pub(super) fn add_unchanged(&mut self, (extent, body_bytes): (Option<[f64; 4]>, u64)) {
+        self.table.extent = joined(self.table.extent, extent);
+        self.table.body_bytes += body_bytes;
+    }
+
+    /// Adds rows with the columns of the table, their boxes and their roles.
+    pub(super) fn add(&mut self, rows: Rows) -> Result<(), Fault> {
+        let least = large_bytes(&self.settings);
+        let is_large = |row: usize| {
+            rows.geometry(row).is_some_and(|it| it.len() >= least) && rows.bbox(row).is_some()
+        };
+        for row in (0..rows.len()).filter(|row| is_large(*row)) {
+            let stored = self
+                .large
+                .0
+                .append(EncodedRows::of(&rows.take(&[row as u32])?)?)?;
+            self.large.1.push(stored);
+        }
+        self.distribute(&rows.retained(|row| !is_large(row))?)
+    }
+
+    fn distribute(&mut self, rows: &Rows) -> Result<(), Fault> {
+        use RowRole::{Changed, Deleted, Moved, Unchanged};
+        let with = |roles: &[RowRole]| rows.retained(|row| RowRole::is_in(roles, rows, row));
+        let present = with(&[Unchanged, Changed])?;
+        for row in 0..present.len() {
+            self.table.extent = joined(self.table.extent, edges_of(&present, row));
+        }
+        for claim in present.claims.iter().flatten() {
+            self.table.body_bytes += GeometryClaim::parse(claim)?.check.length;
+        }
+        if let Some(set) = &mut self.set {
+            set.add(&with(&[Changed, Moved, Deleted])?)?;
+        }
+        if let Some(events) = &mut self.events {
+            events.push(with(&[Changed, Deleted])?)?;
+        }
+        if let Some((parts, index)) = &mut self.base {
+            let flags = present.flags.unary(|it| it & !RowHead::SAME_GEOMETRY);
+            let present = Rows { flags, ..present };
+            index.push(present.bare())?;
+            parts.add(&present)?;
+        }
+        Ok(())
+    }
+
+    /// Stores the large geometries, several at the same time. Returns the bytes that it has written.
+    fn store_geometries(&mut self, bodies: &BodyStorage, worker: &Worker) -> Result<u64, Fault> {
+        let (file, list) =
+            std::mem::replace(&mut self.large, (RowFile::new(worker.spool()), Vec::new()));
+        worker.begin("large geometries written to the store");
+        worker.count_to(list.len() as u64);
+        let shared = Arc::new((
+            file,
+            self.settings.clone(),
+            bodies.clone(),
+            self.table.clone(),
+        ));
+        let mut working = OrderedWork::new(worker);
+        let mut bytes = 0;
+        let count = list.len();
+        for (at, stored) in list.into_iter().enumerate() {
+            let is_alone = stored.bytes as u64 >= self.settings.spool.from_bytes / 4;
+            let shared = Arc::clone(&shared);
+            working.push(move || {
+                let (file, settings, bodies, table) = &*shared;
+                let rows = file.read(&stored)?;
+                let head = rows.head(0);
+                let (body, claim) = GeometryClaim::make(
+                    head.id,
+                    head.geometry.unwrap_or_default(),
+                    table,
+                    &for_box(settings, head.bbox),
+                )?;
+                let written = Handle::current().block_on(bodies.put(&body))?;
+                let mut heads = HeadBuilder::default();
+                heads.push(RowHead {
+                    geometry: None,
+                    claim: Some(&claim),
+                    ..head
+                });
+                // A copy, because the arrays of the row share their memory with its geometry.
+                Ok::<_, Fault>((rows.with_heads(heads).one(0)?, written))
+            });
+            while let Some(stored) = working.take(is_alone || at + 1 == count)? {
+                let (rows, written) = stored?;
+                worker.count()?;
+                bytes += written;
+                self.distribute(&rows)?;
+            }
+        }
+        Ok(bytes)
+    }
+
+    /// Stores all files.
+    pub(crate) fn store(
+        mut self,
+        files: &ReleaseFiles,
+        bodies: &BodyStorage,
+        worker: &Worker,
+    ) -> Result<StoredTable, Fault> {
+        let mut bytes = self.store_geometries(bodies, worker)?;
+        let shape = Arc::new(self.table.schema.clone());
+        let mut put_list = |parts: &[PartFile]| {
+            let text = serde_json::to_vec(parts).unwrap_or_default();
+            bytes += text.len() as u64 + parts.iter().map(|part| part.bytes).sum::<u64>();
+            worker.wait(files.put(text))
+        };
+        if let Some(set) = self.set {
+            let parts = set.store(files, &shape, change_part_bytes, worker)?;
+            self.table.changes.push(ChangeSet {
+                number: self.number,
+                parent: self.parent,
+                rows: parts.iter().map(|it| it.rows).sum(),
+                parts: put_list(&parts)?,
+            });
+        }
+        if let Some((parts, mut index)) = self.base {
+            self.table.base = Base {
+                number: self.number,
+                parts: put_list(&parts.store(files, &shape, part_bytes, worker)?)?,
+                index: put_list(&store_index(&index.finish()?, files, worker)?)?,
+            };
+        }
+        self.table.extent.take_if(|_| self.table.has_own_boxes);
+        Ok(StoredTable {
+            table: self.table,
+            bytes,
+            events: self.events.map(|mut it| it.finish()).transpose()?,
+        })
+    }
+}
+
+impl PartList {
+    fn new(key: RowKey, worker: &Worker) -> Self {
+        Self {
+            sorter: RowSort::new(key, worker.spool()),
+            long: (RowFile::new(worker.spool()), Vec::new()),
+        }
+    }
+
+    fn add(&mut self, rows: &Rows) -> Result<(), Fault> {
+        let weights = rows.weights();
+        for row in (0..rows.len()).filter(|row| weights[*row] >= LONG_ROW_BYTES) {
+            if weights[row] > part::MOST_BYTES / 2 {
+                let (id, most) = (rows.id(row), part::MOST_BYTES / 2);
+                let detail = format!(
+                    "cannot push the feature {id:?}: its values have more than {most} bytes; leave out its longest column"
+                );
+                return Err(Fault::malformed(detail).about(Setting::DropColumns));
+            }
+            let stored = self
+                .long
+                .0
+                .append(EncodedRows::of(&rows.take(&[row as u32])?)?)?;
+            self.long.1.push(stored);
+        }
+        self.sorter
+            .push(rows.retained(|row| weights[row] < LONG_ROW_BYTES)?)
+    }
+
+    /// Stores the rows as parts in spatial order. `part_bytes` gives the size of a part from that of all.
+    fn store(
+        mut self,
+        files: &ReleaseFiles,
+        shape: &Arc<TableShape>,
+        part_bytes: fn(u64) -> u64,
+        worker: &Worker,
+    ) -> Result<Vec<PartFile>, Fault> {
+        let sorted = self.sorter.finish()?;
+        worker.begin("features written to the store");
+        worker.count_to(sorted.rows + self.long.1.len() as u64);
+        let mut uploads = PartUploads::new(&files.0, None, worker);
+        let limits = (part::MOST_ROWS / 2, part_bytes(sorted.bytes) as usize);
+        let mut merger = sorted.merger();
+        while let Some(gather) =
+            merger.gather(limits, |key| class_of((key >> 64) as i64).cast_unsigned())?
+        {
+            worker.count_many(gather.count() as u64)?;
+            let shape = Arc::clone(shape);
+            uploads.put_file(move || file_of(&gather.rows()?, Some(&shape)))?;
+        }
+        let (file, long) = (Arc::new(self.long.0), self.long.1);
+        for stored in long {
+            worker.count()?;
+            let (file, shape) = (Arc::clone(&file), Arc::clone(shape));
+            uploads.wait_for(usize::from(stored.bytes < 16 * LONG_ROW_BYTES))?;
+            uploads.put_file(move || file_of(&file.read(&stored)?, Some(&shape)))?;
+        }
+        uploads.finish()
+    }
+}
+
+fn store_index(
+    index: &SortedBatches,
+    files: &ReleaseFiles,
+    worker: &Worker,
+) -> Result<Vec<PartFile>, Fault> {
+    let mut uploads = PartUploads::new(&files.0, None, worker);
+    let limits = (index_rows(4 * index.rows) as usize, 8 << 20);
+    let mut merger = index.merger();
+    while let Some(gather) = merger.gather(limits, |_| 0)? {
+        uploads.put_file(move || file_of(&gather.rows()?, None))?;
+    }
+    uploads.finish()
+}
+
+/// Returns the part with these rows of a table; without its shape, that of an index.
+fn file_of(rows: &Rows, shape: Option<&TableShape>) -> Result<(PartFile, bytes::Bytes), Fault> {
+    let file = part::encode(rows, shape)
+        .map_err(|error| Fault::unavailable(format!("cannot write a part: {error}")))?;
+    let mut about = match shape {
+        None => PartFile::of_index(rows.id(0)),
+        Some(_) => PartFile {
+            bbox: (0..rows.len())
+                .map(|row| edges_of(rows, row))
+                .fold(None, joined),
+            has_claims: rows.claims.iter().flatten().next().is_some(),
+            ..PartFile::default()
+        },
+    };
+    about.rows = rows.len() as u64;
+    about.bytes = file.len() as u64;
+    about.sha256 = Digest::of(&file).to_string();
+    Ok((about, file))
+}

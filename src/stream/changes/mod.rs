@@ -1,0 +1,156 @@
+//! Follows the changes of a region in batches that the caller commits.
+//!
+//! This is an [ordered](crate::stream::order) consume job whose sink hands each batch to the caller, and returns when that has committed it.
+
+mod group;
+mod note;
+mod token;
+mod trail;
+
+use std::{collections::HashMap, sync::Arc};
+
+use async_trait::async_trait;
+use geoclaim_common::{Fault, FaultKind, Spool};
+use geoclaim_consumer::{
+    areas::AreaSet,
+    sink::{Change, Effect, Sink},
+};
+use tokio::sync::{Mutex, mpsc, oneshot};
+
+use crate::{Connection, ConsumeJob, RegionFeature, topics::blocking};
+pub(crate) use group::ChangesGroup;
+pub(crate) use token::check_token;
+pub(crate) use trail::GroupTrail;
+
+/// Changes of a region: the last one of each feature. The next batch comes after the
+/// [commit](Self::commit) of this one. A batch that is dropped without it comes again.
+#[derive(Debug)]
+#[must_use = "a batch comes again unless it is committed"]
+pub struct ChangeBatch {
+    features: Vec<RegionFeature>,
+    token: String,
+    commit: oneshot::Sender<()>,
+}
+
+impl ChangeBatch {
+    /// Returns the features that have changed, have left the areas, or were deleted.
+    pub fn features(&self) -> &[RegionFeature] {
+        &self.features
+    }
+
+    /// Returns a text to keep with the features, for [`ConsumeJob::after`] in the next run.
+    pub fn token(&self) -> &str {
+        &self.token
+    }
+
+    /// Lets the group move past the batch. If the process dies before the job has stored that
+    /// position, the changes come again.
+    pub fn commit(self) {
+        let _ = self.commit.send(());
+    }
+}
+
+/// The batches of a job. Made by [`Connection::changes`].
+///
+/// Drop it when the job is stopped. If a batch is not committed then, the job ends with an error of the
+/// kind [`FaultKind::Fenced`].
+#[derive(Debug)]
+pub struct ChangeBatches(mpsc::Receiver<ChangeBatch>);
+
+impl ChangeBatches {
+    /// Waits for the next batch. Returns `None` when the job has ended.
+    pub async fn next_batch(&mut self) -> Option<ChangeBatch> {
+        self.0.recv().await
+    }
+}
+
+impl Connection {
+    /// Follows the changes in some areas, from the position of a consumer group on. A new group first
+    /// gets all features of the areas. Run the job while you take its batches, and leave its areas and its
+    /// group as they are.
+    ///
+    /// The caller keeps no state: the job finds out from the state of the topic which features the
+    /// group has had, and so which ones have left. In doubt, it reports a feature that the group never had.
+    /// Repeated events and late versions are ignored, as by the state.
+    ///
+    /// The job notes a new group in the store. It refuses that group for other areas, other clipping, or a
+    /// recreated topic.
+    pub fn changes(&self, group: &str, areas: AreaSet) -> (ConsumeJob, ChangeBatches) {
+        let (batches, receiver) = mpsc::channel(1);
+        let shared = Arc::new(Mutex::new(ChangesGroup {
+            trail: GroupTrail::new(self.clone(), group),
+            topic_id: String::new(),
+            spool: Spool::default(),
+        }));
+        let sink = BatchSink {
+            batches,
+            group: Arc::clone(&shared),
+        };
+        let job = self.consume_into(sink).group(group).areas(areas);
+        (
+            job.ordered(true).of_changes(shared),
+            ChangeBatches(receiver),
+        )
+    }
+}
+
+#[derive(Debug)]
+struct BatchSink {
+    batches: mpsc::Sender<ChangeBatch>,
+    group: Arc<Mutex<ChangesGroup>>,
+}
+
+/// Returns the last change of each feature.
+fn last_changes(batch: &[Change], spool: &Spool) -> Result<Vec<RegionFeature>, Fault> {
+    let last: HashMap<&str, usize> = batch.iter().map(|it| &*it.feature_id).zip(0..).collect();
+    batch
+        .iter()
+        .enumerate()
+        .filter(|(at, change)| last.get(&*change.feature_id) == Some(at))
+        .map(|(_, change)| RegionFeature::of_change(change, spool))
+        .collect()
+}
+
+#[async_trait]
+impl Sink for BatchSink {
+    async fn apply(&self, batch: Arc<Vec<Change>>) -> Result<Vec<Effect>, Fault> {
+        let effect = |it: &Change| it.state().map_or(Effect::Left, |_| Effect::Applied);
+        let effects = batch.iter().map(effect).collect();
+        let mut group = self.group.lock().await;
+        let token = token::token_of(&group.topic_id, &batch);
+        let spool = group.spool.clone();
+        group.trail.note_batch().await;
+        drop(group);
+        let features = blocking(move || last_changes(&batch, &spool)).await?;
+        let (commit, committed) = oneshot::channel();
+        let _ = self
+            .batches
+            .send(ChangeBatch {
+                features,
+                token,
+                commit,
+            })
+            .await;
+        let is_committed = tokio::select! {
+            biased;
+            answer = committed => answer.is_ok(),
+            () = self.batches.closed() => false,
+        };
+        match (is_committed, self.batches.is_closed()) {
+            (true, _) => {}
+            (false, true) => {
+                let detail = "cannot pass on the changes: nobody takes them any more";
+                return Err(Fault::new(FaultKind::Fenced, detail));
+            }
+            (false, false) => {
+                let detail = "the last batch was not committed, so it comes again";
+                return Err(Fault::unavailable(detail));
+            }
+        }
+        Ok(effects)
+    }
+
+    fn max_events(&self) -> Option<usize> {
+        Some(10_000)
+    }
+}

@@ -1,0 +1,75 @@
+//! Token: names a record that the caller has applied, so that a later job can look for it.
+//!
+//! The offsets and the note of a group are lost or set back together with a local directory. Only the
+//! caller can keep what tells the new directory from the old one.
+
+use geoclaim_common::{Fault, Setting};
+use geoclaim_consumer::sink::Change;
+
+use crate::{
+    StateProgress,
+    base::{number::number_of, worker::Worker},
+    state::CurrentState,
+};
+
+/// Returns the token of a batch from the topic with this id.
+pub(super) fn token_of(topic_id: &str, batch: &[Change]) -> String {
+    let last = batch
+        .iter()
+        .max_by_key(|it| (it.position.partition >= 0, it.position.offset));
+    let (partition, offset, event) = last.map_or((-1, -1, 0), |last| {
+        let event = number_of(last.event_id.as_bytes());
+        (last.position.partition, last.position.offset, event)
+    });
+    format!("{partition}:{offset}:{event:x}:{topic_id}")
+}
+
+/// Checks that the topic has the record of a token, unless it has deleted that.
+pub(crate) async fn check_token(token: &str, state: &CurrentState) -> Result<(), Fault> {
+    let parse = || {
+        let mut parts = token.splitn(4, ':');
+        let (partition, offset) = (
+            parts.next()?.parse::<i32>().ok()?,
+            parts.next()?.parse::<i64>().ok()?,
+        );
+        let event = u64::from_str_radix(parts.next()?, 16).ok()?;
+        Some((partition, offset, event.cast_signed(), parts.next()?))
+    };
+    let (partition, offset, event, topic_id) = parse().ok_or_else(|| {
+        Fault::configuration(format!(
+            "cannot follow the changes after {token:?}: that is no token; pass the token of a batch unchanged"
+        ))
+    })?;
+    let cause = match state.span.offsets.get(&partition).cloned() {
+        _ if !state.span.has_id(topic_id) => "the topic was recreated",
+        None if partition < 0 => return Ok(()),
+        Some(range) if offset < range.start || state.span.is_compacted => return Ok(()),
+        Some(range)
+            if range.contains(&offset) && has_event(state, (partition, offset), event).await? =>
+        {
+            return Ok(());
+        }
+        _ => "the topic has lost its last records, as after a restore",
+    };
+    let detail = format!(
+        "cannot follow the changes after the token: {cause}, so the features that you have may be wrong; begin anew without them, with a new group and no token"
+    );
+    Err(Fault::configuration(detail).about(Setting::Group))
+}
+
+async fn has_event(
+    state: &CurrentState,
+    (partition, offset): (i32, i64),
+    event: i64,
+) -> Result<bool, Fault> {
+    let state = state.clone();
+    Worker::run(&StateProgress::default(), move |worker| {
+        let mut is_found = false;
+        state.entries_in(&[(partition, offset..offset + 1)].into(), worker, |entry| {
+            is_found = number_of(entry.event_id.as_bytes()) == event;
+            Ok(())
+        })?;
+        Ok(is_found)
+    })
+    .await
+}

@@ -1,0 +1,267 @@
+//! A consume job whose sink has a topic for each area. It runs a [router](crate::stream::route) instead of the engine.
+
+use std::{convert::Infallible, future::pending, sync::Arc};
+
+use futures_util::FutureExt as _;
+use geoclaim_common::{
+    Fault, Setting,
+    fault::pause,
+    kafka::{KafkaSettings, KafkaTopic, TransactionalWriter, facts_of_existing},
+    telemetry,
+};
+use geoclaim_consumer::{DeadLetters, areas::AreaSet};
+use geoclaim_producer::identity::new_run;
+
+use super::{
+    ConsumeJob,
+    filter::FilterGuard,
+    input::ConsumerInput,
+    live::LiveSelection,
+    questions::QuestionsEnd,
+    status::{ConsumeStatus, Consumed},
+};
+use crate::{
+    Notice, StateProgress,
+    notice::NoticeList,
+    sink::SinkUrl,
+    stream::route::{PLACEHOLDER, RouteSource, Router, RouterRun, topics_of},
+    topics::{blocking, wait_for_transactions},
+};
+
+/// Size of a fetch from one partition, in bytes. A batch that is cut off at its end is fetched again, so it holds many.
+const FETCH_BYTES: &str = "8388608";
+
+/// Properties of the Kafka client, each with its alias.
+const FETCH_NAMES: [&str; 2] = ["fetch.message.max.bytes", "max.partition.fetch.bytes"];
+const CODEC_NAMES: [&str; 2] = ["compression.codec", "compression.type"];
+
+/// Returns the settings with a value for a property, unless the caller has set that.
+fn with_default(kafka: &KafkaSettings, names: [&str; 2], value: &str) -> KafkaSettings {
+    let mut settings = kafka.clone();
+    if names.iter().all(|it| kafka.properties.get(it).is_none()) {
+        settings.properties.set(names[0], value);
+    }
+    settings
+}
+
+/// A routing job whose topics are open.
+#[derive(Debug)]
+pub(super) struct OpenRouter {
+    job: ConsumeJob,
+    router: Arc<Router>,
+    first: Arc<RouterRun>,
+    pub(super) status: ConsumeStatus,
+    _questions: QuestionsEnd,
+}
+
+impl ConsumeJob {
+    /// Returns the name of the regional topics, if the job is a router.
+    pub(super) fn route_pattern(&self) -> Option<&str> {
+        match &self.url {
+            Some(SinkUrl::Topic(name)) if name.contains(PLACEHOLDER) => Some(name),
+            _ => None,
+        }
+    }
+
+    /// Refuses what a router cannot do.
+    fn check_routes(&self, pattern: &str, areas: &AreaSet) -> Result<(), Fault> {
+        let needs_bodies = [
+            (self.is_clipping, "clip features"),
+            (
+                self.filter.is_some() || areas.filter().is_some(),
+                "filter features",
+            ),
+            (!self.emits_envelopes(), "emit features"),
+        ];
+        if let Some((_, action)) = needs_bodies.iter().find(|it| it.0) {
+            return Err(Fault::configuration(format!(
+                "cannot {action} in a router: it copies envelopes unchanged, and fetches no body; leave that to the regional consumers"
+            )));
+        }
+        if self.replay.is_some() || areas.selected_digests().count() < areas.digests().len() {
+            return Err(Fault::configuration(
+                "cannot replay a topic in a router: the regional topics would get old changes after new ones; run it without a replay, because it fills a new or changed area by itself",
+            ));
+        }
+        areas.check_wgs84()?;
+        topics_of(&self.connection, pattern, areas).map(drop)
+    }
+
+    pub(super) async fn open_router(mut self, pattern: String) -> Result<OpenRouter, Fault> {
+        let kafka = self.connection.place().kafka_to("route")?.clone();
+        self.check_routes(&pattern, &self.areas)?;
+        let default_name = format!("router.{}", pattern.replace(PLACEHOLDER, "AREA"));
+        let group = self.group.get_or_insert(default_name.clone()).clone();
+        let name = self.name.clone().unwrap_or_else(|| group.clone());
+        let notices = NoticeList::new(self.connection.notice_handler());
+        let opened = ConsumerInput::open(&self, self.source_settings(), &notices).await?;
+        let reading = with_default(&kafka, FETCH_NAMES, FETCH_BYTES);
+        let input = KafkaTopic::new(reading, self.connection.topic_name())
+            .source_settings(self.source_settings());
+        let store = self.connection.readable_store().await?;
+        self.guard = Some(Arc::new(FilterGuard::new(&store, input.name())));
+        self.register_topics(&store, opened.cluster.as_deref(), &notices)
+            .await;
+
+        // The group fences a member that has lost its partitions, so the members need no lasting ids.
+        let member = kafka.properties.get("group.instance.id");
+        let member = member.map_or_else(new_run, str::to_owned);
+        let id = self.options.output.transactional_id.clone();
+        let id = id.unwrap_or_else(|| format!("geoclaim.{group}.{member}"));
+        let compressing = with_default(&kafka, CODEC_NAMES, "zstd");
+        let of_input = input.input();
+        let topics = pattern.clone();
+        let (facts, writer) = blocking(move || {
+            let facts = facts_of_existing(&compressing, &of_input.topic)?;
+            let bytes = compressing.receive_bytes();
+            let writer =
+                TransactionalWriter::for_topics(&compressing, &topics, bytes, &id, of_input)?;
+            Ok((facts, writer))
+        })
+        .await?;
+
+        let status = ConsumeStatus {
+            connection: self.connection.clone(),
+            group: group.clone(),
+            name: name.clone(),
+            default_name,
+            counters: Arc::default(),
+            progress: StateProgress::default().in_spool(&self.settings.spool),
+            copy: Arc::default(),
+            started: geoclaim_common::clock::Stopwatch::start(),
+            notices: notices.clone(),
+            membership: Some(input.input().membership),
+        };
+        let router = Arc::new(Router {
+            source: RouteSource {
+                connection: self.connection.clone(),
+                kafka,
+                facts,
+                store,
+                pattern,
+                group,
+                notices,
+            },
+            input,
+            writer,
+            dead_letters: DeadLetters::new(opened.dead_letters).of_consumer(name),
+            counters: Arc::clone(&status.counters),
+            progress: status.progress.clone(),
+            has_end: self.until_end,
+        });
+        Ok(OpenRouter {
+            first: router.prepare(Arc::clone(&self.areas)).await?,
+            _questions: QuestionsEnd(status.copy.questions.clone()),
+            job: self,
+            router,
+            status,
+        })
+    }
+}
+
+impl OpenRouter {
+    pub(super) async fn run_until(
+        self,
+        shutdown: impl Future<Output = ()>,
+    ) -> Result<Consumed, Fault> {
+        let selection = LiveSelection::of(&self.job);
+        let shutdown = shutdown.shared();
+        let ended = tokio::select! {
+            ended = Box::pin(self.run(&selection, shutdown)) => ended,
+            never = Box::pin(selection.follow(&self.status.notices)) => match never {},
+            never = self.refuse_questions() => match never {},
+        };
+        let router = Arc::clone(&self.router);
+        blocking(move || {
+            router.writer.close();
+            Ok(())
+        })
+        .await?;
+        Ok(Consumed {
+            interrupted: !ended? && self.job.until_end,
+            ..self.status.now()
+        })
+    }
+
+    /// Starts one run after the other. Returns whether the last one has reached the end of the topic.
+    async fn run(
+        &self,
+        selection: &LiveSelection,
+        shutdown: impl Future<Output = ()> + Clone,
+    ) -> Result<bool, Fault> {
+        let mut open_transaction = None;
+        if self.job.until_end {
+            let source = &self.router.source;
+            let topic = source.connection.topic_name();
+            open_transaction = tokio::select! {
+                open = wait_for_transactions(&source.kafka, topic, &source.notices) => open?,
+                () = shutdown.clone() => return Ok(false),
+            };
+        }
+        let mut run = Arc::clone(&self.first);
+        let mut areas = Arc::clone(&self.job.areas);
+        loop {
+            let mut next_areas = None;
+            let stop = async {
+                tokio::select! {
+                    () = shutdown.clone() => {}
+                    () = self.explain_waiting() => {}
+                    other = self.other_areas(selection, &areas) => next_areas = Some(other),
+                }
+            };
+            if run.run_until(stop).await? {
+                return open_transaction.map_or(Ok(true), Err);
+            }
+            areas = next_areas.unwrap_or(areas);
+            run = tokio::select! {
+                biased;
+                () = shutdown.clone() => return Ok(false),
+                prepared = self.prepare_patiently(&areas) => prepared?,
+            };
+        }
+    }
+
+    async fn prepare_patiently(&self, areas: &Arc<AreaSet>) -> Result<Arc<RouterRun>, Fault> {
+        let mut failures = 0;
+        loop {
+            match self.router.prepare(Arc::clone(areas)).await {
+                Err(fault) if self.router.outlives(&fault, failures) => {
+                    failures += 1;
+                    telemetry::retried("start the consumer again", &fault, failures);
+                    tokio::time::sleep(pause(failures, &self.job.settings.retry)).await;
+                }
+                prepared => return prepared,
+            }
+        }
+    }
+
+    /// Waits for areas that differ from those in use, and that can be routed.
+    async fn other_areas(&self, selection: &LiveSelection, used: &AreaSet) -> Arc<AreaSet> {
+        loop {
+            if selection.differs_from(used) {
+                let areas = selection.areas.now();
+                match self.job.check_routes(&self.router.source.pattern, &areas) {
+                    Ok(()) => return areas,
+                    Err(fault) => self.status.notices.give(Notice::SelectionKept {
+                        cause: fault.one_line(),
+                    }),
+                }
+            }
+            selection.changed.notified().await;
+        }
+    }
+
+    async fn explain_waiting(&self) {
+        super::waiting::explain(&self.status).await;
+        pending().await
+    }
+
+    async fn refuse_questions(&self) -> Infallible {
+        let questions = &self.status.copy.questions;
+        loop {
+            let detail = "cannot wait for a router: it keeps no copy; ask a regional consumer, or for the unread records";
+            let refusal = Fault::configuration(detail).about(Setting::Sink);
+            questions.answer(questions.next().await, Err(refusal));
+        }
+    }
+}

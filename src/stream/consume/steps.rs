@@ -1,0 +1,279 @@
+//! Executes the steps of a consumer other than following the topic.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use geoclaim_common::{Clock as _, Fault, clock::SystemClock, telemetry};
+use geoclaim_consumer::sink::CopyPhase;
+
+use super::{
+    parts::JobParts,
+    plan::{self, Facts, Standing, StateKind, Step},
+    start::RunStart,
+};
+use crate::{
+    CopyGap,
+    state::CurrentState,
+    stream::copy::{CopyStamp, LoadEnd, LoadKind, RegionalCopy},
+    topics::blocking,
+};
+
+/// Least age of a pruned event. Dead letters can be redriven for 30 days by default.
+const LEDGER_AGE: Duration = Duration::from_secs(31 * DAY);
+
+const DAY: u64 = 86_400;
+
+/// Number of events that one transaction deletes from the ledger.
+const PRUNED_AT_ONCE: u32 = 5_000;
+
+/// Time for noting a clean end. Without that note, the next run compares the copy.
+const LAST_WRITE: Duration = Duration::from_secs(5);
+
+impl JobParts {
+    /// Returns the step that follows from the facts. Stores and shows what they say about the sink.
+    pub(super) async fn decide(&self, facts: &Facts) -> Result<Step, Fault> {
+        let plan = plan::next(facts);
+        if let Some((copy, phase)) = self.copy.as_ref().zip(plan.lowers) {
+            copy.lower(phase).await?;
+        }
+        match plan.standing {
+            Standing::Unchanged => {}
+            Standing::Right => self.status.show(None, false),
+            Standing::Unchecked => self.status.show(None, true),
+            Standing::Wrong(gap) => self.status.show(Some(gap), false),
+        }
+        Ok(plan.step)
+    }
+
+    /// Executes a step until `stop` completes.
+    pub(super) async fn take(
+        &self,
+        step: Step,
+        start: &RunStart,
+        stop: impl Future<Output = ()>,
+    ) -> Result<(), Fault> {
+        let work = async {
+            match (step, &self.copy, &start.bookmarks) {
+                (Step::Wait, Some(copy), _) => copy.wait_for_load(&self.status.notices).await,
+                (Step::Rewind, _, Some(bookmarks)) => {
+                    let starts = start
+                        .positions
+                        .iter()
+                        .map(|(id, at)| (*id, at.start..at.start));
+                    bookmarks.set(starts.collect()).await
+                }
+                (Step::PassMissed, ..) => self.pass_missed(start).await,
+                #[cfg(feature = "kafka")]
+                (Step::Renew, ..) => self.renew_output(start).await,
+                _ => Ok(()),
+            }
+        };
+        match (step, &self.copy) {
+            // A load must give up its turn when it is stopped.
+            (Step::Load(kind), Some(copy)) => self.load(copy, kind, stop).await,
+            _ => tokio::select! {
+                biased;
+                () = stop => Ok(()),
+                done = Box::pin(work) => done,
+            },
+        }
+    }
+
+    async fn load(
+        &self,
+        copy: &RegionalCopy,
+        kind: LoadKind,
+        stop: impl Future<Output = ()>,
+    ) -> Result<(), Fault> {
+        let end = Box::pin(self.context.load(copy, kind, stop)).await?;
+        self.loads
+            .lock()
+            .add(kind, end.clone(), &self.context.counters);
+        let LoadEnd::Compared { gap, has_changed } = end else {
+            return Ok(());
+        };
+        if self.loads.lock().is_group_shared {
+            // The next records go to the other sink again.
+            return copy.lower(CopyPhase::Doubtful).await;
+        }
+        self.status.show(gap, false);
+        // The cleaning of a local directory keeps the records that a group has not read.
+        if has_changed && self.input.topic_id.is_some() && self.job.replay.is_none() {
+            let state = CurrentState::find(&self.job.connection, &self.context.store).await?;
+            if let Some(bookmarks) = self.context.bookmarks(&state).await? {
+                self.commit([(0, bookmarks.reached(0))].into()).await;
+            }
+        }
+        Ok(())
+    }
+
+    /// Renews the output topic, which includes the records that the group has missed.
+    #[cfg(feature = "kafka")]
+    async fn renew_output(&self, start: &RunStart) -> Result<(), Fault> {
+        if let Some(output) = &self.output {
+            let mut next = output.renew(&self.context, start.next()).await?;
+            let committed = |id: &i32| start.positions.get(id).map(|at| at.next - at.missed);
+            next.retain(|id, next| committed(id) != Some(*next));
+            self.commit(next).await;
+        }
+        Ok(())
+    }
+
+    /// Gives the sink what the state has of missed records, and moves its position past them.
+    async fn pass_missed(&self, start: &RunStart) -> Result<(), Fault> {
+        let missed = start.missed(self);
+        let ends: BTreeMap<i32, i64> = missed.iter().map(|(id, at)| (*id, at.end)).collect();
+        for (partition, range) in missed.iter().filter(|(_, range)| range.start > 0) {
+            // Without bookmarks, the Kafka client reports it.
+            if start.bookmarks.is_some() {
+                telemetry::records_expired(&format!("offsets {range:?} of partition {partition}"));
+            }
+        }
+        let is_complete = start.kind == StateKind::Complete;
+        let has_past = start.earlier_offsets(self).await.is_some() && start.bookmarks.is_none();
+        #[cfg(feature = "kafka")]
+        let written = match start.output(self) {
+            Some(output) if is_complete && start.state.has_forgotten(&missed) => {
+                Some(output.written(&self.context).await?)
+            }
+            Some(output) if !is_complete => {
+                output.mark_incomplete(&self.context).await;
+                None
+            }
+            _ => None,
+        };
+        #[cfg(not(feature = "kafka"))]
+        let written = None;
+        if let Some(notes) = &self.notes {
+            // The member that takes a partition over passes them on. The offsets of the group tell it what is missing.
+            if start.gaps.is_some() {
+                return Ok(());
+            }
+            notes
+                .note_missed(&self.context.selection, &missed, &self.group_past().await)
+                .await?;
+        } else if start.kind.is_kept() {
+            let state = match written {
+                Some(_) => start.state.again().await?,
+                None => start.state.clone(),
+            };
+            self.context
+                .apply_missed(state, missed, written, has_past)
+                .await?;
+        }
+        match &start.bookmarks {
+            _ if self.job.replay.is_some() => {}
+            Some(bookmarks) => {
+                let ranges = ends.iter().map(|(id, next)| (*id, *next..*next));
+                // An older sink has read from a lower offset, and keeps that as its first.
+                bookmarks.set(ranges.collect()).await?;
+            }
+            None if is_complete => self.commit(ends).await,
+            None => {}
+        }
+        Ok(())
+    }
+
+    /// Sets the offsets of the group. This fails while it has members, which commit their own.
+    pub(super) async fn commit(&self, offsets: BTreeMap<i32, i64>) {
+        if offsets.is_empty() {
+            return;
+        }
+        let (connection, group) = (self.job.connection.clone(), self.status.group.clone());
+        let commit = move || {
+            connection
+                .place()
+                .commit(connection.topic_name(), &group, &offsets)
+        };
+        if let Err(fault) = blocking(commit).await {
+            telemetry::minor_failure("set the offsets of the group", &fault);
+        }
+    }
+
+    /// Notes in the copy that this job writes, unless the note of another job is still there.
+    pub(super) async fn open_run(&self) -> Result<(), Fault> {
+        let Some(copy) = &self.copy else {
+            return Ok(());
+        };
+        let open = copy.restamp(|stamp| {
+            stamp.open_run.get_or_insert_with(|| self.run.clone());
+        });
+        open.await
+    }
+
+    /// Keeps in the note of the group what later runs must know of this one, and shows what earlier runs have
+    /// missed. Returns the step to take.
+    pub(super) async fn note_start(&self, step: Step) -> Step {
+        let Some(trail) = &self.trail else {
+            return step;
+        };
+        let mut trail = trail.lock().await;
+        let lost = Some(CopyGap::ForgottenDeletions);
+        if self.status.now().gap == lost && !trail.note_loss().await {
+            // The group stays where it is, so that each run says so.
+            return Step::Done;
+        }
+        if trail.has_loss() {
+            self.status.show(lost, false);
+        }
+        trail.note_batch().await;
+        step
+    }
+
+    /// Notes the offsets of the group in the store, unless the sink is a copy.
+    pub(super) async fn note_offsets(&self) {
+        let note = async {
+            match (&self.job.changes, &self.trail) {
+                (Some(changes), _) => changes.lock().await.trail.note_offsets().await,
+                (_, Some(trail)) => trail.lock().await.note_offsets().await,
+                _ => {}
+            }
+        };
+        // The sink can wait for the lock meanwhile. With older offsets, a run can only report too many lost deletions.
+        drop(tokio::time::timeout(LAST_WRITE, note).await);
+    }
+
+    /// Notes in the copy that this job has ended cleanly, and after which record.
+    pub(super) async fn close_run(&self, start: &RunStart) {
+        let Some(copy) = self.copy.as_ref().filter(|_| start.is_noted(self)) else {
+            return;
+        };
+        let close = async {
+            let is_unsure = self.loads.lock().is_unsure(&self.context.counters);
+            let last_record = self.context.last_record().await?;
+            let close = copy.restamp(|stamp| {
+                stamp.open_run.take_if(|run| *run == self.run);
+                // The next run must compare the copy, whichever other job ends meanwhile.
+                if is_unsure {
+                    stamp.compared.snapshot = CopyStamp::UNSURE.to_owned();
+                    stamp.compared.unsure_run = Some(self.run.clone());
+                }
+                stamp.last_record = last_record.or(stamp.last_record);
+            });
+            close.await
+        };
+        if let Ok(Err(fault)) = tokio::time::timeout(LAST_WRITE, close).await {
+            telemetry::minor_failure("note the end of the run", &fault);
+        }
+    }
+
+    /// Deletes the events from the ledger whose records the topic no longer has.
+    pub(super) async fn prune_ledger(&self, state: &CurrentState) {
+        let is_trimmed = state.span.is_trimmed();
+        let retention = self.job.settings.ledger_retention;
+        if !(state.is_kept() && is_trimmed && (self.copy.is_some() || retention.is_some())) {
+            return;
+        }
+        let pruned = async {
+            let connection = self.job.connection.clone();
+            let earliest = blocking(move || connection.place().earliest(connection.topic_name()));
+            let age = earliest.await?.map(|time| SystemClock.now().since(time));
+            let least = age.unwrap_or_default().max(LEDGER_AGE) + Duration::from_secs(DAY);
+            let age = least.max(retention.unwrap_or_default());
+            while self.context.sink.forget(age, PRUNED_AT_ONCE).await? >= PRUNED_AT_ONCE.into() {}
+            Ok::<_, Fault>(())
+        };
+        if let Err(fault) = pruned.await {
+            telemetry::minor_failure("delete old events from the ledger", &fault);
+        }
+    }
+}

@@ -1,0 +1,128 @@
+//! A sink with its topic and its selection.
+
+use std::sync::Arc;
+
+use geoclaim_common::{Fault, store::Store};
+use geoclaim_consumer::{Bookmarks, ConsumeCounters, ConsumerBuilder, sink::Sink};
+
+use super::{position::position_in_tail, stamp::ComparedWith};
+use crate::{
+    Connection, StateProgress,
+    base::selection::Selection,
+    notice::NoticeList,
+    release::ReleaseFiles,
+    state::{CurrentState, Region},
+    topics::blocking,
+};
+
+/// What all work on a sink needs.
+#[derive(Clone, Debug)]
+pub(crate) struct CopyContext {
+    pub(crate) connection: Connection,
+    pub(crate) store: Store,
+    /// The sink, before any clipping.
+    pub(crate) sink: Arc<dyn Sink>,
+    pub(crate) selection: Selection,
+    /// Whether the sink marks the rows of features that leave.
+    pub(crate) marks: bool,
+    /// Whether the job has an end, at which a copy of a dataset must be a whole release.
+    pub(crate) has_end: bool,
+    /// Engine without its sink, its areas and its bookmarks.
+    pub(crate) engine: ConsumerBuilder,
+    pub(crate) counters: Arc<ConsumeCounters>,
+    pub(crate) progress: StateProgress,
+    pub(crate) notices: NoticeList,
+}
+
+impl CopyContext {
+    /// Returns the engine that writes the selection to `sink`.
+    pub(crate) fn engine_of(&self, sink: Arc<dyn Sink>) -> ConsumerBuilder {
+        let engine = self.engine.clone().counters(Arc::clone(&self.counters));
+        self.selection.applied_to(engine, sink)
+    }
+
+    /// Returns the name under which the sink keeps its bookmarks. A recreated topic has another.
+    pub(crate) fn identity(&self, state: &CurrentState) -> String {
+        format!("{}@{}", self.connection.topic_name(), state.span.id)
+    }
+
+    /// Reads the bookmarks of the sink. Returns `None` if it keeps none.
+    pub(crate) async fn bookmarks(&self, state: &CurrentState) -> Result<Option<Bookmarks>, Fault> {
+        let (sink, digest) = (Arc::clone(&self.sink), self.selection.digest());
+        Bookmarks::open(sink, self.identity(state), digest, state.span.starts()).await
+    }
+
+    /// Lets the state stand for the latest release of a dataset, unless the records that the copy has
+    /// read lead exactly to it. A pusher may have been killed, or somebody else has written records.
+    pub(crate) async fn with_release(
+        &self,
+        mut state: CurrentState,
+    ) -> Result<CurrentState, Fault> {
+        let files = ReleaseFiles::of(&self.store, self.connection.topic_name());
+        let announced = match self.has_end {
+            true => files.announced_if_allowed().await?,
+            false => None,
+        };
+        if let Some(announced) = announced {
+            let bookmarks = self.bookmarks(&state).await?;
+            let next = bookmarks.and_then(|it| position_in_tail(&it, &state));
+            state.ahead = files
+                .ahead_of(&announced, &state.span, next)
+                .await?
+                .map(Arc::new);
+        }
+        Ok(state)
+    }
+
+    /// Reads the state of the region.
+    pub(crate) async fn region(&self, state: CurrentState) -> Result<Region, Fault> {
+        Region::read(state, Arc::clone(&self.selection.areas), &self.progress).await
+    }
+
+    /// Returns what a comparison with this state would hold for.
+    pub(crate) async fn compared_with(&self, state: &CurrentState) -> Result<ComparedWith, Fault> {
+        let table = match self.sink.replica().and_then(|it| it.bookkeeping()) {
+            Some(bookkeeping) => bookkeeping.table_identity().await?,
+            None => String::new(),
+        };
+        Ok(ComparedWith {
+            snapshot: state
+                .ahead
+                .as_ref()
+                .map_or_else(|| state.manifest.identity(), |it| it.identity.clone()),
+            table,
+            marks: self.marks,
+            unsure_run: None,
+        })
+    }
+
+    /// Returns the bookmark in a local topic, and the digest of the record before it. Returns `None` if
+    /// that record is gone, and for Kafka, where each run would need a further client for it.
+    pub(crate) async fn last_record(&self) -> Result<Option<(i64, i64)>, Fault> {
+        if !self.connection.place().is_local() {
+            return Ok(None);
+        }
+        let state = CurrentState::find(&self.connection, &self.store).await?;
+        let next = self.bookmarks(&state).await?.map_or(0, |it| it.reached(0));
+        let connection = self.connection.clone();
+        let found = blocking(move || {
+            let (place, topic) = (connection.place(), connection.topic_name());
+            place.last_records(topic, &state.span, &[(0, next)].into())
+        });
+        Ok(found.await?.get(&0).map(|digest| (next, *digest)))
+    }
+
+    /// Returns whether the topic still has a result of [`Self::last_record`], as far as it can tell.
+    pub(crate) async fn has_record(
+        &self,
+        state: &CurrentState,
+        (next, digest): (i64, i64),
+    ) -> Result<bool, Fault> {
+        let (connection, span) = (self.connection.clone(), state.span.clone());
+        blocking(move || {
+            let (place, topic) = (connection.place(), connection.topic_name());
+            place.continues(topic, &span, &[(0, next)].into(), &[(0, digest)].into())
+        })
+        .await
+    }
+}

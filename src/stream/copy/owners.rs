@@ -1,0 +1,314 @@
+//! Finds the copy of a topic in a layer, and the other owners there.
+//!
+//! An owner is a consumer name with a dataset. The number of a dataset is looked up among the statuses
+//! of the layer, so it stays when a local directory is moved, and when a topic is recreated.
+
+use geoclaim_common::Fault;
+use geoclaim_consumer::sink::{Bookkeeping, CopyPhase, DEFAULT_LAYER, OwnerKey, StoredOwner};
+
+use super::{
+    context::CopyContext,
+    stamp::{CopyOrigin, CopyStamp},
+    status::RegionalCopy,
+};
+use crate::{
+    Connection, Notice,
+    base::{number::number_of, owner::SinkOwner},
+    sink::SinkUrl,
+};
+
+/// Copy of a job in its layer.
+pub(crate) struct OpenCopy {
+    pub(crate) copy: RegionalCopy,
+    /// The other owners that have rows.
+    pub(crate) others: Vec<SinkOwner>,
+}
+
+impl CopyContext {
+    /// Returns the copy that a consumer has of the topic with this id; `None` if the sink is no replica.
+    /// If the job `writes`, it takes the rows of earlier names and numbers of the copy. Gives a notice
+    /// about the other owners.
+    ///
+    /// The sink is then bound to the dataset, and fenced until it is bound to a status.
+    pub(crate) async fn open_copy(
+        &self,
+        consumer: &str,
+        topic_id: &str,
+        layer: LayerAddress<'_>,
+        writes: bool,
+    ) -> Result<Option<OpenCopy>, Fault> {
+        let Some(replica) = self.sink.replica() else {
+            return Ok(None);
+        };
+        let topic = SoughtTopic::of(&self.connection, topic_id);
+        let (dataset, others) = match replica.bookkeeping() {
+            Some(sink) => {
+                let known = KnownOwner::all(sink).await?;
+                let dataset = topic.dataset(&known, consumer);
+                replica.bind(dataset, 0);
+                let is_other = |it: &KnownOwner| match it.key().dataset {
+                    Some(of) => it.key().consumer != consumer || of != dataset,
+                    None => it.key().consumer != consumer,
+                };
+                let is_retired = |it: &KnownOwner| {
+                    let is_same = it.key().dataset == Some(dataset) || topic.has_id_of(it);
+                    let could_be_own =
+                        sink.has_one_row_per_feature() && it.has_areas(self.selection.digest());
+                    is_same && (it.key().consumer == consumer || could_be_own)
+                };
+                let (retired, others): (Vec<_>, Vec<_>) =
+                    known.into_iter().filter(is_other).partition(is_retired);
+                if !writes {
+                    sink.read_as(retired.iter().map(|it| it.key().clone()).collect());
+                } else if retired.len() + others.len() > 0 {
+                    let retired = retired.into_iter().map(|it| it.stored);
+                    sink.take_over(dataset, retired.collect()).await?;
+                }
+                let mut others = layer.describe(sink, others).await?;
+                others.retain(|owner| owner.rows > 0);
+                (dataset, others)
+            }
+            None => (topic.origin.place, Vec::new()),
+        };
+        if !others.is_empty() {
+            let owners = others.clone();
+            self.notices.give(Notice::OtherOwners { owners });
+        }
+        let Some(copy) = RegionalCopy::of(&self.sink, dataset, topic.origin) else {
+            return Ok(None);
+        };
+        // A replica of the caller does not keep other datasets from its rows.
+        if writes && replica.bookkeeping().is_none() && replica.is_shared(dataset).await? {
+            copy.lower(CopyPhase::Doubtful).await?;
+        }
+        Ok(Some(OpenCopy { copy, others }))
+    }
+}
+
+/// Returns the consumer names that have a copy of the topic with this id in a layer.
+pub(crate) async fn names_of_copies(
+    sink: &dyn Bookkeeping,
+    connection: &Connection,
+    topic_id: &str,
+) -> Result<Vec<String>, Fault> {
+    let (topic, known) = (
+        SoughtTopic::of(connection, topic_id),
+        KnownOwner::all(sink).await?,
+    );
+    let dataset = Some(topic.dataset(&known, ""));
+    let same = known
+        .into_iter()
+        .filter(|it| it.key().dataset == dataset || topic.has_id_of(it));
+    Ok(same.map(|it| it.stored.key.consumer).collect())
+}
+
+/// Topic whose dataset is looked up.
+struct SoughtTopic {
+    origin: CopyOrigin,
+    /// Only a local topic can move. At a broker without ids, all topics have that of the cluster.
+    is_local: bool,
+}
+
+impl SoughtTopic {
+    fn of(connection: &Connection, id: &str) -> Self {
+        Self {
+            origin: CopyOrigin {
+                topic: connection.topic_name().to_owned(),
+                id: id.to_owned(),
+                place: place_of(connection),
+            },
+            is_local: connection.place().is_local(),
+        }
+    }
+
+    fn has_id_of(&self, owner: &KnownOwner) -> bool {
+        let has_bookmark = owner.topics().any(|(_, id)| id == self.origin.id);
+        self.is_local && (owner.origin.id == self.origin.id || has_bookmark)
+    }
+
+    /// Returns the dataset with the id of the topic, else that with its place, else a new one. Of
+    /// several, it prefers that of `consumer`.
+    fn dataset(&self, known: &[KnownOwner], consumer: &str) -> i64 {
+        let ranked = known.iter().filter_map(|it| {
+            let (has_id, has_place) = (self.has_id_of(it), it.origin.place == self.origin.place);
+            let rank = (has_id, it.key().consumer == consumer, has_place);
+            (has_id || has_place).then_some((rank, it.key().dataset?))
+        });
+        if let Some((_, dataset)) = ranked.max() {
+            return dataset;
+        }
+        // A topic that has moved away keeps the number of this place.
+        let mut dataset = self.origin.place;
+        while known.iter().any(|it| it.key().dataset == Some(dataset)) {
+            dataset = number_of(&dataset.to_le_bytes());
+        }
+        dataset
+    }
+}
+
+/// Returns the digest of the path of a local topic, or of the name of another.
+fn place_of(connection: &Connection) -> i64 {
+    let topic = connection.topic_name();
+    #[cfg(feature = "gpkg")]
+    if let Some(Ok(file)) = connection.place().directory().map(|it| it.file(topic)) {
+        let file = std::fs::canonicalize(&file).unwrap_or(file);
+        return number_of(file.as_os_str().as_encoded_bytes());
+    }
+    number_of(topic.as_bytes())
+}
+
+/// Owner of a layer, with what the layer tells about its topic.
+pub(crate) struct KnownOwner {
+    /// Has only the bookmarks in that topic.
+    pub(crate) stored: StoredOwner,
+    /// Texts are empty if they are unknown.
+    origin: CopyOrigin,
+}
+
+impl KnownOwner {
+    pub(crate) async fn all(sink: &dyn Bookkeeping) -> Result<Vec<Self>, Fault> {
+        let all = sink.owners().await?;
+        let known = |owner: &StoredOwner| {
+            let same_name = all
+                .iter()
+                .filter(|it| it.key.consumer == owner.key.consumer);
+            Self::of(owner.clone(), same_name.count() == 1)
+        };
+        Ok(all.iter().map(known).collect())
+    }
+
+    /// `is_alone` says that its name has no other dataset.
+    fn of(mut stored: StoredOwner, is_alone: bool) -> Self {
+        let CopyStamp {
+            basis, mut origin, ..
+        } = CopyStamp::of(&stored.basis);
+        // An older status has the id at the start of its basis, unless the copy was never compared.
+        if origin.id.is_empty() {
+            origin.id = basis.split_once(' ').unwrap_or_default().0.to_owned();
+            origin.place = stored.key.dataset.unwrap_or_default();
+        }
+        // A bookmark names its topic as `NAME@ID`.
+        let is_in_topic = |(topic, _): &(String, i64)| {
+            topic.rsplit_once('@').is_some_and(|(name, id)| {
+                id == origin.id && (origin.topic.is_empty() || name == origin.topic)
+            })
+        };
+        if !is_alone || stored.bookmarks.iter().any(is_in_topic) {
+            stored.bookmarks.retain(is_in_topic);
+        }
+        Self { stored, origin }
+    }
+
+    /// Returns the names and ids of the topics of its bookmarks.
+    fn topics(&self) -> impl Iterator<Item = (&str, &str)> {
+        let bookmarks = self.stored.bookmarks.iter();
+        bookmarks.filter_map(|(topic, _)| topic.rsplit_once('@'))
+    }
+
+    /// Returns the name of its topic, if the layer has it.
+    pub(crate) fn topic(&self) -> Option<&str> {
+        let stamped = Some(&*self.origin.topic).filter(|topic| !topic.is_empty());
+        stamped.or(self.topics().min().map(|(name, _)| name))
+    }
+
+    pub(crate) fn key(&self) -> &OwnerKey {
+        &self.stored.key
+    }
+
+    /// Returns whether no bookmark is for other areas than those with this digest.
+    fn has_areas(&self, digest: i64) -> bool {
+        self.stored
+            .bookmarks
+            .iter()
+            .all(|(_, areas)| *areas == digest)
+    }
+}
+
+/// Sink and layer as the caller has named them.
+#[derive(Clone, Copy)]
+pub(crate) struct LayerAddress<'a> {
+    /// `None` for a sink that the caller has opened.
+    pub(crate) url: Option<&'a SinkUrl>,
+    pub(crate) layer: Option<&'a str>,
+}
+
+impl LayerAddress<'_> {
+    /// Counts the rows of some owners.
+    pub(crate) async fn describe(
+        self,
+        sink: &dyn Bookkeeping,
+        owners: Vec<KnownOwner>,
+    ) -> Result<Vec<SinkOwner>, Fault> {
+        let mut described = Vec::new();
+        for owner in owners {
+            let id = owner.key().to_string();
+            described.push(SinkOwner {
+                rows: sink.rows_of(owner.key().clone()).await?,
+                consumer: owner.key().consumer.clone(),
+                topic: owner.topic().map(str::to_owned),
+                removal: self.removal(&id),
+                id,
+            });
+        }
+        Ok(described)
+    }
+
+    /// Returns the command that removes an owner.
+    fn removal(self, id: &str) -> String {
+        let sink = match self.url {
+            Some(SinkUrl::GeoPackage(file)) => Some(format!("gpkg:{file}")),
+            Some(SinkUrl::Postgis(url)) => without_passwords(url),
+            _ => None,
+        };
+        let layer = self.layer.filter(|layer| *layer != DEFAULT_LAYER);
+        format!(
+            "geoclaim owners{}{}{}",
+            option("sink", sink.as_deref().unwrap_or("SINK")),
+            layer
+                .map(|layer| option("layer", layer))
+                .unwrap_or_default(),
+            option("remove", id)
+        )
+    }
+}
+
+/// Returns the URL of a database without its passwords; `None` if one could be hidden in it.
+fn without_passwords(url: &str) -> Option<String> {
+    let mut url = url::Url::parse(url).ok()?;
+    // It fails only without a host, and then there is no password.
+    let _ = url.set_password(None);
+    let has_password = url.query_pairs().any(|(name, _)| name.contains("pass"));
+    let has_password = has_password || url[url::Position::BeforeHost..].contains('@');
+    (!has_password).then(|| url.into())
+}
+
+/// Returns an option with its value, as a shell reads it.
+fn option(name: &str, value: &str) -> String {
+    let is_plain = |letter: char| letter.is_alphanumeric() || "/._-:,@".contains(letter);
+    let separator = if value.starts_with('-') { '=' } else { ' ' };
+    match value.chars().all(is_plain) && !value.is_empty() {
+        true => format!(" --{name}{separator}{value}"),
+        false => format!(" --{name}{separator}'{}'", value.replace('\'', r"'\''")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_command_that_removes_an_owner_is_quoted_and_has_no_password() {
+        for (url, sink) in [
+            ("my maps/it's.gpkg", r"'gpkg:my maps/it'\''s.gpkg'"),
+            ("postgres://me:secret@db/gis", "postgres://me@db/gis"),
+            ("postgres://me@db/gis?password=secret", "SINK"),
+            ("postgres://me:1/secret@db/gis", "SINK"),
+        ] {
+            let (url, layer) = (Some(&SinkUrl::from(url)), Some("roads"));
+            assert_eq!(
+                LayerAddress { url, layer }.removal("-x"),
+                format!("geoclaim owners --sink {sink} --layer roads --remove=-x")
+            );
+        }
+    }
+}

@@ -1,0 +1,228 @@
+//! Judges a record against the history that its feature had just before it: the entry of a snapshot, and the
+//! records since.
+//!
+//! A sweep keeps records for longer than snapshots, so the snapshot can be *ahead* of a record. It still tells
+//! which events have won, and which record is the last.
+
+use std::{collections::BTreeSet, io};
+
+use geoclaim_common::{
+    order::{Arrival, EARLIER_EVENTS, EventHash, FeatureHistory, Ruling, is_forgotten},
+    stream::LogPosition,
+};
+
+use super::{
+    Offsets,
+    journal::{EventJournal, JournalEntry},
+    offset_of,
+};
+use crate::parts::{Manifest, StateEntry, in_order_of_time};
+
+/// Number of entries of a feature from which their result is stored, so that later records need not read them.
+const FOLDED_FROM: usize = 8;
+
+/// Result for one record.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Judgement {
+    /// `was_near` is about the change before, and is `None` if that is unknown.
+    Ruled {
+        ruling: Ruling,
+        was_near: Option<bool>,
+    },
+    /// This part of the index of the snapshot must be read first.
+    NeedsPart(usize),
+}
+
+/// The histories of all features of a topic.
+#[derive(Debug)]
+pub(super) struct Histories {
+    pub(super) journal: EventJournal,
+    pub(super) snapshot: Manifest,
+    /// Offsets of the first records that the snapshot does not stand for.
+    pub(super) tail: Offsets,
+    /// Parts of its index that the journal has.
+    pub(super) parts: BTreeSet<usize>,
+    /// Whether no record is missing between the snapshot and the journal.
+    pub(super) is_complete: bool,
+}
+
+/// The entries of a feature before some record.
+#[derive(Default)]
+struct EarlierEntries {
+    folded: Option<JournalEntry>,
+    /// The records after that, in their order.
+    records: Vec<JournalEntry>,
+    /// Number of entries that were read.
+    read: usize,
+    /// Whether the journal also has later records.
+    has_later: bool,
+}
+
+impl Histories {
+    /// Judges a record, and notes it if it wins. The journal must have all records before it.
+    ///
+    /// A redriven record has an `original`, which has counted in its place.
+    pub(super) fn judge(
+        &mut self,
+        id: &str,
+        record: &JournalEntry,
+        original: Option<LogPosition>,
+    ) -> io::Result<Judgement> {
+        let links = self.journal.links(id)?;
+        let base = self.journal.read(links.base)?.map(|(entry, _)| entry);
+        let part = self.snapshot.index_part_of(id);
+        if base.is_none() && part < self.snapshot.index.len() && !self.parts.contains(&part) {
+            return Ok(Judgement::NeedsPart(part));
+        }
+        let at = record.position;
+        let is_in_snapshot = self.is_in_snapshot(at.partition, at.offset);
+        let is_ahead = is_in_snapshot && base.as_ref().is_none_or(|it| it.is_from(at));
+        let may_win = |record: &JournalEntry| {
+            !is_in_snapshot
+                || base
+                    .as_ref()
+                    .is_none_or(|it| is_ahead && it.may_follow(record))
+        };
+        let earlier = self.entries_before(links.last, at)?;
+        let first = if is_ahead {
+            earlier.folded
+        } else {
+            earlier.folded.filter(|_| !is_in_snapshot).or(base.clone())
+        };
+        let records = earlier.records.iter().filter(|it| may_win(it));
+        let before = records.fold(first, |last, next| next.onto(last));
+
+        let ruling = match record.ruling(before.as_ref(), original.unwrap_or(at)) {
+            _ if is_ahead
+                && base
+                    .as_ref()
+                    .is_some_and(|it| it.position.offset == at.offset) =>
+            {
+                Ruling::Wins
+            }
+            Ruling::Wins if !may_win(record) => Ruling::Loses,
+            Ruling::Wins if original.is_some() && self.is_complete => Ruling::Loses,
+            ruling => ruling,
+        };
+        let was_near = match &before {
+            Some(before) if before.is_near => Some(true),
+            _ if !self.is_complete && before == base => None,
+            _ if is_ahead && base.is_none_or(|it| !it.history.earlier.is_empty()) => None,
+            _ => Some(false),
+        };
+        if let Some(mut folded) =
+            before.filter(|_| earlier.read >= FOLDED_FROM && !earlier.has_later)
+        {
+            folded.folded_to = Some((at.partition, at.offset - 1));
+            self.journal.add(id, &folded)?;
+        }
+        if ruling == Ruling::Wins {
+            self.journal.add(id, record)?;
+        }
+        Ok(Judgement::Ruled { ruling, was_near })
+    }
+
+    fn is_in_snapshot(&self, partition: i32, offset: i64) -> bool {
+        offset < offset_of(&self.tail, partition)
+    }
+
+    /// Reads the entries before a position that lie on its side of the snapshot.
+    fn entries_before(&self, mut link: u64, at: LogPosition) -> io::Result<EarlierEntries> {
+        let side = self.is_in_snapshot(at.partition, at.offset);
+        let mut found = EarlierEntries::default();
+        while let Some((entry, next)) = self.journal.read(link)? {
+            link = next;
+            found.read += 1;
+            let (partition, offset) = entry.folded_to.unwrap_or(entry.place());
+            if partition == at.partition && offset >= at.offset {
+                found.has_later = true;
+            } else if self.is_in_snapshot(partition, offset) != side {
+                found.has_later |= side;
+            } else if entry.folded_to.is_none() {
+                found.records.push(entry);
+            } else {
+                let is_new = |it: &JournalEntry| {
+                    it.position.partition != partition || it.position.offset > offset
+                };
+                found.records.retain(is_new);
+                found.folded = Some(entry);
+                break;
+            }
+        }
+        // Records that were read again have two entries.
+        found.records.sort_by_key(JournalEntry::place);
+        found.records.dedup_by_key(|it| it.place());
+        found.records = in_order_of_time(found.records, |it| it.position);
+        Ok(found)
+    }
+}
+
+impl JournalEntry {
+    pub(crate) fn of_state(entry: &StateEntry, is_near: bool) -> Self {
+        Self {
+            history: entry.history(),
+            position: entry.position,
+            is_deletion: entry.content.is_none(),
+            is_near,
+            folded_to: None,
+        }
+    }
+
+    fn place(&self) -> (i32, i64) {
+        (self.position.partition, self.position.offset)
+    }
+
+    /// Returns whether the change is at a position, or after it in its partition.
+    fn is_from(&self, at: LogPosition) -> bool {
+        self.position.partition == at.partition && self.position.offset >= at.offset
+    }
+
+    /// Returns whether the event of a record can be an earlier change in this history.
+    fn may_follow(&self, record: &Self) -> bool {
+        let earlier: &[EventHash] = self.history.earlier.as_chunks().0;
+        earlier.len() >= EARLIER_EVENTS || earlier.contains(&record.history.last)
+    }
+
+    fn arrival(&self) -> Arrival {
+        Arrival {
+            event: self.history.last,
+            version: self.history.versions.highest,
+            is_overtaken: false,
+        }
+    }
+
+    /// Returns whether this change still counts for a later record.
+    fn counts_for(&self, record: &Self) -> bool {
+        let is_old = |now| is_forgotten(self.position.timestamp, now);
+        !(self.is_deletion && record.position.timestamp.is_some_and(is_old))
+    }
+
+    /// Applies the rule to this record, as if it were at a position.
+    pub(crate) fn ruling(&self, before: Option<&Self>, at: LogPosition) -> Ruling {
+        let Some(before) = before.filter(|it| it.counts_for(self)) else {
+            return Ruling::Wins;
+        };
+        // Partitions are read side by side, so only the times order the records of two.
+        let last = before.position;
+        let is_elsewhere = last.partition >= 0 && last.partition != at.partition;
+        before.history.judge(Arrival {
+            is_overtaken: at.is_before(&last) || (is_elsewhere && at.timestamp < last.timestamp),
+            ..self.arrival()
+        })
+    }
+
+    /// Returns the last change after this record.
+    pub(crate) fn onto(&self, before: Option<Self>) -> Option<Self> {
+        if self.ruling(before.as_ref(), self.position) != Ruling::Wins {
+            return before;
+        }
+        let before = before.filter(|it| it.counts_for(self)).map(|it| it.history);
+        Some(Self {
+            history: FeatureHistory::after(before.as_ref(), self.arrival()),
+            ..*self
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,152 @@
+//! Decides which records the engine passes on, before their bodies are fetched.
+
+use async_trait::async_trait;
+use geoclaim_common::{
+    Fault,
+    fault::{RetrySettings, pause},
+    order::{Arrival, FeatureHistory, Ruling},
+    stream::LogPosition,
+    telemetry,
+};
+use geoclaim_consumer::{Admission, Outcome, Referee, SubmittedRecord};
+
+use super::{
+    deliveries::AwaitedChange,
+    histories::Judgement,
+    journal::JournalEntry,
+    run::{OrderedRun, OwnedPartition, TakeoverPhase},
+};
+use crate::parts::failed;
+
+fn entry_of(record: &SubmittedRecord<'_>) -> JournalEntry {
+    let event_id = String::from_utf8_lossy(record.identity.event_id);
+    JournalEntry {
+        history: FeatureHistory::after(None, Arrival::new(&event_id, record.identity.version)),
+        position: record.position,
+        is_deletion: record.is_deletion,
+        is_near: record.is_near,
+        folded_to: None,
+    }
+}
+
+impl OwnedPartition {
+    /// Returns whether the sink may have a feature, whatever its history says.
+    fn suspects(&self, id: &str, record: &SubmittedRecord<'_>) -> bool {
+        record.is_listed
+            || self.note.failed.contains(id)
+            || self.note.is_disputed(id, record.position.offset)
+    }
+
+    /// Returns whether a record can concern the sink only if its feature has been near.
+    fn is_distant(&self, id: &str, record: &SubmittedRecord<'_>) -> bool {
+        !record.is_near
+            && record.position.offset >= self.doubts_before
+            && !self.suspects(id, record)
+    }
+}
+
+#[async_trait]
+impl Referee for OrderedRun {
+    fn skips(&self, record: &SubmittedRecord<'_>) -> bool {
+        let state = &mut *self.state.lock();
+        let Some(partition) = state.partitions.get_mut(&record.position.partition) else {
+            return false;
+        };
+        partition.polled = record.position.offset + 1;
+        let (Some(baseline), Ok(id)) = (
+            &mut state.baseline,
+            str::from_utf8(record.identity.feature_id),
+        ) else {
+            return false;
+        };
+        // After an error, the record goes on to `judge`, which reports it.
+        let journal = &mut baseline.histories.journal;
+        if record.is_near && journal.mark_near(id).is_err() {
+            partition.skips_from = partition.polled;
+        }
+        partition.phase == TakeoverPhase::Done
+            && partition.done >= partition.skips_from
+            && partition.is_distant(id, record)
+            && journal.add_distant(id, &entry_of(record)).unwrap_or(false)
+    }
+
+    fn judge(
+        &self,
+        record: &SubmittedRecord<'_>,
+        original: Option<LogPosition>,
+    ) -> Result<Admission, Fault> {
+        let id = &*String::from_utf8_lossy(record.identity.feature_id);
+        let entry = entry_of(record);
+        let at = record.position;
+        let state = &mut *self.state.lock();
+        let partition = state.partitions.get_mut(&at.partition);
+        let partition = partition.filter(|it| it.phase == TakeoverPhase::Done && !state.has_missed);
+        let Some((partition, baseline)) = partition.zip(state.baseline.as_mut()) else {
+            return Ok(Admission::Undecided);
+        };
+        let histories = &mut baseline.histories;
+        if partition.is_distant(id, record)
+            && histories.journal.add_distant(id, &entry).map_err(failed)?
+        {
+            return Ok(Admission::Ends(Outcome::Discarded));
+        }
+        let (ruling, was_near) = match histories.judge(id, &entry, original).map_err(failed)? {
+            Judgement::Ruled { ruling, was_near } => (ruling, was_near),
+            Judgement::NeedsPart(part) => {
+                if state.wanted_parts.insert(part) {
+                    self.work.notify_one();
+                }
+                return Ok(Admission::Undecided);
+            }
+        };
+        match ruling {
+            Ruling::Wins => {}
+            // The sink can lack the last change, if that became a dead letter.
+            Ruling::IsLast if partition.note.failed.contains(id) => {}
+            Ruling::IsLast if original.is_some_and(|it| it.offset < partition.note.noted_from) => {}
+            Ruling::IsLast | Ruling::Repeats => return Ok(Admission::Ends(Outcome::Duplicate)),
+            Ruling::Loses => return Ok(Admission::Ends(Outcome::Stale)),
+        }
+        let is_held = was_near.unwrap_or(at.offset < partition.doubts_before)
+            || partition.suspects(id, record);
+        if !record.is_near && !is_held && state.deliveries.get(id).is_none() {
+            return Ok(Admission::Ends(Outcome::Discarded));
+        }
+        let awaited = AwaitedChange {
+            partition: at.partition,
+            offset: at.offset,
+            event: entry.history.last,
+            is_near: record.is_near,
+            is_move: false,
+        };
+        state.deliveries.announce(id, awaited, is_held);
+        partition.horizon = partition.horizon.max(at.offset + 1);
+        Ok(Admission::Passes)
+    }
+
+    fn may_hold(&self, feature_id: &str) -> bool {
+        let mut state = self.state.lock();
+        state.deliveries.get(feature_id).is_none_or(|it| it.is_held)
+    }
+
+    async fn note_failure(&self, feature_id: &str) {
+        let add = || {
+            let mut state = self.state.lock();
+            let awaited = state
+                .deliveries
+                .get(feature_id)
+                .filter(|it| it.is_open())?
+                .awaited;
+            let note = &mut state.partitions.get_mut(&awaited.partition)?.note;
+            note.fail(feature_id, awaited.offset)
+                .then_some(awaited.partition)
+        };
+        let Some(partition) = add() else { return };
+        let mut failures = 0;
+        while let Err(fault) = self.save(partition).await {
+            failures += 1;
+            telemetry::retried("note a dead letter", &fault, failures);
+            tokio::time::sleep(pause(failures, &RetrySettings::default())).await;
+        }
+    }
+}

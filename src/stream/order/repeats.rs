@@ -1,0 +1,147 @@
+//! Finds the changes that a sink takes for duplicates, although it has applied an earlier one since.
+//!
+//! That happens after a kill, if the earlier change had failed or was withheld the first time.
+
+use std::{
+    collections::{BTreeMap, HashMap},
+    ops::Range,
+};
+
+use geoclaim_consumer::sink::{Change, Effect};
+
+use crate::base::number::number_of;
+
+/// For the digest of each feature, the offset of the last change that the sink has applied.
+pub(super) type AppliedOffsets = BTreeMap<i64, i64>;
+
+/// The records of a partition that the sink can have had before the takeover.
+#[derive(Debug)]
+struct RepeatedRange {
+    end: i64,
+    applied: AppliedOffsets,
+    /// Name of the takeover, if the sink can have applied any feature that is not listed. The ids of its repeats
+    /// have this name, because the sink can know those of an earlier takeover.
+    doubting_owner: Option<String>,
+}
+
+impl RepeatedRange {
+    /// Returns a duplicate under a new id, if the sink can have applied an earlier change since.
+    fn repeat(&self, change: &Change) -> Option<Change> {
+        let offset = change.position.offset;
+        let applied = self.applied.get(&number_of(change.feature_id.as_bytes()));
+        let is_overwritten = applied.map_or(self.doubting_owner.is_some(), |it| *it < offset);
+        (is_overwritten && offset < self.end).then(|| Change {
+            event_id: match &self.doubting_owner {
+                Some(owner) => format!("{}@again-{owner}", change.event_id),
+                None => format!("{}@again", change.event_id),
+            },
+            ..change.clone()
+        })
+    }
+}
+
+/// A range outlasts its partition until the last batch has left the sink.
+#[derive(Debug, Default)]
+pub(super) struct RepeatedRanges(BTreeMap<i32, RepeatedRange>);
+
+impl RepeatedRanges {
+    /// Watches the records at these offsets. `applied` is what the last owner has left.
+    pub(super) fn watch(
+        &mut self,
+        partition: i32,
+        offsets: Range<i64>,
+        applied: AppliedOffsets,
+        doubting_owner: Option<String>,
+    ) {
+        let range = RepeatedRange {
+            end: offsets.end,
+            applied,
+            doubting_owner,
+        };
+        self.0.insert(partition, range);
+        self.advance(partition, offsets.start);
+    }
+
+    /// Forgets a range if the records before `next` include all of it.
+    pub(super) fn advance(&mut self, partition: i32, next: i64) {
+        if self.0.get(&partition).is_some_and(|it| it.end <= next) {
+            self.0.remove(&partition);
+        }
+    }
+
+    /// Returns what the next owner must know.
+    pub(super) fn release(&mut self, partition: i32) -> AppliedOffsets {
+        let range = self.0.remove(&partition);
+        range.map(|it| it.applied).unwrap_or_default()
+    }
+
+    pub(super) fn note_applied(&mut self, change: &Change) {
+        if let Some(range) = self.0.get_mut(&change.position.partition) {
+            let feature = number_of(change.feature_id.as_bytes());
+            range.applied.insert(feature, change.position.offset);
+        }
+    }
+
+    /// Notes the effects of a batch, and returns the changes that the sink must get again, with their new ids.
+    pub(super) fn overwritten(&mut self, changes: &[Change], effects: &[Effect]) -> Vec<Change> {
+        let mut found = HashMap::new();
+        for (change, effect) in changes.iter().zip(effects) {
+            match effect {
+                Effect::Applied | Effect::Left => {
+                    self.note_applied(change);
+                    found.remove(&change.feature_id);
+                }
+                Effect::Duplicate => {
+                    let range = self.0.get(&change.position.partition);
+                    if let Some(again) = range.and_then(|it| it.repeat(change)) {
+                        found.insert(&change.feature_id, again);
+                    }
+                }
+                _ => {}
+            }
+        }
+        found.into_values().collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use geoclaim_common::stream::LogPosition;
+    use geoclaim_consumer::sink::ChangeKind;
+
+    use super::*;
+
+    /// Reports a duplicate of the feature `a`, and returns the ids that the sink then gets.
+    fn repeats_of(ranges: &mut RepeatedRanges, offset: i64) -> Vec<String> {
+        let change = Change {
+            feature_id: "a".into(),
+            event_id: format!("a{offset}"),
+            version: None,
+            occurred_at: None,
+            position: LogPosition {
+                partition: 0,
+                offset,
+                timestamp: None,
+            },
+            near_areas: None,
+            kind: ChangeKind::Delete,
+        };
+        let repeats = ranges.overwritten(&[change], &[Effect::Duplicate]);
+        repeats.iter().for_each(|it| ranges.note_applied(it));
+        repeats.into_iter().map(|it| it.event_id).collect()
+    }
+
+    #[test]
+    fn an_owner_without_the_list_repeats_each_duplicate_of_the_range_in_order() {
+        let mut ranges = RepeatedRanges::default();
+        ranges.watch(0, 1..4, AppliedOffsets::new(), None);
+        assert!(repeats_of(&mut ranges, 2).is_empty());
+
+        ranges.watch(0, 1..4, AppliedOffsets::new(), Some("x".into()));
+        assert_eq!(repeats_of(&mut ranges, 2), ["a2@again-x"]);
+        // The retry of a batch must not bring the older change back.
+        assert!(repeats_of(&mut ranges, 1).is_empty());
+        assert_eq!(repeats_of(&mut ranges, 3), ["a3@again-x"]);
+        assert!(repeats_of(&mut ranges, 4).is_empty());
+    }
+}

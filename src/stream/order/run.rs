@@ -1,0 +1,197 @@
+//! What the polling thread, the engine and the takeovers of one run share.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+use geoclaim_common::Fault;
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+
+use super::{
+    Offsets,
+    baseline::Baseline,
+    deliveries::Deliveries,
+    note::PartitionNote,
+    note_store::{GroupPast, NoteStore},
+    outline::name_of,
+    repeats::RepeatedRanges,
+};
+use crate::{CopyGap, stream::copy::CopyContext};
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum TakeoverPhase {
+    #[default]
+    Waiting,
+    Running,
+    Done,
+}
+
+/// A partition that this member has.
+#[derive(Clone, Debug, Default)]
+pub(super) struct OwnedPartition {
+    pub(super) phase: TakeoverPhase,
+    /// Offset of the group at the assignment.
+    pub(super) committed: i64,
+    /// Offset of the first unfinished record.
+    pub(super) done: i64,
+    /// Offset after the last record that was polled.
+    pub(super) polled: i64,
+    /// No record is skipped until those before this offset are done, because they were polled without the histories.
+    pub(super) skips_from: i64,
+    /// Before this offset, the sink may have any feature whose last change is unknown.
+    pub(super) doubts_before: i64,
+    /// Offset from which on the sink has had no record.
+    pub(super) horizon: i64,
+    /// Whether the group begins the partition with this takeover.
+    pub(super) is_new: bool,
+    /// Has no owner before the takeover has read it.
+    pub(super) note: PartitionNote,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct OrderState {
+    /// `None` during a takeover. All records then wait.
+    pub(super) baseline: Option<Baseline>,
+    pub(super) partitions: BTreeMap<i32, OwnedPartition>,
+    pub(super) deliveries: Deliveries,
+    pub(super) repeats: RepeatedRanges,
+    /// Parts of the index for which records wait.
+    pub(super) wanted_parts: BTreeSet<usize>,
+    /// Whether the topic has deleted records ahead of the source. All records then wait for the next run.
+    pub(super) has_missed: bool,
+    /// Whether the last release of a partition has run out of time.
+    pub(super) is_stalled: bool,
+    /// Why the sink may be wrong in each partition that this run has given up.
+    pub(super) released: BTreeMap<i32, Option<CopyGap>>,
+    /// Whether the engine of a relay has failed, which no retry repairs.
+    pub(super) has_engine_failed: bool,
+    pub(super) is_incomplete: bool,
+}
+
+/// The ordering rule for one run of an engine, which has one selection.
+#[derive(Debug)]
+pub(crate) struct OrderedRun {
+    pub(super) context: CopyContext,
+    pub(super) notes: Arc<NoteStore>,
+    pub(super) past: GroupPast,
+    /// Name of the selection.
+    pub(super) selection: String,
+    /// Whether the topic keeps a state. Otherwise the run knows only the records that are left.
+    pub(super) has_state: bool,
+    pub(super) state: Mutex<OrderState>,
+    /// Signals a new partition or a wanted part.
+    pub(super) work: Notify,
+    /// Signals that this work has failed for good.
+    pub(super) failed: Notify,
+    /// Held while the sink applies a batch.
+    pub(super) applying: tokio::sync::Mutex<()>,
+    /// Held while notes are written, so that the latest one stays.
+    pub(super) noting: tokio::sync::Mutex<()>,
+}
+
+impl OrderedRun {
+    pub(crate) fn new(
+        context: CopyContext,
+        notes: Arc<NoteStore>,
+        past: GroupPast,
+        has_state: bool,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            selection: name_of(context.selection.shape()),
+            context,
+            notes,
+            past,
+            has_state,
+            state: Mutex::default(),
+            work: Notify::new(),
+            failed: Notify::new(),
+            applying: Default::default(),
+            noting: Default::default(),
+        })
+    }
+
+    /// Returns why the sink may differ from the state, in the partitions that this run has taken over.
+    pub(crate) fn gap(&self) -> Option<CopyGap> {
+        let state = self.state.lock();
+        let owned = state.partitions.values().filter_map(OwnedPartition::gap);
+        let incomplete = state.is_incomplete.then_some(CopyGap::IncompleteState);
+        let mut gaps = incomplete
+            .into_iter()
+            .chain(owned)
+            .chain(state.released.values().flatten().copied());
+        gaps.next().filter(|_| self.has_state)
+    }
+
+    /// Forgets the gaps of partitions that other members have now.
+    pub(crate) fn forget_released(&self) {
+        self.state.lock().released.clear();
+    }
+
+    /// Returns whether a takeover has yet to tell if the sink is right.
+    pub(crate) fn is_busy(&self) -> bool {
+        let state = self.state.lock();
+        state
+            .partitions
+            .values()
+            .any(|it| it.phase != TakeoverPhase::Done)
+    }
+
+    /// Returns whether [`Self::gap`] rests on the state of the topic.
+    pub(crate) fn has_taken_over(&self) -> bool {
+        self.state.lock().baseline.is_some()
+    }
+
+    /// Returns the offsets before which this member has finished its partitions.
+    pub(crate) fn reached(&self) -> Offsets {
+        let state = self.state.lock();
+        let ready = state
+            .partitions
+            .iter()
+            .filter(|(_, it)| it.phase == TakeoverPhase::Done);
+        ready.map(|(id, it)| (*id, it.done)).collect()
+    }
+
+    /// Returns whether some member has brought a partition to the selection of this run.
+    pub(crate) async fn has_selection(&self, partition: i32) -> Result<bool, Fault> {
+        let note = self.notes.read(partition).await?;
+        Ok(note.is_none_or(|it| it.selection == self.selection && it.earlier.is_empty()))
+    }
+
+    /// Stores the note of a partition, if this member still has it.
+    pub(super) async fn save(&self, partition: i32) -> Result<(), Fault> {
+        let _noting = self.noting.lock().await;
+        let note = self
+            .state
+            .lock()
+            .partitions
+            .get(&partition)
+            .map(|it| it.note.clone());
+        match note.filter(|it| !it.owner.is_empty()) {
+            Some(note) => self.notes.update(partition, &note).await,
+            None => Ok(()),
+        }
+    }
+}
+
+impl OwnedPartition {
+    pub(super) fn gap(&self) -> Option<CopyGap> {
+        let note = &self.note;
+        if note.has_lost_log {
+            return Some(CopyGap::LostRecords);
+        }
+        (!note.failed.is_empty()).then_some(CopyGap::FailedFeatures)
+    }
+}
+
+impl OrderState {
+    /// Returns a partition if it is in this phase.
+    pub(super) fn partition(
+        &mut self,
+        id: i32,
+        phase: TakeoverPhase,
+    ) -> Option<&mut OwnedPartition> {
+        self.partitions.get_mut(&id).filter(|it| it.phase == phase)
+    }
+}

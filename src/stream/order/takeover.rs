@@ -1,0 +1,281 @@
+//! The work beside the engine: takes assigned partitions over, and reads the parts of the index that records need.
+
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+
+use geoclaim_common::{
+    Fault, FaultKind,
+    fault::{RetrySettings, pause},
+    telemetry,
+};
+
+use super::{
+    Offsets,
+    baseline::Baseline,
+    journal::JournalEntry,
+    offset_of,
+    run::{OrderedRun, TakeoverPhase},
+};
+use crate::{base::worker::Worker, parts::failed, state::CurrentState, topics::blocking};
+
+/// Time in which the source reports all partitions of one assignment.
+const ASSIGNMENT_TIME: Duration = Duration::from_millis(5);
+
+/// Size of the journal from which it begins anew with a later snapshot, in bytes.
+const JOURNAL_BYTES: u64 = 1 << 30;
+
+/// What each feature of the snapshot adds to that size. The next journal can need its whole index again.
+const JOURNAL_BYTES_PER_FEATURE: u64 = 256;
+
+impl OrderedRun {
+    /// Works beside an engine until that has ended. The engine must stop at a [failure](Self::failure).
+    pub(crate) async fn accompany<T>(
+        self: &Arc<Self>,
+        engine: impl Future<Output = Result<T, Fault>>,
+    ) -> Result<T, Fault> {
+        let mut running = std::pin::pin!(async {
+            let ended = engine.await;
+            self.close().await;
+            ended
+        });
+        let fault = tokio::select! {
+            ended = &mut running => return ended,
+            fault = self.serve() => fault,
+        };
+        self.failed.notify_one();
+        running.await.and(Err(fault))
+    }
+
+    /// Completes when no further record can be judged.
+    pub(crate) async fn failure(&self) {
+        self.failed.notified().await;
+    }
+
+    /// Does the work that records wait for. Returns only with a fault that no retry removes.
+    async fn serve(self: &Arc<Self>) -> Fault {
+        let mut failures = 0;
+        let mut unreadable = BTreeMap::new();
+        loop {
+            if failures == 0 {
+                self.work.notified().await;
+            }
+            let lacks_histories = self.state.lock().baseline.is_none();
+            let done = if lacks_histories || self.is_busy() {
+                Box::pin(self.take_over(&mut unreadable)).await
+            } else {
+                self.read_wanted_parts(&mut unreadable).await
+            };
+            match done {
+                Ok(()) => failures = 0,
+                Err(fault) if self.state.lock().has_engine_failed => return fault,
+                Err(fault) if fault.kind == FaultKind::Unavailable && !fault.is_full_disk() => {
+                    failures += 1;
+                    telemetry::retried("read the state of the topic", &fault, failures);
+                    tokio::time::sleep(pause(failures, &RetrySettings::default())).await;
+                }
+                Err(fault) => return fault,
+            }
+        }
+    }
+
+    /// Begins anew with a later snapshot if the journal has become large.
+    pub(crate) fn limit_journal(&self, now: &CurrentState) {
+        let most_bytes = JOURNAL_BYTES + JOURNAL_BYTES_PER_FEATURE * now.manifest.features();
+        let is_passed = self
+            .reached()
+            .iter()
+            .all(|(id, next)| now.manifest.offset(*id) <= *next);
+        let sum = |offsets: &Offsets| offsets.values().sum::<i64>();
+        let is_due = |it: &mut Baseline| {
+            let has_later = is_passed && it.state.list.numbers.last() < now.list.numbers.last();
+            // A plain topic has no snapshots, but deletes its records.
+            let middle = sum(&it.histories.tail).midpoint(sum(&it.reached));
+            let has_expired = !self.has_state && sum(&now.span.starts()) > middle;
+            (has_later || has_expired) && it.histories.journal.bytes() > most_bytes
+        };
+        if self.state.lock().baseline.take_if(is_due).is_some() {
+            self.work.notify_one();
+        }
+    }
+
+    /// Adds parts of the index to the histories. If one is gone or damaged, notes the number of its snapshot in
+    /// `unreadable`, and drops the histories.
+    async fn read_wanted_parts(
+        self: &Arc<Self>,
+        unreadable: &mut BTreeMap<u64, Fault>,
+    ) -> Result<(), Fault> {
+        let wanted = self.state.lock().wanted_parts.clone();
+        let source = self
+            .state
+            .lock()
+            .baseline
+            .as_ref()
+            .map(|it| it.state.clone());
+        let Some(source) = source.filter(|_| !wanted.is_empty()) else {
+            return Ok(());
+        };
+        let number = source.manifest.number;
+        let run = Arc::clone(self);
+        let read = move |worker: &Worker| {
+            for (part, entries) in wanted.iter().zip(source.index_parts(&wanted, worker)) {
+                let entries = entries?;
+                let mut state = run.state.lock();
+                state.wanted_parts.remove(part);
+                let Some(Baseline { histories, .. }) = &mut state.baseline else {
+                    break;
+                };
+                for entry in entries {
+                    // The journal has the features near the areas already.
+                    let base = JournalEntry::of_state(&entry, false);
+                    histories
+                        .journal
+                        .set_base(&entry.feature_id, &base)
+                        .map_err(failed)?;
+                }
+                histories.parts.insert(*part);
+            }
+            Ok(())
+        };
+        match Worker::run(&self.context.progress, read).await {
+            Err(fault) if fault.kind == FaultKind::Corrupt => {
+                unreadable.insert(number, fault);
+                self.state.lock().baseline = None;
+                self.work.notify_one();
+                Ok(())
+            }
+            read => read,
+        }
+    }
+
+    /// Brings the histories and the sink to the offsets at which the new partitions start.
+    async fn take_over(
+        self: &Arc<Self>,
+        unreadable: &mut BTreeMap<u64, Fault>,
+    ) -> Result<(), Fault> {
+        tokio::time::sleep(ASSIGNMENT_TIME).await;
+        let (earlier, taken) = self.begin_takeover();
+        let mut starts = self.group_offsets().await?;
+        let context = &self.context;
+        let mut now = CurrentState::find(&context.connection, &context.store).await?;
+        now.list.numbers.retain(|it| !unreadable.contains_key(it));
+        self.claim(&taken, &now).await?;
+
+        let owned = self.state.lock().partitions.clone();
+        starts.extend(owned.iter().map(|(id, it)| (*id, it.done)));
+        let mut ends = starts.clone();
+        // The histories must have the records that were skipped beyond an unfinished one.
+        let running = owned
+            .iter()
+            .filter(|(_, it)| it.phase == TakeoverPhase::Done);
+        ends.extend(running.map(|(id, it)| (*id, it.polled.max(it.done))));
+        for (id, next) in starts.iter_mut().chain(&mut ends) {
+            let log = now.span.offsets.get(id).cloned().unwrap_or_default();
+            *next = log.start.max(log.end.min(*next));
+        }
+        let mut lacking = owned;
+        lacking.retain(|_, it| it.phase == TakeoverPhase::Running && it.note.needs_relay());
+
+        let earlier = earlier.filter(|it| lacking.is_empty() && it.leads_to(&now, &ends));
+        let is_anew = earlier.is_none();
+        let mut baseline = match earlier {
+            Some(earlier) => earlier,
+            None => Baseline::read(context, &now, &starts).await?,
+        };
+        if let Some(fault) = unreadable.get(&baseline.state.manifest.number) {
+            return Err(fault.clone());
+        }
+        let covered = self.set_doubts(&baseline, &now, &ends, is_anew);
+        self.store_claims(&taken).await?;
+        let catch_up = move |worker: &Worker| {
+            baseline.add_records(&covered, worker)?;
+            baseline.catch_up(&ends, worker).map(|()| baseline)
+        };
+        let baseline = Worker::run(&context.progress, catch_up).await?;
+        if !lacking.is_empty() {
+            match self.relay(&baseline.state, &now, lacking).await {
+                Err(fault) if fault.kind == FaultKind::Corrupt => {
+                    unreadable.insert(baseline.state.manifest.number, fault);
+                    self.work.notify_one();
+                    return Ok(());
+                }
+                relayed => relayed?,
+            }
+        }
+        self.end_takeover(baseline);
+        Ok(())
+    }
+
+    /// Takes the histories, so that all records wait. Also returns the partitions to take over.
+    fn begin_takeover(&self) -> (Option<Baseline>, Vec<i32>) {
+        let mut state = self.state.lock();
+        let mut taken = Vec::new();
+        for (id, partition) in &mut state.partitions {
+            if partition.phase != TakeoverPhase::Done {
+                partition.phase = TakeoverPhase::Running;
+                taken.push(*id);
+            }
+        }
+        (state.baseline.take(), taken)
+    }
+
+    fn end_takeover(&self, baseline: Baseline) {
+        let mut state = self.state.lock();
+        for partition in state.partitions.values_mut() {
+            partition.skips_from = partition.polled;
+            if partition.phase == TakeoverPhase::Running {
+                partition.phase = TakeoverPhase::Done;
+            }
+        }
+        state.is_incomplete = !baseline.histories.is_complete;
+        state.wanted_parts.clear();
+        state.baseline = Some(baseline);
+    }
+
+    async fn group_offsets(&self) -> Result<Offsets, Fault> {
+        let connection = self.context.connection.clone();
+        let group = self.notes.group.clone();
+        let read = move || {
+            connection
+                .place()
+                .positions(connection.topic_name(), &group)?()
+        };
+        let positions = blocking(read).await?.into_iter();
+        Ok(positions.map(|(id, at)| (id, at.next)).collect())
+    }
+
+    /// Sets where the histories cannot tell which features the sink has. That is before a snapshot that is ahead,
+    /// unless the group has begun with it. Returns the records that tell it then.
+    fn set_doubts(
+        &self,
+        baseline: &Baseline,
+        now: &CurrentState,
+        ends: &Offsets,
+        is_anew: bool,
+    ) -> BTreeMap<i32, std::ops::Range<i64>> {
+        let log = now.span.starts();
+        let mut covered = BTreeMap::new();
+        let mut state = self.state.lock();
+        let partitions = state.partitions.iter_mut();
+        for (id, partition) in
+            partitions.filter(|(_, it)| is_anew || it.phase == TakeoverPhase::Running)
+        {
+            let tail = offset_of(&baseline.histories.tail, *id);
+            let note = &mut partition.note;
+            if std::mem::take(&mut partition.is_new) {
+                note.first_snapshot = Some(tail);
+            }
+            let is_known = note.first_snapshot == Some(tail) && offset_of(&log, *id) <= note.began;
+            if is_known && partition.done < tail {
+                covered.insert(*id, note.began..tail.min(offset_of(ends, *id)));
+            }
+            partition.doubts_before = if is_known {
+                0
+            } else if baseline.histories.is_complete {
+                tail
+            } else {
+                i64::MAX
+            };
+        }
+        covered.retain(|_, range| !range.is_empty());
+        covered
+    }
+}

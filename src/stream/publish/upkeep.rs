@@ -1,0 +1,37 @@
+//! The snapshots that a feed and the job of a whole dataset write.
+
+use std::{convert::Infallible, time::Duration};
+
+use geoclaim_common::{Fault, FaultKind};
+
+use super::changes::ChangeGate;
+use crate::{maintenance::Upkeep, state::CurrentState};
+
+/// Time between two looks of a running feed at the last snapshot.
+const FEED_INTERVAL: Duration = Duration::from_secs(600);
+
+impl Upkeep {
+    /// Does the same again and again, beside a feed.
+    pub(super) async fn keep_regularly(&self) -> Infallible {
+        loop {
+            tokio::time::sleep(FEED_INTERVAL).await;
+            self.keep().await;
+        }
+    }
+
+    /// Ends the job of a whole dataset: writes the snapshot, and compares the state with the input.
+    pub(super) async fn confirm(&self, gate: &ChangeGate, has_sent_all: bool) -> Result<(), Fault> {
+        match has_sent_all {
+            true => self.complete().await?,
+            false => self.keep().await,
+        }
+        let state = CurrentState::find(&self.connection, &self.store).await?;
+        let confirmed = gate.confirm(state).await;
+        if matches!(&confirmed, Err(fault) if fault.kind == FaultKind::Mismatch) {
+            // Times order the records of a tail across partitions, but each record after a snapshot wins.
+            let job = self.connection.snapshot().within(&self.progress);
+            let _ = job.run_in(&self.store, false).await;
+        }
+        confirmed
+    }
+}

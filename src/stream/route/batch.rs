@@ -1,0 +1,270 @@
+//! Routes the records that have arrived, and commits them.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use geoclaim_common::{
+    Envelope, Fault, Timestamp,
+    envelope::Content,
+    fault::{RetrySettings, pause},
+    order::Ruling,
+    stream::{IncomingRecord, LogPosition, OutgoingRecord, PartitionProgress},
+    telemetry,
+};
+use geoclaim_consumer::{
+    Outcome,
+    dead_letter::{Origin, redriven_from},
+};
+
+use super::{
+    features::{Destinations, FeatureRoutes},
+    regions::RegionNumber,
+    router::{RegionalRecord, RouterRun, TRANSACTION_BYTES, derived_id, record_of},
+};
+use crate::{
+    parts::{envelope_of, failed},
+    topics::blocking,
+};
+
+/// A record of the source, and what has become of it.
+struct RoutedRecord {
+    record: IncomingRecord,
+    /// The offset that its transaction commits.
+    next: i64,
+    /// The error makes it a dead letter.
+    outcome: Result<Outcome, Fault>,
+    copies: Vec<RegionalRecord>,
+}
+
+impl RoutedRecord {
+    fn is_revoked(&self) -> bool {
+        self.record.ticket.assignment().is_revoked()
+    }
+}
+
+impl RouterRun {
+    /// Routes records of partitions that are ready. Returns when all are committed, or have another owner.
+    pub(super) async fn route(
+        self: &Arc<Self>,
+        mut features: FeatureRoutes,
+        records: Vec<IncomingRecord>,
+    ) -> Result<FeatureRoutes, Fault> {
+        let run = Arc::clone(self);
+        let (features, routed) = blocking(move || {
+            let routed = run.judge_all(&mut features, records)?;
+            Ok((features, routed))
+        })
+        .await?;
+        let mut transaction = Vec::new();
+        let mut bytes = 0;
+        for routed in routed {
+            if let Err(fault) = &routed.outcome {
+                self.set_aside(&routed.record, fault).await?;
+            }
+            bytes += routed.copies.iter().map(|it| it.1.bytes()).sum::<usize>();
+            transaction.push(routed);
+            if bytes >= TRANSACTION_BYTES {
+                self.commit(std::mem::take(&mut transaction)).await?;
+                bytes = 0;
+            }
+        }
+        self.commit(transaction).await?;
+        Ok(features)
+    }
+
+    fn judge_all(
+        &self,
+        features: &mut FeatureRoutes,
+        records: Vec<IncomingRecord>,
+    ) -> Result<Vec<RoutedRecord>, Fault> {
+        let partitions = self.share.all();
+        let mut all = Vec::new();
+        for record in records {
+            let offset = record.ticket.offset();
+            let partition = partitions.get(&record.ticket.partition());
+            let Some(partition) = partition.filter(|_| !record.ticket.assignment().is_revoked())
+            else {
+                continue;
+            };
+            let mut routed = RoutedRecord {
+                next: partition.next.max(offset + 1),
+                outcome: Ok(Outcome::Duplicate),
+                copies: Vec::new(),
+                record,
+            };
+            // A renewal stands for earlier records, and the original of a redriven one has counted.
+            if offset >= partition.next && redriven_from(&routed.record.headers).is_none() {
+                self.judge(features, &mut routed)?;
+            }
+            all.push(routed);
+        }
+        Ok(all)
+    }
+
+    fn judge(&self, features: &mut FeatureRoutes, routed: &mut RoutedRecord) -> Result<(), Fault> {
+        let record = &routed.record;
+        let position = LogPosition {
+            partition: record.ticket.partition(),
+            offset: record.ticket.offset(),
+            timestamp: record.timestamp,
+        };
+        let topic = self.router.source.connection.topic_name();
+        let decoded = match &record.defect {
+            Some(defect) => Err(defect.fault.clone()),
+            None => envelope_of(
+                topic,
+                record.key.as_deref(),
+                record.value.as_deref(),
+                &position,
+            ),
+        };
+        let envelope = match decoded {
+            Ok(envelope) => envelope,
+            Err(fault) => {
+                routed.outcome = Err(fault);
+                return Ok(());
+            }
+        };
+        let areas = self.regions.touched_by(&envelope);
+        let judged = features
+            .judge(&envelope, position, &areas)
+            .map_err(failed)?;
+        routed.outcome = Ok(match judged {
+            Err(Ruling::Loses) => Outcome::Stale,
+            Err(_) => Outcome::Duplicate,
+            Ok(destinations) => {
+                routed.copies = copies_of(record, &envelope, &areas, &destinations);
+                if !areas.is_empty() {
+                    Outcome::Applied
+                } else if destinations.left.is_empty() {
+                    Outcome::Discarded
+                } else {
+                    Outcome::Left
+                }
+            }
+        });
+        Ok(())
+    }
+
+    async fn set_aside(&self, record: &IncomingRecord, fault: &Fault) -> Result<(), Fault> {
+        let offset = record.ticket.offset();
+        let defect = record.defect.as_ref();
+        let origin = Origin {
+            topic: self.router.source.connection.topic_name().into(),
+            partition: record.ticket.partition(),
+            offset,
+            first_offset: defect.map_or(offset, |it| it.first_offset),
+            timestamp_ms: record.timestamp.map(Timestamp::as_millis),
+        };
+        telemetry::dead_lettered(fault, &origin.topic, origin.partition, offset);
+        let letter = OutgoingRecord {
+            key: record.key.clone(),
+            value: record.value.clone(),
+            headers: record.headers.clone(),
+        };
+        let missing = defect.and_then(|it| it.value);
+        let letters = &self.router.dead_letters;
+        letters
+            .set_aside(letter, missing, &origin, &fault.clone().into())
+            .await
+    }
+
+    async fn commit(self: &Arc<Self>, records: Vec<RoutedRecord>) -> Result<(), Fault> {
+        let run = Arc::clone(self);
+        // The tickets end on that thread, so a job that stops meanwhile does not take their offsets back.
+        blocking(move || run.commit_patiently(records)).await
+    }
+
+    /// Repeats a transaction until it is committed. Leaves out the partitions that this member loses. Blocks.
+    fn commit_patiently(&self, mut records: Vec<RoutedRecord>) -> Result<(), Fault> {
+        let mut failures = 0;
+        loop {
+            records.retain(|it| !it.is_revoked());
+            let progress = progress_of(&records);
+            if progress.is_empty() {
+                return Ok(());
+            }
+            let copies = records.iter().flat_map(|it| &it.copies);
+            let committed = match failures {
+                0 => Ok(false),
+                _ => self.is_committed(&progress),
+            };
+            let written = match committed {
+                Ok(false) => self.write(copies, &progress),
+                known => known.map(drop),
+            };
+            let Err(fault) = written else {
+                self.share.note_committed(&progress);
+                break;
+            };
+            failures += 1;
+            if !self.router.outlives(&fault, failures) {
+                return Err(fault);
+            }
+            telemetry::retried("commit a transaction", &fault, failures);
+            std::thread::sleep(pause(failures, &RetrySettings::default()));
+        }
+        for routed in records {
+            self.router
+                .count(routed.outcome.unwrap_or(Outcome::DeadLettered));
+            routed.record.ticket.finish();
+        }
+        Ok(())
+    }
+
+    /// Returns whether a transaction that has failed was committed after all. Blocks.
+    fn is_committed(&self, progress: &[PartitionProgress]) -> Result<bool, Fault> {
+        // A new producer ends the transaction of the last one.
+        self.router.writer.ensure_connected()?;
+        let group = self.router.group_positions()?;
+        let is_reached = |it: &PartitionProgress| {
+            let position = group.get(&it.partition);
+            position.is_some_and(|at| at.next - at.missed >= it.next)
+        };
+        Ok(progress.iter().all(is_reached))
+    }
+}
+
+fn progress_of(records: &[RoutedRecord]) -> Vec<PartitionProgress> {
+    let last = BTreeMap::from_iter(records.iter().map(|it| (it.record.ticket.partition(), it)));
+    let progress = |(partition, last): (i32, &RoutedRecord)| PartitionProgress {
+        partition,
+        next: last.next,
+        assignment: Arc::clone(last.record.ticket.assignment()),
+    };
+    last.into_iter().map(progress).collect()
+}
+
+/// Returns what the regional topics get for a change that wins.
+fn copies_of(
+    record: &IncomingRecord,
+    envelope: &Envelope,
+    areas: &[RegionNumber],
+    destinations: &Destinations,
+) -> Vec<RegionalRecord> {
+    let id = &envelope.feature_id;
+    let unchanged = || OutgoingRecord {
+        key: Some(id.clone().into()),
+        // The event id of a tombstone comes from its position, which is another in the regional topic.
+        value: (record.value.clone()).or_else(|| Some(envelope.encode().into())),
+        headers: record.headers.clone(),
+    };
+    let removal = || match envelope.content {
+        Content::Deleted => unchanged(),
+        _ => record_of(&Envelope {
+            version: envelope.version,
+            occurred_at: envelope.occurred_at,
+            ..Envelope::deleted(id, &envelope.event_id)
+        }),
+    };
+    let reopening = || {
+        record_of(&Envelope::deleted(
+            id,
+            derived_id(&envelope.event_id, "reopen"),
+        ))
+    };
+    let mut copies = Vec::new();
+    copies.extend(destinations.left.iter().map(|it| (*it, removal())));
+    copies.extend(destinations.reopened.iter().map(|it| (*it, reopening())));
+    copies.extend(areas.iter().map(|it| (*it, unchanged())));
+    copies
+}

@@ -1,0 +1,30 @@
+//! The router: reads a topic once, and copies each envelope to the topic of each area that it may touch.
+//!
+//! Invariants:
+//!
+//! 1. Only changes that [win](geoclaim_common::order) are routed, because a region does not see the newer version elsewhere.
+//! 2. Before the committed offset of a partition, each regional topic that the note of that partition lists has the
+//!    state of the source near its area. Records and offsets are committed in one transaction.
+//! 3. Only the member that has a partition routes its features. It first *takes the partition over*, and *renews* each
+//!    topic that the note does not list: it compares the states of both topics, and sends the difference.
+//!
+//! - `names.rs`, `regions.rs`: the topics of the areas, and which of them an envelope may touch.
+//! - `features.rs`: the history and the areas of each feature.
+//! - `share.rs`: the partitions of this member.
+//! - `router.rs`: what a job has, and what one of its runs has.
+//! - `takeover.rs`, `renewal.rs`, `batch.rs`, `run.rs`: the work.
+
+mod batch;
+mod features;
+mod names;
+mod notes;
+mod regions;
+mod renewal;
+mod router;
+mod run;
+mod share;
+mod takeover;
+
+pub(crate) use names::{PLACEHOLDER, topics_of};
+pub(crate) use regions::RouteSource;
+pub(crate) use router::{Router, RouterRun};

@@ -1,0 +1,282 @@
+//! The areas of a router with their topics.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use geoclaim_common::{
+    Digest, Envelope, Fault, FaultKind, Setting,
+    envelope::Content,
+    kafka::{DEFAULT_MESSAGE_BYTES, KafkaSettings, NewTopic, TopicFacts, ensure_replicated_topic},
+    retention::{add_topic, listed_name, output_status, without_colon},
+    store::{Store, found},
+};
+use geoclaim_consumer::areas::{Area, AreaSet};
+use object_store::{ObjectStoreExt as _, path::Path};
+
+use super::names::topics_of;
+use crate::{
+    Connection, Notice,
+    notice::NoticeList,
+    state::{
+        CurrentState,
+        route::{RouteRecord, rings_of},
+    },
+    topics::blocking,
+};
+
+/// Number of topics that are opened at the same time. Each needs a client, which mostly waits.
+pub(super) const TOPICS_AT_ONCE: usize = 16;
+
+/// Additional record size of a new topic, for the longer ids of a renewal.
+const ADDED_BYTES: usize = 4 << 10;
+
+/// Margin around areas in another CRS, in degrees. It covers the difference between two transformations.
+const MARGIN_DEGREES: f64 = 0.05;
+
+/// Number of an area, and of its topic.
+pub(super) type RegionNumber = u16;
+
+/// The topic that a router reads, and the names under which it does that.
+#[derive(Clone, Debug)]
+pub(crate) struct RouteSource {
+    pub(crate) connection: Connection,
+    pub(crate) kafka: KafkaSettings,
+    pub(crate) facts: TopicFacts,
+    pub(crate) store: Store,
+    /// Name of the regional topics, with the placeholder.
+    pub(crate) pattern: String,
+    pub(crate) group: String,
+    pub(crate) notices: NoticeList,
+}
+
+#[derive(Debug)]
+pub(super) struct RegionalTopic {
+    pub(super) name: String,
+    /// Changes with the area, and whenever the topic can have lost records.
+    pub(super) mark: String,
+    pub(super) is_empty: bool,
+    pub(super) record: RouteRecord,
+}
+
+#[derive(Debug)]
+pub(super) struct RegionalTopics {
+    pub(super) areas: Arc<AreaSet>,
+    /// In the order of the areas.
+    pub(super) topics: Vec<RegionalTopic>,
+}
+
+impl RegionalTopics {
+    /// Creates the missing topics, and registers all in the store.
+    pub(super) async fn open(source: &RouteSource, areas: Arc<AreaSet>) -> Result<Self, Fault> {
+        let names = topics_of(&source.connection, &source.pattern, &areas)?;
+        let each = names.iter().cloned().zip(areas.all().areas());
+        let opening = Vec::from_iter(each.map(|(name, area)| source.open_topic(name, area)));
+        let opened = stream::iter(opening).buffered(TOPICS_AT_ONCE);
+        let mut topics: Vec<_> = opened.try_collect().await?;
+        if areas.is_transformed() {
+            topics.iter_mut().for_each(|it| it.mark += " with a margin");
+        }
+        source.retire_others(&names).await?;
+        Ok(Self { areas, topics })
+    }
+
+    pub(super) fn name(&self, number: RegionNumber) -> &str {
+        &self.topics[usize::from(number)].name
+    }
+
+    pub(super) fn numbers(&self) -> impl Iterator<Item = RegionNumber> + use<> {
+        (0..=RegionNumber::MAX).take(self.topics.len())
+    }
+
+    /// Returns the areas that the feature of an envelope may touch, in rising order.
+    pub(super) fn touched_by(&self, envelope: &Envelope) -> Vec<RegionNumber> {
+        let index = self.areas.all();
+        let places: BTreeSet<usize> = match envelope.cover() {
+            _ if envelope.content == Content::Deleted => return Vec::new(),
+            Ok(None) if envelope.vertex_count == Some(0) => return Vec::new(),
+            // Only the body can tell, and the consumers fetch that.
+            Ok(None) | Err(_) => return self.numbers().collect(),
+            Ok(Some(cover)) if self.areas.is_transformed() => {
+                let boxes = cover.bbox().planar().chain(cover.bbox().aliases());
+                boxes.flat_map(|it| index.near(with_margin(it))).collect()
+            }
+            Ok(Some(cover)) => index.near_cover(&cover),
+        };
+        places
+            .into_iter()
+            .filter_map(|it| it.try_into().ok())
+            .collect()
+    }
+}
+
+fn with_margin([west, south, east, north]: [f64; 4]) -> [f64; 4] {
+    [
+        west - MARGIN_DEGREES,
+        south - MARGIN_DEGREES,
+        east + MARGIN_DEGREES,
+        north + MARGIN_DEGREES,
+    ]
+}
+
+fn refusal(topic: &str, cause_and_advice: &str) -> Fault {
+    Fault::configuration(format!("cannot route to topic {topic}: {cause_and_advice}"))
+        .about(Setting::Sink)
+}
+
+impl RouteSource {
+    /// Returns the state of a regional topic.
+    pub(super) async fn state_of(&self, topic: &str) -> Result<CurrentState, Fault> {
+        let connection = self.connection.clone().topic(topic);
+        CurrentState::find(&connection, &self.store).await
+    }
+
+    async fn open_topic(&self, name: String, area: Area) -> Result<RegionalTopic, Fault> {
+        let source = self.connection.topic_name();
+        let facts = self.ensure_topic(&name).await?;
+        // In this order, because another member writes the record before its first envelope.
+        let mut state = self.state_of(&name).await?;
+        let is_empty = state.span.ends().values().all(|end| *end == 0);
+        let earlier = match RouteRecord::read(&self.store, &name).await {
+            Err(fault) if fault.kind == FaultKind::Corrupt => None,
+            Ok(None) if !is_empty => {
+                let cause = "it has records that no router of this store has written, and would lose their features; delete it, or name other topics";
+                return Err(refusal(&name, cause));
+            }
+            earlier => earlier?,
+        };
+        let is_foreign = |it: &&RouteRecord| it.source != source && state.span.has_id(&it.topic_id);
+        if let Some(other) = earlier.as_ref().filter(is_foreign) {
+            let cause = format!(
+                "it has the features of topic {}; delete it, or name other topics",
+                other.source
+            );
+            return Err(refusal(&name, &cause));
+        }
+        add_topic(&self.store, &listed_name(&name, facts.cluster.as_deref())).await?;
+        state = state.begin().await?;
+        if is_empty && state.is_kept() && !state.is_complete() {
+            // The topic was recreated, and its snapshots are those of the old one.
+            let job = self.connection.clone().topic(&name).snapshot();
+            job.declare_complete().run_in(&self.store, true).await?;
+            state = self.state_of(&name).await?;
+        }
+        if !(state.is_kept() && state.is_complete()) || state.span.is_compacted {
+            let cause = "it keeps no complete state; delete it, so that the router creates and fills it anew";
+            return Err(refusal(&name, cause));
+        }
+        let record = RouteRecord {
+            source: source.to_owned(),
+            pattern: self.pattern.clone(),
+            group: self.group.clone(),
+            area: area.id.to_string(),
+            is_retired: false,
+            topic_id: state.span.id.clone(),
+            polygons: area.polygons.iter().map(rings_of).collect(),
+        };
+        if earlier.as_ref() != Some(&record) {
+            // Another group can have been ahead of this one.
+            if !is_empty && earlier.is_none_or(|it| it.group != self.group) {
+                self.forget_notes().await?;
+            }
+            record.write(&self.store, &name).await?;
+        }
+        Ok(RegionalTopic {
+            mark: format!("{:016x} {}", area.digest(), state.basis()),
+            name,
+            is_empty,
+            record,
+        })
+    }
+
+    async fn ensure_topic(&self, name: &str) -> Result<TopicFacts, Fault> {
+        let of_input = self.facts.max_message_bytes;
+        let record_bytes = of_input.map_or(DEFAULT_MESSAGE_BYTES, |it| {
+            it.clamp(
+                DEFAULT_MESSAGE_BYTES,
+                self.kafka.receive_bytes().max(DEFAULT_MESSAGE_BYTES),
+            )
+        });
+        let settings = [
+            (
+                "max.message.bytes",
+                (record_bytes + ADDED_BYTES).to_string(),
+            ),
+            ("retention.ms", "-1".to_owned()),
+            ("cleanup.policy", "delete".to_owned()),
+        ];
+        let new = NewTopic {
+            partitions: self.facts.partitions,
+            settings: settings
+                .map(|(name, value)| (name.to_owned(), value))
+                .into(),
+        };
+        let source = self.clone();
+        let topic = name.to_owned();
+        let facts = blocking(move || {
+            ensure_replicated_topic(&source.kafka, &topic, source.facts.replicas, || {
+                source.notices.give(Notice::CreatingTopic {
+                    topic: topic.clone(),
+                    partitions: new.partitions,
+                });
+                Ok(new)
+            })
+        })
+        .await?;
+        match facts.max_message_bytes {
+            Some(bytes) if bytes < record_bytes => {
+                let cause = format!(
+                    "it takes records of only {bytes} bytes; set its max.message.bytes to {}",
+                    record_bytes + ADDED_BYTES
+                );
+                Err(refusal(name, &cause))
+            }
+            _ => Ok(facts),
+        }
+    }
+
+    /// Returns the key of the [note](super::notes) of a partition.
+    pub(super) fn note_key(&self, partition: i32) -> Path {
+        let topic = self.connection.topic_name();
+        let names = format!("router\n{topic}\n{}\n{partition}", self.group);
+        without_colon(&output_status(Digest::of(names.as_bytes())))
+    }
+
+    async fn forget_notes(&self) -> Result<(), Fault> {
+        for partition in (0..).take(self.facts.partitions) {
+            found(self.store.delete(&self.note_key(partition)).await)?;
+        }
+        Ok(())
+    }
+
+    /// Returns the topics that the store lists for this group, without those of removed areas.
+    pub(super) async fn active_records(&self) -> Result<BTreeMap<String, RouteRecord>, Fault> {
+        let is_active = |it: &RouteRecord| {
+            it.source == self.connection.topic_name()
+                && it.pattern == self.pattern
+                && it.group == self.group
+                && !it.is_retired
+        };
+        let all = RouteRecord::all(&self.store).await?.into_iter();
+        Ok(all.filter(|it| is_active(&it.1)).collect())
+    }
+
+    /// Marks the topics of areas that the router has had before. They keep their records.
+    async fn retire_others(&self, names: &[String]) -> Result<(), Fault> {
+        for (name, mut record) in self.active_records().await? {
+            if !names.contains(&name) {
+                record.is_retired = true;
+                record.write(&self.store, &name).await?;
+                self.notices.give(Notice::Routing {
+                    cause: format!(
+                        "topic {name} gets no further changes, because the area {:?} is gone; delete the topic when its consumers have stopped",
+                        record.area
+                    ),
+                });
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,287 @@
+//! Makes regional topics equal to the state of the source near their areas, for the features of some partitions.
+//!
+//! It compares both states, so it needs to know nothing about earlier areas, lost records or an interrupted attempt.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+use geoclaim_common::{
+    Envelope, Fault,
+    order::{Arrival, Ruling},
+    stream::{OutgoingRecord, PartitionProgress},
+};
+use geoclaim_consumer::{Outcome, areas::AreaSet};
+
+use super::{
+    features::FeatureRoutes,
+    regions::RegionNumber,
+    router::{RegionalRecord, RouterRun, TRANSACTION_BYTES, derived_id, record_of},
+    share::RoutedPartition,
+};
+use crate::{
+    Notice,
+    base::worker::Worker,
+    parts::{FeatureRow, RowSorter, SortedRows, StateEntry, failed, first_of},
+    state::{CurrentState, Region, StateReader},
+};
+
+/// Length of the number of an area in a sort key, in digits.
+const NUMBER_DIGITS: usize = 5;
+
+pub(super) struct Renewal {
+    run: Arc<RouterRun>,
+    /// For each partition, the topics that it renews.
+    outdated: BTreeMap<i32, BTreeSet<RegionNumber>>,
+    /// Each transaction has these offsets, so the broker refuses it if this member has lost a partition.
+    progress: Vec<PartitionProgress>,
+    unsent: Vec<(RegionalRecord, Outcome)>,
+    unsent_bytes: usize,
+}
+
+/// The comparison of one regional topic.
+struct RenewedTopic {
+    number: RegionNumber,
+    /// Makes an event id new to the topic.
+    suffix: String,
+    /// Whether its consumers can know an event that its state has forgotten.
+    has_forgotten: bool,
+    /// Whether each feature has the same partition in it as in the source.
+    has_same_partitions: bool,
+    sent: u64,
+    removed: u64,
+    /// A feature of which the topic has had a higher version than the source has now.
+    ahead: Option<String>,
+}
+
+impl Renewal {
+    pub(super) fn new(
+        run: &Arc<RouterRun>,
+        owned: &BTreeMap<i32, RoutedPartition>,
+        outdated: BTreeMap<i32, BTreeSet<RegionNumber>>,
+    ) -> Self {
+        let progress = outdated.keys().map(|id| PartitionProgress {
+            partition: *id,
+            next: owned[id].next,
+            assignment: Arc::clone(&owned[id].assignment),
+        });
+        Self {
+            run: Arc::clone(run),
+            progress: progress.collect(),
+            outdated,
+            unsent: Vec::new(),
+            unsent_bytes: 0,
+        }
+    }
+
+    /// Sends what the `targets` lack of the `source`, and commits the offsets at which that ends.
+    pub(super) async fn run(
+        mut self,
+        source: CurrentState,
+        targets: BTreeMap<RegionNumber, CurrentState>,
+        mut features: FeatureRoutes,
+    ) -> Result<FeatureRoutes, Fault> {
+        let progress = self.run.router.progress.clone();
+        let span = source.span.clone();
+        let region = Region::read(source, self.areas_of(&targets), &progress).await?;
+        // The reader takes another state if the wanted one was deleted meanwhile.
+        if region.reader.state.span != span {
+            return Err(Fault::unavailable(
+                "cannot renew the regional topics: the snapshot of the source is gone or damaged; write a new one (geoclaim snapshot)",
+            ));
+        }
+        Worker::run(&progress, move |worker| {
+            let wanted = self.wanted(&region, worker)?;
+            for (number, target) in targets {
+                let mut topic = RenewedTopic {
+                    number,
+                    suffix: format!("route-{}", target.span.ends().values().sum::<i64>()),
+                    has_forgotten: !target.manifest.forgotten.is_empty(),
+                    has_same_partitions: target.span.offsets.len() == span.offsets.len(),
+                    sent: 0,
+                    removed: 0,
+                    ahead: None,
+                };
+                let held = StateReader::of_entries(target, worker)?;
+                self.compare(&mut topic, &wanted, &held, &mut features, worker)?;
+                self.send()?;
+                self.report(topic);
+            }
+            self.run.write(std::iter::empty(), &self.progress)?;
+            Ok(features)
+        })
+        .await
+    }
+
+    fn areas_of(&self, targets: &BTreeMap<RegionNumber, CurrentState>) -> Arc<AreaSet> {
+        let regions = &self.run.regions;
+        if regions.areas.is_transformed() {
+            return Arc::clone(&regions.areas);
+        }
+        let numbered = regions.numbers().zip(regions.areas.all().areas());
+        let chosen = numbered.filter(|it| targets.contains_key(&it.0));
+        Arc::new(AreaSet::new(chosen.map(|it| it.1).collect()))
+    }
+
+    /// Returns whether this renewal covers the features of a partition in a topic. A change from before a recreation of
+    /// the source belongs to the first partition.
+    fn covers(&self, partition: i32, number: RegionNumber) -> bool {
+        let topics = self.outdated.get(&partition.max(0));
+        topics.is_some_and(|it| it.contains(&number))
+    }
+
+    /// Sorts the features of the source by their areas, and then by their ids.
+    fn wanted(&self, region: &Region, worker: &Worker) -> Result<SortedRows, Fault> {
+        let mut sorter = RowSorter::new(worker);
+        worker.begin("features sorted by area");
+        region.each_row(worker, |row| {
+            let envelope = Envelope::decode_shared(&row.envelope)?;
+            for number in self.run.regions.touched_by(&envelope) {
+                if self.covers(row.entry.position.partition, number) {
+                    let key = format!("{number:0NUMBER_DIGITS$}{}", row.entry.feature_id);
+                    sorter.push_as(key.as_bytes(), Some(&row))?;
+                }
+            }
+            Ok(())
+        })?;
+        sorter.finish()
+    }
+
+    fn compare(
+        &mut self,
+        topic: &mut RenewedTopic,
+        wanted: &SortedRows,
+        held: &StateReader,
+        features: &mut FeatureRoutes,
+        worker: &Worker,
+    ) -> Result<(), Fault> {
+        if !held.is_complete() {
+            return Err(Fault::configuration(format!(
+                "cannot renew topic {}: its state is incomplete; delete it, so that the router creates and fills it anew",
+                self.run.regions.name(topic.number)
+            )));
+        }
+        worker.begin("features compared");
+        let prefix = format!("{:0NUMBER_DIGITS$}", topic.number);
+        let mut rows = wanted.from(&prefix)?;
+        let mut entries = held.entries(worker)?;
+        let mut entry = entries.next().transpose()?;
+        loop {
+            let wanted_id = rows.key().and_then(|it| it.strip_prefix(prefix.as_bytes()));
+            let held_id = entry.as_ref().map(|it| it.feature_id.as_bytes());
+            let Some(order) = first_of(held_id, wanted_id) else {
+                return Ok(());
+            };
+            let mut before = None;
+            if order.is_le() {
+                before = std::mem::replace(&mut entry, entries.next().transpose()?);
+            }
+            let row = if order.is_ge() { rows.take()? } else { None };
+            match (before, row) {
+                (before, Some(row)) => self.upsert(topic, before.as_ref(), row)?,
+                (Some(before), None) => self.remove(topic, &before, features)?,
+                (None, None) => {}
+            }
+        }
+    }
+
+    fn upsert(
+        &mut self,
+        topic: &mut RenewedTopic,
+        before: Option<&StateEntry>,
+        row: FeatureRow,
+    ) -> Result<(), Fault> {
+        if before.is_some_and(|it| it.content == row.entry.content) {
+            return Ok(());
+        }
+        let mut envelope = Envelope::decode_shared(&row.envelope)?;
+        let history = before.map(StateEntry::history);
+        let arrival = Arrival::new(&envelope.event_id, envelope.version);
+        let is_new = history
+            .as_ref()
+            .map_or(!topic.has_forgotten, |it| it.judge(arrival) == Ruling::Wins);
+        let mut record = OutgoingRecord {
+            key: Some(row.entry.feature_id.into()),
+            value: Some(row.envelope),
+            headers: Vec::new(),
+        };
+        if !is_new {
+            envelope.event_id = derived_id(&envelope.event_id, &topic.suffix);
+            let versions = history.map(|it| it.versions).unwrap_or_default();
+            if versions.hides(envelope.version) {
+                if envelope.version < versions.highest {
+                    topic.ahead = Some(envelope.feature_id.clone());
+                }
+                envelope.version = None;
+            }
+            record = record_of(&envelope);
+        }
+        topic.sent += 1;
+        self.add((topic.number, record), Outcome::Applied)
+    }
+
+    fn remove(
+        &mut self,
+        topic: &mut RenewedTopic,
+        held: &StateEntry,
+        features: &mut FeatureRoutes,
+    ) -> Result<(), Fault> {
+        if held.content.is_none() {
+            return Ok(());
+        }
+        let is_ours = match features.get(&held.feature_id).map_err(failed)? {
+            Some((last, _)) => self.covers(last.position.partition, topic.number),
+            // The source has forgotten its deletion.
+            None => {
+                !topic.has_same_partitions || self.covers(held.position.partition, topic.number)
+            }
+        };
+        if !is_ours {
+            return Ok(());
+        }
+        // Without a version, so that the feature can come back with the one that it has.
+        let event_id = derived_id(&held.event_id, &topic.suffix);
+        let removal = record_of(&Envelope::deleted(&held.feature_id, event_id));
+        topic.removed += 1;
+        self.add((topic.number, removal), Outcome::Left)
+    }
+
+    fn add(&mut self, record: RegionalRecord, outcome: Outcome) -> Result<(), Fault> {
+        self.unsent_bytes += record.1.bytes();
+        self.unsent.push((record, outcome));
+        if self.unsent_bytes < TRANSACTION_BYTES {
+            return Ok(());
+        }
+        self.send()
+    }
+
+    fn send(&mut self) -> Result<(), Fault> {
+        if !self.unsent.is_empty() {
+            let records = self.unsent.iter().map(|it| &it.0);
+            self.run.write(records, &self.progress)?;
+        }
+        self.unsent_bytes = 0;
+        for (_, outcome) in self.unsent.drain(..) {
+            self.run.router.count(outcome);
+        }
+        Ok(())
+    }
+
+    fn report(&self, topic: RenewedTopic) {
+        let notices = &self.run.router.source.notices;
+        let name = self.run.regions.name(topic.number);
+        if topic.sent + topic.removed > 0 {
+            notices.give(Notice::RouteRenewed {
+                topic: name.to_owned(),
+                sent: topic.sent,
+                removed: topic.removed,
+            });
+        }
+        if let Some(id) = topic.ahead {
+            notices.give(Notice::Routing {
+                cause: format!("topic {name} has had higher versions than the source has now, such as of the feature {id:?}, and ignores further changes below them; delete it, and restart the router"),
+            });
+        }
+    }
+}

@@ -1,0 +1,156 @@
+//! What a routing job has, and what one of its runs has. A run has one set of areas.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::{Arc, atomic::Ordering},
+};
+
+use geoclaim_common::{
+    Digest, Envelope, Fault, FaultKind, Setting,
+    kafka::{KafkaTopic, TransactionRecord, TransactionalWriter},
+    limits::EVENT_ID_BYTES,
+    stream::{GroupPosition, OutgoingRecord, PartitionProgress},
+};
+use geoclaim_consumer::{ConsumeCounters, DeadLetters, Outcome, areas::AreaSet};
+use object_store::PutMode;
+
+use super::{
+    notes::RouteNote,
+    regions::{RegionNumber, RegionalTopics, RouteSource},
+    share::RouterShare,
+};
+use crate::{
+    StateProgress,
+    state::{CurrentState, route::check_areas},
+    topics::blocking,
+};
+
+/// Size of the records of one transaction, in bytes. It must end well before its timeout.
+pub(super) const TRANSACTION_BYTES: usize = 16 << 20;
+
+/// Number of failures in a row after which a job with an end gives up.
+const ATTEMPTS: u32 = 8;
+
+/// A record for the topic of an area.
+pub(super) type RegionalRecord = (RegionNumber, OutgoingRecord);
+
+#[derive(Debug)]
+pub(crate) struct Router {
+    pub(crate) source: RouteSource,
+    pub(crate) input: KafkaTopic,
+    pub(crate) writer: TransactionalWriter,
+    pub(crate) dead_letters: DeadLetters,
+    pub(crate) counters: Arc<ConsumeCounters>,
+    pub(crate) progress: StateProgress,
+    pub(crate) has_end: bool,
+}
+
+#[derive(Debug)]
+pub(crate) struct RouterRun {
+    pub(super) router: Arc<Router>,
+    pub(super) regions: RegionalTopics,
+    pub(super) share: Arc<RouterShare>,
+    /// The state of the source at the start.
+    pub(super) first: CurrentState,
+}
+
+impl Router {
+    /// Opens the topics of some areas.
+    pub(crate) async fn prepare(
+        self: &Arc<Self>,
+        areas: Arc<AreaSet>,
+    ) -> Result<Arc<RouterRun>, Fault> {
+        let source = &self.source;
+        let first = self.source_state().await?;
+        check_areas(&first, &areas, &source.notices).await?;
+        let regions = RegionalTopics::open(source, areas).await?;
+        // Empty topics have all that precedes the first record, so the regions get the whole log.
+        if first.manifest.epoch == 0 && regions.topics.iter().all(|it| it.is_empty) {
+            let note = RouteNote::new(&first, 0, &regions, &BTreeSet::new());
+            let router = Arc::clone(self);
+            for (id, at) in blocking(move || router.group_positions()).await? {
+                if at.next == 0 {
+                    source.write_note(id, &note, PutMode::Create).await?;
+                }
+            }
+        }
+        Ok(Arc::new(RouterRun {
+            router: Arc::clone(self),
+            regions,
+            share: Arc::default(),
+            first,
+        }))
+    }
+
+    /// Returns the state of the source. Only a complete one tells which areas have a feature.
+    pub(super) async fn source_state(&self) -> Result<CurrentState, Fault> {
+        let source = &self.source;
+        let topic = source.connection.topic_name();
+        let state = CurrentState::find(&source.connection, &source.store).await?;
+        let state = state.begin().await?.tied().await?;
+        if let Some(damage) = state.damage {
+            return Err(damage);
+        }
+        if !state.is_kept() {
+            return Err(Fault::configuration(format!(
+                "cannot route topic {topic}: it keeps no state in this store, so the router cannot know which areas have a feature; check the store, or run geoclaim snapshot once"
+            )));
+        }
+        if !state.is_complete() {
+            let detail = format!(
+                "cannot route topic {topic}: its state may lack features, because it was recreated or has lost records; publish the whole table, and delete the missing features"
+            );
+            return Err(Fault::unavailable(detail).about(Setting::DeleteMissing));
+        }
+        Ok(state)
+    }
+
+    /// Blocks.
+    pub(super) fn group_positions(&self) -> Result<BTreeMap<i32, GroupPosition>, Fault> {
+        let connection = &self.source.connection;
+        let place = connection.place();
+        place.positions(connection.topic_name(), &self.source.group)?()
+    }
+
+    /// Returns whether the job goes on after a fault. One without an end outlives each outage.
+    pub(crate) fn outlives(&self, fault: &Fault, failures: u32) -> bool {
+        fault.kind == FaultKind::Unavailable && !(self.has_end && failures >= ATTEMPTS)
+    }
+
+    pub(super) fn count(&self, outcome: Outcome) {
+        self.counters.received.fetch_add(1, Ordering::Relaxed);
+        self.counters.count(outcome);
+    }
+}
+
+impl RouterRun {
+    /// Commits records together with the offsets of the group. Blocks.
+    pub(super) fn write<'a>(
+        &'a self,
+        records: impl Iterator<Item = &'a RegionalRecord>,
+        progress: &[PartitionProgress],
+    ) -> Result<(), Fault> {
+        let addressed = records.map(|(number, record)| {
+            TransactionRecord::from(record).for_topic(self.regions.name(*number))
+        });
+        self.router.writer.write(addressed, progress).map(drop)
+    }
+}
+
+/// Returns the record of an envelope that the router has made.
+pub(super) fn record_of(envelope: &Envelope) -> OutgoingRecord {
+    OutgoingRecord {
+        key: Some(envelope.feature_id.clone().into()),
+        value: Some(envelope.encode().into()),
+        headers: Vec::new(),
+    }
+}
+
+/// Returns an event id with a suffix, within the length that an envelope allows.
+pub(super) fn derived_id(event_id: &str, suffix: &str) -> String {
+    let id = format!("{event_id}@{suffix}");
+    if id.len() <= EVENT_ID_BYTES {
+        return id;
+    }
+    format!("{}@{suffix}", Digest::of(event_id.as_bytes()))
+}

@@ -1,0 +1,228 @@
+//! Takes assigned partitions over: reads which areas have each feature, and renews the topics that need it.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
+
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use geoclaim_common::{Envelope, Fault, stream::LogPosition};
+use geoclaim_consumer::dead_letter::redriven_from;
+use object_store::PutMode;
+
+use super::{
+    features::FeatureRoutes,
+    notes::RouteNote,
+    regions::{RegionNumber, TOPICS_AT_ONCE},
+    renewal::Renewal,
+    router::RouterRun,
+    share::RoutedPartition,
+};
+use crate::{
+    base::worker::Worker,
+    parts::{envelope_of, failed, near_rows},
+    state::CurrentState,
+    stream::order::JournalEntry,
+    topics::{blocking, wait_for_transactions},
+};
+
+/// Time in which the source reports all partitions of one assignment.
+const ASSIGNMENT_TIME: Duration = Duration::from_millis(5);
+
+/// For each partition whose note must change, the topics that it must renew.
+type OutdatedTopics = BTreeMap<i32, BTreeSet<RegionNumber>>;
+
+impl RouterRun {
+    /// Makes the partitions of this member ready. Returns `None` if they need a further takeover.
+    pub(super) async fn take_over(self: &Arc<Self>) -> Result<Option<FeatureRoutes>, Fault> {
+        tokio::time::sleep(ASSIGNMENT_TIME).await;
+        let router = Arc::clone(&self.router);
+        // That ends a transaction of an earlier attempt.
+        blocking(move || router.writer.ensure_connected()).await?;
+        let mut owned = self.share.all();
+        let mut now = self.router.source_state().await?;
+        let outdated = self.outdated(&mut owned, &now).await?;
+        let targets = self.states_of(&outdated).await?;
+        if !targets.is_empty() {
+            // The source must know each feature that another member has written to these topics.
+            now = self.router.source_state().await?;
+        }
+        let mut offsets = now.span.ends();
+        for (id, partition) in &mut owned {
+            if partition.has_gap {
+                partition.next = offsets.get(id).copied().unwrap_or(0);
+            }
+            offsets.insert(*id, partition.next);
+        }
+        let Some(state) = now.before(&offsets).await? else {
+            return self.pass_over(&owned, &now).map(|()| None);
+        };
+
+        // Only after partitions were added can the last change of one of our features lie in that of another member.
+        let mut tail = state.tail();
+        let needs_all = !targets.is_empty() || !state.has_same_partitions();
+        tail.retain(|id, _| needs_all || owned.contains_key(id));
+        let run = Arc::clone(self);
+        let source = state.clone();
+        let read = move |worker: &Worker| run.read_features(&source, &tail, worker);
+        let mut features = Worker::run(&self.router.progress, read).await?;
+
+        self.write_notes(&owned, &now, &outdated).await?;
+        if !targets.is_empty() {
+            let renewal = Renewal::new(self, &owned, outdated.clone());
+            features = renewal.run(state, targets, features).await?;
+            let none = outdated.keys().map(|id| (*id, BTreeSet::new()));
+            self.write_notes(&owned, &now, &none.collect()).await?;
+        }
+        self.share.make_ready(&owned);
+        Ok(Some(features))
+    }
+
+    /// Reads the notes of the new partitions. One that cannot continue gets a gap, and renews all topics.
+    async fn outdated(
+        &self,
+        owned: &mut BTreeMap<i32, RoutedPartition>,
+        now: &CurrentState,
+    ) -> Result<OutdatedTopics, Fault> {
+        let mut all = OutdatedTopics::new();
+        for (id, partition) in owned.iter_mut().filter(|it| !it.1.is_ready) {
+            let log = now.span.offsets.get(id).cloned().unwrap_or_default();
+            let has_records = !partition.has_gap && (log.start..=log.end).contains(&partition.next);
+            let note = self.router.source.note(*id).await?;
+            match note.filter(|it| has_records && it.continues_at(now, partition.next)) {
+                Some(note) => {
+                    let outdated = note.outdated(&self.regions);
+                    // A topic that this run leaves out falls behind, so the note must not list it any more.
+                    if !outdated.is_empty() || note.marks.len() != self.regions.topics.len() {
+                        all.insert(*id, outdated);
+                    }
+                }
+                None => {
+                    partition.has_gap = true;
+                    all.insert(*id, self.regions.numbers().collect());
+                }
+            }
+        }
+        Ok(all)
+    }
+
+    /// Returns the states of the topics to renew, with all that the last owners of the partitions have written.
+    async fn states_of(
+        &self,
+        outdated: &OutdatedTopics,
+    ) -> Result<BTreeMap<RegionNumber, CurrentState>, Fault> {
+        let numbers = BTreeSet::from_iter(outdated.values().flatten().copied());
+        let reading = Vec::from_iter(numbers.into_iter().map(|it| self.settled_state(it)));
+        stream::iter(reading)
+            .buffered(TOPICS_AT_ONCE)
+            .try_collect()
+            .await
+    }
+
+    async fn settled_state(
+        &self,
+        number: RegionNumber,
+    ) -> Result<(RegionNumber, CurrentState), Fault> {
+        let source = &self.router.source;
+        let topic = self.regions.name(number);
+        match wait_for_transactions(&source.kafka, topic, &source.notices).await? {
+            Some(fault) => Err(fault),
+            None => Ok((number, source.state_of(topic).await?)),
+        }
+    }
+
+    /// Gives a gap to the partitions that are behind the snapshot, if the store has no earlier one.
+    fn pass_over(
+        &self,
+        owned: &BTreeMap<i32, RoutedPartition>,
+        now: &CurrentState,
+    ) -> Result<(), Fault> {
+        let is_behind = |id| {
+            let partition = owned.get(&id);
+            partition.is_some_and(|it| it.next < now.manifest.offset(id))
+        };
+        if !owned.keys().copied().any(is_behind) {
+            return Err(Fault::unavailable(
+                "cannot read the state at the offsets of the router: its snapshot has changed meanwhile; try again",
+            ));
+        }
+        self.share.note_gap(is_behind);
+        Ok(())
+    }
+
+    async fn write_notes(
+        &self,
+        owned: &BTreeMap<i32, RoutedPartition>,
+        now: &CurrentState,
+        outdated: &OutdatedTopics,
+    ) -> Result<(), Fault> {
+        for (id, topics) in outdated {
+            let partition = &owned[id];
+            if partition.assignment.is_revoked() {
+                return Err(Fault::unavailable(format!(
+                    "cannot take partition {id} over: another member has it by now"
+                )));
+            }
+            let note = RouteNote::new(now, partition.next, &self.regions, topics);
+            let source = &self.router.source;
+            source.write_note(*id, &note, PutMode::Overwrite).await?;
+        }
+        Ok(())
+    }
+
+    /// Reads the snapshot of a state, and some ranges of its tail.
+    fn read_features(
+        &self,
+        state: &CurrentState,
+        tail: &BTreeMap<i32, std::ops::Range<i64>>,
+        worker: &Worker,
+    ) -> Result<FeatureRoutes, Fault> {
+        let mut features = FeatureRoutes::new(worker.spool()).map_err(failed)?;
+        let manifest = &state.manifest;
+        near_rows(&state.snapshots, &manifest.parts, None, worker, |row| {
+            let areas = self
+                .regions
+                .touched_by(&Envelope::decode_shared(&row.envelope)?);
+            let last = JournalEntry::of_state(&row.entry, !areas.is_empty());
+            features
+                .set(&row.entry.feature_id, &last, &areas)
+                .map_err(failed)
+        })?;
+        // Only the index has the deleted features.
+        for entries in state.index_parts(&(0..manifest.index.len()).collect(), worker) {
+            for entry in entries?.iter().filter(|it| it.content.is_none()) {
+                let last = JournalEntry::of_state(entry, false);
+                features
+                    .set(&entry.feature_id, &last, &[])
+                    .map_err(failed)?;
+            }
+        }
+        worker.begin("records read");
+        let connection = &self.router.source.connection;
+        let topic = connection.topic_name();
+        connection.place().read_ranges(topic, tail, &mut |record| {
+            worker.count()?;
+            let position = LogPosition {
+                partition: record.partition,
+                offset: record.offset,
+                timestamp: record.timestamp,
+            };
+            let decoded = envelope_of(
+                topic,
+                record.key.as_deref(),
+                record.value.as_deref(),
+                &position,
+            );
+            match decoded {
+                Ok(envelope) if redriven_from(&record.headers).is_none() => {
+                    let areas = self.regions.touched_by(&envelope);
+                    let judged = features.judge(&envelope, position, &areas);
+                    judged.map(drop).map_err(failed)
+                }
+                _ => Ok(()),
+            }
+        })?;
+        Ok(features)
+    }
+}
