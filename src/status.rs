@@ -9,8 +9,8 @@ use geoclaim_common::{
     retention::states,
     schema::SchemaColumn,
     store::{Store, open_source},
-    table::wkb,
 };
+use geoclaim_geometry::wkb;
 use serde::Serialize;
 
 use crate::{

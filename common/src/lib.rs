@@ -53,8 +53,6 @@ pub mod sqlite;
 pub mod store;
 pub mod stream;
 #[doc(hidden)]
-pub mod system;
-#[doc(hidden)]
 pub mod table;
 #[doc(hidden)]
 pub mod task;

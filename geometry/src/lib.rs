@@ -29,6 +29,10 @@ pub mod hilbert;
 pub mod land;
 pub mod limits;
 pub mod reproject;
+#[doc(hidden)]
+pub mod system;
 mod vectors;
+#[doc(hidden)]
+pub mod wkb;
 
 pub use bbox::Bbox;

@@ -71,8 +71,8 @@ pub fn geojson_of_wkb(bytes: &[u8]) -> Result<String, String> {
 /// Returns an error if these need too many positions.
 #[doc(hidden)]
 pub fn straight_geometry(
-    geometry: geoclaim_common::table::GeometryTree,
+    geometry: geoclaim_geometry::wkb::GeometryTree,
     edges: Option<&str>,
-) -> Result<geoclaim_common::table::GeometryTree, String> {
+) -> Result<geoclaim_geometry::wkb::GeometryTree, String> {
     wkb::straight(geometry, edges.and_then(wkb::GeodesicEdges::named).as_ref())
 }

@@ -7,11 +7,12 @@ use std::{
     sync::Arc,
 };
 
-use geoclaim_common::{Fault, FeatureFilter, Setting, system::WGS_84};
+use geoclaim_common::{Fault, FeatureFilter, Setting};
 use geoclaim_consumer::areas::{
     Area, AreaForms, AreaSet, LiveAreas, parse_areas_where,
     watch::{Reload, watch_set},
 };
+use geoclaim_geometry::system::WGS_84;
 use geoclaim_producer::{
     Source,
     read::file_start,

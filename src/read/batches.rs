@@ -4,8 +4,8 @@ use bytes::Bytes;
 use geoclaim_common::table::{
     HeadBuilder, JsonWriter, RowHead, Rows, Spelling,
     arrow_array::{Array as _, builder::StringBuilder, cast::AsArray as _},
-    wkb,
 };
+use geoclaim_geometry::wkb;
 
 use super::{FeatureChange, RegionFeature};
 use crate::release::{ReleasedTable, spelling_of, untyped, widened};

@@ -7,11 +7,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use bytes::Bytes;
-use geoclaim_common::{
-    Fault, Spool,
-    system::{Conversion, WGS_84},
-    table::{GeometryKind, GeometryTree, RowHead, wkb},
-};
+use geoclaim_common::{Fault, Spool, table::RowHead};
 use geoclaim_consumer::{
     StateRow,
     areas::{AreaSet, WrittenAreas},
@@ -20,6 +16,8 @@ use geoclaim_consumer::{
 use geoclaim_geometry::{
     Bbox,
     geojson::{BodyCrs, Epsg},
+    system::{Conversion, WGS_84},
+    wkb::{self, GeometryKind, GeometryTree},
 };
 use parking_lot::Mutex;
 

@@ -15,9 +15,10 @@ use geoclaim_common::{
     Fault, FeatureFilter, Spool,
     schema::SchemaColumn,
     store::Store,
-    table::{Column, HeadBuilder, RowHead, Rows, wkb},
+    table::{Column, HeadBuilder, RowHead, Rows},
 };
 use geoclaim_consumer::sink::table::{HeldGeometry, TableShape};
+use geoclaim_geometry::wkb;
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 

@@ -10,9 +10,11 @@ use geoclaim_common::{
     envelope::Content,
     fetch::{BodyDestination, fetch},
     store::Store,
-    table::wkb,
 };
-use geoclaim_geometry::geojson::{Epsg, ScanOptions};
+use geoclaim_geometry::{
+    geojson::{Epsg, ScanOptions},
+    wkb,
+};
 use geoclaim_producer::{
     PublishSettings,
     publish::table::prepare_feature,

@@ -6,10 +6,10 @@ use geoclaim_common::{
     Digest, Fault, FaultKind, Setting, Timestamp,
     description::{self, About, TableDescription},
     schema::SchemaColumn,
-    system::{ReferenceSystem, WGS_84},
     table::{BinaryText, Column, RowDigest, Rows, Spelling},
 };
 use geoclaim_consumer::{areas::AreaSet, sink::table::TableShape};
+use geoclaim_geometry::system::{ReferenceSystem, WGS_84};
 use serde::{Deserialize, Serialize};
 
 use super::rules::{DatasetRules, InputRules};

@@ -5,17 +5,19 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use bytes::Bytes;
-use geoclaim_common::system::WGS_84;
 use geoclaim_common::table::{
-    Cell, CellType, Column, GeometryKind, RowDigest, Rows,
+    Cell, CellType, Column, RowDigest, Rows,
     arrow_array::{
         Array as _, ArrayRef, Float32Array, RecordBatch, StringArray, StructArray, UInt8Array,
         builder::StringBuilder, cast::AsArray as _, new_null_array, types::Float32Type,
     },
     arrow_schema::{DataType, Field, Schema},
-    wkb,
 };
 use geoclaim_consumer::sink::table::{TableKey, TableShape};
+use geoclaim_geometry::{
+    system::WGS_84,
+    wkb::{self, GeometryKind},
+};
 use parquet::{
     arrow::{
         ArrowWriter, ProjectionMask,

@@ -5,10 +5,13 @@ use std::borrow::Cow;
 use bytes::Bytes;
 use geoclaim_common::{
     Fault,
-    system::WGS_84,
-    table::{GeometryKind, GeometryTree, Rows, arrow_array::BinaryArray, by_id, wkb},
+    table::{Rows, arrow_array::BinaryArray, by_id},
 };
-use geoclaim_geometry::extent::{LongEdges, MeasureOptions, measure};
+use geoclaim_geometry::{
+    extent::{LongEdges, MeasureOptions, measure},
+    system::WGS_84,
+    wkb::{self, GeometryKind, GeometryTree},
+};
 use geoclaim_producer::PublishSettings;
 use serde_json::json;
 

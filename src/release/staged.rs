@@ -4,7 +4,6 @@ use std::sync::{Arc, LazyLock};
 
 use geoclaim_common::{
     Fault,
-    system::ReferenceSystem,
     table::{
         CellType, Column, EncodedRows, HeadBuilder, RowDigest, RowDigester, RowFile, RowHead,
         RowSort, Rows, SortedBatches, StoredRows,
@@ -13,6 +12,7 @@ use geoclaim_common::{
     },
 };
 use geoclaim_consumer::sink::table::TableShape;
+use geoclaim_geometry::system::ReferenceSystem;
 use geoclaim_producer::{
     PublishSettings,
     publish::table::{SourceFacts, prepare_feature},

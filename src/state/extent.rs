@@ -1,6 +1,7 @@
 //! Counts the features of a state, and finds the box around them.
 
-use geoclaim_common::{Fault, table::wkb};
+use geoclaim_common::Fault;
+use geoclaim_geometry::wkb;
 
 use super::{CurrentState, StateReader};
 use crate::{

@@ -1,4 +1,4 @@
-"""Writes the definitions and the direct datum shifts of the EPSG Dataset into common/src/system.
+"""Writes the definitions and the direct datum shifts of the EPSG Dataset into geometry/src/system.
 
 `tests/long/epsg-codes registry` runs it.
 """
@@ -17,7 +17,7 @@ from pyproj.exceptions import CRSError, ProjError
 
 from reference import Numbers, metres
 
-FOLDER = Path(__file__).parents[2] / "common/src/system"
+FOLDER = Path(__file__).parents[2] / "geometry/src/system"
 
 # Code of the datum of WGS 84.
 WGS_84 = 6326

@@ -6,13 +6,13 @@ use bytesize::ByteSize;
 use clap::Args;
 use geoclaim::{
     DecimalMark, FileOptions,
-    common::system::ReferenceSystem,
     common::{Fault, limits},
     geometry::{
         Bbox,
         extent::{LongEdges, MeasureOptions},
         geojson::{BodyCrs, ScanOptions, Validity},
         reproject,
+        system::ReferenceSystem,
     },
     producer::{
         IdRule, Source,

@@ -10,12 +10,8 @@ use super::{
     rows::{RowDigest, Rows},
     times::TimeStyle,
 };
-use crate::{
-    Digest,
-    digest::Digester,
-    system::{NO_CODE, WGS_84},
-    values::members,
-};
+use crate::{Digest, digest::Digester, values::members};
+use geoclaim_geometry::system::{NO_CODE, WGS_84};
 
 /// Members of a feature that repeat what its row says.
 const IGNORED: [&str; 3] = ["id", "bbox", "crs"];

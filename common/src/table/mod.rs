@@ -5,7 +5,6 @@
 
 #![warn(clippy::too_many_lines, clippy::match_bool)]
 
-mod arcs;
 mod builder;
 mod cell;
 mod convert;
@@ -13,8 +12,6 @@ mod cursor;
 mod digest;
 mod file;
 mod gather;
-mod geometry;
-mod geometry_kind;
 mod json;
 mod losses;
 mod numbers;
@@ -24,7 +21,6 @@ mod times;
 mod types;
 mod weights;
 mod widening;
-pub mod wkb;
 
 pub use builder::{ColumnBuilder, JsonColumns, Unfit, cast};
 pub use cell::Cell;
@@ -32,8 +28,6 @@ pub use convert::BinaryText;
 pub use cursor::BatchCursor;
 pub use digest::{RowDigester, cell_bytes};
 pub use file::{EncodedRows, RowFile, StoredRows};
-pub use geometry::{GeometrySizes, GeometryTree};
-pub use geometry_kind::{GeometryKind, Vertex};
 pub use json::{JsonWriter, Spelling, decimal, gdal_digits};
 pub use losses::{Destination, Losses};
 pub use numbers::whole;

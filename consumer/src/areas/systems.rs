@@ -3,14 +3,12 @@
 
 use std::{str::FromStr, sync::Arc};
 
-use geoclaim_common::{
-    Fault, FeatureFilter,
-    system::{NO_CODE, ReferenceSystem, WGS_84},
-};
+use geoclaim_common::{Fault, FeatureFilter};
 use geoclaim_geometry::{
     Bbox,
     geojson::{BodyCrs, Epsg},
     reproject,
+    system::{NO_CODE, ReferenceSystem, WGS_84},
 };
 
 use super::{

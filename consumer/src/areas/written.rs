@@ -8,10 +8,10 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use geo_types::{Coord, LineString, Polygon};
-use geoclaim_common::system::{Conversion, ReferenceSystem, WGS_84};
 use geoclaim_geometry::{
     Bbox,
     geojson::{GeometryType, Position, ScanError, ScanOptions, Visitor, scan},
+    system::{Conversion, ReferenceSystem, WGS_84},
 };
 use serde_json::json;
 

@@ -6,12 +6,7 @@
 use std::io;
 
 use bytes::Bytes;
-use geoclaim_common::{
-    Spool,
-    spool::SpoolBuffer,
-    system::Conversion,
-    table::{self, GeometryTree},
-};
+use geoclaim_common::{Spool, spool::SpoolBuffer};
 use geoclaim_geometry::{
     extent::{Extent, MeasureOptions, measure_beside},
     geojson::{
@@ -19,6 +14,8 @@ use geoclaim_geometry::{
         ScanOptions, Visitor,
     },
     reproject::{self, Transform},
+    system::Conversion,
+    wkb::GeometryTree,
 };
 
 use super::FeatureState;
@@ -92,7 +89,10 @@ impl FeatureState {
             };
             direct.apply(&mut geometry).map_err(invalid)?;
             let bytes = Bytes::from(geometry.wkb());
-            return Ok(Some((bytes.clone(), table::wkb::bounds(&bytes).flatten())));
+            return Ok(Some((
+                bytes.clone(),
+                geoclaim_geometry::wkb::bounds(&bytes).flatten(),
+            )));
         }
         let encoded = encode_in(self, system, &self::spool(spool.clone()), |_| [])?;
         Ok(encoded.map(|wkb| (wkb.bytes, wkb.bounds)))

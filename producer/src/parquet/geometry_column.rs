@@ -2,11 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use geoclaim_common::{
+use geoclaim_geometry::{
+    Bbox,
+    geojson::Epsg,
     system::{NO_CODE, ReferenceSystem, WGS_84},
-    table::GeometryKind,
+    wkb::GeometryKind,
 };
-use geoclaim_geometry::{Bbox, geojson::Epsg};
 use parquet::{
     basic::{ConvertedType, LogicalType, Type as PhysicalType},
     errors::{ParquetError, Result},

@@ -240,7 +240,7 @@ impl Publisher {
         if let BodyCrs::Epsg(_) = crs {
             degrees::check(
                 &raw,
-                &geoclaim_common::system::ReferenceSystem::of_body(crs),
+                &geoclaim_geometry::system::ReferenceSystem::of_body(crs),
                 CrsRule::of(crs),
                 &self.notes,
             )?;

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use geoclaim_common::system::ReferenceSystem;
-use geoclaim_geometry::geojson::{
-    BodyCrs, Mending, ScanError, check_crs, crs_name, member, scalar_text,
+use geoclaim_geometry::{
+    geojson::{BodyCrs, Mending, ScanError, check_crs, crs_name, member, scalar_text},
+    system::ReferenceSystem,
 };
 
 use super::{

@@ -2,8 +2,8 @@
 
 use std::cell::RefCell;
 
-use geoclaim_common::{Setting, system::ReferenceSystem};
-use geoclaim_geometry::{geojson::BodyCrs, reproject};
+use geoclaim_common::Setting;
+use geoclaim_geometry::{geojson::BodyCrs, reproject, system::ReferenceSystem};
 
 /// How names of reference systems in the input are treated.
 #[derive(Clone, Copy, Debug)]

@@ -1,12 +1,10 @@
 //! Notices degrees that are read as the metres or feet of a projected system.
 
-use geoclaim_common::{
-    Setting,
-    system::{NO_CODE, ReferenceSystem},
-};
+use geoclaim_common::Setting;
 use geoclaim_geometry::{
     geojson::{BodyCrs, Epsg, Position, ScanOptions, Visitor, scan},
     reproject,
+    system::{NO_CODE, ReferenceSystem},
 };
 
 use super::{CrsRule, InputNotes, NoteKind, RawBody, ReadProblem};

@@ -9,12 +9,13 @@ use std::{
 use bytes::Bytes;
 use geoclaim_common::{
     Fault, FaultKind, Setting, limits,
-    system::ReferenceSystem,
-    table::{HeadBuilder, RowHead, Rows, wkb},
+    table::{HeadBuilder, RowHead, Rows},
 };
 use geoclaim_geometry::{
     geojson::{BodyCrs, Epsg, member, scalar_text},
     reproject,
+    system::ReferenceSystem,
+    wkb,
 };
 use memchr::memmem::Finder;
 

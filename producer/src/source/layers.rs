@@ -10,11 +10,8 @@ use std::{
     sync::Arc,
 };
 
-use geoclaim_common::{
-    description::is_table_of_qgis,
-    schema::SchemaColumn,
-    system::{ReferenceSystem, WGS_84},
-};
+use geoclaim_common::{description::is_table_of_qgis, schema::SchemaColumn};
+use geoclaim_geometry::system::{ReferenceSystem, WGS_84};
 use tempfile::TempDir;
 
 use super::{

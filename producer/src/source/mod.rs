@@ -30,10 +30,8 @@ mod zip;
 use std::{io, path::Path, sync::Arc};
 
 use bytes::Bytes;
-use geoclaim_common::{
-    Fault, Setting, Spool, description::TableDescription, limits, system::ReferenceSystem,
-};
-use geoclaim_geometry::{Bbox, geojson::BodyCrs};
+use geoclaim_common::{Fault, Setting, Spool, description::TableDescription, limits};
+use geoclaim_geometry::{Bbox, geojson::BodyCrs, system::ReferenceSystem};
 
 pub use crate::read::is_compressed;
 use crate::{

@@ -2,8 +2,8 @@
 
 use std::{io, path::Path};
 
-use geoclaim_common::{Fault, system::WGS_84};
-use geoclaim_geometry::{Bbox, geojson::BodyCrs};
+use geoclaim_common::Fault;
+use geoclaim_geometry::{Bbox, geojson::BodyCrs, system::WGS_84};
 use parquet::file::reader::ChunkReader;
 
 use super::{FileOptions, OpenedText, Source};

@@ -1,8 +1,8 @@
 //! Decides which reference system the rows of a table have.
 #![warn(clippy::too_many_lines, clippy::match_bool)]
 
-use geoclaim_common::system::{NO_CODE, ReferenceSystem, WGS_84};
 use geoclaim_geometry::geojson::{BodyCrs, Epsg};
+use geoclaim_geometry::system::{NO_CODE, ReferenceSystem, WGS_84};
 
 use super::{Opening, Purpose, gdal};
 use crate::read::NoteKind;

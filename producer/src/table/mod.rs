@@ -15,10 +15,8 @@ pub(crate) use writer::{FeatureWriter, KeptGeometries, TableOutput};
 
 use std::collections::BTreeMap;
 
-use geoclaim_common::{
-    description::TableDescription, schema::Schema, system::ReferenceSystem, table::GeometryKind,
-};
-use geoclaim_geometry::geojson::BodyCrs;
+use geoclaim_common::{description::TableDescription, schema::Schema};
+use geoclaim_geometry::{geojson::BodyCrs, system::ReferenceSystem, wkb::GeometryKind};
 
 /// What is known about lines of GeoJSON that were made from a table.
 #[derive(Clone, Debug)]

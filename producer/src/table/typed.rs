@@ -13,12 +13,14 @@ use geoclaim_common::{
     Setting,
     envelope::check_id,
     limits,
-    system::{NO_CODE, ReferenceSystem, WGS_84},
     table::{
         Cell, Column, ColumnBuilder, HeadBuilder, JsonWriter, RowHead, Rows, Spelling, Unfit,
         arrow_array::ArrayRef,
-        wkb::{self, SoundGeometry},
     },
+};
+use geoclaim_geometry::{
+    system::{NO_CODE, ReferenceSystem, WGS_84},
+    wkb::{self, SoundGeometry},
 };
 
 use crate::{

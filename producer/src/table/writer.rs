@@ -7,7 +7,8 @@ use std::{
     sync::{Arc, mpsc},
 };
 
-use geoclaim_common::table::{Cell, wkb::SoundGeometry};
+use geoclaim_common::table::Cell;
+use geoclaim_geometry::wkb::SoundGeometry;
 use parking_lot::Mutex;
 
 use super::{

@@ -1,7 +1,7 @@
 //! Reads the WKT that the crate `wkt` does not: curves, surfaces, and ordinates that are NaN.
 #![warn(clippy::too_many_lines, clippy::match_bool)]
 
-use geoclaim_common::table::{GeometryKind, GeometryTree, Vertex};
+use geoclaim_geometry::wkb::{GeometryKind, GeometryTree, Vertex};
 
 /// Unread text.
 struct WktReader<'a> {

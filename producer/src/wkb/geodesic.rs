@@ -1,10 +1,8 @@
 //! Adds positions along edges that are the shortest way on the Earth. Edges of GeoJSON are straight
 //! in longitude and latitude.
 
-use geoclaim_common::{
-    limits,
-    table::{GeometryTree, Vertex},
-};
+use geoclaim_common::limits;
+use geoclaim_geometry::wkb::{GeometryTree, Vertex};
 use geographiclib_rs::{DirectGeodesic as _, Geodesic, InverseGeodesic as _};
 
 /// Maximum distance between the middles of a geodesic and of its straight edge, in degrees (about a

@@ -10,8 +10,11 @@ mod writer;
 
 use std::{cell::Cell, io, str::FromStr as _};
 
-use geoclaim_common::table::{GeometryKind, GeometryTree};
-use geoclaim_geometry::{Bbox, geojson::Epsg};
+use geoclaim_geometry::{
+    Bbox,
+    geojson::Epsg,
+    wkb::{GeometryKind, GeometryTree},
+};
 use geozero::{
     error::GeozeroError,
     wkb::{process_ewkb_geom, process_wkb_geom},

@@ -5,10 +5,13 @@ use std::{fmt, str::FromStr};
 use geoclaim_common::{
     Fault, FeatureFilter, Setting,
     schema::{ColumnType, SchemaColumn, no_such_column},
-    system::{ReferenceSystem, WGS_84},
 };
 use geoclaim_consumer::sink::table::{TableKey, TableShape};
-use geoclaim_geometry::{geojson::Epsg, reproject};
+use geoclaim_geometry::{
+    geojson::Epsg,
+    reproject,
+    system::{ReferenceSystem, WGS_84},
+};
 use serde::{Deserialize, Serialize};
 
 /// Reference system of a copy or an export. Its text is `source`, or a name such as `EPSG:2056`.

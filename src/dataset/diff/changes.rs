@@ -8,13 +8,16 @@ use std::{
 
 use geoclaim_common::{
     Fault,
-    system::{NO_CODE, ReferenceSystem, WGS_84},
     table::{
-        Cell, CellType, Column, ColumnBuilder, Destination, GeometryKind, Rows, SortedBatches,
-        cell_bytes, common_type, wkb,
+        Cell, CellType, Column, ColumnBuilder, Destination, Rows, SortedBatches, cell_bytes,
+        common_type,
     },
 };
 use geoclaim_consumer::sink::table::TableShape;
+use geoclaim_geometry::{
+    system::{NO_CODE, ReferenceSystem, WGS_84},
+    wkb::{self, GeometryKind},
+};
 
 use super::TableDiff;
 use crate::{

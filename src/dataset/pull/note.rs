@@ -6,13 +6,12 @@ use geo_types::{LineString, Polygon};
 use geoclaim_common::{
     Fault, Setting,
     store::{has_token, lasting_url},
-    system::ReferenceSystem,
-    table::wkb,
 };
 use geoclaim_consumer::{
     areas::{Area, AreaError, AreaForms, AreaSet, WrittenAreas},
     sink::table::{FeatureScope, IdOrigin, TableKey, TableShape, TableStatus},
 };
+use geoclaim_geometry::{system::ReferenceSystem, wkb};
 use serde::{Deserialize, Serialize};
 
 use crate::{base::number::number_of, release::ReleasedTable};

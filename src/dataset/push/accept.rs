@@ -5,7 +5,6 @@ use std::{collections::BTreeMap, sync::Arc};
 use bytes::Bytes;
 use geoclaim_common::{
     Fault, Setting, limits,
-    system::ReferenceSystem,
     table::{
         CellType, EncodedRows, HeadBuilder, RowHead, Rows,
         arrow_array::{
@@ -14,6 +13,7 @@ use geoclaim_common::{
         },
     },
 };
+use geoclaim_geometry::system::ReferenceSystem;
 use geoclaim_producer::{
     Problem,
     publish::table::{AcceptedBody, InputBatch, SourceFacts, TableReader},

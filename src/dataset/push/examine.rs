@@ -2,10 +2,8 @@
 
 use std::sync::Arc;
 
-use geoclaim_common::{
-    Fault, FaultKind, Setting, schema::ColumnType, system::WGS_84, table::RowHead,
-};
-use geoclaim_geometry::Bbox;
+use geoclaim_common::{Fault, FaultKind, Setting, schema::ColumnType, table::RowHead};
+use geoclaim_geometry::{Bbox, system::WGS_84};
 use geoclaim_producer::{publish::table::TableReader, read::InputNote, source::EarlierData};
 
 use super::{

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use geoclaim_common::{
-    Fault,
-    system::{NO_CODE, ReferenceSystem, WGS_84},
-    table::GeometryKind,
-};
+use geoclaim_common::Fault;
 use geoclaim_consumer::sink::table::TableHeights;
+use geoclaim_geometry::{
+    system::{NO_CODE, ReferenceSystem, WGS_84},
+    wkb::GeometryKind,
+};
 
 use super::shape::{ShapeFacts, only};
 

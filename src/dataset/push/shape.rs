@@ -8,9 +8,10 @@ use std::{
 use geoclaim_common::{
     Fault, Setting,
     schema::{ColumnType, SchemaColumn},
-    table::{BinaryText, CellType, Column, GeometryKind, Spelling, common_type, keeps},
+    table::{BinaryText, CellType, Column, Spelling, common_type, keeps},
 };
 use geoclaim_consumer::sink::table::{TableKey, TableShape};
+use geoclaim_geometry::wkb::GeometryKind;
 use geoclaim_producer::publish::table::SourceFacts;
 
 use super::survey::RowSurvey;

@@ -3,13 +3,14 @@
 use std::collections::BTreeSet;
 
 use geoclaim_common::{
-    system::NO_CODE,
-    table::{
-        Cell, GeometryKind, GeometryTree, JsonWriter, Rows, arrow_array::cast::AsArray as _, wkb,
-    },
+    table::{Cell, JsonWriter, Rows, arrow_array::cast::AsArray as _},
     values::{PropertySurvey, members},
 };
-use geoclaim_geometry::geojson::scalar_text;
+use geoclaim_geometry::{
+    geojson::scalar_text,
+    system::NO_CODE,
+    wkb::{self, GeometryKind, GeometryTree},
+};
 use geoclaim_producer::{IdRule, publish::table::SourceFacts};
 
 /// Findings about some rows.

@@ -8,13 +8,16 @@ use std::{
 
 use geoclaim_common::{
     description::TableDescription,
-    system::{ReferenceSystem, WGS_84},
     table::{
-        CellType, Column, GeometryKind, Losses, Precision, Rows, TimeKind,
+        CellType, Column, Losses, Precision, Rows, TimeKind,
         arrow_array::{ArrayRef, cast::AsArray as _},
-        cast, wkb,
+        cast,
     },
     values::PropertySurvey,
+};
+use geoclaim_geometry::{
+    system::{ReferenceSystem, WGS_84},
+    wkb::{self, GeometryKind},
 };
 
 use crate::read::PropertyForm;

@@ -9,17 +9,16 @@ use std::{
 
 use geoclaim_common::{
     Fault,
-    system::WGS_84,
     table::{
         CellType, Gather, Rows, SortedBatches,
         arrow_array::{
             Array as _, ArrayRef, Float64Array, StringArray, StructArray, cast::AsArray as _,
         },
         arrow_schema::{DataType, Field, Fields, Schema},
-        wkb,
     },
     values::members,
 };
+use geoclaim_geometry::{system::WGS_84, wkb};
 use parquet::{
     arrow::{
         ArrowWriter,

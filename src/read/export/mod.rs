@@ -19,9 +19,9 @@ use geoclaim_common::{
     Fault,
     clock::Stopwatch,
     platform,
-    system::{NO_CODE, ReferenceSystem, WGS_84},
     table::{Destination, Losses},
 };
+use geoclaim_geometry::system::{NO_CODE, ReferenceSystem, WGS_84};
 
 use crate::{
     ReadJob, ReadReport, RegionFeature, StateProgress, TargetCrs,

@@ -6,10 +6,9 @@ use std::{panic::AssertUnwindSafe, sync::Arc};
 use geoclaim_common::{
     Fault, Spool,
     description::TableDescription,
-    system::ReferenceSystem,
     table::{CellType, Column, Losses, RowKey, RowSort, Rows, SortedBatches, by_number},
 };
-use geoclaim_geometry::hilbert;
+use geoclaim_geometry::{hilbert, system::ReferenceSystem};
 use parking_lot::Mutex;
 
 use super::columns::{ColumnSurvey, TableSchema};
@@ -176,7 +175,7 @@ impl ExportTable {
     /// Returns an error that names their system.
     pub fn check_wgs84(&self) -> Result<(), Fault> {
         let system = &self.schema.system;
-        if system.epsg == geoclaim_common::system::WGS_84 {
+        if system.epsg == geoclaim_geometry::system::WGS_84 {
             return Ok(());
         }
         Err(Fault::configuration(format!(

@@ -4,15 +4,12 @@ mod typed;
 
 use std::{cell::RefCell, collections::BTreeMap, sync::Arc};
 
-use geoclaim_common::{
-    Fault, FeatureFilter, limits,
-    system::{NO_CODE, ReferenceSystem},
-    telemetry,
-};
+use geoclaim_common::{Fault, FeatureFilter, limits, telemetry};
 use geoclaim_geometry::{
     Bbox,
     geojson::{BodyCrs, Mending, crs_name, member, scalar_text},
     reproject,
+    system::{NO_CODE, ReferenceSystem},
 };
 use serde::Deserialize;
 use serde_json::value::RawValue;

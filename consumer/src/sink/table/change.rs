@@ -4,8 +4,9 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use geoclaim_common::{
     Fault, Spool,
-    table::{Cell, RowDigest, Rows, wkb},
+    table::{Cell, RowDigest, Rows},
 };
+use geoclaim_geometry::wkb;
 use serde::{Deserialize, Serialize};
 
 use super::{

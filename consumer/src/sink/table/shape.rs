@@ -7,8 +7,11 @@ use std::{
 
 use geoclaim_common::{
     schema::SchemaColumn,
+    table::{BinaryText, Destination, Losses},
+};
+use geoclaim_geometry::{
     system::ReferenceSystem,
-    table::{BinaryText, Destination, GeometryKind, GeometryTree, Losses},
+    wkb::{GeometryKind, GeometryTree},
 };
 use serde::{Deserialize, Serialize};
 

@@ -2,7 +2,7 @@
 
 use std::{borrow::Cow, fs, path::Path};
 
-use geoclaim_common::system::ReferenceSystem;
+use geoclaim_geometry::system::ReferenceSystem;
 
 use crate::read::{InputNotes, NoteKind};
 

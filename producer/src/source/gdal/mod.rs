@@ -12,7 +12,7 @@ use std::{
     time::{Duration, UNIX_EPOCH},
 };
 
-use geoclaim_common::system::{NO_CODE, ReferenceSystem};
+use geoclaim_geometry::system::{NO_CODE, ReferenceSystem};
 use tempfile::TempDir;
 
 pub(super) use shapefile::ShapefileFacts;

@@ -1,13 +1,16 @@
 //! Writes the rows of a layer as features.
 
-use geoclaim_common::table::{Cell, GeometryTree, JsonWriter, wkb};
-use std::{io, sync::Arc};
-
 use geoclaim_common::{
     schema::{ColumnType, SchemaColumn},
-    system::{Conversion, NO_CODE, ReferenceSystem, WGS_84},
+    table::{Cell, JsonWriter},
 };
-use geoclaim_geometry::geojson::Epsg;
+use geoclaim_geometry::{
+    geojson::Epsg,
+    system::{Conversion, NO_CODE, ReferenceSystem, WGS_84},
+    wkb::{self, GeometryTree},
+};
+use std::{io, sync::Arc};
+
 use rusqlite::{OptionalExtension as _, Row, types::ValueRef};
 use tempfile::TempDir;
 

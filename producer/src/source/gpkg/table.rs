@@ -2,10 +2,10 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use geoclaim_common::{
-    schema::{ColumnType, Schema, SchemaColumn},
+use geoclaim_common::schema::{ColumnType, Schema, SchemaColumn};
+use geoclaim_geometry::{
     system::{NO_CODE, ReferenceSystem, WGS_84},
-    table::GeometryKind,
+    wkb::GeometryKind,
 };
 use rusqlite::{Connection, OptionalExtension as _, Result};
 

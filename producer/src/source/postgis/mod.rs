@@ -11,18 +11,19 @@ mod relations;
 mod schema;
 
 use geoclaim_common::{
+    Fault, FaultKind, Setting,
+    postgres::{Database, fault_of},
     schema::SchemaColumn,
     table::{Cell, Column},
+};
+use geoclaim_geometry::{
+    geojson::Epsg,
+    reproject,
+    system::{NO_CODE, ReferenceSystem},
 };
 use std::{borrow::Cow, io, pin::pin, sync::Arc};
 
 use futures_util::TryStreamExt as _;
-use geoclaim_common::{
-    Fault, FaultKind, Setting,
-    postgres::{Database, fault_of},
-    system::{NO_CODE, ReferenceSystem},
-};
-use geoclaim_geometry::{geojson::Epsg, reproject};
 use tokio_postgres::{
     Client, Row,
     types::{FromSql, Type},
@@ -341,7 +342,7 @@ impl DatabaseRows {
         let is_other = |srid: &u32| {
             *srid != own
                 && (own, *srid) != (0, assumed)
-                && geoclaim_common::table::wkb::sound(&wkb).is_none_or(|it| it.bounds.is_some())
+                && geoclaim_geometry::wkb::sound(&wkb).is_none_or(|it| it.bounds.is_some())
         };
         match self.srid.filter(|srid| at == 0 && !self.rule.ignores_names && is_other(srid)) {
             Some(srid) => Err(Setting::Sql.after(format!(

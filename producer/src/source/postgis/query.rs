@@ -1,14 +1,17 @@
 //! Describes the result of a query, and makes the statement that reads it.
 
-use geoclaim_common::table::{self, Cell, GeometryKind};
-use std::borrow::Cow;
-
 use geoclaim_common::{
     Fault, FaultKind, Setting,
     postgres::fault_of,
     schema::{ColumnType, Schema, SchemaColumn},
-    system::{ReferenceSystem, WGS_84},
+    table::{self, Cell},
 };
+use geoclaim_geometry::{
+    system::{ReferenceSystem, WGS_84},
+    wkb::GeometryKind,
+};
+use std::borrow::Cow;
+
 use tokio_postgres::{Client, Column, Row, error::SqlState, types::Type};
 
 use super::cells::{DatabaseType, base_of};

@@ -9,8 +9,8 @@ use futures_util::future::join_all;
 use geoclaim_common::{
     Fault, FaultKind, Setting,
     fault::{RetrySettings, pause},
-    table::GeometryKind,
 };
+use geoclaim_geometry::wkb::GeometryKind;
 use serde::Deserialize;
 use serde_json::{Map, Value};
 

@@ -1,6 +1,6 @@
 //! Converts the geometries of Esri JSON. Its polygons are only a list of rings: clockwise shells, and their holes.
 
-use geoclaim_common::table::{GeometryKind, GeometryTree};
+use geoclaim_geometry::wkb::{GeometryKind, GeometryTree};
 use serde_json::Value;
 
 /// x, y, height and measure.

@@ -5,10 +5,10 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use geoclaim_common::{
-    description::{About, MetadataDocument},
+use geoclaim_common::description::{About, MetadataDocument};
+use geoclaim_geometry::{
     system::ReferenceSystem,
-    table::{GeometryKind, GeometryTree},
+    wkb::{GeometryKind, GeometryTree},
 };
 use rusqlite::{Connection, Result, params, params_from_iter, types::Value as SqlValue};
 use serde_json::{Map, Value};

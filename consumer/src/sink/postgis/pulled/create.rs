@@ -1,6 +1,7 @@
 //! Creates the table of a shape, with its key, its spatial index and its bookkeeping.
 
-use geoclaim_common::{Fault, FaultKind, postgres::FIND_POSTGIS_LOCALLY, system::WGS_84};
+use geoclaim_common::{Fault, FaultKind, postgres::FIND_POSTGIS_LOCALLY};
+use geoclaim_geometry::system::WGS_84;
 
 use super::session::Session;
 use crate::sink::{

@@ -2,7 +2,7 @@
 
 use std::f64::consts::{FRAC_PI_2, TAU};
 
-use super::geometry_kind::Vertex;
+use super::kind::Vertex;
 
 /// Angle of a straight edge that replaces a part of an arc. It is that of PostGIS, so both find the same features.
 const STEP: f64 = FRAC_PI_2 / 32.0;

@@ -4,8 +4,8 @@ use std::borrow::Cow;
 
 use super::{
     arcs::CircularArc,
-    geometry::GeometryTree,
-    geometry_kind::{GeometryKind, HAS_SYSTEM},
+    kind::{GeometryKind, HAS_SYSTEM},
+    tree::GeometryTree,
 };
 use crate::limits;
 
@@ -216,7 +216,7 @@ impl<'a> WkbWalk<'a> {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
+    use crate::wkb::*;
 
     fn bytes(hexadecimal: &str) -> Vec<u8> {
         let byte = |at| u8::from_str_radix(&hexadecimal[at..at + 2], 16).unwrap();

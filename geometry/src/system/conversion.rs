@@ -2,13 +2,12 @@
 
 use std::cell::RefCell;
 
-use geoclaim_geometry::{
+use super::{WGS_84, registry};
+use crate::{
     geojson::Epsg,
     reproject::{DirectTransform, Transform},
+    wkb::GeometryTree,
 };
-
-use super::{WGS_84, registry};
-use crate::table::GeometryTree;
 
 /// The way between two systems that geoclaim can transform.
 #[derive(Clone, Debug)]

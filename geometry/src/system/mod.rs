@@ -8,14 +8,14 @@ mod wkt;
 
 use std::fmt;
 
-use geoclaim_geometry::{
+use crate::{
     geojson::{BodyCrs, Epsg, crs_name},
     reproject::{self, Transform},
 };
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
+use sha2::{Digest as _, Sha256};
 
-use crate::Digest;
 pub use conversion::Conversion;
 use wkt::WktNode;
 
@@ -385,7 +385,7 @@ impl ReferenceSystem {
         }
     }
 
-    /// Returns it for a [schema](crate::schema::Schema::crs): its code, or else its definition.
+    /// Returns it for a [schema](geoclaim_common::schema::Schema::crs): its code, or else its definition.
     pub fn description(&self) -> Option<String> {
         match self.epsg {
             _ if self.is_local() => None,
@@ -444,9 +444,8 @@ impl ReferenceSystem {
             return number;
         }
         self.wkt().map_or(self.epsg.into(), |wkt| {
-            let digest = Digest::of(wkt.as_bytes());
-            OWN_SRIDS.0
-                + u32::from_le_bytes(std::array::from_fn(|at| digest.as_bytes()[at])) % OWN_SRIDS.1
+            let digest = Sha256::digest(wkt.as_bytes());
+            OWN_SRIDS.0 + u32::from_le_bytes(std::array::from_fn(|at| digest[at])) % OWN_SRIDS.1
         })
     }
 }

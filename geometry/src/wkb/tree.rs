@@ -2,7 +2,7 @@
 
 use super::{
     arcs,
-    geometry_kind::{GeometryKind, HAS_SYSTEM, Vertex},
+    kind::{GeometryKind, HAS_SYSTEM, Vertex},
 };
 use crate::limits;
 

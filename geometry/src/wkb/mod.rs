@@ -1,0 +1,12 @@
+//! Geometries as WKB, the form that they have in the rows of a table.
+
+#![warn(clippy::too_many_lines, clippy::match_bool)]
+
+mod arcs;
+mod kind;
+mod tree;
+mod walk;
+
+pub use kind::{GeometryKind, Vertex};
+pub use tree::{GeometrySizes, GeometryTree};
+pub use walk::*;
