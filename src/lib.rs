@@ -216,7 +216,6 @@ pub use base::areas_file::{read_area_set, read_areas, read_areas_where, reload_a
 pub use base::owner::SinkOwner;
 pub use geoclaim_common::{
     Clock, Envelope, Fault, FaultKind, FeatureFilter, Setting, Spool, Timestamp,
-    description::About,
     envelope::{self, Content, EnvelopeForm},
     schema, store,
 };
@@ -233,6 +232,7 @@ pub use geoclaim_producer::{
     read::{InputNote, NoteKind},
     source::{DecimalMark, FileOptions},
 };
+pub use geoclaim_table::description::About;
 pub use notice::{CopyGap, Notice, Shortfall};
 
 /// The crates that geoclaim consists of. They have every type that a signature names.
@@ -240,6 +240,9 @@ pub use {
     geoclaim_common as common, geoclaim_consumer as consumer, geoclaim_geometry as geometry,
     geoclaim_producer as producer,
 };
+
+#[doc(hidden)]
+pub use geoclaim_table as table;
 
 /// Crates whose types are part of signatures, in the versions that geoclaim uses.
 pub use {async_trait::async_trait, bytes, geo_types, object_store, serde_json, url};

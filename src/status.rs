@@ -5,12 +5,12 @@ use std::collections::BTreeSet;
 use futures_util::{StreamExt as _, TryStreamExt as _};
 use geoclaim_common::{
     Fault, FaultKind, Timestamp,
-    description::About,
     retention::states,
     schema::SchemaColumn,
     store::{Store, open_source},
 };
 use geoclaim_geometry::wkb;
+use geoclaim_table::description::About;
 use serde::Serialize;
 
 use crate::{

@@ -22,8 +22,6 @@ pub mod body;
 pub mod budget;
 pub mod chunk_table;
 pub mod clock;
-#[doc(hidden)]
-pub mod description;
 pub mod digest;
 pub mod encoding;
 pub mod envelope;
@@ -53,8 +51,6 @@ pub mod sqlite;
 pub mod store;
 pub mod stream;
 #[doc(hidden)]
-pub mod table;
-#[doc(hidden)]
 pub mod task;
 pub mod telemetry;
 #[cfg(feature = "tls")]
@@ -70,5 +66,7 @@ pub use encoding::Encoding;
 pub use envelope::Envelope;
 pub use fault::{Fault, FaultKind};
 pub use filter::FeatureFilter;
+#[doc(hidden)]
+pub use filter::FilteredRows;
 pub use setting::Setting;
 pub use spool::Spool;

@@ -4,7 +4,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::table::{CellType, Column, Precision, TimeKind};
+use crate::values::{CellType, Column, Precision, TimeKind};
 
 /// Schema of a source.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

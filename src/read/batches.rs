@@ -1,11 +1,12 @@
 //! Features as untyped rows, and rows as features.
 
 use bytes::Bytes;
-use geoclaim_common::table::{
-    HeadBuilder, JsonWriter, RowHead, Rows, Spelling,
+use geoclaim_common::values::{JsonWriter, Spelling};
+use geoclaim_geometry::wkb;
+use geoclaim_table::{
+    HeadBuilder, RowHead, Rows,
     arrow_array::{Array as _, builder::StringBuilder, cast::AsArray as _},
 };
-use geoclaim_geometry::wkb;
 
 use super::{FeatureChange, RegionFeature};
 use crate::release::{ReleasedTable, spelling_of, untyped, widened};

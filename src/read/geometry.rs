@@ -7,11 +7,11 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use bytes::Bytes;
-use geoclaim_common::{Fault, Spool, table::RowHead};
+use geoclaim_common::{Fault, Spool};
 use geoclaim_consumer::{
     StateRow,
     areas::{AreaSet, WrittenAreas},
-    sink::{FeatureState, table::TableShape},
+    sink::FeatureState,
 };
 use geoclaim_geometry::{
     Bbox,
@@ -19,6 +19,7 @@ use geoclaim_geometry::{
     system::{Conversion, WGS_84},
     wkb::{self, GeometryKind, GeometryTree},
 };
+use geoclaim_table::{RowHead, TableShape};
 use parking_lot::Mutex;
 
 use super::{RegionFeature, receiver::state_of, rows::RowReading};

@@ -2,16 +2,15 @@
 
 use std::sync::Arc;
 
-#[cfg(feature = "parquet")]
-use geoclaim_common::description::TableDescription;
 use geoclaim_common::{
     Fault, FaultKind, Timestamp,
     clock::Stopwatch,
     retention::states,
     store::{self, Store, Traffic},
-    table::{Destination, Losses, Rows},
 };
-use geoclaim_consumer::sink::table::TableShape;
+#[cfg(feature = "parquet")]
+use geoclaim_table::description::TableDescription;
+use geoclaim_table::{Destination, Losses, Rows, TableShape};
 use parking_lot::Mutex;
 
 use super::{

@@ -12,13 +12,11 @@ use std::{
 };
 
 use geoclaim_common::{
-    Fault, FeatureFilter, Spool,
-    schema::SchemaColumn,
-    store::Store,
-    table::{Column, HeadBuilder, RowHead, Rows},
+    Fault, FeatureFilter, Spool, schema::SchemaColumn, store::Store, values::Column,
 };
-use geoclaim_consumer::sink::table::{HeldGeometry, TableShape};
+use geoclaim_consumer::sink::table::HeldGeometry;
 use geoclaim_geometry::wkb;
+use geoclaim_table::{HeadBuilder, RowHead, Rows, TableShape};
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 

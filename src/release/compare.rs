@@ -2,10 +2,8 @@
 
 use std::sync::Arc;
 
-use geoclaim_common::{
-    Fault, Setting,
-    table::{BatchCursor, HeadBuilder, RowDigest, RowHead, RowSort, Rows, SortedBatches},
-};
+use geoclaim_common::{Fault, Setting};
+use geoclaim_table::{BatchCursor, HeadBuilder, RowDigest, RowHead, RowSort, Rows, SortedBatches};
 
 use super::{
     claims::GeometryClaim,

@@ -5,9 +5,9 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use geoclaim_common::{
     Digest, Fault, FaultKind, Setting,
-    description::TableDescription,
     store::{self, Store, layout::RELEASES},
 };
+use geoclaim_table::description::TableDescription;
 use object_store::{ObjectStore as _, path::Path};
 use serde::{Deserialize, Serialize};
 

@@ -4,14 +4,10 @@
 
 use std::sync::Arc;
 
-use geoclaim_common::{
-    Envelope, Fault,
-    digest::Digester,
-    envelope::Content,
-    table::{HeadBuilder, RowHead, Rows, arrow_array::builder::StringBuilder},
-};
+use geoclaim_common::{Envelope, Fault, digest::Digester, envelope::Content};
 use geoclaim_consumer::areas::AreaSet;
 use geoclaim_geometry::geojson::ScanOptions;
+use geoclaim_table::{HeadBuilder, RowHead, Rows, arrow_array::builder::StringBuilder};
 
 use super::{
     claims::damaged_feature,
@@ -90,7 +86,7 @@ fn checked(
 }
 
 /// Returns what a row adds to the checksum of its release.
-fn digest_of(row: &FeatureRow) -> geoclaim_common::table::RowDigest {
+fn digest_of(row: &FeatureRow) -> geoclaim_table::RowDigest {
     let mut digester = Digester::default();
     digester.update(row.entry.feature_id.as_bytes());
     digester.update(&row.entry.values.unwrap_or(0).to_le_bytes());

@@ -8,15 +8,14 @@ use std::sync::{Arc, LazyLock};
 use bytes::Bytes;
 use geoclaim_common::{
     schema::{ColumnType, SchemaColumn},
-    table::{
-        BinaryText, Cell, CellType, Column, ColumnBuilder, HeadBuilder, JsonColumns, JsonWriter,
-        RowHead, Rows, Unfit,
-        arrow_array::{ArrayRef, BinaryArray, StringArray, cast::AsArray as _},
-    },
-    values::members,
+    values::{BinaryText, Cell, CellType, Column, JsonWriter, members},
 };
-use geoclaim_consumer::sink::{table::TableShape, wkb_of_body};
+use geoclaim_consumer::sink::wkb_of_body;
 use geoclaim_geometry::geojson::{BodyCrs, GeoJsonType, MemberRanges, ScanError, ScanOptions};
+use geoclaim_table::{
+    ColumnBuilder, HeadBuilder, JsonColumns, RowHead, Rows, TableShape, Unfit,
+    arrow_array::{ArrayRef, BinaryArray, StringArray, cast::AsArray as _},
+};
 
 use super::manifest::spelling_of;
 

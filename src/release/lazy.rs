@@ -1,6 +1,7 @@
 //! Batches that the thread which uses them decodes.
 
-use geoclaim_common::{Fault, table::Rows};
+use geoclaim_common::Fault;
+use geoclaim_table::Rows;
 
 /// Rows that are not decoded yet, so that another thread can do that.
 pub(crate) type LazyBatch = Box<dyn FnOnce() -> Result<Rows, Fault> + Send>;

@@ -2,9 +2,9 @@
 
 use geoclaim_common::{
     Fault, FaultKind,
-    description::About,
     store::{self, Store, layout::RELEASES},
 };
+use geoclaim_table::description::About;
 use object_store::path::Path;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 

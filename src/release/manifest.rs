@@ -4,12 +4,15 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use geoclaim_common::{
     Digest, Fault, FaultKind, Setting, Timestamp,
-    description::{self, About, TableDescription},
     schema::SchemaColumn,
-    table::{BinaryText, Column, RowDigest, Rows, Spelling},
+    values::{BinaryText, Column, Spelling},
 };
-use geoclaim_consumer::{areas::AreaSet, sink::table::TableShape};
+use geoclaim_consumer::areas::AreaSet;
 use geoclaim_geometry::system::{ReferenceSystem, WGS_84};
+use geoclaim_table::{
+    RowDigest, Rows, TableShape,
+    description::{self, About, TableDescription},
+};
 use serde::{Deserialize, Serialize};
 
 use super::rules::{DatasetRules, InputRules};

@@ -1,7 +1,7 @@
 //! What a release says about other releases: which of their tables and columns it withholds, and where ids come from.
 
-use geoclaim_consumer::sink::table::TableKey;
 use geoclaim_producer::{IdRule, publish::table::SourceKey};
+use geoclaim_table::TableKey;
 
 use super::{
     manifest::{Release, ReleasedTable},

@@ -5,18 +5,18 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use bytes::Bytes;
-use geoclaim_common::table::{
-    Cell, CellType, Column, RowDigest, Rows,
+use geoclaim_common::values::{Cell, CellType, Column};
+use geoclaim_geometry::{
+    system::WGS_84,
+    wkb::{self, GeometryKind},
+};
+use geoclaim_table::{
+    RowDigest, Rows, TableKey, TableShape,
     arrow_array::{
         Array as _, ArrayRef, Float32Array, RecordBatch, StringArray, StructArray, UInt8Array,
         builder::StringBuilder, cast::AsArray as _, new_null_array, types::Float32Type,
     },
     arrow_schema::{DataType, Field, Schema},
-};
-use geoclaim_consumer::sink::table::{TableKey, TableShape};
-use geoclaim_geometry::{
-    system::WGS_84,
-    wkb::{self, GeometryKind},
 };
 use parquet::{
     arrow::{

@@ -3,16 +3,14 @@
 use std::borrow::Cow;
 
 use bytes::Bytes;
-use geoclaim_common::{
-    Fault,
-    table::{Rows, arrow_array::BinaryArray, by_id},
-};
+use geoclaim_common::Fault;
 use geoclaim_geometry::{
     extent::{LongEdges, MeasureOptions, measure},
     system::WGS_84,
     wkb::{self, GeometryKind, GeometryTree},
 };
 use geoclaim_producer::PublishSettings;
+use geoclaim_table::{Rows, arrow_array::BinaryArray, by_id};
 use serde_json::json;
 
 use super::manifest::ReleasedTable;
@@ -34,10 +32,7 @@ pub(crate) fn straight<'a>(wkb: &'a [u8], edges: Option<&str>) -> Result<Cow<'a,
 }
 
 /// Does the same for all rows of a table with some shape.
-pub(crate) fn straight_rows(
-    rows: Rows,
-    shape: &geoclaim_consumer::sink::table::TableShape,
-) -> Result<Rows, Fault> {
+pub(crate) fn straight_rows(rows: Rows, shape: &geoclaim_table::TableShape) -> Result<Rows, Fault> {
     if shape.is_straight() {
         return Ok(rows);
     }

@@ -2,11 +2,9 @@
 
 use std::sync::Arc;
 
-use geoclaim_common::{
-    Fault, FaultKind, Spool,
-    table::{HeadBuilder, RowDigest, RowDigester, RowHead, Rows},
-};
+use geoclaim_common::{Fault, FaultKind, Spool};
 use geoclaim_producer::publish::table::SourceFacts;
+use geoclaim_table::{HeadBuilder, RowDigest, RowDigester, RowHead, Rows};
 use tokio::runtime::Handle;
 
 use super::{

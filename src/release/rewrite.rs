@@ -2,12 +2,10 @@
 
 use std::sync::Arc;
 
-use geoclaim_common::{
-    Fault,
-    table::{BatchCursor, Column, HeadBuilder, RowHead, Rows},
-};
+use geoclaim_common::{Fault, values::Column};
 use geoclaim_geometry::extent::MeasureOptions;
 use geoclaim_producer::{Problem, PublishSettings, publish::table::unfit_problem};
+use geoclaim_table::{BatchCursor, HeadBuilder, RowHead, Rows};
 
 use super::{
     claims::{BodyStorage, GeometryClaim, large_bytes},

@@ -2,11 +2,9 @@
 
 use std::{collections::HashSet, sync::Arc};
 
-use geoclaim_common::{
-    Fault,
-    table::{BatchCursor, Column, RowHead, RowSort, Rows, SortedBatches, by_id},
-};
+use geoclaim_common::{Fault, values::Column};
 use geoclaim_consumer::areas::AreaSet;
+use geoclaim_table::{BatchCursor, RowHead, RowSort, Rows, SortedBatches, by_id};
 use parking_lot::Mutex;
 
 use super::{

@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use geoclaim_common::{Digest, description::About};
+use geoclaim_common::Digest;
 use geoclaim_producer::IdRule;
+use geoclaim_table::description::About;
 use serde::{Deserialize, Serialize};
 
 /// What the next push remembers for all tables.

@@ -4,18 +4,18 @@ use std::sync::{Arc, LazyLock};
 
 use geoclaim_common::{
     Fault,
-    table::{
-        CellType, Column, EncodedRows, HeadBuilder, RowDigest, RowDigester, RowFile, RowHead,
-        RowSort, Rows, SortedBatches, StoredRows,
-        arrow_array::{BinaryArray, UInt64Array, cast::AsArray as _, types::UInt64Type},
-        by_id,
-    },
+    values::{CellType, Column},
 };
-use geoclaim_consumer::sink::table::TableShape;
 use geoclaim_geometry::system::ReferenceSystem;
 use geoclaim_producer::{
     PublishSettings,
     publish::table::{SourceFacts, prepare_feature},
+};
+use geoclaim_table::{
+    EncodedRows, HeadBuilder, RowDigest, RowDigester, RowFile, RowHead, RowSort, Rows,
+    SortedBatches, StoredRows, TableShape,
+    arrow_array::{BinaryArray, UInt64Array, cast::AsArray as _, types::UInt64Type},
+    by_id,
 };
 
 use super::{

@@ -8,12 +8,12 @@ use std::{ops::Range, sync::Arc};
 use geoclaim_common::{
     Body, Envelope, Fault, Spool,
     store::Store,
-    table::{Cell, Destination, JsonWriter, Losses, RowHead, Rows, Spelling},
-    values::members,
+    values::{Cell, JsonWriter, Spelling, members},
 };
 use geoclaim_consumer::areas::AreaSet;
 use geoclaim_geometry::geojson::member;
 use geoclaim_producer::{PublishSettings, publish::table::prepare_feature};
+use geoclaim_table::{Destination, Losses, RowHead, Rows};
 use tokio::runtime::Handle;
 
 use super::{

@@ -4,15 +4,12 @@
 
 use std::sync::Arc;
 
-use geoclaim_common::{
-    Digest, Fault, Setting,
-    table::{
-        EncodedRows, HeadBuilder, RowFile, RowHead, RowKey, RowSort, Rows, SortedBatches,
-        StoredRows, by_id,
-    },
-};
-use geoclaim_consumer::sink::table::TableShape;
+use geoclaim_common::{Digest, Fault, Setting};
 use geoclaim_producer::PublishSettings;
+use geoclaim_table::{
+    EncodedRows, HeadBuilder, RowFile, RowHead, RowKey, RowSort, Rows, SortedBatches, StoredRows,
+    TableShape, by_id,
+};
 use tokio::runtime::Handle;
 
 use super::{
@@ -87,7 +84,7 @@ pub(crate) struct StoredTable {
 
 /// Returns whether the parts of a table with one shape are also parts of a table with another.
 fn extends(before: &ReleasedTable, now: &ReleasedTable) -> bool {
-    use geoclaim_common::table::{CellType, Column};
+    use geoclaim_common::values::{CellType, Column};
     let columns = now.columns();
     let stays = |old: &Column| {
         columns

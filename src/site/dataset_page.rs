@@ -1,7 +1,7 @@
 //! Page of a dataset. It shows nothing of the rules of a release, which can name a source and its left-out columns.
 
-use geoclaim_common::description::{ColumnDescription, TableDescription};
 use geoclaim_geometry::wkb;
+use geoclaim_table::description::{ColumnDescription, TableDescription};
 
 use super::{
     RELEASES_SHOWN,

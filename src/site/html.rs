@@ -1,6 +1,6 @@
 //! The frame that all pages share, and the spelling of their values.
 
-use geoclaim_common::description::About;
+use geoclaim_table::description::About;
 
 use crate::release::DatasetDownload;
 

@@ -9,7 +9,7 @@ use super::{
 use crate::{
     Fault,
     schema::{ColumnType, SchemaColumn, no_such_column},
-    table::{BinaryText, Cell, CellType, parse_time},
+    values::{BinaryText, Cell, CellType, parse_time},
 };
 
 /// Values that can be compared with each other.

@@ -11,6 +11,8 @@ mod parse;
 mod row;
 mod tokens;
 
+pub use row::FilteredRows;
+
 use std::{cmp::Ordering, fmt, panic::AssertUnwindSafe, str::FromStr, sync::Arc};
 
 use serde::{Deserialize, Serialize};
@@ -22,8 +24,7 @@ use self::{
 };
 use crate::{
     Fault,
-    table::{BinaryText, Cell, CellType, Rows},
-    values::members,
+    values::{BinaryText, Cell, CellType, members},
 };
 
 /// Condition on the properties of a feature, in the text form of CQL2.
@@ -131,7 +132,7 @@ impl FeatureFilter {
 
     /// Returns whether the condition is true for a row. The filter must be that [for its table](Self::for_table).
     #[doc(hidden)]
-    pub fn matches_row(&self, rows: &Rows, row: usize) -> bool {
+    pub fn matches_row(&self, rows: &dyn FilteredRows, row: usize) -> bool {
         self.condition.truth(&FilterRow::Table(rows, row)) == Some(true)
     }
 

@@ -2,7 +2,7 @@
 
 use std::cmp::Ordering;
 
-use crate::table::{Cell, decimal, parse_time};
+use crate::values::{Cell, decimal, parse_time};
 
 /// Most significant digits with which programs print a double.
 const DOUBLE_DIGITS: usize = 17;

@@ -9,7 +9,7 @@ use super::{
 };
 use crate::{
     Fault,
-    table::{Cell, parse_time},
+    values::{Cell, parse_time},
 };
 
 /// Maximum depth of parentheses and `NOT`.

@@ -5,10 +5,19 @@ use std::borrow::Cow;
 use arrow_array::cast::AsArray as _;
 
 use super::{BoundColumn, GEOMETRY_NAMES, Operand, OperandSource, folded, order::of_untyped};
-use crate::{
-    table::{Cell, CellType, JsonWriter, Rows},
-    values::{MemberList, members},
-};
+use crate::values::{Cell, CellType, JsonWriter, MemberList, members};
+
+/// What a filter reads of the rows of a table.
+pub trait FilteredRows {
+    /// Returns the id of a row.
+    fn id(&self, row: usize) -> &str;
+
+    /// Returns the value of a row in a column.
+    fn cell(&self, column: usize, row: usize) -> Cell<'_>;
+
+    /// Returns whether a row has a geometry.
+    fn has_geometry(&self, row: usize) -> bool;
+}
 
 pub(super) enum FilterRow<'a> {
     Feature {
@@ -16,7 +25,7 @@ pub(super) enum FilterRow<'a> {
         properties: MemberList<'a>,
         has_geometry: bool,
     },
-    Table(&'a Rows, usize),
+    Table(&'a dyn FilteredRows, usize),
 }
 
 /// Of two members with one name, the last counts.
@@ -72,7 +81,7 @@ impl<'a> FilterRow<'a> {
     fn has_geometry(&self) -> bool {
         match self {
             Self::Feature { has_geometry, .. } => *has_geometry,
-            Self::Table(rows, row) => rows.geometry(*row).is_some() || rows.claim(*row).is_some(),
+            Self::Table(rows, row) => rows.has_geometry(*row),
         }
     }
 

@@ -2,13 +2,25 @@
 //!
 //! Sources, sinks, exports and Python all infer types with this code.
 
+mod cell;
+mod cell_type;
+mod convert;
 mod digest;
+mod json;
 mod members;
+mod numbers;
 mod property;
 mod survey;
+mod times;
 mod types;
 
+pub use cell::Cell;
+pub use cell_type::{CellType, Column, Precision, TimeKind, arrow_schema_in};
+pub use convert::BinaryText;
 pub use digest::{PROPERTIES_DIGEST, properties_digest, value_digest};
+pub use json::{JsonWriter, Spelling, decimal, gdal_digits};
 pub use members::{MemberList, members};
+pub use numbers::{is_double, not_finite, scaled, short, whole};
 pub use property::PropertyValue;
 pub use survey::PropertySurvey;
+pub use times::{TimeStyle, parse_time};

@@ -8,7 +8,7 @@ use super::{
     MemberList, members,
     types::{FittingTypes, ValueType},
 };
-use crate::table::{CellType, Column, whole};
+use crate::values::{CellType, Column, whole};
 
 /// Maximum number of properties with a column of their own.
 const MAX_COLUMNS: usize = 1_000;

@@ -6,7 +6,7 @@ use jiff::{
 };
 
 use super::PropertyValue;
-use crate::table::{CellType, Precision};
+use crate::values::{CellType, Precision};
 
 const EPOCH: DateTime = DateTime::constant(1970, 1, 1, 0, 0, 0, 0);
 

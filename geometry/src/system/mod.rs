@@ -385,7 +385,7 @@ impl ReferenceSystem {
         }
     }
 
-    /// Returns it for a [schema](geoclaim_common::schema::Schema::crs): its code, or else its definition.
+    /// Returns it for a schema: its code, or else its definition.
     pub fn description(&self) -> Option<String> {
         match self.epsg {
             _ if self.is_local() => None,

@@ -4,8 +4,9 @@
 
 use std::{collections::HashSet, ops::Range};
 
-use geoclaim_common::table::{
-    Cell, CellType, Column, ColumnBuilder,
+use geoclaim_common::values::{Cell, CellType, Column};
+use geoclaim_table::{
+    ColumnBuilder,
     arrow_array::ArrayRef,
     arrow_schema::{DataType, Schema},
 };

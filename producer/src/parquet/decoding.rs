@@ -4,8 +4,9 @@
 
 use std::sync::Arc;
 
-use geoclaim_common::table::{
-    Cell, CellType, Column, ColumnBuilder, Precision, TimeKind,
+use geoclaim_common::values::{Cell, CellType, Column, Precision, TimeKind};
+use geoclaim_table::{
+    ColumnBuilder,
     arrow_array::{
         Array, ArrayRef, ListArray, MapArray, StringArray, StructArray, cast::AsArray as _,
         make_array, types::Decimal256Type,
@@ -345,7 +346,8 @@ fn three_numbers(array: &ArrayRef, row: usize) -> [u32; 3] {
 
 #[cfg(test)]
 mod tests {
-    use geoclaim_common::table::{JsonWriter, Spelling, arrow_array::*};
+    use geoclaim_common::values::{JsonWriter, Spelling};
+    use geoclaim_table::arrow_array::*;
     use parquet::{arrow::parquet_to_arrow_schema, schema::parser::parse_message_type};
 
     use super::*;

@@ -4,12 +4,12 @@
 
 use std::sync::Arc;
 
-use geoclaim_common::table::{
-    Cell, JsonWriter, Spelling,
+use geoclaim_common::values::{Cell, JsonWriter, Spelling};
+use geoclaim_geometry::geojson::Epsg;
+use geoclaim_table::{
     arrow_array::{ArrayRef, UInt32Array},
     arrow_select::take::take,
 };
-use geoclaim_geometry::geojson::Epsg;
 use parquet::errors::Result;
 use serde_json::Value;
 

@@ -1,6 +1,6 @@
 //! Converts geometries in the encodings of GeoArrow to WKB, so that all encodings give the same body.
 
-use geoclaim_common::table::Cell;
+use geoclaim_common::values::Cell;
 use geoclaim_geometry::wkb::GeometryKind;
 
 /// Names of the encodings, in the order of their types in WKB.

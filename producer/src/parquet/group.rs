@@ -8,11 +8,9 @@ use std::{
     thread::JoinHandle,
 };
 
-use geoclaim_common::table::{
-    Column,
-    arrow_array::{ArrayRef, NullArray},
-};
+use geoclaim_common::values::Column;
 use geoclaim_geometry::Bbox;
+use geoclaim_table::arrow_array::{ArrayRef, NullArray};
 use parking_lot::Mutex;
 use parquet::{
     arrow::{

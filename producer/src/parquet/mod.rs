@@ -25,11 +25,9 @@ use std::{
     sync::Arc,
 };
 
-use geoclaim_common::{
-    description::TableDescription,
-    schema::{Schema, SchemaColumn},
-};
+use geoclaim_common::schema::{Schema, SchemaColumn};
 use geoclaim_geometry::Bbox;
+use geoclaim_table::description::TableDescription;
 use parquet::{
     arrow::arrow_reader::{ArrowReaderMetadata, ArrowReaderOptions},
     errors::{ParquetError, Result},
@@ -184,7 +182,7 @@ impl ParquetFeatures {
             notes.add(NoteKind::Choice, format!("{path} has its geometries in the column {name:?}, and {others:?} are properties"));
         }
         let written = geometry_column::value_of(&metadata, "ARROW:schema")
-            .and_then(geoclaim_common::table::arrow_schema_in);
+            .and_then(geoclaim_common::values::arrow_schema_in);
         let pandas = pandas::PandasMetadata::of(geometry_column::value_of(&metadata, "pandas"));
         if let Some((name, kind)) = pandas.counted_column() {
             notes.add(NoteKind::Choice, format!("column {name:?} of {path} has the type {kind} of pandas, and is published as a number of that unit"));

@@ -1,6 +1,7 @@
 //! Converts values of the type VARIANT to JSON. A writer can move parts of one into typed columns.
 
-use geoclaim_common::table::{Cell, JsonWriter, Spelling, arrow_schema::ArrowError};
+use geoclaim_common::values::{Cell, JsonWriter, Spelling};
+use geoclaim_table::arrow_schema::ArrowError;
 use parquet_variant::Variant;
 use parquet_variant_json::VariantToJson as _;
 use serde_json::{Map, Value};

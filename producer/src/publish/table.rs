@@ -6,13 +6,9 @@ use std::{
 };
 
 use bytes::Bytes;
-use geoclaim_common::{
-    Body, Envelope, Fault, Timestamp,
-    description::TableDescription,
-    schema::Schema,
-    table::{Rows, Spelling},
-};
+use geoclaim_common::{Body, Envelope, Fault, Timestamp, schema::Schema, values::Spelling};
 use geoclaim_geometry::geojson::{BodyCrs, MemberRanges};
+use geoclaim_table::{Rows, description::TableDescription};
 
 use super::{
     Problem, ProblemKind, PublishSettings, Source, missing_ids::MissingIds,

@@ -1,9 +1,7 @@
 //! Leaves out the properties that are not wanted.
 
 use bytes::Bytes;
-use geoclaim_common::values::members;
-
-use geoclaim_common::table::Cell;
+use geoclaim_common::values::{Cell, members};
 
 /// Properties that are published.
 #[derive(Clone, Debug, Default)]

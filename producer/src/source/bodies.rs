@@ -7,16 +7,14 @@ use std::{
 };
 
 use bytes::Bytes;
-use geoclaim_common::{
-    Fault, FaultKind, Setting, limits,
-    table::{HeadBuilder, RowHead, Rows},
-};
+use geoclaim_common::{Fault, FaultKind, Setting, limits};
 use geoclaim_geometry::{
     geojson::{BodyCrs, Epsg, member, scalar_text},
     reproject,
     system::ReferenceSystem,
     wkb,
 };
+use geoclaim_table::{HeadBuilder, RowHead, Rows};
 use memchr::memmem::Finder;
 
 use super::{

@@ -10,8 +10,9 @@ use std::{
     sync::Arc,
 };
 
-use geoclaim_common::{description::is_table_of_qgis, schema::SchemaColumn};
+use geoclaim_common::schema::SchemaColumn;
 use geoclaim_geometry::system::{ReferenceSystem, WGS_84};
+use geoclaim_table::description::is_table_of_qgis;
 use tempfile::TempDir;
 
 use super::{

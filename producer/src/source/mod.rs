@@ -30,8 +30,9 @@ mod zip;
 use std::{io, path::Path, sync::Arc};
 
 use bytes::Bytes;
-use geoclaim_common::{Fault, Setting, Spool, description::TableDescription, limits};
+use geoclaim_common::{Fault, Setting, Spool, limits};
 use geoclaim_geometry::{Bbox, geojson::BodyCrs, system::ReferenceSystem};
+use geoclaim_table::description::TableDescription;
 
 pub use crate::read::is_compressed;
 use crate::{

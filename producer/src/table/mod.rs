@@ -15,8 +15,9 @@ pub(crate) use writer::{FeatureWriter, KeptGeometries, TableOutput};
 
 use std::collections::BTreeMap;
 
-use geoclaim_common::{description::TableDescription, schema::Schema};
+use geoclaim_common::schema::Schema;
 use geoclaim_geometry::{geojson::BodyCrs, system::ReferenceSystem, wkb::GeometryKind};
+use geoclaim_table::description::TableDescription;
 
 /// What is known about lines of GeoJSON that were made from a table.
 #[derive(Clone, Debug)]

@@ -13,15 +13,13 @@ use geoclaim_common::{
     Setting,
     envelope::check_id,
     limits,
-    table::{
-        Cell, Column, ColumnBuilder, HeadBuilder, JsonWriter, RowHead, Rows, Spelling, Unfit,
-        arrow_array::ArrayRef,
-    },
+    values::{Cell, Column, JsonWriter, Spelling},
 };
 use geoclaim_geometry::{
     system::{NO_CODE, ReferenceSystem, WGS_84},
     wkb::{self, SoundGeometry},
 };
+use geoclaim_table::{ColumnBuilder, HeadBuilder, RowHead, Rows, Unfit, arrow_array::ArrayRef};
 
 use crate::{
     identity::{IdRule, number_id},

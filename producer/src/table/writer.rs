@@ -7,7 +7,7 @@ use std::{
     sync::{Arc, mpsc},
 };
 
-use geoclaim_common::table::Cell;
+use geoclaim_common::values::Cell;
 use geoclaim_geometry::wkb::SoundGeometry;
 use parking_lot::Mutex;
 

@@ -6,12 +6,12 @@ use geoclaim_common::{
     Fault, FeatureFilter, Setting,
     schema::{ColumnType, SchemaColumn, no_such_column},
 };
-use geoclaim_consumer::sink::table::{TableKey, TableShape};
 use geoclaim_geometry::{
     geojson::Epsg,
     reproject,
     system::{ReferenceSystem, WGS_84},
 };
+use geoclaim_table::{TableKey, TableShape};
 use serde::{Deserialize, Serialize};
 
 /// Reference system of a copy or an export. Its text is `source`, or a name such as `EPSG:2056`.

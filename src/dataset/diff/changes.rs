@@ -8,15 +8,14 @@ use std::{
 
 use geoclaim_common::{
     Fault,
-    table::{
-        Cell, CellType, Column, ColumnBuilder, Destination, Rows, SortedBatches, cell_bytes,
-        common_type,
-    },
+    values::{Cell, CellType, Column},
 };
-use geoclaim_consumer::sink::table::TableShape;
 use geoclaim_geometry::{
     system::{NO_CODE, ReferenceSystem, WGS_84},
     wkb::{self, GeometryKind},
+};
+use geoclaim_table::{
+    ColumnBuilder, Destination, Rows, SortedBatches, TableShape, cell_bytes, common_type,
 };
 
 use super::TableDiff;

@@ -3,11 +3,8 @@
 
 use std::sync::Arc;
 
-use geoclaim_common::{
-    Fault, FaultKind,
-    table::{BatchCursor, RowSort, Rows, SortedBatches, by_id},
-};
-use geoclaim_consumer::sink::table::TableShape;
+use geoclaim_common::{Fault, FaultKind};
+use geoclaim_table::{BatchCursor, RowSort, Rows, SortedBatches, TableShape, by_id};
 use parking_lot::Mutex;
 
 use super::{

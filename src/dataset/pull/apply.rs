@@ -2,14 +2,13 @@
 
 use std::{sync::Arc, time::Duration};
 
-use geoclaim_common::{
-    Fault, FaultKind,
-    description::TableDescription,
-    table::{Destination, Losses, RowSort, Rows, SortedBatches, by_number},
-};
+use geoclaim_common::{Fault, FaultKind};
 use geoclaim_consumer::sink::table::{
     GroupChange, GroupOutcome, LayerDescription, RowScope, TableChange, TableDifferences,
     TablePlace, TableRow, TableRows, TableStatus,
+};
+use geoclaim_table::{
+    Destination, Losses, RowSort, Rows, SortedBatches, by_number, description::TableDescription,
 };
 use parking_lot::Mutex;
 

@@ -9,9 +9,10 @@ use geoclaim_common::{
 };
 use geoclaim_consumer::{
     areas::{Area, AreaError, AreaForms, AreaSet, WrittenAreas},
-    sink::table::{FeatureScope, IdOrigin, TableKey, TableShape, TableStatus},
+    sink::table::{FeatureScope, IdOrigin, TableStatus},
 };
 use geoclaim_geometry::{system::ReferenceSystem, wkb};
+use geoclaim_table::{TableKey, TableShape};
 use serde::{Deserialize, Serialize};
 
 use crate::{base::number::number_of, release::ReleasedTable};

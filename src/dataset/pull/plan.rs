@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use geoclaim_common::{
-    Fault,
-    table::{BatchCursor, HeadBuilder, RowHead, RowSort, SortedBatches, by_id},
-};
+use geoclaim_common::Fault;
 use geoclaim_consumer::sink::table::{
-    IdOrigin, LayerLineage, RowScope, TablePlace, TableRow, TableShape, TableStatus,
+    IdOrigin, LayerLineage, RowScope, TablePlace, TableRow, TableStatus,
+};
+use geoclaim_table::{
+    BatchCursor, HeadBuilder, RowHead, RowSort, SortedBatches, TableShape, by_id,
 };
 
 use super::{group::HeldLayer, note::CopyNote};

@@ -3,7 +3,8 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use geoclaim_common::{Fault, Setting};
-use geoclaim_consumer::sink::table::{FeatureScope, IdOrigin, LayerLineage, TableShape};
+use geoclaim_consumer::sink::table::{FeatureScope, IdOrigin, LayerLineage};
+use geoclaim_table::TableShape;
 
 use super::{
     PullJob,

@@ -3,21 +3,19 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use bytes::Bytes;
-use geoclaim_common::{
-    Fault, Setting, limits,
-    table::{
-        CellType, EncodedRows, HeadBuilder, RowHead, Rows,
-        arrow_array::{
-            builder::{BinaryBuilder, StringBuilder},
-            cast::AsArray as _,
-        },
-    },
-};
+use geoclaim_common::{Fault, Setting, limits, values::CellType};
 use geoclaim_geometry::system::ReferenceSystem;
 use geoclaim_producer::{
     Problem,
     publish::table::{AcceptedBody, InputBatch, SourceFacts, TableReader},
     read::{InputBody, ReadProblem},
+};
+use geoclaim_table::{
+    EncodedRows, HeadBuilder, RowHead, Rows,
+    arrow_array::{
+        builder::{BinaryBuilder, StringBuilder},
+        cast::AsArray as _,
+    },
 };
 
 use super::survey::{RowSurvey, Surveyor};

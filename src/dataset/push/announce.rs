@@ -14,11 +14,11 @@ use geoclaim_common::{
     schema::{ColumnType, SchemaColumn},
     store::Store,
     stream::EnvelopeWriter,
-    table::{Losses, SortedBatches},
 };
 use geoclaim_producer::{
     PublishSettings, history::read_feature_list, identity::EventIds, publish::table::record,
 };
+use geoclaim_table::{Losses, SortedBatches};
 
 use crate::{
     Connection, Notice,

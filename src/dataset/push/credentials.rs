@@ -1,6 +1,7 @@
 //! Keeps credentials out of the descriptions that a release takes from a kept one, and tells of those of a source.
 
-use geoclaim_common::{Fault, description::About};
+use geoclaim_common::Fault;
+use geoclaim_table::description::About;
 
 use super::{
     describe::SourceDescription,

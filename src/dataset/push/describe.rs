@@ -1,7 +1,7 @@
 //! Makes the descriptions of a release from those of its sources, and from the texts that the publisher gives.
 
-use geoclaim_common::description::{About, TableDescription};
 use geoclaim_producer::source::DescriptionNeed;
+use geoclaim_table::description::{About, TableDescription};
 
 use super::input::InputFacts;
 use crate::release::{DatasetRules, InputRules, ReleasedTable};

@@ -2,8 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use geoclaim_common::{Fault, description::About};
+use geoclaim_common::Fault;
 use geoclaim_producer::read::InputNote;
+use geoclaim_table::description::About;
 
 use super::{
     describe::{self, SourceDescription},

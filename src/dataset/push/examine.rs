@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
-use geoclaim_common::{Fault, FaultKind, Setting, schema::ColumnType, table::RowHead};
+use geoclaim_common::{Fault, FaultKind, Setting, schema::ColumnType};
 use geoclaim_geometry::{Bbox, system::WGS_84};
 use geoclaim_producer::{publish::table::TableReader, read::InputNote, source::EarlierData};
+use geoclaim_table::RowHead;
 
 use super::{
     PushJob,

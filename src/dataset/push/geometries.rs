@@ -3,11 +3,11 @@
 use std::collections::BTreeSet;
 
 use geoclaim_common::Fault;
-use geoclaim_consumer::sink::table::TableHeights;
 use geoclaim_geometry::{
     system::{NO_CODE, ReferenceSystem, WGS_84},
     wkb::GeometryKind,
 };
+use geoclaim_table::TableHeights;
 
 use super::shape::{ShapeFacts, only};
 

@@ -2,15 +2,13 @@
 
 use std::sync::Arc;
 
-use geoclaim_common::{
-    Fault, FaultKind, Setting,
-    table::{RowFile, StoredRows},
-};
+use geoclaim_common::{Fault, FaultKind, Setting};
 use geoclaim_producer::{
     Problem, ProblemKind, Source,
     publish::table::{SourceFacts, TableReader, unfit_problem},
     source::{EarlierData, advice_for_pages, is_address},
 };
+use geoclaim_table::{RowFile, StoredRows};
 
 use super::{
     accept::{AcceptedBatch, AcceptedRows, BatchAcceptor},

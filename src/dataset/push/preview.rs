@@ -1,11 +1,8 @@
 //! What a push would change, feature by feature.
 
-use geoclaim_common::{
-    Fault,
-    clock::Stopwatch,
-    table::{RowSort, SortedBatches},
-};
+use geoclaim_common::{Fault, clock::Stopwatch};
 use geoclaim_producer::publish::table::unfit_problem;
+use geoclaim_table::{RowSort, SortedBatches};
 
 use super::{PushJob, Pushed, examine::ExaminedTable};
 use crate::{
@@ -118,7 +115,7 @@ fn by_id(
     worker: &Worker,
 ) -> Result<SortedBatches, Fault> {
     let columns = table.columns();
-    let mut sorter = RowSort::new(geoclaim_common::table::by_id, worker.spool());
+    let mut sorter = RowSort::new(geoclaim_table::by_id, worker.spool());
     for batch in staged.batches.iter() {
         let rows = staged.read(batch)?;
         worker.count_many(rows.len() as u64)?;

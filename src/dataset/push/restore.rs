@@ -1,7 +1,7 @@
 //! The draft of a rollback: the tables of a kept release, without what the dataset has withheld since.
 
 use geoclaim_common::{Fault, FaultKind, schema::ColumnType};
-use geoclaim_consumer::sink::table::TableKey;
+use geoclaim_table::TableKey;
 
 use super::{
     PushJob,

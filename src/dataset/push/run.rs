@@ -9,8 +9,8 @@ use geoclaim_common::{
     retention::{bar_sweeps_without_releases, states},
     store::{self, Store},
 };
-use geoclaim_consumer::sink::table::TableKey;
 use geoclaim_producer::IdRule;
+use geoclaim_table::TableKey;
 
 use super::{
     PushJob, Pushed, announce::Announcer, draft::ReleaseDraft, examine::ExaminedTable,

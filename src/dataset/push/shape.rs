@@ -8,11 +8,11 @@ use std::{
 use geoclaim_common::{
     Fault, Setting,
     schema::{ColumnType, SchemaColumn},
-    table::{BinaryText, CellType, Column, Spelling, common_type, keeps},
+    values::{BinaryText, CellType, Column, Spelling},
 };
-use geoclaim_consumer::sink::table::{TableKey, TableShape};
 use geoclaim_geometry::wkb::GeometryKind;
 use geoclaim_producer::publish::table::SourceFacts;
+use geoclaim_table::{TableKey, TableShape, common_type, keeps};
 
 use super::survey::RowSurvey;
 

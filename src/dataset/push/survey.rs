@@ -2,16 +2,14 @@
 
 use std::collections::BTreeSet;
 
-use geoclaim_common::{
-    table::{Cell, JsonWriter, Rows, arrow_array::cast::AsArray as _},
-    values::{PropertySurvey, members},
-};
+use geoclaim_common::values::{Cell, JsonWriter, PropertySurvey, members};
 use geoclaim_geometry::{
     geojson::scalar_text,
     system::NO_CODE,
     wkb::{self, GeometryKind, GeometryTree},
 };
 use geoclaim_producer::{IdRule, publish::table::SourceFacts};
+use geoclaim_table::{Rows, arrow_array::cast::AsArray as _};
 
 /// Findings about some rows.
 #[derive(Debug, Default)]

@@ -2,8 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use geoclaim_common::{Fault, FaultKind, Setting, description::is_table_of_qgis};
+use geoclaim_common::{Fault, FaultKind, Setting};
 use geoclaim_producer::{IdRule, source::TableSet};
+use geoclaim_table::description::is_table_of_qgis;
 
 use super::PushJob;
 use crate::{

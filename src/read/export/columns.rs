@@ -6,18 +6,16 @@ use std::{
     sync::Arc,
 };
 
-use geoclaim_common::{
-    description::TableDescription,
-    table::{
-        CellType, Column, Losses, Precision, Rows, TimeKind,
-        arrow_array::{ArrayRef, cast::AsArray as _},
-        cast,
-    },
-    values::PropertySurvey,
-};
+use geoclaim_common::values::{CellType, Column, Precision, PropertySurvey, TimeKind};
 use geoclaim_geometry::{
     system::{ReferenceSystem, WGS_84},
     wkb::{self, GeometryKind},
+};
+use geoclaim_table::{
+    Losses, Rows,
+    arrow_array::{ArrayRef, cast::AsArray as _},
+    cast,
+    description::TableDescription,
 };
 
 use crate::read::PropertyForm;

@@ -2,16 +2,12 @@
 
 use std::path::PathBuf;
 
-use geoclaim_common::{
-    Fault,
-    clock::Stopwatch,
-    schema::SchemaColumn,
-    table::{Destination, Rows},
-};
+use geoclaim_common::{Fault, clock::Stopwatch, schema::SchemaColumn};
 use geoclaim_consumer::sink::table::{
-    GroupChange, IdOrigin, LayerDescription, LayerLineage, RowScope, TableChange, TableHeights,
-    TableKey, TablePlace, TableRow, TableShape,
+    GroupChange, IdOrigin, LayerDescription, LayerLineage, RowScope, TableChange, TablePlace,
+    TableRow,
 };
+use geoclaim_table::{Destination, Rows, TableHeights, TableKey, TableShape};
 
 use super::{ExportTable, RowOrder, columns::TableSchema};
 use crate::{ReadJob, ReadReport, TargetCrs, base::worker::Worker, release::ReleasedTable};

@@ -9,16 +9,16 @@ use std::{
 
 use geoclaim_common::{
     Fault,
-    table::{
-        CellType, Gather, Rows, SortedBatches,
-        arrow_array::{
-            Array as _, ArrayRef, Float64Array, StringArray, StructArray, cast::AsArray as _,
-        },
-        arrow_schema::{DataType, Field, Fields, Schema},
-    },
-    values::members,
+    values::{CellType, members},
 };
 use geoclaim_geometry::{system::WGS_84, wkb};
+use geoclaim_table::{
+    Gather, Rows, SortedBatches,
+    arrow_array::{
+        Array as _, ArrayRef, Float64Array, StringArray, StructArray, cast::AsArray as _,
+    },
+    arrow_schema::{DataType, Field, Fields, Schema},
+};
 use parquet::{
     arrow::{
         ArrowWriter,

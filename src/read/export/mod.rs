@@ -15,13 +15,9 @@ use std::{
     sync::Arc,
 };
 
-use geoclaim_common::{
-    Fault,
-    clock::Stopwatch,
-    platform,
-    table::{Destination, Losses},
-};
+use geoclaim_common::{Fault, clock::Stopwatch, platform};
 use geoclaim_geometry::system::{NO_CODE, ReferenceSystem, WGS_84};
+use geoclaim_table::{Destination, Losses};
 
 use crate::{
     ReadJob, ReadReport, RegionFeature, StateProgress, TargetCrs,

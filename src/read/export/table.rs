@@ -5,10 +5,12 @@ use std::{panic::AssertUnwindSafe, sync::Arc};
 
 use geoclaim_common::{
     Fault, Spool,
-    description::TableDescription,
-    table::{CellType, Column, Losses, RowKey, RowSort, Rows, SortedBatches, by_number},
+    values::{CellType, Column},
 };
 use geoclaim_geometry::{hilbert, system::ReferenceSystem};
+use geoclaim_table::{
+    Losses, RowKey, RowSort, Rows, SortedBatches, by_number, description::TableDescription,
+};
 use parking_lot::Mutex;
 
 use super::columns::{ColumnSurvey, TableSchema};

@@ -3,8 +3,9 @@
 use geoclaim_common::{
     FeatureFilter,
     schema::{ColumnType, SchemaColumn},
-    table::{Column, HeadBuilder, JsonColumns, RowHead},
+    values::Column,
 };
+use geoclaim_table::{HeadBuilder, JsonColumns, RowHead};
 
 /// Runs the check on one input.
 pub fn check(input: &[u8]) {

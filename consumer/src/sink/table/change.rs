@@ -2,17 +2,14 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use geoclaim_common::{
-    Fault, Spool,
-    table::{Cell, RowDigest, Rows},
-};
+use geoclaim_common::{Fault, Spool, values::Cell};
 use geoclaim_geometry::wkb;
+use geoclaim_table::{RowDigest, Rows, TableKey, TableShape};
 use serde::{Deserialize, Serialize};
 
 use super::{
     described::{LayerDescription, WrittenDescriptions},
     ownership::{LayerLineage, OwnOutcome},
-    shape::{TableKey, TableShape},
 };
 use crate::sink::RowDifference;
 

@@ -2,10 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use geoclaim_common::{
-    Digest,
-    description::{LayerStyle, TableDescription},
-};
+use geoclaim_common::Digest;
+use geoclaim_table::description::{LayerStyle, TableDescription};
 
 /// A digest of each description that a pull has written, by its key. A key is a kind, a space, and a name.
 pub(in crate::sink) type WrittenDescriptions = BTreeMap<String, String>;

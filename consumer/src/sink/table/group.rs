@@ -1,6 +1,7 @@
 //! The layers of one dataset, which change in one transaction.
 
-use geoclaim_common::{Fault, FaultKind, description::is_table_of_qgis};
+use geoclaim_common::{Fault, FaultKind};
+use geoclaim_table::description::is_table_of_qgis;
 
 use super::{
     change::{TableChange, TableDifferences, TableStatus},

@@ -4,15 +4,15 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 
 use geoclaim_common::{
     Fault, FaultKind,
-    description::{ColumnDescription, TableDescription},
     schema::ColumnType,
-    table::{Cell, JsonWriter, Spelling, TimeStyle},
+    values::{Cell, JsonWriter, Spelling, TimeStyle},
+};
+use geoclaim_table::{
+    TableKey, TableShape,
+    description::{ColumnDescription, TableDescription},
 };
 
-use super::{
-    change::TableRow,
-    shape::{TableKey, TableShape},
-};
+use super::change::TableRow;
 
 /// Maximum length of a name in PostgreSQL, in bytes.
 const NAME_BYTES: usize = 63;

@@ -26,7 +26,6 @@ mod layout;
 pub(super) mod own;
 mod ownership;
 mod place;
-mod shape;
 mod succession;
 
 pub use change::{
@@ -41,7 +40,6 @@ pub(super) use group::PeerColumns;
 pub use group::{GroupChange, GroupOutcome};
 pub use ownership::{AsideCell, AsideRequest, FeatureScope, LayerLineage, OwnOutcome};
 pub use place::TablePlace;
-pub use shape::{TableHeights, TableKey, TableShape};
 #[cfg(any(feature = "gpkg", feature = "postgis"))]
 pub(super) use {
     columns::{ColumnList, TableColumns, blocked},

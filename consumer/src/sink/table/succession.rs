@@ -8,13 +8,13 @@ use std::{
     hash::{DefaultHasher, Hash, Hasher as _},
 };
 
-use geoclaim_common::{Fault, FaultKind, schema::ColumnType, table::Cell};
+use geoclaim_common::{Fault, FaultKind, schema::ColumnType, values::Cell};
+use geoclaim_table::TableShape;
 
 use super::{
     change::TableChange,
     columns::TableColumns,
     layout::{TableColumn, TableLayout},
-    shape::TableShape,
 };
 
 /// New id of each row that stays, by its old id.

@@ -67,7 +67,7 @@ fn named(name: &str) -> Option<DeclaredType> {
 /// Returns a time of GDAL as RFC 3339 has it.
 pub(super) fn usual_time(text: &str) -> Cow<'_, str> {
     let usual = text.trim().replacen('/', "-", 2).replacen(' ', "T", 1);
-    match geoclaim_common::table::parse_time(&usual) {
+    match geoclaim_common::values::parse_time(&usual) {
         Some(_) => usual.into(),
         None => text.into(),
     }

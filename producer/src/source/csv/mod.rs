@@ -11,13 +11,12 @@ mod quotes;
 mod records;
 mod types;
 
-use geoclaim_common::table::Cell;
-use std::io;
-
 use geoclaim_common::{
     Setting,
     schema::{ColumnType, Schema, SchemaColumn},
+    values::Cell,
 };
+use std::io;
 
 use super::{FileOptions, OpenedText, Opening, Purpose};
 use crate::{

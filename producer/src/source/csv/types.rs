@@ -7,7 +7,7 @@ use super::{
     numbers::{CoordinateMarks, MARKS, is_missing, number},
 };
 use crate::source::DecimalMark;
-use geoclaim_common::table::Cell;
+use geoclaim_common::values::Cell;
 
 /// How the cells of a column are read.
 #[derive(Clone, Debug, PartialEq, Eq)]

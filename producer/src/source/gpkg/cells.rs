@@ -3,11 +3,12 @@
 
 use std::{borrow::Cow, fmt::Write as _, str::Utf8Error};
 
-use geoclaim_common::{schema::ColumnType, values::PropertyValue};
+use geoclaim_common::{
+    schema::ColumnType,
+    values::{Cell, PropertyValue},
+};
 use rusqlite::types::ValueRef;
 use serde_json::value::RawValue;
-
-use geoclaim_common::table::Cell;
 
 /// Returns the type for a declaration in upper case, such as `TEXT(20)`.
 pub(super) fn declared_type(declared: &str) -> ColumnType {
@@ -46,7 +47,7 @@ pub(super) fn cell_of(value: ValueRef<'_>, kind: ColumnType) -> Result<Cell<'_>,
         (ValueRef::Integer(number), ColumnType::Boolean) => Cell::Boolean(number != 0),
         (ValueRef::Integer(number), _) => Cell::Whole(number.into()),
         (ValueRef::Real(number), ColumnType::Float32) => {
-            Cell::Real(geoclaim_common::table::gdal_digits(number as f32))
+            Cell::Real(geoclaim_common::values::gdal_digits(number as f32))
         }
         (ValueRef::Real(number), _) => Cell::Real(number),
         (ValueRef::Blob(bytes), ColumnType::Text) if str::from_utf8(bytes).is_ok() => {

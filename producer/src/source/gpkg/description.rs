@@ -1,6 +1,6 @@
 //! Reads what explains a table of a GeoPackage.
 
-use geoclaim_common::description::{
+use geoclaim_table::description::{
     ColumnDescription, DomainRule, LayerStyle, MetadataDocument, TableDescription, ValueDomain,
     without_stamp,
 };

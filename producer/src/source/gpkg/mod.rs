@@ -9,7 +9,7 @@ mod typed;
 
 use std::path::Path;
 
-use geoclaim_common::description::is_table_of_qgis;
+use geoclaim_table::description::is_table_of_qgis;
 use rusqlite::{Connection, config::DbConfig};
 
 pub(super) use moment::FileMoment;

@@ -2,7 +2,7 @@
 
 use geoclaim_common::{
     schema::{ColumnType, SchemaColumn},
-    table::{Cell, JsonWriter},
+    values::{Cell, JsonWriter},
 };
 use geoclaim_geometry::{
     geojson::Epsg,

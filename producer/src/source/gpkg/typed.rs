@@ -4,7 +4,7 @@
 
 use geoclaim_common::{
     schema::{ColumnType, SchemaColumn},
-    table::{Cell, CellType, Column, Precision, TimeKind, parse_time},
+    values::{Cell, CellType, Column, Precision, TimeKind, parse_time},
 };
 use rusqlite::types::ValueRef;
 

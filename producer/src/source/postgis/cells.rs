@@ -3,8 +3,10 @@
 //! The server writes each value as JSON. Only the types that it spells differently are converted here.
 
 use base64::{Engine as _, prelude::BASE64_STANDARD};
-use geoclaim_common::schema::ColumnType;
-use geoclaim_common::table::{Cell, CellType, decimal};
+use geoclaim_common::{
+    schema::ColumnType,
+    values::{Cell, CellType, decimal},
+};
 use serde_json::value::RawValue;
 use tokio_postgres::types::{Kind, Type};
 

@@ -1,12 +1,9 @@
 //! Reads what explains a table of PostgreSQL: its comments, the labels of its enums, and what QGIS has stored.
 
-use geoclaim_common::{
-    Fault,
-    description::{
-        About, ColumnDescription, DomainRule, LayerStyle, MetadataDocument, TableDescription,
-        ValueDomain,
-    },
-    postgres::fault_of,
+use geoclaim_common::{Fault, postgres::fault_of};
+use geoclaim_table::description::{
+    About, ColumnDescription, DomainRule, LayerStyle, MetadataDocument, TableDescription,
+    ValueDomain,
 };
 use serde_json::Value;
 use tokio_postgres::Client;

@@ -14,7 +14,7 @@ use geoclaim_common::{
     Fault, FaultKind, Setting,
     postgres::{Database, fault_of},
     schema::SchemaColumn,
-    table::{Cell, Column},
+    values::{Cell, Column},
 };
 use geoclaim_geometry::{
     geojson::Epsg,

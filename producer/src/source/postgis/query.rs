@@ -4,7 +4,7 @@ use geoclaim_common::{
     Fault, FaultKind, Setting,
     postgres::fault_of,
     schema::{ColumnType, Schema, SchemaColumn},
-    table::{self, Cell},
+    values::{self, Cell},
 };
 use geoclaim_geometry::{
     system::{ReferenceSystem, WGS_84},
@@ -314,7 +314,7 @@ impl TableQuery {
         &self,
         client: &Client,
         is_wanted: impl Fn(&str) -> bool,
-    ) -> Result<Vec<table::Column>, Fault> {
+    ) -> Result<Vec<values::Column>, Fault> {
         let probe = |(at, kind): &(usize, DatabaseType)| {
             let (name, _, modifier) = &self.shape[*at];
             kind.probe(&format!("c{at}"), *modifier)
@@ -338,7 +338,7 @@ impl TableQuery {
             let has_nan = row.and_then(|it| it.get(next)).unwrap_or(false);
             let dimensions = [1, 2].map(|at| row.and_then(|it| it.get(next + at)));
             next += 3 * usize::from(row.is_some());
-            columns.push(table::Column::new(
+            columns.push(values::Column::new(
                 name,
                 kind.cell_type(*modifier, has_nan, dimensions),
             ));
@@ -354,7 +354,7 @@ impl TableQuery {
     pub(super) fn add_values(
         &self,
         row: &Row,
-        columns: &[table::Column],
+        columns: &[values::Column],
         to: &mut FeatureWriter<'_>,
     ) -> Result<(), tokio_postgres::Error> {
         let Some(builder) = to.builder() else {

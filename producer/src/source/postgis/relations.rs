@@ -1,6 +1,7 @@
 //! Finds the table or view that a user names.
 
-use geoclaim_common::{Fault, Setting, description::is_table_of_qgis, postgres::fault_of};
+use geoclaim_common::{Fault, Setting, postgres::fault_of};
+use geoclaim_table::description::is_table_of_qgis;
 use tokio_postgres::Client;
 
 use super::query::TableQuery;

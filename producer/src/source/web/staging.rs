@@ -5,11 +5,11 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use geoclaim_common::description::{About, MetadataDocument};
 use geoclaim_geometry::{
     system::ReferenceSystem,
     wkb::{GeometryKind, GeometryTree},
 };
+use geoclaim_table::description::{About, MetadataDocument};
 use rusqlite::{Connection, Result, params, params_from_iter, types::Value as SqlValue};
 use serde_json::{Map, Value};
 

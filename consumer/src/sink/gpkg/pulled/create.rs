@@ -1,6 +1,7 @@
 //! Creates the table of a shape and its bookkeeping, and enters it into the tables of the standard.
 
 use geoclaim_common::schema::ColumnType;
+use geoclaim_table::TableShape;
 use rusqlite::{Connection, Result, params};
 
 use super::{
@@ -9,7 +10,7 @@ use super::{
 };
 use crate::sink::{
     attributes::quoted,
-    table::{ColumnList, Dialect, TableColumns, TableLayout, TableShape},
+    table::{ColumnList, Dialect, TableColumns, TableLayout},
     tables::LayerTables,
 };
 

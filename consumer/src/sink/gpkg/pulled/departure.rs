@@ -1,6 +1,6 @@
 //! Drops a layer whose table the copy no longer gets.
 
-use geoclaim_common::description::TableDescription;
+use geoclaim_table::description::TableDescription;
 
 use super::{
     super::{connection::LayerConnection, schema},

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use geoclaim_common::description::{
+use geoclaim_table::description::{
     ColumnDescription, DomainRule, MetadataDocument, TableDescription, ValueDomain, with_stamp,
     without_stamp,
 };

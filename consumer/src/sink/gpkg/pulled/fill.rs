@@ -2,7 +2,7 @@
 
 use std::{ops::Range, sync::mpsc};
 
-use geoclaim_common::{Fault, table::Cell};
+use geoclaim_common::{Fault, values::Cell};
 use rusqlite::{
     Connection, Statement,
     types::{ToSqlOutput, ValueRef},

@@ -1,6 +1,7 @@
 //! Compares the rows of a table with those of a change, and writes what differs.
 
-use geoclaim_common::{Fault, FaultKind, sort::Sorter, table::Cell};
+use geoclaim_common::{Fault, FaultKind, sort::Sorter, values::Cell};
+use geoclaim_table::TableShape;
 use rusqlite::{
     CachedStatement, ErrorCode, OptionalExtension as _, Params, ffi, params,
     types::{ToSqlOutput, ValueRef},
@@ -10,7 +11,7 @@ use super::super::{bounds, boxes::joined, connection::LayerConnection, row::full
 use crate::sink::{
     RowDifference,
     attributes::quoted,
-    table::{RowScope, TableChange, TableDifferences, TableLayout, TableRow, TableShape},
+    table::{RowScope, TableChange, TableDifferences, TableLayout, TableRow},
 };
 
 /// Error of SQLite, or any other.

@@ -2,13 +2,12 @@
 
 use geoclaim_common::{Fault, FaultKind, postgres::FIND_POSTGIS_LOCALLY};
 use geoclaim_geometry::system::WGS_84;
+use geoclaim_table::{TableHeights, TableShape};
 
 use super::session::Session;
 use crate::sink::{
     attributes::quoted,
-    table::{
-        ColumnList, Dialect, TableChange, TableColumns, TableHeights, TableLayout, TableShape,
-    },
+    table::{ColumnList, Dialect, TableChange, TableColumns, TableLayout},
     tables::LayerTables,
 };
 

@@ -4,10 +4,8 @@
 
 use std::collections::BTreeMap;
 
-use geoclaim_common::{
-    Fault,
-    description::{LayerStyle, TableDescription, with_stamp, without_stamp},
-};
+use geoclaim_common::Fault;
+use geoclaim_table::description::{LayerStyle, TableDescription, with_stamp, without_stamp};
 
 use super::{create::has_table, session::Session};
 use crate::sink::{

@@ -2,7 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use geoclaim_common::{Fault, FaultKind, description::TableDescription};
+use geoclaim_common::{Fault, FaultKind};
+use geoclaim_table::description::TableDescription;
 
 use super::{
     create, described, foreign_keys::PeerKey, own, rename, session::Session, status, take_turn,

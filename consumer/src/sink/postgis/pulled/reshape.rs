@@ -1,6 +1,7 @@
 //! Gives an existing table another shape. Its rows stay, and the tables that refer to them follow their keys.
 
 use geoclaim_common::Fault;
+use geoclaim_table::TableShape;
 
 use super::{
     create::{self, SYSTEM_CHECK},
@@ -9,7 +10,7 @@ use super::{
 };
 use crate::sink::{
     attributes::quoted,
-    table::{Successors, TableChange, TableColumns, TableLayout, TableShape, blocked, renamed},
+    table::{Successors, TableChange, TableColumns, TableLayout, blocked, renamed},
     tables::LayerTables,
 };
 

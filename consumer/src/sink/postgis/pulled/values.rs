@@ -2,9 +2,10 @@
 
 use std::{borrow::Cow, io::Write as _};
 
-use geoclaim_common::{Fault, FaultKind, schema::ColumnType, table::Cell};
+use geoclaim_common::{Fault, FaultKind, schema::ColumnType, values::Cell};
+use geoclaim_table::TableShape;
 
-use crate::sink::table::{TableLayout, TableRow, TableShape};
+use crate::sink::table::{TableLayout, TableRow};
 
 /// Flag in the type of a geometry that says that its reference system follows.
 const HAS_SYSTEM: u32 = 0x2000_0000;

@@ -15,7 +15,7 @@ pub fn whole(text: &str) -> Option<i128> {
 }
 
 /// Returns the double of a number whose digits it keeps in any case.
-pub(super) fn short(text: &str) -> Option<f64> {
+pub fn short(text: &str) -> Option<f64> {
     let digits = text.bytes().take_while(|it| !b"eE".contains(it));
     let is_short = digits.filter(u8::is_ascii_digit).count() <= SAFE_DIGITS;
     let is_kept = |real: &f64| real.is_normal() || (*real == 0.0 && !text.contains(['e', 'E']));
@@ -32,7 +32,7 @@ pub(super) fn shortest(text: &str) -> Cow<'_, str> {
 }
 
 /// Returns whether a double prints as these digits, apart from zeros at their end.
-pub(super) fn is_double(text: &str) -> bool {
+pub fn is_double(text: &str) -> bool {
     let digits = without_last_zeros(text);
     short(digits).is_some() || digits.parse().is_ok_and(|it: f64| it.to_string() == digits)
 }
@@ -45,7 +45,7 @@ pub(super) fn without_last_zeros(text: &str) -> &str {
 }
 
 /// Returns the value of `NaN`, `Infinity` or `-Infinity`, as PostgreSQL writes them.
-pub(super) fn not_finite(text: &str) -> Option<f64> {
+pub fn not_finite(text: &str) -> Option<f64> {
     match text {
         "NaN" => Some(f64::NAN),
         "Infinity" => Some(f64::INFINITY),
@@ -64,7 +64,7 @@ pub(super) fn digits_of(real: f64) -> String {
 }
 
 /// Returns a number in units of its last decimal; `None` unless the type has all its digits.
-pub(super) fn scaled(text: &str, precision: u8, scale: u8) -> Option<i256> {
+pub fn scaled(text: &str, precision: u8, scale: u8) -> Option<i256> {
     let (mantissa, exponent) = text.split_once(['e', 'E']).unwrap_or((text, "0"));
     let unsigned = mantissa.strip_prefix('-').unwrap_or(mantissa);
     let (whole, decimals) = unsigned.split_once('.').unwrap_or((unsigned, ""));

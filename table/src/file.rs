@@ -6,12 +6,9 @@ use arrow_array::{RecordBatch, make_array};
 use arrow_buffer::{Buffer, MutableBuffer};
 use arrow_ipc::{reader::StreamDecoder, writer::StreamWriter};
 use arrow_schema::{Field, Schema};
+use geoclaim_common::{Fault, Spool, sort::ScratchFile, values::Column};
 
-use super::{
-    rows::{Rows, failed},
-    types::Column,
-};
-use crate::{Fault, Spool, sort::ScratchFile};
+use super::rows::{Rows, failed};
 
 /// Size of the pieces in which a batch is written, so that a large one is not in memory once more.
 const PIECE_BYTES: usize = 1 << 20;

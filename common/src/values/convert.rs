@@ -7,10 +7,10 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     cell::Cell,
+    cell_type::{CellType, TimeKind},
     json::{JsonWriter, Spelling, text_of},
     numbers::{digits_of, not_finite, scaled, shortest, whole},
     times::parse_time,
-    types::{CellType, TimeKind},
 };
 
 type Half = <arrow_array::types::Float16Type as arrow_array::ArrowPrimitiveType>::Native;

@@ -15,7 +15,7 @@ use super::{
     file::{EncodedRows, RowFile, StoredRows},
     rows::Rows,
 };
-use crate::{Fault, Spool};
+use geoclaim_common::{Fault, Spool};
 
 /// Size of a run, in bytes. Two are in memory at a time.
 const RUN_BYTES: usize = 40 << 20;

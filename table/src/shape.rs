@@ -5,10 +5,8 @@ use std::{
     collections::{BTreeMap, BTreeSet},
 };
 
-use geoclaim_common::{
-    schema::SchemaColumn,
-    table::{BinaryText, Destination, Losses},
-};
+use crate::{Destination, Losses};
+use geoclaim_common::{schema::SchemaColumn, values::BinaryText};
 use geoclaim_geometry::{
     system::ReferenceSystem,
     wkb::{GeometryKind, GeometryTree},
@@ -248,17 +246,17 @@ impl TableShape {
     }
 
     /// Returns the type of the geometries for a statement. An unknown name counts as any type.
-    pub(in crate::sink) fn type_name(&self) -> &'static str {
+    pub fn type_name(&self) -> &'static str {
         self.kind().map_or("Geometry", GeometryKind::name)
     }
 
     /// Returns whether some geometries have an ordinate that others lack.
-    pub(in crate::sink) fn has_mixed_dimensions(&self) -> bool {
+    pub fn has_mixed_dimensions(&self) -> bool {
         [self.heights, self.measures].contains(&TableHeights::Some)
     }
 
     /// Returns a geometry with the type of the table, if it differs only in having one part, or is empty.
-    pub(in crate::sink) fn fitted<'a>(&self, wkb: &'a [u8], is_empty: bool) -> Cow<'a, [u8]> {
+    pub fn fitted<'a>(&self, wkb: &'a [u8], is_empty: bool) -> Cow<'a, [u8]> {
         let Some(own) = GeometryKind::of(wkb) else {
             return wkb.into();
         };

@@ -9,16 +9,16 @@ use arrow_array::{
     new_null_array,
 };
 use arrow_schema::ArrowError;
+use geoclaim_common::{
+    Fault, FilteredRows,
+    values::{Cell, CellType, Column, JsonWriter},
+};
 
 use super::{
     builder::{Unfit, cast},
-    cell::Cell,
     gather::gathered,
-    json::JsonWriter,
-    types::{CellType, Column},
     weights,
 };
-use crate::Fault;
 
 /// Start of the SHA-256 of a row.
 pub type RowDigest = [u8; 12];
@@ -92,6 +92,20 @@ pub struct Rows {
 /// Returns the fault for an error of Arrow. Only a batch of 2 GiB should cause one.
 pub(super) fn failed(error: ArrowError) -> Fault {
     Fault::malformed(format!("cannot arrange the rows: {error}"))
+}
+
+impl FilteredRows for Rows {
+    fn id(&self, row: usize) -> &str {
+        self.id(row)
+    }
+
+    fn cell(&self, column: usize, row: usize) -> Cell<'_> {
+        self.cell(column, row)
+    }
+
+    fn has_geometry(&self, row: usize) -> bool {
+        self.geometry(row).is_some() || self.claim(row).is_some()
+    }
 }
 
 impl Rows {

@@ -3,14 +3,9 @@
 use std::collections::BTreeSet;
 
 use arrow_array::{Array, MapArray, cast::AsArray as _};
+use geoclaim_common::values::{Cell, CellType, Precision, is_double, not_finite};
 
-use super::{
-    cell::Cell,
-    digest::cell_bytes,
-    numbers::{is_double, not_finite},
-    rows::Rows,
-    types::{CellType, Precision},
-};
+use super::{digest::cell_bytes, rows::Rows};
 
 /// Where rows are written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,7 +1,9 @@
 //! Which types hold the values of others.
 
-use super::types::{CellType, Precision};
-use crate::schema::{ColumnType, SchemaColumn};
+use geoclaim_common::{
+    schema::{ColumnType, SchemaColumn},
+    values::{CellType, Precision},
+};
 
 /// Returns whether a column can go from one type to another without a loss.
 pub fn widens(from: ColumnType, to: ColumnType) -> bool {

@@ -130,7 +130,7 @@ impl CellType {
     }
 
     /// Returns whether a decimal type needs 256 bits.
-    pub(super) const fn is_wide(precision: u8) -> bool {
+    pub const fn is_wide(precision: u8) -> bool {
         precision > NARROW_DIGITS
     }
 

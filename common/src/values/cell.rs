@@ -4,7 +4,7 @@ use std::borrow::Cow;
 
 use arrow_array::{Array, cast::AsArray as _, types::*};
 
-use super::types::{CellType, Precision};
+use super::cell_type::{CellType, Precision};
 
 /// A value. It borrows from its array, or from its JSON.
 #[derive(Clone, Debug, PartialEq)]

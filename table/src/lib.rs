@@ -2,38 +2,35 @@
 //!
 //! A [`CellType`] says what a column holds, and [`Rows`] has a batch of rows. Code that needs single values
 //! borrows each as a [`Cell`]. JSON comes in through a [`ColumnBuilder`], and goes out through a [`JsonWriter`].
+//!
+//! This crate is plumbing of the crate `geoclaim`. Apart from what that re-exports, it can change in any version.
+//!
+//! [`Cell`]: geoclaim_common::values::Cell
+//! [`CellType`]: geoclaim_common::values::CellType
+//! [`JsonWriter`]: geoclaim_common::values::JsonWriter
 
 #![warn(clippy::too_many_lines, clippy::match_bool)]
 
 mod builder;
-mod cell;
-mod convert;
 mod cursor;
+pub mod description;
 mod digest;
 mod file;
 mod gather;
-mod json;
 mod losses;
-mod numbers;
 mod rows;
+mod shape;
 mod sort;
-mod times;
-mod types;
 mod weights;
 mod widening;
 
 pub use builder::{ColumnBuilder, JsonColumns, Unfit, cast};
-pub use cell::Cell;
-pub use convert::BinaryText;
 pub use cursor::BatchCursor;
 pub use digest::{RowDigester, cell_bytes};
 pub use file::{EncodedRows, RowFile, StoredRows};
-pub use json::{JsonWriter, Spelling, decimal, gdal_digits};
 pub use losses::{Destination, Losses};
-pub use numbers::whole;
 pub use rows::{HeadBuilder, RowDigest, RowHead, Rows};
+pub use shape::{TableHeights, TableKey, TableShape};
 pub use sort::{Gather, RowKey, RowMerger, RowSort, SortedBatches, by_id, by_number};
-pub use times::{TimeStyle, parse_time};
-pub use types::{CellType, Column, Precision, TimeKind, arrow_schema_in};
 pub use widening::{common_type, keeps, widens};
 pub use {arrow_array, arrow_buffer, arrow_schema, arrow_select};

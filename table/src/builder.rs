@@ -5,17 +5,10 @@ use std::{collections::HashMap, sync::Arc};
 use arrow_array::{Array, ArrayRef, make_array, new_null_array, types::*};
 use arrow_buffer::{BooleanBufferBuilder, Buffer, MutableBuffer, NullBufferBuilder, ToByteSlice};
 use arrow_data::ArrayData;
-use serde_json::value::RawValue;
-
-use super::{
-    cell::Cell,
-    convert::BinaryText,
-    json::JsonWriter,
-    numbers::scaled,
-    times::TimeStyle,
-    types::{CellType, Column, Precision},
+use geoclaim_common::values::{
+    BinaryText, Cell, CellType, Column, JsonWriter, Precision, TimeStyle, members, scaled,
 };
-use crate::values::members;
+use serde_json::value::RawValue;
 
 /// A value that its column cannot hold.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -3,14 +3,12 @@
 //! It has the id, the geometry with its reference system, and each value that is not null, with the name of its
 //! column. A value counts without its type: 5 is the same in a column of any numbers. So a wider type changes no row.
 
-use super::{
-    cell::Cell,
-    json::{JsonWriter, Spelling},
-    numbers::{is_double, short},
-    rows::{RowDigest, Rows},
-    times::TimeStyle,
+use super::rows::{RowDigest, Rows};
+use geoclaim_common::{
+    Digest,
+    digest::Digester,
+    values::{Cell, JsonWriter, Spelling, TimeStyle, is_double, members, short},
 };
-use crate::{Digest, digest::Digester, values::members};
 use geoclaim_geometry::system::{NO_CODE, WGS_84};
 
 /// Members of a feature that repeat what its row says.

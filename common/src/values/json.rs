@@ -10,9 +10,9 @@ use serde_json::value::RawValue;
 
 use super::{
     cell::Cell,
+    cell_type::CellType,
     numbers::{not_finite, shortest, without_last_zeros},
     times::{DAY, SECOND, TimeStyle},
-    types::CellType,
 };
 use crate::values::members;
 

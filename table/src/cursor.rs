@@ -1,7 +1,7 @@
 //! Walks through batches row by row.
 
 use super::rows::{RowHead, Rows};
-use crate::Fault;
+use geoclaim_common::Fault;
 
 /// Position in a sequence of batches.
 pub struct BatchCursor<'a> {
