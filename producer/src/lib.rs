@@ -32,24 +32,19 @@
 pub mod audit;
 pub mod foreign;
 pub mod history;
-pub mod identity;
-mod metadata;
-#[cfg(feature = "parquet")]
-pub mod parquet;
-mod path_columns;
 pub mod publish;
 pub mod put;
-pub mod read;
 pub mod sizes;
-pub mod source;
 #[cfg(feature = "kafka")]
 pub mod sweep;
-mod table;
-mod wkb;
 
+use geoclaim_sources::wkb;
+
+#[cfg(feature = "parquet")]
+pub use geoclaim_sources::parquet;
+pub use geoclaim_sources::{EventMetadata, EventProperties, identity, read, source};
 pub use history::RunHistory;
 pub use identity::IdRule;
-pub use metadata::{EventMetadata, EventProperties};
 pub use publish::{
     EventOrder, Problem, ProblemKind, PublishCounters, PublishReport, PublishSettings, Publisher,
     PublisherBuilder, Source,

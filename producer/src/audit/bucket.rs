@@ -14,7 +14,10 @@ use super::Finding;
 
 /// Checks each permission with a small object: put, head, get, list and delete.
 pub(super) async fn permissions(store: &Store) -> Vec<Finding> {
-    let key = Path::from(format!("{SELF_TESTS}/{}", crate::identity::new_run()));
+    let key = Path::from(format!(
+        "{SELF_TESTS}/{}",
+        geoclaim_sources::identity::new_run()
+    ));
     let is_listed = async || {
         let mut listing = store.list(Some(&Path::from(SELF_TESTS)));
         while let Some(object) = listing.next().await {

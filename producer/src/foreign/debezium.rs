@@ -8,13 +8,13 @@ use std::{collections::BTreeMap, fmt};
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use geoclaim_common::{Setting, Timestamp};
 use geoclaim_geometry::geojson::Epsg;
+use geoclaim_sources::wkb;
 use serde::de::{Deserialize, Deserializer, MapAccess, Visitor};
 use serde_json::{Map, Value, json};
 
 use super::{
     ForeignChange, ForeignEvent, ForeignFeature, ForeignRecord, Members, connect, scalar, toast,
 };
-use crate::wkb;
 
 /// Header of the insertion that stands for an update of a primary key.
 const OLD_KEY: &str = "__debezium.oldkey";

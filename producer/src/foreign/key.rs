@@ -1,7 +1,7 @@
 //! Finds the id of a feature in the key of a tombstone.
 
 use super::Members;
-use crate::identity::number_id;
+use geoclaim_sources::identity::number_id;
 
 /// Returns the id in a key: plain text, a JSON string, or a member of a JSON object. That is the
 /// one that `property` names, or else the only one.

@@ -21,9 +21,9 @@ use std::borrow::Cow;
 use bytes::Bytes;
 use geoclaim_common::{Timestamp, stream::Header};
 use geoclaim_geometry::geojson::Epsg;
+use geoclaim_sources::identity::number_id;
 use serde_json::{Map, Value, value::RawValue};
 
-use crate::identity::number_id;
 use pointer::{Flagged, Pointer};
 #[cfg(feature = "kafka")]
 pub(crate) use {debezium::RowOutline, key::id_in_key, toast::lacking_column};

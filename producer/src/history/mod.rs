@@ -42,10 +42,9 @@ use geoclaim_common::{
     envelope::{Content, DEFAULT_CRS},
     store::{self, Store, layout::RUNS},
 };
+use geoclaim_sources::identity::new_run;
 use object_store::{ObjectStore as _, path::Path};
 use serde::{Deserialize, Serialize};
-
-use crate::identity::new_run;
 
 pub use feature_list::{read_feature_list, write_feature_list};
 use file::{MAX_BYTES, change, events_of};

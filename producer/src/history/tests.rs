@@ -1,9 +1,9 @@
 use geoclaim_common::{
+    FaultKind,
     envelope::{DEFAULT_CRS, InlineBody, InlineMember},
     store,
 };
 
-use geoclaim_common::FaultKind;
 use object_store::ObjectStoreExt as _;
 
 use super::*;

@@ -5,9 +5,10 @@ use std::sync::Arc;
 use geoclaim_common::{
     Clock, Fault, clock::SystemClock, retention::listed_name, store::Store, stream::EnvelopeWriter,
 };
+use geoclaim_sources::EventProperties;
 
 use super::{EventGate, EventOrder, Problem, PublishCounters, PublishSettings, Publisher};
-use crate::{history::RunHistory, metadata::EventProperties};
+use crate::history::RunHistory;
 
 /// Builder for a [`Publisher`]. Made by [`Publisher::builder`].
 #[must_use = "a builder does nothing until `build` is called"]

@@ -12,6 +12,7 @@ use geoclaim_common::{
     limits,
     telemetry::{metrics, trace},
 };
+use geoclaim_sources::read::SourceLocation;
 use tokio::{
     sync::{mpsc, oneshot},
     task::JoinSet,
@@ -30,7 +31,6 @@ use super::{
 use crate::{
     history::RunHistory,
     put::{PutReceipt, Putter},
-    read::SourceLocation,
 };
 
 /// Maximum number of times that a body is checked again before its record is sent. One is enough,

@@ -4,10 +4,11 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use geoclaim_common::{Body, Envelope, Fault, budget::Reservation};
+use geoclaim_sources::read::SourceLocation;
 use tracing::Span;
 
 use super::Problem;
-use crate::{put::PutReceipt, read::SourceLocation};
+use crate::put::PutReceipt;
 
 /// Event that is ready to send. Its body is inline or in the store.
 pub(super) struct PreparedEvent {

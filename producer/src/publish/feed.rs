@@ -16,6 +16,11 @@ use futures_util::{
 };
 use geoclaim_common::{Envelope, Fault, Setting, budget::Reservation, telemetry::trace};
 use geoclaim_geometry::geojson::BodyCrs;
+use geoclaim_sources::{
+    EventMetadata,
+    identity::EventIds,
+    read::{CrsRule, InputBody, RawBody, ReadProblem, SourceLocation, degrees},
+};
 use tokio::sync::{Semaphore, mpsc, oneshot};
 
 use super::{
@@ -28,13 +33,7 @@ use super::{
     receipts::{FeedReply, ReceiptTurn, UNANSWERED_EVENTS},
     room::{BodyRoom, BodyShare},
 };
-use crate::{
-    history::forget_deleted,
-    identity::EventIds,
-    metadata::EventMetadata,
-    put::Putter,
-    read::{CrsRule, InputBody, RawBody, ReadProblem, SourceLocation, degrees},
-};
+use crate::{history::forget_deleted, put::Putter};
 
 /// Name of the source in messages.
 const SOURCE: &str = "feed";

@@ -8,13 +8,14 @@ use std::{
 
 use futures_util::future::{BoxFuture, Either};
 use geoclaim_geometry::geojson::{Cursor, GeoJsonType, MemberRanges};
+use geoclaim_sources::read::RawBody;
 
 use super::{
     EventOrder, Publisher,
     event::Prepared,
     measure::{MeasuredEvent, MeasuredItem, UnmeasuredBody, off_thread},
 };
-use crate::{IdRule, put::Putter, read::RawBody};
+use crate::{IdRule, put::Putter};
 
 /// Event whose feature is known.
 pub(super) enum IdentifiedEvent {
@@ -130,7 +131,7 @@ fn id_at_a_glance(raw: &RawBody, rule: &IdRule) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::read::SourceLocation;
+    use geoclaim_sources::read::SourceLocation;
 
     #[test]
     fn a_glance_finds_the_id_wherever_it_is_or_none() {

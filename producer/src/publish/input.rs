@@ -5,13 +5,11 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use geoclaim_common::Spool;
+use geoclaim_sources::read::{InputBody, InputNotes, ReadOptions, ReadProblem};
 use tokio::{runtime::Handle, sync::mpsc};
 
 use super::room::{BodyRoom, BodyShare};
-use crate::{
-    Source,
-    read::{InputBody, InputNotes, ReadOptions, ReadProblem},
-};
+use crate::Source;
 
 /// Maximum number of bodies in a batch.
 pub(super) const BATCH: usize = 512;

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use futures_util::{Stream, StreamExt as _, stream};
 use geoclaim_common::{Body, budget::Reservation, telemetry::trace};
+use geoclaim_sources::read::{InputBody, NoteKind};
 use tokio::sync::mpsc;
 use tracing::Span;
 
@@ -18,7 +19,6 @@ use super::{
     report::add,
     room::BodyShare,
 };
-use crate::read::{InputBody, NoteKind};
 
 /// Maximum size of a body that is measured in a batch. A larger one gets a thread of its own.
 const SMALL_BODY_BYTES: usize = 64 << 10;

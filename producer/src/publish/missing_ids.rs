@@ -9,11 +9,11 @@ use geoclaim_geometry::{
     extent::{MeasureOptions, measure},
     geojson::{BodyCrs, ScanOptions, scalar_text},
 };
+use geoclaim_sources::{identity::IdRule, read::RawBody};
 use parking_lot::{Mutex, MutexGuard};
 use serde_json::value::RawValue;
 
 use super::PublishSettings;
-use crate::{identity::IdRule, read::RawBody};
 
 /// Maximum number of features whose properties are compared.
 const MAX_FEATURES: u64 = 10_000;

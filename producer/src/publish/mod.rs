@@ -44,22 +44,21 @@ use geoclaim_common::{
     Clock, Fault, clock::Stopwatch, retention::add_topic, store::Store, stream::EnvelopeWriter,
     telemetry,
 };
+use geoclaim_sources::{EventProperties, identity::is_named, read::InputNotes, source::InputRun};
 
-use crate::{
-    history::RunHistory, identity::is_named, metadata::EventProperties, read::InputNotes,
-    source::InputRun,
-};
+use crate::history::RunHistory;
 use delivery::PublishRun;
 use input::read_all;
 use missing_ids::MissingIds;
 use room::BodyRoom;
 
-pub use crate::source::{Source, is_compressed};
 pub use builder::PublisherBuilder;
 pub use gate::{EventGate, GateDecision};
+pub use geoclaim_sources::read::at;
+pub use geoclaim_sources::source::{Source, is_compressed};
 pub use order::EventOrder;
 pub use prepare::{HashedBody, PreparedRecord, prepare, prepare_measured};
-pub use report::{Problem, ProblemKind, PublishCounters, PublishReport, at};
+pub use report::{Problem, ProblemKind, PublishCounters, PublishReport};
 pub use settings::PublishSettings;
 
 /// Maximum time to finish the events in flight after a shutdown, or after a fault that stops the

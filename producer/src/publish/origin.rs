@@ -2,9 +2,9 @@
 
 use geoclaim_common::Timestamp;
 use geoclaim_geometry::geojson::{MemberRanges, member, scalar_text};
+use geoclaim_sources::{EventMetadata, EventProperties};
 
 use super::PublishSettings;
-use crate::metadata::{EventMetadata, EventProperties};
 
 /// What a publisher knows about an event besides its body.
 #[derive(Clone, Copy)]

@@ -2,8 +2,7 @@
 
 use geoclaim_common::values::members;
 use geoclaim_geometry::geojson::{GeoJsonType, MemberRanges};
-
-use crate::read::{InputNotes, NoteKind};
+use geoclaim_sources::read::{InputNotes, NoteKind};
 
 /// Members that a table has, or that say nothing more. GeoServer adds the last one to each feature.
 const USUAL: [&str; 7] = [

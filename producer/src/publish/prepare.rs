@@ -18,9 +18,9 @@ use geoclaim_geometry::{
     extent::{Extent, measure, measure_in_chunks},
     geojson::{BodyCrs, MemberRanges},
 };
+use geoclaim_sources::read::{RawBody, ReadProblem};
 
 use super::{PublishSettings, origin::EventOrigin};
-use crate::read::{RawBody, ReadProblem};
 
 /// Record to publish, and the body to store before it.
 #[derive(Clone, Debug, PartialEq)]
@@ -273,8 +273,8 @@ fn inlineable(bytes: &Bytes) -> Option<Bytes> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::read::SourceLocation;
     use geoclaim_common::{Digest, envelope::record_bytes};
+    use geoclaim_sources::read::SourceLocation;
 
     const THEN: Timestamp = Timestamp::from_millis(0);
 

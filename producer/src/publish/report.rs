@@ -8,9 +8,8 @@ use std::{
     },
 };
 
+use geoclaim_sources::read::{SourceLocation, at};
 use serde::Serialize;
-
-use crate::read::SourceLocation;
 
 /// Reason why a feature was not published.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -40,26 +39,6 @@ impl Problem {
     /// Returns the location as `source:line:column, byte N, feature N`.
     pub fn at(&self) -> String {
         at(&self.source, &self.place)
-    }
-}
-
-/// Returns a location as `source:line:column, byte N, feature N`. Features are counted from 1. In a
-/// table, it is `source, row N` or `source, feature N`.
-pub fn at(source: &str, place: &SourceLocation) -> String {
-    let (
-        feature,
-        SourceLocation {
-            line,
-            column,
-            offset,
-            ..
-        },
-    ) = (place.index + 1, place);
-    match (line, offset) {
-        (1.., _) => format!("{source}:{line}:{column}, byte {offset}, feature {feature}"),
-        (0, 1..) => format!("{source}, row {offset}"),
-        (0, 0) if *place == SourceLocation::default() => source.to_owned(),
-        (0, 0) => format!("{source}, feature {feature}"),
     }
 }
 

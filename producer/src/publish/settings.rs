@@ -7,12 +7,12 @@ use geoclaim_common::{
     retention::ProtocolTiming,
 };
 use geoclaim_geometry::extent::MeasureOptions;
-
-use crate::{
+use geoclaim_sources::{
     identity::IdRule,
-    put::PutSettings,
     read::{EventUnit, ReadOptions},
 };
+
+use crate::put::PutSettings;
 
 /// Delivery timeout if neither the settings nor the writer have one. The same as the
 /// default of the Kafka writer.
@@ -72,7 +72,7 @@ pub struct PublishSettings {
 impl Default for PublishSettings {
     fn default() -> Self {
         Self {
-            run: crate::identity::new_run(),
+            run: geoclaim_sources::identity::new_run(),
             id_rule: IdRule::Member,
             version_property: None,
             event_unit: EventUnit::Feature,

@@ -9,6 +9,7 @@ use geoclaim_common::{
     clock::Stopwatch,
     telemetry::{metrics, trace},
 };
+use geoclaim_sources::read::{ReadProblem, SourceLocation};
 use tracing::{Instrument as _, Span};
 
 use super::{
@@ -17,10 +18,7 @@ use super::{
     measure::MeasuredItem,
     report::add,
 };
-use crate::{
-    put::{PutOutcome, PutReceipt, Putter},
-    read::{ReadProblem, SourceLocation},
-};
+use crate::put::{PutOutcome, PutReceipt, Putter};
 
 impl Publisher {
     /// Measures a body and, if it is not inline, stores it.

@@ -8,18 +8,18 @@ use std::{
 use bytes::Bytes;
 use geoclaim_common::{Body, Envelope, Fault, Timestamp, schema::Schema, values::Spelling};
 use geoclaim_geometry::geojson::{BodyCrs, MemberRanges};
+use geoclaim_sources::{
+    read::{InputBody, InputNote, InputNotes, NoteKind, RawBody, ReadProblem, SourceLocation},
+    source::{EarlierData, InputRun, SourceBodies},
+};
 use geoclaim_table::{Rows, description::TableDescription};
 
 use super::{
     Problem, ProblemKind, PublishSettings, Source, missing_ids::MissingIds,
     other_members::note_other_members, prepare::prepare_in,
 };
-pub use crate::table::{GeometryFacts, SourceKey, unfit_problem};
-use crate::{
-    IdRule,
-    read::{InputBody, InputNote, InputNotes, NoteKind, RawBody, ReadProblem, SourceLocation},
-    source::{EarlierData, InputRun, SourceBodies},
-};
+use crate::IdRule;
+pub use geoclaim_sources::table::{GeometryFacts, SourceKey, unfit_problem};
 
 /// Most bodies and bytes of a batch of GeoJSON.
 const BATCH: (usize, usize) = (4_096, 1 << 20);

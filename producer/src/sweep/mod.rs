@@ -38,13 +38,6 @@ mod report;
 mod settings;
 mod strays;
 
-use std::{path::PathBuf, sync::Arc, time::Duration};
-use tokio::{
-    sync::Mutex,
-    time::{Interval, MissedTickBehavior, interval},
-};
-
-use futures_util::{FutureExt as _, StreamExt as _, future::Shared};
 use geoclaim_common::{
     Digest, Fault, FaultKind, Setting, Spool, Timestamp,
     clock::Stopwatch,
@@ -54,6 +47,13 @@ use geoclaim_common::{
     store::{Lifecycle, Store, StoreClock, layout::BODIES},
     task::blocking,
 };
+use std::{path::PathBuf, sync::Arc, time::Duration};
+use tokio::{
+    sync::Mutex,
+    time::{Interval, MissedTickBehavior, interval},
+};
+
+use futures_util::{FutureExt as _, StreamExt as _, future::Shared};
 use object_store::{ObjectStore as _, path::Path};
 
 use external_sort::{BodySorter, ListedBody};

@@ -11,6 +11,7 @@ use geoclaim_common::{
     stream::{IncomingRecord, Ticket},
 };
 use geoclaim_geometry::geojson::{member, scalar_text};
+use geoclaim_sources::read::{EventUnit, SourceLocation};
 
 use super::{TopicRun, earlier::RecordMeaning};
 use crate::{
@@ -21,7 +22,6 @@ use crate::{
         prepare::record_of, report::add, room::BodyShare,
     },
     put::PutReceipt,
-    read::{EventUnit, SourceLocation},
 };
 
 /// Length of an event id in letters.

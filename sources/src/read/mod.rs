@@ -20,7 +20,8 @@ mod collection;
 mod columns;
 mod context;
 mod crs;
-pub(crate) mod degrees;
+#[doc(hidden)]
+pub mod degrees;
 mod format;
 mod nested;
 mod notes;
@@ -35,6 +36,8 @@ use geoclaim_common::{Setting, Spool, limits};
 use geoclaim_geometry::geojson::{BodyCrs, ScanError};
 
 pub use accept::InputBody;
+#[doc(hidden)]
+pub use crs::CrsRule;
 pub use crs::with_conversion;
 pub use notes::{InputNote, InputNotes, NoteKind};
 pub use other_formats::{file_start, is_compressed, other_format};
@@ -42,7 +45,6 @@ pub use reader::Reader;
 pub(crate) use {
     columns::ColumnChoice,
     context::{ReadContext, Reopen},
-    crs::CrsRule,
     other_formats::{GZIP, OtherFormat, Remedy, START_BYTES, ZSTD},
 };
 
@@ -55,7 +57,7 @@ pub(crate) const DAMAGED: &str = "it is damaged, or a value is out of range; wri
 /// Start of the line for a row that cannot become a feature. The cause and a brace follow.
 pub(crate) const UNREADABLE_ROW: &str = r#"{"unreadable":"#;
 
-/// Returns why a row is no feature, if the text of [`Source::open`](crate::Source::open) has such a row.
+/// Returns why a row is no feature, if the text of [`Source::open`](geoclaim_producer::Source::open) has such a row.
 #[doc(hidden)]
 pub fn first_unreadable_row(text: &[u8]) -> Option<String> {
     let mut lines = text.split(|byte| *byte == b'\n');
@@ -163,7 +165,8 @@ pub struct SourceLocation {
 
 impl SourceLocation {
     /// Returns the location of a feature in a table. `is_row` is whether no row was left out.
-    pub(crate) fn in_table(index: u64, is_row: bool) -> Self {
+    #[doc(hidden)]
+    pub fn in_table(index: u64, is_row: bool) -> Self {
         Self {
             index,
             offset: if is_row { index + 1 } else { 0 },
@@ -212,6 +215,26 @@ impl ReadProblem {
             problem: problem.into(),
             is_failure: false,
         }
+    }
+}
+
+/// Returns a location as `source:line:column, byte N, feature N`. Features are counted from 1. In a
+/// table, it is `source, row N` or `source, feature N`.
+pub fn at(source: &str, place: &SourceLocation) -> String {
+    let (
+        feature,
+        SourceLocation {
+            line,
+            column,
+            offset,
+            ..
+        },
+    ) = (place.index + 1, place);
+    match (line, offset) {
+        (1.., _) => format!("{source}:{line}:{column}, byte {offset}, feature {feature}"),
+        (0, 1..) => format!("{source}, row {offset}"),
+        (0, 0) if *place == SourceLocation::default() => source.to_owned(),
+        (0, 0) => format!("{source}, feature {feature}"),
     }
 }
 

@@ -14,7 +14,7 @@ use super::{
 };
 use crate::metadata::EventMetadata;
 
-/// Body of a [`Source`](crate::Source), with its reference system.
+/// Body of a [`Source`](geoclaim_producer::Source), with its reference system.
 #[derive(Clone, Debug)]
 pub struct InputBody {
     /// The bytes and their location.
@@ -25,13 +25,15 @@ pub struct InputBody {
     #[doc(hidden)]
     pub wkb: Option<Bytes>,
     /// What the sender of a feed has said about the event.
-    pub(crate) metadata: Option<Box<EventMetadata>>,
+    #[doc(hidden)]
+    pub metadata: Option<Box<EventMetadata>>,
     rule: CrsRule,
     choice: Option<Arc<ColumnChoice>>,
 }
 
 impl InputBody {
-    pub(crate) fn new(raw: RawBody, crs: BodyCrs, rule: CrsRule) -> Self {
+    #[doc(hidden)]
+    pub fn new(raw: RawBody, crs: BodyCrs, rule: CrsRule) -> Self {
         let choice = None;
         Self {
             raw,

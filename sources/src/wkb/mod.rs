@@ -20,7 +20,7 @@ use geozero::{
     wkb::{process_ewkb_geom, process_wkb_geom},
 };
 
-pub(crate) use geodesic::GeodesicEdges;
+pub use geodesic::GeodesicEdges;
 #[cfg(feature = "postgis")]
 pub(crate) use text::hexadecimal_bytes;
 pub(crate) use text::{is_geojson, is_text, of_text};
@@ -33,11 +33,11 @@ const ENDS_EARLY: &str = "the geometry ends too early";
 
 /// Geometry in GeoJSON.
 #[derive(Debug)]
-pub(crate) struct ConvertedGeometry {
+pub struct ConvertedGeometry {
     /// The GeoJSON.
-    pub(crate) geojson: String,
+    pub geojson: String,
     /// Reference system, if EWKB names another one than WGS 84.
-    pub(crate) crs: Option<Epsg>,
+    pub crs: Option<Epsg>,
     /// Whether EWKB names WGS 84.
     pub(crate) names_wgs84: bool,
     /// Bounds of the coordinates; `None` without coordinates. If they are not longitudes and
@@ -67,7 +67,7 @@ impl ConvertedGeometry {
 ///
 /// # Errors
 /// Returns a description of the problem, such as a curve, which GeoJSON does not have.
-pub(crate) fn to_geojson(bytes: &[u8]) -> Result<ConvertedGeometry, String> {
+pub fn to_geojson(bytes: &[u8]) -> Result<ConvertedGeometry, String> {
     convert(bytes, false)
 }
 
@@ -106,10 +106,7 @@ pub(crate) fn straightened(
 }
 
 /// Returns a geometry as GeoJSON can hold it.
-pub(crate) fn straight(
-    tree: GeometryTree,
-    edges: Option<&GeodesicEdges>,
-) -> Result<GeometryTree, String> {
+pub fn straight(tree: GeometryTree, edges: Option<&GeodesicEdges>) -> Result<GeometryTree, String> {
     let mut tree = tree.straight();
     edges.map_or(Ok(()), |it| it.follow(&mut tree))?;
     Ok(tree)
@@ -172,7 +169,7 @@ pub(crate) fn bounds([west, south, east, north]: [f64; 4]) -> Bbox {
 }
 
 /// Returns the reference system of an SRID; `None` if it is unknown (0) or WGS 84.
-pub(crate) fn epsg(srid: u32) -> Result<Option<Epsg>, String> {
+pub fn epsg(srid: u32) -> Result<Option<Epsg>, String> {
     match srid {
         0 | 4326 => Ok(None),
         _ => Epsg::from_str(&format!("EPSG:{srid}")).map(Some),

@@ -7,10 +7,11 @@ mod writer;
 
 pub(crate) use batches::Batches;
 pub use key::SourceKey;
+pub use typed::TypedBatch;
 pub use typed::unfit_problem;
 #[cfg(feature = "parquet")]
 pub(crate) use typed::{BATCH, BatchHeads};
-pub(crate) use typed::{BatchBuilder, BatchRequest, TypedBatch, TypedBatches};
+pub(crate) use typed::{BatchBuilder, BatchRequest, TypedBatches};
 pub(crate) use writer::{FeatureWriter, KeptGeometries, TableOutput};
 
 use std::collections::BTreeMap;
@@ -21,12 +22,12 @@ use geoclaim_table::description::TableDescription;
 
 /// What is known about lines of GeoJSON that were made from a table.
 #[derive(Clone, Debug)]
-pub(crate) struct TableFacts {
+pub struct TableFacts {
     /// Reference system of the lines.
-    pub(crate) crs: BodyCrs,
-    pub(crate) geometries: GeometryFacts,
+    pub crs: BodyCrs,
+    pub geometries: GeometryFacts,
     /// Whether each row of the table is a line.
-    pub(crate) has_all_rows: bool,
+    pub has_all_rows: bool,
     /// Whether the rows outside a box are left out.
     pub(crate) is_boxed: bool,
     pub(crate) schema: Schema,
@@ -34,19 +35,19 @@ pub(crate) struct TableFacts {
     pub(crate) has_types: bool,
     /// Whether its ids are row numbers or a primary key, which count only within the table.
     pub(crate) is_numbered: bool,
-    pub(crate) key: SourceKey,
+    pub key: SourceKey,
     /// Columns that are no properties: those of the geometry, and a primary key.
     pub(crate) other_columns: Vec<String>,
     /// Columns that the schema lacks, because the user may not read them.
     pub(crate) unreadable_columns: Vec<String>,
-    /// See [`SourceFacts::guessed_columns`](crate::publish::table::SourceFacts::guessed_columns).
-    pub(crate) guessed_columns: Vec<String>,
+    /// See [`SourceFacts::guessed_columns`](geoclaim_producer::publish::table::SourceFacts::guessed_columns).
+    pub guessed_columns: Vec<String>,
     /// Most characters in the columns that declare a limit.
-    pub(crate) widths: BTreeMap<String, u32>,
+    pub widths: BTreeMap<String, u32>,
     /// Columns of a CSV file that the options declare as text.
-    pub(crate) text_columns: Vec<String>,
+    pub text_columns: Vec<String>,
     /// Empty unless a push wants it.
-    pub(crate) description: TableDescription,
+    pub description: TableDescription,
 }
 
 /// What a table says about its geometries, beyond what GeoJSON can hold.
@@ -72,7 +73,7 @@ pub struct GeometryFacts {
 
 impl TableFacts {
     /// Returns the names of all columns that can be dropped.
-    pub(crate) fn property_names(&self) -> impl Iterator<Item = &String> {
+    pub fn property_names(&self) -> impl Iterator<Item = &String> {
         let readable = self.schema.columns.iter().map(|it| &it.name);
         readable.chain(&self.unreadable_columns)
     }

@@ -17,7 +17,7 @@ const MAX_HALVINGS: u32 = 12;
 
 /// Shape of the Earth on which edges are the shortest way.
 #[derive(Debug)]
-pub(crate) struct GeodesicEdges {
+pub struct GeodesicEdges {
     earth: Geodesic,
     /// Name of such edges in GeoParquet.
     #[cfg_attr(not(any(feature = "parquet", feature = "postgis")), allow(dead_code))]
@@ -28,7 +28,7 @@ pub(crate) struct GeodesicEdges {
 
 impl GeodesicEdges {
     /// Returns `None` for planar edges. Other names than `spherical` are algorithms for the ellipsoid.
-    pub(crate) fn named(name: &str) -> Option<Self> {
+    pub fn named(name: &str) -> Option<Self> {
         match &*name.to_lowercase() {
             "planar" => None,
             "spherical" => Some(Self {

@@ -181,7 +181,7 @@ fn words_of(markup: &[u8]) -> String {
 /// more. Returns `None` for GeoJSON and for unknown formats.
 ///
 /// ```
-/// use geoclaim_producer::read::other_format;
+/// use geoclaim_sources::read::other_format;
 ///
 /// assert_eq!(other_format(b"SQLite format 3\0"), Some("GeoPackage"));
 /// assert_eq!(other_format(b"{\"type\":\"FeatureCollection\""), None);

@@ -11,17 +11,22 @@ use crate::{identity::IdRule, metadata::EventProperties};
 
 /// Run that reads a source. Clones share what its sources have had.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct InputRun {
+pub struct InputRun {
     pub(crate) id_rule: IdRule,
     pub(super) version_property: Option<String>,
-    pub(crate) event_properties: EventProperties,
+    #[doc(hidden)]
+    pub event_properties: EventProperties,
     /// Whether a table that declares its types gives batches instead of lines.
-    pub(crate) wants_batches: bool,
+    #[doc(hidden)]
+    pub wants_batches: bool,
     /// Whether a table keeps its reference system, also if geoclaim cannot transform that.
-    pub(crate) takes_any_system: bool,
+    #[doc(hidden)]
+    pub takes_any_system: bool,
     /// Whether the features enter a stream, which does not remember where its ids come from.
-    pub(crate) is_stream: bool,
-    pub(crate) earlier: Arc<EarlierData>,
+    #[doc(hidden)]
+    pub is_stream: bool,
+    #[doc(hidden)]
+    pub earlier: Arc<EarlierData>,
     so_far: Arc<Mutex<EarlierSources>>,
 }
 
@@ -98,7 +103,8 @@ pub(super) struct EarlierSources {
 }
 
 impl InputRun {
-    pub(crate) fn new(id_rule: IdRule, version_property: Option<String>) -> Self {
+    #[doc(hidden)]
+    pub fn new(id_rule: IdRule, version_property: Option<String>) -> Self {
         Self {
             id_rule,
             version_property,
@@ -121,7 +127,8 @@ impl InputRun {
         self.so_far().gone_columns.extend(names.iter().cloned());
     }
 
-    pub(crate) fn gone_columns(&self) -> Vec<String> {
+    #[doc(hidden)]
+    pub fn gone_columns(&self) -> Vec<String> {
         self.so_far().gone_columns.iter().cloned().collect()
     }
 

@@ -197,7 +197,10 @@ impl WebDownload {
     /// Tells of a global id that some rows lack or share. A stream would get each feature again under its object id.
     fn check_global_id(&self, opening: &Opening) -> Result<(), String> {
         let run = &opening.run;
-        let uses_key = matches!(run.id_rule, crate::IdRule::Member | crate::IdRule::Content);
+        let uses_key = matches!(
+            run.id_rule,
+            crate::identity::IdRule::Member | crate::identity::IdRule::Content
+        );
         let Some((field, key)) = self.file.unfit_id.as_ref().filter(|_| uses_key) else {
             return Ok(());
         };

@@ -44,8 +44,11 @@ use crate::{
 pub use bodies::SourceBodies;
 #[doc(hidden)]
 pub use database::is_database;
+#[doc(hidden)]
+pub use id_copies::IdCopies;
 pub use names::{DecimalMark, FileOptions, LAYER_SEPARATOR, split_layer};
-pub(crate) use run::InputRun;
+#[doc(hidden)]
+pub use run::InputRun;
 #[doc(hidden)]
 pub use run::{DescriptionNeed, EarlierData, EarlierKey};
 #[doc(hidden)]
@@ -485,7 +488,8 @@ impl Source {
         self.in_run(InputRun::new(id_rule, None))
     }
 
-    pub(crate) fn in_run(self, run: InputRun) -> Self {
+    #[doc(hidden)]
+    pub fn in_run(self, run: InputRun) -> Self {
         Self { run, ..self }
     }
 

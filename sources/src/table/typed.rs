@@ -32,7 +32,7 @@ pub(crate) const BATCH: (usize, usize) = (8_192, 2 << 20);
 
 /// Some rows of a table.
 #[derive(Debug)]
-pub(crate) struct TypedBatch {
+pub struct TypedBatch {
     /// A spelled row has an empty id, and its geometry if that is sound.
     pub(crate) rows: Rows,
     /// The lines of those rows.

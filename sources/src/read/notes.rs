@@ -152,7 +152,8 @@ impl InputNotes {
     }
 
     /// Counts a case. Only the first one keeps its details.
-    pub(crate) fn add(&self, kind: NoteKind, detail: impl fmt::Display) {
+    #[doc(hidden)]
+    pub fn add(&self, kind: NoteKind, detail: impl fmt::Display) {
         let first = || InputNote {
             kind,
             count: 0,

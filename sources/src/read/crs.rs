@@ -7,7 +7,7 @@ use geoclaim_geometry::{geojson::BodyCrs, reproject, system::ReferenceSystem};
 
 /// How names of reference systems in the input are treated.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct CrsRule {
+pub struct CrsRule {
     /// The system of the settings.
     pub(crate) declared: BodyCrs,
     /// Whether a user has chosen it. Otherwise, it is only the default.
@@ -19,7 +19,8 @@ pub(crate) struct CrsRule {
 }
 
 impl CrsRule {
-    pub(crate) fn of(declared: BodyCrs) -> Self {
+    #[doc(hidden)]
+    pub fn of(declared: BodyCrs) -> Self {
         Self {
             declared,
             is_declared: declared != BodyCrs::Wgs84,

@@ -17,7 +17,7 @@ const LOWEST_NUMERIC_TIME: i64 = 100_000_000_000;
 ///
 /// ```
 /// use geoclaim_common::Timestamp;
-/// use geoclaim_producer::EventMetadata;
+/// use geoclaim_sources::EventMetadata;
 ///
 /// let metadata = EventMetadata::new()
 ///     .id("survey-4711")
@@ -27,8 +27,10 @@ const LOWEST_NUMERIC_TIME: i64 = 100_000_000_000;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[must_use]
 pub struct EventMetadata {
-    pub(crate) id: Option<String>,
-    pub(crate) version: Option<i64>,
+    #[doc(hidden)]
+    pub id: Option<String>,
+    #[doc(hidden)]
+    pub version: Option<i64>,
     occurred_at: Option<Timestamp>,
 }
 
@@ -104,7 +106,8 @@ pub struct EventProperties {
 
 impl EventProperties {
     /// Adds to `given` what it lacks, from the `properties` of a body.
-    pub(crate) fn complete(
+    #[doc(hidden)]
+    pub fn complete(
         &self,
         mut given: EventMetadata,
         body: &[u8],

@@ -29,7 +29,7 @@ impl Matches {
 
 /// Compares the left-out properties of a source with its ids.
 #[derive(Debug, Default)]
-pub(crate) struct IdCopies {
+pub struct IdCopies {
     properties: BTreeMap<String, Matches>,
     /// Number of those that count as copies so far.
     copies: usize,
@@ -37,7 +37,8 @@ pub(crate) struct IdCopies {
 
 impl IdCopies {
     /// Returns the properties that the ids repeat. The order of the features does not matter.
-    pub(crate) fn names(&self) -> Vec<String> {
+    #[doc(hidden)]
+    pub fn names(&self) -> Vec<String> {
         let copies = self.properties.iter().filter(|it| it.1.is_copy());
         copies.map(|it| it.0.clone()).collect()
     }

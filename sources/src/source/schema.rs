@@ -12,8 +12,7 @@ use geoclaim_geometry::geojson::{BodyCrs, Position, ScanOptions, Visitor, member
 use super::{Purpose, Source};
 use crate::{
     identity::IdRule,
-    publish::at,
-    read::{InputNotes, RawBody, ReadOptions, ReadProblem},
+    read::{InputNotes, RawBody, ReadOptions, ReadProblem, at},
 };
 
 impl Source {

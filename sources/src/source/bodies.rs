@@ -57,7 +57,8 @@ pub struct SourceBodies {
     unseen: Option<UnseenColumns>,
     /// The same for the columns that an earlier run has dropped.
     unseen_earlier: Option<UnseenColumns>,
-    pub(crate) id_copies: IdCopies,
+    #[doc(hidden)]
+    pub id_copies: IdCopies,
     /// Number of items so far.
     count: u64,
     /// Number of items since the last one that can be GeoJSON.
@@ -248,7 +249,8 @@ impl SourceBodies {
 
     /// Returns the next rows of a table that gives batches, and the bodies of the spelled ones. `first` is the
     /// index of the first row. After the last batch, the iterator has the problem that has ended the source.
-    pub(crate) fn next_batch(
+    #[doc(hidden)]
+    pub fn next_batch(
         &mut self,
         first: u64,
     ) -> Option<(Rows, Vec<Result<InputBody, ReadProblem>>)> {
@@ -312,12 +314,14 @@ impl SourceBodies {
         Some((if counts { rows.with_heads(heads) } else { rows }, bodies))
     }
 
-    pub(crate) fn table(&self) -> Option<&TableFacts> {
+    #[doc(hidden)]
+    pub fn table(&self) -> Option<&TableFacts> {
         self.table.as_ref()
     }
 
     /// Returns the schema of a table with the chosen columns, and whether the table declares their types.
-    pub(crate) fn declared(&self) -> Option<(geoclaim_common::schema::Schema, bool)> {
+    #[doc(hidden)]
+    pub fn declared(&self) -> Option<(geoclaim_common::schema::Schema, bool)> {
         let table = self.table.as_ref()?;
         let mut schema = table.schema.clone();
         let is_chosen = |name: &str| self.choice.as_ref().is_none_or(|it| it.has(name));

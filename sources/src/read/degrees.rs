@@ -14,7 +14,8 @@ use super::{CrsRule, InputNotes, NoteKind, RawBody, ReadProblem};
 ///
 /// # Errors
 /// Returns the problem if they look like degrees, and are outside the area of the system.
-pub(crate) fn check(
+#[doc(hidden)]
+pub fn check(
     raw: &RawBody,
     system: &ReferenceSystem,
     rule: CrsRule,

@@ -49,7 +49,7 @@ fn declared_types(
         return Err(io::Error::other(Setting::TextColumns.after(problem)));
     }
     // Ids from content must stay those that were made without that file.
-    let has_content_ids = opening.run.id_rule == crate::IdRule::Content;
+    let has_content_ids = opening.run.id_rule == crate::identity::IdRule::Content;
     let mut types = declared::beside(&opening.name);
     if types.len() != names.len() || has_content_ids {
         types = vec![None; names.len()];

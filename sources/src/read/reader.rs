@@ -30,7 +30,7 @@ static JOINT: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new("}{"));
 /// Iterator over the bodies and problems of one source.
 ///
 /// ```
-/// use geoclaim_producer::read::{ReadOptions, Reader};
+/// use geoclaim_sources::read::{ReadOptions, Reader};
 /// let input = br#"{"type":"FeatureCollection","features":[{"id":1}, {"id":2}]}"#;
 /// let reader = Reader::new(&input[..], ReadOptions::default());
 /// let bodies: Vec<_> = reader.map(|body| body.unwrap().bytes).collect();

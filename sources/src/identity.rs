@@ -51,7 +51,8 @@ impl IdRule {
     }
 
     /// Returns the id as the body contains it; `None` if it has none.
-    pub(crate) fn text(&self, body: &[u8], members: &MemberRanges) -> Option<String> {
+    #[doc(hidden)]
+    pub fn text(&self, body: &[u8], members: &MemberRanges) -> Option<String> {
         let found = match self {
             Self::Index => None,
             Self::Member | Self::Content => members.id.clone(),
@@ -130,7 +131,8 @@ pub(crate) fn id_of_properties(
 
 /// Returns the id for a number: without decimals that are zero. Some software, for example pandas,
 /// writes the same id as 5 or as 5.0.
-pub(crate) fn number_id(number: String) -> String {
+#[doc(hidden)]
+pub fn number_id(number: String) -> String {
     let whole = number.trim_end_matches('0').strip_suffix('.');
     whole.map(str::to_owned).unwrap_or(number)
 }

@@ -1,0 +1,19 @@
+//! Reads map features from files, databases and web addresses.
+//!
+//! A [`Source`](source::Source) names the input. For a stream, it gives the text of GeoJSON features;
+//! for a dataset, it gives batches of typed rows. The crate `geoclaim-producer` re-exports these
+//! modules, and publishes what they read.
+
+pub mod identity;
+mod metadata;
+#[cfg(feature = "parquet")]
+pub mod parquet;
+mod path_columns;
+pub mod read;
+pub mod source;
+#[doc(hidden)]
+pub mod table;
+#[doc(hidden)]
+pub mod wkb;
+
+pub use metadata::{EventMetadata, EventProperties};
