@@ -52,6 +52,9 @@ mod builder;
 #[cfg(feature = "clip")]
 mod clip;
 pub mod compare;
+#[cfg(any(feature = "gpkg", feature = "postgis"))]
+#[doc(hidden)]
+pub mod database;
 pub mod dead_letter;
 mod engine;
 mod feature_index;

@@ -14,7 +14,7 @@ use std::{
 use geoclaim_common::{
     Fault, FeatureFilter, Spool, schema::SchemaColumn, store::Store, values::Column,
 };
-use geoclaim_consumer::sink::table::HeldGeometry;
+use geoclaim_copies::HeldGeometry;
 use geoclaim_geometry::wkb;
 use geoclaim_table::{HeadBuilder, RowHead, Rows, TableShape};
 use parking_lot::Mutex;

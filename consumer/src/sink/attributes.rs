@@ -20,7 +20,8 @@ use geoclaim_common::{telemetry, values::PropertyValue};
 use serde::de::{Deserializer as _, MapAccess, Visitor};
 use serde_json::value::RawValue;
 
-pub(super) use names::{is_name_for, plain_name, quoted};
+pub use names::quoted;
+pub(super) use names::{is_name_for, plain_name};
 
 /// Maximum length of a property name that gets a column, in bytes.
 const MAX_PROPERTY_BYTES: usize = 255;

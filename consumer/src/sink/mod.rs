@@ -10,7 +10,7 @@
 //! - An older state never restores a feature that has left or was deleted.
 
 #[cfg(any(feature = "gpkg", feature = "postgis"))]
-mod attributes;
+pub mod attributes;
 #[cfg(any(feature = "gpkg", feature = "postgis"))]
 mod binding;
 mod bookkeeping;
@@ -43,9 +43,8 @@ pub mod side_effect;
 mod stored;
 #[cfg(any(feature = "gpkg", feature = "postgis"))]
 mod survey;
-#[doc(hidden)]
-pub mod table;
 #[cfg(any(feature = "gpkg", feature = "postgis"))]
+#[allow(missing_docs, reason = "public only for the crate of the copies")]
 pub(crate) mod tables;
 #[cfg_attr(not(any(feature = "gpkg", feature = "postgis")), allow(dead_code))]
 mod wkb;

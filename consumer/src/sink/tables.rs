@@ -11,7 +11,10 @@ use std::{collections::BTreeMap, sync::Arc};
 use geoclaim_common::{Digest, Fault, Setting};
 use parking_lot::Mutex;
 
-use super::{DEFAULT_LAYER, attributes::quoted, table::PeerColumns};
+use super::{DEFAULT_LAYER, attributes::quoted};
+
+/// A related layer, and the columns that a pull writes in it.
+pub type PeerColumns = (String, Vec<String>);
 
 /// Bookkeeping tables, without their prefix. That is `geoclaim_` for the default layer, and
 /// `geoclaim_LAYER_` for others.
@@ -45,7 +48,7 @@ type FilledTemplates = BTreeMap<(usize, usize), Arc<str>>;
 
 /// Names of the tables of one layer.
 #[derive(Clone, Debug)]
-pub(crate) struct LayerTables {
+pub struct LayerTables {
     schema: Option<String>,
     name: String,
     /// Start of the names of the bookkeeping tables.
@@ -66,7 +69,7 @@ pub(crate) struct LayerTables {
 impl LayerTables {
     /// Returns the tables of a layer in a GeoPackage. `present` has the layers of the file: one whose
     /// name differs only in case is the same layer.
-    pub(crate) fn of_gpkg(layer: &str, present: &[String]) -> Result<Self, Fault> {
+    pub fn of_gpkg(layer: &str, present: &[String]) -> Result<Self, Fault> {
         let lower = layer.to_lowercase();
         let reserved = ["geoclaim_", "gpkg_", "gpkgext_", "rtree_", "sqlite_"];
         check(layer, layer, &reserved)?;
@@ -89,7 +92,7 @@ impl LayerTables {
     }
 
     /// Returns the tables of `[SCHEMA.]TABLE` in PostgreSQL.
-    pub(crate) fn of_postgis(layer: &str) -> Result<Self, Fault> {
+    pub fn of_postgis(layer: &str) -> Result<Self, Fault> {
         let (schema, name) = match layer.split_once('.') {
             Some((schema, name)) => (Some(schema), name),
             None => (None, layer),
@@ -130,7 +133,7 @@ impl LayerTables {
     }
 
     /// Returns the same tables with other names for the key and the geometry.
-    pub(super) fn with_columns(&self, key: &str, geometry: &str) -> Self {
+    pub fn with_columns(&self, key: &str, geometry: &str) -> Self {
         Self {
             key: key.to_owned(),
             geometry: geometry.to_owned(),
@@ -139,7 +142,7 @@ impl LayerTables {
     }
 
     /// Returns the same tables of a GeoPackage, with the bookkeeping of a pull under names that QGIS does not list.
-    pub(super) fn hidden(&self) -> Self {
+    pub fn hidden(&self) -> Self {
         Self {
             is_hidden: true,
             statements: Arc::default(),
@@ -147,12 +150,12 @@ impl LayerTables {
         }
     }
 
-    pub(super) fn among(self, peers: Arc<[PeerColumns]>) -> Self {
+    pub fn among(self, peers: Arc<[PeerColumns]>) -> Self {
         Self { peers, ..self }
     }
 
     /// Returns whether a pull writes a column of a related layer of a GeoPackage.
-    pub(super) fn is_of_peer(&self, table: &str, column: &str) -> bool {
+    pub fn is_of_peer(&self, table: &str, column: &str) -> bool {
         let mut peers = self
             .peers
             .iter()
@@ -169,28 +172,28 @@ impl LayerTables {
     }
 
     /// Returns the name of the primary key for a statement.
-    pub(super) fn key(&self) -> String {
+    pub fn key(&self) -> String {
         match &*self.key {
             "fid" => self.key.clone(),
             key => quoted(key),
         }
     }
 
-    pub(super) fn geometry(&self) -> &str {
+    pub fn geometry(&self) -> &str {
         &self.geometry
     }
 
-    pub(crate) fn schema(&self) -> Option<&str> {
+    pub fn schema(&self) -> Option<&str> {
         self.schema.as_deref()
     }
 
     /// Returns the name of the table of the features, without schema and quotes.
-    pub(crate) fn name(&self) -> &str {
+    pub fn name(&self) -> &str {
         &self.name
     }
 
     /// Returns the name of a table without schema and quotes. `table` is its name in the default layer.
-    pub(crate) fn name_of(&self, table: &str) -> String {
+    pub fn name_of(&self, table: &str) -> String {
         match table.strip_prefix("geoclaim_") {
             Some(kind) if self.is_hidden && PULL_BOOKKEEPING.contains(&kind) => {
                 format!("{HIDDEN}{}{kind}", self.prefix)
@@ -201,7 +204,7 @@ impl LayerTables {
     }
 
     /// Returns the name of a table for a statement. `table` is its name in the default layer.
-    pub(crate) fn table(&self, table: &str) -> String {
+    pub fn table(&self, table: &str) -> String {
         self.identifier(self.schema(), self.name_of(table))
     }
 
@@ -214,7 +217,7 @@ impl LayerTables {
     }
 
     /// Returns the statements that drop the bookkeeping tables.
-    pub(super) fn dropping_bookkeeping(&self) -> String {
+    pub fn dropping_bookkeeping(&self) -> String {
         let kinds = BOOKKEEPING.iter().chain(&PULL_BOOKKEEPING);
         let tables = kinds.map(|kind| self.table(&format!("geoclaim_{kind}")));
         tables
@@ -225,7 +228,7 @@ impl LayerTables {
     /// Fills a template. It has each table and index in braces, under its name in the default layer:
     /// `{features}`, `{geoclaim_ledger}`. `{features_name}` is the text that stands for the table of
     /// the features in the catalog.
-    pub(crate) fn sql(&self, template: &'static str) -> Arc<str> {
+    pub fn sql(&self, template: &'static str) -> Arc<str> {
         let fill = || {
             let mut parts = template.split('{');
             let mut statement = parts.next().unwrap_or_default().to_owned();
@@ -258,14 +261,14 @@ impl LayerTables {
     }
 
     /// Returns the error for a table with the name of the layer that no sink has created.
-    pub(super) fn taken(&self) -> Fault {
+    pub fn taken(&self) -> Fault {
         self.unusable(
             "a table with this name exists, and geoclaim has not created it; choose another name, or rename the table",
         )
     }
 
     /// Returns the error for a layer that the other of the two commands keeps.
-    pub(super) fn kept_by(&self, command: &str) -> Fault {
+    pub fn kept_by(&self, command: &str) -> Fault {
         self.unusable(&format!(
             "it belongs to {command}; update it with {command}, or choose another name"
         ))

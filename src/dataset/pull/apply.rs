@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use geoclaim_common::{Fault, FaultKind};
-use geoclaim_consumer::sink::table::{
+use geoclaim_copies::{
     GroupChange, GroupOutcome, LayerDescription, RowScope, TableChange, TableDifferences,
     TablePlace, TableRow, TableRows, TableStatus,
 };

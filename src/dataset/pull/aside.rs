@@ -1,7 +1,7 @@
 //! Lists and purges the user's own values that a copy has set aside.
 
 use geoclaim_common::Fault;
-use geoclaim_consumer::sink::table::AsideRequest;
+use geoclaim_copies::AsideRequest;
 use serde::Serialize;
 
 use super::PullJob;

@@ -4,7 +4,7 @@
 //! which changes as a whole.
 
 use geoclaim_common::{Fault, FaultKind, Setting};
-use geoclaim_consumer::sink::table::TableStatus;
+use geoclaim_copies::TableStatus;
 
 use super::{PullJob, note::CopyNote};
 use crate::{base::selection::listed, sink::SinkUrl};

@@ -1,7 +1,7 @@
 //! Finds the layers of a copy that a job means.
 
 use geoclaim_common::{Fault, FaultKind, Setting, store::open_source};
-use geoclaim_consumer::sink::table::{TablePlace, TableStatus};
+use geoclaim_copies::{TablePlace, TableStatus};
 
 use super::{PullJob, note::CopyNote};
 use crate::{

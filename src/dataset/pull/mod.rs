@@ -30,7 +30,7 @@ use geoclaim_common::{
     store::Store,
     telemetry::{JobGauges, metrics::COPY_INCOMPLETE},
 };
-use geoclaim_consumer::sink::table::RowScope;
+use geoclaim_copies::RowScope;
 use serde::Serialize;
 
 use crate::{

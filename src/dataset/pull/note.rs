@@ -7,10 +7,8 @@ use geoclaim_common::{
     Fault, Setting,
     store::{has_token, lasting_url},
 };
-use geoclaim_consumer::{
-    areas::{Area, AreaError, AreaForms, AreaSet, WrittenAreas},
-    sink::table::{FeatureScope, IdOrigin, TableStatus},
-};
+use geoclaim_consumer::areas::{Area, AreaError, AreaForms, AreaSet, WrittenAreas};
+use geoclaim_copies::{FeatureScope, IdOrigin, TableStatus};
 use geoclaim_geometry::{system::ReferenceSystem, wkb};
 use geoclaim_table::{TableKey, TableShape};
 use serde::{Deserialize, Serialize};

@@ -3,9 +3,7 @@
 use std::sync::Arc;
 
 use geoclaim_common::Fault;
-use geoclaim_consumer::sink::table::{
-    IdOrigin, LayerLineage, RowScope, TablePlace, TableRow, TableStatus,
-};
+use geoclaim_copies::{IdOrigin, LayerLineage, RowScope, TablePlace, TableRow, TableStatus};
 use geoclaim_table::{
     BatchCursor, HeadBuilder, RowHead, RowSort, SortedBatches, TableShape, by_id,
 };

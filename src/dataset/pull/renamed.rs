@@ -5,7 +5,7 @@
 use std::collections::HashSet;
 
 use geoclaim_common::Fault;
-use geoclaim_consumer::sink::table::TableRow;
+use geoclaim_copies::TableRow;
 
 use super::{PullJob, group::HeldLayer};
 use crate::{

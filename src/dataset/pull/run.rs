@@ -7,10 +7,8 @@ use geoclaim_common::{
     clock::Stopwatch,
     store::{Traffic, open_source},
 };
-use geoclaim_consumer::sink::{
-    ColumnFlaw,
-    table::{RowScope, TableDifferences, TablePlace},
-};
+use geoclaim_consumer::sink::ColumnFlaw;
+use geoclaim_copies::{RowScope, TableDifferences, TablePlace};
 
 use super::{PullJob, Pulled, apply::LayerOutcome, group::HeldLayer, note::CopyNote};
 use crate::{

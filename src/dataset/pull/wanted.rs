@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use geoclaim_common::{Fault, Setting};
-use geoclaim_consumer::sink::table::{FeatureScope, IdOrigin, LayerLineage};
+use geoclaim_copies::{FeatureScope, IdOrigin, LayerLineage};
 use geoclaim_table::TableShape;
 
 use super::{

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use geoclaim_common::{Fault, clock::Stopwatch, schema::SchemaColumn};
-use geoclaim_consumer::sink::table::{
+use geoclaim_copies::{
     GroupChange, IdOrigin, LayerDescription, LayerLineage, RowScope, TableChange, TablePlace,
     TableRow,
 };

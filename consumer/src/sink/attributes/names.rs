@@ -59,6 +59,6 @@ fn begins_with(name: &str, start: &str) -> bool {
 }
 
 /// Returns a name in double quotes, for SQL.
-pub(in crate::sink) fn quoted(name: &str) -> String {
+pub fn quoted(name: &str) -> String {
     format!("\"{}\"", name.replace('"', "\"\""))
 }

@@ -9,7 +9,7 @@ use super::{
 };
 
 /// Updates the time of the layer's last change, and extends its bounds by a box.
-pub(super) fn extend(transaction: LayerConnection<'_>, edges: Option<Edges>) -> Result<()> {
+pub fn extend(transaction: LayerConnection<'_>, edges: Option<Edges>) -> Result<()> {
     const EXTEND: &str =
         "UPDATE gpkg_contents SET last_change = strftime('%Y-%m-%dT%H:%M:%fZ','now'),
         min_x = coalesce(min(min_x, ?1), min_x, ?1), max_x = coalesce(max(max_x, ?2), max_x, ?2),
@@ -27,7 +27,7 @@ pub(super) fn refresh(connection: LayerConnection<'_>) -> Result<()> {
 }
 
 /// Does the same within a transaction.
-pub(super) fn fit(connection: LayerConnection<'_>) -> Result<()> {
+pub fn fit(connection: LayerConnection<'_>) -> Result<()> {
     if !are_reached(connection)? {
         let mut bounds = None;
         each_box(connection, ("TRUE", []), |_, edges| {

@@ -5,10 +5,10 @@ use rusqlite::{MAIN_DB, Params, Result};
 use super::{connection::LayerConnection, functions::edge, geometry::HEADER_BYTES};
 
 /// Edges in the order of a geometry's header and of the spatial index: west, east, south, north.
-pub(super) type Edges = [f64; 4];
+pub type Edges = [f64; 4];
 
 /// Returns the box around a box and another, if there is one.
-pub(super) fn joined(one: Option<Edges>, [west, east, south, north]: Edges) -> Edges {
+pub fn joined(one: Option<Edges>, [west, east, south, north]: Edges) -> Edges {
     let [w, e, s, n] = one.unwrap_or([west, east, south, north]);
     [w.min(west), e.max(east), s.min(south), n.max(north)]
 }

@@ -79,7 +79,7 @@ fn is_damage(error: &Error) -> bool {
 }
 
 /// Returns what is wrong with the spatial index, if anything.
-pub(super) fn index_flaw(connection: LayerConnection<'_>, spool: &Spool) -> Result<Option<String>> {
+pub fn index_flaw(connection: LayerConnection<'_>, spool: &Spool) -> Result<Option<String>> {
     match flaw_of_readable(connection, spool) {
         Err(error) if is_damage(&error) => Ok(Some(format!("it is damaged: {error}"))),
         flaw => flaw,

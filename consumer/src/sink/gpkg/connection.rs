@@ -11,20 +11,20 @@ use crate::sink::tables::LayerTables;
 
 /// Connection that runs [templates](LayerTables::sql) on the tables of a layer.
 #[derive(Clone, Copy)]
-pub(super) struct LayerConnection<'c> {
+pub struct LayerConnection<'c> {
     /// The connection, for statements that are no templates.
-    pub(super) file: &'c Connection,
-    pub(super) tables: &'c LayerTables,
+    pub file: &'c Connection,
+    pub tables: &'c LayerTables,
 }
 
 impl<'c> LayerConnection<'c> {
     /// Begins a transaction that writes. All statements of the connection are part of it.
-    pub(super) fn begin(self) -> Result<Transaction<'c>> {
+    pub fn begin(self) -> Result<Transaction<'c>> {
         begin(self.file)
     }
 
     /// Runs a part of a transaction, and undoes it if SQLite refuses. The inner error is its reason.
-    pub(super) fn attempt(self, work: impl FnOnce() -> Result<()>) -> Result<Result<(), String>> {
+    pub fn attempt(self, work: impl FnOnce() -> Result<()>) -> Result<Result<(), String>> {
         self.file.execute_batch("SAVEPOINT geoclaim_attempt")?;
         let (done, end) = match work() {
             Ok(()) => (Ok(()), ""),
@@ -36,19 +36,19 @@ impl<'c> LayerConnection<'c> {
         self.file.execute_batch(&release).map(|()| done)
     }
 
-    pub(super) fn prepare_cached(self, sql: &'static str) -> Result<CachedStatement<'c>> {
+    pub fn prepare_cached(self, sql: &'static str) -> Result<CachedStatement<'c>> {
         self.file.prepare_cached(&self.tables.sql(sql))
     }
 
-    pub(super) fn execute(self, sql: &'static str, values: impl Params) -> Result<usize> {
+    pub fn execute(self, sql: &'static str, values: impl Params) -> Result<usize> {
         self.file.execute(&self.tables.sql(sql), values)
     }
 
-    pub(super) fn execute_batch(self, sql: &'static str) -> Result<()> {
+    pub fn execute_batch(self, sql: &'static str) -> Result<()> {
         self.file.execute_batch(&self.tables.sql(sql))
     }
 
-    pub(super) fn query_row<T>(
+    pub fn query_row<T>(
         self,
         sql: &'static str,
         values: impl Params,
@@ -58,18 +58,18 @@ impl<'c> LayerConnection<'c> {
     }
 
     /// Returns the name of the table of the features, for a statement.
-    pub(super) fn features(self) -> String {
+    pub fn features(self) -> String {
         self.tables.table("features")
     }
 
     /// Returns whether the name that a table has in this layer is in use.
-    pub(super) fn has_table(self, table: &str) -> Result<bool> {
+    pub fn has_table(self, table: &str) -> Result<bool> {
         let has = "SELECT count(*) > 0 FROM sqlite_schema WHERE name = ?1 COLLATE NOCASE";
         self.query_row(has, [self.tables.name_of(table)], |row| row.get(0))
     }
 
     /// Returns whether the layer is pulled, and has its bookkeeping under [hidden](LayerTables::hidden) names.
-    pub(super) fn has_hidden_bookkeeping(self) -> Result<bool> {
+    pub fn has_hidden_bookkeeping(self) -> Result<bool> {
         let name = self.tables.hidden().name_of("geoclaim_pull");
         self.file.table_exists(None, &*name)
     }
@@ -81,7 +81,7 @@ impl<'c> LayerConnection<'c> {
 }
 
 /// Returns the names of the layers of a file.
-pub(crate) fn layer_names(file: &Connection) -> Result<Vec<String>> {
+pub fn layer_names(file: &Connection) -> Result<Vec<String>> {
     if !file.table_exists(None, "gpkg_contents")? {
         return Ok(Vec::new());
     }

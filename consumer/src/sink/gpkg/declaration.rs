@@ -32,7 +32,7 @@ pub(super) fn declare(transaction: LayerConnection<'_>, column: &str, kind: &str
 }
 
 /// Runs a statement with one parameter that changes the table `sqlite_schema`.
-pub(super) fn edit_schema(file: &Connection, statement: &str, value: &str) -> Result<()> {
+pub fn edit_schema(file: &Connection, statement: &str, value: &str) -> Result<()> {
     file.pragma_update(None, "writable_schema", true)?;
     let edited = file.execute(statement, [value]);
     // Ends the editing and reads the schema again.
@@ -66,7 +66,7 @@ fn type_at(sql: &str, number: u16, kind: &str) -> Option<usize> {
 }
 
 /// Returns the length of the word, quoted text, comment or single character at the start of SQL.
-pub(super) fn token_bytes(sql: &str) -> usize {
+pub fn token_bytes(sql: &str) -> usize {
     let ends = [
         ("\"", "\""),
         ("'", "'"),
@@ -87,7 +87,7 @@ pub(super) fn token_bytes(sql: &str) -> usize {
 }
 
 /// Runs statements that change only the form of values. Triggers do not see them.
-pub(super) fn without_triggers(
+pub fn without_triggers(
     transaction: LayerConnection<'_>,
     convert: impl FnOnce() -> Result<()>,
 ) -> Result<()> {

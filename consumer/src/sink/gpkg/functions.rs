@@ -57,7 +57,7 @@ const EDGES: [(&str, usize); 4] = [
 ];
 
 /// Adds the functions to a connection.
-pub(super) fn register(connection: &Connection) -> Result<()> {
+pub fn register(connection: &Connection) -> Result<()> {
     let flags = ffi::SQLITE_UTF8 | ffi::SQLITE_DIRECTONLY;
     // SAFETY: the connection is open, the name ends with NUL, and the function needs no data of its
     // own.

@@ -106,13 +106,13 @@ pub(super) fn table(connection: LayerConnection<'_>) -> String {
     quoted(&name(connection))
 }
 
-pub(super) fn exists(connection: LayerConnection<'_>) -> Result<bool> {
+pub fn exists(connection: LayerConnection<'_>) -> Result<bool> {
     let find = "SELECT 1 FROM sqlite_schema WHERE name = ?1 COLLATE NOCASE";
     connection.prepare_cached(find)?.exists([name(connection)])
 }
 
 /// Removes the index, or what is left of it.
-pub(super) fn remove(transaction: LayerConnection<'_>) -> Result<()> {
+pub fn remove(transaction: LayerConnection<'_>) -> Result<()> {
     let (file, name) = (transaction.file, name(transaction));
     for (end, ..) in TRIGGERS.iter().chain(&LATER_TRIGGERS) {
         let trigger = quoted(&format!("{name}_{end}"));
@@ -168,14 +168,14 @@ pub(super) fn complete(connection: LayerConnection<'_>, spool: &Spool) -> Result
 }
 
 /// Boxes of all rows, along a Hilbert curve.
-pub(super) struct IndexCells(Sorter);
+pub struct IndexCells(Sorter);
 
 impl IndexCells {
-    pub(super) fn new(spool: &Spool) -> Self {
+    pub fn new(spool: &Spool) -> Self {
         Self(Sorter::new(spool))
     }
 
-    pub(super) fn add(&mut self, number: i64, edges: Edges) -> Result<()> {
+    pub fn add(&mut self, number: i64, edges: Edges) -> Result<()> {
         let [west, east, south, north] = edges;
         let place = hilbert::place([west, south, east, north]).to_be_bytes();
         let cell = |to: &mut Vec<u8>| to.extend(cell_of(number, edges));
@@ -184,7 +184,7 @@ impl IndexCells {
 }
 
 /// Builds the index anew.
-pub(super) fn create(transaction: LayerConnection<'_>, spool: &Spool) -> Result<()> {
+pub fn create(transaction: LayerConnection<'_>, spool: &Spool) -> Result<()> {
     let mut cells = IndexCells::new(spool);
     each_box(transaction, ("TRUE", []), |number, edges| {
         cells.add(number, edges)
@@ -193,11 +193,7 @@ pub(super) fn create(transaction: LayerConnection<'_>, spool: &Spool) -> Result<
 }
 
 /// Does the same for a caller that has the boxes.
-pub(super) fn create_of(
-    transaction: LayerConnection<'_>,
-    cells: IndexCells,
-    spool: &Spool,
-) -> Result<()> {
+pub fn create_of(transaction: LayerConnection<'_>, cells: IndexCells, spool: &Spool) -> Result<()> {
     remove(transaction)?;
     let (file, name) = (transaction.file, name(transaction));
     let rtree = quoted(&name);
@@ -237,7 +233,7 @@ fn create_trigger(
 }
 
 /// Replaces the trigger `update3` of an earlier release, which GDAL rewrites or has rewritten.
-pub(super) fn migrate(transaction: LayerConnection<'_>) -> Result<()> {
+pub fn migrate(transaction: LayerConnection<'_>) -> Result<()> {
     let find = "SELECT 1 FROM sqlite_schema
       WHERE name = ?1 || '_update3' AND tbl_name = {features_name} AND sql LIKE '% AFTER UPDATE O%'";
     let [.., update3, _] = TRIGGERS;

@@ -6,25 +6,26 @@
 //! can be copied. A closed file has no such log.
 
 mod bookmarks;
-mod bounds;
-mod boxes;
+pub(crate) mod bounds;
+pub(crate) mod boxes;
 mod bulk;
-mod check;
+pub(crate) mod check;
 mod compare;
-mod connection;
-mod declaration;
-mod functions;
+#[allow(missing_docs, reason = "public only for the crate of the copies")]
+pub(crate) mod connection;
+pub(crate) mod declaration;
+pub(crate) mod functions;
 mod geometry;
-mod index;
+#[allow(missing_docs, reason = "public only for the crate of the copies")]
+pub(crate) mod index;
 mod layer;
 mod ledger;
 mod multi;
 mod owners;
-pub(super) mod pulled;
 mod reading;
 mod replica;
-mod row;
-mod schema;
+pub(crate) mod row;
+pub(crate) mod schema;
 mod settings;
 mod status;
 mod table;

@@ -126,6 +126,6 @@ pub(super) fn areas_of(state: &FeatureState) -> String {
 
 /// Returns the error for a temporary file that cannot be written. The consumer retries it, as if
 /// the disk of the GeoPackage were full.
-pub(super) fn full(error: io::Error) -> rusqlite::Error {
+pub fn full(error: io::Error) -> rusqlite::Error {
     rusqlite::Error::SqliteFailure(ffi::Error::new(ffi::SQLITE_FULL), Some(error.to_string()))
 }

@@ -77,7 +77,7 @@ const GEOMETRY_COLUMN: &str =
     "INSERT INTO gpkg_geometry_columns VALUES ({features_name}, 'geom', 'GEOMETRY', 4326, 2, 0)";
 
 /// Tables that can still list a layer after `DROP TABLE`.
-pub(super) const CATALOGS: [&str; 6] = [
+pub const CATALOGS: [&str; 6] = [
     "gpkg_geometry_columns",
     "gpkg_extensions",
     "gpkg_ogr_contents",
@@ -195,7 +195,7 @@ pub(super) fn prepare(
 }
 
 /// Returns whether a sink has created the table of the features. A user can have replaced it.
-pub(super) fn is_our_layer(connection: LayerConnection<'_>) -> Result<bool> {
+pub fn is_our_layer(connection: LayerConnection<'_>) -> Result<bool> {
     Ok(
         (connection.has_table("geoclaim_ledger")? || connection.has_table("geoclaim_features")?)
             && connection.has_column("features", "feature_id")?
@@ -213,7 +213,7 @@ fn create(connection: LayerConnection<'_>) -> Result<()> {
 }
 
 /// Creates the tables of the standard in a new file, and removes what is left of a dropped layer.
-pub(super) fn make_room(connection: LayerConnection<'_>) -> Result<()> {
+pub fn make_room(connection: LayerConnection<'_>) -> Result<()> {
     let LayerConnection { file, tables } = connection;
     if !file.table_exists(None, "gpkg_contents")? {
         file.execute_batch(FILE_TABLES)?;
@@ -227,7 +227,7 @@ pub(super) fn make_room(connection: LayerConnection<'_>) -> Result<()> {
 }
 
 /// Removes a layer from the tables of the standard.
-pub(super) fn forget_layer(connection: LayerConnection<'_>) -> Result<()> {
+pub fn forget_layer(connection: LayerConnection<'_>) -> Result<()> {
     let LayerConnection { file, tables } = connection;
     for catalog in CATALOGS {
         if file.table_exists(None, catalog)? {

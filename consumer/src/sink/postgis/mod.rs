@@ -38,7 +38,6 @@ mod loaded;
 mod lost_columns;
 mod notes;
 mod owners;
-pub(super) mod pulled;
 mod reading;
 mod refill;
 mod replica;

@@ -1,0 +1,101 @@
+//! Drops a layer whose table the copy no longer gets.
+
+use geoclaim_consumer::database::gpkg::{connection::LayerConnection, schema};
+use geoclaim_table::description::TableDescription;
+
+use super::{
+    create,
+    definitions::{self, has_keyword},
+    described, own, referrers,
+    reshape::{own_objects, working_views},
+    rows::RowFailure,
+};
+use crate::{
+    DescriptionMerge, Dialect, FeatureScope, LayerDescription, TableLayout, TableStatus, needed,
+};
+
+/// Drops the layer with its bookkeeping and its descriptions, unless that would lose or break something of the user.
+/// Returns the number of the user's values that it has set aside.
+pub(super) fn drop_layer(
+    connection: LayerConnection<'_>,
+    status: &TableStatus,
+    scope: &FeatureScope,
+) -> Result<u64, RowFailure> {
+    let layout = TableLayout::of(&status.shape, Dialect::Sqlite);
+    let tables = &connection
+        .tables
+        .with_columns(&layout.key.0, &layout.geometry);
+    let connection = LayerConnection {
+        tables,
+        ..connection
+    };
+    let (file, layer, table) = (connection.file, tables.name(), connection.features());
+    let views = working_views(file)?;
+    let mut set_aside = 0;
+    if connection.has_table("features")? {
+        if !create::has_mark(connection)? {
+            return Err(needed(layer, "a table that has replaced it").into());
+        }
+        let added = additions(connection, status)?;
+        if !added.is_empty() {
+            return Err(needed(layer, &format!("your {}", added.join(", "))).into());
+        }
+        if let Some(referrer) = referrers::of(connection)?.first() {
+            return Err(needed(
+                layer,
+                &format!("the foreign key of the table {}", referrer.table),
+            )
+            .into());
+        }
+        set_aside = own::before_drop(connection, status, scope)?;
+    }
+    // A document of the whole file stays for the other layers.
+    let mut written = status.described.clone();
+    written.retain(|key, _| !key.starts_with("metadata geopackage"));
+    let nothing = LayerDescription {
+        stamp: "",
+        content: Some(&TableDescription::default()),
+    };
+    described::write(
+        connection,
+        &layout,
+        nothing,
+        &mut DescriptionMerge::after(written),
+    )?;
+    // A renamed layer can still have the triggers and the name of this index.
+    if connection.has_table("features")? {
+        schema::make_room(connection)?;
+        file.execute_batch(&format!("DROP TABLE {table}"))?;
+    } else {
+        file.execute_batch(&tables.dropping_bookkeeping())?;
+        schema::forget_layer(connection)?;
+    }
+    let working = working_views(file)?;
+    match views.iter().find(|view| !working.contains(view)) {
+        Some(view) => Err(needed(layer, &format!("the view {view}")).into()),
+        None => Ok(set_aside),
+    }
+}
+
+/// Describes what the user has added to a layer, and what it would lack on its return.
+fn additions(
+    connection: LayerConnection<'_>,
+    status: &TableStatus,
+) -> Result<Vec<String>, RowFailure> {
+    let own = create::columns(connection, &status.shape, &status.shape)?.own();
+    let table = definitions::of(connection)?;
+    let mut all = own_objects(connection)?;
+    for column in table.columns {
+        let has = |keyword| has_keyword(&column.constraints, keyword);
+        if column.is_generated {
+            all.push(format!("generated column {}", column.name));
+        } else if has("UNIQUE") || (has("CHECK") && !own.contains(&column.name)) {
+            all.push(format!("constraint on the column {}", column.name));
+        }
+    }
+    // A GeoPackage enforces no foreign key.
+    let constraints = table.constraints.iter();
+    let enforced = constraints.filter(|it| !has_keyword(it, "FOREIGN"));
+    all.extend(enforced.map(|it| format!("constraint {}", it.trim_end())));
+    Ok(all)
+}

@@ -1,0 +1,359 @@
+//! Writes the descriptions of a layer into the tables of the standard, and its styles into that of QGIS.
+
+use std::collections::BTreeMap;
+
+use geoclaim_consumer::database::gpkg::connection::LayerConnection;
+use geoclaim_table::description::{
+    ColumnDescription, DomainRule, MetadataDocument, TableDescription, ValueDomain, with_stamp,
+    without_stamp,
+};
+use rusqlite::{Connection, OptionalExtension as _, Result, Row, params};
+
+use super::create::DESCRIPTIONS;
+use crate::{DescriptionMerge, LayerDescription, TableLayout, text_of_style};
+
+const METADATA: &str = "
+CREATE TABLE IF NOT EXISTS gpkg_metadata (
+  id INTEGER CONSTRAINT m_pk PRIMARY KEY ASC NOT NULL, md_scope TEXT NOT NULL DEFAULT 'dataset', md_standard_uri TEXT NOT NULL,
+  mime_type TEXT NOT NULL DEFAULT 'text/xml', metadata TEXT NOT NULL DEFAULT '');
+CREATE TABLE IF NOT EXISTS gpkg_metadata_reference (
+  reference_scope TEXT NOT NULL, table_name TEXT, column_name TEXT, row_id_value INTEGER,
+  timestamp DATETIME NOT NULL DEFAULT (strftime('%Y-%m-%dT%H:%M:%fZ','now')), md_file_id INTEGER NOT NULL, md_parent_id INTEGER,
+  CONSTRAINT crmr_mfi_fk FOREIGN KEY (md_file_id) REFERENCES gpkg_metadata(id),
+  CONSTRAINT crmr_mpi_fk FOREIGN KEY (md_parent_id) REFERENCES gpkg_metadata(id));
+INSERT INTO gpkg_extensions SELECT column1, NULL, 'gpkg_metadata', 'http://www.geopackage.org/spec120/#extension_metadata', 'read-write'
+  FROM (VALUES ('gpkg_metadata'), ('gpkg_metadata_reference'))
+  WHERE NOT EXISTS (SELECT 1 FROM gpkg_extensions WHERE table_name = column1);";
+
+/// The table as QGIS creates it.
+const STYLES: &str = "
+CREATE TABLE IF NOT EXISTS layer_styles (
+  id INTEGER PRIMARY KEY AUTOINCREMENT NOT NULL, f_table_catalog TEXT(256), f_table_schema TEXT(256), f_table_name TEXT(256),
+  f_geometry_column TEXT(256), styleName TEXT(30), styleQML TEXT, styleSLD TEXT, useAsDefault BOOLEAN, description TEXT,
+  owner TEXT(30), ui TEXT(30), update_time DATETIME DEFAULT (strftime('%Y-%m-%dT%H:%M:%fZ','now')));
+INSERT OR IGNORE INTO gpkg_contents (table_name, data_type, identifier, srs_id) VALUES ('layer_styles', 'attributes', 'layer_styles', 0);";
+
+const REWRITE: &str = "UPDATE gpkg_metadata SET metadata = ?2 WHERE id = ?1";
+
+fn text(row: &Row<'_>, column: usize) -> String {
+    row.get(column).unwrap_or_default()
+}
+
+fn absent_if_empty(text: &str) -> Option<&str> {
+    Some(text).filter(|it| !it.is_empty())
+}
+
+/// Returns the text by which some values are compared; an empty one if all are empty.
+fn joined(values: &[impl AsRef<str>]) -> String {
+    let all = Vec::from_iter(values.iter().map(AsRef::as_ref)).join("\0");
+    all.trim_end_matches('\0').to_owned()
+}
+
+/// Writes the stamp, and the descriptions if they change.
+pub(super) fn write(
+    connection: LayerConnection<'_>,
+    layout: &TableLayout,
+    wanted: LayerDescription<'_>,
+    merge: &mut DescriptionMerge,
+) -> Result<()> {
+    write_contents(connection, wanted, merge)?;
+    if let Some(content) = wanted.content {
+        write_columns(connection, layout.described(content), merge)?;
+        write_documents(connection, &content.documents, merge)?;
+        write_styles(connection, layout, content, merge)?;
+    }
+    stamp_documents(connection, wanted.stamp)
+}
+
+fn stamp_documents(connection: LayerConnection<'_>, stamp: &str) -> Result<()> {
+    const OWN: &str = "SELECT document.id, metadata FROM gpkg_metadata AS document JOIN gpkg_metadata_reference ON md_file_id = document.id
+      WHERE table_name = {features_name}";
+    let file = connection.file;
+    if !file.table_exists(None, "gpkg_metadata_reference")? {
+        return Ok(());
+    }
+    let mut own = connection.prepare_cached(OWN)?;
+    let own = own.query_map([], |row| Ok((row.get::<_, i64>(0)?, text(row, 1))))?;
+    for (id, present) in own.collect::<Result<Vec<_>>>()? {
+        let stamped = MetadataDocument::restamped(&present, stamp);
+        if stamped != present {
+            file.execute(REWRITE, params![id, stamped])?;
+        }
+    }
+    Ok(())
+}
+
+fn write_contents(
+    connection: LayerConnection<'_>,
+    wanted: LayerDescription<'_>,
+    merge: &mut DescriptionMerge,
+) -> Result<()> {
+    const READ: &str = "SELECT nullif(identifier, table_name), description FROM gpkg_contents WHERE table_name = {features_name}";
+    // Two layers cannot have one title.
+    const TITLE: &str = "UPDATE OR IGNORE gpkg_contents SET identifier = coalesce(?1, table_name) WHERE table_name = {features_name}";
+    const DESCRIBE: &str =
+        "UPDATE gpkg_contents SET description = ?1 WHERE table_name = {features_name}";
+    let found = connection.query_row(READ, [], |row| Ok([text(row, 0), text(row, 1)]));
+    let [title, stamped] = found.optional()?.unwrap_or_default();
+    let mut description = without_stamp(&stamped);
+    if let Some(TableDescription { about, .. }) = wanted.content {
+        if merge.replaces(("title", ""), &title, &about.title) {
+            connection.execute(TITLE, [absent_if_empty(&about.title)])?;
+        }
+        if merge.replaces(("description", ""), description, &about.description) {
+            description = &about.description;
+        }
+    }
+    connection
+        .execute(DESCRIBE, [with_stamp(description, wanted.stamp)])
+        .map(drop)
+}
+
+/// Returns the rows of a domain, and that of its description.
+fn rows_of(name: &str, domain: &ValueDomain) -> Vec<(String, DomainRule)> {
+    let description = absent_if_empty(&domain.description).map(|text| DomainRule {
+        kind: "enum".to_owned(),
+        value: Some(String::new()),
+        label: Some(text.to_owned()),
+        ..DomainRule::default()
+    });
+    let rules = domain.rules.iter().map(|it| (name.to_owned(), it.clone()));
+    rules
+        .chain(description.map(|it| (ValueDomain::name_of_description(name), it)))
+        .collect()
+}
+
+fn text_of_rules<'a>(rules: impl Iterator<Item = &'a DomainRule>) -> String {
+    String::from_iter(rules.map(|it| serde_json::json!(it).to_string()))
+}
+
+/// Returns the text by which the domain with a name in the file is compared.
+fn present_domain(file: &Connection, name: &str) -> Result<String> {
+    const RULES: &str = "SELECT constraint_type, CAST(value AS TEXT), description, min, max, min_is_inclusive, max_is_inclusive
+      FROM gpkg_data_column_constraints WHERE constraint_name IN (?1, ?2) ORDER BY constraint_name = ?2, rowid";
+    let rule = |row: &Row<'_>| {
+        Ok(DomainRule {
+            kind: text(row, 0),
+            value: row.get(1).ok(),
+            label: row.get(2).ok(),
+            ends: [3, 4].map(|at| row.get::<_, f64>(at).ok().map(|it| it.to_string())),
+            has_ends: [5, 6].map(|at| row.get(at).ok()),
+        })
+    };
+    let mut rules = file.prepare_cached(RULES)?;
+    let rules = rules.query_map([name, &ValueDomain::name_of_description(name)], rule)?;
+    Ok(text_of_rules(rules.collect::<Result<Vec<_>>>()?.iter()))
+}
+
+fn replace_domain(file: &Connection, name: &str, rows: &[(String, DomainRule)]) -> Result<()> {
+    const INSERT: &str = "INSERT OR IGNORE INTO gpkg_data_column_constraints
+      (constraint_name, constraint_type, value, description, min, max, min_is_inclusive, max_is_inclusive)
+      VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8)";
+    let delete = "DELETE FROM gpkg_data_column_constraints WHERE constraint_name IN (?1, ?2)";
+    file.execute(delete, [name, &ValueDomain::name_of_description(name)])?;
+    for (name, rule) in rows {
+        let [min, max] = rule
+            .ends
+            .each_ref()
+            .map(|it| it.as_ref()?.parse::<f64>().ok());
+        let [has_min, has_max] = rule.has_ends;
+        let values = params![
+            name, rule.kind, rule.value, rule.label, min, max, has_min, has_max
+        ];
+        file.prepare_cached(INSERT)?.execute(values)?;
+    }
+    Ok(())
+}
+
+/// Writes a domain, and returns its name in the file. That is another one if the file has other values under its own.
+fn write_domain(
+    connection: LayerConnection<'_>,
+    domain: &ValueDomain,
+    merge: &mut DescriptionMerge,
+) -> Result<String> {
+    let file = connection.file;
+    let wanted = text_of_rules(rows_of("", domain).iter().map(|it| &it.1));
+    let mut name = domain.name.clone();
+    let mut present = present_domain(file, &name)?;
+    if !(present.is_empty() || present == wanted || merge.has("domain", &name)) {
+        name = format!("{name}_{}", connection.tables.name());
+        present = present_domain(file, &name)?;
+    }
+    if merge.replaces(("domain", &name), &present, &wanted) {
+        replace_domain(file, &name, &rows_of(&name, domain))?;
+    }
+    Ok(name)
+}
+
+fn write_columns(
+    connection: LayerConnection<'_>,
+    wanted: BTreeMap<String, ColumnDescription>,
+    merge: &mut DescriptionMerge,
+) -> Result<()> {
+    const READ: &str = "SELECT name, title, description, constraint_name FROM gpkg_data_columns
+      WHERE table_name = {features_name} AND column_name = ?1";
+    const CLEAR: &str =
+        "INSERT INTO gpkg_data_columns (table_name, column_name) VALUES ({features_name}, ?1)
+      ON CONFLICT (table_name, column_name) DO UPDATE SET name = NULL";
+    const WRITE: &str =
+        "UPDATE gpkg_data_columns SET title = ?2, description = ?3, constraint_name = ?4
+      WHERE table_name = {features_name} AND column_name = ?1";
+    // Two columns cannot have one alias.
+    const ALIAS: &str = "UPDATE OR IGNORE gpkg_data_columns SET name = ?2 WHERE table_name = {features_name} AND column_name = ?1";
+    let (file, all) = (
+        connection.file,
+        merge.with_earlier("description-of", wanted),
+    );
+    if all.is_empty() {
+        return Ok(());
+    }
+    file.execute_batch(DESCRIPTIONS)?;
+    let mut unused = merge.with_earlier::<()>("domain", []);
+    let mut changed = Vec::new();
+    for (name, column) in all {
+        let column = column.unwrap_or_default();
+        let domain = column.domain.map(|it| write_domain(connection, &it, merge));
+        let domain = domain.transpose()?.unwrap_or_default();
+        unused.remove(&domain);
+        let wanted = [column.alias, column.title, column.comment, domain];
+        let present =
+            connection.query_row(
+                READ,
+                [&name],
+                |row| Ok([0, 1, 2, 3].map(|at| text(row, at))),
+            );
+        let present = present.optional()?.unwrap_or_default();
+        if merge.replaces(
+            ("description-of", &name),
+            &joined(&present),
+            &joined(&wanted),
+        ) {
+            connection.execute(CLEAR, [&name])?;
+            changed.push((name, wanted));
+        }
+    }
+    for (name, wanted) in &changed {
+        let [alias, title, comment, domain] = wanted.each_ref().map(|it| absent_if_empty(it));
+        connection.execute(WRITE, params![name, title, comment, domain])?;
+        connection.execute(ALIAS, params![name, alias])?;
+    }
+    super::create::forget_undescribed(connection)?;
+    for name in unused.keys() {
+        let used = "SELECT 1 FROM gpkg_data_columns WHERE constraint_name = ?1";
+        if merge.replaces(("domain", name), &present_domain(file, name)?, "")
+            && !file.prepare_cached(used)?.exists([name])?
+        {
+            replace_domain(file, name, &[])?;
+        }
+    }
+    Ok(())
+}
+
+fn write_documents(
+    connection: LayerConnection<'_>,
+    wanted: &[MetadataDocument],
+    merge: &mut DescriptionMerge,
+) -> Result<()> {
+    const FIND: &str = "SELECT document.id, metadata FROM gpkg_metadata AS document JOIN gpkg_metadata_reference ON md_file_id = document.id
+      WHERE reference_scope = ?1 AND coalesce(table_name, {features_name}) = {features_name} AND md_standard_uri = ?3
+      ORDER BY document.id LIMIT 1 OFFSET ?2 - 1";
+    const REFER: &str =
+        "INSERT INTO gpkg_metadata_reference (reference_scope, table_name, md_file_id)
+      VALUES (?1, iif(?1 = 'table', {features_name}, NULL), last_insert_rowid())";
+    // A document is known by its scope, its number among those of its standard, and that standard.
+    let mut counts = BTreeMap::<_, usize>::new();
+    let named = wanted.iter().map(|it| {
+        let scope = if it.is_of_file { "geopackage" } else { "table" };
+        let number = counts.entry((scope, &it.standard)).or_default();
+        *number += 1;
+        (format!("{scope} {number} {}", it.standard), it)
+    });
+    let (file, all) = (connection.file, merge.with_earlier("metadata", named));
+    if !all.is_empty() {
+        file.execute_batch(METADATA)?;
+    }
+    let mut gone = Vec::new();
+    for (name, document) in all {
+        let words = Vec::from_iter(name.splitn(3, ' '));
+        let found = connection.query_row(FIND, rusqlite::params_from_iter(&words), |row| {
+            Ok((
+                row.get::<_, i64>(0)?,
+                MetadataDocument::restamped(&text(row, 1), ""),
+            ))
+        });
+        let (id, present) = found.optional()?.unzip();
+        let wanted = document.map_or("", |it| &it.text);
+        if !merge.replaces(("metadata", &name), &present.unwrap_or_default(), wanted) {
+            continue;
+        }
+        match (id, document) {
+            (Some(id), Some(_)) => drop(file.execute(REWRITE, params![id, wanted])?),
+            (None, Some(it)) => {
+                let insert = "INSERT INTO gpkg_metadata (md_scope, md_standard_uri, mime_type, metadata) VALUES (?1, ?2, ?3, ?4)";
+                file.execute(insert, [&it.scope, &it.standard, &it.mime_type, &it.text])?;
+                connection.execute(REFER, [words[0]])?;
+            }
+            (id, None) => gone.extend(id),
+        }
+    }
+    for id in gone {
+        file.execute(
+            "DELETE FROM gpkg_metadata_reference WHERE md_file_id = ?1",
+            [id],
+        )?;
+        file.execute("DELETE FROM gpkg_metadata WHERE id = ?1", [id])?;
+    }
+    Ok(())
+}
+
+fn write_styles(
+    connection: LayerConnection<'_>,
+    layout: &TableLayout,
+    content: &TableDescription,
+    merge: &mut DescriptionMerge,
+) -> Result<()> {
+    const PRESENT: &str = "SELECT styleName, styleQML, styleSLD, description, useAsDefault IS TRUE FROM layer_styles WHERE f_table_name = {features_name}";
+    const DELETE: &str =
+        "DELETE FROM layer_styles WHERE f_table_name = {features_name} AND styleName = ?1";
+    const INSERT: &str = "INSERT INTO layer_styles (f_table_catalog, f_table_schema, f_table_name, styleName, styleQML, styleSLD, description, useAsDefault)
+      VALUES ('', '', {features_name}, ?1, ?2, ?3, ?4, FALSE)";
+    const DEFAULT: &str = "UPDATE layer_styles SET useAsDefault = ?2 WHERE f_table_name = {features_name} AND styleName = ?1";
+    // QGIS finds a style by this name.
+    const GEOMETRY: &str = "UPDATE layer_styles SET f_geometry_column = ?1 WHERE f_table_name = {features_name} AND f_geometry_column IS NOT ?1";
+    let file = connection.file;
+    let wanted = merge.styles(&content.styles);
+    if !wanted.is_empty() {
+        file.execute_batch(STYLES)?;
+    } else if !file
+        .column_exists(None, "layer_styles", "f_geometry_column")
+        .unwrap_or(false)
+    {
+        return Ok(());
+    }
+    let style = |row: &Row<'_>| {
+        let compared = text_of_style(&text(row, 1), &text(row, 2), &text(row, 3));
+        Ok((text(row, 0), (compared, row.get(4)?)))
+    };
+    let present = connection
+        .prepare_cached(PRESENT)?
+        .query_map([], style)?
+        .collect::<Result<_>>()?;
+    for step in merge.style_steps(&present, wanted) {
+        if step.is_replaced {
+            connection.execute(DELETE, [&step.name])?;
+        }
+        if let Some(it) = step.style.filter(|_| step.is_replaced) {
+            connection.execute(INSERT, [&it.name, &it.qml, &it.sld, &it.description])?;
+        }
+        if let Some(is_default) = step.is_default {
+            connection.execute(DEFAULT, params![step.name, is_default])?;
+        }
+    }
+    connection.execute(GEOMETRY, [layout.geometry_name().unwrap_or_default()])?;
+    if file.table_exists(None, "gpkg_ogr_contents")? {
+        file.execute_batch(
+            "UPDATE gpkg_ogr_contents SET feature_count = NULL WHERE table_name = 'layer_styles'",
+        )?;
+    }
+    Ok(())
+}

@@ -1,0 +1,182 @@
+//! Fills a new table. One thread converts the rows and sorts their boxes, while the caller's inserts them.
+
+use std::{ops::Range, sync::mpsc};
+
+use geoclaim_common::{Fault, values::Cell};
+use geoclaim_consumer::database::gpkg::{
+    bounds,
+    boxes::{Edges, joined},
+    connection::LayerConnection,
+    index::{self, IndexCells},
+};
+use rusqlite::{
+    Connection, Statement,
+    types::{ToSqlOutput, ValueRef},
+};
+
+use super::rows::{RowFailure, after_commas, blob, sql_value, value_names};
+use crate::{TableChange, TableDifferences, TableLayout};
+
+/// Number of rows that one statement inserts. SQLite opens its tables anew for each statement.
+const STATEMENT_ROWS: usize = 32;
+
+/// Most values that SQLite takes in one statement.
+const STATEMENT_VALUES: usize = 32_766;
+
+/// Most rows of a block, and the size at which it ends, in bytes.
+const BLOCK: (usize, usize) = (32 * STATEMENT_ROWS, 1 << 20);
+
+/// Value in a [`ValueBlock`]. A range is one of its bytes.
+enum BlockValue {
+    Plain(ValueRef<'static>),
+    Text(Range<usize>),
+    Blob(Range<usize>),
+}
+
+/// Values of some rows of one table, row after row.
+#[derive(Default)]
+struct ValueBlock {
+    values: Vec<BlockValue>,
+    bytes: Vec<u8>,
+}
+
+impl ValueBlock {
+    /// Returns the values, and leaves room for about as many.
+    fn take(&mut self) -> Self {
+        let next = Self {
+            values: Vec::with_capacity(self.values.len()),
+            bytes: Vec::with_capacity(self.bytes.len().min(BLOCK.1) * 9 / 8),
+        };
+        std::mem::replace(self, next)
+    }
+
+    fn push(&mut self, value: ValueRef<'_>) {
+        let mut keep = |bytes: &[u8]| {
+            self.bytes.extend_from_slice(bytes);
+            self.bytes.len() - bytes.len()..self.bytes.len()
+        };
+        let value = match value {
+            ValueRef::Null => BlockValue::Plain(ValueRef::Null),
+            ValueRef::Integer(it) => BlockValue::Plain(ValueRef::Integer(it)),
+            ValueRef::Real(it) => BlockValue::Plain(ValueRef::Real(it)),
+            ValueRef::Text(it) => BlockValue::Text(keep(it)),
+            ValueRef::Blob(it) => BlockValue::Blob(keep(it)),
+        };
+        self.values.push(value);
+    }
+}
+
+/// Statements that insert many rows, and one.
+struct BlockInserter<'c>([Statement<'c>; 2]);
+
+impl<'c> BlockInserter<'c> {
+    /// `insert` is the statement up to its values.
+    fn new(file: &'c Connection, insert: &str, columns: usize) -> rusqlite::Result<Self> {
+        let row = format!("({})", vec!["?"; columns].join(", "));
+        let prepare =
+            |rows| file.prepare(&format!("{insert} VALUES {}", vec![&*row; rows].join(", ")));
+        let many = (STATEMENT_VALUES / columns).clamp(1, STATEMENT_ROWS);
+        Ok(Self([prepare(many)?, prepare(1)?]))
+    }
+
+    fn insert(&mut self, block: &ValueBlock) -> rusqlite::Result<()> {
+        let mut rest = &block.values[..];
+        for statement in &mut self.0 {
+            while let Some(values) = rest.split_off(..statement.parameter_count()) {
+                let values = values.iter().map(|value| match value {
+                    BlockValue::Plain(it) => *it,
+                    BlockValue::Text(at) => ValueRef::Text(&block.bytes[at.clone()]),
+                    BlockValue::Blob(at) => ValueRef::Blob(&block.bytes[at.clone()]),
+                });
+                statement.execute(rusqlite::params_from_iter(
+                    values.map(ToSqlOutput::Borrowed),
+                ))?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Writes the rows, their notes, the spatial index and the bounds.
+pub(super) fn fill(
+    connection: LayerConnection<'_>,
+    layout: &TableLayout,
+    change: &TableChange<'_>,
+) -> Result<TableDifferences, RowFailure> {
+    let (file, tables, names) = (connection.file, connection.tables, value_names(layout));
+    let (table, key) = (connection.features(), tables.key());
+    let insert = format!("INSERT INTO {table} ({key}{})", after_commas(&names));
+    let mut features = BlockInserter::new(file, &insert, 1 + names.len())?;
+    let insert = format!("INSERT OR REPLACE INTO {}", tables.table("geoclaim_rows"));
+    let notes = change.note.map(|_| BlockInserter::new(file, &insert, 3));
+    let mut notes = notes.transpose()?;
+    let (missing, edges, cells) = std::thread::scope(|scope| {
+        let (sender, blocks) = mpsc::sync_channel(1);
+        let converter = scope.spawn(move || convert(layout, change, &sender));
+        for [of_features, of_notes] in blocks {
+            features.insert(&of_features)?;
+            notes.iter_mut().try_for_each(|it| it.insert(&of_notes))?;
+        }
+        converter
+            .join()
+            .unwrap_or_else(|it| std::panic::resume_unwind(it))
+    })?;
+    if layout.has_geometry {
+        index::create_of(connection, cells, change.spool)?;
+    }
+    bounds::extend(connection, edges)?;
+    Ok(TableDifferences {
+        missing,
+        ..TableDifferences::default()
+    })
+}
+
+/// Sends the values of the rows and of their notes. Returns their number, the box around them, and their boxes.
+fn convert(
+    layout: &TableLayout,
+    change: &TableChange<'_>,
+    blocks: &mpsc::SyncSender<[ValueBlock; 2]>,
+) -> Result<(u64, Option<Edges>, IndexCells), RowFailure> {
+    // The receiver has an error of its own.
+    let send = |block| blocks.send(block).map_err(|_| Fault::unavailable(""));
+    let (mut count, mut edges, mut cells) = (0, None, IndexCells::new(change.spool));
+    let (mut last_key, mut block) = (0_i64, <[ValueBlock; 2]>::default());
+    for row in (change.rows)() {
+        let (row, [features, notes]) = (row?, &mut block);
+        let Some(digest) = row.digest else { continue };
+        let mut values = layout.values(&row)?;
+        let key = match layout.key.1.map(|at| values.remove(at)) {
+            Some(Cell::Whole(own)) => own as i64,
+            _ => last_key.saturating_add(1),
+        };
+        (count, last_key) = (count + 1, last_key.max(key));
+        features.push(ValueRef::Integer(key));
+        if layout.has_geometry {
+            features.push(blob(&row, change.shape).as_deref().into());
+        }
+        values.iter().for_each(|it| features.push(sql_value(it)));
+        for value in [
+            row.id.as_str().into(),
+            ValueRef::Integer(key),
+            ValueRef::Integer(digest),
+        ] {
+            notes.push(value);
+        }
+        if let Some([west, south, east, north]) = row.bounds {
+            edges = Some(joined(edges, [west, east, south, north]));
+            cells.add(key, [west, east, south, north])?;
+        }
+        let bytes = features.bytes.len();
+        if notes.values.len() >= 3 * BLOCK.0 || bytes >= BLOCK.1 {
+            drop(values);
+            drop(row);
+            send(block.each_mut().map(ValueBlock::take))?;
+            // Empty blocks fill the channel, so that a large row is in memory alone.
+            if bytes >= 8 * BLOCK.1 {
+                (0..2).try_for_each(|_| send(Default::default()))?;
+            }
+        }
+    }
+    send(block)?;
+    Ok((count, edges, cells))
+}

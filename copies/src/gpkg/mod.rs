@@ -1,0 +1,485 @@
+//! A [table of the user](crate) in a GeoPackage: its file, its status and its transaction.
+
+mod create;
+mod definitions;
+mod departure;
+mod described;
+mod fill;
+mod own;
+mod referrers;
+mod removal;
+mod rename;
+mod reshape;
+mod rows;
+mod update;
+
+use std::{fs, io, path::Path, sync::Arc};
+
+use geoclaim_common::{
+    Fault, FaultKind,
+    platform::{self, PathLock},
+    sqlite::{self, end_logging, is_empty_or_has},
+};
+use geoclaim_consumer::database::{
+    LayerTables,
+    gpkg::{
+        bounds, check,
+        connection::{LayerConnection, layer_names},
+        functions, index, schema,
+    },
+    quoted,
+};
+use rusqlite::{Connection, OptionalExtension as _};
+
+use crate::{
+    AsideCell, AsideRequest, DescriptionMerge, Dialect, GroupChange, GroupOutcome, HeldGeometry,
+    RowScope, TableChange, TableDifferences, TableLayout, TableStatus, own::restore,
+};
+use rows::RowFailure;
+
+const STATUS_TABLES: &str = "SELECT name FROM sqlite_schema WHERE type = 'table' AND (name GLOB 'geoclaim_*pull' OR name GLOB 'gpkgext_geoclaim_*pull') ORDER BY 1";
+
+impl RowFailure {
+    fn in_file(self, path: &Path) -> Fault {
+        match self {
+            Self::Fault(fault) => fault,
+            Self::Sqlite(error) => match sqlite::fault_of(path, &error) {
+                fault if fault.kind == FaultKind::Configuration => {
+                    Fault::new(FaultKind::Rejected, fault.detail)
+                }
+                fault => fault,
+            },
+        }
+    }
+}
+
+/// Runs `work` on a file that it does not change, in one transaction.
+fn read<T>(
+    path: &Path,
+    work: impl FnOnce(&Connection) -> Result<T, RowFailure>,
+) -> Result<T, Fault> {
+    let cannot = |why| Fault::configuration(format!("cannot open {}: {why}", path.display()));
+    let file = sqlite::open_copy_to_read(path).map_err(cannot)?;
+    let read = || {
+        prepare(&file)?;
+        let _transaction = file.unchecked_transaction()?;
+        work(&file)
+    };
+    read().map_err(|failure| failure.in_file(path))
+}
+
+fn tables_of(file: &Connection, layer: &str) -> Result<LayerTables, RowFailure> {
+    let tables = LayerTables::of_gpkg(layer, &layer_names(file)?)?;
+    let is_hidden = LayerConnection {
+        file,
+        tables: &tables,
+    }
+    .has_hidden_bookkeeping()?;
+    Ok(if is_hidden { tables.hidden() } else { tables })
+}
+
+pub(crate) fn statuses(path: &Path, named: Option<&[String]>) -> Result<Vec<TableStatus>, Fault> {
+    let mut layers = named.unwrap_or_default().to_vec();
+    if !path.exists() {
+        let checked = layers
+            .iter()
+            .try_for_each(|it| LayerTables::of_gpkg(it, &[]).map(drop));
+        return checked.map(|()| Vec::new());
+    }
+    read(path, |file| {
+        if named.is_none() {
+            for table in file
+                .prepare(STATUS_TABLES)?
+                .query_map([], |row| row.get::<_, String>(0))?
+            {
+                layers.push(stored_status(file, &quoted(&table?))?.layer);
+            }
+        }
+        let mut found = Vec::new();
+        for layer in layers {
+            let tables = &tables_of(file, &layer)?;
+            found.extend(status(LayerConnection { file, tables })?);
+        }
+        Ok(found)
+    })
+}
+
+fn stored_status(file: &Connection, table: &str) -> Result<TableStatus, RowFailure> {
+    let text = file.query_row(
+        &format!("SELECT CAST(status AS TEXT) FROM {table}"),
+        [],
+        |row| row.get(0),
+    );
+    let text: Option<String> = text.optional()?.flatten();
+    Ok(TableStatus::parse(table, text.as_deref())?)
+}
+
+/// Returns the status; `None` if the name of the layer is free.
+fn status(connection: LayerConnection<'_>) -> Result<Option<TableStatus>, RowFailure> {
+    let LayerConnection { file, tables } = connection;
+    if !connection.has_table("geoclaim_pull")? {
+        return match connection.has_table("features")? {
+            false => Ok(None),
+            true if schema::is_our_layer(connection)? => Err(tables.kept_by("consume").into()),
+            true => Err(tables.taken().into()),
+        };
+    }
+    let mut status = stored_status(file, &tables.table("geoclaim_pull"))?;
+    let columns = create::columns(connection, &status.shape, &status.shape)?;
+    let flaws = columns.flaws();
+    status.has_own_columns = !columns.own().is_empty();
+    status.is_missing = columns.present.is_empty();
+    if status.is_missing {
+        status.given_name = rename::given_name(connection)?;
+    }
+    let is_same_table = identity(connection)? == status.identity;
+    // Another table that has taken the name lacks the mark and the columns.
+    if connection.has_table("features")?
+        && !create::has_mark(connection)?
+        && flaws.iter().any(|it| it.1.is_none())
+    {
+        return Err(tables.taken().into());
+    }
+    status.is_intact = is_same_table && flaws.is_empty();
+    Ok(Some(status))
+}
+
+/// A table that is dropped loses its mark, and one that is created anew mostly has another page.
+fn identity(connection: LayerConnection<'_>) -> rusqlite::Result<String> {
+    let pages = "SELECT coalesce(group_concat(rootpage), '') FROM
+      (SELECT rootpage FROM sqlite_schema WHERE name COLLATE NOCASE IN (?1, ?2, ?3) ORDER BY name)";
+    let names =
+        ["features", "geoclaim_rows", "geoclaim_mark"].map(|it| connection.tables.name_of(it));
+    connection.query_row(pages, names, |row| row.get(0))
+}
+
+pub(crate) fn each_digest(
+    path: &Path,
+    layer: &str,
+    visit: &mut dyn FnMut(&str, i64) -> Result<(), Fault>,
+) -> Result<(), Fault> {
+    read(path, |file| {
+        let tables = &tables_of(file, layer)?;
+        let all = "SELECT CAST(id AS TEXT), CAST(digest AS INTEGER) FROM {geoclaim_rows}";
+        let mut all = LayerConnection { file, tables }.prepare_cached(all)?;
+        let mut rows = all.query([])?;
+        while let Some(row) = rows.next()? {
+            visit(&row.get::<_, String>(0)?, row.get(1)?)?;
+        }
+        Ok(())
+    })
+}
+
+pub(crate) fn geometry(
+    path: &Path,
+    layer: &str,
+    status: &TableStatus,
+    id: &str,
+) -> Result<HeldGeometry, Fault> {
+    read(path, |file| {
+        let tables = &tables_of(file, layer)?;
+        let query = format!(
+            "SELECT CAST(layer.{} AS BLOB) FROM {} AS notes LEFT JOIN {} AS layer ON layer._rowid_ = notes.key WHERE notes.id = ?1",
+            quoted(&TableLayout::of(&status.shape, Dialect::Sqlite).geometry),
+            tables.table("geoclaim_rows"),
+            LayerConnection { file, tables }.features()
+        );
+        let found = file.query_row(&query, [id], |row| {
+            let wkb = row.get_ref(0)?.as_blob().ok().and_then(rows::wkb_of);
+            Ok(wkb.map_or(HeldGeometry::Lost, |it| HeldGeometry::Present(it.to_vec())))
+        });
+        Ok(found.optional()?.unwrap_or(HeldGeometry::Absent))
+    })
+}
+
+/// Runs `work` in a transaction, and commits that if it returns a value.
+fn in_transaction<T>(
+    path: &Path,
+    work: impl FnOnce(&Connection) -> Result<Option<T>, Fault>,
+) -> Result<Option<T>, Fault> {
+    if !path.exists() {
+        return create_file(path, work);
+    }
+    let file = sqlite::open_copy(
+        path,
+        |file| is_empty_or_has(file, "gpkg_contents"),
+        |file| prepare(file),
+    )?;
+    let written = || {
+        let transaction = sqlite::begin(&file)?;
+        let done = work(&file)?;
+        if done.is_some() {
+            transaction.commit()?;
+        }
+        Ok::<_, RowFailure>(done)
+    };
+    let written = written();
+    // The change is durable in any case. The caller finds a log that remains with `sqlite::make_whole`.
+    let _ = sqlite::merge_log(&file).and_then(|_| end_logging(&file));
+    written.map_err(|failure| failure.in_file(path))
+}
+
+fn prepare(file: &Connection) -> rusqlite::Result<()> {
+    // Otherwise a new shape would delete the rows that refer to the table.
+    file.execute_batch("PRAGMA foreign_keys = OFF; PRAGMA cache_size = -32000")?;
+    functions::register(file)
+}
+
+/// Writes a new file under another name, so that it appears whole.
+fn create_file<T>(
+    path: &Path,
+    work: impl FnOnce(&Connection) -> Result<Option<T>, Fault>,
+) -> Result<Option<T>, Fault> {
+    let cannot = |error: io::Error| {
+        let detail = format!(
+            "cannot create {}: {error}; check its directory",
+            path.display()
+        );
+        Fault::configuration(detail)
+    };
+    let name = path.file_name().unwrap_or_default().to_string_lossy();
+    let draft = path.with_file_name(format!(".{name}.part"));
+    drop(platform::open_lock(&draft).map_err(cannot)?);
+    let Some(_turn) = PathLock::wait(&draft).map_err(cannot)? else {
+        // The process that had the turn has renamed or removed the draft.
+        return Ok(None);
+    };
+    let opened = || fs::File::options().write(true).open(&draft);
+    let fill = || {
+        let file = Connection::open(&draft)?;
+        file.execute_batch(
+            "PRAGMA page_size = 4096; PRAGMA journal_mode = OFF; PRAGMA synchronous = OFF",
+        )?;
+        prepare(&file)?;
+        let transaction = file.unchecked_transaction()?;
+        let done = work(&file)?;
+        transaction.commit()?;
+        Ok::<_, RowFailure>(done)
+    };
+    let publish = || {
+        opened()?.sync_all()?;
+        sqlite::replace_file(&draft, path)
+    };
+    let emptied = opened().and_then(|it| it.set_len(0));
+    let created = emptied.map_err(cannot).and_then(|()| {
+        match fill()
+            .map_err(|failure| failure.in_file(path))?
+            .filter(|_| !path.exists())
+        {
+            Some(done) => publish().map(|()| Some(done)).map_err(cannot),
+            None => Ok(None),
+        }
+    });
+    if !matches!(created, Ok(Some(_))) {
+        let _ = fs::remove_file(&draft);
+    }
+    created
+}
+
+pub(crate) fn compare(
+    path: &Path,
+    layer: &str,
+    change: &TableChange<'_>,
+) -> Result<Option<TableDifferences>, Fault> {
+    read(path, |file| compare_in(path, file, layer, change))
+}
+
+fn compare_in(
+    path: &Path,
+    file: &Connection,
+    layer: &str,
+    change: &TableChange<'_>,
+) -> Result<Option<TableDifferences>, RowFailure> {
+    let layout = TableLayout::of(change.shape, Dialect::Sqlite);
+    let tables = &tables_of(file, layer)?.with_columns(&layout.key.0, &layout.geometry);
+    let connection = LayerConnection { file, tables };
+    let Some(status) = status(connection)?.filter(|it| change.fits(Some(it))) else {
+        return Ok(None);
+    };
+    let columns = create::columns(connection, &status.shape, change.shape)?;
+    let flaws = columns.flaws();
+    let mut differences = TableDifferences::default();
+    if flaws.iter().all(|it| it.1.is_some()) && connection.has_table("geoclaim_rows")? {
+        // The index must fit the table at any moment, so another transaction can check it meanwhile.
+        let check = |file: &Connection| {
+            if !layout.has_geometry {
+                return Ok(None);
+            }
+            Ok(check::index_flaw(
+                LayerConnection { file, tables },
+                change.spool,
+            )?)
+        };
+        let (rows, index) = std::thread::scope(|scope| {
+            let index = scope.spawn(|| read(path, check));
+            (rows::compare(connection, &layout, change), index.join())
+        });
+        differences = rows?;
+        // A writer that waits for this transaction can keep a second one out.
+        differences.index_flaw = match index {
+            Ok(Ok(flaw)) => flaw,
+            _ => check(file)?,
+        };
+    } else {
+        for row in (change.rows)() {
+            differences.add(&row?.id, geoclaim_consumer::sink::RowDifference::Different);
+        }
+    }
+    Ok(Some(TableDifferences {
+        columns: flaws,
+        own_columns: columns.own(),
+        ..differences
+    }))
+}
+
+pub(crate) fn set_aside(path: &Path, request: AsideRequest<'_>) -> Result<Vec<AsideCell>, Fault> {
+    let listing = AsideRequest {
+        purges: false,
+        ..request
+    };
+    let listed = read(path, |file| own::answer(file, listing))?;
+    if !request.purges || listed.is_empty() {
+        return Ok(listed);
+    }
+    let purge = |file: &Connection| {
+        own::answer(file, request)
+            .map(Some)
+            .map_err(|it| it.in_file(path))
+    };
+    in_transaction(path, purge).map(Option::unwrap_or_default)
+}
+
+/// Applies a change. Returns `None` if another writer has changed a layer since it was made.
+pub(crate) fn apply(path: &Path, group: &GroupChange<'_>) -> Result<Option<GroupOutcome>, Fault> {
+    in_transaction(path, |file| {
+        write_all(file, group).map_err(|failure| failure.in_file(path))
+    })
+}
+
+fn write_all(
+    file: &Connection,
+    group: &GroupChange<'_>,
+) -> Result<Option<GroupOutcome>, RowFailure> {
+    let status_of = |layer: &str| {
+        let tables = &tables_of(file, layer)?;
+        status(LayerConnection { file, tables })
+    };
+    let mut before = Vec::new();
+    for (layer, change) in group.changes {
+        if let Some(former) = &change.lineage.former_name {
+            let Some(status) = status_of(former)?.filter(|it| change.fits(Some(it))) else {
+                return Ok(None);
+            };
+            let tables = &tables_of(file, former)?;
+            rename::rename_layer(
+                LayerConnection { file, tables },
+                &status,
+                &tables_of(file, layer)?,
+            )?;
+        }
+        let status = status_of(layer)?;
+        if !change.fits(status.as_ref()) {
+            return Ok(None);
+        }
+        before.push(status);
+    }
+    let peers: Arc<[_]> = group.peers(&before, Dialect::Sqlite).into();
+    let mut outcome = GroupOutcome::default();
+    for (dropped, scope) in group.dropped.iter().zip(group.dropped_scopes) {
+        if status_of(&dropped.layer)?.is_none_or(|it| it.note != dropped.note) {
+            return Ok(None);
+        }
+        let tables = &tables_of(file, &dropped.layer)?.among(Arc::clone(&peers));
+        let set_aside = departure::drop_layer(LayerConnection { file, tables }, dropped, scope)?;
+        outcome.set_aside.push(set_aside);
+    }
+    for ((layer, change), status) in group.changes.iter().zip(before.clone()) {
+        let tables = tables_of(file, layer)?.among(Arc::clone(&peers));
+        let written =
+            write(file, tables, change, status).map_err(|failure| match failure.is_constraint() {
+                true => failure.breaking(layer, "constraint or trigger that you have added"),
+                false => failure,
+            });
+        outcome.differences.push(written?);
+    }
+    for (at, (layer, change)) in group.changes.iter().enumerate() {
+        if restore::is_due(change, before[at].as_ref()) {
+            let tables = &tables_of(file, layer)?;
+            own::after_change(
+                LayerConnection { file, tables },
+                change,
+                &mut outcome.differences[at].own,
+            )?;
+        }
+    }
+    Ok(Some(outcome))
+}
+
+fn write(
+    file: &Connection,
+    mut tables: LayerTables,
+    change: &TableChange<'_>,
+    status: Option<TableStatus>,
+) -> Result<TableDifferences, RowFailure> {
+    let layout = TableLayout::of(change.shape, Dialect::Sqlite);
+    if change.hides_bookkeeping {
+        tables = create::hide_bookkeeping(LayerConnection {
+            file,
+            tables: &tables,
+        })?;
+    }
+    let tables = &tables.with_columns(&layout.key.0, &layout.geometry);
+    let connection = LayerConnection { file, tables };
+    let mut merge = DescriptionMerge::after(
+        status
+            .as_ref()
+            .map(|it| it.described.clone())
+            .unwrap_or_default(),
+    );
+    let is_new = !connection.has_table("features")?;
+    if change.scope == RowScope::Whole {
+        create::complete_file(connection)?;
+    }
+    let differences = match status.filter(|_| !is_new) {
+        Some(status) if change.is_idle(&status) => TableDifferences::default(),
+        Some(status) if change.scope == RowScope::Changes => {
+            update::with_changes(connection, &layout, change, &status)?
+        }
+        Some(status) => {
+            let differences = update::with_all(connection, &layout, change, &status)?;
+            create::describe(connection, &layout, change.shape)?;
+            create::mark(connection)?;
+            differences
+        }
+        None => {
+            create::table(connection, change.shape)?;
+            create::describe(connection, &layout, change.shape)?;
+            if change.note.is_some() {
+                create::bookkeeping(connection)?;
+                create::mark(connection)?;
+            }
+            fill::fill(connection, &layout, change)?
+        }
+    };
+    if layout.has_geometry {
+        if !index::exists(connection)? {
+            index::create(connection, change.spool)?;
+        }
+        index::migrate(connection)?;
+    }
+    if is_new || differences.missing + differences.different + differences.extra > 0 {
+        bounds::extend(connection, None)?;
+        if layout.has_geometry {
+            bounds::fit(connection)?;
+        }
+    }
+    described::write(connection, &layout, change.description, &mut merge)?;
+    if let Some(status) = change.status(tables.name(), identity(connection)?, merge.written) {
+        connection.execute("DELETE FROM {geoclaim_pull}", [])?;
+        connection.execute("INSERT INTO {geoclaim_pull} VALUES (?1)", [status])?;
+    }
+    Ok(TableDifferences {
+        remarks: merge.remarks,
+        ..differences
+    })
+}

@@ -1,0 +1,226 @@
+//! Runs the [care for the user's values](crate::own) on a GeoPackage.
+
+use std::path::Path;
+
+use futures_util::FutureExt as _;
+use geoclaim_common::{Fault, FaultKind};
+use geoclaim_consumer::database::{LayerTables, gpkg::connection::LayerConnection, quoted};
+use rusqlite::Connection;
+
+use super::{create, definitions, rows::RowFailure};
+use crate::{
+    AsideCell, AsideRequest, Dialect, FeatureScope, OwnOutcome, RowPairing, TableChange,
+    TableLayout, TableStatus,
+    own::{
+        database::{OwnColumn, OwnDatabase, TextRow},
+        layer::OwnLayer,
+        leave, restore,
+        shelf::Shelf,
+    },
+};
+
+/// Runs work on a file. SQLite blocks, so the work ends at its first poll.
+fn at_once<T>(work: impl Future<Output = Result<T, Fault>>) -> Result<T, RowFailure> {
+    let unfinished =
+        || Fault::unavailable("cannot keep your own values: a step has not ended; pull again");
+    Ok(work.now_or_never().ok_or_else(unfinished)??)
+}
+
+fn fault_of(file: &Connection, error: rusqlite::Error) -> Fault {
+    let failure = RowFailure::from(error);
+    let is_refusal = failure.is_constraint() || failure.is_of_statement();
+    let fault = failure.in_file(Path::new(file.path().unwrap_or_default()));
+    if is_refusal {
+        Fault::new(FaultKind::Rejected, fault.detail)
+    } else {
+        fault
+    }
+}
+
+impl OwnDatabase for Connection {
+    const DIALECT: Dialect = Dialect::Sqlite;
+    const UPDATE: &str = "UPDATE OR ABORT";
+
+    async fn each(
+        &self,
+        sql: &str,
+        values: &[&str],
+        visit: &mut dyn FnMut(TextRow),
+    ) -> Result<(), Fault> {
+        each_row(self, sql, values, visit).map_err(|error| fault_of(self, error))
+    }
+
+    async fn own_columns(
+        &self,
+        tables: &LayerTables,
+        names: &[String],
+    ) -> Result<Vec<OwnColumn>, Fault> {
+        described(LayerConnection { file: self, tables }, names)
+            .map_err(|error| fault_of(self, error))
+    }
+
+    async fn find_shelf(&self, tables: &LayerTables) -> Result<(String, bool), Fault> {
+        let name = format!("gpkgext_{}", tables.name_of("geoclaim_aside"));
+        let exists = self
+            .table_exists(None, &*name)
+            .map_err(|error| fault_of(self, error))?;
+        Ok((quoted(&name), exists))
+    }
+}
+
+fn each_row(
+    file: &Connection,
+    sql: &str,
+    values: &[&str],
+    visit: &mut dyn FnMut(TextRow),
+) -> rusqlite::Result<()> {
+    let mut statement = file.prepare(sql)?;
+    for (number, value) in (1..).zip(values) {
+        statement.raw_bind_parameter(&*format!("${number}"), value)?;
+    }
+    let width = statement.column_count();
+    let mut rows = statement.raw_query();
+    while let Some(row) = rows.next()? {
+        let text = |at: usize| {
+            let bytes = row.get_ref(at)?.as_bytes().unwrap_or_default();
+            Ok(String::from_utf8_lossy(bytes).into_owned())
+        };
+        visit((0..width).map(text).collect::<rusqlite::Result<_>>()?);
+    }
+    Ok(())
+}
+
+fn described(
+    connection: LayerConnection<'_>,
+    names: &[String],
+) -> rusqlite::Result<Vec<OwnColumn>> {
+    const DEFAULT: &str = "SELECT coalesce(dflt_value, 'NULL'), pk > 0 FROM pragma_table_xinfo({features_name}) WHERE name = ?1";
+    let mut all = Vec::new();
+    let columns = definitions::of(connection)?.columns.into_iter();
+    for column in columns.filter(|it| !it.is_generated && names.contains(&it.name)) {
+        let (mut default, is_key): (String, bool) =
+            connection.query_row(DEFAULT, [&column.name], |row| row.try_into())?;
+        if is_key {
+            continue;
+        }
+        // As a default, a name is a text.
+        if default.starts_with('"')
+            || connection
+                .file
+                .prepare(&format!("SELECT ({default})"))
+                .is_err()
+        {
+            default = format!("'{}'", default.trim_matches('"').replace('\'', "''"));
+        }
+        let lower = default.to_lowercase();
+        let varies = !lower.starts_with('\'')
+            && ["current_", "'now'", "random", "()"]
+                .iter()
+                .any(|it| lower.contains(it));
+        all.push(OwnColumn {
+            place: format!("{} {}", all.len(), column.kind),
+            definition: format!("{}{}", column.kind, column.constraints),
+            reset: format!("({default})"),
+            constant: (!varies).then_some(default),
+            name: column.name,
+            kind: column.kind,
+        });
+    }
+    Ok(all)
+}
+
+pub(super) fn before_change(
+    connection: LayerConnection<'_>,
+    status: &TableStatus,
+    change: &TableChange<'_>,
+    pairing: Option<&RowPairing>,
+) -> Result<OwnOutcome, RowFailure> {
+    if !status.has_own_columns {
+        return Ok(OwnOutcome::default());
+    }
+    let layout = TableLayout::of(&status.shape, Dialect::Sqlite);
+    let columns = create::columns(connection, &status.shape, &status.shape)?;
+    let layer = at_once(OwnLayer::of(
+        connection.file,
+        connection.tables,
+        &layout,
+        &columns,
+    ))?;
+    at_once(leave::before_change(
+        &layer,
+        change,
+        pairing,
+        status.is_intact,
+    ))
+}
+
+pub(super) fn before_drop(
+    connection: LayerConnection<'_>,
+    status: &TableStatus,
+    scope: &FeatureScope,
+) -> Result<u64, RowFailure> {
+    let layout = TableLayout::of(&status.shape, Dialect::Sqlite);
+    let columns = create::columns(connection, &status.shape, &status.shape)?;
+    if !status.is_intact {
+        create::bookkeeping(connection)?;
+        super::removal::note_rows_again(connection, &layout, &columns)?;
+    }
+    let layer = at_once(OwnLayer::of(
+        connection.file,
+        connection.tables,
+        &layout,
+        &columns,
+    ))?;
+    at_once(leave::before_drop(&layer, scope))
+}
+
+pub(super) fn after_change(
+    connection: LayerConnection<'_>,
+    change: &TableChange<'_>,
+    outcome: &mut OwnOutcome,
+) -> Result<(), RowFailure> {
+    let layout = TableLayout::of(change.shape, Dialect::Sqlite);
+    let columns = create::columns(connection, change.shape, change.shape)?;
+    let departed = change
+        .lineage
+        .departed
+        .iter()
+        .map(|it| LayerTables::of_gpkg(it, &[]));
+    let departed = departed.collect::<Result<Vec<_>, _>>()?;
+    let layer = at_once(OwnLayer::of(
+        connection.file,
+        connection.tables,
+        &layout,
+        &columns,
+    ))?;
+    at_once(restore::after_change(
+        layer,
+        &change.lineage.now,
+        &departed,
+        outcome,
+    ))
+}
+
+/// Hands the values that a layer has set aside to its new name.
+pub(super) fn rename(old: LayerConnection<'_>, new: &LayerTables) -> Result<(), RowFailure> {
+    match at_once(Shelf::find(old.file, old.tables))? {
+        Some(shelf) => at_once(shelf.move_to(new)).map(drop),
+        None => Ok(()),
+    }
+}
+
+pub(super) fn answer(
+    file: &Connection,
+    request: AsideRequest<'_>,
+) -> Result<Vec<AsideCell>, RowFailure> {
+    const SHELVES: &str = "SELECT name FROM sqlite_schema WHERE type = 'table' AND name GLOB 'gpkgext_geoclaim_*aside' ORDER BY 1";
+    let mut cells = Vec::new();
+    for row in at_once(file.all(SHELVES, &[]))? {
+        let shelf = Shelf {
+            database: file,
+            table: quoted(&row[0]),
+        };
+        cells.extend(at_once(shelf.answer("", request))?);
+    }
+    Ok(cells)
+}

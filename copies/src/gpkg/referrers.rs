@@ -1,0 +1,293 @@
+//! Lets the rows of the user's tables keep their features when a value that they refer to changes.
+//!
+//! A GeoPackage does not enforce foreign keys, so a row whose feature is deleted stays.
+
+use geoclaim_common::{Fault, FaultKind};
+use geoclaim_consumer::database::{
+    gpkg::{connection::LayerConnection, declaration::without_triggers},
+    quoted,
+};
+use rusqlite::{Connection, OptionalExtension as _, Result};
+
+use super::rows::RowFailure;
+use crate::blocked;
+
+/// Foreign key to the layer. Its columns have quotes.
+pub(super) struct Referrer {
+    pub(super) table: String,
+    columns: Vec<String>,
+    targets: Vec<String>,
+}
+
+/// Returns the foreign keys to the layer, apart from those whose values a pull writes. A change of its columns keeps their order.
+pub(super) fn of(connection: LayerConnection<'_>) -> Result<Vec<Referrer>> {
+    const KEYS: &str = r#"SELECT tables.name, seq, "from", "to"
+      FROM sqlite_schema AS tables, pragma_foreign_key_list(tables.name)
+      WHERE tables.type = 'table' AND "table" = {features_name} COLLATE NOCASE ORDER BY tables.name, id, seq"#;
+    let mut all = Vec::<Referrer>::new();
+    let mut are_pulled = Vec::new();
+    for row in connection
+        .prepare_cached(KEYS)?
+        .query_map([], |row| row.try_into())?
+    {
+        let (table, place, column, target): (String, u32, String, Option<String>) = row?;
+        if place == 0 {
+            are_pulled.push(true);
+        }
+        if let Some(is_pulled) = are_pulled.last_mut() {
+            *is_pulled &= connection.tables.is_of_peer(&table, &column);
+        }
+        let column = quoted(&column);
+        let target = target.map_or_else(|| connection.tables.key(), |it| quoted(&it));
+        match all.last_mut().filter(|_| place > 0) {
+            Some(last) => {
+                last.columns.push(column);
+                last.targets.push(target);
+            }
+            None => all.push(Referrer {
+                table,
+                columns: vec![column],
+                targets: vec![target],
+            }),
+        }
+    }
+    Ok(all
+        .into_iter()
+        .zip(are_pulled)
+        .filter(|it| !it.1)
+        .map(|it| it.0)
+        .collect())
+}
+
+/// Gives a column that is no longer the key the unique index that a foreign key to it needs.
+pub(super) fn keep_unique(connection: LayerConnection<'_>, column: &str) -> Result<(), RowFailure> {
+    let (layer, all) = (connection.tables.name(), of(connection)?);
+    let needs_it = |it: &&Referrer| it.targets_one_of(&[column]) && it.works(connection);
+    let Some(Referrer { table, .. }) = all.iter().find(needs_it) else {
+        return Ok(());
+    };
+    let made = connection.file.execute_batch(&format!(
+        "CREATE UNIQUE INDEX IF NOT EXISTS {} ON {} ({})",
+        quoted(&format!("{layer}_{column}_key")),
+        connection.features(),
+        quoted(column)
+    ));
+    made.map_err(|error| match RowFailure::from(error) {
+        failure if failure.is_duplicate() => {
+            failure.breaking(layer, &format!("foreign key of the table {table}"))
+        }
+        failure => failure,
+    })
+}
+
+/// Returns a list of columns of one table. With its name, SQLite does not take a missing column for a text.
+fn listed(table: &str, columns: &[String]) -> String {
+    Vec::from_iter(columns.iter().map(|it| format!("{table}.{it}"))).join(", ")
+}
+
+impl Referrer {
+    /// Returns the condition for a row of `layer` that it refers to.
+    pub(super) fn condition(&self) -> String {
+        format!(
+            "({}) IN (SELECT {} FROM {} AS child)",
+            listed("layer", &self.targets),
+            listed("child", &self.columns),
+            quoted(&self.table)
+        )
+    }
+
+    /// Returns whether the layer has the columns that it refers to.
+    pub(super) fn works(&self, connection: LayerConnection<'_>) -> bool {
+        let (table, condition) = (connection.features(), self.condition());
+        let trial = format!("SELECT {condition} FROM {table} AS layer");
+        connection.file.prepare(&trial).is_ok()
+    }
+
+    /// Returns the names of the columns in its table of links.
+    fn values(&self) -> Vec<String> {
+        Vec::from_iter((0..self.columns.len()).map(|at| format!("value{at}")))
+    }
+
+    /// Returns the names of the columns with the new values in the table of moves.
+    fn new_values(&self) -> Vec<String> {
+        Vec::from_iter(self.values().iter().map(|it| format!("new_{it}")))
+    }
+
+    fn targets_one_of(&self, names: &[&str]) -> bool {
+        let [target] = &self.targets[..] else {
+            return false;
+        };
+        let target = target.trim_matches('"');
+        names.iter().any(|it| it.eq_ignore_ascii_case(target))
+    }
+}
+
+/// For each foreign key that works, a temporary table with the key and the values of each row that it refers to.
+pub(super) struct Links(Vec<Option<String>>);
+
+impl Links {
+    /// Notes the rows that others refer to. Call it after the deletions.
+    pub(super) fn note(connection: LayerConnection<'_>) -> Result<Self> {
+        let mut all = Vec::new();
+        for (number, referrer) in of(connection)?.iter().enumerate() {
+            let links = format!("temp.geoclaim_links{number}");
+            if !referrer.works(connection) {
+                all.push(None);
+                continue;
+            }
+            let named = referrer.targets.iter().zip(referrer.values());
+            let named =
+                String::from_iter(named.map(|(it, name)| format!(", layer.{it} AS {name}")));
+            connection.file.execute_batch(&format!(
+                "CREATE TABLE {links} AS SELECT layer._rowid_ AS key{named} FROM {} AS layer WHERE {}",
+                connection.features(),
+                referrer.condition()
+            ))?;
+            all.push(Some(links));
+        }
+        Ok(Self(all))
+    }
+
+    /// Gives the noted rows the keys of the table `geoclaim_keys`.
+    pub(super) fn renumber(&self, file: &Connection) -> Result<()> {
+        self.0.iter().flatten().try_for_each(|links| {
+            file.execute_batch(&format!(
+                "UPDATE {links} SET key = (SELECT new FROM temp.geoclaim_keys WHERE old = key)"
+            ))
+        })
+    }
+
+    /// Updates the rows that refer to a changed value. The numbers in the columns `renumbered` have another
+    /// meaning now, so a reference to a deleted row becomes negative, and finds no other feature.
+    pub(super) fn follow(
+        self,
+        connection: LayerConnection<'_>,
+        renumbered: &[&str],
+    ) -> Result<(), RowFailure> {
+        for (referrer, links) in of(connection)?.iter().zip(self.0) {
+            let Some(links) = links else { continue };
+            let (layer, table) = (connection.tables.name(), &referrer.table);
+            if !referrer.works(connection) {
+                return Err(blocked(layer, &format!("foreign key of the table {table}")).into());
+            }
+            let is_renumbered = referrer.targets_one_of(renumbered);
+            note_moves(connection, referrer, &links, is_renumbered)?;
+            if let Some(cause) = obstacle(connection, referrer, &links, is_renumbered)? {
+                let detail = format!(
+                    "cannot pull into the layer {layer:?}: the table {table} {cause}; change that table, and pull again"
+                );
+                return Err(Fault::new(FaultKind::Rejected, detail).into());
+            }
+            apply_moves(connection, referrer)?;
+            connection.file.execute_batch(&format!(
+                "DROP TABLE {links}; DROP TABLE temp.geoclaim_moves"
+            ))?;
+        }
+        Ok(())
+    }
+}
+
+/// Makes the table `geoclaim_moves`, with the old and the new form of each reference that changes.
+fn note_moves(
+    connection: LayerConnection<'_>,
+    referrer: &Referrer,
+    links: &str,
+    is_renumbered: bool,
+) -> Result<()> {
+    let named = referrer.targets.iter().zip(referrer.new_values());
+    let named = String::from_iter(named.map(|(it, name)| format!(", layer.{it} AS {name}")));
+    connection.file.execute_batch(&format!(
+        "CREATE TABLE temp.geoclaim_moves AS SELECT links.*{named} FROM {links} AS links
+         JOIN {} AS layer ON layer._rowid_ = links.key WHERE ({}) IS NOT ({})",
+        connection.features(),
+        listed("layer", &referrer.targets),
+        listed("links", &referrer.values())
+    ))?;
+    if !is_renumbered {
+        return Ok(());
+    }
+    let (table, column) = (quoted(&referrer.table), &referrer.columns[0]);
+    connection.file.execute_batch(&format!(
+        "INSERT INTO temp.geoclaim_moves SELECT DISTINCT NULL, {column}, -{column} FROM {table}
+         WHERE typeof({column}) = 'integer' AND {column} > 0 AND {column} NOT IN (SELECT value0 FROM {links})"
+    ))
+}
+
+fn has_move(file: &Connection, condition: &str) -> Result<bool> {
+    let any = format!("SELECT 1 FROM temp.geoclaim_moves WHERE {condition}");
+    file.prepare(&any)?.exists([])
+}
+
+/// Returns why the moves would take a row from its feature, or give it another.
+fn obstacle(
+    connection: LayerConnection<'_>,
+    referrer: &Referrer,
+    links: &str,
+    is_renumbered: bool,
+) -> Result<Option<String>> {
+    const ONWARD: &str = r#"SELECT tables.name, coalesce("to", (SELECT name FROM pragma_table_info(?1) WHERE pk = seq + 1), '')
+      FROM sqlite_schema AS tables, pragma_foreign_key_list(tables.name)
+      WHERE tables.type = 'table' AND "table" = ?1 COLLATE NOCASE"#;
+    let file = connection.file;
+    let is_null = referrer.new_values().join(" IS NULL OR ");
+    if has_move(file, &format!("{is_null} IS NULL"))? {
+        return Ok(Some("refers to a value that is now null".to_owned()));
+    }
+    if is_renumbered {
+        let (table, column) = (quoted(&referrer.table), &referrer.columns[0]);
+        let reused = format!(
+            "SELECT quote(child.{column}) FROM {table} AS child WHERE child.{column} NOT IN (SELECT value0 FROM {links})
+             AND iif(typeof(child.{column}) = 'integer', -abs(child.{column}), child.{column}) IN (SELECT layer.{} FROM {} AS layer)",
+            referrer.targets[0],
+            connection.features()
+        );
+        let found = file.query_row(&reused, [], |row| row.get::<_, String>(0));
+        if let Some(id) = found.optional()? {
+            return Ok(Some(format!(
+                "refers to the deleted feature {id}, whose id another feature gets"
+            )));
+        }
+    }
+    if !has_move(file, "TRUE")? {
+        return Ok(None);
+    }
+    for row in (file.prepare(ONWARD)?).query_map([&referrer.table], |row| row.try_into())? {
+        let (other, target): (String, String) = row?;
+        let target = quoted(&target);
+        if (referrer.columns.iter()).any(|it| it.eq_ignore_ascii_case(&target)) {
+            return Ok(Some(format!(
+                "gets other ids, which the foreign key of the table {other} cannot follow"
+            )));
+        }
+    }
+    Ok(None)
+}
+
+fn apply_moves(connection: LayerConnection<'_>, referrer: &Referrer) -> Result<()> {
+    let file = connection.file;
+    if !has_move(file, "TRUE")? {
+        return Ok(());
+    }
+    let (table, values) = (quoted(&referrer.table), referrer.values());
+    let new_names = referrer.new_values();
+    let stored: Vec<String> = file
+        .prepare("SELECT name FROM pragma_table_xinfo(?1) WHERE hidden = 0")?
+        .query_map([&referrer.table], |row| {
+            row.get(0).map(|it: String| quoted(&it))
+        })?
+        .collect::<Result<_>>()?;
+    let stored = stored.join(", ");
+    let columns = referrer.columns.join(", ");
+    let (old, new) = (listed("moves", &values), listed("moves", &new_names));
+    let is_moved = format!("({columns}) IN (SELECT {old} FROM temp.geoclaim_moves AS moves)");
+    // In place, two rows could not exchange the values of a unique column.
+    let rewrite = format!(
+        "CREATE TABLE temp.geoclaim_moved AS SELECT {stored} FROM {table} WHERE {is_moved};
+         DELETE FROM {table} WHERE {is_moved};
+         UPDATE temp.geoclaim_moved AS child SET ({columns}) = ({new}) FROM temp.geoclaim_moves AS moves WHERE ({}) = ({old});
+         INSERT INTO {table} ({stored}) SELECT * FROM temp.geoclaim_moved;
+         DROP TABLE temp.geoclaim_moved",
+        listed("child", &referrer.columns)
+    );
+    without_triggers(connection, || file.execute_batch(&rewrite))
+}

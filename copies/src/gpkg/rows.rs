@@ -1,0 +1,382 @@
+//! Compares the rows of a table with those of a change, and writes what differs.
+
+use geoclaim_common::{Fault, FaultKind, sort::Sorter, values::Cell};
+use geoclaim_consumer::{
+    database::{
+        gpkg::{bounds, boxes::joined, connection::LayerConnection, row::full},
+        quoted,
+    },
+    sink::RowDifference,
+};
+use geoclaim_table::TableShape;
+use rusqlite::{
+    CachedStatement, ErrorCode, OptionalExtension as _, Params, ffi, params,
+    types::{ToSqlOutput, ValueRef},
+};
+
+use crate::{RowScope, TableChange, TableDifferences, TableLayout, TableRow};
+
+/// Error of SQLite, or any other.
+pub(super) enum RowFailure {
+    Sqlite(rusqlite::Error),
+    Fault(Fault),
+}
+
+impl From<rusqlite::Error> for RowFailure {
+    fn from(error: rusqlite::Error) -> Self {
+        Self::Sqlite(error)
+    }
+}
+
+impl From<Fault> for RowFailure {
+    fn from(fault: Fault) -> Self {
+        Self::Fault(fault)
+    }
+}
+
+impl RowFailure {
+    fn code(&self) -> Option<&ffi::Error> {
+        match self {
+            Self::Sqlite(rusqlite::Error::SqliteFailure(code, _))
+            | Self::Sqlite(rusqlite::Error::SqlInputError { error: code, .. }) => Some(code),
+            _ => None,
+        }
+    }
+
+    /// Returns whether two rows have the same value in a unique column.
+    pub(super) fn is_duplicate(&self) -> bool {
+        self.code()
+            .is_some_and(|it| it.extended_code == ffi::SQLITE_CONSTRAINT_UNIQUE)
+    }
+
+    /// Returns whether a constraint or a trigger refuses a row.
+    pub(super) fn is_constraint(&self) -> bool {
+        self.code()
+            .is_some_and(|it| it.code == ErrorCode::ConstraintViolation)
+    }
+
+    /// Returns whether a statement is wrong, and not the file.
+    pub(super) fn is_of_statement(&self) -> bool {
+        self.code().is_some_and(|it| it.code == ErrorCode::Unknown)
+    }
+
+    /// Returns the error for rows that break something of the user.
+    pub(super) fn breaking(self, layer: &str, object: &str) -> Self {
+        let Self::Sqlite(error) = self else {
+            return self;
+        };
+        let detail = format!(
+            "cannot write the layer {layer:?}: its rows break the {object} ({error}); drop or change it, and pull again"
+        );
+        Fault::new(FaultKind::Rejected, detail).into()
+    }
+}
+
+/// Returns the highest key that the table has given out.
+pub(super) fn last_key(connection: LayerConnection<'_>) -> rusqlite::Result<Option<i64>> {
+    const LAST: &str = "SELECT seq FROM sqlite_sequence WHERE name = {features_name}";
+    if !connection.file.table_exists(None, "sqlite_sequence")? {
+        return Ok(None);
+    }
+    connection.query_row(LAST, [], |row| row.get(0)).optional()
+}
+
+/// Returns the geometry after the header of a GeoPackage.
+pub(super) fn wkb_of(blob: &[u8]) -> Option<&[u8]> {
+    let box_bytes = [0, 32, 48, 48, 64].get(usize::from(blob.get(3)? >> 1 & 7))?;
+    blob.get(8 + box_bytes..)
+}
+
+/// Returns the number of the reference system in the file. The standard has -1 for an undefined Cartesian one.
+pub(super) fn srs_id(shape: &TableShape) -> i32 {
+    match shape.system.srid() {
+        0 if !shape.system.is_unknown() => -1,
+        srid => srid.cast_signed(),
+    }
+}
+
+/// Returns a geometry with the header of a GeoPackage. That of a point has no box.
+pub(super) fn blob(row: &TableRow, shape: &TableShape) -> Option<Vec<u8>> {
+    let wkb = shape.fitted(row.wkb()?, row.bounds.is_none());
+    let mut blob = Vec::with_capacity(40 + wkb.len());
+    let edges = row.bounds.filter(|_| wkb.len() > 29);
+    let flags = match (row.bounds, edges) {
+        (None, _) => 0b1_0001,
+        (_, None) => 0b0_0001,
+        _ => 0b0_0011,
+    };
+    blob.extend([b'G', b'P', 0, flags]);
+    blob.extend(srs_id(shape).to_le_bytes());
+    if let Some([west, south, east, north]) = edges {
+        blob.extend(
+            [west, east, south, north]
+                .map(f64::to_le_bytes)
+                .as_flattened(),
+        );
+    }
+    blob.extend(&*wkb);
+    Some(blob)
+}
+
+/// Returns a value of [`TableLayout::values`]. A decimal is the double that its column makes of it, because SQLite
+/// compares a whole number with a double exactly.
+pub(super) fn sql_value<'a>(value: &'a Cell<'_>) -> ValueRef<'a> {
+    match value {
+        Cell::Boolean(it) => ValueRef::Integer((*it).into()),
+        Cell::Whole(it) => i64::try_from(*it).map_or(ValueRef::Real(*it as f64), ValueRef::Integer),
+        Cell::Real(it) => ValueRef::Real(*it),
+        Cell::Decimal(it) => it.parse().map_or(ValueRef::Null, ValueRef::Real),
+        Cell::Text(it) => ValueRef::Text(it.as_bytes()),
+        Cell::Bytes(it) => ValueRef::Blob(it),
+        _ => ValueRef::Null,
+    }
+}
+
+/// Returns the names of the geometry and of the columns apart from the key, for a statement.
+pub(super) fn value_names(layout: &TableLayout) -> Vec<String> {
+    let others = layout.columns.iter().filter(|it| it.name != layout.key.0);
+    let others = others.map(|it| quoted(&it.name));
+    layout
+        .geometry_name()
+        .map(quoted)
+        .into_iter()
+        .chain(others)
+        .collect()
+}
+
+/// Returns the items of a list after its first.
+pub(super) fn after_commas(items: &[String]) -> String {
+    items.iter().map(|it| format!(", {it}")).collect()
+}
+
+/// Statements that take the key, the geometry and the columns of a row.
+struct PulledStatements<'c> {
+    compare: CachedStatement<'c>,
+    /// `None` for a table that has only its key.
+    update: Option<CachedStatement<'c>>,
+    /// Leaves the geometry alone, and so the spatial index. `None` without columns.
+    update_values: Option<CachedStatement<'c>>,
+    insert: CachedStatement<'c>,
+}
+
+impl<'c> PulledStatements<'c> {
+    fn new(connection: LayerConnection<'c>, layout: &TableLayout) -> rusqlite::Result<Self> {
+        let (table, key) = (connection.features(), connection.tables.key());
+        let names = value_names(layout);
+        let marks = Vec::from_iter((0..names.len()).map(|at| format!("?{}", at + 2)));
+        let prepare = |sql: String| connection.file.prepare_cached(&sql);
+        let update_from = |first: usize| {
+            let update = (names.len() > first).then(|| {
+                let (names, marks) = (names[first..].join(", "), marks[first..].join(", "));
+                prepare(format!(
+                    "UPDATE {table} SET ({names}) = ({marks}) WHERE {key} = ?1"
+                ))
+            });
+            update.transpose()
+        };
+        let has_geometry = layout
+            .geometry_name()
+            .map_or("TRUE".to_owned(), |it| format!("{} IS ?2", quoted(it)));
+        let (all_names, all_marks) = (after_commas(&names), after_commas(&marks));
+        Ok(Self {
+            compare: prepare(format!(
+                "SELECT ({key}{all_names}) IS (?1{all_marks}), {has_geometry} FROM {table} WHERE {key} = ?1"
+            ))?,
+            update_values: update_from(layout.has_geometry.into())?,
+            update: update_from(0)?,
+            insert: prepare(format!(
+                "INSERT INTO {table} ({key}{all_names}) VALUES (?1{all_marks})"
+            ))?,
+        })
+    }
+}
+
+/// A row of a change, with the values for [`PulledStatements`].
+struct BoundRow<'a> {
+    /// `None` if the table has no key for its id.
+    key: Option<i64>,
+    /// `None` in a table without geometry.
+    geometry: Option<Option<Vec<u8>>>,
+    values: Vec<Cell<'a>>,
+}
+
+impl<'a> BoundRow<'a> {
+    fn of(
+        row: &'a TableRow,
+        layout: &TableLayout,
+        shape: &TableShape,
+        find: &mut CachedStatement<'_>,
+    ) -> Result<Self, RowFailure> {
+        let mut values = layout.values(row)?;
+        let key = match layout.key.1.map(|at| values.remove(at)) {
+            Some(Cell::Whole(own)) => own.try_into().ok(),
+            _ => find.query_row([&row.id], |it| it.get(0)).optional()?,
+        };
+        Ok(Self {
+            key,
+            geometry: layout.has_geometry.then(|| blob(row, shape)),
+            values,
+        })
+    }
+
+    fn params(&self) -> impl Params {
+        let key = self.key.map_or(ValueRef::Null, ValueRef::Integer);
+        let all = std::iter::once(key).chain(self.geometry.as_ref().map(|it| it.as_deref().into()));
+        let all = all.chain(self.values.iter().map(sql_value));
+        rusqlite::params_from_iter(all.map(ToSqlOutput::Borrowed))
+    }
+
+    /// Returns whether the table has the same row, and the same geometry; `None` if it lacks the row.
+    fn compare(
+        &self,
+        statements: &mut PulledStatements<'_>,
+    ) -> rusqlite::Result<Option<(bool, bool)>> {
+        if self.key.is_none() {
+            return Ok(None);
+        }
+        let compared = statements
+            .compare
+            .query_row(self.params(), |it| it.try_into());
+        compared.optional()
+    }
+}
+
+const FIND: &str = "SELECT CAST(key AS INTEGER) FROM {geoclaim_rows} WHERE id = ?1";
+
+/// Inserts and updates the rows that have a digest.
+pub(super) fn write(
+    connection: LayerConnection<'_>,
+    layout: &TableLayout,
+    change: &TableChange<'_>,
+) -> Result<TableDifferences, RowFailure> {
+    // After a restore of the table alone, SQLite would give out keys that the notes have for other rows.
+    const RESERVE: &str = "UPDATE sqlite_sequence SET seq = max(seq, (SELECT coalesce(max(CAST(key AS INTEGER)), 0) FROM {geoclaim_rows}))
+      WHERE name = {features_name}";
+    if change.scope == RowScope::Whole && last_key(connection)?.is_some() {
+        connection.execute(RESERVE, [])?;
+    }
+    let mut statements = PulledStatements::new(connection, layout)?;
+    let mut find = connection.prepare_cached(FIND)?;
+    let mut note =
+        connection.prepare_cached("INSERT OR REPLACE INTO {geoclaim_rows} VALUES (?1, ?2, ?3)")?;
+    let (mut differences, mut edges) = (TableDifferences::default(), None);
+    for row in (change.rows)() {
+        let row = row?;
+        let Some(digest) = row.digest else { continue };
+        let mut bound = BoundRow::of(&row, layout, change.shape, &mut find)?;
+        match bound.compare(&mut statements)? {
+            Some((true, _)) => differences.equal += 1,
+            Some((false, has_same_geometry)) => {
+                let of_values = statements.update_values.as_mut();
+                if let Some(update) = of_values
+                    .filter(|_| has_same_geometry)
+                    .or(statements.update.as_mut())
+                {
+                    update.execute(bound.params())?;
+                }
+                differences.different += 1;
+            }
+            None => {
+                let key = statements.insert.insert(bound.params())?;
+                bound.key = Some(key);
+                differences.missing += 1;
+            }
+        }
+        if let Some([west, south, east, north]) = row.bounds {
+            edges = Some(joined(edges, [west, east, south, north]));
+        }
+        note.execute(params![row.id, bound.key, digest])?;
+    }
+    if differences.missing + differences.different > 0 {
+        bounds::extend(connection, edges)?;
+    }
+    Ok(differences)
+}
+
+/// Compares the table with all its rows.
+pub(super) fn compare(
+    connection: LayerConnection<'_>,
+    layout: &TableLayout,
+    change: &TableChange<'_>,
+) -> Result<TableDifferences, RowFailure> {
+    let mut statements = PulledStatements::new(connection, layout)?;
+    let mut find = connection.prepare_cached(FIND)?;
+    let (mut differences, mut found) = (TableDifferences::default(), Sorter::new(change.spool));
+    for row in (change.rows)() {
+        let row = row?;
+        if row.digest.is_none() {
+            continue;
+        }
+        let bound = BoundRow::of(&row, layout, change.shape, &mut find)?;
+        let Some(((is_equal, _), key)) = bound.compare(&mut statements)?.zip(bound.key) else {
+            differences.add(&row.id, RowDifference::Missing);
+            continue;
+        };
+        match is_equal {
+            true => differences.equal += 1,
+            false => differences.add(&row.id, RowDifference::Different),
+        }
+        found.push(&key.to_be_bytes(), |_| {}).map_err(full)?;
+    }
+    let file = connection.file;
+    file.execute_batch("CREATE TEMP TABLE geoclaim_seen (key INTEGER PRIMARY KEY)")?;
+    let mut seen = file.prepare_cached("INSERT INTO temp.geoclaim_seen VALUES (?1)")?;
+    if has_others(connection, found, &mut seen)? {
+        count_others(connection, &mut differences)?;
+    }
+    Ok(differences)
+}
+
+/// Returns whether the table has more rows than those with the keys that were `found`. Only then passes the
+/// keys to `seen`.
+fn has_others(
+    connection: LayerConnection<'_>,
+    found: Sorter,
+    seen: &mut CachedStatement<'_>,
+) -> rusqlite::Result<bool> {
+    let found = found.finish().map_err(full)?;
+    let each_once = |visit: &mut dyn FnMut(i64) -> rusqlite::Result<()>| {
+        let (mut keys, mut last) = (found.from(b"").map_err(full)?, None);
+        while let Some(key) = keys.record().and_then(|it| it.0.first_chunk().copied()) {
+            if last.replace(key) != Some(key) {
+                visit(i64::from_be_bytes(key))?;
+            }
+            keys.advance().map_err(full)?;
+        }
+        rusqlite::Result::<()>::Ok(())
+    };
+    let mut others: i64 =
+        connection.query_row("SELECT count(*) FROM {features}", [], |it| it.get(0))?;
+    each_once(&mut |_| {
+        others -= 1;
+        Ok(())
+    })?;
+    if others != 0 {
+        each_once(&mut |key| seen.execute([key]).map(drop))?;
+    }
+    Ok(others != 0)
+}
+
+/// Counts the rows that the change has not had.
+fn count_others(
+    connection: LayerConnection<'_>,
+    differences: &mut TableDifferences,
+) -> Result<(), RowFailure> {
+    let (file, table) = (connection.file, connection.features());
+    let (key, notes) = (
+        connection.tables.key(),
+        connection.tables.table("geoclaim_rows"),
+    );
+    let is_other = format!("layer.{key} NOT IN (SELECT key FROM temp.geoclaim_seen)");
+    let others = format!(
+        "SELECT CAST(coalesce(min(notes.id), layer.{key}) AS TEXT) FROM {table} AS layer
+         LEFT JOIN {notes} AS notes ON notes.key = layer.{key} WHERE {is_other} GROUP BY layer.{key}"
+    );
+    for id in file
+        .prepare(&others)?
+        .query_map([], |row| row.get::<_, String>(0))?
+    {
+        differences.add(&id?, RowDifference::Extra);
+    }
+    Ok(())
+}

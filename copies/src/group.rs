@@ -1,0 +1,89 @@
+//! The layers of one dataset, which change in one transaction.
+
+use geoclaim_common::{Fault, FaultKind};
+#[cfg(any(feature = "gpkg", feature = "postgis"))]
+use geoclaim_consumer::database::PeerColumns;
+use geoclaim_table::description::is_table_of_qgis;
+
+use super::{
+    change::{TableChange, TableDifferences, TableStatus},
+    layout::{Dialect, TableLayout},
+    ownership::FeatureScope,
+};
+
+/// Changes of several layers.
+#[derive(Debug, Default)]
+pub struct GroupChange<'a> {
+    /// Each layer with its change.
+    pub changes: &'a [(&'a str, TableChange<'a>)],
+    /// The layers that go, as they were when the change was made.
+    pub dropped: &'a [TableStatus],
+    /// What identifies the features of each of these.
+    pub dropped_scopes: &'a [FeatureScope],
+    /// Whether the layers are the tables of one database. A foreign key between their columns then describes the
+    /// release: it needs no care while the rows change, and never changes a row.
+    pub are_related: bool,
+    /// Whether a layer has only some rows of its table.
+    pub is_partial: bool,
+}
+
+/// Result of a [`GroupChange`].
+#[derive(Debug, Default)]
+pub struct GroupOutcome {
+    /// For each change, how its layer has differed.
+    pub differences: Vec<TableDifferences>,
+    /// A sentence for each foreign key of the user that is not as it was.
+    pub remarks: Vec<String>,
+    /// For each dropped layer, the number of the user's values that it has set aside.
+    pub set_aside: Vec<u64>,
+}
+
+impl GroupChange<'_> {
+    /// Returns the names of all its layers.
+    pub(crate) fn layers(&self) -> impl Iterator<Item = &str> {
+        let dropped = self.dropped.iter().map(|it| &*it.layer);
+        self.changes.iter().map(|it| it.0).chain(dropped)
+    }
+
+    /// Refuses a new layer whose rows QGIS would load as styles or projects, which can have code.
+    pub(super) fn check_names(&self) -> Result<(), Fault> {
+        let mut new = self
+            .changes
+            .iter()
+            .filter(|it| it.1.expected.is_none() || it.1.lineage.former_name.is_some())
+            .map(|it| it.0);
+        match new.find(|it| is_table_of_qgis(it.rsplit('.').next().unwrap_or_default())) {
+            Some(layer) => Err(Fault::configuration(format!(
+                "cannot write the layer {layer:?}: QGIS would run code from a table of this name; leave out that table, or give its layer another name"
+            ))),
+            None => Ok(()),
+        }
+    }
+
+    /// Returns the related layers. `before` has the status of each layer with a change.
+    pub(crate) fn peers(
+        &self,
+        before: &[Option<TableStatus>],
+        dialect: Dialect,
+    ) -> Vec<PeerColumns> {
+        let statuses = before
+            .iter()
+            .map(Option::as_ref)
+            .chain(self.dropped.iter().map(Some));
+        let peer = |(layer, status): (&str, Option<&TableStatus>)| {
+            let layout = status.map(|it| TableLayout::of(&it.shape, dialect));
+            let columns = layout.into_iter().flat_map(|it| it.columns);
+            (layer.to_owned(), columns.map(|it| it.name).collect())
+        };
+        let all = self.layers().zip(statuses).filter(|_| self.are_related);
+        all.map(peer).collect()
+    }
+}
+
+/// Returns the error for a layer that must go, although something of the user needs it.
+pub(crate) fn needed(layer: &str, object: &str) -> Fault {
+    let detail = format!(
+        "cannot drop the layer {layer:?}, whose table the copy no longer gets: {object} would be lost or broken; the copy is unchanged; rename the layer to keep it (with the new name of its table, it goes on following that), or remove that, and pull again"
+    );
+    Fault::new(FaultKind::Rejected, detail)
+}

@@ -1,0 +1,272 @@
+//! Names and types that the columns of a shape have in a database, and the values of a row for them.
+
+use std::collections::{BTreeMap, HashMap, HashSet};
+
+use geoclaim_common::{
+    Fault, FaultKind,
+    schema::ColumnType,
+    values::{Cell, JsonWriter, Spelling, TimeStyle},
+};
+use geoclaim_table::{
+    TableKey, TableShape,
+    description::{ColumnDescription, TableDescription},
+};
+
+use super::change::TableRow;
+
+/// Maximum length of a name in PostgreSQL, in bytes.
+const NAME_BYTES: usize = 63;
+
+/// Largest width of text that PostgreSQL takes.
+const MOST_WIDTH: u32 = 10 << 20;
+
+/// Columns that each table of PostgreSQL has.
+const SYSTEM_COLUMNS: [&str; 6] = ["tableoid", "xmin", "cmin", "xmax", "cmax", "ctid"];
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Dialect {
+    Sqlite,
+    Postgres,
+}
+
+/// Column of a table.
+#[derive(Clone, Debug)]
+pub(crate) struct TableColumn {
+    pub(crate) name: String,
+    pub(crate) kind: ColumnType,
+    /// Its type, as the catalog of the database writes it.
+    pub(crate) declared: String,
+}
+
+/// Columns of a table.
+#[derive(Debug)]
+pub(crate) struct TableLayout {
+    /// All but the geometry, and a key that the database fills.
+    pub(crate) columns: Vec<TableColumn>,
+    /// Name of the primary key, and its index in `columns` unless the database fills it.
+    pub(crate) key: (String, Option<usize>),
+    /// Name of the geometry column, or the one that it would have.
+    pub(crate) geometry: String,
+    pub(crate) has_geometry: bool,
+    /// Index of the column with the ids.
+    id: usize,
+    /// Whether that is no column of the source.
+    is_id_added: bool,
+    /// Index of the column of each property.
+    places: HashMap<String, usize, foldhash::fast::RandomState>,
+    dialect: Dialect,
+}
+
+impl Dialect {
+    fn declared(self, kind: ColumnType) -> &'static str {
+        let (sqlite, postgres) = match kind {
+            ColumnType::Boolean => ("BOOLEAN", "boolean"),
+            ColumnType::Int16 => ("SMALLINT", "smallint"),
+            ColumnType::Int32 => ("MEDIUMINT", "integer"),
+            ColumnType::Int64 => ("INTEGER", "bigint"),
+            ColumnType::Uint64 => ("INTEGER", "numeric(20,0)"),
+            ColumnType::Float32 => ("FLOAT", "real"),
+            ColumnType::Float64 => ("REAL", "double precision"),
+            ColumnType::Decimal => ("REAL", "numeric"),
+            ColumnType::Uuid => ("TEXT", "uuid"),
+            ColumnType::Date => ("DATE", "date"),
+            ColumnType::Time => ("TEXT", "time without time zone"),
+            ColumnType::Timestamp => ("DATETIME", "timestamp with time zone"),
+            ColumnType::LocalTimestamp => ("DATETIME", "timestamp without time zone"),
+            ColumnType::Binary => ("BLOB", "bytea"),
+            ColumnType::Json => ("TEXT", "jsonb"),
+            _ => ("TEXT", "text"),
+        };
+        if self == Self::Sqlite {
+            sqlite
+        } else {
+            postgres
+        }
+    }
+
+    /// Returns whether the database finds a column with this name among those with their types.
+    pub(crate) fn has(self, columns: &[(String, String)], name: &str) -> bool {
+        columns.iter().any(|it| match self {
+            Self::Sqlite => it.0.eq_ignore_ascii_case(name),
+            Self::Postgres => it.0 == name,
+        })
+    }
+
+    /// Returns a name that the database can tell from those that are `taken`, and adds it to them.
+    fn free_name(self, wanted: &str, taken: &mut HashSet<String>) -> String {
+        let wanted = wanted.replace('\0', "");
+        let candidate = |number: usize| {
+            let end = if number == 1 && !wanted.is_empty() {
+                String::new()
+            } else {
+                format!("_{number}")
+            };
+            let most = if self == Self::Postgres {
+                NAME_BYTES - end.len()
+            } else {
+                usize::MAX
+            };
+            format!("{}{end}", &wanted[..wanted.floor_char_boundary(most)])
+        };
+        let is_free = |name: &String| match self {
+            Self::Sqlite => taken.insert(name.to_ascii_lowercase()),
+            Self::Postgres => !SYSTEM_COLUMNS.contains(&&**name) && taken.insert(name.clone()),
+        };
+        (1..).map(candidate).find(is_free).unwrap_or_default()
+    }
+}
+
+impl TableColumn {
+    pub(crate) fn is_whole(&self) -> bool {
+        matches!(
+            self.kind,
+            ColumnType::Int16 | ColumnType::Int32 | ColumnType::Int64
+        )
+    }
+}
+
+impl TableLayout {
+    pub(crate) fn of(shape: &TableShape, dialect: Dialect) -> Self {
+        // The columns of the source come first, so that they keep their names.
+        let mut taken = HashSet::new();
+        let mut column = |name: &str, kind| TableColumn {
+            name: dialect.free_name(name, &mut taken),
+            kind,
+            declared: dialect.declared(kind).to_owned(),
+        };
+        let mut columns = Vec::from_iter(shape.columns.iter().map(|it| column(&it.name, it.kind)));
+        let is_sqlite = dialect == Dialect::Sqlite;
+        for (column, of_source) in columns.iter_mut().zip(&shape.columns) {
+            match shape.widths.get(&of_source.name) {
+                Some(width @ 1..=MOST_WIDTH) if column.kind == ColumnType::Text => {
+                    let name = if is_sqlite {
+                        "TEXT"
+                    } else {
+                        "character varying"
+                    };
+                    column.declared = format!("{name}({width})");
+                }
+                _ => {}
+            }
+        }
+        let own = match &shape.key {
+            TableKey::Column(name) => shape.columns.iter().position(|it| it.name == *name),
+            _ => None,
+        };
+        let added = match &shape.key {
+            _ if own.is_some() => None,
+            TableKey::Whole(name) => {
+                let default = if is_sqlite { "fid" } else { "id" };
+                Some(column(
+                    name.as_deref().unwrap_or(default),
+                    ColumnType::Int64,
+                ))
+            }
+            _ => Some(column("id", ColumnType::Text)),
+        };
+        let first = usize::from(added.is_some());
+        columns.splice(0..0, added);
+        let at = own.unwrap_or(0);
+        let is_whole = columns[at].is_whole();
+        // Programs do not show the key of a GeoPackage among its fields, so a column stays a field.
+        let key = match !is_sqlite
+            || (is_whole && (own.is_none() || columns[at].name.eq_ignore_ascii_case("fid")))
+        {
+            true => (columns[at].name.clone(), Some(at)),
+            false => (column("fid", ColumnType::Int64).name, None),
+        };
+        if is_sqlite && key.1.is_some() {
+            "INTEGER".clone_into(&mut columns[at].declared);
+        }
+        Self {
+            geometry: column(
+                shape.geometry_name.as_deref().unwrap_or("geom"),
+                ColumnType::Binary,
+            )
+            .name,
+            has_geometry: !shape.lacks_geometry,
+            places: shape
+                .columns
+                .iter()
+                .map(|it| it.name.clone())
+                .zip(first..)
+                .collect(),
+            id: at,
+            is_id_added: own.is_none(),
+            dialect,
+            columns,
+            key,
+        }
+    }
+
+    /// Returns the name of the geometry column, if the table has one.
+    pub(crate) fn geometry_name(&self) -> Option<&str> {
+        self.has_geometry.then_some(&self.geometry)
+    }
+
+    pub(crate) fn id_column(&self) -> &TableColumn {
+        &self.columns[self.id]
+    }
+
+    /// Returns the index of the column of a property.
+    pub(crate) fn place_of(&self, property: &str) -> Option<usize> {
+        self.places.get(property).copied()
+    }
+
+    /// Returns whether the column with this name has a property.
+    pub(crate) fn is_of_source(&self, name: &str) -> bool {
+        let mut all = self.columns.iter().skip(usize::from(self.is_id_added));
+        all.any(|it| it.name == name)
+    }
+
+    /// Returns the value of a row for each column. Times and nested values are text.
+    pub(crate) fn values<'a>(&self, row: &'a TableRow) -> Result<Vec<Cell<'a>>, Fault> {
+        let mut values = Vec::with_capacity(self.columns.len());
+        if self.is_id_added {
+            values.push(self.id_of(row)?);
+        }
+        let style = match self.dialect {
+            Dialect::Sqlite => TimeStyle::GeoPackage,
+            Dialect::Postgres => TimeStyle::Postgres,
+        };
+        values.extend(row.cells().map(|value| match value {
+            Cell::Date(_) | Cell::Time(_) | Cell::Moment { .. } => {
+                let mut text = Vec::with_capacity(32);
+                value.write_time(style, &mut text);
+                Cell::Text(String::from_utf8(text).unwrap_or_default().into())
+            }
+            Cell::Json(_) | Cell::Nested(..) => {
+                Cell::Text(JsonWriter::new(Spelling::Copy).text(&value).into())
+            }
+            Cell::Single(number) => Cell::Real(number.into()),
+            other => other,
+        }));
+        Ok(values)
+    }
+
+    fn id_of<'a>(&self, row: &'a TableRow) -> Result<Cell<'a>, Fault> {
+        let TableColumn { name, kind, .. } = self.id_column();
+        if *kind == ColumnType::Text {
+            return Ok(Cell::Text((&row.id).into()));
+        }
+        let number = row.id.parse::<i64>().map_err(|_| {
+            let id = &row.id;
+            let detail = format!("cannot write the feature {id:?}: its id for the column {name:?} is no {kind}; push the dataset again");
+            Fault::new(FaultKind::Mismatch, detail)
+        })?;
+        Ok(Cell::Whole(number.into()))
+    }
+
+    /// Returns the descriptions of the columns that the table has, by the names that they have here.
+    pub(crate) fn described(
+        &self,
+        description: &TableDescription,
+    ) -> BTreeMap<String, ColumnDescription> {
+        let here = |(name, column): (&String, &ColumnDescription)| {
+            let is_added = *name == self.key.0 || self.geometry_name() == Some(name);
+            let own = self.place_of(name).map(|at| &self.columns[at].name);
+            Some((own.or(is_added.then_some(name))?.clone(), column.clone()))
+        };
+        description.columns.iter().filter_map(here).collect()
+    }
+}

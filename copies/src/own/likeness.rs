@@ -1,0 +1,151 @@
+//! Recognises a row at another position. The digest of a release cannot do that, because it covers the id.
+//!
+//! A *likeness* is a digest of the publisher's columns, with the rank of the row among equal ones, and their number.
+
+use std::collections::HashMap;
+
+use geoclaim_common::{Digest, Fault};
+use geoclaim_consumer::database::quoted;
+
+use super::{
+    super::{
+        layout::{Dialect, TableLayout},
+        ownership::FeatureScope,
+    },
+    database::{OwnDatabase, TextRow, as_text, json},
+    layer::OwnLayer,
+    marks::{self, MarkedRow, MarkedRows},
+};
+
+/// Stands for the geometry in a list of columns, whatever its name is.
+const GEOMETRY: &str = "";
+
+/// Returns the columns that a likeness covers.
+pub(super) fn compared(layout: &TableLayout) -> Vec<String> {
+    let names = layout.columns.iter().map(|it| &*it.name);
+    let names = names.filter(|it| *it != layout.id_column().name);
+    names
+        .chain(layout.has_geometry.then_some(GEOMETRY))
+        .map(str::to_owned)
+        .collect()
+}
+
+/// Returns the part of a likeness that equal rows share.
+pub(super) fn content(likeness: &str) -> &str {
+    likeness.split(' ').next().unwrap_or_default()
+}
+
+/// Returns the likeness of each row by its id; nothing if the layer lacks one of the columns. If the features have
+/// further columns, the list `is_partial`: rows that look equal can then differ, and get no likeness.
+pub(super) async fn of_rows<D: OwnDatabase>(
+    layer: &OwnLayer<'_, D>,
+    columns: &[String],
+    is_partial: bool,
+) -> Result<HashMap<String, String>, Fault> {
+    let mut query = format!("SELECT {}", layer.id());
+    for name in columns {
+        let Some(value) = column(layer, name) else {
+            return Ok(HashMap::new());
+        };
+        query += &format!(", {value}");
+    }
+    query += &format!(" FROM {}", layer.all_rows());
+    let mut rows = Vec::new();
+    if !columns.is_empty() {
+        let mut add = |mut row: TextRow| {
+            rows.push((Digest::of(json(&row[1..]).as_bytes()), row.swap_remove(0)))
+        };
+        layer.database.each(&query, &[], &mut add).await?;
+    }
+    Ok(ranked(rows, is_partial))
+}
+
+/// Returns the expression for the text of a compared column, if the layer has it.
+pub(super) fn column<D: OwnDatabase>(layer: &OwnLayer<'_, D>, name: &str) -> Option<String> {
+    let name = if name == GEOMETRY {
+        &layer.layout.geometry
+    } else {
+        name
+    };
+    if !layer.columns.has(name) {
+        return None;
+    }
+    let mut value = format!("held.{}", quoted(name));
+    if D::DIALECT == Dialect::Sqlite {
+        // A whole number stays the same in a column of doubles.
+        value = format!(
+            "iif(typeof({value}) = 'real' AND {value} = CAST({value} AS INTEGER), CAST({value} AS INTEGER), {value})"
+        );
+    }
+    Some(format!("'=' || {}", as_text(D::DIALECT, &value)))
+}
+
+/// Returns the marks, in some columns, of the features whose ids are numbers.
+pub(super) async fn marked<D: OwnDatabase>(
+    layer: &OwnLayer<'_, D>,
+    columns: &[String],
+    scope: &FeatureScope,
+) -> Result<MarkedRows, Fault> {
+    let attributes = columns
+        .iter()
+        .map(String::as_str)
+        .filter(|it| *it != GEOMETRY);
+    let mut query = format!("SELECT {}, CAST(notes.digest AS TEXT)", layer.id());
+    for name in [GEOMETRY].into_iter().chain(attributes) {
+        let value = column(layer, name).filter(|_| columns.iter().any(|it| it == name));
+        query += &format!(", {}", value.as_deref().unwrap_or("''"));
+    }
+    query += &format!(" FROM {}", layer.all_rows());
+    let mut rows = MarkedRows::new();
+    let mut add = |row: TextRow| {
+        let id = row[0]
+            .parse::<i64>()
+            .ok()
+            .filter(|it| it.to_string() == row[0]);
+        if let Some((id, digest)) = id.zip(row[1].parse::<i64>().ok()) {
+            let digest = Some(digest ^ scope.salt);
+            let marks = marks::of_row(&row[3..], &row[2]);
+            rows.insert(id, MarkedRow { digest, marks });
+        }
+    };
+    layer.database.each(&query, &[], &mut add).await?;
+    marks::drop_shared(&mut rows);
+    Ok(rows)
+}
+
+fn ranked(mut rows: Vec<(Digest, String)>, is_partial: bool) -> HashMap<String, String> {
+    rows.sort_unstable_by(|a, b| (a.0, a.1.len(), &a.1).cmp(&(b.0, b.1.len(), &b.1)));
+    let mut all = HashMap::new();
+    for equal in rows
+        .chunk_by(|a, b| a.0 == b.0)
+        .filter(|it| it.len() == 1 || !is_partial)
+    {
+        for (rank, (digest, id)) in equal.iter().enumerate() {
+            let digest = &digest.to_string()[..32];
+            all.insert(id.clone(), format!("{digest} {rank}/{}", equal.len()));
+        }
+    }
+    all
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn equal_rows(ids: &[&str], is_partial: bool) -> HashMap<String, String> {
+        ranked(
+            ids.iter()
+                .map(|id| (Digest::of(b"row"), (*id).to_owned()))
+                .collect(),
+            is_partial,
+        )
+    }
+
+    #[test]
+    fn equal_rows_are_told_apart_by_their_order_while_their_number_stays() {
+        let before = equal_rows(&["10", "9"], false);
+        assert_eq!(before["10"], equal_rows(&["8", "9"], false)["9"]);
+        assert_ne!(before["9"], equal_rows(&["9"], false)["9"]);
+        assert!(equal_rows(&["8", "9"], true).is_empty());
+    }
+}

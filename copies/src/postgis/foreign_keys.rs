@@ -1,0 +1,115 @@
+//! The foreign keys that a user has added between the related layers of a copy.
+//!
+//! The layers are written one after the other, so such a key need not hold in between. Its actions must not run either,
+//! because the release says what each row is.
+
+use geoclaim_common::{Fault, FaultKind};
+use geoclaim_consumer::database::{LayerTables, PeerColumns, quoted};
+use tokio_postgres::error::SqlState;
+
+use super::session::{Session, has_code};
+
+/// Foreign keys between the tables `$1`: the indices of both tables, the name, the definition, whether it only refuses,
+/// the columns, and the statement for its comment.
+const KEYS: &str = "WITH layers AS (SELECT to_regclass(name) AS layer, at::integer - 1 AS at FROM unnest($1::text[]) WITH ORDINALITY AS t (name, at))
+  SELECT child.at, parent.at, conname::text, pg_get_constraintdef(pg_constraint.oid), confdeltype IN ('a', 'r') AND confupdtype IN ('a', 'r'),
+    ARRAY(SELECT attname::text FROM pg_attribute WHERE attrelid = conrelid AND attnum = ANY (conkey)),
+    format('COMMENT ON CONSTRAINT %I ON %s IS %L', conname, conrelid::regclass, obj_description(pg_constraint.oid, 'pg_constraint'))
+  FROM pg_constraint JOIN layers AS child ON child.layer = conrelid JOIN layers AS parent ON parent.layer = confrelid
+  WHERE contype = 'f' ORDER BY pg_constraint.oid";
+
+pub(super) struct PeerKey {
+    /// The referring layer and the other one, by their indices in the group, and as a statement names them.
+    pub(super) ends: [usize; 2],
+    pub(super) tables: [String; 2],
+    name: String,
+    definition: String,
+    comment: String,
+    /// Whether it has no action that changes a row.
+    pub(super) only_refuses: bool,
+}
+
+impl PeerKey {
+    /// Returns the keys between some layers. One from a column of the user is the user's own affair.
+    pub(super) async fn all(session: &Session, peers: &[PeerColumns]) -> Result<Vec<Self>, Fault> {
+        if peers.is_empty() {
+            return Ok(Vec::new());
+        }
+        let table = |it: &PeerColumns| Ok(LayerTables::of_postgis(&it.0)?.table("features"));
+        let tables = peers.iter().map(table).collect::<Result<Vec<_>, Fault>>()?;
+        let mut keys = Vec::new();
+        for row in session.query(KEYS, &[&tables]).await? {
+            // The key was dropped meanwhile.
+            let Some(definition) = row.get::<_, Option<String>>(3) else {
+                continue;
+            };
+            let ends = [0, 1].map(|at| row.get::<_, i32>(at).unsigned_abs() as usize);
+            if row
+                .get::<_, Vec<String>>(5)
+                .iter()
+                .all(|it| peers[ends[0]].1.contains(it))
+            {
+                keys.push(Self {
+                    ends,
+                    tables: ends.map(|at| tables[at].clone()),
+                    name: quoted(row.get(2)),
+                    definition,
+                    only_refuses: row.get(4),
+                    comment: row.get(6),
+                });
+            }
+        }
+        Ok(keys)
+    }
+
+    pub(super) async fn lift(&self, session: &Session) -> Result<(), Fault> {
+        let (table, name) = (&self.tables[0], &self.name);
+        session
+            .run(&format!("ALTER TABLE {table} DROP CONSTRAINT {name}"))
+            .await
+    }
+
+    /// Adds the key again. Returns a remark if it is not as it was. A copy that `is_partial` can lack a row that the
+    /// release has.
+    pub(super) async fn restore(
+        &self,
+        session: &Session,
+        is_partial: bool,
+    ) -> Result<Option<String>, Fault> {
+        let Self {
+            name,
+            definition,
+            comment,
+            ..
+        } = self;
+        let table = &self.tables[0];
+        let add = |end: &str| {
+            format!("ALTER TABLE {table} ADD CONSTRAINT {name} {definition}{end}; {comment}")
+        };
+        let Err(cause) = session.trial(session.run(&add(""))).await? else {
+            return Ok(None);
+        };
+        let is_violated = has_code(&cause, &SqlState::FOREIGN_KEY_VIOLATION);
+        let misfits = [
+            SqlState::UNDEFINED_TABLE,
+            SqlState::UNDEFINED_COLUMN,
+            SqlState::DATATYPE_MISMATCH,
+            SqlState::INVALID_FOREIGN_KEY,
+        ];
+        if is_violated && is_partial {
+            session.run(&add(" NOT VALID")).await?;
+            Ok(Some(format!(
+                "the foreign key {name} of {table} is NOT VALID now, because a row refers to one that the areas or a filter leave out"
+            )))
+        } else if misfits.iter().any(|it| has_code(&cause, it)) {
+            Ok(Some(format!(
+                "the foreign key {name} of {table} is dropped, because its tables no longer have what it needs; it was {definition}"
+            )))
+        } else {
+            let detail = format!(
+                "cannot pull: the release breaks your foreign key {name} of {table} ({cause}); the copy is unchanged; drop that key, or let the publisher correct the rows"
+            );
+            Err(Fault::new(FaultKind::Rejected, detail))
+        }
+    }
+}

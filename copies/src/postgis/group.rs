@@ -1,0 +1,264 @@
+//! Changes the layers of a dataset in one transaction.
+
+use std::collections::BTreeSet;
+
+use geoclaim_common::{Fault, FaultKind};
+use geoclaim_consumer::database::LayerTables;
+use geoclaim_table::description::TableDescription;
+
+use super::{
+    create, described, foreign_keys::PeerKey, own, rename, session::Session, status, take_turn,
+    write,
+};
+use crate::{
+    DescriptionMerge, Dialect, FeatureScope, GroupChange, GroupOutcome, RowScope, TableDifferences,
+    TableLayout, TableStatus, needed, own::restore,
+};
+
+/// Applies a change. Returns `None` if another writer has changed a layer since it was made.
+pub(crate) async fn apply(
+    url: &str,
+    group: &GroupChange<'_>,
+) -> Result<Option<GroupOutcome>, Fault> {
+    let session = Session::begin(url).await?;
+    let former = group
+        .changes
+        .iter()
+        .filter_map(|it| it.1.lineage.former_name.as_deref());
+    for layer in BTreeSet::from_iter(group.layers().chain(former)) {
+        take_turn(&session, &LayerTables::of_postgis(layer)?).await?;
+    }
+    let mut before = Vec::new();
+    for (layer, change) in group.changes {
+        if let Some(former) = &change.lineage.former_name {
+            let old = &LayerTables::of_postgis(former)?;
+            if !change.fits(status(&session, old).await?.as_ref()) {
+                return session.end(None).await;
+            }
+            let new = &LayerTables::of_postgis(layer)?;
+            rename::rename_layer(&session, old, new, change)
+                .await
+                .map_err(|fault| in_layer(former, fault))?;
+        }
+        let found = status(&session, &LayerTables::of_postgis(layer)?).await?;
+        if !change.fits(found.as_ref()) {
+            return session.end(None).await;
+        }
+        before.push(found);
+    }
+    for dropped in group.dropped {
+        let found = status(&session, &LayerTables::of_postgis(&dropped.layer)?).await?;
+        if found.is_none_or(|it| it.note != dropped.note) {
+            return session.end(None).await;
+        }
+    }
+    let mut outcome = write_related(&session, group, &before).await?;
+    for (at, (layer, change)) in group.changes.iter().enumerate() {
+        if restore::is_due(change, before[at].as_ref()) {
+            let tables = &LayerTables::of_postgis(layer)?;
+            own::after_change(&session, tables, change, &mut outcome.differences[at].own)
+                .await
+                .map_err(|fault| in_layer(layer, fault))?;
+        }
+    }
+    session.commit().await.map(|()| Some(outcome))
+}
+
+/// Writes all layers, without the foreign keys between them if these are in the way.
+async fn write_related(
+    session: &Session,
+    group: &GroupChange<'_>,
+    before: &[Option<TableStatus>],
+) -> Result<GroupOutcome, Fault> {
+    let change = |at: usize| group.changes.get(at).map(|it| &it.1);
+    let is_written =
+        |at: &usize| change(*at).is_none_or(|it| it.has_rows || it.scope != RowScope::Changes);
+    let mut keys = PeerKey::all(session, &group.peers(before, Dialect::Postgres)).await?;
+    keys.retain(|it| it.ends.iter().any(is_written));
+    let mut locked = redefined(session, group, before).await?;
+    // Most nights need no lock that keeps readers out.
+    if locked.is_empty() && !keys.is_empty() && keys.iter().all(|it| it.only_refuses) {
+        let plain = async {
+            session.run("SET CONSTRAINTS ALL DEFERRED").await?;
+            let differences = write_all(session, group, before).await?;
+            session
+                .run("SET CONSTRAINTS ALL IMMEDIATE")
+                .await
+                .map(|()| differences)
+        };
+        if let Ok(differences) = session.trial(plain).await? {
+            return Ok(GroupOutcome {
+                differences,
+                ..GroupOutcome::default()
+            });
+        }
+    }
+    // All at once: a reader that holds one table and waits for another would otherwise never end.
+    locked.extend(keys.iter().flat_map(|it| it.tables.clone()));
+    if let Some(change) = change(0).filter(|_| group.are_related && !locked.is_empty()) {
+        session.lock(&Vec::from_iter(locked), change).await?;
+    }
+    for key in &keys {
+        key.lift(session).await?;
+    }
+    let mut outcome = GroupOutcome {
+        differences: write_all(session, group, before).await?,
+        ..GroupOutcome::default()
+    };
+    if !keys.is_empty() || !group.dropped.is_empty() {
+        // A table with deferred checks cannot be altered.
+        session.run("SET CONSTRAINTS ALL IMMEDIATE").await?;
+    }
+    for (dropped, scope) in group.dropped.iter().zip(group.dropped_scopes) {
+        outcome
+            .set_aside
+            .push(drop_layer(session, dropped, scope).await?);
+    }
+    for key in keys.iter().filter(|it| change(it.ends[0]).is_some()) {
+        outcome
+            .remarks
+            .extend(key.restore(session, group.is_partial).await?);
+    }
+    Ok(outcome)
+}
+
+/// Returns the tables that get other columns, or go.
+async fn redefined(
+    session: &Session,
+    group: &GroupChange<'_>,
+    before: &[Option<TableStatus>],
+) -> Result<BTreeSet<String>, Fault> {
+    let reshaped = group
+        .changes
+        .iter()
+        .zip(before)
+        .filter(|((_, change), status)| {
+            status
+                .as_ref()
+                .is_some_and(|it| it.shape != *change.shape || change.ids != change.ids_before)
+        });
+    let dropped = group.dropped.iter().map(|it| &*it.layer);
+    let mut tables = BTreeSet::new();
+    for layer in reshaped.map(|it| it.0.0).chain(dropped) {
+        let table = LayerTables::of_postgis(layer)?.table("features");
+        tables.extend(create::has_table(session, &table).await?.then_some(table));
+    }
+    Ok(tables)
+}
+
+async fn write_all(
+    session: &Session,
+    group: &GroupChange<'_>,
+    before: &[Option<TableStatus>],
+) -> Result<Vec<TableDifferences>, Fault> {
+    let mut all = Vec::new();
+    for ((layer, change), status) in group.changes.iter().zip(before) {
+        let written = write(
+            session,
+            &LayerTables::of_postgis(layer)?,
+            change,
+            status.clone(),
+        )
+        .await;
+        all.push(written.map_err(|fault| in_layer(layer, fault))?);
+    }
+    Ok(all)
+}
+
+fn in_layer(layer: &str, fault: Fault) -> Fault {
+    if !fault.detail.starts_with("PostgreSQL") {
+        return fault;
+    }
+    let advice = match fault.kind {
+        FaultKind::Unavailable => "pull again",
+        _ => "remove the cause, and pull again",
+    };
+    let detail = format!(
+        "cannot write the layer {layer:?}: {}; {advice}",
+        fault.detail
+    );
+    Fault::new(fault.kind, detail)
+}
+
+/// Drops a layer with its bookkeeping and its styles, unless that would lose or break something of the user.
+/// Returns the number of the user's values that it has set aside.
+async fn drop_layer(
+    session: &Session,
+    status: &TableStatus,
+    scope: &FeatureScope,
+) -> Result<u64, Fault> {
+    // What the table would not get again. `$2` is its geometry column, `$3` the user's columns, `$4` the check of a pull.
+    const ADDED: &str = "SELECT 'index ' || indexrelid::regclass FROM pg_index WHERE indrelid = to_regclass($1) AND NOT indisprimary
+        AND indexrelid NOT IN (SELECT indexrelid FROM pg_index JOIN pg_attribute ON (attrelid, attnum) = (indrelid, indkey[0])
+          WHERE indrelid = to_regclass($1) AND attname = $2::text AND indnatts = 1 AND indpred IS NULL ORDER BY 1 LIMIT 1)
+      UNION ALL
+      SELECT format('trigger %I', tgname) FROM pg_trigger WHERE tgrelid = to_regclass($1) AND NOT tgisinternal
+      UNION ALL
+      SELECT format('policy %I', polname) FROM pg_policy WHERE polrelid = to_regclass($1)
+      UNION ALL
+      SELECT format('rule %I', rulename) FROM pg_rewrite WHERE ev_class = to_regclass($1)
+      UNION ALL
+      SELECT format('generated column %I', attname) FROM pg_attribute WHERE attrelid = to_regclass($1) AND NOT attisdropped
+        AND (attgenerated <> '' OR attnum IN (SELECT refobjsubid FROM pg_depend JOIN pg_sequence ON seqrelid = objid
+          WHERE classid = 'pg_class'::regclass AND refclassid = classid AND refobjid = to_regclass($1)))
+      UNION ALL
+      SELECT format('constraint %I', conname) FROM pg_constraint WHERE conrelid = to_regclass($1) AND contype IN ('c', 'f') AND conname <> $4::text
+        AND NOT EXISTS (SELECT FROM pg_attribute WHERE attrelid = conrelid AND conkey = ARRAY[attnum] AND attname = ANY ($3::text[]))
+      UNION ALL
+      SELECT format('grant of %s to %s', given.privilege_type, coalesce(nullif(given.grantee, 0)::regrole::text, 'PUBLIC'))
+      FROM pg_class, LATERAL (SELECT relacl AS list UNION ALL SELECT attacl FROM pg_attribute WHERE attrelid = pg_class.oid AND NOT attisdropped) AS lists,
+        aclexplode(list) AS given
+      WHERE pg_class.oid = to_regclass($1) AND given.grantee <> relowner AND NOT EXISTS (SELECT FROM pg_default_acl, aclexplode(defaclacl) AS usual
+        WHERE defaclobjtype = 'r' AND pg_get_userbyid(defaclrole) = current_user AND defaclnamespace IN (0, relnamespace)
+          AND (usual.grantee, usual.privilege_type) = (given.grantee, given.privilege_type))";
+    const DEPENDENT: &str = "SELECT pg_describe_object(classid, objid, 0) FROM pg_depend WHERE refclassid = 'pg_class'::regclass
+      AND refobjid = to_regclass($1) AND deptype = 'n' AND (classid, objid) NOT IN
+        (SELECT classid, objid FROM pg_depend WHERE refclassid = 'pg_class'::regclass AND refobjid = to_regclass($1) AND deptype IN ('a', 'i'))";
+    let (layer, tables) = (&status.layer, &LayerTables::of_postgis(&status.layer)?);
+    let table = tables.table("features");
+    if !status.is_intact && create::has_table(session, &table).await? {
+        return Err(needed(layer, "a table that has replaced or changed it"));
+    }
+    if let Some(object) = session.texts(DEPENDENT, &[&table]).await?.first() {
+        let object = object.trim_start_matches("rule _RETURN on ");
+        return Err(needed(layer, &format!("the {object}")));
+    }
+    let layout = &TableLayout::of(&status.shape, Dialect::Postgres);
+    let columns = create::columns(session, tables, &status.shape, &status.shape).await?;
+    let own = columns.own();
+    let added = session
+        .texts(
+            ADDED,
+            &[&table, &layout.geometry, &own, &create::SYSTEM_CHECK],
+        )
+        .await?;
+    if !added.is_empty() {
+        return Err(needed(layer, &format!("your {}", added.join(", "))));
+    }
+    let set_aside = own::before_drop(session, tables, status, scope)
+        .await
+        .map_err(|fault| in_layer(layer, fault))?;
+    let (nothing, mut merge) = (
+        TableDescription::default(),
+        DescriptionMerge::after(status.described.clone()),
+    );
+    // A style without its table does no harm.
+    let _ = session
+        .attempt(described::write_styles(
+            session,
+            tables,
+            [layout; 2],
+            &nothing,
+            &mut merge,
+        ))
+        .await?;
+    let dropped = format!(
+        "{} DROP TABLE IF EXISTS {table}",
+        tables.dropping_bookkeeping()
+    );
+    session
+        .run(&dropped)
+        .await
+        .map(|()| set_aside)
+        .map_err(|fault| in_layer(layer, fault))
+}

@@ -1,0 +1,220 @@
+//! Runs the [care for the user's values](crate::own) on PostgreSQL.
+
+use std::pin::pin;
+
+use futures_util::TryStreamExt as _;
+use geoclaim_common::{Fault, FaultKind};
+use geoclaim_consumer::database::LayerTables;
+
+use super::{
+    create,
+    session::{Session, failed},
+};
+use crate::{
+    AsideCell, AsideRequest, Dialect, FeatureScope, OwnOutcome, RowPairing, TableChange,
+    TableLayout, TableStatus,
+    own::{
+        database::{OwnColumn, OwnDatabase, TextRow},
+        layer::OwnLayer,
+        leave, restore,
+        shelf::Shelf,
+    },
+};
+
+/// Values are set aside as text, which a session with other settings must read back.
+const STYLES: &str = "SET LOCAL datestyle = 'ISO'; SET LOCAL intervalstyle = 'postgres'; SET LOCAL bytea_output = 'hex'";
+
+/// The members of [`OwnColumn`] for each column that can be written.
+const COLUMNS: &str = r"SELECT attname::text, format_type(atttypid, -1),
+    concat_ws(' ', format_type(atttypid, atttypmod), 'DEFAULT ' || pg_get_expr(adbin, adrelid), CASE WHEN attnotnull THEN 'NOT NULL' END,
+      (SELECT string_agg(pg_get_constraintdef(oid), ' ') FROM pg_constraint WHERE conrelid = attrelid AND conkey = ARRAY[attnum] AND contype IN ('c', 'f'))),
+    concat(attrelid, '/', attnum),
+    CASE WHEN tree::text NOT LIKE '%SQLVALUEFUNCTION%' AND NOT EXISTS (SELECT FROM regexp_matches(tree::text, 'funcid (\d+)', 'g') AS called
+        JOIN pg_proc ON pg_proc.oid = called[1]::oid WHERE provolatile <> 'i')
+      THEN '(' || pg_get_expr(tree, attrelid) || ')::' || format_type(atttypid, atttypmod) END
+  FROM pg_attribute JOIN pg_type ON pg_type.oid = atttypid LEFT JOIN pg_attrdef ON (adrelid, adnum) = (attrelid, attnum),
+    LATERAL (SELECT coalesce(adbin, typdefaultbin) AS tree) AS defaults
+  WHERE attrelid = to_regclass($1) AND attnum > 0 AND attgenerated = '' AND attidentity <> 'a' ORDER BY attnum";
+
+/// Name of the table `$2` in the schema of the layer `$1`, or else `$3`; a text if it exists; and its owner, if that
+/// may not write the layer.
+const SHELF: &str = "SELECT name, to_regclass(name)::text,
+    (SELECT relowner::regrole::text FROM pg_class WHERE oid = to_regclass(name) AND NOT has_table_privilege(relowner, to_regclass($1), 'UPDATE'))
+  FROM coalesce((SELECT format('%s.%I', relnamespace::regnamespace, $2::text) FROM pg_class WHERE oid = to_regclass($1)), $3::text) AS name";
+
+/// Statements that open the table `$2` to the roles that can delete rows of the layer `$1`, and give it to its owner.
+const SHARING: &str = "SELECT format('GRANT SELECT, INSERT, UPDATE, DELETE ON %s TO %s', $2::text, coalesce(nullif(grantee, 0)::regrole::text, 'PUBLIC'))
+    FROM pg_class, aclexplode(coalesce(relacl, acldefault('r', relowner))) WHERE oid = to_regclass($1) AND privilege_type = 'DELETE'
+  UNION ALL
+  SELECT format('ALTER TABLE %s OWNER TO %s', $2::text, relowner::regrole) FROM pg_class WHERE oid = to_regclass($1)";
+
+/// Tables of values that are set aside, on which the role has the right `$1`, with the prefix of their layers.
+const SHELVES: &str = r"SELECT format('%I.%I', nspname, relname), CASE WHEN NOT pg_table_is_visible(pg_class.oid) THEN nspname || '.' END
+  FROM pg_class JOIN pg_namespace ON pg_namespace.oid = relnamespace
+  WHERE relname LIKE 'geoclaim\_%aside' AND relkind = 'r' AND has_schema_privilege(relnamespace, 'USAGE')
+    AND has_table_privilege(pg_class.oid, $1::text) ORDER BY 1";
+
+impl OwnDatabase for Session {
+    const DIALECT: Dialect = Dialect::Postgres;
+    const UPDATE: &str = "UPDATE";
+
+    async fn each(
+        &self,
+        sql: &str,
+        values: &[&str],
+        visit: &mut dyn FnMut(TextRow),
+    ) -> Result<(), Fault> {
+        let mut rows = pin!(
+            self.0
+                .query_raw(sql, values.iter().copied())
+                .await
+                .map_err(failed)?
+        );
+        while let Some(row) = rows.try_next().await.map_err(failed)? {
+            let text = |at: usize| {
+                row.try_get::<_, Option<String>>(at)
+                    .map(Option::unwrap_or_default)
+            };
+            visit(
+                (0..row.len())
+                    .map(text)
+                    .collect::<Result<_, _>>()
+                    .map_err(failed)?,
+            );
+        }
+        Ok(())
+    }
+
+    async fn own_columns(
+        &self,
+        tables: &LayerTables,
+        names: &[String],
+    ) -> Result<Vec<OwnColumn>, Fault> {
+        self.run(STYLES).await?;
+        let column = |row: TextRow| {
+            let [name, kind, definition, place, constant] = <[String; 5]>::try_from(row).ok()?;
+            names.contains(&name).then(|| OwnColumn {
+                name,
+                kind,
+                definition,
+                place,
+                constant: Some(constant).filter(|it| !it.is_empty()),
+                reset: "DEFAULT".to_owned(),
+            })
+        };
+        let rows = self.all(COLUMNS, &[&tables.table("features")]).await?;
+        Ok(rows.into_iter().filter_map(column).collect())
+    }
+
+    async fn find_shelf(&self, tables: &LayerTables) -> Result<(String, bool), Fault> {
+        let names = [
+            tables.table("features"),
+            tables.name_of("geoclaim_aside"),
+            tables.table("geoclaim_aside"),
+        ];
+        let row = self
+            .all(SHELF, &names.each_ref().map(String::as_str))
+            .await?
+            .concat();
+        let [table, found, stranger] = <[String; 3]>::try_from(row).unwrap_or_default();
+        if !stranger.is_empty() {
+            let detail = format!(
+                "cannot use the table {table} for your own values: its owner {stranger} may not write the layer {:?}; give it to the owner of the layer if you trust it, or rename it",
+                tables.name()
+            );
+            return Err(Fault::new(FaultKind::Rejected, detail));
+        }
+        Ok((table, !found.is_empty()))
+    }
+
+    async fn share(&self, tables: &LayerTables, table: &str) -> Result<(), Fault> {
+        for statement in self
+            .texts(SHARING, &[&tables.table("features"), &table])
+            .await?
+        {
+            // Only a member of the owner's role can give a table away.
+            self.accepts(&statement).await?;
+        }
+        Ok(())
+    }
+}
+
+pub(super) async fn before_change(
+    session: &Session,
+    tables: &LayerTables,
+    status: &TableStatus,
+    change: &TableChange<'_>,
+    pairing: Option<&RowPairing>,
+) -> Result<OwnOutcome, Fault> {
+    if !status.has_own_columns {
+        return Ok(OwnOutcome::default());
+    }
+    let layout = TableLayout::of(&status.shape, Dialect::Postgres);
+    let columns = create::columns(session, tables, &status.shape, &status.shape).await?;
+    let layer = OwnLayer::of(session, tables, &layout, &columns).await?;
+    Box::pin(leave::before_change(
+        &layer,
+        change,
+        pairing,
+        status.is_intact,
+    ))
+    .await
+}
+
+pub(super) async fn before_drop(
+    session: &Session,
+    tables: &LayerTables,
+    status: &TableStatus,
+    scope: &FeatureScope,
+) -> Result<u64, Fault> {
+    let layout = TableLayout::of(&status.shape, Dialect::Postgres);
+    let columns = create::columns(session, tables, &status.shape, &status.shape).await?;
+    let layer = OwnLayer::of(session, tables, &layout, &columns).await?;
+    Box::pin(leave::before_drop(&layer, scope)).await
+}
+
+pub(super) async fn after_change(
+    session: &Session,
+    tables: &LayerTables,
+    change: &TableChange<'_>,
+    outcome: &mut OwnOutcome,
+) -> Result<(), Fault> {
+    let layout = TableLayout::of(change.shape, Dialect::Postgres);
+    let columns = create::columns(session, tables, change.shape, change.shape).await?;
+    let departed = change
+        .lineage
+        .departed
+        .iter()
+        .map(|it| LayerTables::of_postgis(it));
+    let departed = departed.collect::<Result<Vec<_>, _>>()?;
+    let layer = OwnLayer::of(session, tables, &layout, &columns).await?;
+    Box::pin(restore::after_change(
+        layer,
+        &change.lineage.now,
+        &departed,
+        outcome,
+    ))
+    .await
+}
+
+pub(crate) async fn set_aside(
+    url: &str,
+    request: AsideRequest<'_>,
+) -> Result<Vec<AsideCell>, Fault> {
+    let session = Session::begin(url).await?;
+    let right = if request.purges { "DELETE" } else { "SELECT" };
+    let mut cells = Vec::new();
+    for row in session.all(SHELVES, &[right]).await? {
+        let shelf = Shelf {
+            database: &session,
+            table: row[0].clone(),
+        };
+        cells.extend(
+            session
+                .unless_dropped(shelf.answer(&row[1], request))
+                .await?
+                .unwrap_or_default(),
+        );
+    }
+    session.commit().await.map(|()| cells)
+}

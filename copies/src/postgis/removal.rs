@@ -1,0 +1,254 @@
+//! Finds and deletes the rows that a change leaves out.
+
+use std::pin::pin;
+
+use futures_util::TryStreamExt as _;
+use geoclaim_common::{
+    Fault,
+    sort::{SortedRecords, Sorter},
+};
+use geoclaim_consumer::database::{LayerTables, quoted};
+use tokio_postgres::Row;
+
+use super::session::{Session, failed};
+use crate::{RowPairing, Succession, Successors, TableChange, TableColumns, TableLayout};
+
+/// Most ids in one statement.
+const BATCH_IDS: usize = 50_000;
+
+/// For each column of the user and each foreign key to the table, the condition for a row `held` that uses it.
+const USES: &str = "SELECT format('held.%I IS NOT NULL', attname) FROM pg_attribute
+    WHERE attrelid = to_regclass($1) AND attname = ANY ($2::text[]) AND attgenerated = ''
+  UNION ALL
+  SELECT CASE WHEN has_table_privilege(conrelid, 'SELECT') THEN format('(%s) IN (SELECT %s FROM %s)',
+      (SELECT string_agg(format('held.%I', attname), ', ' ORDER BY array_position(confkey, attnum))
+        FROM pg_attribute WHERE attrelid = confrelid AND attnum = ANY (confkey)),
+      (SELECT string_agg(quote_ident(attname), ', ' ORDER BY array_position(conkey, attnum))
+        FROM pg_attribute WHERE attrelid = conrelid AND attnum = ANY (conkey)),
+      conrelid::regclass) ELSE 'true' END
+    FROM pg_constraint WHERE confrelid = to_regclass($1)";
+
+/// Returns the expression for the id that a column has. A whole number of the type `numeric` can have decimals.
+pub(super) fn id_text(column: &str, kind: &str) -> String {
+    match kind.starts_with("numeric") {
+        true => format!(r"regexp_replace({}::text, '\.0+$', '')", quoted(column)),
+        false => format!("{}::text", quoted(column)),
+    }
+}
+
+/// Returns the expression for the id of a row. It is empty for a row without one.
+pub(super) fn held_id(layout: &TableLayout, columns: &TableColumns) -> String {
+    match columns.present.iter().find(|it| it.0 == layout.key.0) {
+        Some((name, kind)) => format!("coalesce({}, '')", id_text(name, kind)),
+        None => "''::text".to_owned(),
+    }
+}
+
+async fn each_row(
+    session: &Session,
+    query: &str,
+    mut visit: impl FnMut(&Row) -> Result<(), Fault>,
+) -> Result<(), Fault> {
+    let mut rows = pin!(
+        session
+            .0
+            .query_raw(query, [0_i32; 0])
+            .await
+            .map_err(failed)?
+    );
+    while let Some(row) = rows.try_next().await.map_err(failed)? {
+        visit(&row)?;
+    }
+    Ok(())
+}
+
+fn unsorted(error: std::io::Error) -> Fault {
+    Fault::unavailable(format!(
+        "cannot sort the ids: {error}; make room for temporary files"
+    ))
+    .about(geoclaim_common::Setting::SpoolDirectory)
+}
+
+/// Sorted ids.
+pub(super) struct IdSet(SortedRecords);
+
+impl IdSet {
+    fn of(
+        change: &TableChange<'_>,
+        ids: impl Iterator<Item = Result<String, Fault>>,
+    ) -> Result<Self, Fault> {
+        let mut sorter = Sorter::new(change.spool);
+        for id in ids {
+            sorter.push(id?.as_bytes(), |_| {}).map_err(unsorted)?;
+        }
+        sorter.finish().map(Self).map_err(unsorted)
+    }
+
+    /// Takes the ids of the rows that have a digest.
+    pub(super) fn of_change(change: &TableChange<'_>) -> Result<Self, Fault> {
+        let present =
+            (change.rows)().filter(|row| !row.as_ref().is_ok_and(|it| it.digest.is_none()));
+        Self::of(change, present.map(|row| Ok(row?.id)))
+    }
+
+    /// Returns the ids of a query that are not in the set.
+    pub(super) async fn lacking(
+        &self,
+        session: &Session,
+        change: &TableChange<'_>,
+        query: &str,
+    ) -> Result<impl Iterator<Item = Result<String, Fault>> + use<>, Fault> {
+        let mut held = Sorter::new(change.spool);
+        let push = |row: &Row| {
+            held.push(row.get::<_, &str>(0).as_bytes(), |_| {})
+                .map_err(unsorted)
+        };
+        each_row(session, query, push).await?;
+        let mut held = held
+            .finish()
+            .and_then(|it| it.from(b""))
+            .map_err(unsorted)?;
+        let mut wanted = self.0.from(b"").map_err(unsorted)?;
+        let mut next = move || {
+            while let Some((id, _)) = held.record() {
+                while wanted.record().is_some_and(|it| it.0 < id) {
+                    wanted.advance()?;
+                }
+                let is_wanted = wanted.record().is_some_and(|it| it.0 == id);
+                let lacking = (!is_wanted).then(|| String::from_utf8_lossy(id).into_owned());
+                held.advance()?;
+                if lacking.is_some() {
+                    return Ok(lacking);
+                }
+            }
+            Ok(None)
+        };
+        Ok(std::iter::from_fn(move || {
+            next().map_err(unsorted).transpose()
+        }))
+    }
+}
+
+/// Runs a statement for each batch of ids. Returns the number of rows that it has deleted.
+async fn delete(
+    session: &Session,
+    statement: &str,
+    mut ids: impl Iterator<Item = Result<String, Fault>>,
+) -> Result<u64, Fault> {
+    let mut count = 0;
+    loop {
+        let batch: Vec<String> = ids.by_ref().take(BATCH_IDS).collect::<Result<_, _>>()?;
+        if batch.is_empty() {
+            return Ok(count);
+        }
+        count += session
+            .0
+            .execute(statement, &[&batch])
+            .await
+            .map_err(failed)?;
+    }
+}
+
+/// Deletes the rows without a digest. Returns their number.
+pub(super) async fn remove_listed(
+    session: &Session,
+    tables: &LayerTables,
+    layout: &TableLayout,
+    change: &TableChange<'_>,
+) -> Result<u64, Fault> {
+    let (table, notes) = (tables.table("features"), tables.table("geoclaim_rows"));
+    let key = layout.id_column();
+    // Only an id in the notes is sure to have the type of the key.
+    let statement = format!(
+        "WITH geoclaim_gone AS (DELETE FROM {notes} WHERE id IN (SELECT unnest($1::text[])) RETURNING id)
+         DELETE FROM {table} AS held USING geoclaim_gone AS gone WHERE held.{} = gone.id::{}",
+        quoted(&key.name),
+        key.declared
+    );
+    let listed = (change.rows)().filter(|row| !row.as_ref().is_ok_and(|it| it.digest.is_some()));
+    delete(session, &statement, listed.map(|row| Ok(row?.id))).await
+}
+
+/// Deletes the rows that have no successor, or without those, whose ids the change lacks. `id` is the
+/// [expression](held_id) for the id of a row. Returns their number.
+pub(super) async fn remove_others(
+    session: &Session,
+    tables: &LayerTables,
+    id: &str,
+    change: &TableChange<'_>,
+    successors: Option<&Successors>,
+) -> Result<u64, Fault> {
+    let remove = async |table: String, id: &str, staying: &IdSet| {
+        let others = staying
+            .lacking(session, change, &format!("SELECT {id} FROM {table}"))
+            .await?;
+        let statement = format!("DELETE FROM {table} WHERE {id} IN (SELECT unnest($1::text[]))");
+        delete(session, &statement, others).await
+    };
+    let mut staying = IdSet::of_change(change)?;
+    remove(tables.table("geoclaim_rows"), "id", &staying).await?;
+    if let Some(successors) = successors {
+        staying = IdSet::of(change, successors.keys().cloned().map(Ok))?;
+    }
+    remove(tables.table("features"), id, &staying).await
+}
+
+/// Pairs the rows with their features; `None` if the ids mean what they meant, or if they are many, and none
+/// has a value of the user.
+pub(super) async fn successors(
+    session: &Session,
+    tables: &LayerTables,
+    (layout, columns): (&TableLayout, &TableColumns),
+    succession: Option<Succession<'_, '_>>,
+) -> Result<Option<RowPairing>, Fault> {
+    let has_key = columns.has(&layout.key.0);
+    if has_key && succession.is_none() {
+        return Ok(None);
+    }
+    let table = tables.table("features");
+    let mut uses = session.texts(USES, &[&table, &columns.own()]).await?;
+    uses.push("false".to_owned());
+    let has_values = uses.join(" OR ");
+    let any = format!("SELECT FROM {table} AS held WHERE {has_values} LIMIT 1");
+    let most = Succession::MOST_PLAIN_ROWS;
+    let many = format!("SELECT FROM {table} LIMIT 1 OFFSET {most}");
+    let needs_values = !has_key || session.has_row(&many, &[]).await?;
+    if needs_values && !session.has_row(&any, &[]).await? {
+        return Ok(None);
+    }
+    let Some(mut succession) = succession.filter(|_| has_key) else {
+        return Err(super::create::lacks_key(tables, layout));
+    };
+    let id = held_id(layout, columns);
+    let geometry = match layout.has_geometry && columns.has(&layout.geometry) {
+        true => format!("ST_AsBinary({}::geometry, 'NDR')", quoted(&layout.geometry)),
+        false => "NULL::bytea".to_owned(),
+    };
+    let compared = succession.columns();
+    let texts = String::from_iter(compared.iter().map(|it| format!(", {}::text", quoted(it))));
+    let all =
+        format!("SELECT {id}, ({has_values}) IS TRUE, {geometry}{texts} FROM {table} AS held");
+    let add = |row: &Row| {
+        let values = (0..compared.len()).map(|at| row.get(3 + at));
+        succession.add(row.get(0), row.get(1), row.get(2), values.collect());
+        Ok(())
+    };
+    each_row(session, &all, add).await?;
+    succession.finish(tables.name()).map(Some)
+}
+
+/// Passes the id and the digest of each row to `visit`.
+pub(super) async fn each_digest(
+    session: &Session,
+    tables: &LayerTables,
+    visit: &mut dyn FnMut(&str, i64) -> Result<(), Fault>,
+) -> Result<(), Fault> {
+    let all = tables.sql("SELECT id, digest FROM {geoclaim_rows}");
+    let read = |row: &Row| {
+        visit(
+            row.try_get(0).map_err(failed)?,
+            row.try_get(1).map_err(failed)?,
+        )
+    };
+    each_row(session, &all, read).await
+}

@@ -1,0 +1,251 @@
+//! Sends the rows of a change, compares them with the table, and writes what differs.
+//!
+//! A new table is filled with `COPY`. For an existing one, the rows are parameters of statements. A temporary
+//! table would need a further right, and a server that is no standby.
+
+use std::{io::Write as _, pin::pin};
+
+use bytes::Bytes;
+use futures_util::SinkExt as _;
+use geoclaim_common::Fault;
+use geoclaim_consumer::{
+    database::{LayerTables, quoted},
+    sink::RowDifference,
+};
+use tokio_postgres::{Row, types::ToSql};
+
+use super::{
+    session::{Session, failed},
+    values,
+};
+use crate::{TableChange, TableDifferences, TableLayout, TableRow};
+
+/// Number of bytes that `COPY` sends at once.
+const PIECE_BYTES: usize = 256 << 10;
+
+/// Size from which rows are sent as one statement, in bytes.
+const BATCH_BYTES: usize = 4 << 20;
+
+/// What a value needs in memory beside its text, in bytes.
+const VALUE_BYTES: usize = 8;
+
+/// Copies a line for each row that has a digest. Returns their number.
+async fn copy(
+    session: &Session,
+    target: &str,
+    change: &TableChange<'_>,
+    write: impl Fn(&TableRow, i64, &mut Vec<u8>) -> Result<(), Fault>,
+) -> Result<u64, Fault> {
+    let statement = format!("COPY {target} FROM STDIN");
+    let sink = session.0.copy_in::<_, Bytes>(&statement).await;
+    let (mut sink, mut piece) = (pin!(sink.map_err(failed)?), Vec::new());
+    for row in (change.rows)() {
+        let row = row?;
+        if let Some(digest) = row.digest {
+            write(&row, digest, &mut piece)?;
+            piece.push(b'\n');
+        }
+        if piece.len() >= PIECE_BYTES {
+            sink.send(std::mem::take(&mut piece).into())
+                .await
+                .map_err(failed)?;
+        }
+    }
+    sink.send(piece.into()).await.map_err(failed)?;
+    sink.finish().await.map_err(failed)
+}
+
+fn names(layout: &TableLayout) -> Vec<String> {
+    let columns = layout
+        .columns
+        .iter()
+        .map(|it| &*it.name)
+        .chain(layout.geometry_name());
+    columns.map(quoted).collect()
+}
+
+/// Fills an empty table.
+pub(super) async fn fill(
+    session: &Session,
+    tables: &LayerTables,
+    layout: &TableLayout,
+    change: &TableChange<'_>,
+) -> Result<TableDifferences, Fault> {
+    let target = format!(
+        "{} ({})",
+        tables.table("features"),
+        names(layout).join(", ")
+    );
+    let feature =
+        |row: &TableRow, _, to: &mut Vec<u8>| values::write_row(row, layout, change.shape, to);
+    let missing = copy(session, &target, change, feature).await?;
+    let note = |row: &TableRow, digest, to: &mut Vec<u8>| {
+        values::write_text(&row.id, to);
+        drop(write!(to, "\t{digest}"));
+        Ok(())
+    };
+    copy(session, &tables.table("geoclaim_rows"), change, note).await?;
+    Ok(TableDifferences {
+        missing,
+        ..TableDifferences::default()
+    })
+}
+
+/// Some rows, as an array for each column.
+#[derive(Default)]
+struct RowBatch {
+    ids: Vec<String>,
+    digests: Vec<i64>,
+    columns: Vec<Vec<Option<String>>>,
+    geometries: Vec<Option<Vec<u8>>>,
+    bytes: usize,
+}
+
+impl RowBatch {
+    fn add(
+        &mut self,
+        row: &TableRow,
+        digest: i64,
+        layout: &TableLayout,
+        change: &TableChange<'_>,
+    ) -> Result<(), Fault> {
+        self.columns.resize(layout.columns.len(), Vec::new());
+        for (column, value) in self.columns.iter_mut().zip(values::values(row, layout)?) {
+            let text = values::text(value).map(Into::<String>::into);
+            self.bytes += VALUE_BYTES + text.as_ref().map_or(0, String::len);
+            column.push(text);
+        }
+        let geometry = values::ewkb(row, change.shape);
+        self.bytes += row.id.len() + geometry.as_ref().map_or(0, Vec::len);
+        self.geometries.push(geometry);
+        self.ids.push(row.id.clone());
+        self.digests.push(digest);
+        Ok(())
+    }
+
+    async fn send(&self, session: &Session, statement: &str) -> Result<Vec<Row>, Fault> {
+        let mut arrays: Vec<&(dyn ToSql + Sync)> = vec![&self.ids, &self.digests, &self.geometries];
+        arrays.extend(self.columns.iter().map(|it| it as &(dyn ToSql + Sync)));
+        session.query(statement, &arrays).await
+    }
+}
+
+/// Runs a statement for each batch of the rows that have a digest. It finds them in `geoclaim_staged`, with the columns
+/// `id`, `digest`, and `c0` to the geometry. Returns the number of rows.
+async fn in_batches(
+    session: &Session,
+    layout: &TableLayout,
+    change: &TableChange<'_>,
+    statement: &str,
+    mut take: impl FnMut(Row),
+) -> Result<u64, Fault> {
+    let each =
+        |item: &dyn Fn(usize) -> String| String::from_iter((0..layout.columns.len()).map(item));
+    let geometry = layout
+        .has_geometry
+        .then(|| format!(", shape::geometry AS c{}", layout.columns.len()));
+    let statement = format!(
+        "WITH geoclaim_staged AS MATERIALIZED (SELECT id, digest{}{}
+           FROM ROWS FROM (unnest($1::text[]), unnest($2::bigint[]), unnest($3::bytea[]){}) AS sent (id, digest, shape{}))
+         {statement}",
+        each(&|at| format!(", c{at}::{}", layout.columns[at].declared)),
+        geometry.unwrap_or_default(),
+        each(&|at| format!(", unnest(${}::text[])", at + 4)),
+        each(&|at| format!(", c{at}")),
+    );
+    let (mut rows, mut count) = ((change.rows)(), 0);
+    loop {
+        let mut batch = RowBatch::default();
+        while batch.bytes < BATCH_BYTES
+            && let Some(row) = rows.next().transpose()?
+        {
+            if let Some(digest) = row.digest {
+                batch.add(&row, digest, layout, change)?;
+            }
+        }
+        if batch.ids.is_empty() {
+            return Ok(count);
+        }
+        count += batch.ids.len() as u64;
+        batch
+            .send(session, &statement)
+            .await?
+            .into_iter()
+            .for_each(&mut take);
+    }
+}
+
+/// Parts of a statement about a row `held` of the table, and a row `staged`.
+struct RowConditions {
+    is_pair: String,
+    differs: String,
+}
+
+impl RowConditions {
+    fn of(layout: &TableLayout) -> Self {
+        let (names, key) = (names(layout), layout.key.1.unwrap_or(0));
+        // As text, because the equality of some types ignores differences.
+        let held = names.iter().map(|name| format!("held.{name}::text"));
+        let staged = (0..names.len()).map(|at| format!("staged.c{at}::text"));
+        Self {
+            is_pair: format!("held.{} = staged.c{key}", names[key]),
+            differs: format!(
+                "ROW({}) IS DISTINCT FROM ROW({})",
+                Vec::from_iter(held).join(", "),
+                Vec::from_iter(staged).join(", ")
+            ),
+        }
+    }
+}
+
+/// Inserts and updates the rows that have a digest.
+pub(super) async fn write(
+    session: &Session,
+    tables: &LayerTables,
+    layout: &TableLayout,
+    change: &TableChange<'_>,
+) -> Result<TableDifferences, Fault> {
+    let (table, notes) = (tables.table("features"), tables.table("geoclaim_rows"));
+    let RowConditions { is_pair, differs } = RowConditions::of(layout);
+    let names = names(layout);
+    let values = Vec::from_iter((0..names.len()).map(|at| format!("staged.c{at}"))).join(", ");
+    let names = names.join(", ");
+    let statement = format!(
+        ", geoclaim_changed AS (UPDATE {table} AS held SET ({names}) = ROW({values}) FROM geoclaim_staged AS staged WHERE {is_pair} AND {differs} RETURNING 1),
+         geoclaim_added AS (INSERT INTO {table} ({names}) SELECT {values} FROM geoclaim_staged AS staged
+           WHERE NOT EXISTS (SELECT FROM {table} AS held WHERE {is_pair}) RETURNING 1),
+         geoclaim_noted AS (INSERT INTO {notes} AS notes SELECT id, digest FROM geoclaim_staged AS staged
+           ON CONFLICT (id) DO UPDATE SET digest = excluded.digest WHERE notes.digest <> excluded.digest)
+         SELECT (SELECT count(*) FROM geoclaim_changed), (SELECT count(*) FROM geoclaim_added)"
+    );
+    let mut differences = TableDifferences::default();
+    let count = |row: Row| {
+        differences.different += row.get::<_, i64>(0).unsigned_abs();
+        differences.missing += row.get::<_, i64>(1).unsigned_abs();
+    };
+    let all = in_batches(session, layout, change, &statement, count).await?;
+    differences.equal = all.saturating_sub(differences.missing + differences.different);
+    Ok(differences)
+}
+
+/// Finds the rows that the table lacks, or has with other values.
+pub(super) async fn compare(
+    session: &Session,
+    tables: &LayerTables,
+    layout: &TableLayout,
+    change: &TableChange<'_>,
+) -> Result<TableDifferences, Fault> {
+    let RowConditions { is_pair, differs } = RowConditions::of(layout);
+    let statement = format!(
+        "SELECT staged.id, held.ctid IS NULL FROM geoclaim_staged AS staged LEFT JOIN {} AS held ON {is_pair} WHERE {differs}",
+        tables.table("features")
+    );
+    let mut differences = TableDifferences::default();
+    let add = |row: Row| match row.get(1) {
+        true => differences.add(row.get(0), RowDifference::Missing),
+        false => differences.add(row.get(0), RowDifference::Different),
+    };
+    let all = in_batches(session, layout, change, &statement, add).await?;
+    differences.equal = all.saturating_sub(differences.missing + differences.different);
+    Ok(differences)
+}

@@ -1,0 +1,182 @@
+//! The transaction of a pull, and its locks.
+
+use std::time::Duration;
+
+use geoclaim_common::{
+    Fault, FaultKind,
+    clock::Stopwatch,
+    postgres::{Database, fault_of},
+};
+use tokio_postgres::{Client, Row, error::SqlState, types::ToSql};
+
+use crate::TableChange;
+
+/// Values are sent as text, with their times in UTC. A writer that holds a row for long ends the pull, and so
+/// does a policy that could hide a row.
+const SETTINGS: &str =
+    "SET LOCAL timezone = 'UTC'; SET LOCAL extra_float_digits = 3; SET LOCAL jit = off; SET LOCAL row_security = off;
+  SET LOCAL lock_timeout = '10min'; SET LOCAL synchronous_commit = on";
+
+/// One attempt to lock tables. Autovacuum gives way after one second.
+const ATTEMPT: &str = "SAVEPOINT geoclaim_lock; SET LOCAL lock_timeout = '1200ms'";
+
+/// Ends of an attempt that another session has caused. A reader can lock several tables in another order.
+const BLOCKED: [SqlState; 2] = [
+    SqlState::LOCK_NOT_AVAILABLE,
+    SqlState::T_R_DEADLOCK_DETECTED,
+];
+
+/// Time between two attempts, in which readers can begin.
+const PAUSE: Duration = Duration::from_secs(1);
+
+/// Time after which the attempts end.
+const PATIENCE: Duration = Duration::from_secs(600);
+
+/// Other sessions that have locked one of the tables.
+const HOLDERS: &str = "SELECT string_agg(DISTINCT concat('the session ', pid, ' of ' || usename, ' (' || nullif(application_name, '') || ')'), ', ')
+  FROM pg_locks LEFT JOIN pg_stat_activity USING (pid)
+  WHERE granted AND pid <> pg_backend_pid() AND relation = ANY (ARRAY(SELECT to_regclass(unnest($1::text[]))))
+    AND database = (SELECT oid FROM pg_database WHERE datname = current_database())";
+
+/// Converts an error. One that is no outage is a refusal of the database, and no wrong setting.
+pub(super) fn failed(error: tokio_postgres::Error) -> Fault {
+    match fault_of(error) {
+        fault if fault.kind == FaultKind::Unavailable => fault,
+        fault => Fault::new(FaultKind::Rejected, fault.detail),
+    }
+}
+
+/// Returns whether a fault of [`failed`] has this code.
+pub(super) fn has_code(fault: &Fault, code: &SqlState) -> bool {
+    fault.detail.ends_with(&format!("[{}]", code.code()))
+}
+
+/// Connection with one open transaction. Without a commit, it changes nothing.
+pub(super) struct Session(pub(super) Client);
+
+impl Session {
+    pub(super) async fn begin(url: &str) -> Result<Self, Fault> {
+        let database = Database::parse(url)?;
+        Ok(Self(database.begin("READ COMMITTED", SETTINGS).await?))
+    }
+
+    pub(super) async fn commit(self) -> Result<(), Fault> {
+        self.run("COMMIT").await
+    }
+
+    /// Ends a transaction that has only read, so that a pooler can keep its connection.
+    pub(super) async fn end<T>(self, result: T) -> Result<T, Fault> {
+        self.run("ROLLBACK").await.map(|()| result)
+    }
+
+    pub(super) async fn run(&self, sql: &str) -> Result<(), Fault> {
+        self.0.batch_execute(sql).await.map_err(failed)
+    }
+
+    pub(super) async fn query(
+        &self,
+        sql: &str,
+        values: &[&(dyn ToSql + Sync)],
+    ) -> Result<Vec<Row>, Fault> {
+        self.0.query(sql, values).await.map_err(failed)
+    }
+
+    pub(super) async fn has_row(
+        &self,
+        sql: &str,
+        values: &[&(dyn ToSql + Sync)],
+    ) -> Result<bool, Fault> {
+        Ok(!self.query(sql, values).await?.is_empty())
+    }
+
+    /// Returns the first column of a result, without the nulls that the catalog has for what is dropped meanwhile.
+    pub(super) async fn texts(
+        &self,
+        sql: &str,
+        values: &[&(dyn ToSql + Sync)],
+    ) -> Result<Vec<String>, Fault> {
+        let rows = self.query(sql, values).await?;
+        Ok(rows.iter().filter_map(|row| row.get(0)).collect())
+    }
+
+    /// Runs some work, and undoes it if the server refuses. The inner error is that refusal; the transaction goes on.
+    pub(super) async fn trial<T>(
+        &self,
+        work: impl Future<Output = Result<T, Fault>>,
+    ) -> Result<Result<T, Fault>, Fault> {
+        self.run("SAVEPOINT geoclaim_trial").await?;
+        let done = work.await;
+        let end = match &done {
+            Ok(_) => "RELEASE geoclaim_trial",
+            Err(fault) if fault.kind == FaultKind::Unavailable && !has_code(fault, &BLOCKED[0]) => {
+                return done.map(Ok);
+            }
+            Err(_) => "ROLLBACK TO geoclaim_trial; RELEASE geoclaim_trial",
+        };
+        self.run(end).await.map(|()| done)
+    }
+
+    /// Does the same for work that is not worth a long wait for a lock.
+    pub(super) async fn attempt(
+        &self,
+        work: impl Future<Output = Result<(), Fault>>,
+    ) -> Result<Result<(), Fault>, Fault> {
+        self.trial(async {
+            self.run("SET LOCAL lock_timeout = '5s'").await?;
+            work.await?;
+            self.run("SET LOCAL lock_timeout = '10min'").await
+        })
+        .await
+    }
+
+    /// Runs work on a table from a listing. Returns `None` if another session has dropped it since.
+    pub(super) async fn unless_dropped<T>(
+        &self,
+        work: impl Future<Output = Result<T, Fault>>,
+    ) -> Result<Option<T>, Fault> {
+        let absences = [SqlState::UNDEFINED_TABLE, SqlState::INVALID_SCHEMA_NAME];
+        match self.trial(work).await? {
+            Err(fault) if absences.iter().any(|it| has_code(&fault, it)) => Ok(None),
+            done => done.map(Some),
+        }
+    }
+
+    /// Returns whether the server runs a query without an error. The transaction goes on in any case.
+    pub(super) async fn accepts(&self, sql: &str) -> Result<bool, Fault> {
+        Ok(self.trial(self.run(sql)).await?.is_ok())
+    }
+
+    /// Locks tables for a change of their definitions. New readers queue behind a request for that lock, so
+    /// each request is short.
+    pub(super) async fn lock(
+        &self,
+        tables: &[String],
+        change: &TableChange<'_>,
+    ) -> Result<(), Fault> {
+        let names = tables.join(", ");
+        let attempt = format!(
+            "{ATTEMPT}; LOCK {names}; RELEASE geoclaim_lock; SET LOCAL lock_timeout = '10min'"
+        );
+        let started = Stopwatch::start();
+        loop {
+            match self.run(&attempt).await {
+                Err(fault) if BLOCKED.iter().any(|it| has_code(&fault, it)) => {}
+                done => return done,
+            }
+            self.run(
+                "ROLLBACK TO geoclaim_lock; RELEASE geoclaim_lock; SELECT pg_stat_clear_snapshot()",
+            )
+            .await?;
+            let holders = self.query(HOLDERS, &[&tables]).await?;
+            let holders: Option<String> = holders.first().and_then(|row| row.get(0));
+            let holders = holders.unwrap_or_else(|| "another session".to_owned());
+            if started.elapsed() > PATIENCE {
+                return Err(Fault::unavailable(format!(
+                    "cannot change the table {names}: {holders} has used it for ten minutes; end that transaction, and pull again"
+                )));
+            }
+            (change.on_wait)(&holders)?;
+            tokio::time::sleep(PAUSE).await;
+        }
+    }
+}

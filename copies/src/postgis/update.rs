@@ -1,0 +1,121 @@
+//! Changes an existing table, by the [steps](crate) that keep what the user has added.
+
+use geoclaim_common::Fault;
+use geoclaim_consumer::database::LayerTables;
+use tokio_postgres::error::SqlState;
+
+use super::{
+    create, own, removal,
+    reshape::Reshaping,
+    rows,
+    session::{Session, has_code},
+};
+use crate::{Dialect, Succession, TableChange, TableDifferences, TableLayout, TableStatus};
+
+/// Statements that drop and create each index that compares rows with each other, unless a foreign key needs it.
+const UNIQUE_INDEXES: &str = "SELECT
+    coalesce('ALTER TABLE ' || conrelid::regclass || ' DROP CONSTRAINT ' || quote_ident(conname), 'DROP INDEX ' || indexrelid::regclass),
+    coalesce('ALTER TABLE ' || conrelid::regclass || ' ADD CONSTRAINT ' || quote_ident(conname) || ' ' || pg_get_constraintdef(own.oid),
+      pg_get_indexdef(indexrelid))
+  FROM pg_index LEFT JOIN pg_constraint AS own ON conindid = indexrelid AND contype IN ('u', 'x')
+  WHERE indrelid = to_regclass($1) AND (indisunique OR indisexclusion) AND NOT indisprimary AND NOT indisreplident
+    AND indexrelid NOT IN (SELECT conindid FROM pg_constraint WHERE contype = 'f')";
+
+/// Applies some rows to an intact table that keeps its shape.
+pub(super) async fn with_changes(
+    session: &Session,
+    tables: &LayerTables,
+    layout: &TableLayout,
+    change: &TableChange<'_>,
+    status: &TableStatus,
+) -> Result<TableDifferences, Fault> {
+    let own = own::before_change(session, tables, status, change, None).await?;
+    let extra = removal::remove_listed(session, tables, layout, change).await?;
+    let written = write_rows(session, tables, layout, change).await?;
+    Ok(TableDifferences {
+        extra,
+        own,
+        ..written
+    })
+}
+
+/// Gives a table another shape, and all its rows.
+pub(super) async fn with_all(
+    session: &Session,
+    tables: &LayerTables,
+    layout: &TableLayout,
+    change: &TableChange<'_>,
+    status: &TableStatus,
+) -> Result<TableDifferences, Fault> {
+    let before = &status.shape;
+    let old = &TableLayout::of(before, Dialect::Postgres);
+    let columns = &create::columns(session, tables, before, change.shape).await?;
+    columns.spare_own(tables.name())?;
+    create::restore_bookkeeping(session, tables).await?;
+    let succession = Succession::of(change, (before, old), layout, columns);
+    let pairing = removal::successors(session, tables, (old, columns), succession).await?;
+    let successors = pairing.as_ref().map(|it| &it.successors);
+    let mut moved = successors.cloned().unwrap_or_default();
+    moved.retain(|old, new| old != new);
+    let reshaping = Reshaping {
+        session,
+        tables,
+        change,
+        before,
+        old,
+        layout,
+        columns,
+        moved,
+    };
+    reshaping.lock().await?;
+    let own = own::before_change(session, tables, status, change, pairing.as_ref()).await?;
+    let id = removal::held_id(old, columns);
+    let extra = removal::remove_others(session, tables, &id, change, successors).await?;
+    let later = reshaping.apply().await?;
+    let written = write_rows(session, tables, layout, change).await?;
+    for step in later {
+        let table = tables.table("features");
+        session.run(&format!("ALTER TABLE {table} {step}")).await?;
+    }
+    Ok(TableDifferences {
+        extra,
+        own,
+        ..written
+    })
+}
+
+/// Writes the rows. If two of them have the same value meanwhile, begins again without the unique indexes.
+async fn write_rows(
+    session: &Session,
+    tables: &LayerTables,
+    layout: &TableLayout,
+    change: &TableChange<'_>,
+) -> Result<TableDifferences, Fault> {
+    session.run("SAVEPOINT geoclaim_rows").await?;
+    let conflicts = [SqlState::UNIQUE_VIOLATION, SqlState::EXCLUSION_VIOLATION];
+    let written = match rows::write(session, tables, layout, change).await {
+        Err(fault) if conflicts.iter().any(|it| has_code(&fault, it)) => {
+            session.run("ROLLBACK TO geoclaim_rows").await?;
+            let table = tables.table("features");
+            let mut indexes = session.query(UNIQUE_INDEXES, &[&table]).await?;
+            // An index that is dropped meanwhile has no definition.
+            indexes.retain(|it| it.get::<_, Option<&str>>(1).is_some());
+            if indexes.is_empty() {
+                return Err(fault);
+            }
+            session.lock(&[table], change).await?;
+            session.run("SET CONSTRAINTS ALL IMMEDIATE").await?;
+            for index in &indexes {
+                session.run(index.get(0)).await?;
+            }
+            let written = rows::write(session, tables, layout, change).await?;
+            for index in &indexes {
+                session.run(index.get(1)).await?;
+            }
+            written
+        }
+        written => written?,
+    };
+    session.run("RELEASE geoclaim_rows").await?;
+    Ok(written)
+}

@@ -1,0 +1,105 @@
+//! The values of a row, as PostgreSQL reads them.
+
+use std::{borrow::Cow, io::Write as _};
+
+use geoclaim_common::{Fault, FaultKind, schema::ColumnType, values::Cell};
+use geoclaim_table::TableShape;
+
+use crate::{TableLayout, TableRow};
+
+/// Flag in the type of a geometry that says that its reference system follows.
+const HAS_SYSTEM: u32 = 0x2000_0000;
+
+/// Returns the values of a row for the columns of a layout.
+pub(super) fn values<'a>(row: &'a TableRow, layout: &TableLayout) -> Result<Vec<Cell<'a>>, Fault> {
+    let values = layout.values(row)?;
+    for (value, column) in values.iter().zip(&layout.columns) {
+        if matches!(value, Cell::Text(text) if has_nul(text, column.kind)) {
+            let (id, name) = (&row.id, &column.name);
+            let detail = format!(
+                "cannot write the feature {id:?}: PostgreSQL cannot store the character NUL in its column {name:?}; remove it from the source"
+            );
+            return Err(Fault::new(FaultKind::Rejected, detail));
+        }
+    }
+    Ok(values)
+}
+
+/// Returns whether a text has the character NUL. JSON escapes it, and also the backslash.
+fn has_nul(text: &str, kind: ColumnType) -> bool {
+    text.contains('\0')
+        || (kind == ColumnType::Json && text.split(r"\\").any(|it| it.contains(r"\u0000")))
+}
+
+/// Returns the text that the server casts to the type of the column.
+pub(super) fn text(value: Cell<'_>) -> Option<Cow<'_, str>> {
+    Some(match value {
+        Cell::Boolean(it) => if it { "t" } else { "f" }.into(),
+        Cell::Whole(it) => it.to_string().into(),
+        Cell::Real(it) => format!("{it:e}").into(),
+        Cell::Decimal(text) | Cell::Text(text) => text,
+        Cell::Bytes(bytes) => {
+            let mut text = br"\x".to_vec();
+            write_hexadecimal(&bytes, &mut text);
+            String::from_utf8(text).unwrap_or_default().into()
+        }
+        _ => return None,
+    })
+}
+
+/// Returns the geometry of a row with its reference system.
+pub(super) fn ewkb(row: &TableRow, shape: &TableShape) -> Option<Vec<u8>> {
+    let wkb = shape.fitted(row.wkb()?, row.bounds.is_none());
+    let ([order, code @ ..], rest) = wkb.split_first_chunk::<5>()?;
+    let code = (u32::from_le_bytes(*code) | HAS_SYSTEM).to_le_bytes();
+    let system = shape.system.srid().to_le_bytes();
+    Some([&[*order][..], &code, &system, rest].concat())
+}
+
+/// Appends a text in the format of `COPY`.
+pub(super) fn write_text(text: &str, to: &mut Vec<u8>) {
+    for byte in text.bytes() {
+        match byte {
+            b'\\' => to.extend(br"\\"),
+            b'\n' => to.extend(br"\n"),
+            b'\r' => to.extend(br"\r"),
+            b'\t' => to.extend(br"\t"),
+            byte => to.push(byte),
+        }
+    }
+}
+
+fn write_hexadecimal(bytes: &[u8], to: &mut Vec<u8>) {
+    let digit = |nibble: u8| b"0123456789abcdef"[usize::from(nibble)];
+    to.reserve(2 * bytes.len());
+    to.extend(
+        bytes
+            .iter()
+            .flat_map(|byte| [digit(byte >> 4), digit(byte & 15)]),
+    );
+}
+
+/// Appends the columns and the geometry of a row in the format of `COPY`.
+pub(super) fn write_row(
+    row: &TableRow,
+    layout: &TableLayout,
+    shape: &TableShape,
+    to: &mut Vec<u8>,
+) -> Result<(), Fault> {
+    for value in values(row, layout)? {
+        match value {
+            Cell::Whole(it) => drop(write!(to, "{it}")),
+            value => match text(value) {
+                Some(text) => write_text(&text, to),
+                None => to.extend(br"\N"),
+            },
+        }
+        to.push(b'\t');
+    }
+    match ewkb(row, shape) {
+        _ if !layout.has_geometry => drop(to.pop()),
+        Some(geometry) => write_hexadecimal(&geometry, to),
+        None => to.extend(br"\N"),
+    }
+    Ok(())
+}
