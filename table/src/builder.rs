@@ -120,7 +120,7 @@ impl ColumnBuilder {
             (Cell::Single(number), _) => self.add(*number),
             (Cell::Real(number), _) => self.add(*number),
             (Cell::Decimal(digits), &CellType::Decimal { precision, scale }) => {
-                let number = scaled(digits, precision, scale)?;
+                let number = arrow_buffer::i256::from_string(&scaled(digits, precision, scale)?)?;
                 if CellType::is_wide(precision) {
                     return self.add(number);
                 }

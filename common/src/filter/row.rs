@@ -2,10 +2,8 @@
 
 use std::borrow::Cow;
 
-use arrow_array::cast::AsArray as _;
-
 use super::{BoundColumn, GEOMETRY_NAMES, Operand, OperandSource, folded, order::of_untyped};
-use crate::values::{Cell, CellType, JsonWriter, MemberList, members};
+use crate::values::{Cell, MemberList, members};
 
 /// What a filter reads of the rows of a table.
 pub trait FilteredRows {
@@ -39,24 +37,33 @@ fn in_json<'a>(json: &'a str, path: &[String]) -> Option<&'a str> {
 }
 
 fn in_cell<'a>(value: Cell<'a>, path: &[String]) -> Option<Cell<'a>> {
-    let Some((name, rest)) = path.split_first() else {
-        return Some(value);
+    match (value, path) {
+        (value, []) => Some(value),
+        (Cell::Json(Cow::Borrowed(json)), _) => in_json(json, path).map(of_untyped),
+        #[cfg(feature = "arrow")]
+        (value @ Cell::Nested(..), [name, rest @ ..]) => in_cell(in_nested(&value, name)?, rest),
+        _ => None,
+    }
+}
+
+/// Returns the value of a key of a map, or of a member of a struct.
+#[cfg(feature = "arrow")]
+fn in_nested<'a>(value: &Cell<'a>, name: &str) -> Option<Cell<'a>> {
+    let Some(mut entries) = value.entries() else {
+        return value.member(name);
     };
-    let inner = match value {
-        Cell::Json(Cow::Borrowed(json)) => return in_json(json, path).map(of_untyped),
-        Cell::Nested(array, CellType::Map(both), row) => {
-            let map = array.as_map();
-            let offsets = map.value_offsets();
-            let has_name = |at: &usize| match Cell::at(map.keys(), &both[0], *at) {
-                Cell::Text(key) => key == *name,
-                key => JsonWriter::default().text(&key).trim_matches('"') == name,
-            };
-            let at = (offsets[row] as usize..offsets[row + 1] as usize).rfind(has_name)?;
-            Cell::at(map.values(), &both[1], at)
+    let is_named = |key: &Cell<'_>| match key {
+        Cell::Text(key) => key == name,
+        key => {
+            crate::values::JsonWriter::default()
+                .text(key)
+                .trim_matches('"')
+                == name
         }
-        _ => value.member(name)?,
     };
-    in_cell(inner, rest)
+    entries
+        .rfind(|(key, _)| is_named(key))
+        .map(|(_, value)| value)
 }
 
 impl<'a> FilterRow<'a> {

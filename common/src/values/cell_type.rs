@@ -1,8 +1,7 @@
 //! The exact type of a column. Manifests store it as JSON.
 
-use std::{collections::HashMap, fmt, sync::Arc};
+use std::{fmt, sync::Arc};
 
-use arrow_schema::{DataType, Field, Fields, TimeUnit};
 use serde::{Deserialize, Serialize};
 
 /// Most digits of a decimal in 128 bits.
@@ -91,14 +90,6 @@ impl Precision {
             Self::Nanos => 1,
         }
     }
-
-    const fn unit(self) -> TimeUnit {
-        match self {
-            Self::Millis => TimeUnit::Millisecond,
-            Self::Micros => TimeUnit::Microsecond,
-            Self::Nanos => TimeUnit::Nanosecond,
-        }
-    }
 }
 
 impl Column {
@@ -106,11 +97,6 @@ impl Column {
     pub fn new(name: impl Into<String>, kind: CellType) -> Self {
         let name = name.into();
         Self { name, kind }
-    }
-
-    /// Returns its field in Arrow.
-    pub fn field(&self) -> Field {
-        self.kind.field(&self.name)
     }
 }
 
@@ -164,63 +150,6 @@ impl CellType {
             _ => test(self),
         }
     }
-
-    /// Returns the field of a column with this type. Parquet gets its logical types from the extensions.
-    pub fn field(&self, name: &str) -> Field {
-        let field = Field::new(name, self.arrow(), true);
-        let extension = match self {
-            Self::Json => "arrow.json",
-            Self::Uuid => "arrow.uuid",
-            Self::Numeric => "geoclaim.numeric",
-            Self::TimeText(_) => "geoclaim.time",
-            _ => return field,
-        };
-        let mut marks = HashMap::from([("ARROW:extension:name".to_owned(), extension.to_owned())]);
-        if *self == Self::Json {
-            marks.insert("ARROW:extension:metadata".to_owned(), String::new());
-        }
-        field.with_metadata(marks)
-    }
-
-    /// Returns its form in Arrow.
-    pub fn arrow(&self) -> DataType {
-        match self {
-            Self::Null => DataType::Null,
-            Self::Boolean => DataType::Boolean,
-            Self::Int8 => DataType::Int8,
-            Self::Int16 => DataType::Int16,
-            Self::Int32 => DataType::Int32,
-            Self::Int64 => DataType::Int64,
-            Self::Uint8 => DataType::UInt8,
-            Self::Uint16 => DataType::UInt16,
-            Self::Uint32 => DataType::UInt32,
-            Self::Uint64 => DataType::UInt64,
-            Self::Float16 => DataType::Float16,
-            Self::Float32 => DataType::Float32,
-            Self::Float64 => DataType::Float64,
-            Self::Decimal { precision, scale } if Self::is_wide(*precision) => {
-                DataType::Decimal256(*precision, scale.cast_signed())
-            }
-            Self::Decimal { precision, scale } => {
-                DataType::Decimal128(*precision, scale.cast_signed())
-            }
-            Self::Numeric | Self::Text | Self::Json | Self::TimeText(_) => DataType::Utf8,
-            Self::Uuid => DataType::FixedSizeBinary(16),
-            Self::Binary => DataType::Binary,
-            Self::FixedBinary(length) => DataType::FixedSizeBinary((*length).into()),
-            Self::Date => DataType::Date32,
-            Self::Time(Precision::Millis) => DataType::Time32(TimeUnit::Millisecond),
-            Self::Time(unit) => DataType::Time64(unit.unit()),
-            Self::Timestamp { unit, zone } => DataType::Timestamp(unit.unit(), zone.clone()),
-            Self::List(element) => DataType::List(element.field("element").into()),
-            Self::Struct(members) => DataType::Struct(members.iter().map(Column::field).collect()),
-            Self::Map(both) => {
-                let key = both[0].field("key").with_nullable(false);
-                let entry = DataType::Struct(Fields::from_iter([key, both[1].field("value")]));
-                DataType::Map(Field::new("key_value", entry, false).into(), false)
-            }
-        }
-    }
 }
 
 /// Writes the type for people, as in `struct<name: text, share: decimal(9,2)>`.
@@ -254,12 +183,4 @@ impl fmt::Display for CellType {
             _ => self.serialize(f),
         }
     }
-}
-
-/// Returns the schema of Arrow in the metadata `ARROW:schema` of a Parquet file.
-pub fn arrow_schema_in(metadata: &str) -> Option<arrow_schema::Schema> {
-    use base64::Engine as _;
-    let bytes = base64::prelude::BASE64_STANDARD.decode(metadata).ok()?;
-    // The library panics for some types that it does not know.
-    std::panic::catch_unwind(|| arrow_ipc::convert::try_schema_from_ipc_buffer(&bytes).ok()).ok()?
 }

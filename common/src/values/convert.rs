@@ -13,8 +13,6 @@ use super::{
     times::parse_time,
 };
 
-type Half = <arrow_array::types::Float16Type as arrow_array::ArrowPrimitiveType>::Native;
-
 /// How JSON has bytes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -88,7 +86,7 @@ impl<'a> Cell<'a> {
             }
             (value, Type::Float16) => value
                 .single()
-                .map(|it| Self::Single(Half::from_f32(it).to_f32())),
+                .map(|it| Self::Single(half::f16::from_f32(it).to_f32())),
             (value, Type::Float32) => value.single().map(Self::Single),
             (value, Type::Float64) => value.real().map(Self::Real),
             (value, Type::Decimal { .. } | Type::Numeric) => value.digits().map(Self::Decimal),
@@ -110,7 +108,7 @@ impl<'a> Cell<'a> {
             Self::Whole(number) => Some(*number),
             Self::Single(number) => of_real((*number).into()),
             Self::Real(number) => of_real(*number),
-            Self::Decimal(digits) => whole(digits).or_else(|| scaled(digits, 38, 0)?.to_i128()),
+            Self::Decimal(digits) => whole(digits).or_else(|| scaled(digits, 38, 0)?.parse().ok()),
             _ => None,
         }
     }

@@ -2,7 +2,6 @@
 
 use std::{borrow::Cow, collections::BTreeMap, io::Write as _};
 
-use arrow_array::cast::AsArray as _;
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use jiff::{SignedDuration, civil::DateTime};
 use serde::{Deserialize, Serialize};
@@ -10,7 +9,6 @@ use serde_json::value::RawValue;
 
 use super::{
     cell::Cell,
-    cell_type::CellType,
     numbers::{not_finite, shortest, without_last_zeros},
     times::{DAY, SECOND, TimeStyle},
 };
@@ -98,6 +96,7 @@ impl JsonWriter {
             Cell::Date(_) | Cell::Time(_) | Cell::Moment { .. } => self.time(value, to),
             Cell::Json(json) if self.is_canonical() => canonical(json, DEPTH, to),
             Cell::Json(json) => compact(json, to),
+            #[cfg(feature = "arrow")]
             Cell::Nested(..) => self.nested(value, to),
         }
     }
@@ -145,6 +144,7 @@ impl JsonWriter {
         to.push(b'"');
     }
 
+    #[cfg(feature = "arrow")]
     fn nested(&mut self, value: &Cell<'_>, to: &mut Vec<u8>) {
         if let Some(elements) = value.elements() {
             to.push(b'[');
@@ -155,19 +155,18 @@ impl JsonWriter {
             to.push(b']');
         } else if let Some(members) = value.members() {
             self.object(members.map(|(name, it)| (name.into(), it)).collect(), to);
-        } else if let Cell::Nested(array, CellType::Map(both), row) = value {
-            let map = array.as_map();
-            let offsets = map.value_offsets();
+        } else if let Some(pairs) = value.entries() {
             let mut entries = Vec::new();
-            for at in offsets[*row] as usize..offsets[row + 1] as usize {
-                let key = self.text(&Cell::at(map.keys(), &both[0], at));
+            for (key, value) in pairs {
+                let key = self.text(&key);
                 let name = text_of(&key).map_or_else(|| key.clone(), Cow::into_owned);
-                entries.push((name.into(), Cell::at(map.values(), &both[1], at)));
+                entries.push((name.into(), value));
             }
             self.object(entries, to);
         }
     }
 
+    #[cfg(feature = "arrow")]
     fn object(&mut self, mut members: Vec<(Cow<'_, str>, Cell<'_>)>, to: &mut Vec<u8>) {
         // Of two members with one name, JSON has the last.
         members.reverse();
@@ -183,6 +182,7 @@ impl JsonWriter {
         to.push(b'}');
     }
 
+    #[cfg(feature = "arrow")]
     fn inner(&mut self, value: &Cell<'_>, to: &mut Vec<u8>) {
         match value {
             Cell::Json(json) if self.spelling == Spelling::Parquet => {

@@ -2,6 +2,8 @@
 //!
 //! Sources, sinks, exports and Python all infer types with this code.
 
+#[cfg(feature = "arrow")]
+mod arrow;
 mod cell;
 mod cell_type;
 mod convert;
@@ -14,8 +16,10 @@ mod survey;
 mod times;
 mod types;
 
+#[cfg(feature = "arrow")]
+pub use arrow::arrow_schema_in;
 pub use cell::Cell;
-pub use cell_type::{CellType, Column, Precision, TimeKind, arrow_schema_in};
+pub use cell_type::{CellType, Column, Precision, TimeKind};
 pub use convert::BinaryText;
 pub use digest::{PROPERTIES_DIGEST, properties_digest, value_digest};
 pub use json::{JsonWriter, Spelling, decimal, gdal_digits};

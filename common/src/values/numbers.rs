@@ -2,8 +2,6 @@
 
 use std::borrow::Cow;
 
-use arrow_buffer::i256;
-
 /// Number of significant digits that each double keeps.
 const SAFE_DIGITS: usize = 15;
 
@@ -63,8 +61,8 @@ pub(super) fn digits_of(real: f64) -> String {
     }
 }
 
-/// Returns a number in units of its last decimal; `None` unless the type has all its digits.
-pub fn scaled(text: &str, precision: u8, scale: u8) -> Option<i256> {
+/// Returns the digits of a number in units of its last decimal; `None` unless the type has all its digits.
+pub fn scaled(text: &str, precision: u8, scale: u8) -> Option<String> {
     let (mantissa, exponent) = text.split_once(['e', 'E']).unwrap_or((text, "0"));
     let unsigned = mantissa.strip_prefix('-').unwrap_or(mantissa);
     let (whole, decimals) = unsigned.split_once('.').unwrap_or((unsigned, ""));
@@ -74,7 +72,7 @@ pub fn scaled(text: &str, precision: u8, scale: u8) -> Option<i256> {
     }
     let digits = all.trim_matches('0');
     if digits.is_empty() {
-        return Some(i256::ZERO);
+        return Some("0".to_owned());
     }
     let last_zeros = all.len() - all.trim_end_matches('0').len();
     let zeros = i64::from(exponent.parse::<i32>().ok()?) + i64::from(scale) + last_zeros as i64
@@ -84,7 +82,7 @@ pub fn scaled(text: &str, precision: u8, scale: u8) -> Option<i256> {
         return None;
     }
     let sign = &mantissa[..mantissa.len() - unsigned.len()];
-    i256::from_string(&format!("{sign}{digits}{}", "0".repeat(zeros)))
+    Some(format!("{sign}{digits}{}", "0".repeat(zeros)))
 }
 
 #[cfg(test)]
@@ -93,7 +91,7 @@ mod tests {
 
     #[test]
     fn a_decimal_type_takes_only_what_it_holds() {
-        let of = |text| scaled(text, 5, 2).and_then(i256::to_i128);
+        let of = |text| scaled(text, 5, 2).map(|digits| digits.parse::<i128>().unwrap());
         assert_eq!(of("-123.4"), Some(-12_340));
         assert_eq!(of("1.500000"), Some(150));
         assert_eq!(of("12e-2"), Some(12));
