@@ -16,3 +16,6 @@ pub const ORDINATE_MAGNITUDE: f64 = 1e15;
 
 /// Maximum and default size of an encoded cover, in bytes, without the bounding box.
 pub const COVER_BYTES: usize = 400;
+
+/// Maximum number of positions that are added along the geodesic edges of one geometry.
+pub const GEODESIC_POSITIONS: usize = 1_000_000;

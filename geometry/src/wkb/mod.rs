@@ -3,10 +3,12 @@
 #![warn(clippy::too_many_lines, clippy::match_bool)]
 
 mod arcs;
+mod geodesic;
 mod kind;
 mod tree;
 mod walk;
 
+pub use geodesic::GeodesicEdges;
 pub use kind::{GeometryKind, Vertex};
 pub use tree::{GeometrySizes, GeometryTree};
 pub use walk::*;

@@ -4,7 +4,6 @@
 //! nested collections have a limit.
 
 mod curved_text;
-mod geodesic;
 mod text;
 mod writer;
 
@@ -20,7 +19,7 @@ use geozero::{
     wkb::{process_ewkb_geom, process_wkb_geom},
 };
 
-pub use geodesic::GeodesicEdges;
+pub use geoclaim_geometry::wkb::GeodesicEdges;
 #[cfg(feature = "postgis")]
 pub(crate) use text::hexadecimal_bytes;
 pub(crate) use text::{is_geojson, is_text, of_text};

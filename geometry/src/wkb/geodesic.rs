@@ -1,9 +1,10 @@
 //! Adds positions along edges that are the shortest way on the Earth. Edges of GeoJSON are straight
 //! in longitude and latitude.
 
-use geoclaim_common::limits;
-use geoclaim_geometry::wkb::{GeometryTree, Vertex};
 use geographiclib_rs::{DirectGeodesic as _, Geodesic, InverseGeodesic as _};
+
+use super::{GeometryTree, Vertex};
+use crate::limits;
 
 /// Maximum distance between the middles of a geodesic and of its straight edge, in degrees (about a
 /// metre).
@@ -20,10 +21,9 @@ const MAX_HALVINGS: u32 = 12;
 pub struct GeodesicEdges {
     earth: Geodesic,
     /// Name of such edges in GeoParquet.
-    #[cfg_attr(not(any(feature = "parquet", feature = "postgis")), allow(dead_code))]
-    pub(crate) name: &'static str,
+    pub name: &'static str,
     /// Whether longitudes stay within 180 degrees. An id from the content, and a comparison with earlier data, need that.
-    pub(crate) wraps: bool,
+    pub wraps: bool,
 }
 
 impl GeodesicEdges {
@@ -46,7 +46,7 @@ impl GeodesicEdges {
 
     /// Adds positions along all edges of a geometry without arcs. A line across the antimeridian continues beyond 180
     /// degrees, and a ring around a pole is closed along that pole.
-    pub(super) fn follow(&self, geometry: &mut GeometryTree) -> Result<(), String> {
+    pub fn follow(&self, geometry: &mut GeometryTree) -> Result<(), String> {
         let mut added = 0;
         geometry.each_member(&mut |member| {
             let mut middle = None;
