@@ -1,5 +1,5 @@
-//! Each path that the crate `geoclaim` had in the release. The suite does not compile if one is
-//! lost. cargo-semver-checks cannot see them, because they are re-exports from other crates.
+//! Each path that the libraries had in the release. The suite does not compile if one is lost.
+//! cargo-semver-checks cannot see those that are re-exports from other crates.
 //!
 //! Written by `tests/compatibility/record-paths`.
 #![allow(unused_imports, deprecated)]
@@ -139,4 +139,251 @@ use geoclaim::{
     consumer as _, geo_types as _, geojson as _, geometry as _, object_store as _, producer as _,
     read_area_set as _, read_areas as _, read_areas_where as _, reload_areas as _, serde_json as _,
     url as _,
+};
+use geoclaim_common::body::{
+    self as _, Body as _, ClaimCheck as _, StoredForm as _, Verifier as _,
+};
+use geoclaim_common::budget::{self as _, Budget as _, Reservation as _};
+use geoclaim_common::chunk_table::{
+    self as _, BODY_BYTES as _, CHUNK_BYTES as _, ChunkTable as _, ChunkTableCheck as _,
+    FrameRanges as _, TextPiece as _, write_object as _,
+};
+use geoclaim_common::clock::{
+    self as _, Clock as _, ManualClock as _, Moment as _, Stopwatch as _, SystemClock as _,
+    Timestamp as _, UNITS as _, short_duration as _,
+};
+use geoclaim_common::digest::{self as _, Digest as _, Digester as _, InvalidDigest as _};
+use geoclaim_common::encoding::{
+    self as _, BodyDecoder as _, DECODER_BYTES as _, Encoding as _, LEVEL as _, LEVELS as _,
+    compress as _, compress_in_chunks as _,
+};
+use geoclaim_common::envelope::cloud_event::{self as _, CONTENT_TYPE as _, EnvelopeForm as _};
+use geoclaim_common::envelope::{
+    self as _, Content as _, DEFAULT_CRS as _, Envelope as _, EnvelopeForm as _, Identity as _,
+    InlineBody as _, InlineMember as _, Peek as _, check_id as _, peek as _, peek_body_bytes as _,
+    peek_cover as _, peek_identity as _, record_bytes as _,
+};
+use geoclaim_common::fault::{
+    self as _, Fault as _, FaultAction as _, FaultKind as _, RetrySettings as _, RetryState as _,
+    action_after as _, pause as _, with_sources as _,
+};
+use geoclaim_common::fetch::{
+    self as _, BodyDestination as _, ChunkReader as _, ReducedBody as _, bytes_to_fetch as _,
+    fetch as _,
+};
+use geoclaim_common::kafka::{
+    self as _, Cleanup as _, DEFAULT_MESSAGE_BYTES as _, DeliveredPosition as _,
+    EmbeddedBroker as _, Follower as _, GroupReader as _, GroupState as _, InputTopic as _,
+    KafkaProperties as _, KafkaSettings as _, KafkaTopic as _, KafkaWriter as _, Membership as _,
+    NewTopic as _, OpenTransactions as _, PartitionBounds as _, REFUSED_PROPERTIES as _,
+    RecreationWatch as _, TimestampType as _, TopicExtent as _, TopicFacts as _,
+    TransactionRecord as _, TransactionalWriter as _, UnreadableRecords as _, begin_at as _,
+    bounds as _, commit_offsets as _, delete_records as _, ensure_replicated_topic as _,
+    ensure_topic as _, facts_of_existing as _, group_progress as _, group_state as _,
+    offsets_before as _, read_everything as _, read_ranges as _, read_record as _, read_topic as _,
+    readable_partitions as _, tail_topic as _, topic_extent as _, topic_facts as _,
+};
+use geoclaim_common::key::{self as _, encoded as _, of as _, parse as _};
+use geoclaim_common::lease::{
+    self as _, Lease as _, LeaseResult as _, Leases as _, StoreLeases as _, batch as _,
+    while_renewed as _,
+};
+use geoclaim_common::limits::{
+    self as _, BODY_BYTES as _, CLAIM_RECORD_BYTES as _, COLLECTION_DEPTH as _,
+    CONSUME_IN_FLIGHT_BYTES as _, COVER_BYTES as _, CRS_BYTES as _, CSV_CELLS as _,
+    ERROR_TEXT_BYTES as _, EVENT_ID_BYTES as _, EXPANSION_BYTES as _, FEATURE_ID_BYTES as _,
+    GEODESIC_POSITIONS as _, GET_IN_RANGES_BYTES as _, HEADER_FRAMING_BYTES as _,
+    INLINE_RECORD_BYTES as _, JSON_DEPTH as _, LETTER_HEADER_BYTES as _, LONGITUDE_DEGREES as _,
+    LOOK_FIRST_BYTES as _, MEMORY_SLACK_BYTES as _, ORDINATE_MAGNITUDE as _, PART_BYTES as _,
+    PIECES_AHEAD as _, PROPERTIES_BYTES as _, PUBLISH_IN_FLIGHT_BYTES as _,
+    PUT_IN_PARTS_BYTES as _, RANGE_BYTES as _, RANGES_AT_ONCE as _, RECEIVE_BYTES as _,
+    RECORD_FRAMING_BYTES as _, RECORD_OVERHEAD_BYTES as _, SPLIT_WORK_BYTES as _, SPOOL_BYTES as _,
+    SPOOL_FROM_BYTES as _, SPOOLED_COST_BYTES as _, STRANGERS_IN_A_ROW as _,
+};
+use geoclaim_common::lock::{self as _, FileLock as _};
+use geoclaim_common::retention::{
+    self as _, LogRetention as _, ProtocolTiming as _, PublishedRetention as _, add_topic as _,
+    bar_old_sweeps as _, body_lifetime as _, boundary as _, listed_name as _, output_status as _,
+    readable_for as _, remove_topic as _, states as _, topics as _,
+};
+use geoclaim_common::schema::{self as _, ColumnType as _, Schema as _, SchemaColumn as _};
+use geoclaim_common::sort::{
+    self as _, RecordCursor as _, ScratchFile as _, SortedRecords as _, Sorter as _,
+    use_directory as _,
+};
+use geoclaim_common::spool::{
+    self as _, MappedFile as _, Spool as _, SpoolBuffer as _, SpoolFile as _,
+};
+use geoclaim_common::sqlite::{
+    self as _, SqliteFile as _, end_logging as _, fault_of as _, file_number as _, is_busy as _,
+    is_empty_or_has as _, merge_log as _, open as _,
+};
+use geoclaim_common::store::layout::{
+    self as _, BODIES as _, BOUNDARY as _, CLOCKS as _, DAMAGED as _, FEATURE_LISTS as _,
+    FOLDERS as _, JOBS as _, LEASES as _, RELEASES as _, RUNS as _, SELF_TESTS as _, STATE as _,
+    SWEEP as _, SWEEP_PLAN as _, TOPICS as _, folders as _,
+};
+use geoclaim_common::store::{
+    self as _, Bucket as _, DamagedBodies as _, InputBucket as _, LONGEST_URL as _, Lifecycle as _,
+    Store as _, StoreClock as _, Upload as _, check as _, check_access as _, check_creates as _,
+    check_updates as _, download as _, exists as _, fault_of as _, found as _, is_remote as _,
+    mark_damaged as _, open as _, open_existing as _, open_without_retries as _, read as _,
+    refuses_only as _, unmark_damaged as _, update as _,
+};
+use geoclaim_common::stream::file::{self as _, FileTopic as _, FileWriter as _};
+use geoclaim_common::stream::{
+    self as _, Assignment as _, Decide as _, Decision as _, EnvelopeSource as _,
+    EnvelopeWriter as _, FileTopic as _, GroupPosition as _, GroupProgress as _, Header as _,
+    IncomingRecord as _, IntoSource as _, LogPosition as _, MemorySource as _, MemoryTopic as _,
+    OutgoingRecord as _, PartitionProgress as _, PassThroughPrefilter as _, PendingWrite as _,
+    PolledSource as _, PositionKeeper as _, Prefilter as _, RecordDefect as _, RecordView as _,
+    ReplayFrom as _, SourceEnd as _, SourceItem as _, SourceSettings as _, StoredRecord as _,
+    TailStart as _, Ticket as _, TicketResult as _, TopicProperties as _, Watermark as _,
+};
+use geoclaim_common::telemetry::metrics::{
+    self as _, APPLY_DURATION as _, AREA_EVENTS as _, CHUNK_FAILURES as _, COPY_INCOMPLETE as _,
+    DELIVERY_DURATION as _, EVENT_DELAY as _, EVENTS as _, EXPIRED as _, FETCH_DURATION as _,
+    FETCHED_BODIES as _, FETCHED_BYTES as _, IN_FLIGHT_BYTES as _, IN_FLIGHT_EVENTS as _,
+    KAFKA_CONNECTED_BROKERS as _, KAFKA_QUEUED_RECORDS as _, KAFKA_RECEIVED_BYTES as _,
+    KAFKA_REQUEST_ERRORS as _, KAFKA_REQUESTS as _, KAFKA_ROUND_TRIP as _, KAFKA_SENT_BYTES as _,
+    LAG as _, METRICS as _, Metric as _, MetricKind as _, OLDEST_EVENT_AGE as _,
+    PARTLY_FETCHED_BODIES as _, PUBLISHED as _, PUT_DURATION as _, REBALANCES as _, RETRIES as _,
+    SAVED_BYTES as _, STORED_BYTES as _, describe as _,
+};
+use geoclaim_common::telemetry::trace::{
+    self as _, TARGET as _, fail as _, identify as _, inject as _, process as _, publish as _,
+    send as _, step as _,
+};
+use geoclaim_common::telemetry::{
+    self as _, body_awaited as _, body_repaired as _, chunks_refused as _, column_refused as _,
+    columns_exhausted as _, dead_letter_shortened as _, dead_lettered as _, few_replicas as _,
+    finished as _, history_not_written as _, index_not_built as _, kafka_retried as _,
+    minor_failure as _, not_clipped as _, not_stored_as_published as _, offsets_not_committed as _,
+    part_not_clipped as _, producer_rebuilt as _, rebalanced as _, records_expired as _,
+    rejected as _, retried as _, topic_recreated as _, topic_settings_denied as _,
+    unreadable_skipped as _, work_left_behind as _,
+};
+use geoclaim_common::tls::{self as _, install_provider as _};
+use geoclaim_common::{
+    self as _, Body as _, Budget as _, ClaimCheck as _, Clock as _, Digest as _, Encoding as _,
+    Envelope as _, Fault as _, FaultKind as _, FeatureFilter as _, Setting as _, Spool as _,
+    Timestamp as _,
+};
+use geoclaim_consumer::areas::watch::{self as _, Reload as _, watch as _, watch_with as _};
+use geoclaim_consumer::areas::{
+    self as _, Area as _, AreaError as _, AreaIndex as _, AreaMatch as _, AreaSet as _,
+    AreaSetDigest as _, LiveAreas as _, box_numbers as _, parse_areas as _, parse_box as _,
+    parse_typed as _, refine as _, refine_places as _,
+};
+use geoclaim_consumer::compare::{
+    self as _, Comparison as _, FeatureReader as _, GeoPackageFeatures as _, PostgisFeatures as _,
+    StoredFeature as _, compare as _,
+};
+use geoclaim_consumer::dead_letter::{
+    self as _, DeadLetters as _, FinalFault as _, HEADER_PREFIX as _, Letter as _,
+    LetterValue as _, Origin as _, REDRIVES as _, letter as _, receipt as _, receipt_for as _,
+    redriven as _, redriven_from as _,
+};
+use geoclaim_consumer::forecast::{
+    self as _, AreaFetches as _, FetchPlan as _, FetchReport as _, FetchTotals as _,
+};
+use geoclaim_consumer::lease::{
+    self as _, Intents as _, Lease as _, LeaseResult as _, Leases as _, PendingIntent as _,
+    PostgresLeases as _, SqliteLeases as _, StoreLeases as _, batch as _, while_renewed as _,
+};
+use geoclaim_consumer::ledger::{
+    self as _, GeoPackageLedger as _, GeoPackageWrites as _, LedgerEntry as _, LedgerKey as _,
+    LedgerReader as _, PostgisLedger as _, PostgisWrites as _, WriteLog as _,
+};
+use geoclaim_consumer::redrive::{
+    self as _, LetterFilter as _, NotSent as _, Redrive as _, RedriveReport as _,
+    RedriveSettings as _,
+};
+use geoclaim_consumer::report::{
+    self as _, ConsumeCounters as _, ConsumeReport as _, InFlightEvents as _, Outcome as _,
+};
+use geoclaim_consumer::resolve::{
+    self as _, BodyBudgets as _, BodyBytes as _, BodyCache as _, BodyReservation as _,
+    ClippedBody as _, FetchFailure as _, FetchedBody as _, PartialBody as _, Resolver as _,
+};
+use geoclaim_consumer::sink::clipping::{self as _, ClippingSink as _};
+use geoclaim_consumer::sink::gpkg::{
+    self as _, GeoPackageHook as _, GeoPackageSink as _, LAYER as _, gpkg_geometry as _,
+    rusqlite as _,
+};
+use geoclaim_consumer::sink::kafka::{
+    self as _, Emit as _, MAX_EVENTS as _, OutputTopic as _, TopicSink as _,
+};
+use geoclaim_consumer::sink::lines::{self as _, LineSink as _};
+use geoclaim_consumer::sink::object::{
+    self as _, ClipParameters as _, Existing as _, ObjectSink as _, PIPELINE as _,
+};
+use geoclaim_consumer::sink::postgis::{
+    self as _, PostgisHook as _, PostgisSink as _, tokio_postgres as _,
+};
+use geoclaim_consumer::sink::side_effect::{
+    self as _, RecoveryReport as _, SideEffect as _, SideEffectSink as _, SideEffectStatus as _,
+    sweep as _,
+};
+use geoclaim_consumer::sink::{
+    self as _, Bookmark as _, BookmarkMove as _, Change as _, ChangeKind as _, ColumnFlaw as _,
+    CopyEntry as _, CopyPhase as _, CopyStatus as _, DEFAULT_LAYER as _, Effect as _, Emit as _,
+    FeatureState as _, Features as _, LineSink as _, MatchedEnvelope as _, OnLeft as _,
+    Replica as _, RowDifference as _, Sink as _,
+};
+use geoclaim_consumer::{
+    self as _, Bookmarks as _, ConsumeCounters as _, ConsumeReport as _, ConsumeSettings as _,
+    Consumer as _, ConsumerBuilder as _, DeadLetters as _, Omissions as _, Outcome as _,
+    tombstone_event_id as _,
+};
+use geoclaim_producer::audit::{
+    self as _, Audit as _, AuditSettings as _, BodyCounters as _, BodySelection as _, Finding as _,
+    Status as _,
+};
+use geoclaim_producer::foreign::pointer::{self as _, Packing as _, Pointer as _};
+use geoclaim_producer::foreign::{
+    self as _, ForeignChange as _, ForeignEvent as _, ForeignFeature as _, ForeignRecord as _,
+    convert as _,
+};
+use geoclaim_producer::history::{
+    self as _, RunHistory as _, forget_deleted as _, read_feature_list as _,
+    write_feature_list as _,
+};
+use geoclaim_producer::identity::{
+    self as _, EventIds as _, IdRule as _, is_named as _, new_run as _,
+};
+use geoclaim_producer::parquet::{
+    self as _, ParquetFeatures as _, RemoteFile as _, RemoteReader as _, START as _,
+    remote_files as _,
+};
+use geoclaim_producer::publish::from_topic::{self as _, FeatureTopic as _};
+use geoclaim_producer::publish::{
+    self as _, DRAIN as _, EventGate as _, EventOrder as _, GateDecision as _, HashedBody as _,
+    PreparedRecord as _, Problem as _, ProblemKind as _, PublishCounters as _, PublishReport as _,
+    PublishSettings as _, Publisher as _, PublisherBuilder as _, Source as _, at as _,
+    is_compressed as _, prepare as _, prepare_measured as _,
+};
+use geoclaim_producer::put::{
+    self as _, PutOutcome as _, PutReceipt as _, PutSettings as _, Putter as _,
+};
+use geoclaim_producer::read::{
+    self as _, EventUnit as _, InputBody as _, InputNote as _, InputNotes as _, NoteKind as _,
+    RawBody as _, ReadOptions as _, ReadProblem as _, Reader as _, SourceLocation as _,
+    file_start as _, is_compressed as _, other_format as _, with_conversion as _,
+};
+use geoclaim_producer::sizes::{self as _, SizeReport as _, Sizes as _};
+use geoclaim_producer::source::{
+    self as _, DecimalMark as _, FileOptions as _, LAYER_SEPARATOR as _, Source as _,
+    SourceBodies as _, is_compressed as _, split_layer as _,
+};
+use geoclaim_producer::sweep::{
+    self as _, ArchiveLog as _, BodyReference as _, Janitor as _, JanitorReport as _,
+    Leftover as _, ReferenceLog as _, Sweep as _, SweepCounters as _, SweepReport as _,
+    SweepSettings as _, TopicLog as _,
+};
+use geoclaim_producer::{
+    self as _, EventOrder as _, IdRule as _, Problem as _, ProblemKind as _, PublishCounters as _,
+    PublishReport as _, PublishSettings as _, Publisher as _, PublisherBuilder as _,
+    RunHistory as _, Source as _, Sweep as _, SweepReport as _, SweepSettings as _,
+    geojson_of_wkb as _,
 };

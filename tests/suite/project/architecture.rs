@@ -51,16 +51,40 @@ fn crates_depend_only_on_lower_layers() {
     let base = ["geoclaim-common", "geoclaim-geometry"];
     assert_eq!(ours("geoclaim-geometry"), [] as [&str; 0]);
     assert_eq!(ours("geoclaim-common"), ["geoclaim-geometry"]);
-    assert_eq!(ours("geoclaim-producer"), base);
+    assert_eq!(ours("geoclaim-table"), base);
     assert_eq!(ours("geoclaim-consumer"), base);
+    let beyond_base = |name: &str| {
+        let mut names = ours(name);
+        names.retain(|name| !base.contains(name));
+        names
+    };
+    assert_eq!(beyond_base("geoclaim-sources"), ["geoclaim-table"]);
+    assert_eq!(
+        beyond_base("geoclaim-producer"),
+        ["geoclaim-sources", "geoclaim-table"]
+    );
+    assert_eq!(
+        beyond_base("geoclaim-copies"),
+        ["geoclaim-consumer", "geoclaim-table"]
+    );
+    // A service that embeds only the consumer compiles no Arrow.
+    for library in ["geoclaim-geometry", "geoclaim-common", "geoclaim-consumer"] {
+        let has_arrow = dependencies[library]
+            .iter()
+            .any(|name| name.starts_with("arrow"));
+        assert!(!has_arrow, "{library} depends on Arrow");
+    }
     // What the program can do, an embedder can do.
     assert_eq!(ours("geoclaim-cli"), ["geoclaim", "geoclaim-map"]);
     assert_eq!(ours("geoclaim-python"), ["geoclaim", "geoclaim-cli"]);
     for library in [
         "geoclaim",
         "geoclaim-common",
+        "geoclaim-table",
+        "geoclaim-sources",
         "geoclaim-producer",
         "geoclaim-consumer",
+        "geoclaim-copies",
     ] {
         for foreign in ["clap", "tracing-subscriber", "indicatif", "anyhow", "ring"] {
             assert!(
@@ -72,12 +96,15 @@ fn crates_depend_only_on_lower_layers() {
 }
 
 /// Folders with the code of the libraries and the binary.
-const PRODUCT: [&str; 9] = [
+const PRODUCT: [&str; 12] = [
     "src",
     "geometry/src",
     "common/src",
+    "table/src",
+    "sources/src",
     "producer/src",
     "consumer/src",
+    "copies/src",
     "load/src",
     "map/src",
     "cli/src",
@@ -177,7 +204,12 @@ fn each_external_api_is_used_in_one_place() {
 /// A table without braces would be that of the default layer, in every layer.
 #[test]
 fn statements_of_the_sinks_name_their_tables_through_templates() {
-    let folders = ["consumer/src/sink/gpkg/", "consumer/src/sink/postgis/"];
+    let folders = [
+        "consumer/src/sink/gpkg/",
+        "consumer/src/sink/postgis/",
+        "copies/src/gpkg/",
+        "copies/src/postgis/",
+    ];
     let mut sources = sources();
     sources.retain(|(name, _)| folders.iter().any(|it| name.starts_with(it)));
     let tables = "features geoclaim_features geoclaim_ledger geoclaim_notes geoclaim_areas \
@@ -254,16 +286,21 @@ fn no_test_is_ignored_and_no_debugging_macro_is_left() {
     }
 }
 
+/// Only the start of a process can know that no other thread reads the environment.
+#[test]
+fn no_library_changes_the_environment() {
+    assert_eq!(naming(&["set_var(", "remove_var("]), ["cli/src/main.rs"]);
+}
+
 #[test]
 fn unsafe_code_is_in_few_files() {
     let files = [
-        "cli/src/settings_file/env.rs",
+        "cli/src/main.rs",
         "common/src/kafka/native/admin.rs",
         "common/src/kafka/native/gzip.rs",
         "common/src/kafka/native/mod.rs",
         "common/src/platform/allocator.rs",
         "common/src/platform/unix/descriptors.rs",
-        "common/src/platform/unix/files.rs",
         "common/src/platform/unix/process.rs",
         "common/src/platform/unix/sqlite.rs",
         "common/src/platform/windows/files.rs",

@@ -1,4 +1,4 @@
-//! The files of each crate import each other in one direction.
+//! The files of each crate import each other in one direction, and those of `src` keep to its layers.
 //!
 //! A file imports another one if one of its paths, in a `use` or in the code, leads to an item that
 //! the other file defines. Re-exports are followed to the definition, so they hide no cycle. The files
@@ -198,6 +198,77 @@ fn no_files_import_each_other_in_a_cycle() {
     assert!(
         cycles.is_empty(),
         "move what these files share into a file below them: {cycles:#?}"
+    );
+}
+
+/// The layers of `src`, from the lowest, by the names of their folders and files. The members of a
+/// layer may use each other, except in the highest.
+const LAYERS: [&[&str]; 8] = [
+    &["base", "connection", "notice", "sink", "topics"],
+    &["parts"],
+    &["release"],
+    &["state"],
+    &["read"],
+    &["release_number", "site", "status"],
+    &["maintenance"],
+    &["contract", "dataset", "stream"],
+];
+
+/// Returns the imports within `src` that lead to a higher layer, or sideways in the highest.
+fn imports_against_layers(imports: &Imports<'_>) -> Vec<String> {
+    let place_of = |file: &str| {
+        let name = file.strip_prefix("src/")?.split(['/', '.']).next()?;
+        let layer = LAYERS.iter().position(|layer| layer.contains(&name));
+        assert!(layer.is_some() || name == "lib", "{file} is in no layer");
+        Some((layer?, name.to_owned()))
+    };
+    let mut found = Vec::new();
+    for (from, imported) in imports {
+        let Some((layer, name)) = place_of(from) else {
+            continue;
+        };
+        for to in imported.keys() {
+            let Some((other_layer, other_name)) = place_of(to) else {
+                continue;
+            };
+            let is_sideways = other_layer == LAYERS.len() - 1 && other_name != name;
+            if other_layer > layer || is_sideways {
+                found.push(format!("{from} -> {to}"));
+            }
+        }
+    }
+    found
+}
+
+#[test]
+fn the_library_uses_only_lower_layers_and_keeps_streams_and_datasets_apart() {
+    let sources = sources();
+    // The one exception: a topic as a sink begins with its own state.
+    assert_eq!(
+        imports_against_layers(&imports(&sources)),
+        ["src/sink/topic.rs -> src/state/topic.rs"]
+    );
+}
+
+#[test]
+fn an_import_upwards_or_between_streams_and_datasets_is_found() {
+    let files = [
+        ("src/lib.rs", "pub use stream::Job; pub use dataset::Push;"),
+        ("src/stream/mod.rs", "pub struct Job(crate::state::State);"),
+        ("src/dataset/mod.rs", "pub struct Push(crate::Job);"),
+        ("src/state/mod.rs", "pub struct State;"),
+        (
+            "src/release/mod.rs",
+            "use crate::state::State; struct Release;",
+        ),
+    ];
+    let files = files.map(|(name, code)| (name.to_owned(), code.to_owned()));
+    assert_eq!(
+        imports_against_layers(&imports(&files)),
+        [
+            "src/dataset/mod.rs -> src/stream/mod.rs",
+            "src/release/mod.rs -> src/state/mod.rs"
+        ]
     );
 }
 
