@@ -165,6 +165,33 @@ fn each_link_between_pages_has_its_target() {
     );
 }
 
+/// The test above checks the links. This one checks the paths in code spans, which start at the root.
+#[test]
+fn the_paths_on_the_pages_for_contributors_exist() {
+    for (name, fewest) in [
+        ("docs/internals/architecture.md", 80),
+        ("CONTRIBUTING.md", 15),
+    ] {
+        let text = page(name);
+        let prose = String::from_iter(text.split("```").step_by(2));
+        let spans = prose.split('`').skip(1).step_by(2);
+        let words = spans.flat_map(str::split_whitespace);
+        let paths = Vec::from_iter(words.filter(|word| is_path(word)));
+        let missing = Vec::from_iter(paths.iter().filter(|path| !workspace().join(path).exists()));
+        assert!(missing.is_empty(), "{name} names {missing:?}");
+        assert!(paths.len() >= fewest, "{name} has {} paths", paths.len());
+    }
+}
+
+/// Returns whether a word looks like the path of a file or a folder of the project.
+fn is_path(word: &str) -> bool {
+    let is_plain = word
+        .chars()
+        .all(|letter| letter.is_ascii_alphanumeric() || "/._-".contains(letter));
+    // A folder of a store or of the build has a slash at its end.
+    is_plain && !word.ends_with('/') && (word.contains('/') || word.ends_with(".rs"))
+}
+
 /// Returns the anchor that GitHub gives a heading.
 fn anchor_of(line: &str) -> Option<String> {
     let heading = line
