@@ -115,13 +115,7 @@ impl Fault {
     /// PostgreSQL.
     #[doc(hidden)]
     pub fn is_full_disk(&self) -> bool {
-        let words = [
-            "No space left on device",
-            "uota exceeded (os error",
-            "disk is full",
-            "[53100]",
-        ];
-        words.iter().any(|words| self.detail.contains(words))
+        crate::full_disk::is_cause_of(&self.detail)
     }
 
     /// Names a setting whose change can remove the fault.

@@ -28,12 +28,15 @@ pub mod envelope;
 pub mod fault;
 pub mod fetch;
 mod filter;
+mod full_disk;
 #[cfg(feature = "kafka")]
 pub mod kafka;
 pub mod key;
 pub mod lease;
 pub mod limits;
 pub mod lock;
+#[doc(hidden)]
+pub mod message;
 #[doc(hidden)]
 pub mod order;
 #[doc(hidden)]

@@ -5,7 +5,9 @@
 //! (setting `body_bytes`)``, and [`Setting::split`] returns them as values.
 //!
 //! They travel in the text because callers build [`Fault`](crate::Fault) from its two fields, and
-//! because problems of features and findings of audits are plain strings.
+//! because problems of features and findings of audits are plain strings. Only this file knows
+//! their spelling. A message that ends with the text of a user or a server passes it through
+//! `Setting::inert`.
 
 /// Defines [`Setting`] from its variants and their names.
 macro_rules! settings {
@@ -191,6 +193,16 @@ impl Setting {
         text + self.name() + END
     }
 
+    /// Returns the text of a user or a server so that, at the end of a message, it names no setting.
+    #[doc(hidden)]
+    pub fn inert(text: impl Into<String>) -> String {
+        let mut text: String = text.into();
+        if text.ends_with(END) {
+            text.push('.');
+        }
+        text
+    }
+
     /// Separates a text from the settings at its end.
     ///
     /// ```
@@ -221,6 +233,15 @@ mod tests {
         let twice = Setting::ALL.iter().chain(Setting::ALL);
         let text = twice.fold("no (x)".to_owned(), |text, setting| setting.after(text));
         assert_eq!(Setting::split(&text), ("no (x)", Setting::ALL.to_vec()));
+    }
+
+    #[test]
+    fn inert_text_at_the_end_names_no_setting() {
+        let answer = Setting::inert(Setting::MaxDelete.after("no"));
+        let message = format!("cannot read a: {answer}");
+        assert_eq!(Setting::split(&message), (&*message, Vec::new()));
+        let advised = Setting::Store.after(&*message);
+        assert_eq!(Setting::split(&advised), (&*message, vec![Setting::Store]));
     }
 
     #[test]

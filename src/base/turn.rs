@@ -6,7 +6,7 @@ use geoclaim_common::lock::FileLock;
 use geoclaim_common::{
     Digest, Fault, FaultKind,
     lease::{Lease, LeaseResult, Leases as _, StoreLeases, while_renewed},
-    store::{Store, layout::RELEASES, outlast_busy},
+    store::{Store, layout::RELEASES},
 };
 
 use crate::{Connection, Notice, connection::directory_of, notice::NoticeList};
@@ -111,7 +111,7 @@ impl Turn {
     async fn try_to_lease(store: &Store, job: String) -> Result<Option<Self>, Fault> {
         let leases = Arc::new(StoreLeases::new(Store::clone(store), LEASE));
         let job = Digest::of(job.as_bytes());
-        Ok(match outlast_busy(|| leases.claim(job)).await? {
+        Ok(match leases.claim_patiently(job).await? {
             LeaseResult::Won(lease) => Some(Self::Lease(leases, lease)),
             _ => None,
         })

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use geoclaim_common::message::without_advice;
 use geoclaim_common::{
     ClaimCheck, Digest, Envelope, Fault, FaultKind, Setting, Timestamp, envelope::Content, store,
 };
@@ -300,7 +301,7 @@ fn advise(fault: Fault, snapshots: &Snapshots, number: u64, is_replaced: bool) -
     if fault.kind != FaultKind::Corrupt || !is_replaced {
         return fault;
     }
-    let cause = fault.message().split("; ").next().unwrap_or_default();
+    let cause = without_advice(fault.message());
     let key = snapshots.key(number);
     let detail = format!("{cause}; a newer snapshot has replaced it, so delete {key}");
     Fault::new(fault.kind, detail)

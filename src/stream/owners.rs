@@ -113,7 +113,9 @@ impl LayerOwners {
         {
             return Ok((key.clone(), found));
         }
-        let ids = Vec::from_iter(keys().map(ToString::to_string)).join(", ");
+        let ids = geoclaim_common::Setting::inert(
+            Vec::from_iter(keys().map(ToString::to_string)).join(", "),
+        );
         let why = match (all.len(), named.len()) {
             (0, _) => "the layer has no owners; check the sink and the layer".to_owned(),
             (_, 0) => format!("the layer has no such owner; give one of {ids}"),

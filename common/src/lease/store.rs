@@ -23,7 +23,7 @@ use uuid::Uuid;
 use super::{Lease, LeaseResult, Leases};
 use crate::{
     Digest, Fault, FaultKind,
-    store::{self, Store, StoreClock, fault_of, layout::LEASES},
+    store::{self, Store, StoreClock, StoreFailure, fault_of, layout::LEASES, outlast_busy},
 };
 
 /// Maximum number of attempts while other workers change the same job.
@@ -72,7 +72,7 @@ impl StoreLeases {
 
     /// Creates an object and returns its text. If the object exists, returns the existing text.
     /// Returns `None` if the store reports a conflict but has no object.
-    async fn create_or_read(&self, key: &Path, text: &str) -> Result<Option<String>, Fault> {
+    async fn create_or_read(&self, key: &Path, text: &str) -> Result<Option<String>, StoreFailure> {
         let created = self
             .store
             .put_opts(
@@ -85,33 +85,29 @@ impl StoreLeases {
             Ok(_) => return Ok(Some(text.to_owned())),
             Err(Error::AlreadyExists { .. } | Error::Precondition { .. }) => {}
             Err(error) if fault_of(&error).kind != FaultKind::Unavailable => {
-                return Err(fault_of(&error));
+                return Err(error.into());
             }
             // The response was lost, so the object may have been created.
             Err(error) => {
-                return self
-                    .read(key)
-                    .await?
-                    .map(Some)
-                    .ok_or_else(|| fault_of(&error));
+                return self.read(key).await?.map(Some).ok_or_else(|| error.into());
             }
         }
         self.read(key).await
     }
 
-    async fn read(&self, key: &Path) -> Result<Option<String>, Fault> {
-        let text = store::read(&self.store, key, LEASE_OBJECT_BYTES)
+    async fn read(&self, key: &Path) -> Result<Option<String>, StoreFailure> {
+        let text = store::read_or_failure(&self.store, key, LEASE_OBJECT_BYTES)
             .await
-            .map_err(|fault| match fault.kind {
+            .map_err(|failure| match failure.fault.kind {
                 FaultKind::TooLarge => {
-                    Fault::configuration(format!("invalid lease object: {}", fault.detail))
+                    Fault::configuration(format!("invalid lease object: {failure}")).into()
                 }
-                _ => fault,
+                _ => failure,
             })?;
         Ok(text.map(|text| String::from_utf8_lossy(&text).into_owned()))
     }
 
-    async fn find(&self, job: Digest) -> Result<StoredJob, Fault> {
+    async fn find(&self, job: Digest) -> Result<StoredJob, StoreFailure> {
         let objects: Vec<ObjectMeta> = self
             .store
             .list(Some(&Self::folder(job)))
@@ -145,10 +141,10 @@ impl StoreLeases {
         Ok(found)
     }
 
-    async fn has_lapsed(&self, found: &StoredJob) -> Result<bool, Fault> {
+    async fn has_lapsed(&self, found: &StoredJob) -> Result<bool, StoreFailure> {
         let silence = self
             .clock
-            .ask()
+            .ask_or_failure()
             .await?
             .as_millis()
             .saturating_sub(found.last_sign.unwrap_or(i64::MAX));
@@ -156,7 +152,11 @@ impl StoreLeases {
     }
 
     /// Tries once to claim the job. Returns `None` if another worker changed the job meanwhile.
-    async fn try_claim(&self, job: Digest, owner: &str) -> Result<Option<LeaseResult>, Fault> {
+    async fn try_claim(
+        &self,
+        job: Digest,
+        owner: &str,
+    ) -> Result<Option<LeaseResult>, StoreFailure> {
         let found = self.find(job).await?;
         if found.fencing_token > 0 {
             if !found.is_ended {
@@ -188,11 +188,8 @@ impl StoreLeases {
             })
         }))
     }
-}
 
-#[async_trait]
-impl Leases for StoreLeases {
-    async fn claim(&self, job: Digest) -> Result<LeaseResult, Fault> {
+    async fn claim_or_failure(&self, job: Digest) -> Result<LeaseResult, StoreFailure> {
         let owner = Uuid::now_v7().to_string();
         for _ in 0..ATTEMPTS {
             if let Some(claim) = self.try_claim(job, &owner).await? {
@@ -200,6 +197,22 @@ impl Leases for StoreLeases {
             }
         }
         Ok(LeaseResult::Held)
+    }
+
+    /// Claims a job like [`Leases::claim`], and waits for a store that is busy.
+    ///
+    /// # Errors
+    /// Returns the errors of the store.
+    #[doc(hidden)]
+    pub async fn claim_patiently(&self, job: Digest) -> Result<LeaseResult, Fault> {
+        Ok(outlast_busy(|| self.claim_or_failure(job)).await?)
+    }
+}
+
+#[async_trait]
+impl Leases for StoreLeases {
+    async fn claim(&self, job: Digest) -> Result<LeaseResult, Fault> {
+        Ok(self.claim_or_failure(job).await?)
     }
 
     async fn renew(&self, lease: &Lease) -> Result<(), Fault> {
@@ -236,8 +249,8 @@ impl Leases for StoreLeases {
 
     async fn release(&self, lease: Lease) -> Result<(), Fault> {
         self.create_or_read(&Self::key(lease.job, lease.fencing_token, "end"), LAPSED)
-            .await
-            .map(drop)
+            .await?;
+        Ok(())
     }
 
     fn lasts(&self) -> Duration {

@@ -9,27 +9,47 @@ pub fn fault_of(error: Error) -> Fault {
     describe(&error)
 }
 
-fn describe(error: &Error) -> Fault {
-    let detail = match error.as_db_error() {
-        Some(database_error) => {
-            let more = database_error
-                .detail()
-                .map(|more| format!(" ({more})"))
-                .unwrap_or_default();
-            let advice = match *database_error.code() {
-                SqlState::DUPLICATE_PSTATEMENT | SqlState::INVALID_SQL_STATEMENT_NAME => {
-                    "; a connection pooler such as PgBouncer needs pool_mode=session, or connect to the server directly"
-                }
-                _ => "",
-            };
-            format!(
-                "PostgreSQL: {}{more} [{}]{advice}",
-                database_error.message(),
-                database_error.code().code()
-            )
-        }
-        None => format!("PostgreSQL: {}", with_sources(error)),
+/// Start of the detail of a fault of [`fault_of`].
+const SERVER: &str = "PostgreSQL: ";
+
+/// Returns whether a fault of [`fault_of`] or [`cannot`] has this code. The code follows all words of
+/// the server, so no value in those can stand for it.
+#[doc(hidden)]
+pub fn has_code(fault: &Fault, code: &SqlState) -> bool {
+    fault.detail.ends_with(&label(code))
+}
+
+/// Returns whether a fault is one of [`fault_of`], which names no action yet.
+#[doc(hidden)]
+pub fn lacks_action(fault: &Fault) -> bool {
+    fault.detail.starts_with(SERVER)
+}
+
+fn label(code: &SqlState) -> String {
+    format!(" [{}]", code.code())
+}
+
+/// Returns the words of the server with their code, or those of the client.
+pub(super) fn cause_of(error: &Error) -> String {
+    let Some(database_error) = error.as_db_error() else {
+        return with_sources(error);
     };
+    let more = database_error
+        .detail()
+        .map(|more| format!(" ({more})"))
+        .unwrap_or_default();
+    let advice = match *database_error.code() {
+        SqlState::DUPLICATE_PSTATEMENT | SqlState::INVALID_SQL_STATEMENT_NAME => {
+            "; a connection pooler such as PgBouncer needs pool_mode=session, or connect to the server directly"
+        }
+        _ => "",
+    };
+    let code = label(database_error.code());
+    format!("{}{more}{code}{advice}", database_error.message())
+}
+
+fn describe(error: &Error) -> Fault {
+    let detail = format!("{SERVER}{}", cause_of(error));
     Fault::new(
         error.code().map_or_else(|| without_code(error), kind_of),
         detail,

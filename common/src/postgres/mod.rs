@@ -14,6 +14,8 @@ use tokio_postgres::{Client, Config};
 use tokio_postgres_rustls::MakeRustlsConnect;
 
 pub use fault::{cannot, fault_of};
+#[doc(hidden)]
+pub use fault::{has_code, lacks_action};
 pub use query::QueryClient;
 
 use tls::TlsParameters;

@@ -6,7 +6,7 @@ use crate::{Fault, FaultKind, platform};
 use rustls::CertificateError;
 use tokio_postgres::{Config, Error, config::Host, error::SqlState};
 
-use super::fault_of;
+use super::{fault::cause_of, fault_of};
 
 const SET_PASSWORD: &str =
     "set the password of the user in PGPASSWORD, or in ~/.pgpass with the mode 0600";
@@ -14,6 +14,7 @@ const SET_PASSWORD: &str =
 /// Converts the error of a connection attempt.
 pub(super) fn refused(error: Error) -> Fault {
     let advice = advice(&error);
+    let cause = cause_of(&error);
     let fault = fault_of(error);
     let kind = match (advice, fault.kind) {
         (Some(_), _) => FaultKind::Configuration,
@@ -21,7 +22,6 @@ pub(super) fn refused(error: Error) -> Fault {
         (None, FaultKind::Rejected) => FaultKind::Unavailable,
         (None, kind) => kind,
     };
-    let cause = fault.detail.trim_start_matches("PostgreSQL: ");
     let advice = advice.unwrap_or("check the URL, and that the server runs");
     Fault::new(
         kind,

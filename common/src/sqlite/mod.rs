@@ -338,9 +338,7 @@ fn advice_for(error: &rusqlite::Error) -> &'static str {
         }
         Some(ErrorCode::DiskFull) => "; make room on the disk of this file",
         // SQLite also reports this if its shared memory cannot grow, or a quota is reached.
-        Some(ErrorCode::SystemIoFailure) => {
-            "; its disk is full or fails: make room, or check the disk"
-        }
+        Some(ErrorCode::SystemIoFailure) => crate::full_disk::FAILING_DISK,
         _ => "",
     }
 }

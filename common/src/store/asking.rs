@@ -12,13 +12,14 @@ use reqwest::{
 use url::Url;
 
 use super::{
+    cause::{ClientText, StoreCause},
     fault::explained,
-    read::{BROKEN, PATIENCE},
+    read::PATIENCE,
 };
 use crate::{
     Clock as _, Timestamp,
     clock::{Stopwatch, SystemClock},
-    fault::{RetrySettings, pause, with_sources},
+    fault::{RetrySettings, pause},
 };
 
 /// Number of times that a request is repeated while the server has never answered.
@@ -87,8 +88,6 @@ pub(super) fn is_busy(status: StatusCode) -> bool {
 }
 
 /// Returns why geoclaim gives up, if the last answer of a busy server still asks for a pause.
-///
-/// The text has only the number of the status. For its name, [`super::outlast_busy`] would ask again too early.
 pub(super) fn dismissal_of(answer: &Response) -> Option<String> {
     let wait = wait_of(answer.headers()).filter(|it| is_busy(answer.status()) && !it.is_zero())?;
     Some(format!(
@@ -105,16 +104,35 @@ pub(super) fn login_for(url: &Url) -> Option<(String, String)> {
     super::netrc::login(host).filter(|_| is_private)
 }
 
-/// Returns why a request or its answer has failed, and what to do.
-pub(super) fn cause_of(error: reqwest::Error, has_answered: bool) -> String {
-    let has_begun = !error.is_connect() && !error.is_timeout();
-    let cause = with_sources(&error.without_url());
-    match (has_begun, has_answered) {
-        (true, true) => format!("{BROKEN}; check the network, the server and any proxy before it"),
-        (true, false) => {
-            format!("{cause}; check the port, and whether the address begins with https://")
+/// Failure of a request, or of its answer.
+pub(super) struct RequestFailure {
+    pub(super) cause: StoreCause,
+    /// Whether the certificate of the server is refused.
+    pub(super) is_untrusted: bool,
+    /// The cause for people, and what to do.
+    pub(super) explanation: String,
+}
+
+impl RequestFailure {
+    pub(super) fn of(error: reqwest::Error, has_answered: bool) -> Self {
+        let has_begun = !error.is_connect() && !error.is_timeout();
+        let text = ClientText::of(&error.without_url());
+        let mut cause = StoreCause::Other;
+        let explanation = if !has_begun {
+            explained(&text).replace("AWS_CA_BUNDLE", "SSL_CERT_FILE")
+        } else if has_answered {
+            cause = StoreCause::BrokenAnswer;
+            "the answer has broken off; check the network, the server and any proxy before it"
+                .to_owned()
+        } else {
+            let words = &text.whole;
+            format!("{words}; check the port, and whether the address begins with https://")
+        };
+        Self {
+            cause,
+            is_untrusted: text.says(&["certificate"]),
+            explanation,
         }
-        (false, _) => explained(&cause).replace("AWS_CA_BUNDLE", "SSL_CERT_FILE"),
     }
 }
 

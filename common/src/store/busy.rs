@@ -5,37 +5,37 @@
 
 use std::{error::Error, time::Duration};
 
-use super::fault::explained;
+use super::{
+    cause::{ClientText, StoreCause, source_of},
+    fault::explained,
+};
 use crate::{
     Fault,
     clock::Stopwatch,
-    fault::{RetrySettings, pause, with_sources},
+    fault::{RetrySettings, pause},
     telemetry,
 };
 
 /// Time for which a request is repeated.
 const PATIENCE: Duration = Duration::from_secs(300);
 
-/// Answers of a busy store, as its client writes them into an error.
-const BUSY: [&str; 2] = ["503 Service Unavailable", "429 Too Many Requests"];
-
 /// Sends a request, and repeats it for five minutes while the store is busy. Returns any other error
 /// at once, such as that of a store that cannot be reached.
-#[doc(hidden)]
-pub async fn outlast_busy<T, E: Error, F: Future<Output = Result<T, E>>>(
+pub(crate) async fn outlast_busy<T, E: Error + 'static, F: Future<Output = Result<T, E>>>(
     mut request: impl FnMut() -> F,
 ) -> Result<T, E> {
     let (waiting, mut failures) = (Stopwatch::start(), 0);
     loop {
-        let text = match request().await {
-            Err(error) if waiting.elapsed() < PATIENCE => match with_sources(&error) {
-                text if BUSY.iter().any(|status| text.contains(status)) => text,
-                _ => return Err(error),
-            },
+        let fault = match request().await {
+            Err(error)
+                if waiting.elapsed() < PATIENCE && StoreCause::of(&error) == StoreCause::Busy =>
+            {
+                let own = source_of::<Fault>(&error).cloned();
+                own.unwrap_or_else(|| Fault::unavailable(explained(&ClientText::of(&error))))
+            }
             answer => return answer,
         };
         failures += 1;
-        let fault = Fault::unavailable(explained(&text));
         telemetry::retried("use the store", &fault, failures);
         tokio::time::sleep(pause(failures, &RetrySettings::default())).await;
     }

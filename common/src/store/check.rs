@@ -9,7 +9,7 @@ use object_store::{
 
 use super::{
     Store,
-    fault::NO_KEY,
+    cause::{StoreCause, StoreFailure},
     fault_of,
     layout::{BODIES, SELF_TESTS},
     outlast_busy,
@@ -22,11 +22,11 @@ use crate::{Digest, Fault, FaultKind, key};
 /// # Errors
 /// [`FaultKind::Configuration`] or [`FaultKind::Unavailable`] if the store cannot be read.
 pub async fn check(store: &Store) -> Result<(), Fault> {
-    match outlast_busy(|| check_access(store)).await {
+    match outlast_busy(|| request_missing_key(store)).await {
         // S3 also returns AccessDenied for a missing key if the account may read objects but not
         // list them.
-        Err(fault) if fault.detail.contains("AccessDenied") => Ok(()),
-        result => result,
+        Err(failure) if failure.cause == StoreCause::Denied => Ok(()),
+        answer => Ok(answer?),
     }
 }
 
@@ -35,23 +35,19 @@ pub async fn check(store: &Store) -> Result<(), Fault> {
 /// # Errors
 /// Returns the errors of [`check`].
 pub async fn check_access(store: &Store) -> Result<(), Fault> {
+    Ok(request_missing_key(store).await?)
+}
+
+async fn request_missing_key(store: &Store) -> Result<(), StoreFailure> {
     // GET instead of HEAD: only the text of the response distinguishes a missing bucket from a
     // missing key, and a HEAD response has no text.
-    match store
-        .get(&key::of(&Digest::of(b"geoclaim start-up check")))
-        .await
-    {
-        Ok(_) => Ok(()),
-        Err(error) => match fault_of(&error) {
-            Fault {
-                kind: FaultKind::Missing,
-                ..
-            } => Ok(()),
-            fault => Err(Fault::new(
-                fault.kind,
-                format!("cannot read from the store: {}", fault.detail),
-            )),
-        },
+    let key = key::of(&Digest::of(b"geoclaim start-up check"));
+    match store.get(&key).await.map_err(StoreFailure::from) {
+        Err(mut failure) if failure.fault.kind != FaultKind::Missing => {
+            failure.fault.detail = format!("cannot read from the store: {failure}");
+            Err(failure)
+        }
+        _ => Ok(()),
     }
 }
 
@@ -65,12 +61,15 @@ pub async fn refuses_only(store: &Store, key: &Path, refusal: &Fault) -> bool {
     /// or key affects only new bodies.
     const LISTED: usize = 100_000;
     const TRIED: usize = 4;
-    let says = |words| refusal.detail.contains(words);
-    if says(NO_KEY) || check_access(store).await.is_err() {
+    // A fault does not keep its cause, so the body is requested once more.
+    let cause = match first_byte(store, key).await {
+        Err(failure) if failure.fault.kind == refusal.kind => failure.cause,
+        _ => return false,
+    };
+    if cause == StoreCause::NoKey || check_access(store).await.is_err() {
         return false;
     }
-    // The body is in an archive.
-    if says("InvalidObjectState") {
+    if cause == StoreCause::Archived {
         return true;
     }
     let listed = store.list(Some(&BODIES.into())).take(LISTED);
@@ -80,15 +79,19 @@ pub async fn refuses_only(store: &Store, key: &Path, refusal: &Fault) -> bool {
     others.retain(|other| other.location != *key && other.size > 0);
     others.sort_by_key(|other| Reverse(other.last_modified));
     for other in others.iter().take(TRIED) {
-        let read = store.get_range(&other.location, 0..1).await;
-        if let Err(fault) = read.map_err(Fault::from)
-            && fault.kind != FaultKind::Missing
-            && !fault.detail.contains("InvalidObjectState")
+        if let Err(failure) = first_byte(store, &other.location).await
+            && failure.fault.kind != FaultKind::Missing
+            && failure.cause != StoreCause::Archived
         {
             return false;
         }
     }
-    !others.is_empty() || !(says("AccessDenied") || says("Permission denied"))
+    !others.is_empty() || !matches!(cause, StoreCause::Denied | StoreCause::DeniedFile)
+}
+
+async fn first_byte(store: &Store, key: &Path) -> Result<(), StoreFailure> {
+    store.get_range(key, 0..1).await?;
+    Ok(())
 }
 
 /// Checks that the store can be written and read, and that it supports conditional creates
@@ -175,9 +178,7 @@ fn fault_for(error: &Error) -> Fault {
 fn refused(what: &str, permission: &str, error: &Error) -> Fault {
     let fault = fault_of(error);
     let advice = match error {
-        Error::PermissionDenied { .. }
-            if fault.detail.contains("AccessDenied") && !fault.detail.contains(NO_KEY) =>
-        {
+        Error::PermissionDenied { .. } if StoreCause::of(error) == StoreCause::Denied => {
             format!("; grant {permission} for all objects of the store")
         }
         _ => String::new(),

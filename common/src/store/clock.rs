@@ -8,7 +8,7 @@ use object_store::{ObjectStoreExt as _, path::Path};
 use parking_lot::Mutex;
 use uuid::Uuid;
 
-use super::{Store, layout::CLOCKS};
+use super::{Store, cause::StoreFailure, layout::CLOCKS};
 use crate::{Fault, Timestamp, clock::Moment};
 
 /// How long a reported time is reused before the store is asked again.
@@ -35,6 +35,11 @@ impl StoreClock {
     /// # Errors
     /// Returns the errors of the store.
     pub async fn ask(&self) -> Result<Timestamp, Fault> {
+        Ok(self.ask_or_failure().await?)
+    }
+
+    /// Reads the time like [`Self::ask`], and keeps the cause of a failure.
+    pub(crate) async fn ask_or_failure(&self) -> Result<Timestamp, StoreFailure> {
         // A key for each call, because several processes may read the time in parallel.
         let key = Path::from(format!("{CLOCKS}/{}", Uuid::now_v7()));
         self.store.put(&key, Bytes::new().into()).await?;

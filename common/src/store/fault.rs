@@ -1,21 +1,19 @@
 //! Conversion of store errors to faults.
 
-use std::error::Error as _;
-
 use object_store::Error;
 
-use crate::{Fault, FaultKind, fault::with_sources};
+use super::cause::{ClientText, StoreCause, StoreFailure, element, source_of};
+use crate::{Fault, FaultKind, Setting};
 
 /// Returns the fault for a store error. Query strings are removed from the text, because they can
 /// contain a signature.
 pub fn fault_of(error: &Error) -> Fault {
     // Credentials and connectors can fail with a fault.
-    let mut causes = std::iter::successors(error.source(), |&cause| cause.source());
-    if let Some(fault) = causes.find_map(|cause| cause.downcast_ref::<Fault>()) {
+    if let Some(fault) = source_of::<Fault>(error) {
         return fault.clone();
     }
-    let text = with_sources(error);
-    let says = |words: &[&str]| words.iter().any(|word| text.contains(word));
+    let text = ClientText::of(error);
+    let says = |words: &[&str]| text.says(words);
     let kind = match error {
         Error::NotFound { .. }
             if says(&["NoSuchBucket", "ContainerNotFound", "bucket does not exist"]) =>
@@ -74,22 +72,10 @@ const WRONG_REGION: [&str; 5] = [
 ];
 
 /// Start of the error for a missing permission for an encryption key.
-pub(super) const NO_KEY: &str = "the account cannot use the KMS key";
+const NO_KEY: &str = "the account cannot use the KMS key";
 
-/// Causes that a user can remove, by words in the error text.
-const CAUSES: [(&str, &str); 22] = [
-    (
-        "169.254.169.254/latest/api",
-        "there are no credentials for S3; set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY",
-    ),
-    (
-        "computeMetadata",
-        "there are no credentials for Google Cloud; set GOOGLE_APPLICATION_CREDENTIALS to a key file",
-    ),
-    (
-        "169.254.169.254/metadata/identity",
-        "there are no credentials for Azure; set AZURE_STORAGE_ACCOUNT_NAME and AZURE_STORAGE_ACCOUNT_KEY",
-    ),
+/// Causes that a user can remove, by words in the reason of an error.
+const CAUSES: [(&str, &str); 16] = [
     (
         "NoSuchBucket",
         "the bucket does not exist (NoSuchBucket); create it, or correct the URL of the store",
@@ -154,6 +140,10 @@ const CAUSES: [(&str, &str); 22] = [
         "proxy authorization required",
         "the proxy refuses the user or the password; correct them in HTTPS_PROXY, as in http://USER:PASSWORD@HOST:PORT",
     ),
+];
+
+/// Causes of a failed connection, by words in any source of an error.
+const OF_CONNECTIONS: [(&str, &str); 3] = [
     ("(Connect)", UNREACHABLE),
     ("operation timed out", STALLED),
     ("error sending request", UNREACHABLE),
@@ -194,20 +184,25 @@ fn proxy_variables() -> Vec<&'static str> {
 
 /// Replaces the text of a known cause by its explanation, with the words of the server. Removes
 /// query strings from other texts.
-pub(super) fn explained(text: &str) -> String {
-    let says = |words: &[&str]| words.iter().any(|word| text.contains(word));
+pub(super) fn explained(error: &ClientText) -> String {
+    let text = &*error.whole;
     let words = server_words(text);
     let in_brackets = words.as_ref().map(|words| format!(" ({words})"));
     let in_brackets = in_brackets.unwrap_or_default();
-    if in_brackets.contains("kms:") || in_brackets.contains("KMS") {
+    if error.is_about_key() {
         return format!(
             "{NO_KEY}{in_brackets}; grant kms:Decrypt, and for writing also kms:GenerateDataKey"
         );
     }
-    if says(&WRONG_REGION) {
+    if error.says(&WRONG_REGION) {
         return format!("the bucket is in another region{in_brackets}; set AWS_REGION to it");
     }
-    match (CAUSES.iter().find(|(code, _)| says(&[code])), words) {
+    if let Some(explanation) = error.lack_of_credentials() {
+        return explanation.to_owned();
+    }
+    let of_connection = || OF_CONNECTIONS.iter().find(|(code, _)| text.contains(code));
+    let known = CAUSES.iter().find(|(code, _)| error.says(&[code]));
+    match (known.or_else(of_connection), words) {
         (Some((code, cause)), Some(_)) => cause.replace(&format!(" ({code})"), &in_brackets),
         (Some((_, UNREACHABLE)), None) if !proxy_variables().is_empty() => {
             let variable = proxy_variables().join(" or ");
@@ -222,18 +217,14 @@ pub(super) fn explained(text: &str) -> String {
             let request = text.split('<').next().unwrap_or_default();
             format!("{}{words}", redacted(request))
         }
-        (None, None) => redacted(text),
+        (None, None) => Setting::inert(redacted(text)),
     }
 }
 
 /// Returns the code and the message of an error page. Its other elements can repeat a secret.
 pub(super) fn server_words(page: &str) -> Option<String> {
-    let element = |name: &str| {
-        let (_, rest) = page.split_once(&format!("<{name}>"))?;
-        Some(rest.split(['<', '\n']).next()?.trim())
-    };
-    let code = element("Code")?;
-    let mut words = match element("Message").filter(|message| !message.is_empty()) {
+    let code = element(page, "Code")?;
+    let mut words = match element(page, "Message").filter(|message| !message.is_empty()) {
         Some(message) => format!("{code}: {message}"),
         None => code.to_owned(),
     };
@@ -246,7 +237,7 @@ pub(super) fn server_words(page: &str) -> Option<String> {
     ] {
         words = words.replace(entity, character);
     }
-    Some(redacted(&words))
+    Some(Setting::inert(redacted(&words)))
 }
 
 impl From<Error> for Fault {
@@ -254,6 +245,15 @@ impl From<Error> for Fault {
     /// can contain a signature.
     fn from(error: Error) -> Self {
         fault_of(&error)
+    }
+}
+
+impl From<Error> for StoreFailure {
+    fn from(error: Error) -> Self {
+        Self {
+            fault: fault_of(&error),
+            cause: StoreCause::of(&error),
+        }
     }
 }
 

@@ -18,6 +18,7 @@
 mod asking;
 mod bucket;
 mod busy;
+mod cause;
 mod check;
 mod clock;
 #[cfg(feature = "cloud")]
@@ -69,8 +70,8 @@ use object_store::ObjectStore;
 use crate::Fault;
 
 pub use bucket::{Bucket, LONGEST_URL};
-#[doc(hidden)]
-pub use busy::outlast_busy;
+pub(crate) use busy::outlast_busy;
+pub(crate) use cause::StoreFailure;
 pub use check::{check, check_access, check_creates, check_updates, refuses_only};
 pub use clock::StoreClock;
 pub use damage::{DamagedBodies, mark_damaged, unmark_damaged};
@@ -81,6 +82,7 @@ pub(crate) use identity::aws_credential;
 pub use input::InputBucket;
 pub use lifecycle::{Lifecycle, Upload};
 use location::StoreLocation;
+pub(crate) use read::read_or_failure;
 pub use read::{exists, found, read};
 #[doc(hidden)]
 pub use staging::staging_files;

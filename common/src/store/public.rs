@@ -5,11 +5,8 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use object_store::Result;
 
-use super::{Store, fault_of, location::StoreLocation};
+use super::{Store, cause::StoreCause, fault_of, location::StoreLocation};
 use crate::FaultKind;
-
-/// Start of the error of a client that has found no credentials.
-const NO_CREDENTIALS: &str = "there are no credentials";
 
 /// Client of a store, and for a bucket perhaps one that does not sign.
 #[derive(Debug)]
@@ -68,7 +65,7 @@ impl PublicFirst {
             return Err(refusal);
         }
         match request(self.usual.clone()).await {
-            Err(error) if fault_of(&error).detail.starts_with(NO_CREDENTIALS) => {
+            Err(error) if StoreCause::of(&error) == StoreCause::NoCredentials => {
                 Err(if has_worked || kind == FaultKind::Missing {
                     refusal
                 } else {

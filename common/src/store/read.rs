@@ -8,6 +8,7 @@ use object_store::{GetResult, ObjectStoreExt as _, path::Path};
 
 use super::{
     Store,
+    cause::{StoreCause, StoreFailure},
     pace::{DownloadPace, SILENCE},
 };
 use crate::{
@@ -19,9 +20,6 @@ use crate::{
 
 /// Time for which a reader repeats requests that fail, while the server is there.
 pub(super) const PATIENCE: Duration = Duration::from_secs(60);
-
-/// Words of the error for an answer that ends early.
-pub(super) const BROKEN: &str = "the answer has broken off";
 
 /// Number of downloads of a file that keeps arriving with wrong bytes.
 const DOWNLOADS: u32 = 10;
@@ -52,9 +50,19 @@ pub async fn exists(store: &Store, path: &Path) -> Result<bool, Fault> {
 /// [`FaultKind::TooLarge`] if the object has more than `max_bytes`. Returns the other errors of
 /// the store.
 pub async fn read(store: &Store, path: &Path, max_bytes: u64) -> Result<Option<Bytes>, Fault> {
-    match found(store.get(path).await)? {
-        Some(found) => collect(found, path, max_bytes).await.map(Some),
-        None => Ok(None),
+    Ok(read_or_failure(store, path, max_bytes).await?)
+}
+
+/// Reads an object like [`read`], and keeps the cause if its request fails.
+pub(crate) async fn read_or_failure(
+    store: &Store,
+    path: &Path,
+    max_bytes: u64,
+) -> Result<Option<Bytes>, StoreFailure> {
+    match store.get(path).await.map_err(StoreFailure::from) {
+        Ok(found) => Ok(Some(collect(found, path, max_bytes).await?)),
+        Err(failure) if failure.fault.kind == FaultKind::Missing => Ok(None),
+        Err(failure) => Err(failure),
     }
 }
 
@@ -72,14 +80,15 @@ pub async fn read_whole(
 ) -> Result<Option<Bytes>, Fault> {
     let (started, mut failures, mut wrong) = (Stopwatch::start(), 0, 0);
     loop {
-        let read = match found(store.get(path).await) {
-            Ok(None) => return Ok(None),
-            Ok(Some(found)) => collect(found, path, max_bytes).await,
-            // The store has collected and unpacked the answer itself.
-            Err(fault) if fault.detail.contains(BROKEN) || fault.kind == FaultKind::Corrupt => {
-                Err(fault)
-            }
-            Err(fault) => return Err(fault),
+        let read = match store.get(path).await.map_err(StoreFailure::from) {
+            Ok(found) => collect(found, path, max_bytes).await,
+            Err(StoreFailure { fault, cause }) => match fault.kind {
+                FaultKind::Missing => return Ok(None),
+                // The store has collected and unpacked the answer itself.
+                FaultKind::Corrupt => Err(fault),
+                _ if cause == StoreCause::BrokenAnswer => Err(fault),
+                _ => return Err(fault),
+            },
         };
         match read {
             Err(fault) if fault.kind == FaultKind::Unavailable => {

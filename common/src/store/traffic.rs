@@ -19,7 +19,13 @@ use object_store::{
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
-use super::{Store, fault_of, public::PublicFirst, read::PATIENCE};
+use super::{
+    Store,
+    cause::{StoreFailure, source_of},
+    fault_of,
+    public::PublicFirst,
+    read::PATIENCE,
+};
 use crate::{Fault, FaultKind, clock::Stopwatch};
 
 /// Number of failed requests for one object after which a source counts as gone, if they have lasted for
@@ -77,9 +83,10 @@ impl Traffic {
             .or_insert_with(|| (0, Stopwatch::start()));
         *count += 1;
         if is_long || (*count >= FAILURES && since.elapsed() > PATIENCE) {
-            let detail = match fault.detail.starts_with("cannot read") {
-                true => fault.detail,
-                false => format!("cannot read {path}: {}", fault.detail),
+            let detail = match source_of::<StoreFailure>(error) {
+                // The web store names the file itself.
+                Some(_) => fault.detail,
+                None => format!("cannot read {path}: {}", fault.detail),
             };
             self.outage.send_replace(Some(Fault::unavailable(detail)));
         }

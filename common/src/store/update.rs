@@ -7,8 +7,8 @@ use object_store::{
     Error, ObjectStore as _, ObjectStoreExt as _, PutMode, PutPayload, UpdateVersion, path::Path,
 };
 
-use super::{Store, fault_of, found, read::collect};
-use crate::{Fault, FaultKind, fault::with_sources};
+use super::{Store, cause::StoreCause, fault_of, found, read::collect};
+use crate::{Fault, FaultKind};
 
 /// Maximum number of attempts while other writers change the object.
 const ATTEMPTS: u32 = 50;
@@ -80,7 +80,7 @@ fn is_unsupported(error: &Error) -> bool {
     matches!(
         error,
         Error::NotImplemented { .. } | Error::NotSupported { .. }
-    ) || with_sources(error).contains("501 Not Implemented")
+    ) || StoreCause::of(error) == StoreCause::NotImplemented
 }
 
 #[cfg(test)]

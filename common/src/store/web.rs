@@ -18,7 +18,8 @@ use url::Url;
 
 use super::{
     Store,
-    asking::{Asking, cause_of, dismissal_of, encoding_of, header_of, login_for},
+    asking::{Asking, RequestFailure, dismissal_of, encoding_of, header_of, login_for},
+    cause::{StoreCause, StoreFailure},
     traffic::{Traffic, unsupported},
 };
 use crate::{Fault, FaultKind, limits};
@@ -57,20 +58,21 @@ pub(super) fn open(url: &str, traffic: Arc<Traffic>) -> Result<Store, Fault> {
 }
 
 fn failed(kind: FaultKind, detail: String) -> Error {
-    let source = Fault::new(kind, detail).into();
+    failed_for(StoreCause::Other, Fault::new(kind, detail))
+}
+
+fn failed_for(cause: StoreCause, fault: Fault) -> Error {
     Error::Generic {
         store: "web",
-        source,
+        source: StoreFailure { fault, cause }.into(),
     }
 }
 
 /// Converts the error of a request, or of its answer.
 fn broken(url: &Url, error: reqwest::Error, has_answered: bool) -> Error {
-    let cause = cause_of(error, has_answered);
-    failed(
-        FaultKind::Unavailable,
-        format!("cannot read {url}: {cause}"),
-    )
+    let failure = RequestFailure::of(error, has_answered);
+    let detail = format!("cannot read {url}: {}", failure.explanation);
+    failed_for(failure.cause, Fault::unavailable(detail))
 }
 
 impl WebStore {
@@ -115,6 +117,7 @@ impl WebStore {
             .await
             .map_err(|error| broken(&url, error, self.asking.has_answered()))?;
         if let Some(cause) = dismissal_of(&answer) {
+            // Not `StoreCause::Busy`, for which the request would be repeated too early.
             let detail = format!("cannot read {url}: {cause}");
             return Err(failed(FaultKind::Unavailable, detail));
         }
@@ -157,10 +160,9 @@ impl WebStore {
         let target = target
             .map(|it| format!(" to {it:.200}"))
             .unwrap_or_default();
-        Err(failed(
-            kind,
-            format!("cannot read {url}: the server answers {status}{target}; {advice}"),
-        ))
+        let detail = format!("cannot read {url}: the server answers {status}{target}; {advice}");
+        let cause = StoreCause::of_status(status.as_u16());
+        Err(failed_for(cause, Fault::new(kind, detail)))
     }
 }
 

@@ -7,7 +7,7 @@ use url::Url;
 
 use super::{
     Validators,
-    asking::{Asking, cause_of, dismissal_of, header_of, is_busy, login_for},
+    asking::{Asking, RequestFailure, dismissal_of, header_of, is_busy, login_for},
 };
 use crate::{Digest, Fault, FaultKind};
 
@@ -114,8 +114,9 @@ impl WebInput {
 
     /// Converts the error of a request, or of its answer.
     pub(super) fn broken(&self, url: &Url, error: reqwest::Error) -> Fault {
-        let cause = cause_of(error, self.asking.has_answered());
-        let kind = if cause.contains("certificate") {
+        let failure = RequestFailure::of(error, self.asking.has_answered());
+        let cause = failure.explanation;
+        let kind = if failure.is_untrusted {
             FaultKind::Configuration
         } else {
             FaultKind::Unavailable

@@ -281,7 +281,10 @@ impl LayerTables {
                 "the sink has no such layer, and no other one; check the sink, or consume into it"
                     .to_owned()
             }
-            _ => format!("the sink has no such layer; it has: {}", present.join(", ")),
+            _ => geoclaim_common::Setting::inert(format!(
+                "the sink has no such layer; it has: {}",
+                present.join(", ")
+            )),
         })
     }
 

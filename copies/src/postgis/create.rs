@@ -1,5 +1,6 @@
 //! Creates the table of a shape, with its key, its spatial index and its bookkeeping.
 
+use geoclaim_common::message::without_advice;
 use geoclaim_common::{Fault, FaultKind, postgres::FIND_POSTGIS_LOCALLY};
 use geoclaim_consumer::database::{LayerTables, quoted};
 use geoclaim_geometry::system::WGS_84;
@@ -107,7 +108,7 @@ pub(super) async fn system(session: &Session, shape: &TableShape) -> Result<(), 
         .query(ADD, &[&srid, &authority, &code, &system.wkt()])
         .await;
     added.map(drop).map_err(|fault| {
-        let cause = fault.detail.split(';').next().unwrap_or_default();
+        let cause = without_advice(&fault.detail);
         let detail = format!(
             "cannot add {system} to spatial_ref_sys: {cause}; let an administrator run GRANT INSERT ON spatial_ref_sys TO ROLE, and for a long definition ALTER TABLE spatial_ref_sys ALTER srtext TYPE text"
         );

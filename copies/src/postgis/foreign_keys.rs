@@ -3,11 +3,12 @@
 //! The layers are written one after the other, so such a key need not hold in between. Its actions must not run either,
 //! because the release says what each row is.
 
+use geoclaim_common::postgres::has_code;
 use geoclaim_common::{Fault, FaultKind};
 use geoclaim_consumer::database::{LayerTables, PeerColumns, quoted};
 use tokio_postgres::error::SqlState;
 
-use super::session::{Session, has_code};
+use super::session::Session;
 
 /// Foreign keys between the tables `$1`: the indices of both tables, the name, the definition, whether it only refuses,
 /// the columns, and the statement for its comment.

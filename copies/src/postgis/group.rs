@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use geoclaim_common::postgres::lacks_action;
 use geoclaim_common::{Fault, FaultKind};
 use geoclaim_consumer::database::LayerTables;
 use geoclaim_table::description::TableDescription;
@@ -166,7 +167,7 @@ async fn write_all(
 }
 
 fn in_layer(layer: &str, fault: Fault) -> Fault {
-    if !fault.detail.starts_with("PostgreSQL") {
+    if !lacks_action(&fault) {
         return fault;
     }
     let advice = match fault.kind {

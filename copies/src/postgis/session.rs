@@ -5,7 +5,7 @@ use std::time::Duration;
 use geoclaim_common::{
     Fault, FaultKind,
     clock::Stopwatch,
-    postgres::{Database, fault_of},
+    postgres::{Database, fault_of, has_code},
 };
 use tokio_postgres::{Client, Row, error::SqlState, types::ToSql};
 
@@ -44,11 +44,6 @@ pub(super) fn failed(error: tokio_postgres::Error) -> Fault {
         fault if fault.kind == FaultKind::Unavailable => fault,
         fault => Fault::new(FaultKind::Rejected, fault.detail),
     }
-}
-
-/// Returns whether a fault of [`failed`] has this code.
-pub(super) fn has_code(fault: &Fault, code: &SqlState) -> bool {
-    fault.detail.ends_with(&format!("[{}]", code.code()))
 }
 
 /// Connection with one open transaction. Without a commit, it changes nothing.

@@ -1,15 +1,11 @@
 //! Changes an existing table, by the [steps](crate) that keep what the user has added.
 
 use geoclaim_common::Fault;
+use geoclaim_common::postgres::has_code;
 use geoclaim_consumer::database::LayerTables;
 use tokio_postgres::error::SqlState;
 
-use super::{
-    create, own, removal,
-    reshape::Reshaping,
-    rows,
-    session::{Session, has_code},
-};
+use super::{create, own, removal, reshape::Reshaping, rows, session::Session};
 use crate::{Dialect, Succession, TableChange, TableDifferences, TableLayout, TableStatus};
 
 /// Statements that drop and create each index that compares rows with each other, unless a foreign key needs it.

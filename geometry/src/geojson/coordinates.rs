@@ -2,7 +2,7 @@
 
 use super::{
     BodyCrs, GeometryType, Position, ScanError, ScanResult, Validity, Visitor, grammar::Scanner,
-    run,
+    problems::DECLARE_CRS, run,
 };
 use crate::limits;
 
@@ -306,7 +306,7 @@ fn out_of_range(at: usize, x: f64, y: f64) -> ScanError {
     let hint = if x.abs() <= 90.0 && y.abs() <= 180.0 {
         "; the axes may be swapped: GeoJSON positions are [longitude, latitude]"
     } else {
-        "; expected [longitude, latitude] in degrees: for projected coordinates, declare their reference system as EPSG:n (setting `crs`)"
+        &format!("; expected [longitude, latitude] in degrees: {DECLARE_CRS}")
     };
     ScanError::new(at, format!("latitude {y} is outside -90 to 90{hint}"))
 }

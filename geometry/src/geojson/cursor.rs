@@ -221,7 +221,10 @@ impl<'a> Cursor<'a> {
                     let text = start..self.at;
                     if !is_ascii && let Err(error) = std::str::from_utf8(&self.bytes[text.clone()])
                     {
-                        return Err(ScanError::new(start + error.valid_up_to(), "invalid UTF-8"));
+                        return Err(ScanError::new(
+                            start + error.valid_up_to(),
+                            super::problems::INVALID_UTF_8,
+                        ));
                     }
                     self.at += 1;
                     return Ok(Key(text, has_escape));

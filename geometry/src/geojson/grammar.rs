@@ -4,7 +4,10 @@ use std::{borrow::Cow, ops::Range};
 
 use super::{
     Cursor, GeoJsonType, GeometryType, MemberRanges, ScanError, ScanOptions, ScanResult, Visitor,
-    check_crs, run::PositionRun, scalar_text,
+    check_crs,
+    problems::{DUPLICATE_TYPE, MISSING_TYPE, UNKNOWN_TYPE},
+    run::PositionRun,
+    scalar_text,
 };
 use crate::limits;
 
@@ -107,7 +110,7 @@ impl<V: Visitor> Scanner<'_, V> {
                 .position(|member| member.as_bytes() == &*name);
             match (&*name, content) {
                 (b"type", _) if kind.is_some() => {
-                    return Err(ScanError::new(at, "duplicate member \"type\""));
+                    return Err(ScanError::new(at, DUPLICATE_TYPE));
                 }
                 (b"type", _) => kind = Some(self.kind(role)?),
                 (_, Some(content)) => {
@@ -137,7 +140,7 @@ impl<V: Visitor> Scanner<'_, V> {
                 _ => {}
             }
         }
-        let kind = kind.ok_or_else(|| ScanError::new(start, "missing member \"type\""))?;
+        let kind = kind.ok_or_else(|| ScanError::new(start, MISSING_TYPE))?;
         if let Some(at) = repeated[content_of(kind)] {
             return Err(twice(at, content_of(kind)));
         }
@@ -191,7 +194,7 @@ impl<V: Visitor> Scanner<'_, V> {
             ScanError::new(
                 at,
                 format!(
-                    "unknown GeoJSON type {:?}",
+                    "{UNKNOWN_TYPE} {:?}",
                     name.chars().take(80).collect::<String>()
                 ),
             )

@@ -26,6 +26,7 @@ mod mend;
 mod number;
 mod options;
 mod plain;
+mod problems;
 mod run;
 mod visit;
 

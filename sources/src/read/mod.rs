@@ -114,9 +114,9 @@ impl RawBody {
     /// Returns the problem of a body that is not valid GeoJSON.
     pub fn problem(&self, error: &ScanError) -> ReadProblem {
         let place = self.place.within(&self.bytes, error);
-        let is_of_document =
-            error.problem.contains("\"type\"") || error.problem.contains("GeoJSON type");
-        let other = is_of_document.then(|| other_documents::describe(&self.bytes));
+        let other = error
+            .is_of_type()
+            .then(|| other_documents::describe(&self.bytes));
         ReadProblem::new(
             place,
             other.flatten().unwrap_or_else(|| explained(error, place)),
@@ -126,11 +126,10 @@ impl RawBody {
 
 /// Returns the problem of an error, with the advice that only a reader of files can give.
 fn explained(error: &ScanError, place: SourceLocation) -> String {
-    let advice = match &*error.problem {
-        "invalid UTF-8" if place.line > 0 => {
-            "; if the file is in Latin-1, convert it with iconv -f CP1252 -t UTF-8 FILE > FILE.geojson"
-        }
-        _ => "",
+    let advice = if error.is_of_encoding() && place.line > 0 {
+        "; if the file is in Latin-1, convert it with iconv -f CP1252 -t UTF-8 FILE > FILE.geojson"
+    } else {
+        ""
     };
     error.problem.clone() + advice
 }

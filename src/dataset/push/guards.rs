@@ -9,11 +9,37 @@ use crate::{DeleteLimit, base::selection::listed, release::TableComparison};
 /// Number of columns that an error names.
 const NAMED: usize = 10;
 
-/// Start of an objection to a named table.
-const IN_TABLE: &str = "in the table";
+/// Why a release is refused.
+#[derive(Clone, Debug)]
+pub(super) struct Objection {
+    cause: String,
+    /// Setting that allows the release.
+    setting: Setting,
+    /// Name of the table; empty if it has none, or if the objection is to the whole release.
+    table: String,
+}
 
-/// Why a release is refused, and the setting that allows it.
-pub(super) type Objection = (String, Setting);
+impl Objection {
+    fn new(cause: impl Into<String>, setting: Setting) -> Self {
+        Self {
+            cause: cause.into(),
+            setting,
+            table: String::new(),
+        }
+    }
+
+    /// Returns whether a limit for its table alone would remove it.
+    fn is_of_table_limit(&self) -> bool {
+        !self.table.is_empty() && matches!(self.setting, Setting::MaxDelete | Setting::MaxChange)
+    }
+
+    fn text(&self) -> String {
+        match &*self.table {
+            "" => self.cause.clone(),
+            table => format!("in the table {table:?}, {}", self.cause),
+        }
+    }
+}
 
 /// What a release may do.
 #[derive(Clone, Debug)]
@@ -71,38 +97,34 @@ impl Guards {
         let has_other_ids =
             deletions.is_some() && counts.deleted == comparison.existing && counts.added > 0;
         let other_ids = if has_chosen_ids {
-            ("all its ids are new".to_owned(), Setting::MaxDelete)
+            Objection::new("all its ids are new", Setting::MaxDelete)
         } else {
             let cause =
                 "all its ids are new, as if they came from another column or were numbered anew";
-            (cause.to_owned(), Setting::IdRule)
+            Objection::new(cause, Setting::IdRule)
         };
         let all = [
             self.of_schema(breaks),
             has_other_ids.then_some(other_ids),
-            deletions.map(|it| (it, Setting::MaxDelete)),
+            deletions.map(|cause| Objection::new(cause, Setting::MaxDelete)),
             Self::of_changes(own.max_change.or(self.max_change), comparison)
-                .map(|it| (it, Setting::MaxChange)),
+                .map(|cause| Objection::new(cause, Setting::MaxChange)),
         ];
-        let named = |(cause, setting): Objection| match table {
-            "" => (cause, setting),
-            _ => (format!("{IN_TABLE} {table:?}, {cause}"), setting),
+        let named = |objection| Objection {
+            table: table.to_owned(),
+            ..objection
         };
         all.into_iter().flatten().map(named).collect()
     }
 
     /// Returns the error for some objections.
     pub(super) fn refusal(objections: Vec<Objection>) -> Option<Fault> {
-        let is_of_table = |(cause, setting): &Objection| {
-            cause.starts_with(IN_TABLE)
-                && [Setting::MaxDelete, Setting::MaxChange].contains(setting)
-        };
-        let hint = if objections.iter().any(is_of_table) {
+        let hint = if objections.iter().any(Objection::is_of_table_limit) {
             "; a table can have a limit of its own"
         } else {
             ""
         };
-        let (mut causes, settings): (Vec<_>, Vec<_>) = objections.into_iter().unzip();
+        let mut causes = Vec::from_iter(objections.iter().map(Objection::text));
         let others = causes.split_off(causes.len().min(NAMED)).len();
         causes.extend((others > 0).then(|| format!("{others} more limits are exceeded")));
         if causes.is_empty() {
@@ -112,11 +134,8 @@ impl Guards {
             "cannot push the input: {}; nothing was sent; check the input, or allow this{hint}",
             causes.join(", and ")
         );
-        Some(
-            settings
-                .into_iter()
-                .fold(Fault::new(FaultKind::Rejected, detail), Fault::about),
-        )
+        let settings = objections.iter().map(|objection| objection.setting);
+        Some(settings.fold(Fault::new(FaultKind::Rejected, detail), Fault::about))
     }
 
     pub(super) fn of_schema(&self, mut breaks: Vec<String>) -> Option<Objection> {
@@ -125,7 +144,7 @@ impl Guards {
         }
         let others = breaks.split_off(breaks.len().min(NAMED)).len();
         breaks.extend((others > 0).then(|| format!("{others} more columns or tables differ")));
-        Some((breaks.join(", "), Setting::SchemaChange))
+        Some(Objection::new(breaks.join(", "), Setting::SchemaChange))
     }
 
     fn of_deletions(

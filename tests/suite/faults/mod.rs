@@ -14,6 +14,7 @@ pub(crate) mod hostile_records;
 mod kill_points;
 #[cfg(feature = "servers")]
 mod lost_answers;
+mod names_in_errors;
 mod publisher_outages;
 #[cfg(feature = "servers")]
 mod rebalances;

@@ -3,6 +3,7 @@
 mod architecture;
 #[cfg(feature = "servers")]
 mod compose;
+mod error_texts;
 mod examples;
 mod imports;
 mod manual;

@@ -371,10 +371,8 @@ fn geometry_area(
     let area = Area::in_system(id.into(), &geometry, nesting.crs, metres);
     area.map_err(|error| {
         // Areas have no setting for the reference system.
-        let advice =
-            "for projected coordinates, declare their reference system as EPSG:n (setting `crs`)";
         let transform = TRANSFORM.replace("-t_srs", "-s_srs EPSG:n -t_srs");
-        wrong(id, error.problem.replace(advice, &transform))
+        wrong(id, error.with_crs_advice(&transform))
     })
 }
 

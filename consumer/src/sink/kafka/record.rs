@@ -32,8 +32,13 @@ const LEDGER_BYTES: usize = 512;
 /// Maximum length of an envelope and its headers without the body, in bytes.
 const ENVELOPE_BYTES: usize = 8 << 10;
 
-/// Start of the reason for a record above the limit.
-const TOO_LARGE: &str = "cannot write a record of";
+/// Why a change has no record.
+enum RecordError {
+    /// The record would exceed the limit of the topic.
+    TooLarge { bytes: u64 },
+    /// The reason why the change has no envelope.
+    Invalid(String),
+}
 
 /// Builds output records.
 #[derive(Debug)]
@@ -55,15 +60,29 @@ impl RecordWriter {
         is_again: bool,
         buffer: &mut Vec<u8>,
     ) -> Result<TransactionRecord<'a>, String> {
+        self.build(change, is_again, buffer)
+            .map_err(|error| match error {
+                RecordError::TooLarge { bytes } => self.too_large(bytes),
+                RecordError::Invalid(reason) => reason,
+            })
+    }
+
+    fn build<'a>(
+        &self,
+        change: &'a Change,
+        is_again: bool,
+        buffer: &mut Vec<u8>,
+    ) -> Result<TransactionRecord<'a>, RecordError> {
         let value = match self.emit {
             Emit::Envelope => {
-                encoded(output_envelope(envelope(change, self.max_bytes)?, is_again)).into()
+                let envelope = envelope(change, self.max_bytes).map_err(RecordError::Invalid)?;
+                encoded(output_envelope(envelope, is_again)).into()
             }
             Emit::Feature => {
                 let length = change.body_bytes();
                 // Before the body is copied.
                 if length > self.max_bytes as u64 {
-                    return Err(self.too_large(length));
+                    return Err(RecordError::TooLarge { bytes: length });
                 }
                 feature(change)
             }
@@ -77,9 +96,9 @@ impl RecordWriter {
                 record.add_header("geoclaim.clipped_to", Some(digest.as_bytes()));
             }
         }
-        let bytes = record.bytes();
-        if bytes > self.max_bytes {
-            return Err(self.too_large(bytes as u64));
+        let bytes = record.bytes() as u64;
+        if bytes > self.max_bytes as u64 {
+            return Err(RecordError::TooLarge { bytes });
         }
         Ok(record)
     }
@@ -88,15 +107,17 @@ impl RecordWriter {
     pub(super) fn is_too_large(&self, change: &Change) -> bool {
         // Only few records are built twice.
         change.body_bytes() > self.max_bytes as u64 / 2
-            && (self.record(change, false, &mut Vec::new()))
-                .is_err_and(|why| why.starts_with(TOO_LARGE))
+            && matches!(
+                self.build(change, false, &mut Vec::new()),
+                Err(RecordError::TooLarge { .. })
+            )
     }
 
     fn too_large(&self, bytes: u64) -> String {
         let advice =
             "raise its max.message.bytes, or emit envelopes, which do not contain stored bodies";
         format!(
-            "{TOO_LARGE} {bytes} bytes: the topic accepts at most {}; {advice}",
+            "cannot write a record of {bytes} bytes: the topic accepts at most {}; {advice}",
             self.max_bytes
         )
     }

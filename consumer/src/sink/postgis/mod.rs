@@ -257,18 +257,18 @@ impl PostgisSink {
             if let Some(missing) = missing {
                 self.refill.wake(missing);
             }
-            // A value can also fail because a repair has narrowed its column meanwhile.
-            let is_stale = match &applied {
-                Err(fault) if fault.kind == FaultKind::Unavailable => {
-                    fault.detail == write::STALE_COLUMNS
-                }
-                Err(_) => columns::load(client, &self.tables)
-                    .await
-                    .is_ok_and(|columns| !columns.is_same(&prepared.columns)),
-                Ok(_) => false,
+            let fault = match applied {
+                Ok(effects) => break Ok(effects),
+                Err(write::WriteError::StaleColumns) => continue,
+                Err(write::WriteError::Failed(fault)) => fault,
             };
+            // A value can also fail because a repair has narrowed its column meanwhile.
+            let is_stale = fault.kind != FaultKind::Unavailable
+                && columns::load(client, &self.tables)
+                    .await
+                    .is_ok_and(|columns| !columns.is_same(&prepared.columns));
             if !is_stale {
-                break applied;
+                break Err(fault);
             }
         };
         // After a failover, the old server still answers, but only reads. The next attempt connects

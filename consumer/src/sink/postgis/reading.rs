@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use geoclaim_common::{Fault, FaultKind};
+use geoclaim_common::{Fault, FaultKind, postgres::has_code};
 use tokio_postgres::{Client, Error, error::SqlState};
 
 use super::{schema, statements::PreparedConnection};
@@ -142,6 +142,5 @@ async fn create_stand_ins(
 /// Returns whether a fault comes from a session that may not write, not even to a temporary table. A
 /// consumer waits for the end of a failover then, but a reader has no reason to.
 pub(super) fn is_read_only(fault: &Fault) -> bool {
-    let code = SqlState::READ_ONLY_SQL_TRANSACTION;
-    fault.detail.contains(&format!("[{}]", code.code()))
+    has_code(fault, &SqlState::READ_ONLY_SQL_TRANSACTION)
 }

@@ -36,9 +36,18 @@ use crate::{
 /// Maximum length of a body that is written with `COPY`, in bytes. Its geometry is in memory several times.
 const COPIED_BYTES: u64 = 512 << 10;
 
-/// Detail of the fault of a batch that was written for other columns than the table has now.
-pub(super) const STALE_COLUMNS: &str =
-    "cannot write the batch: another session has changed the columns meanwhile";
+/// Why a batch is not applied.
+pub(super) enum WriteError {
+    /// Another session has changed the columns since the statements were prepared.
+    StaleColumns,
+    Failed(Fault),
+}
+
+impl From<Fault> for WriteError {
+    fn from(fault: Fault) -> Self {
+        Self::Failed(fault)
+    }
+}
 
 /// Applies a batch.
 ///
@@ -50,7 +59,7 @@ pub(super) async fn apply(
     applying: &BatchSettings<'_>,
     batch: &[Change],
     mode: WriteMode,
-) -> Result<Vec<Effect>, Fault> {
+) -> Result<Vec<Effect>, WriteError> {
     let BatchSettings {
         consumer,
         on_left,
@@ -134,7 +143,7 @@ async fn add_new(
     prepared: &PreparedStatements,
     applying: &BatchSettings<'_>,
     batch: &[Change],
-) -> Result<Option<Vec<Effect>>, Fault> {
+) -> Result<Option<Vec<Effect>>, WriteError> {
     if batch.iter().any(|it| it.body_bytes() > COPIED_BYTES) {
         return Ok(None);
     }
@@ -142,7 +151,7 @@ async fn add_new(
     let transaction = client.transaction().await.map_err(fault_of)?;
     let pass = prepared.fence.pass(&transaction, consumer, binding);
     if !pass.await.map_err(fault_of)? {
-        return Err(fenced());
+        return Err(fenced().into());
     }
     let is_new = bulk::is_new(&transaction, &prepared.tables, consumer, batch);
     if !is_new.await.map_err(fault_of)? {
@@ -152,8 +161,8 @@ async fn add_new(
         Ok(effects) => effects,
         Err(BulkError::OtherTypes) => return Ok(None),
         Err(BulkError::Database(error)) if error.code().is_some() => return Ok(None),
-        Err(BulkError::Database(error)) => return Err(fault_of(error)),
-        Err(BulkError::Encoding(fault)) => return Err(fault),
+        Err(BulkError::Database(error)) => return Err(fault_of(error).into()),
+        Err(BulkError::Encoding(fault)) => return Err(fault.into()),
     };
     let effects = commit(transaction, prepared, applying, batch, effects);
     effects.await.map(Some)
@@ -166,12 +175,12 @@ async fn commit(
     applying: &BatchSettings<'_>,
     batch: &[Change],
     effects: Vec<Effect>,
-) -> Result<Vec<Effect>, Fault> {
+) -> Result<Vec<Effect>, WriteError> {
     let (consumer, dataset) = (applying.consumer, applying.binding.map(|it| it.dataset));
     // The write can have waited for a change of a column. From then on, its lock prevents one.
     let columns = columns::load(&transaction, &prepared.tables).await;
     if !columns.map_err(fault_of)?.is_same(&prepared.columns) {
-        return Err(Fault::unavailable(STALE_COLUMNS));
+        return Err(WriteError::StaleColumns);
     }
     if let Some(statements) = applying.statements {
         statements.run(&transaction, batch, &effects).await?;

@@ -64,7 +64,9 @@ impl ShapefileFacts {
             .ok()
             .and_then(|row| self.has_shape.get(row));
         let loss = self.loss.as_ref().filter(|_| has_shape != Some(&false))?;
-        Some(format!("its shape cannot be read: {loss}"))
+        Some(geoclaim_common::Setting::inert(format!(
+            "its shape cannot be read: {loss}"
+        )))
     }
 
     /// Returns the problem of a text that is not UTF-8.
