@@ -157,9 +157,9 @@ fn is_locked_by_others(file: &File) -> bool {
 }
 
 fn is_writable(file: &File) -> bool {
-    // SAFETY: the file is open, and the command takes no argument.
-    let flags = unsafe { libc::fcntl(file.as_raw_fd(), libc::F_GETFL) };
-    flags & libc::O_ACCMODE != libc::O_RDONLY
+    // A file with unknown flags counts as writable.
+    let flags = rustix::fs::fcntl_getfl(file);
+    !flags.is_ok_and(|flags| flags & rustix::fs::OFlags::RWMODE == rustix::fs::OFlags::RDONLY)
 }
 
 extern "C" fn before_fork() {

@@ -1,15 +1,11 @@
 //! Files and locks.
 
 use std::{
-    ffi::CString,
     fs::{self, File, Metadata, Permissions},
     io,
     os::{
         fd::AsRawFd as _,
-        unix::{
-            ffi::OsStrExt as _,
-            fs::{FileExt as _, MetadataExt as _, PermissionsExt as _},
-        },
+        unix::fs::{FileExt as _, MetadataExt as _, PermissionsExt as _},
     },
     path::{Path, PathBuf},
 };
@@ -85,23 +81,13 @@ pub fn drafts() -> tempfile::Builder<'static, 'static> {
 }
 
 /// Returns the name of the network file system that a file or a directory lies on, if any.
-#[allow(
-    unsafe_code,
-    reason = "the standard library cannot ask for the file system"
-)]
 pub fn network_of(path: &Path) -> Option<&'static str> {
-    let path = CString::new(path.as_os_str().as_bytes()).ok()?;
-    // SAFETY: the path ends with NUL, and the structure has only integers.
-    let about = unsafe {
-        let mut about: libc::statfs = std::mem::zeroed();
-        (libc::statfs(path.as_ptr(), &raw mut about) == 0).then_some(about)
-    };
-    network_name(&about?)
+    network_name(&rustix::fs::statfs(path).ok()?)
 }
 
 /// The numbers are those of `linux/magic.h`.
 #[cfg(target_os = "linux")]
-fn network_name(about: &libc::statfs) -> Option<&'static str> {
+fn network_name(about: &rustix::fs::StatFs) -> Option<&'static str> {
     match about.f_type as u32 {
         0x6969 => Some("NFS"),
         0x517b | 0xff53_4d42 | 0xfe53_4d42 => Some("SMB"),
@@ -115,7 +101,7 @@ fn network_name(about: &libc::statfs) -> Option<&'static str> {
 }
 
 #[cfg(not(target_os = "linux"))]
-fn network_name(about: &libc::statfs) -> Option<&'static str> {
+fn network_name(about: &rustix::fs::StatFs) -> Option<&'static str> {
     (about.f_flags as u64 & libc::MNT_LOCAL as u64 == 0).then_some(ANY_SHARE)
 }
 
