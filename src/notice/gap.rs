@@ -1,0 +1,60 @@
+//! Why a sink or a copy lacks events.
+
+use std::fmt;
+
+use geoclaim_common::Setting;
+
+/// Why a sink lacks events that its consumer group has read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Shortfall {
+    /// The sink has not read the topic yet.
+    NewSink,
+    /// The sink has no bookmarks in the topic, but other data, as from an earlier release.
+    NoBookmarks,
+    /// The sink was filled with other areas, or with other clipping.
+    NewAreas,
+    /// The sink was restored from a backup, another sink uses the same group, or a replay with other
+    /// areas has changed it.
+    OlderSink,
+}
+
+/// Why a copy may differ from the published state.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum CopyGap {
+    /// A plain topic has deleted records that the copy has not read.
+    ExpiredRecords,
+    /// The copy must be compared with the state, but that is incomplete.
+    IncompleteState,
+    /// Features were dead-lettered, or refused by the sink.
+    FailedFeatures,
+    /// The sink has this number of rows from an earlier release, which the state does not know.
+    UnknownRows(u64),
+    /// The topic must have snapshots, but the store has none.
+    LostSnapshots,
+    /// The consumer has missed deletions that the state no longer remembers.
+    ForgottenDeletions,
+    /// Other members of the consumer group write their events to another sink.
+    SharedGroup,
+    /// The sink cannot be compared with the state, and has had records that the topic has lost.
+    LostRecords,
+}
+
+/// How an incomplete state becomes complete.
+pub(crate) const COMPLETING: &str = "publish the whole dataset and delete missing features";
+
+impl fmt::Display for CopyGap {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&match self {
+            Self::ExpiredRecords => format!("the topic has deleted events that this copy has not read, and keeps no state; write a snapshot (geoclaim snapshot), then {COMPLETING}; or, as with a lifecycle rule on the bucket, publish all features again, and consume into a new sink"),
+            Self::IncompleteState => format!("the topic was recreated, or has lost events that no snapshot has; {COMPLETING}"),
+            Self::FailedFeatures => "features could not be applied, and the log has the reasons; remove these causes, such as a damaged body, a limit or another owner of their rows, and the next run applies them".to_owned(),
+            Self::LostSnapshots => format!("the store has no snapshot of the topic, and its events alone are not enough; check the address of the store; if the snapshots are lost, write one (geoclaim snapshot), then {COMPLETING}"),
+            Self::ForgottenDeletions => "the group has missed deletions that are more than 35 days old, and the topic has forgotten them; begin anew, with a new group and without the features that you have".to_owned(),
+            Self::LostRecords => "the topic was recreated or truncated after the group had read it, so removals can be missing; begin anew, with a new group and without the features that you have".to_owned(),
+            Self::SharedGroup => Setting::Group.after("other consumers of the group write a part of the events to another sink; give each copy its own group"),
+            Self::UnknownRows(rows) => format!("it has {rows} rows of an earlier release that the topic does not know; unless another topic fills this layer, remove them with a repair (geoclaim verify --repair)"),
+        })
+    }
+}

@@ -1,0 +1,122 @@
+//! The sentence of each notice.
+
+use std::fmt;
+
+use geoclaim_common::{Setting, message::without_advice};
+
+use super::{
+    Notice,
+    gap::{COMPLETING, Shortfall},
+};
+
+impl fmt::Display for Notice {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        const REPLAY: &str = "read the topic once from its start";
+        let replay = |text: String| Setting::Replay.after(text);
+        f.write_str(&match self {
+            Self::AlreadyRead { group, events: 0 } => format!("nothing new: group {group} has read all events before"),
+            Self::AlreadyRead { group, events } => replay(format!("nothing new: group {group} has read all {events} events before; a replay reads them again")),
+            Self::EmptyTopic => "the topic has no events yet; publish some, or check its name".to_owned(),
+            Self::ReadByOthers { group } => format!("no events for this consumer: others of group {group} read all partitions"),
+            Self::NothingInAreas { areas: 1 } => "no feature is in the area".to_owned(),
+            Self::NothingInAreas { areas } => format!("no feature is in any of the {areas} areas"),
+            Self::DeletedEvents { events } => format!("Kafka has deleted {events} older events of the topic, which this consumer cannot read; if features are missing, publish them again"),
+            Self::EmptyOutput => replay(format!("the output topic has no features yet; if it is new, {REPLAY} to load those that were published before")),
+            Self::OldAreas => "the areas or the clipping have changed, and features whose events Kafka has deleted stay as the old areas had them; publish them again".to_owned(),
+            Self::ReadingAgain { cause, events } => {
+                let cause = match cause {
+                    Shortfall::NewSink => "the sink is new",
+                    Shortfall::NoBookmarks => "the sink does not know its position in the topic yet",
+                    Shortfall::NewAreas => "the areas or the clipping have changed",
+                    Shortfall::OlderSink => "the sink is behind its consumer group",
+                };
+                let what = if *events == 1 { "event" } else { "events" };
+                format!("{cause}; reading {events} {what} again")
+            }
+            Self::AreasLoaded { file, areas } => format!("loaded {areas} areas from {file}"),
+            Self::AreasKept { file, cause } => format!("cannot reload areas from {file}: {cause}; keeping the previous areas"),
+            Self::SelectionTaken { areas } => format!("following a new selection with {areas} areas"),
+            Self::SelectionKept { cause } => format!("cannot change the selection: {cause}; keeping the previous one"),
+            Self::OtherOwners { owners } => {
+                let each = owners.iter().map(|owner| format!("{owner} (to remove them: {})", owner.removal));
+                Setting::Layer.after(format!("the layer also has other owners: {}; if such an owner is meant, use its group; if this run is the one that does not belong here, give it its own layer", Vec::from_iter(each).join("; ")))
+            }
+            Self::SharedGeoPackage { file, consumer } => Setting::Layer.after(format!("{file} also has features of the consumer {consumer}; consumers replace and delete the rows of each other, so give each one its own file or layer")),
+            Self::WaitingForGroup { group, cause: Some(cause) } => format!("waiting for consumer group {group}: {cause}"),
+            Self::WaitingForGroup { group, .. } => format!("waiting for consumer group {group} to assign the partitions"),
+            Self::JoinedGroup { group, after } => format!("consumer group {group} has assigned the partitions after {} s", after.as_secs()),
+            Self::SmallDeadLetterTopic { topic, bytes, needed_bytes } => format!("topic {topic} accepts records of {bytes} bytes; the largest envelopes do not fit with their headers and would lose their value; set its max.message.bytes to {needed_bytes}"),
+            Self::NoDeadLetterTopic { topic } => Setting::DeadLetterTopic.after(format!("topic {topic} does not exist; if dead letters go elsewhere, name their topic")),
+            Self::CreatingTopic { topic, partitions } => format!("creating the topic {topic} with {partitions} partitions, as the input has"),
+            Self::UnregisteredTopic { topic, cause } => Setting::AlsoTopics.after(format!("cannot register the topic {topic} in the store: {cause}; name it to each sweep")),
+            Self::LargeDeletion { deleted, existing } => Setting::MaxDelete.after(format!("deleting {deleted} of {existing} features, because the input lacks them; if it was not whole, publish the whole input, and set a limit")),
+            Self::PipedDeletion { deleted } => {
+                let what = if *deleted == 1 { "feature" } else { "features" };
+                format!("the input lacks {deleted} {what} of the dataset, and a pipe cannot prove that it is complete; write it into a file, and push that only if its writer succeeds")
+            }
+            Self::Input(note) => note.to_string(),
+            Self::MissingPages { cause } => format!("{cause}; the other features are not published"),
+            Self::UnreadableState { cause } => format!("cannot list the snapshots of the topic: {cause}; allow this client to list and read the folder state/ of the store"),
+            Self::DamagedSnapshot { cause } => format!("{}; using the snapshot before it", without_advice(cause)),
+            Self::PlainTopic => "the topic keeps no state, so all features are sent; after a snapshot (geoclaim snapshot), only changes are".to_owned(),
+            Self::IncompleteState => Setting::DeleteMissing.after(format!("the state may lack features, because the topic was recreated or has lost events that no snapshot has; until it is complete, all features are sent, and no new copy is right; {COMPLETING}")),
+            Self::NoSnapshot { cause } => format!("a snapshot is due, but was not written: {cause}"),
+            Self::BriefRetention { dataset, time } => format!("old releases of {dataset} are kept for only {time}; the unit m means minutes, so write mo for months, or y for years"),
+            Self::RetentionUnknown { dataset } => format!("all releases of {dataset} stay, because its retention may have been lost with releases/{dataset}/settings.json; restore that file, or push once with the retention that it shall have, which is 30d by default"),
+            Self::BackupKept { folder, dataset } => format!("releases/{folder} keeps all its releases and their old values, because it looks like a backup of {dataset}; move the backup out of the store, or sweep each dataset by its name"),
+            Self::StoreDamage { cause } | Self::Routing { cause } => cause.clone(),
+            Self::RowsExchanged { layer, count } => format!("in the layer {layer:?}, the content of {count} rows now has other numbers, and your own values have stayed with the numbers; if the publisher numbers the rows anew, check these values, and ask for ids from a column"),
+            Self::RouteRenewed { topic, sent, removed } => format!("compared topic {topic} with the source: sent {sent} features, and removed {removed}"),
+            Self::NotCleaned { cause } => format!("the events are published, but old data stay in the directory: {cause}"),
+            Self::MaybeRenumbered { changed } => Setting::IdRule.after(format!("{changed} features have changed, which is most of their table, and their ids are the numbers of the rows; if the source has numbered them anew, own values in copies are now at other features, so roll back, and take the ids from a column")),
+            Self::ForeignPage { path } => format!("{path} in the store stays as it is, because geoclaim has not written it or it was edited; delete it to get that of geoclaim"),
+            Self::UnknownDownload { path } => format!("{path} in the store stays, because it belongs to no kept release; if it is an old download, it can have withheld values, so delete it; if it is yours, rename it"),
+            Self::SiteBehind { cause } => format!("the release is in the store, but a page or a download lacks it until the next push: {cause}"),
+            Self::DownloadDiffers { path, cause } => format!("the download {path} differs from its release: {cause}"),
+            Self::ForeignRecords { features } => format!("another writer has changed features in the topic of this dataset: {features}; they have the values of the release again; stop that writer"),
+            Self::StaleSource { offered, held } => format!("the source offers release {offered}, which is older than release {held} of the copy, so the copy stays; check its cache"),
+            Self::StillInOlderReleases { names } => format!("older releases still have {}, and each reader of the store can get them; to erase all older releases, sweep this dataset with --keep-releases 1 --delete", names.join(", ")),
+            Self::NotRestored { cause } => format!("the rollback does not restore {cause}"),
+            Self::NoLongerWithheld { release, names } => format!("the dataset shows {}, which release {release} withheld; if that is a mistake, leave them out again, and erase the older releases", names.join(", ")),
+            Self::UnexpectedIds { table, cause } if table.is_empty() => cause.clone(),
+            Self::UnexpectedIds { table, cause } => format!("in the table {table:?}, {cause}"),
+            Self::OtherTables { names } => Setting::AddTables.after(format!("the input also has the tables {names:?}, which the dataset does not know, and which are not released; to release one, add it")),
+            Self::Undescribed { kinds } => Setting::Describe.after(format!("the source also has {}, which the copies get only on request", kinds.join(", "))),
+            Self::DescriptionLeftOut { table, cause } if table.is_empty() => format!("{cause}, and is not released"),
+            Self::DescriptionLeftOut { table, cause } => format!("in the table {table:?}, {cause}, and is not released"),
+            Self::DescriptionDiffers { layer, cause } => format!("the layer {layer:?} differs from its source: {cause}"),
+            Self::OwnValuesAside { layer, count, are_rejected: false } => format!("the layer {layer:?} has set aside {count} of your own values, until their features return"),
+            Self::OwnValuesAside { layer, count, are_rejected: true } => format!("the layer {layer:?} keeps {count} of your own values aside, because a constraint, a trigger or the type of their column refuses them; each pull tries again"),
+            Self::LayerRenamed { former, layer } => format!("the layer {former:?} is {layer:?} now, because its table has another name"),
+            Self::ForeignKeyChanged { cause } => cause.clone(),
+            Self::NewDataset { name } => format!("created the dataset {name}, which the store did not have"),
+            Self::Upgraded { name, release } => format!("release {release} of {name} has format 2, which earlier versions of geoclaim cannot read; upgrade each program that pulls, consumes or sweeps it"),
+            Self::ValuesChanged { place, loss } => format!("{place} differs from its source: {loss}"),
+            Self::NumberedIds { key, tables } => {
+                let ids = key.as_ref().map_or_else(|| "numbers in no column".to_owned(), |it| format!("the numbers of the key {it:?}"));
+                let place = if tables.is_empty() { String::new() } else { format!(" in the tables {tables:?}") };
+                Setting::IdRule.after(format!("the ids{place} are {ids}; if the next export numbers its rows anew, each feature changes, so then take the ids from a column"))
+            }
+            Self::LogRemains { file, cause } => format!("{file} is not whole without its log {file}-wal, so do not copy it alone: {cause}, and run the command again"),
+            Self::OtherLayers { layer, others } => format!("pulling only the layer {layer:?}, whose dataset GEOCLAIM_TOPIC or a settings file names; not updated: {}; without that setting, each layer follows its own source", others.join(", ")),
+            Self::WaitingForLock { layer, holders } => format!("waiting to change the table {layer:?}, which {holders} uses in an open transaction; readers go on meanwhile"),
+            Self::EmptyLayer { layer, release } => format!("the layer {layer:?} is empty, because no feature of release {release} is selected; check its filter and its areas: a box is WEST,SOUTH,EAST,NORTH, in degrees"),
+            Self::NotPulled { cause } => format!("the copy is not current, and the pull is repeated: {cause}"),
+            Self::HiddenChanges { features, example } => format!("copies ignore the changes of features whose version is not above the highest one ever published: {features}, such as {example:?}; raise the versions above it, or publish without versions"),
+            Self::ReusedEventIds { features, example } => format!("copies ignore the changes of features whose event id was published before: {features}, such as {example:?}; give each change a new event id"),
+            Self::WaitingForPublisher => "waiting for another publisher of the whole dataset".to_owned(),
+            Self::WaitingForLoad => "waiting for another consumer that loads the state into the sink, or was killed in the last five seconds".to_owned(),
+            Self::WaitingForTransaction { topic, records } => format!("waiting for an open transaction of another producer, which hides {records} records of topic {topic}"),
+            Self::Loaded { applied, left, .. } => format!("compared the copy with the state of the topic: {applied} written, {left} removed"),
+            Self::NotCompared { cause } => format!("the copy follows the events, but is not compared with the state: {cause}"),
+            Self::IncompleteCopy { cause } => format!("the copy is not complete: {cause}"),
+            Self::ForgetfulOutput => "the output topic has deleted records, so the consumer does not know its features, and passes on a deletion for every event outside the areas; let the output topic keep a complete state (geoclaim snapshot)".to_owned(),
+            Self::UnwatchedOutput { cause } => format!("cannot note the areas of the output topic in the store: {cause}; allow this consumer to write to the folder topics/, or replay the topic after each change of the areas"),
+            Self::UnorderedSink => "the sink also gets late and repeated events, and can miss removals; call `ordered(true)` on the job to get only the changes that win, or `ordered(false)` to keep every event".to_owned(),
+            Self::SelectionMoved => "the group has had other areas, another filter or other clipping; passing on the features that enter and leave".to_owned(),
+            Self::WeakOrdering { cause } => format!("the sink can end with outdated or removed features: {cause}"),
+            Self::UnnotedGroup { cause } => format!("cannot note the group in the store: {cause}; allow this client to write to the folder topics/, or use a new group after other areas, a recreated topic, an unfinished first run or a pause of a week"),
+            Self::LocalStore { directory } => format!("large features go to the local directory {directory}; consumers on other machines need access to it"),
+        })
+    }
+}
