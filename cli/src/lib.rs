@@ -31,10 +31,11 @@ mod failure;
 mod invocation;
 mod monitoring;
 mod output;
+mod restart;
 mod settings_file;
 mod signals;
 
-use std::{ffi::OsString, process::ExitCode, time::Duration};
+use std::{ffi::OsString, io, process::ExitCode, time::Duration};
 
 use clap::{CommandFactory as _, FromArgMatches as _, Parser};
 
@@ -44,7 +45,7 @@ use args::secrets::refuse_secrets;
 use commands::Command;
 use failure::{Failure, FailureCause};
 use output::logging::LogArgs;
-use settings_file::{home::expand_arguments, toml::SettingsFile};
+use settings_file::{home::expand_arguments, toml::SettingsFile, variables::VariableChanges};
 
 /// Terms that the help texts use.
 const TERMS: &str = "Terms:
@@ -101,38 +102,82 @@ pub fn run_embedded(launcher: Vec<OsString>, arguments: Vec<OsString>) -> ExitCo
     main()
 }
 
-/// Runs the program. It changes the environment and handles signals, so call it once, before the
-/// process has other threads.
+/// Runs the program. It handles signals and can end the process, so call it once.
+///
+/// It never changes the environment, which other threads may be reading. If a command needs other
+/// variables, such as those of `geoclaim.env`, it runs in a child process.
 pub fn main() -> ExitCode {
-    platform::with_large_stack(parse_and_run)
+    platform::with_large_stack(|| prepare_and_run(None))
 }
 
-fn parse_and_run() -> ExitCode {
+/// Function that sets an environment variable, or removes it for `None`.
+#[doc(hidden)]
+pub type SetVariable<'a> = &'a (dyn Fn(&str, Option<&str>) -> io::Result<()> + Sync);
+
+/// Runs the program like [`main`], for a caller that owns the process and can change its environment.
+/// The program calls `set_variable` before it starts any thread, except on Windows.
+#[doc(hidden)]
+pub fn main_in_own_process(set_variable: SetVariable<'_>) -> ExitCode {
+    platform::with_large_stack(|| prepare_and_run(Some(set_variable)))
+}
+
+/// Runs the program like [`run_embedded`], for such a caller.
+#[doc(hidden)]
+pub fn run_embedded_in_own_process(
+    launcher: Vec<OsString>,
+    arguments: Vec<OsString>,
+    set_variable: SetVariable<'_>,
+) -> ExitCode {
+    invocation::set(launcher, arguments);
+    main_in_own_process(set_variable)
+}
+
+fn prepare_and_run(set_variable: Option<SetVariable<'_>>) -> ExitCode {
     output::start_waiting();
-    let ended = arguments().and_then(|args| {
-        let cli = parse(args);
-        allocator::return_large_blocks(match cli.command {
-            Command::Push(_) | Command::Pull(_) | Command::Export(_) => {
-                allocator::LARGE_BYTES_IN_TABLES
-            }
-            _ => allocator::LARGE_BYTES,
-        });
-        let is_typed = settings_file::env::is_typed;
-        failure::speak_of_datasets(
-            is_typed("--dataset") || cli.command.is_of_datasets() && !is_typed("--topic"),
-        );
-        let _traces = output::logging::subscribe(&cli.log)?;
-        let misspelled = settings_file::names::misspelled(&program());
-        misspelled
-            .iter()
-            .for_each(|warning| output::warning(warning));
-        run(cli).map_err(with_advice_for_address)
+    let typed: Vec<OsString> = invocation::arguments().collect();
+    // One tree serves all that needs only the names of the options, because building it is slow.
+    let names = program();
+    let ended = variable_changes(&names, &typed).and_then(|changes| {
+        match set_variable {
+            Some(set_variable) => apply(&changes, set_variable)?,
+            None if changes.is_empty() => {}
+            None => return restart::run(&typed, &changes),
+        }
+        parse_and_run(arguments(&names)?, names)
     });
     ended.unwrap_or_else(|failure| {
         output::error(&failure.message);
         output::failures::json_of(&failure);
         failure.exit_code()
     })
+}
+
+fn apply(changes: &VariableChanges, set_variable: SetVariable<'_>) -> Result<(), Failure> {
+    changes.iter().try_for_each(|(name, value)| {
+        set_variable(name, value)
+            .map_err(|error| Failure::misuse(format!("cannot set the variable {name}: {error}")))
+    })
+}
+
+fn parse_and_run(args: Vec<OsString>, names: clap::Command) -> Result<ExitCode, Failure> {
+    let cli = parse(args);
+    allocator::return_large_blocks(match cli.command {
+        Command::Push(_) | Command::Pull(_) | Command::Export(_) => {
+            allocator::LARGE_BYTES_IN_TABLES
+        }
+        _ => allocator::LARGE_BYTES,
+    });
+    let is_typed = settings_file::env::is_typed;
+    failure::speak_of_datasets(
+        is_typed("--dataset") || cli.command.is_of_datasets() && !is_typed("--topic"),
+    );
+    let _traces = output::logging::subscribe(&cli.log)?;
+    let misspelled = settings_file::names::misspelled(&names);
+    drop(names);
+    misspelled
+        .iter()
+        .for_each(|warning| output::warning(warning));
+    run(cli).map_err(with_advice_for_address)
 }
 
 /// Parses the arguments. Exits after the help, and after a mistake.
@@ -188,20 +233,26 @@ fn program() -> clap::Command {
     program
 }
 
-/// Returns the arguments of the process, with the settings of the TOML file. Also sets the variables of the
-/// environment file, from which the options take their defaults.
-fn arguments() -> Result<Vec<OsString>, Failure> {
-    let typed: Vec<OsString> = invocation::arguments().collect();
-    output::failures::note_format(&typed);
-    refuse_secrets(&typed)?;
-    refuse_unclosed_path(&typed)?;
-    if let Some(args) = args::address::with_options(&program(), &typed)? {
+/// Checks the typed arguments, and returns the variables from which the options take their defaults.
+fn variable_changes(names: &clap::Command, typed: &[OsString]) -> Result<VariableChanges, Failure> {
+    output::failures::note_format(typed);
+    refuse_secrets(typed)?;
+    refuse_unclosed_path(typed)?;
+    if let Some(args) = args::address::with_options(names, typed)? {
         invocation::replace_address(args);
     }
-    settings_file::env::load(&program())?;
-    let program = program();
-    let mut args = expand_arguments(&program, invocation::arguments().collect())?;
+    if restart::has_happened() {
+        return Ok(VariableChanges::default());
+    }
+    settings_file::env::load(names)
+}
+
+/// Returns the arguments of the process, with the settings of the TOML file.
+fn arguments(names: &clap::Command) -> Result<Vec<OsString>, Failure> {
+    let mut args = expand_arguments(names, invocation::arguments().collect())?;
     if let Some(file) = SettingsFile::load(&args)? {
+        // An option reads its variable when it is built, so this tree has those of the file.
+        let program = program();
         args = expand_arguments(&program, file.apply(&program, args)?)?;
         output::failures::note_format(&args);
     }
@@ -227,4 +278,22 @@ fn run(cli: Cli) -> Result<ExitCode, Failure> {
     // A thread may still wait for standard input. Do not wait for that thread.
     runtime.shutdown_timeout(Duration::from_millis(200));
     ended
+}
+
+#[cfg(all(test, unix))]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_embedded_program_gets_its_variables_in_a_child_and_its_host_keeps_its_own() {
+        let folder = tempfile::tempdir().unwrap();
+        let file = folder.path().join("a.env");
+        std::fs::write(&file, "STATUS_OF_CHILD=7\nPATH=/overruled\n").unwrap();
+        let script =
+            r#"test "$PATH" != /overruled && test "$1" = --env-file && exit $STATUS_OF_CHILD"#;
+        let launcher = ["sh", "-c", script, "sh"].map(OsString::from);
+        let arguments = vec!["geoclaim".into(), "--env-file".into(), file.into()];
+        assert_eq!(run_embedded(launcher.into(), arguments), ExitCode::from(7));
+        assert_eq!(std::env::var_os("STATUS_OF_CHILD"), None);
+    }
 }

@@ -15,16 +15,34 @@ mod release;
 mod table;
 mod topic;
 
-use std::{ffi::OsString, process::ExitCode};
+use std::{
+    ffi::{OsStr, OsString},
+    io,
+    process::ExitCode,
+};
 
 use pyo3::prelude::*;
 
 /// Runs the program `geoclaim`, and returns its exit status. `launcher` starts it again.
 #[pyfunction]
 fn run_program(python: Python<'_>, launcher: Vec<OsString>, arguments: Vec<OsString>) -> u8 {
-    let status = python.detach(|| geoclaim_cli::run_embedded(launcher, arguments));
+    let status = python
+        .detach(|| geoclaim_cli::run_embedded_in_own_process(launcher, arguments, &set_variable));
     let is_status = |code: &u8| ExitCode::from(*code) == status;
     (0..=u8::MAX).find(is_status).unwrap_or(1)
+}
+
+/// Changes `os.environ`, so that the interpreter keeps control of its environment.
+fn set_variable(name: &str, value: Option<&str>) -> io::Result<()> {
+    let changed = Python::attach(|python| {
+        let variables = python.import("os")?.getattr("environ")?;
+        let name = OsStr::new(name);
+        match value {
+            Some(value) => variables.set_item(name, OsStr::new(value)),
+            None => variables.del_item(name),
+        }
+    });
+    changed.map_err(io::Error::other)
 }
 
 #[pymodule]

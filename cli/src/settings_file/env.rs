@@ -9,7 +9,7 @@ use std::{env, ffi::OsString, path::PathBuf};
 
 use clap::Command;
 
-use super::{home, names};
+use super::{home, names, variables::VariableChanges};
 use crate::failure::Failure;
 
 /// Name of a file that is found without `--env-file`.
@@ -21,22 +21,23 @@ const VARIABLE: &str = "GEOCLAIM_ENV_FILE";
 /// Options that connect to Kafka and its store.
 const OF_KAFKA: [&str; 4] = ["brokers", "topic", "store", "kafka-config"];
 
-/// Sets the variables of the file, and removes those that the command line replaces. Call it before
-/// any other thread starts.
-pub(crate) fn load(program: &Command) -> Result<(), Failure> {
-    load_file(program)?;
+/// Returns the changes that set the variables of the file, and remove those that the command line
+/// replaces.
+pub(crate) fn load(program: &Command) -> Result<VariableChanges, Failure> {
+    let mut changes = load_file(program)?;
     for name in home::path_options(program).filter_map(|option| option.get_env()?.to_str()) {
-        if let Ok(value) = env::var(name) {
-            set(name, &home::expanded(name, &value)?);
+        if let Some(Ok(value)) = changes.value(name).map(OsString::into_string) {
+            let value = home::expanded_in(changes.home_folder(), name, &value)?;
+            changes.set(name, Some(value));
         }
     }
     let variable = |option: &str| format!("GEOCLAIM_{}", option.replace('-', "_").to_uppercase());
     let args: Vec<OsString> = crate::invocation::arguments().collect();
-    let has_brokers = env::var_os(variable("brokers")).is_some();
+    let has_brokers = changes.value(&variable("brokers")).is_some();
     for option in replaced(&args, has_brokers) {
-        remove(&variable(option));
+        changes.set(&variable(option), None);
     }
-    Ok(())
+    Ok(changes)
 }
 
 /// Returns the options whose settings do not apply, because the command line names another kind of
@@ -52,9 +53,10 @@ pub(super) fn replaced(args: &[OsString], has_brokers: bool) -> &'static [&'stat
     }
 }
 
-fn load_file(program: &Command) -> Result<(), Failure> {
+fn load_file(program: &Command) -> Result<VariableChanges, Failure> {
+    let mut changes = VariableChanges::default();
     let Some(mut path) = named(crate::invocation::arguments()).or_else(found) else {
-        return Ok(());
+        return Ok(changes);
     };
     if let Some(text) = path.to_str() {
         path = home::expanded("--env-file", text)?.into();
@@ -68,28 +70,13 @@ fn load_file(program: &Command) -> Result<(), Failure> {
         }
         // Also for other libraries, as in AWS_CA_BUNDLE.
         if !is_secret(name) && (value.starts_with("~/") || value.starts_with("$HOME/")) {
-            value = home::expanded(name, &value)?;
+            value = home::expanded_in(changes.home_folder(), name, &value)?;
         }
-        if env::var_os(name).is_none() {
-            set(name, &value);
+        if changes.value(name).is_none() {
+            changes.set(name, Some(value));
         }
     }
-    Ok(())
-}
-
-#[allow(
-    unsafe_code,
-    reason = "the libraries for the clouds read their settings only from the environment"
-)]
-fn set(name: &str, value: &str) {
-    // SAFETY: no other thread exists yet that could read the environment.
-    unsafe { env::set_var(name, value) }
-}
-
-#[allow(unsafe_code, reason = "the options read the environment")]
-fn remove(name: &str) {
-    // SAFETY: as above.
-    unsafe { env::remove_var(name) }
+    Ok(changes)
 }
 
 /// Returns the file that the command line or the environment names.

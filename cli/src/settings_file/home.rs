@@ -1,7 +1,10 @@
 //! Replaces `~` and `$HOME` at the start of a path. A shell does that only for a word of its own, and
 //! not after `--local=`, in quotes or in a settings file.
 
-use std::{ffi::OsString, path::Path};
+use std::{
+    ffi::OsString,
+    path::{Path, PathBuf},
+};
 
 use clap::{Arg, Command};
 
@@ -49,6 +52,15 @@ pub(crate) fn expand_arguments(
 
 /// Returns the value of the option or variable `name`, with the home directory spelled out.
 pub(super) fn expanded(name: &str, value: &str) -> Result<String, Failure> {
+    expanded_in(geoclaim::common::platform::home_folder(), name, value)
+}
+
+/// Does the same with this home directory.
+pub(super) fn expanded_in(
+    home: Option<PathBuf>,
+    name: &str,
+    value: &str,
+) -> Result<String, Failure> {
     let parts = SCHEMES
         .iter()
         .find_map(|it| Some((*it, value.strip_prefix(it)?)));
@@ -61,7 +73,7 @@ pub(super) fn expanded(name: &str, value: &str) -> Result<String, Failure> {
         .split(std::path::is_separator)
         .next()
         .unwrap_or_default();
-    match geoclaim::common::platform::home_folder() {
+    match home {
         Some(home) if matches!(first, "~" | "$HOME" | "${HOME}") => Ok(format!(
             "{scheme}{}{}",
             home.display(),

@@ -2,6 +2,7 @@
 //!
 //! - [`env`] reads a file with environment variables, also those of other libraries, such as
 //!   `AWS_ACCESS_KEY_ID`.
+//! - [`variables`] holds what that file changes in the environment.
 //! - [`toml`] reads `geoclaim.toml`, whose keys are the names of the options.
 //! - [`home`] expands `~` in paths, and [`names`] finds misspelled variables.
 //!
@@ -12,3 +13,4 @@ pub(crate) mod env;
 pub(crate) mod home;
 pub(crate) mod names;
 pub(crate) mod toml;
+pub(crate) mod variables;
