@@ -2,6 +2,8 @@
 //!
 //! It has the id, the geometry with its reference system, and each value that is not null, with the name of its
 //! column. A value counts without its type: 5 is the same in a column of any numbers. So a wider type changes no row.
+//! The exceptions are a float that becomes a long decimal, and a whole number from 2^63 that becomes
+//! a double. A push sends such a row again.
 
 use super::rows::{RowDigest, Rows};
 use geoclaim_common::{
@@ -152,7 +154,12 @@ fn written(kind: u8, to: &mut Vec<u8>, write: impl FnOnce(&mut Vec<u8>)) {
 
 #[cfg(test)]
 mod tests {
+    use arrow_array::ArrayRef;
+    use fastrand::Rng;
+    use geoclaim_common::values::{CellType, Column};
+
     use super::*;
+    use crate::{HeadBuilder, RowHead, common_type, keeps, samples};
 
     fn bytes(value: &Cell<'_>) -> Vec<u8> {
         let mut bytes = Vec::new();
@@ -189,5 +196,115 @@ mod tests {
         ];
         let distinct = std::collections::BTreeSet::from_iter(all.iter().map(bytes));
         assert_eq!(distinct.len(), all.len());
+    }
+
+    const ROWS: usize = 12;
+
+    /// Returns rows with the ids 0, 1, … and these columns.
+    fn rows_of(columns: &[(Column, ArrayRef)]) -> Rows {
+        let mut heads = HeadBuilder::default();
+        for row in 0..columns[0].1.len() {
+            let id = &row.to_string();
+            heads.push(RowHead {
+                id,
+                ..RowHead::default()
+            });
+        }
+        let (columns, cells): (Vec<_>, Vec<_>) = columns.iter().cloned().unzip();
+        heads.finish(columns.into(), cells)
+    }
+
+    fn digests(rows: &Rows) -> Vec<RowDigest> {
+        let mut digester = RowDigester::new(rows);
+        Vec::from_iter((0..rows.len()).map(|row| digester.digest(row, WGS_84)))
+    }
+
+    /// Returns a column of each type, with random values.
+    fn random_columns(rows: usize, random: &mut Rng) -> Vec<(Column, ArrayRef)> {
+        let column = |(at, kind)| {
+            let values = samples::array(&kind, rows, random);
+            (Column::new(format!("column {at}"), kind), values)
+        };
+        samples::types()
+            .into_iter()
+            .enumerate()
+            .map(column)
+            .collect()
+    }
+
+    #[test]
+    fn a_digest_does_not_depend_on_the_order_of_columns_or_on_empty_ones() {
+        let mut random = Rng::with_seed(1);
+        for _ in 0..20 {
+            let mut columns = random_columns(ROWS, &mut random);
+            let before = digests(&rows_of(&columns));
+            let nulls = arrow_array::new_null_array(&CellType::Text.arrow(), ROWS);
+            columns.push((Column::new("empty", CellType::Text), nulls));
+            random.shuffle(&mut columns);
+            assert_eq!(digests(&rows_of(&columns)), before);
+        }
+    }
+
+    #[test]
+    fn a_digest_does_not_depend_on_the_batch_of_its_row() {
+        let mut random = Rng::with_seed(2);
+        for _ in 0..20 {
+            let rows = rows_of(&random_columns(ROWS, &mut random));
+            let all = digests(&rows);
+            let mut order = Vec::from_iter(0..ROWS as u32);
+            random.shuffle(&mut order);
+            for batch in order.chunks(random.usize(1..ROWS)) {
+                let expected = Vec::from_iter(batch.iter().map(|row| all[*row as usize]));
+                assert_eq!(digests(&rows.take(batch).unwrap()), expected);
+            }
+        }
+    }
+
+    #[test]
+    fn a_wider_type_changes_no_digest() {
+        let mut random = Rng::with_seed(3);
+        let types = samples::types();
+        let mut compared = 0;
+        for own in &types {
+            for other in &types {
+                let wider = common_type(own, other);
+                let is_single = matches!(own, CellType::Float16 | CellType::Float32);
+                if wider == *own || !keeps(own, &wider) || (is_single && wider == CellType::Numeric)
+                {
+                    continue;
+                }
+                for _ in 0..8 {
+                    let value = samples::array(own, 1, &mut random);
+                    let rows = rows_of(&[(Column::new("a", own.clone()), value)]);
+                    // A double refuses a whole number that it would round.
+                    if let Ok(widened) = rows.conformed(&[Column::new("a", wider.clone())].into()) {
+                        assert_eq!(
+                            digests(&widened),
+                            digests(&rows),
+                            "{:?} as {wider}",
+                            rows.cell(0, 0)
+                        );
+                        compared += 1;
+                    }
+                }
+            }
+        }
+        assert!(compared > 500, "{compared}");
+    }
+
+    #[test]
+    fn a_digest_differs_exactly_if_a_value_differs() {
+        let mut random = Rng::with_seed(4);
+        for _ in 0..20 {
+            let columns = random_columns(1, &mut random);
+            let before = digests(&rows_of(&columns));
+            for (at, (column, old)) in columns.iter().enumerate() {
+                let new = samples::array(&column.kind, 1, &mut random);
+                let mut changed = columns.clone();
+                changed[at].1 = new.clone();
+                let is_same = digests(&rows_of(&changed)) == before;
+                assert_eq!(is_same, &new == old, "{old:?} and {new:?}");
+            }
+        }
     }
 }

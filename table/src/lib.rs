@@ -19,6 +19,8 @@ mod file;
 mod gather;
 mod losses;
 mod rows;
+#[cfg(test)]
+mod samples;
 mod shape;
 mod sort;
 mod weights;
@@ -32,5 +34,5 @@ pub use losses::{Destination, Losses};
 pub use rows::{HeadBuilder, RowDigest, RowHead, Rows};
 pub use shape::{TableHeights, TableKey, TableShape};
 pub use sort::{Gather, RowKey, RowMerger, RowSort, SortedBatches, by_id, by_number};
-pub use widening::{common_type, keeps, widens};
+pub use widening::{common_type, common_type_of, keeps, widens};
 pub use {arrow_array, arrow_buffer, arrow_schema, arrow_select};

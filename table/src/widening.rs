@@ -62,9 +62,143 @@ pub fn common_type(one: &CellType, other: &CellType) -> CellType {
     kind.usual()
 }
 
+/// Returns the type for a column that has values of all these types, in whichever order they come.
+pub fn common_type_of<'a>(kinds: impl IntoIterator<Item = &'a CellType>) -> CellType {
+    // Signed and unsigned numbers together need a decimal. After a float, each would become a double.
+    let (floats, others): (Vec<_>, Vec<_>) = kinds.into_iter().partition(|kind| is_float(kind));
+    let kinds = others.into_iter().chain(floats);
+    kinds.fold(CellType::Null, |common, kind| common_type(&common, kind))
+}
+
+fn is_float(kind: &CellType) -> bool {
+    matches!(
+        kind,
+        CellType::Float16 | CellType::Float32 | CellType::Float64
+    )
+}
+
 fn needs_more_than_micros(kind: &CellType) -> bool {
     match kind {
         CellType::Time(unit) | CellType::Timestamp { unit, .. } => *unit == Precision::Nanos,
         other => matches!(other, CellType::TimeText(_)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use arrow_array::ArrayRef;
+    use fastrand::Rng;
+    use geoclaim_common::values::Cell;
+
+    use super::*;
+    use crate::{cast, samples};
+
+    #[test]
+    fn widening_is_idempotent_and_commutative() {
+        let types = samples::types();
+        for one in &types {
+            assert_eq!(common_type(one, one), *one);
+            for other in &types {
+                let common = common_type(one, other);
+                assert_eq!(common_type(other, one), common, "{one}, {other}");
+                assert_eq!(common_type(&common, one), common, "{one}, {other}");
+            }
+        }
+    }
+
+    #[test]
+    fn widening_is_associative_unless_uint64_meets_a_float() {
+        let types = samples::types();
+        for first in &types {
+            for second in &types {
+                for third in &types {
+                    let all = [first, second, third];
+                    if all.contains(&&CellType::Uint64) && all.into_iter().any(is_float) {
+                        continue;
+                    }
+                    let from_left = common_type(&common_type(first, second), third);
+                    let from_right = common_type(first, &common_type(second, third));
+                    assert_eq!(from_left, from_right, "{all:?}");
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn the_type_of_a_column_does_not_depend_on_the_order_of_its_files() {
+        let mut random = Rng::with_seed(1);
+        let mut numbers = samples::types();
+        numbers.retain(|kind| is_float(kind) || widens(ColumnType::of(kind), ColumnType::Decimal));
+        for choices in [numbers, samples::types()] {
+            for _ in 0..2_000 {
+                let count = random.usize(3..6);
+                let mut kinds =
+                    Vec::from_iter((0..count).map(|_| &choices[random.usize(..choices.len())]));
+                let common = common_type_of(kinds.iter().copied());
+                random.shuffle(&mut kinds);
+                assert_eq!(common_type_of(kinds.iter().copied()), common, "{kinds:?}");
+            }
+        }
+        let mixed = [CellType::Float64, CellType::Uint64, CellType::Int64];
+        assert_eq!(common_type_of(&mixed), CellType::Numeric);
+    }
+
+    /// Checks that the wider type holds the one value of an array, or refuses it for a known reason.
+    fn check_holds(value: &ArrayRef, own: &CellType, wider: &CellType) {
+        let cell = Cell::at(value, own, 0);
+        let Ok(widened) = cast(value, own, wider) else {
+            let is_long = matches!(cell, Cell::Whole(number) if number.unsigned_abs() > 1 << 53);
+            assert!(
+                is_long && *wider == CellType::Float64,
+                "{wider} refuses {cell:?}"
+            );
+            return;
+        };
+        if *wider == CellType::Json {
+            assert_eq!(
+                Cell::at(&widened, wider, 0).is_null(),
+                cell.is_null(),
+                "{cell:?}"
+            );
+        } else if *own != CellType::Null {
+            assert_eq!(
+                cast(&widened, wider, own).as_ref(),
+                Ok(value),
+                "{own} to {wider}"
+            );
+        }
+    }
+
+    #[test]
+    fn the_common_type_holds_the_values_of_both() {
+        let mut random = Rng::with_seed(2);
+        let types = samples::types();
+        for own in &types {
+            for other in &types {
+                for _ in 0..8 {
+                    let value = samples::array(own, 1, &mut random);
+                    check_holds(&value, own, &common_type(own, other));
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn values_that_differ_still_differ_as_json() {
+        let mut random = Rng::with_seed(3);
+        for own in &samples::types() {
+            for _ in 0..50 {
+                let values = [(); 2].map(|()| samples::array(own, 1, &mut random));
+                let widened = values
+                    .each_ref()
+                    .map(|value| cast(value, own, &CellType::Json).unwrap());
+                let [one, other] = values.each_ref();
+                assert_eq!(
+                    widened.first() == widened.last(),
+                    one == other,
+                    "{values:?}"
+                );
+            }
+        }
     }
 }

@@ -12,7 +12,7 @@ use geoclaim_common::{
 };
 use geoclaim_geometry::wkb::GeometryKind;
 use geoclaim_producer::publish::table::SourceFacts;
-use geoclaim_table::{TableKey, TableShape, common_type, keeps};
+use geoclaim_table::{TableKey, TableShape, common_type_of, keeps};
 
 use super::survey::RowSurvey;
 
@@ -107,15 +107,17 @@ impl ShapeFacts<'_> {
             .iter()
             .flat_map(|it| &it.schema)
             .flat_map(|it| &it.columns);
-        let mut columns = Vec::<Column>::new();
         let inferred = self.survey.properties.clone().columns().into_iter();
-        for column in declared
+        let all: Vec<Column> = declared
             .map(SchemaColumn::typed)
             .chain(inferred.map(|it| self.as_known(it)))
-        {
-            match columns.iter_mut().find(|it| it.name == column.name) {
-                Some(known) => known.kind = common_type(&known.kind, &column.kind),
-                None => columns.push(column),
+            .collect();
+        let mut columns = Vec::<Column>::new();
+        for Column { name, .. } in &all {
+            if columns.iter().all(|known| known.name != *name) {
+                let same = all.iter().filter(|column| column.name == *name);
+                let kind = common_type_of(same.map(|column| &column.kind));
+                columns.push(Column::new(name, kind));
             }
         }
         let before = self.before.map_or(&[][..], |it| &it.columns);
