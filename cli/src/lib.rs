@@ -280,7 +280,8 @@ fn run(cli: Cli) -> Result<ExitCode, Failure> {
     ended
 }
 
-#[cfg(all(test, unix))]
+#[cfg(unix)]
+#[cfg(test)]
 mod tests {
     use super::*;
 
