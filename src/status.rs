@@ -353,12 +353,11 @@ impl Connection {
 
     #[cfg(feature = "kafka")]
     async fn router_status(&self, store: &Store) -> Option<RouterStatus> {
-        self.place().kafka()?;
+        let kafka = self.place().kafka()?;
         let record = crate::state::route::RouteRecord::read(store, self.topic_name()).await;
         let record = record.ok()??;
-        let progress = self.place().progress(&record.source, &record.group).await;
         Some(RouterStatus {
-            lag: progress.ok().map(|it| it.unread + it.missed),
+            lag: record.lag(kafka).await,
             source: record.source,
             group: record.group,
             area: record.area,

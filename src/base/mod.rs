@@ -12,6 +12,8 @@ pub(crate) mod new_feature;
 #[cfg(any(feature = "kafka", feature = "gpkg"))]
 pub(crate) mod number;
 #[cfg(any(feature = "kafka", feature = "gpkg"))]
+pub(crate) mod rings;
+#[cfg(any(feature = "kafka", feature = "gpkg"))]
 pub(crate) mod selection;
 #[cfg(any(feature = "kafka", feature = "gpkg"))]
 pub(crate) mod turn;

@@ -46,8 +46,32 @@ pub(crate) struct FeatureRow {
     pub(crate) bbox: Option<[f64; 4]>,
 }
 
+/// The change that a record makes.
+pub(crate) struct RecordedChange {
+    pub(crate) envelope: Envelope,
+    pub(crate) position: LogPosition,
+}
+
+impl RecordedChange {
+    /// Returns `None` for a redriven record, because its original has counted, and an error for a
+    /// record that is no envelope.
+    pub(crate) fn of(topic: &str, record: &StoredRecord) -> Option<Result<Self, Fault>> {
+        if redriven_from(&record.headers).is_some() {
+            return None;
+        }
+        let position = LogPosition {
+            partition: record.partition,
+            offset: record.offset,
+            timestamp: record.timestamp,
+        };
+        let (key, value) = (record.key.as_deref(), record.value.as_deref());
+        let decoded = envelope_of(topic, key, value, &position);
+        Some(decoded.map(|envelope| Self { envelope, position }))
+    }
+}
+
 /// Returns the envelope that a record stands for. A tombstone is the deletion of its key.
-pub(crate) fn envelope_of(
+fn envelope_of(
     topic: &str,
     key: Option<&[u8]>,
     value: Option<&[u8]>,
@@ -75,21 +99,7 @@ impl FeatureRow {
         record: StoredRecord,
         keeps: impl Fn(&Envelope) -> bool,
     ) -> Option<Self> {
-        if redriven_from(&record.headers).is_some() {
-            return None;
-        }
-        let position = LogPosition {
-            partition: record.partition,
-            offset: record.offset,
-            timestamp: record.timestamp,
-        };
-        let envelope = envelope_of(
-            topic,
-            record.key.as_deref(),
-            record.value.as_deref(),
-            &position,
-        )
-        .ok()?;
+        let RecordedChange { envelope, position } = RecordedChange::of(topic, &record)?.ok()?;
         let content = content_of(&envelope);
         let is_kept = content.is_some() && keeps(&envelope);
         Some(Self {

@@ -1,9 +1,10 @@
 //! What the store says about a regional topic: its source, its router and its area.
 
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
-use geo_types::{LineString, Polygon};
+use geo_types::Polygon;
 use geoclaim_common::{
     Fault, FaultKind,
+    kafka::{CommitReader, KafkaSettings, group_progress},
     retention::topics,
     store::{self, Store},
 };
@@ -13,6 +14,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     Notice,
+    base::rings::{PolygonRings, polygon_of},
     notice::NoticeList,
     parts::{Snapshots, TRANSFERS},
     state::CurrentState,
@@ -37,16 +39,12 @@ pub(crate) struct RouteRecord {
     /// Id of the regional topic, which changes when that is recreated.
     pub(crate) topic_id: String,
     /// The rings of each polygon of the area, in WGS 84.
-    pub(crate) polygons: Vec<Vec<LinePositions>>,
+    pub(crate) polygons: Vec<PolygonRings>,
 }
 
-type LinePositions = Vec<[f64; 2]>;
-
-pub(crate) fn rings_of(polygon: &Polygon) -> Vec<LinePositions> {
-    let rings = std::iter::once(polygon.exterior()).chain(polygon.interiors());
-    rings
-        .map(|ring| ring.coords().map(|at| [at.x, at.y]).collect())
-        .collect()
+/// Returns the metadata of the offsets that the routers with a sink commit.
+pub(crate) fn offset_label(pattern: &str) -> String {
+    format!("geoclaim router to {pattern}")
 }
 
 fn key_of(store: &Store, topic: &str) -> Path {
@@ -113,12 +111,24 @@ impl RouteRecord {
         Ok(())
     }
 
-    fn area_polygons(&self) -> Vec<Polygon> {
-        let polygon = |rings: &Vec<LinePositions>| {
-            let mut rings = rings.iter().cloned().map(LineString::from);
-            Some(Polygon::new(rings.next()?, rings.collect()))
+    /// Returns the number of records that the router has not read. That is unknown if the broker
+    /// does not tell, or if something else has set an offset of its group.
+    pub(crate) async fn lag(&self, kafka: &KafkaSettings) -> Option<u64> {
+        let kafka = kafka.clone();
+        let (source, group) = (self.source.clone(), self.group.clone());
+        let label = offset_label(&self.pattern);
+        let ask = move || {
+            let progress = group_progress(&kafka, &source, &group)?;
+            let offsets = CommitReader::new(&kafka, &source, &group)?.offsets()?;
+            let is_known = offsets.values().all(|offset| offset.label == label);
+            Ok(is_known.then_some(progress.unread + progress.missed))
         };
-        self.polygons.iter().filter_map(polygon).collect()
+        blocking(ask).await.ok()?
+    }
+
+    fn area_polygons(&self) -> Vec<Polygon> {
+        let polygons = self.polygons.iter().cloned();
+        polygons.filter_map(polygon_of).collect()
     }
 }
 

@@ -31,6 +31,9 @@ class CountingProxy(socketserver.ThreadingTCPServer):
         self.address = f"127.0.0.1:{self.port}"
         self.option = f"--brokers={self.address}"
         self.has_seen_zstd = False
+        # The first request with these bytes begins an outage, in which the proxy closes each connection.
+        self.outage_from = None
+        self.is_down = False
         self.requests, self.answers = [], []
 
     def __enter__(self):
@@ -60,6 +63,10 @@ class CountingProxy(socketserver.ThreadingTCPServer):
         with contextlib.suppress(OSError):
             target.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             for frame in frames(source):
+                if self.outage_from and self.outage_from in frame:
+                    self.is_down = True
+                if self.is_down:
+                    break
                 sizes.append(len(frame))
                 self.has_seen_zstd = self.has_seen_zstd or ZSTD_MAGIC in frame
                 target.sendall(frame.replace(announced(self.broker_port), announced(self.port)))

@@ -11,6 +11,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import shapely
 from confluent_kafka import Consumer, KafkaError, Producer, TopicPartition
+from confluent_kafka.admin import AdminClient, NewTopic
 
 from program import PATIENCE, wait_until
 
@@ -57,6 +58,24 @@ class RoutedTopic:
         self.publish([feature("pole", shapely.Point(0, -89))], "--create-topic", f"--partitions={PARTITIONS}")
         return self
 
+    def admin(self):
+        return AdminClient({"bootstrap.servers": self.brokers})
+
+    def create_plain(self, topic, settings=None):
+        admin = self.admin()
+        admin.create_topics([NewTopic(topic, PARTITIONS, config=settings or {})])[topic].result(PATIENCE)
+
+    def delete_topic(self, topic):
+        admin = self.admin()
+        admin.delete_topics([topic])[topic].result(PATIENCE)
+        wait_until(lambda: topic not in admin.list_topics(timeout=PATIENCE).topics)
+
+    def working_members(self):
+        """Returns the number of routers that have partitions."""
+        admin = self.admin()
+        group = admin.describe_consumer_groups([self.group])[self.group].result(PATIENCE)
+        return sum(bool(member.assignment.topic_partitions) for member in group.members)
+
     def publish(self, features, *options):
         path = self.program.folder / "input.geojsonl"
         path.write_text("".join(f"{json.dumps(it)}\n" for it in features))
@@ -75,9 +94,10 @@ class RoutedTopic:
         (self.store / key).write_bytes(body)
         return members | {"body_key": key, "body_sha256": digest, "body_bytes": len(body)}
 
-    def send(self, *envelopes):
+    def send(self, *envelopes, timestamp=0):
+        """The timestamp is in milliseconds, and 0 stands for now."""
         for envelope in envelopes:
-            self.producer.produce(self.name, json.dumps(envelope), envelope["feature_id"])
+            self.producer.produce(self.name, json.dumps(envelope), envelope["feature_id"], timestamp=timestamp)
         assert self.producer.flush(PATIENCE) == 0
 
     def send_bytes(self, key, value, topic=None, headers=()):
@@ -91,13 +111,16 @@ class RoutedTopic:
             path.write_text(text)
         return path
 
-    def router(self, member=0):
+    def router(self, member=0, areas=None):
         """Returns the arguments of a router. It ends the open transaction of an earlier one with its number."""
         names = [f"--sink=kafka:{self.topic_of('{area}')}", f"--group={self.group}", f"--transactional-id={self.group}-{member}"]
-        return ["consume", "--aoi", self.file_of(self.areas), *names]
+        return ["consume", "--aoi", areas or self.file_of(self.areas), *names]
 
     def route(self, *options, code=0):
         return self.program.run(*self.router(), "--until-end", *options, code=code)
+
+    def router_status(self, area):
+        return self.program.run("status", "--topic", self.topic_of(area), "--report=json").reports[-1]["router"]
 
     def consume(self, area, *options, copy=None, shape=None, code=0):
         copy = copy or area
@@ -138,6 +161,11 @@ class RoutedTopic:
     def envelopes(self, area):
         return [json.loads(it.value()) for it in self.records(self.topic_of(area))]
 
+    def latest(self, area):
+        """Returns the property `event` of each feature, by its last record in a regional topic."""
+        last = {envelope["feature_id"]: envelope for envelope in self.envelopes(area)}
+        return {name: envelope["geojson"]["properties"]["event"] for name, envelope in last.items() if "geojson" in envelope}
+
     def positions(self):
         """Returns the first offset of each partition, that of the routers, and the end."""
         with self.client() as client:
@@ -151,6 +179,10 @@ class RoutedTopic:
             return all(at == end for _, at, end in self.positions())
 
         wait_until(is_routed, 0.2)
+
+    def wait_until_said(self, router, words):
+        wait_until(lambda: router.has_ended() or words in router.output(1))
+        assert words in router.output(1)
 
     def sweep(self):
         """Deletes all that a sweep may delete when the bodies and snapshots are three months old."""

@@ -6,7 +6,6 @@ import socket
 
 import pytest
 import shapely
-from confluent_kafka.admin import AdminClient, NewTopic
 
 from counting_proxy import CountingProxy
 from places import fetch
@@ -24,13 +23,8 @@ def world(program):
     return RoutedTopic(program, AREAS).create()
 
 
-def create_plain(world, topic):
-    admin = AdminClient({"bootstrap.servers": world.brokers})
-    admin.create_topics([NewTopic(topic, PARTITIONS)])[topic].result(PATIENCE)
-
-
-def test_envelopes_arrive_unchanged_and_need_no_body(world):
-    inline = json.dumps(upsert("a", "1", WEST, later={"member": [1.50, "ü"]}), indent=3).encode()
+def test_envelopes_arrive_unchanged_in_compressed_batches_and_need_no_body(world):
+    inline = json.dumps(upsert("a", "1", WEST, later={"member": [1.50, "ü"]}, padding="x" * 100_000), indent=3).encode()
     stored = world.stored(upsert("b", "2", shapely.box(4, 1, 6, 2), later=True))
     # A router that asked for the body would not get it.
     (world.store / stored["body_key"]).unlink()
@@ -38,7 +32,10 @@ def test_envelopes_arrive_unchanged_and_need_no_body(world):
     world.send_bytes("a", inline, headers=[("origin", b"survey")])
     world.send_bytes("b", claim)
     world.route()
-    west, east = ({it.key(): (it.value(), it.headers()) for it in world.records(world.topic_of(area))} for area in AREAS)
+    with CountingProxy(world.brokers) as proxy:
+        world.brokers = proxy.address
+        west, east = ({it.key(): (it.value(), it.headers()) for it in world.records(world.topic_of(area))} for area in AREAS)
+    assert proxy.has_seen_zstd and proxy.bytes_out < len(inline) / 2
     assert west == {b"a": (inline, [("origin", b"survey")]), b"b": (claim, None)}
     assert east == {b"b": (claim, None)}
 
@@ -54,15 +51,6 @@ def test_each_departure_is_one_removal_with_its_version(world):
     assert east == [(3, False), (4, False), (5, True)]
 
 
-def test_batches_are_compressed_with_zstd(world):
-    world.send(upsert("a", "1", WEST, padding="x" * 100_000))
-    world.route()
-    with CountingProxy(world.brokers) as proxy:
-        world.brokers = proxy.address
-        [record] = world.records(world.topic_of("west"))
-    assert proxy.has_seen_zstd and proxy.bytes_out < len(record.value()) / 2
-
-
 def test_a_record_that_is_no_envelope_becomes_one_dead_letter(world):
     world.send_bytes("a", b"hello")
     world.send(upsert("a", "1", WEST))
@@ -73,12 +61,15 @@ def test_a_record_that_is_no_envelope_becomes_one_dead_letter(world):
 
 
 def test_status_and_a_metric_show_the_lag(world):
-    def router_status():
-        return world.program.run("status", "--topic", world.topic_of("west"), "--report=json").reports[-1]["router"]
-
     world.route()
     world.send(*(upsert(f"f{it}", str(it), EAST) for it in range(7)))
-    assert router_status() == {"source": world.name, "group": world.group, "area": "west", "lag": 7, "is_retired": False}
+    assert world.router_status("west") == {
+        "source": world.name,
+        "group": world.group,
+        "area": "west",
+        "lag": 7,
+        "is_retired": False,
+    }
     with socket.create_server(("127.0.0.1", 0)) as free:
         address = f"127.0.0.1:{free.getsockname()[1]}"
     with world.program.start(*world.router(), "--metrics", address) as router:
@@ -89,7 +80,7 @@ def test_status_and_a_metric_show_the_lag(world):
             return re.findall(rf'^geoclaim_consumer_lag_records{{.*"{world.name}".*}} (\S+)$', metrics, re.MULTILINE)
 
         wait_until(lambda: lags() == ["0"] * PARTITIONS, 0.2)
-    assert router_status()["lag"] == 0
+    assert world.router_status("west")["lag"] == 0
 
 
 def test_options_and_names_that_cannot_work_are_refused_before_a_topic_is_created(world):
@@ -108,7 +99,7 @@ def test_options_and_names_that_cannot_work_are_refused_before_a_topic_is_create
 
 
 def test_a_topic_with_foreign_records_is_refused(world):
-    create_plain(world, world.topic_of("east"))
+    world.create_plain(world.topic_of("east"))
     world.send_bytes("a", json.dumps(upsert("a", "foreign", EAST)), topic=world.topic_of("east"))
     world.route(code=2).says(world.topic_of("east"), "records that no router of this store has written")
     assert [it["event_id"] for it in world.envelopes("east")] == ["foreign"]
@@ -117,7 +108,7 @@ def test_a_topic_with_foreign_records_is_refused(world):
 def test_a_source_without_a_state_is_refused(program):
     world = RoutedTopic(program, AREAS)
     world.store.mkdir()
-    create_plain(world, world.name)
+    world.create_plain(world.name)
     world.send(upsert("a", "1", WEST))
     world.route(code=2).says("keeps no state")
 

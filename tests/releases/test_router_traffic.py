@@ -13,9 +13,6 @@ pytestmark = pytest.mark.kafka
 
 REGIONS = int(os.environ.get("GEOCLAIM_TEST_REGIONS", "8"))
 EVENTS = 40
-# A fetch ends with a part of a batch, which the next fetch reads again. With batches of up to 1 MB, as by default,
-# that share depends on the load of the machine.
-SMALL_BATCHES = "-Xbatch.size=65536"
 
 
 def grid(count):
@@ -36,7 +33,7 @@ def test_all_readers_together_get_at_most_three_times_the_published_bytes(progra
     # Each process has a fixed cost, so a few regions need more events.
     events = max(EVENTS, 1_280 // REGIONS)
     with CountingProxy(world.brokers) as publisher:
-        world.publish([it for area in world.areas.items() for it in features_in(*area, events)], publisher.option, SMALL_BATCHES)
+        world.publish([it for area in world.areas.items() for it in features_in(*area, events)], publisher.option)
     with CountingProxy(world.brokers) as router:
         world.route(router.option)
     with CountingProxy(world.brokers) as regions:

@@ -51,7 +51,7 @@ pub use bounds::{PartitionBounds, bounds};
 pub use embedded::EmbeddedBroker;
 pub use extent::{RecreationWatch, TopicExtent, topic_extent};
 pub use follower::Follower;
-pub use group::{GroupState, group_names, group_state};
+pub use group::{CommitReader, CommittedOffset, GroupState, group_names, group_state};
 pub use offsets::OpenTransactions;
 pub use progress::{GroupReader, group_progress};
 pub use properties::{KafkaProperties, REFUSED_PROPERTIES};

@@ -26,11 +26,7 @@ pub fn read_ranges(
         return Ok(true);
     }
     settings.validate()?;
-    let client = connect(
-        settings
-            .reader_without_group()
-            .set("auto.offset.reset", "error"),
-    )?;
+    let client = connect(settings.range_reader().set("auto.offset.reset", "error"))?;
     let scan = OffsetScan {
         client: &client,
         settings,

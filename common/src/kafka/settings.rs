@@ -17,6 +17,10 @@ const SESSION_MS: &str = "45000";
 /// Least and greatest `message.max.bytes` that the client accepts. A topic can have any limit.
 const MESSAGE_BYTES: (usize, usize) = (1_000, 1_000_000_000);
 
+/// Size of a fetch of a reader of long ranges, in bytes. Other readers fetch as much from a topic
+/// with the default number of partitions, so it needs no more memory than they do.
+const RANGE_FETCH_BYTES: usize = 6 << 20;
+
 /// Connection settings for Kafka.
 #[derive(Clone, Debug, Default)]
 pub struct KafkaSettings {
@@ -216,6 +220,22 @@ impl KafkaSettings {
             // remaining one.
             .set("auto.offset.reset", "earliest");
         config
+    }
+
+    /// Returns the configuration of a reader of long ranges, which joins no group.
+    ///
+    /// The broker cuts off the last batch of each partition that reaches its limit, and sends that
+    /// batch again with the next fetch. If one partition may fill a fetch, that happens only once.
+    pub(super) fn range_reader(&self) -> ClientConfig {
+        // The client refuses a fetch size below its size of a message.
+        let message_bytes = self.properties.get("message.max.bytes");
+        let message_bytes = message_bytes.and_then(|text| text.trim().parse().ok());
+        let fetch_bytes = RANGE_FETCH_BYTES.max(message_bytes.unwrap_or(0));
+        let mut config = self.reader_without_group();
+        config
+            .set("fetch.message.max.bytes", fetch_bytes.to_string())
+            .set("fetch.max.bytes", fetch_bytes.to_string());
+        self.finish(config)
     }
 
     /// Applies the caller's properties over the defaults.

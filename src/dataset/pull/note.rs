@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use geo_types::{LineString, Polygon};
+use geoclaim_common::message::without_advice;
 use geoclaim_common::{
     Fault, Setting,
     store::{has_token, lasting_url},
@@ -13,7 +13,11 @@ use geoclaim_geometry::{system::ReferenceSystem, wkb};
 use geoclaim_table::{TableKey, TableShape};
 use serde::{Deserialize, Serialize};
 
-use crate::{base::number::number_of, release::ReleasedTable};
+use crate::{
+    base::number::number_of,
+    base::rings::{PolygonRings, polygon_of, rings_of},
+    release::ReleasedTable,
+};
 
 /// Version of the note.
 const FORMAT: u32 = 1;
@@ -22,7 +26,7 @@ const FORMAT: u32 = 1;
 const ROW_NUMBERS: [&str; 5] = ["fid", "gid", "oid", "ogc_fid", "objectid"];
 
 /// Id of an area, and the rings of each of its polygons.
-type StoredArea = (String, Vec<Vec<Vec<[f64; 2]>>>);
+type StoredArea = (String, Vec<PolygonRings>);
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(super) struct CopyNote {
@@ -142,11 +146,7 @@ impl CopyNote {
         if !self.needs_token || url != self.store {
             return fault;
         }
-        let cause = Setting::split(&fault.detail)
-            .0
-            .split(';')
-            .next()
-            .unwrap_or_default();
+        let cause = without_advice(fault.message());
         let detail = format!(
             "{cause}; the address had a token, which a copy does not store; give the whole address again"
         );
@@ -199,18 +199,10 @@ impl CopyNote {
     }
 
     pub(super) fn set_areas(&mut self, areas: Option<&AreaSet>) {
-        let ring = |ring: &LineString| ring.0.iter().map(|at| [at.x, at.y]).collect();
-        let rings = |it: &Polygon| {
-            [it.exterior()]
-                .into_iter()
-                .chain(it.interiors())
-                .map(ring)
-                .collect()
-        };
         let stored = |area: &Area| {
             (
                 area.id.to_string(),
-                area.polygons.iter().map(rings).collect(),
+                area.polygons.iter().map(rings_of).collect(),
             )
         };
         self.areas = areas.map(|set| set.all().areas().iter().map(stored).collect());
@@ -221,13 +213,8 @@ impl CopyNote {
 
     /// Returns the areas as they are stored, so that each later pull has exactly the same.
     pub(super) fn areas(&self) -> Option<Arc<AreaSet>> {
-        let polygon = |rings: &Vec<Vec<[f64; 2]>>| {
-            let mut rings = rings
-                .iter()
-                .filter(|it| it.len() > 3)
-                .map(|it| LineString::from(it.clone()));
-            Some(Polygon::new(rings.next()?, rings.collect()))
-        };
+        let polygon =
+            |rings: &PolygonRings| polygon_of(rings.iter().filter(|ring| ring.len() > 3).cloned());
         let area = |(id, polygons): &StoredArea| Area {
             id: id.as_str().into(),
             polygons: polygons.iter().filter_map(polygon).collect(),

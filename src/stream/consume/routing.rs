@@ -1,12 +1,12 @@
 //! A consume job whose sink has a topic for each area. It runs a [router](crate::stream::route) instead of the engine.
 
-use std::{convert::Infallible, future::pending, sync::Arc};
+use std::{convert::Infallible, future::pending, sync::Arc, time::Duration};
 
 use futures_util::FutureExt as _;
 use geoclaim_common::{
     Fault, Setting,
     fault::pause,
-    kafka::{KafkaSettings, KafkaTopic, TransactionalWriter, facts_of_existing},
+    kafka::{CommitReader, KafkaSettings, KafkaTopic, TransactionalWriter, facts_of_existing},
     telemetry,
 };
 use geoclaim_consumer::{DeadLetters, areas::AreaSet};
@@ -24,6 +24,7 @@ use crate::{
     Notice, StateProgress,
     notice::NoticeList,
     sink::SinkUrl,
+    state::route::offset_label,
     stream::route::{PLACEHOLDER, RouteSource, Router, RouterRun, topics_of},
     topics::{blocking, wait_for_transactions},
 };
@@ -31,15 +32,15 @@ use crate::{
 /// Size of a fetch from one partition, in bytes. A batch that is cut off at its end is fetched again, so it holds many.
 const FETCH_BYTES: &str = "8388608";
 
-/// Properties of the Kafka client, each with its alias.
-const FETCH_NAMES: [&str; 2] = ["fetch.message.max.bytes", "max.partition.fetch.bytes"];
-const CODEC_NAMES: [&str; 2] = ["compression.codec", "compression.type"];
+/// Time after a shutdown in which the brokers can end the work in flight. The requests of a client
+/// that reaches none would take minutes.
+const STOPPING_TIME: Duration = Duration::from_secs(20);
 
 /// Returns the settings with a value for a property, unless the caller has set that.
-fn with_default(kafka: &KafkaSettings, names: [&str; 2], value: &str) -> KafkaSettings {
+fn with_default(kafka: &KafkaSettings, name: &str, value: &str) -> KafkaSettings {
     let mut settings = kafka.clone();
-    if names.iter().all(|it| kafka.properties.get(it).is_none()) {
-        settings.properties.set(names[0], value);
+    if kafka.properties.get(name).is_none() {
+        settings.properties.set(name, value);
     }
     settings
 }
@@ -95,7 +96,7 @@ impl ConsumeJob {
         let name = self.name.clone().unwrap_or_else(|| group.clone());
         let notices = NoticeList::new(self.connection.notice_handler());
         let opened = ConsumerInput::open(&self, self.source_settings(), &notices).await?;
-        let reading = with_default(&kafka, FETCH_NAMES, FETCH_BYTES);
+        let reading = with_default(&kafka, "fetch.message.max.bytes", FETCH_BYTES);
         let input = KafkaTopic::new(reading, self.connection.topic_name())
             .source_settings(self.source_settings());
         let store = self.connection.readable_store().await?;
@@ -108,8 +109,9 @@ impl ConsumeJob {
         let member = member.map_or_else(new_run, str::to_owned);
         let id = self.options.output.transactional_id.clone();
         let id = id.unwrap_or_else(|| format!("geoclaim.{group}.{member}"));
-        let compressing = with_default(&kafka, CODEC_NAMES, "zstd");
+        let compressing = with_default(&kafka, "compression.codec", "zstd");
         let of_input = input.input();
+        of_input.membership.label_offsets(offset_label(&pattern));
         let topics = pattern.clone();
         let (facts, writer) = blocking(move || {
             let facts = facts_of_existing(&compressing, &of_input.topic)?;
@@ -133,6 +135,7 @@ impl ConsumeJob {
             membership: Some(input.input().membership),
         };
         let router = Arc::new(Router {
+            commits: CommitReader::new(&kafka, input.name(), &group)?,
             source: RouteSource {
                 connection: self.connection.clone(),
                 kafka,
@@ -166,21 +169,43 @@ impl OpenRouter {
     ) -> Result<Consumed, Fault> {
         let selection = LiveSelection::of(&self.job);
         let shutdown = shutdown.shared();
-        let ended = tokio::select! {
-            ended = Box::pin(self.run(&selection, shutdown)) => ended,
+        let is_at_end = tokio::select! {
+            ended = Box::pin(self.run_and_close(&selection, shutdown.clone())) => ended?,
+            () = self.give_up_after(shutdown) => false,
             never = Box::pin(selection.follow(&self.status.notices)) => match never {},
             never = self.refuse_questions() => match never {},
         };
+        Ok(Consumed {
+            interrupted: !is_at_end && self.job.until_end,
+            ..self.status.now()
+        })
+    }
+
+    async fn run_and_close(
+        &self,
+        selection: &LiveSelection,
+        shutdown: impl Future<Output = ()> + Clone,
+    ) -> Result<bool, Fault> {
+        let ended = Box::pin(self.run(selection, shutdown)).await;
         let router = Arc::clone(&self.router);
         blocking(move || {
             router.writer.close();
             Ok(())
         })
         .await?;
-        Ok(Consumed {
-            interrupted: !ended? && self.job.until_end,
-            ..self.status.now()
-        })
+        ended
+    }
+
+    /// Completes when a shutdown takes too long. The broker aborts a transaction that stays open.
+    async fn give_up_after(&self, shutdown: impl Future<Output = ()>) {
+        shutdown.await;
+        tokio::time::sleep(STOPPING_TIME).await;
+        self.status.notices.give(Notice::Routing {
+            cause: format!(
+                "stopping without an answer of the brokers after {} s; the next router sends what was not committed",
+                STOPPING_TIME.as_secs()
+            ),
+        });
     }
 
     /// Starts one run after the other. Returns whether the last one has reached the end of the topic.
@@ -201,6 +226,7 @@ impl OpenRouter {
         let mut run = Arc::clone(&self.first);
         let mut areas = Arc::clone(&self.job.areas);
         loop {
+            *self.status.copy.regional_topics.lock() = run.topic_names();
             let mut next_areas = None;
             let stop = async {
                 tokio::select! {

@@ -97,6 +97,7 @@ pub(super) struct CopyHealth {
     /// Whether the job is between two runs of its engine, and polls no broker.
     pub(super) is_paused: AtomicBool,
     pub(super) gauges: JobGauges,
+    pub(super) regional_topics: Mutex<Vec<String>>,
 }
 
 impl ConsumeStatus {
@@ -148,6 +149,12 @@ impl ConsumeStatus {
             gap: *self.copy.gap.lock(),
             notices: self.notices.all(),
         }
+    }
+
+    /// Returns the topics that the job fills, if it is a router that has begun to run.
+    #[doc(hidden)]
+    pub fn regional_topics(&self) -> Vec<String> {
+        self.copy.regional_topics.lock().clone()
     }
 
     /// Returns the name of the consumer in the ledger.

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use geo_types::{LineString, Polygon};
 use geoclaim_common::{Digest, Envelope, FeatureFilter};
 use geoclaim_consumer::{
     StateRow,
@@ -12,15 +11,13 @@ use geoclaim_geometry::Bbox;
 use serde::{Deserialize, Serialize};
 
 use crate::{
+    base::rings::{PolygonRings, polygon_of, rings_of},
     base::selection::Selection,
     parts::{FeatureRow, reaches},
 };
 
 /// Maximum number of vertices that are stored. Of larger areas, the store has only a bounding box.
 const STORED_VERTICES: usize = 1_000_000;
-
-/// Margin of that box, in degrees. It covers the difference between two transformations of a CRS.
-const MARGIN_DEGREES: f64 = 0.05;
 
 /// What an envelope tells about its feature and a selection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,7 +41,7 @@ pub(super) struct SelectionOutline {
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct StoredOutline {
     /// The rings of each polygon, in WGS 84.
-    polygons: Vec<Vec<Vec<[f64; 2]>>>,
+    polygons: Vec<PolygonRings>,
     pub(super) filter: Option<FeatureFilter>,
     clip: bool,
     pub(super) exact: bool,
@@ -104,12 +101,9 @@ impl SelectionOutline {
 
 impl StoredOutline {
     pub(super) fn of(selection: &Selection) -> Self {
-        let ring = |ring: &LineString| Vec::from_iter(ring.coords().map(|at| [at.x, at.y]));
-        let rings = |it: Polygon| {
-            Vec::from_iter([it.exterior()].into_iter().chain(it.interiors()).map(ring))
-        };
-        let areas = selection.areas.all().areas().into_iter();
-        let mut polygons = Vec::from_iter(areas.flat_map(|area| area.polygons).map(rings));
+        let areas = selection.areas.all().areas();
+        let polygons = areas.iter().flat_map(|area| &area.polygons);
+        let mut polygons = Vec::from_iter(polygons.map(rings_of));
         let vertices = polygons.iter().flatten().flatten();
         let exact =
             vertices.clone().count() <= STORED_VERTICES && !selection.areas.is_transformed();
@@ -125,13 +119,9 @@ impl StoredOutline {
     }
 
     pub(super) fn into_outline(self) -> SelectionOutline {
-        let polygon = |rings: Vec<Vec<[f64; 2]>>| {
-            let mut rings = rings.into_iter().map(LineString::from);
-            Some(Polygon::new(rings.next()?, rings.collect()))
-        };
         let area = Area {
             id: "earlier".into(),
-            polygons: self.polygons.into_iter().filter_map(polygon).collect(),
+            polygons: self.polygons.into_iter().filter_map(polygon_of).collect(),
         };
         SelectionOutline {
             areas: Arc::new(AreaSet::new(vec![area]).matching(self.filter.as_ref())),
@@ -145,8 +135,8 @@ impl StoredOutline {
 fn ring_around<'a>(vertices: impl Iterator<Item = &'a [f64; 2]> + Clone) -> Vec<[f64; 2]> {
     let range = |axis: usize, limit: f64| {
         let values = vertices.clone().map(|at| at[axis]);
-        let least = values.clone().fold(limit, f64::min) - MARGIN_DEGREES;
-        let most = values.fold(-limit, f64::max) + MARGIN_DEGREES;
+        let least = values.clone().fold(limit, f64::min) - AreaSet::TRANSFORM_MARGIN_DEGREES;
+        let most = values.fold(-limit, f64::max) + AreaSet::TRANSFORM_MARGIN_DEGREES;
         [least.max(-limit), most.min(limit)]
     };
     let [west, east] = range(0, 180.0);

@@ -1,19 +1,19 @@
 //! Routes the records that have arrived, and commits them.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, atomic::Ordering},
+};
 
 use geoclaim_common::{
     Envelope, Fault, Timestamp,
     envelope::Content,
     fault::{RetrySettings, pause},
     order::Ruling,
-    stream::{IncomingRecord, LogPosition, OutgoingRecord, PartitionProgress},
+    stream::{IncomingRecord, OutgoingRecord, PartitionProgress, StoredRecord},
     telemetry,
 };
-use geoclaim_consumer::{
-    Outcome,
-    dead_letter::{Origin, redriven_from},
-};
+use geoclaim_consumer::{Outcome, dead_letter::Origin};
 
 use super::{
     features::{Destinations, FeatureRoutes},
@@ -21,7 +21,8 @@ use super::{
     router::{RegionalRecord, RouterRun, TRANSACTION_BYTES, derived_id, record_of},
 };
 use crate::{
-    parts::{envelope_of, failed},
+    Notice,
+    parts::{RecordedChange, failed},
     topics::blocking,
 };
 
@@ -33,6 +34,8 @@ struct RoutedRecord {
     /// The error makes it a dead letter.
     outcome: Result<Outcome, Fault>,
     copies: Vec<RegionalRecord>,
+    /// The id of its feature, if a regional topic can ignore its version.
+    below_deletion: Option<String>,
 }
 
 impl RoutedRecord {
@@ -54,6 +57,13 @@ impl RouterRun {
             Ok((features, routed))
         })
         .await?;
+        if let Some(id) = routed.iter().find_map(|one| one.below_deletion.as_ref()) {
+            self.router.source.notices.give(Notice::Routing {
+                cause: format!(
+                    "the feature {id:?} has returned with a lower version than before its deletion, and a regional topic that still knows that deletion ignores it; if a region lacks the feature, delete its topic, and restart the router"
+                ),
+            });
+        }
         let mut transaction = Vec::new();
         let mut bytes = 0;
         for routed in routed {
@@ -89,10 +99,11 @@ impl RouterRun {
                 next: partition.next.max(offset + 1),
                 outcome: Ok(Outcome::Duplicate),
                 copies: Vec::new(),
+                below_deletion: None,
                 record,
             };
-            // A renewal stands for earlier records, and the original of a redriven one has counted.
-            if offset >= partition.next && redriven_from(&routed.record.headers).is_none() {
+            // A renewal stands for earlier records.
+            if offset >= partition.next {
                 self.judge(features, &mut routed)?;
             }
             all.push(routed);
@@ -102,23 +113,16 @@ impl RouterRun {
 
     fn judge(&self, features: &mut FeatureRoutes, routed: &mut RoutedRecord) -> Result<(), Fault> {
         let record = &routed.record;
-        let position = LogPosition {
-            partition: record.ticket.partition(),
-            offset: record.ticket.offset(),
-            timestamp: record.timestamp,
-        };
         let topic = self.router.source.connection.topic_name();
+        let Some(decoded) = RecordedChange::of(topic, &stored(record)) else {
+            return Ok(());
+        };
         let decoded = match &record.defect {
             Some(defect) => Err(defect.fault.clone()),
-            None => envelope_of(
-                topic,
-                record.key.as_deref(),
-                record.value.as_deref(),
-                &position,
-            ),
+            None => decoded,
         };
-        let envelope = match decoded {
-            Ok(envelope) => envelope,
+        let RecordedChange { envelope, position } = match decoded {
+            Ok(change) => change,
             Err(fault) => {
                 routed.outcome = Err(fault);
                 return Ok(());
@@ -133,6 +137,9 @@ impl RouterRun {
             Err(_) => Outcome::Duplicate,
             Ok(destinations) => {
                 routed.copies = copies_of(record, &envelope, &areas, &destinations);
+                if destinations.has_lower_version && !areas.is_empty() {
+                    routed.below_deletion = Some(envelope.feature_id);
+                }
                 if !areas.is_empty() {
                     Outcome::Applied
                 } else if destinations.left.is_empty() {
@@ -174,13 +181,16 @@ impl RouterRun {
         blocking(move || run.commit_patiently(records)).await
     }
 
-    /// Repeats a transaction until it is committed. Leaves out the partitions that this member loses. Blocks.
+    /// Repeats a transaction until it is committed, or the run has ended. Leaves out the partitions
+    /// that this member loses. Blocks.
     fn commit_patiently(&self, mut records: Vec<RoutedRecord>) -> Result<(), Fault> {
         let mut failures = 0;
         loop {
             records.retain(|it| !it.is_revoked());
             let progress = progress_of(&records);
-            if progress.is_empty() {
+            // The tickets end unfinished, so the next run reads these records again.
+            let is_given_up = failures > 0 && self.has_ended.load(Ordering::Acquire);
+            if progress.is_empty() || is_given_up {
                 return Ok(());
             }
             let copies = records.iter().flat_map(|it| &it.copies);
@@ -203,9 +213,10 @@ impl RouterRun {
             telemetry::retried("commit a transaction", &fault, failures);
             std::thread::sleep(pause(failures, &RetrySettings::default()));
         }
+        let counters = &self.router.counters;
         for routed in records {
-            self.router
-                .count(routed.outcome.unwrap_or(Outcome::DeadLettered));
+            counters.received.fetch_add(1, Ordering::Relaxed);
+            counters.count(routed.outcome.unwrap_or(Outcome::DeadLettered));
             routed.record.ticket.finish();
         }
         Ok(())
@@ -215,12 +226,23 @@ impl RouterRun {
     fn is_committed(&self, progress: &[PartitionProgress]) -> Result<bool, Fault> {
         // A new producer ends the transaction of the last one.
         self.router.writer.ensure_connected()?;
-        let group = self.router.group_positions()?;
-        let is_reached = |it: &PartitionProgress| {
-            let position = group.get(&it.partition);
-            position.is_some_and(|at| at.next - at.missed >= it.next)
+        let committed = self.router.commits.offsets()?;
+        let is_reached = |wanted: &PartitionProgress| {
+            let offset = committed.get(&wanted.partition);
+            offset.is_some_and(|offset| offset.next >= wanted.next)
         };
         Ok(progress.iter().all(is_reached))
+    }
+}
+
+fn stored(record: &IncomingRecord) -> StoredRecord {
+    StoredRecord {
+        partition: record.ticket.partition(),
+        offset: record.ticket.offset(),
+        timestamp: record.timestamp,
+        key: record.key.clone(),
+        value: record.value.clone(),
+        headers: record.headers.clone(),
     }
 }
 

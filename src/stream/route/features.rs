@@ -22,13 +22,16 @@ use crate::{
 const TABLE_BYTES: usize = 64 << 20;
 
 /// Where a change goes.
-#[derive(Debug, Default, PartialEq, Eq)]
+#[derive(Debug, PartialEq, Eq)]
 pub(super) struct Destinations {
     /// Areas that have had the feature, and lose it.
     pub(super) left: Vec<RegionNumber>,
     /// Areas that it enters with a version that has been used before. One of them can have had a removal with that
     /// version, and has not seen the deletion elsewhere that has made the version free again.
     pub(super) reopened: Vec<RegionNumber>,
+    /// Whether it wins with a lower version, because the deletion before it is old enough to be
+    /// forgotten. A regional topic can still know that deletion.
+    pub(super) has_lower_version: bool,
 }
 
 #[derive(Debug)]
@@ -77,7 +80,8 @@ impl FeatureRoutes {
         let highest = before.as_ref().and_then(|it| it.history.versions.highest);
         let mut destinations = Destinations {
             left: without(&had, areas),
-            ..Destinations::default()
+            reopened: Vec::new(),
+            has_lower_version: envelope.version.is_some() && envelope.version < highest,
         };
         if highest.is_some() && envelope.version == highest {
             destinations.reopened = without(areas, &had);

@@ -7,15 +7,18 @@
 //!    state of the source near its area. Records and offsets are committed in one transaction.
 //! 3. Only the member that has a partition routes its features. It first *takes the partition over*, and *renews* each
 //!    topic that the note does not list: it compares the states of both topics, and sends the difference.
+//! 4. An offset counts only if a router of these topics has committed it. After any other, all topics are renewed.
 //!
 //! - `names.rs`, `regions.rs`: the topics of the areas, and which of them an envelope may touch.
 //! - `features.rs`: the history and the areas of each feature.
 //! - `share.rs`: the partitions of this member.
+//! - `group.rs`: offsets that others have committed in the group.
 //! - `router.rs`: what a job has, and what one of its runs has.
 //! - `takeover.rs`, `renewal.rs`, `batch.rs`, `run.rs`: the work.
 
 mod batch;
 mod features;
+mod group;
 mod names;
 mod notes;
 mod regions;

@@ -19,11 +19,9 @@ use object_store::{ObjectStoreExt as _, path::Path};
 use super::names::topics_of;
 use crate::{
     Connection, Notice,
+    base::rings::rings_of,
     notice::NoticeList,
-    state::{
-        CurrentState,
-        route::{RouteRecord, rings_of},
-    },
+    state::{CurrentState, route::RouteRecord},
     topics::blocking,
 };
 
@@ -32,9 +30,6 @@ pub(super) const TOPICS_AT_ONCE: usize = 16;
 
 /// Additional record size of a new topic, for the longer ids of a renewal.
 const ADDED_BYTES: usize = 4 << 10;
-
-/// Margin around areas in another CRS, in degrees. It covers the difference between two transformations.
-const MARGIN_DEGREES: f64 = 0.05;
 
 /// Number of an area, and of its topic.
 pub(super) type RegionNumber = u16;
@@ -113,12 +108,8 @@ impl RegionalTopics {
 }
 
 fn with_margin([west, south, east, north]: [f64; 4]) -> [f64; 4] {
-    [
-        west - MARGIN_DEGREES,
-        south - MARGIN_DEGREES,
-        east + MARGIN_DEGREES,
-        north + MARGIN_DEGREES,
-    ]
+    let margin = AreaSet::TRANSFORM_MARGIN_DEGREES;
+    [west - margin, south - margin, east + margin, north + margin]
 }
 
 fn refusal(topic: &str, cause_and_advice: &str) -> Fault {
@@ -251,12 +242,12 @@ impl RouteSource {
         Ok(())
     }
 
-    /// Returns the topics that the store lists for this group, without those of removed areas.
+    /// Returns the topics that the store lists for this source and sink, without those of removed areas.
+    /// They can be of an earlier group.
     pub(super) async fn active_records(&self) -> Result<BTreeMap<String, RouteRecord>, Fault> {
         let is_active = |it: &RouteRecord| {
             it.source == self.connection.topic_name()
                 && it.pattern == self.pattern
-                && it.group == self.group
                 && !it.is_retired
         };
         let all = RouteRecord::all(&self.store).await?.into_iter();

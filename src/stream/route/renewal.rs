@@ -12,7 +12,7 @@ use geoclaim_common::{
     order::{Arrival, Ruling},
     stream::{OutgoingRecord, PartitionProgress},
 };
-use geoclaim_consumer::{Outcome, areas::AreaSet};
+use geoclaim_consumer::areas::AreaSet;
 
 use super::{
     features::FeatureRoutes,
@@ -36,7 +36,7 @@ pub(super) struct Renewal {
     outdated: BTreeMap<i32, BTreeSet<RegionNumber>>,
     /// Each transaction has these offsets, so the broker refuses it if this member has lost a partition.
     progress: Vec<PartitionProgress>,
-    unsent: Vec<(RegionalRecord, Outcome)>,
+    unsent: Vec<RegionalRecord>,
     unsent_bytes: usize,
 }
 
@@ -218,7 +218,7 @@ impl Renewal {
             record = record_of(&envelope);
         }
         topic.sent += 1;
-        self.add((topic.number, record), Outcome::Applied)
+        self.add((topic.number, record))
     }
 
     fn remove(
@@ -244,12 +244,12 @@ impl Renewal {
         let event_id = derived_id(&held.event_id, &topic.suffix);
         let removal = record_of(&Envelope::deleted(&held.feature_id, event_id));
         topic.removed += 1;
-        self.add((topic.number, removal), Outcome::Left)
+        self.add((topic.number, removal))
     }
 
-    fn add(&mut self, record: RegionalRecord, outcome: Outcome) -> Result<(), Fault> {
+    fn add(&mut self, record: RegionalRecord) -> Result<(), Fault> {
         self.unsent_bytes += record.1.bytes();
-        self.unsent.push((record, outcome));
+        self.unsent.push(record);
         if self.unsent_bytes < TRANSACTION_BYTES {
             return Ok(());
         }
@@ -258,13 +258,10 @@ impl Renewal {
 
     fn send(&mut self) -> Result<(), Fault> {
         if !self.unsent.is_empty() {
-            let records = self.unsent.iter().map(|it| &it.0);
-            self.run.write(records, &self.progress)?;
+            self.run.write(self.unsent.iter(), &self.progress)?;
         }
+        self.unsent.clear();
         self.unsent_bytes = 0;
-        for (_, outcome) in self.unsent.drain(..) {
-            self.run.router.count(outcome);
-        }
         Ok(())
     }
 

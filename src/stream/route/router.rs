@@ -1,17 +1,17 @@
 //! What a routing job has, and what one of its runs has. A run has one set of areas.
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::{Arc, atomic::Ordering},
+    collections::BTreeSet,
+    sync::{Arc, atomic::AtomicBool},
 };
 
 use geoclaim_common::{
     Digest, Envelope, Fault, FaultKind, Setting,
-    kafka::{KafkaTopic, TransactionRecord, TransactionalWriter},
+    kafka::{CommitReader, KafkaTopic, TransactionRecord, TransactionalWriter},
     limits::EVENT_ID_BYTES,
-    stream::{GroupPosition, OutgoingRecord, PartitionProgress},
+    stream::{OutgoingRecord, PartitionProgress},
 };
-use geoclaim_consumer::{ConsumeCounters, DeadLetters, Outcome, areas::AreaSet};
+use geoclaim_consumer::{ConsumeCounters, DeadLetters, areas::AreaSet};
 use object_store::PutMode;
 
 use super::{
@@ -22,7 +22,6 @@ use super::{
 use crate::{
     StateProgress,
     state::{CurrentState, route::check_areas},
-    topics::blocking,
 };
 
 /// Size of the records of one transaction, in bytes. It must end well before its timeout.
@@ -39,6 +38,7 @@ pub(crate) struct Router {
     pub(crate) source: RouteSource,
     pub(crate) input: KafkaTopic,
     pub(crate) writer: TransactionalWriter,
+    pub(crate) commits: CommitReader,
     pub(crate) dead_letters: DeadLetters,
     pub(crate) counters: Arc<ConsumeCounters>,
     pub(crate) progress: StateProgress,
@@ -52,6 +52,8 @@ pub(crate) struct RouterRun {
     pub(super) share: Arc<RouterShare>,
     /// The state of the source at the start.
     pub(super) first: CurrentState,
+    /// Whether the run has ended. A transaction that fails is then not repeated.
+    pub(super) has_ended: AtomicBool,
 }
 
 impl Router {
@@ -67,10 +69,10 @@ impl Router {
         // Empty topics have all that precedes the first record, so the regions get the whole log.
         if first.manifest.epoch == 0 && regions.topics.iter().all(|it| it.is_empty) {
             let note = RouteNote::new(&first, 0, &regions, &BTreeSet::new());
-            let router = Arc::clone(self);
-            for (id, at) in blocking(move || router.group_positions()).await? {
-                if at.next == 0 {
-                    source.write_note(id, &note, PutMode::Create).await?;
+            let committed = self.committed().await?;
+            for id in first.span.offsets.keys() {
+                if committed.get(id).is_none_or(|offset| offset.next == 0) {
+                    source.write_note(*id, &note, PutMode::Create).await?;
                 }
             }
         }
@@ -79,6 +81,7 @@ impl Router {
             regions,
             share: Arc::default(),
             first,
+            has_ended: AtomicBool::new(false),
         }))
     }
 
@@ -105,25 +108,18 @@ impl Router {
         Ok(state)
     }
 
-    /// Blocks.
-    pub(super) fn group_positions(&self) -> Result<BTreeMap<i32, GroupPosition>, Fault> {
-        let connection = &self.source.connection;
-        let place = connection.place();
-        place.positions(connection.topic_name(), &self.source.group)?()
-    }
-
     /// Returns whether the job goes on after a fault. One without an end outlives each outage.
     pub(crate) fn outlives(&self, fault: &Fault, failures: u32) -> bool {
         fault.kind == FaultKind::Unavailable && !(self.has_end && failures >= ATTEMPTS)
     }
-
-    pub(super) fn count(&self, outcome: Outcome) {
-        self.counters.received.fetch_add(1, Ordering::Relaxed);
-        self.counters.count(outcome);
-    }
 }
 
 impl RouterRun {
+    pub(crate) fn topic_names(&self) -> Vec<String> {
+        let topics = self.regions.topics.iter();
+        topics.map(|topic| topic.name.clone()).collect()
+    }
+
     /// Commits records together with the offsets of the group. Blocks.
     pub(super) fn write<'a>(
         &'a self,

@@ -1,6 +1,9 @@
 //! One run of a router: joins the group, and routes until it is stopped or its source has changed.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
 
 use futures_util::FutureExt as _;
 use geoclaim_common::{
@@ -41,12 +44,18 @@ impl RouterRun {
             () = stop => Ok(false),
             () = self.source_changed() => Ok(false),
             () = self.topic_recreated() => Ok(false),
+            refusal = self.group_shared() => Err(refusal),
         };
+        self.has_ended.store(true, Ordering::Release);
         source.stop();
         // The source waits for the tickets of the records that were not routed.
         while source.next().await.is_some() {}
         source.close(LEAVING_TIME).await;
-        ended
+        let is_at_end = ended?;
+        if is_at_end {
+            self.router.check_group().await?;
+        }
+        Ok(is_at_end)
     }
 
     async fn follow(self: &Arc<Self>, source: &mut PolledSource) -> Result<(), Fault> {

@@ -7,8 +7,7 @@ use std::{
 };
 
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
-use geoclaim_common::{Envelope, Fault, stream::LogPosition};
-use geoclaim_consumer::dead_letter::redriven_from;
+use geoclaim_common::{Envelope, Fault};
 use object_store::PutMode;
 
 use super::{
@@ -20,8 +19,9 @@ use super::{
     share::RoutedPartition,
 };
 use crate::{
+    Notice,
     base::worker::Worker,
-    parts::{envelope_of, failed, near_rows},
+    parts::{RecordedChange, failed, near_rows},
     state::CurrentState,
     stream::order::JournalEntry,
     topics::{blocking, wait_for_transactions},
@@ -41,6 +41,7 @@ impl RouterRun {
         // That ends a transaction of an earlier attempt.
         blocking(move || router.writer.ensure_connected()).await?;
         let mut owned = self.share.all();
+        self.check_offsets(&mut owned).await?;
         let mut now = self.router.source_state().await?;
         let outdated = self.outdated(&mut owned, &now).await?;
         let targets = self.states_of(&outdated).await?;
@@ -77,6 +78,29 @@ impl RouterRun {
         }
         self.share.make_ready(&owned);
         Ok(Some(features))
+    }
+
+    /// Gives a gap to each new partition that does not start where a router of these topics has ended.
+    async fn check_offsets(&self, owned: &mut BTreeMap<i32, RoutedPartition>) -> Result<(), Fault> {
+        let committed = self.router.committed().await?;
+        let mut has_foreign = false;
+        for (id, partition) in owned.iter_mut().filter(|(_, owned)| !owned.is_ready) {
+            if let Some(offset) = committed.get(id) {
+                let is_foreign = self.router.is_foreign(offset);
+                partition.has_gap |= is_foreign || offset.next != partition.next;
+                has_foreign |= is_foreign;
+            }
+        }
+        if has_foreign {
+            let source = &self.router.source;
+            source.notices.give(Notice::Routing {
+                cause: format!(
+                    "another consumer or a reset has set the offsets of the group {}, so the router compares its topics with the source, and sends what is missing; let nothing else use that group",
+                    source.group
+                ),
+            });
+        }
+        Ok(())
     }
 
     /// Reads the notes of the new partitions. One that cannot continue gets a gap, and renews all topics.
@@ -203,25 +227,12 @@ impl RouterRun {
         let topic = connection.topic_name();
         connection.place().read_ranges(topic, tail, &mut |record| {
             worker.count()?;
-            let position = LogPosition {
-                partition: record.partition,
-                offset: record.offset,
-                timestamp: record.timestamp,
-            };
-            let decoded = envelope_of(
-                topic,
-                record.key.as_deref(),
-                record.value.as_deref(),
-                &position,
-            );
-            match decoded {
-                Ok(envelope) if redriven_from(&record.headers).is_none() => {
-                    let areas = self.regions.touched_by(&envelope);
-                    let judged = features.judge(&envelope, position, &areas);
-                    judged.map(drop).map_err(failed)
-                }
-                _ => Ok(()),
+            if let Some(Ok(change)) = RecordedChange::of(topic, &record) {
+                let areas = self.regions.touched_by(&change.envelope);
+                let judged = features.judge(&change.envelope, change.position, &areas);
+                return judged.map(drop).map_err(failed);
             }
+            Ok(())
         })?;
         Ok(features)
     }

@@ -28,7 +28,7 @@ pub(crate) struct ConsumeArgs {
     #[command(flatten)]
     pub(super) filters: crate::args::areas::FilterArgs,
     /// Consumer group: consumers of a group share the events [default: geoclaim; with --local, one
-    /// for each sink]
+    /// for each sink; for a router, which needs a group of its own, one named after its sink]
     #[arg(long, env = "GEOCLAIM_GROUP")]
     pub(super) group: Option<String>,
     /// Name of the consumer in the ledger [default: the value of --group; without it geoclaim, or

@@ -90,11 +90,10 @@ pub(crate) async fn run(args: ConsumeArgs) -> Result<ExitCode, Failure> {
         };
         output::failures::json_with(&report, failure.as_ref())?;
     } else {
-        let snapshot_bytes = job_status.state().bytes_read();
         report::print(
             &args,
             &consumed,
-            snapshot_bytes,
+            &job_status,
             &connection.dead_letter_topic_name(),
         );
         compared.iter().for_each(replay::print);

@@ -1,7 +1,7 @@
 //! Result of `geoclaim consume`, as text or JSON.
 
 use geoclaim::{
-    ConsumeReport, Consumed, Notice, Omissions, SinkOwner,
+    ConsumeReport, ConsumeStatus, Consumed, Notice, Omissions, SinkOwner,
     consumer::compare::Comparison,
     sink::{DEFAULT_LAYER, OnLeft, SinkUrl},
 };
@@ -43,8 +43,14 @@ pub(super) fn follows_report(notice: &Notice) -> bool {
 }
 
 /// Prints the result as text. `letters` is the topic for dead letters.
-pub(super) fn print(args: &ConsumeArgs, consumed: &Consumed, snapshot_bytes: u64, letters: &str) {
+pub(super) fn print(
+    args: &ConsumeArgs,
+    consumed: &Consumed,
+    status: &ConsumeStatus,
+    letters: &str,
+) {
     print_counts(&consumed.report, &consumed.omissions, args.on_left);
+    let snapshot_bytes = status.state().bytes_read();
     if snapshot_bytes > 0 {
         let size = output::bytes(snapshot_bytes);
         output::line(&format!(
@@ -83,7 +89,12 @@ pub(super) fn print(args: &ConsumeArgs, consumed: &Consumed, snapshot_bytes: u64
         SinkUrl::GeoPackage(file) => format!("{file}, layer {layer}"),
         SinkUrl::Postgis(_) => format!("the PostGIS table {layer}"),
         SinkUrl::Objects(url) => url.clone(),
-        SinkUrl::Topic(topic) => format!("the topic {topic}"),
+        SinkUrl::Topic(topic) => match &status.regional_topics()[..] {
+            [] => format!("the topic {topic}"),
+            [only] => format!("the topic {only}"),
+            [first, second] => format!("the topics {first} and {second}"),
+            all @ [first, ..] => format!("{} topics, such as {first}", all.len()),
+        },
         _ => return,
     };
     output::line(&format!("the features are in {place}"));

@@ -124,7 +124,9 @@ impl GroupContext {
         }
         let mut list = TopicPartitionList::new();
         for (partition, next) in &idle {
-            if let Err(error) = list.add_partition_offset(&topic, *partition, Offset::Offset(*next))
+            if let Err(error) = self
+                .membership
+                .add_offset(&mut list, &topic, *partition, *next)
             {
                 telemetry::minor_failure("commit an offset", &error);
             }

@@ -3,7 +3,7 @@
 use std::{
     fmt,
     sync::{
-        Arc, Weak,
+        Arc, OnceLock, Weak,
         atomic::{AtomicBool, AtomicU64, Ordering},
     },
     time::Duration,
@@ -12,7 +12,11 @@ use std::{
 use parking_lot::Mutex;
 
 use crate::clock::Stopwatch;
-use rdkafka::consumer::{BaseConsumer, Consumer, ConsumerContext, ConsumerGroupMetadata};
+use rdkafka::{
+    Offset, TopicPartitionList,
+    consumer::{BaseConsumer, Consumer, ConsumerContext, ConsumerGroupMetadata},
+    error::KafkaResult,
+};
 
 /// Client that knows its identity in a consumer group.
 trait GroupMember: Send + Sync {
@@ -39,6 +43,7 @@ struct MembershipState {
     last_poll: Mutex<Option<Stopwatch>>,
     is_transactional: AtomicBool,
     must_start_over: AtomicBool,
+    offset_label: OnceLock<String>,
 }
 
 impl Membership {
@@ -62,6 +67,27 @@ impl Membership {
     /// Returns whether the source has yet to follow [`Self::start_over`].
     pub fn is_starting_over(&self) -> bool {
         self.0.must_start_over.load(Ordering::Acquire)
+    }
+
+    /// Sets the metadata of the offsets that a transactional member commits. Only the first call counts.
+    #[doc(hidden)]
+    pub fn label_offsets(&self, label: String) {
+        self.0.offset_label.get_or_init(|| label);
+    }
+
+    /// Adds an offset to a list that this member commits.
+    pub(in crate::kafka) fn add_offset(
+        &self,
+        list: &mut TopicPartitionList,
+        topic: &str,
+        partition: i32,
+        next: i64,
+    ) -> KafkaResult<()> {
+        let mut element = list.add_partition(topic, partition);
+        if let Some(label) = self.0.offset_label.get() {
+            element.set_metadata(label);
+        }
+        element.set_offset(Offset::Offset(next))
     }
 
     pub(super) fn started_over(&self) {

@@ -270,7 +270,7 @@ impl TransactionalWriter {
             .map_err(|error| self.fault_for("begin a transaction", &error))?;
         let offsets = member
             .filter(|_| !progress.is_empty())
-            .map(|member| OffsetRequest::start(producer, &self.input.topic, progress, member, STEP))
+            .map(|member| OffsetRequest::start(producer, &self.input, progress, member, STEP))
             .transpose()?;
         let enqueued = self.enqueue_all(producer, records);
         // Wait even if a record failed: the client cannot abort a transaction while it sends

@@ -10,11 +10,11 @@ use std::{
 };
 
 use rdkafka::{
-    Offset, TopicPartitionList, consumer::ConsumerGroupMetadata, error::KafkaResult,
+    TopicPartitionList, consumer::ConsumerGroupMetadata, error::KafkaResult,
     producer::Producer as _,
 };
 
-use super::delivery::TransactionalProducer;
+use super::{InputTopic, delivery::TransactionalProducer};
 use crate::{Fault, stream::PartitionProgress};
 
 /// Name of the request in errors.
@@ -24,17 +24,18 @@ pub(super) const SEND_OFFSETS: &str = "send offsets to the transaction";
 pub(super) struct OffsetRequest(mpsc::Receiver<KafkaResult<()>>);
 
 impl OffsetRequest {
-    /// Starts the request for the input topic `topic`.
+    /// Starts the request.
     pub(super) fn start(
         producer: &Arc<TransactionalProducer>,
-        topic: &str,
+        input: &InputTopic,
         progress: &[PartitionProgress],
         member: ConsumerGroupMetadata,
         timeout: Duration,
     ) -> Result<Self, Fault> {
         let mut offsets = TopicPartitionList::new();
+        let InputTopic { topic, membership } = input;
         for of in progress {
-            offsets.add_partition_offset(topic, of.partition, Offset::Offset(of.next))?;
+            membership.add_offset(&mut offsets, topic, of.partition, of.next)?;
         }
         let (sender, receiver) = mpsc::channel();
         let producer = Arc::clone(producer);

@@ -1,0 +1,176 @@
+"""How a router goes on after others have changed its group, its topics, its files or its areas."""
+
+import contextlib
+import json
+import time
+
+import pytest
+import shapely
+from confluent_kafka import Consumer, TopicPartition
+
+from counting_proxy import CountingProxy
+from program import wait_until
+from regional import PARTITIONS, SHORT_SESSION, RoutedTopic, deletion, upsert
+
+pytestmark = pytest.mark.kafka
+
+AREAS = {"west": shapely.box(0, 0, 5, 5), "east": shapely.box(5, 0, 10, 5)}
+POINTS = {"west": shapely.Point(1, 1), "east": shapely.Point(9, 1)}
+# Enough to reach each partition.
+NUMBERS = range(12)
+MOVED_OFFSETS = "another consumer or a reset has set the offsets"
+
+
+@pytest.fixture
+def world(program):
+    return RoutedTopic(program, AREAS).create()
+
+
+def change_all(world, event):
+    world.send(*(upsert(f"{area}-{number}", event, point) for area, point in POINTS.items() for number in NUMBERS))
+
+
+def assert_regions_have(world, event):
+    for area in world.areas:
+        assert world.latest(area) == {f"{area}-{number}": event for number in NUMBERS}, area
+
+
+def other_member(world):
+    """Returns a consumer in the group of the router."""
+    settings = {
+        "bootstrap.servers": world.brokers,
+        "group.id": world.group,
+        "partition.assignment.strategy": "cooperative-sticky",
+        "heartbeat.interval.ms": 300,
+        "auto.commit.interval.ms": 100,
+    }
+    member = Consumer(settings)
+    member.subscribe([world.name])
+    return contextlib.closing(member)
+
+
+def test_offsets_that_others_have_set_cost_no_change(world):
+    change_all(world, "first")
+    assert MOVED_OFFSETS not in world.route().said
+
+    change_all(world, "taken by a copy")
+    world.program.run("consume", "--aoi=0,0,1,1", f"--group={world.group}", "--sink=stdout:", "--until-end")
+    assert all(at == end for _, at, end in world.positions())
+    assert world.router_status("west")["lag"] is None
+    report = world.route("--report=json").says(MOVED_OFFSETS).reports[-1]
+    assert report["consumed"] == 0, "a renewal consumes no event"
+    assert_regions_have(world, "taken by a copy")
+
+    change_all(world, "taken by another router")
+    other_sink = [str(argument).replace(".in.", ".other.") for argument in world.router()]
+    world.program.run(*other_sink, "--until-end")
+    world.route().says(MOVED_OFFSETS)
+    assert_regions_have(world, "taken by another router")
+
+    # After a reset to the start, no region gets an old change again.
+    before = world.envelopes("west")
+    with world.client() as client:
+        client.commit(offsets=[TopicPartition(world.name, number, 0) for number in range(PARTITIONS)], asynchronous=False)
+    world.route().says(MOVED_OFFSETS)
+    assert sorted(map(json.dumps, world.envelopes("west"))) == sorted(map(json.dumps, before))
+    assert world.router_status("west")["lag"] == 0
+
+
+def test_a_router_refuses_a_group_in_which_another_consumer_keeps_partitions(world):
+    def wait_beside(member, condition):
+        def poll_and_check():
+            member.consume(100, 0.1)
+            return condition()
+
+        wait_until(poll_and_check, 0)
+
+    change_all(world, "first")
+    world.route()
+    with other_member(world) as member:
+        wait_beside(member, member.assignment)
+        with world.program.start(*world.router(), *SHORT_SESSION) as router:
+            wait_beside(member, lambda: 0 < len(member.assignment()) < PARTITIONS)
+            change_all(world, "second")
+            wait_beside(member, router.has_ended)
+            router.end(2).says(f"another consumer uses the group {world.group}", "--group")
+        # The other member commits nothing further, but still has the partitions whose events it has taken.
+        with world.program.start(*world.router(), *SHORT_SESSION, "--until-end") as router:
+            wait_beside(member, router.has_ended)
+            router.end(2).says("another consumer uses the group")
+    world.route().says(MOVED_OFFSETS)
+    assert_regions_have(world, "second")
+
+
+def test_a_recreated_topic_a_damaged_file_and_a_new_group_are_followed(world):
+    change_all(world, "first")
+    world.route()
+
+    east = world.topic_of("east")
+    world.delete_topic(east)
+    world.create_plain(east, {"retention.ms": "-1"})
+    world.route().says(f"compared topic {east} with the source: sent {len(NUMBERS)} features")
+    assert world.copy_of("east") == {f"east-{number}": "first" for number in NUMBERS}
+
+    [record] = world.store.glob(f"state/{east}/route.json")
+    intact = record.read_text()
+    record.write_text(intact[:20])
+    world.consume("east", code=(1, 2)).says("route.json", "restart the router")
+    change_all(world, "second")
+    world.route()
+    assert record.read_text() == intact
+    assert_regions_have(world, "second")
+
+    del world.areas["east"]
+    world.group += "-new"
+    change_all(world, "third")
+    world.route().says(f"topic {east} gets no further changes")
+    assert world.router_status("east")["is_retired"]
+    assert_regions_have(world, "third")
+
+
+def test_running_routers_follow_their_files_and_make_up_for_each_other(world):
+    file = world.program.folder / "regions.geojson"
+    file.write_text(world.file_of({"west": AREAS["west"]}).read_text())
+    change_all(world, "first")
+    with world.program.start(*world.router(areas=file), *SHORT_SESSION) as router:
+        world.wait_for(router)
+        file.write_text(world.file_of(AREAS).read_text())
+        world.wait_until_said(router, f"compared topic {world.topic_of('east')}")
+        wait_until(lambda: len(world.latest("east")) == len(NUMBERS), 0.2)
+        assert_regions_have(world, "first")
+
+        west_only = world.file_of({"west": AREAS["west"]})
+        with world.program.start(*world.router(1, areas=west_only), *SHORT_SESSION) as narrower:
+            world.wait_until_said(narrower, "gets no further changes")
+            wait_until(lambda: world.working_members() == 2, 0.2)
+            change_all(world, "second")
+            world.wait_for(router, narrower)
+            assert set(world.latest("east").values()) == {"first", "second"}
+            narrower.process.terminate()
+            narrower.end()
+        wait_until(lambda: set(world.latest("east").values()) == {"second"}, 0.2)
+        assert_regions_have(world, "second")
+
+        # The source forgets this deletion with its snapshot, but the region has only just got it.
+        long_ago = int(time.time() - 40 * 86_400) * 1_000
+        world.send(upsert("old", "5", POINTS["west"], version=5), deletion("old", "deleted"), timestamp=long_ago)
+        world.wait_for(router)
+        world.program.run("snapshot")
+        world.send(upsert("old", "1", POINTS["west"], version=1))
+        world.wait_until_said(router, 'the feature "old" has returned with a lower version')
+        router.process.terminate()
+        router.end().says(f"the topics {world.topic_of('west')} and {world.topic_of('east')}")
+
+
+def test_a_router_stops_in_a_transaction_that_reaches_no_broker(world):
+    with CountingProxy(world.brokers) as proxy, world.program.start(*world.router(), proxy.option, *SHORT_SESSION) as router:
+        change_all(world, "first")
+        world.wait_for(router)
+        proxy.outage_from = world.topic_of("west").encode()
+        change_all(world, "second")
+        wait_until(lambda: proxy.is_down)
+        router.process.terminate()
+        router.end().says("stopping without an answer of the brokers")
+    world.route()
+    assert_regions_have(world, "second")
+    assert len(world.envelopes("west")) == 2 * len(NUMBERS)
