@@ -5,6 +5,8 @@ pub(crate) mod areas;
 mod connection;
 pub(crate) mod input;
 pub(crate) mod referrers;
+#[cfg(test)]
+mod released;
 pub(crate) mod secrets;
 pub(crate) mod settings;
 pub(crate) mod sources;

@@ -1,6 +1,6 @@
 //! Tests that the program accepts the commands, options and variables of all releases.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::fixture::{
     EARLIER_RELEASE, FORMAT_1_RELEASE, Folder, LATEST_RELEASE, PLAIN_RELEASE, RELEASE,
@@ -19,8 +19,10 @@ fn of_all_releases(list: &str) -> BTreeSet<String> {
     lists.into_iter().flatten().collect()
 }
 
+/// The program reads these files before it parses its arguments. `cli/src/args/released.rs` checks
+/// all lines of the list, in one process.
 #[test]
-fn every_command_option_and_value_is_accepted() {
+fn every_command_accepts_the_options_that_name_a_settings_file() {
     let folder = Folder::new();
     // The program refuses a wrong argument before it reaches --help.
     let refusal = |line: String| {
@@ -28,10 +30,10 @@ fn every_command_option_and_value_is_accepted() {
         let reason = run.stderr.lines().next().unwrap_or_default();
         (run.code() != 0).then(|| format!("{line}: {reason}"))
     };
-    assert!(refusal("consume --on-left=nothing".to_owned()).is_some());
+    assert!(refusal("consume --config=nothing".to_owned()).is_some());
     let mut lines = of_all_releases("options.txt");
-    // The earlier release also accepted a reason that no dead letter can have.
-    lines.remove("redrive --reason=x");
+    lines.retain(|line| line.contains("--env-file=") || line.contains("--config="));
+    assert!(!lines.is_empty());
     assert_none_lost(&lines.into_iter().filter_map(refusal).collect::<Vec<_>>());
 }
 
@@ -54,9 +56,12 @@ fn the_earlier_options_of_sweep_are_hidden_aliases() {
 #[test]
 fn every_variable_still_sets_an_option() {
     let folder = Folder::new();
+    let mut helps = BTreeMap::new();
     let is_lost = |line: &String| {
         let (command, variable) = line.rsplit_once(' ').unwrap();
-        let help = folder.run(&format!("{command} --help")).stdout;
+        let help = helps
+            .entry(command.to_owned())
+            .or_insert_with(|| folder.run(&format!("{command} --help")).stdout);
         let mut words = help.split([' ', '\n', '=', ']']);
         !words.any(|word| word == variable)
     };
