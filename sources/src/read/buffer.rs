@@ -87,14 +87,17 @@ impl Buffer {
         }
     }
 
-    /// Makes room for a chunk at the end of the memory. First moves the buffered bytes to the
-    /// start, if that frees at least as many bytes as it copies.
+    /// Makes room for at least half a chunk at the end of the memory. First moves the buffered bytes
+    /// to the start, if that frees at least as many bytes as it copies.
     fn make_room(&mut self) {
         if self.filled.start > 0 && self.filled.len() <= self.filled.start {
             self.memory.copy_within(self.filled.clone(), 0);
             self.filled = 0..self.filled.len();
         }
-        if self.memory.len() - self.filled.end < CHUNK {
+        // Each record of a topic gets a new buffer, which should clear as little memory as possible.
+        if self.memory.is_empty() {
+            self.memory = vec![0; CHUNK];
+        } else if self.memory.len() - self.filled.end < CHUNK / 2 {
             self.memory
                 .resize((self.filled.end + CHUNK).next_multiple_of(CHUNK), 0);
         }
