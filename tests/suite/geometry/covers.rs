@@ -3,7 +3,7 @@
 
 use std::path::Path;
 
-use geo::{BoundingRect, Geometry, Intersects, MultiPolygon, Polygon, Rect};
+use geo::{BoundingRect, Geometry, Intersects, LineString, MultiPolygon, Polygon, Rect};
 use geoclaim_common::limits;
 use geoclaim_geometry::{
     Bbox,
@@ -21,7 +21,48 @@ use crate::publish::countries::AREAS;
 struct Country {
     bytes: usize,
     cover: Cover,
-    polygons: Vec<(Rect, Polygon)>,
+    polygons: Vec<IndexedPolygon>,
+}
+
+/// Polygon whose rings are also cut into pieces, so that `geo` tests only the edges near an area.
+struct IndexedPolygon {
+    polygon: Polygon,
+    bounds: Rect,
+    pieces: Vec<RingPiece>,
+}
+
+struct RingPiece {
+    line: LineString,
+    bounds: Rect,
+}
+
+impl IndexedPolygon {
+    const EDGES_PER_PIECE: usize = 128;
+
+    fn new(polygon: Polygon) -> Self {
+        let mut pieces = Vec::new();
+        for LineString(ring) in std::iter::once(polygon.exterior()).chain(polygon.interiors()) {
+            for first in (0..ring.len()).step_by(Self::EDGES_PER_PIECE) {
+                let last = (first + Self::EDGES_PER_PIECE).min(ring.len() - 1);
+                let line = LineString(ring[first..=last].to_vec());
+                let bounds = line.bounding_rect().unwrap();
+                pieces.push(RingPiece { line, bounds });
+            }
+        }
+        Self {
+            bounds: polygon.bounding_rect().unwrap(),
+            polygon,
+            pieces,
+        }
+    }
+
+    /// An area that meets no ring is wholly inside or wholly outside, so one corner decides.
+    fn intersects(&self, area: &Rect) -> bool {
+        let meets =
+            |piece: &RingPiece| piece.bounds.intersects(area) && piece.line.intersects(area);
+        self.bounds.intersects(area)
+            && (self.pieces.iter().any(meets) || self.polygon.intersects(&area.min()))
+    }
 }
 
 fn countries(path: &Path) -> Vec<Country> {
@@ -59,10 +100,7 @@ fn country(geometry: geojson::Geometry) -> Country {
     Country {
         bytes: body.len(),
         cover: Cover::new(extent.bbox.unwrap(), extent.cells.as_ref()).unwrap(),
-        polygons: polygons
-            .into_iter()
-            .map(|polygon| (polygon.bounding_rect().unwrap(), polygon))
-            .collect(),
+        polygons: polygons.into_iter().map(IndexedPolygon::new).collect(),
     }
 }
 
@@ -72,7 +110,7 @@ impl Country {
             let rect = Rect::new((w, s), (e, n));
             self.polygons
                 .iter()
-                .any(|(bounds, polygon)| bounds.intersects(&rect) && polygon.intersects(&rect))
+                .any(|polygon| polygon.intersects(&rect))
         })
     }
 }

@@ -3,7 +3,7 @@
 use std::{
     io::{BufRead as _, BufReader},
     path::Path,
-    process::{Child, Command, Stdio},
+    process::{Child, Stdio},
 };
 
 use geoclaim_tests::{
@@ -58,9 +58,7 @@ fn changes(random: &mut Random) -> (Vec<String>, usize) {
 
 /// Starts `Capture.java`. `args` are the tables, then its arguments from SCHEMAS on.
 fn capture(java: &Path, jars: &Path, source: &Postgres, topic: &Republish, args: &[&str]) -> Child {
-    Command::new(java)
-        .arg("-cp")
-        .arg(jars.join("*"))
+    super::java_command(java, jars)
         .arg(workspace().join("tests/interop/debezium/Capture.java"))
         .args([
             "127.0.0.1",

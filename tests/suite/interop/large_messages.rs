@@ -62,9 +62,7 @@ fn records_of_other_libraries_are_resolved_and_converted() {
         let mut command = if program.ends_with(".py") {
             Command::new(&python)
         } else {
-            let mut command = Command::new(&java);
-            command.arg("-cp").arg(jars.join("*"));
-            command
+            super::java_command(&java, &jars)
         };
         command.arg(programs.join(program));
         write(&mut command, &topic, &store, &file, form);

@@ -17,7 +17,7 @@ mod snapshots;
 mod sweep;
 
 use model::{Protocol, ProtocolRule};
-use stateright::{Checker, DiscoveryClassification, Model};
+use stateright::{Checker, DiscoveryClassification, HasDiscoveries, Model};
 
 /// Must hold if the network delays a record for at most [`model::ModelTimes::network`].
 const RESOLVES: &str = "every readable envelope has its body";
@@ -31,10 +31,11 @@ const CONSUMED: &str = "no consumer misses a body";
 const SWEPT: &str = "a body is swept";
 const PUBLISHED: &str = "an envelope is published";
 
-/// Checks all states, or stops early once every property has an example. Returns the properties
-/// that do not hold.
-fn broken(name: &str, protocol: Protocol) -> Vec<&'static str> {
-    let checker = protocol.checker().threads(2).spawn_bfs().join();
+/// Checks all states, or stops early once it has found `enough`. Returns the properties that do not
+/// hold.
+fn broken(name: &str, protocol: Protocol, enough: HasDiscoveries) -> Vec<&'static str> {
+    let checker = protocol.checker().finish_when(enough);
+    let checker = checker.threads(2).spawn_bfs().join();
     println!("{name}: {} states", checker.unique_state_count());
     let mut broken = Vec::new();
     for (property, path) in checker.discoveries() {
@@ -55,7 +56,8 @@ fn broken(name: &str, protocol: Protocol) -> Vec<&'static str> {
 
 #[test]
 fn no_interleaving_leaves_an_envelope_without_its_body() {
-    assert_eq!(broken("all rules", Protocol::whole()), [] as [&str; 0]);
+    let all = broken("all rules", Protocol::whole(), HasDiscoveries::All);
+    assert_eq!(all, [] as [&str; 0]);
 }
 
 #[test]
@@ -63,6 +65,7 @@ fn a_publisher_restores_the_body_of_a_record_that_arrives_late() {
     let all = broken(
         "all rules, unlimited network delay",
         Protocol::with_endless_network(),
+        HasDiscoveries::All,
     );
     assert_eq!(all, [] as [&str; 0]);
 }
@@ -74,8 +77,9 @@ fn without_any_one_of_its_rules_the_protocol_fails() {
             ProtocolRule::LookAgain => (Protocol::with_endless_network(), CHECKED),
             _ => (Protocol::whole(), RESOLVES),
         };
+        let enough = HasDiscoveries::AllOf([wanted, SWEPT, PUBLISHED].into());
         assert!(
-            broken(&format!("without {rule:?}"), protocol.without(rule)).contains(&wanted),
+            broken(&format!("without {rule:?}"), protocol.without(rule), enough).contains(&wanted),
             "the protocol also holds without {rule:?}"
         );
     }
