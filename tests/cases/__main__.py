@@ -34,10 +34,12 @@ def install_wheel(folder: Path) -> Path:
     maturin = {"MATURIN": str(cache_folder() / "venv/bin/maturin")}
     pack: list[str | Path] = [ROOT / "packaging/build", "--program", os.environ["TEST_PROGRAM"], "--out", "dist"]
     run(pack, maturin, folder).check_returncode()
-    run([sys.executable, "-m", "venv", "installed"], {}, folder).check_returncode()
+    run([sys.executable, "-m", "venv", "--without-pip", "installed"], {}, folder).check_returncode()
+    python = folder / "installed/bin/python"
     wheels = (folder / "dist").glob("*.whl")
-    run(["installed/bin/pip", "install", "--no-index", "--disable-pip-version-check", *wheels], {}, folder).check_returncode()
-    return folder / "installed/bin/python"
+    pip: list[str | Path] = [sys.executable, "-m", "pip", "--python", python, "--disable-pip-version-check"]
+    run([*pip, "install", "--no-index", *wheels], {}, folder).check_returncode()
+    return python
 
 
 def run_group(subject: str, marks: str, arguments: list[str], share: str) -> bool:

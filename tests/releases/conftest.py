@@ -38,7 +38,7 @@ def file(program):
 
 @pytest.fixture(params=["gpkg", pytest.param("postgis", marks=pytest.mark.postgis)])
 def copy(request, file):
-    return file if request.param == "gpkg" else PostGis()
+    return file if request.param == "gpkg" else PostGis(has_extension=True)
 
 
 @pytest.fixture

@@ -1,6 +1,7 @@
 """Reads copies with SQLite and psql."""
 
 import contextlib
+import functools
 import json
 import os
 import sqlite3
@@ -94,13 +95,22 @@ class GeoPackage:
             assert west <= bounds[0] and south <= bounds[1] and bounds[2] <= east and bounds[3] <= north
 
 
+@functools.cache
+def template():
+    """Returns the name of a database with the extension. Copying it is ten times as fast as creating the extension."""
+    database = PostGis()
+    database.execute("CREATE EXTENSION postgis")
+    return database.url.rsplit("/", 1)[1]
+
+
 class PostGis:
     """A new database on the server of TEST_POSTGRES."""
 
-    def __init__(self):
+    def __init__(self, has_extension=False):
         self.url = os.environ["TEST_POSTGRES"]
         name = f"releases_{uuid.uuid4().hex}"
-        self.execute(f"CREATE DATABASE {name}")
+        options = f"TEMPLATE {template()} STRATEGY FILE_COPY" if has_extension else ""
+        self.execute(f"CREATE DATABASE {name} {options}")
         self.url = f"{self.url.rsplit('/', 1)[0]}/{name}"
 
     def __str__(self):

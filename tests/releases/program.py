@@ -5,6 +5,7 @@ import json
 import os
 import subprocess
 import tempfile
+import threading
 import time
 from pathlib import Path
 
@@ -46,7 +47,11 @@ class Run:
 
     def end(self, code=0):
         """Waits for the end, which must have this exit status, or one of these."""
-        wait_until(self.has_ended, 0.002)
+        # `Popen.wait` polls if it has a timeout, and `join` does not.
+        waiter = threading.Thread(target=self.process.wait, daemon=True)
+        waiter.start()
+        waiter.join(PATIENCE)
+        assert self.has_ended(), f"geoclaim {' '.join(self.args)} has not ended"
         self.code, self.printed, self.said = self.process.returncode, self.output(0), self.output(1)
         shown = f"geoclaim {' '.join(self.args)}: status {self.code}\n{self.said}"
         assert self.code in (code if isinstance(code, tuple) else [code]), shown

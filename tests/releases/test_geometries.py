@@ -25,7 +25,8 @@ PLACES = {"179.2,-16.6,179.4,-16.4": 1, "-179.4,-16.6,-179.2,-16.4": 1, "15,-17,
 
 def push(program, rows, source, epsg):
     if source == "postgis":
-        return program.run("push", write_postgis(rows, epsg, PostGis()), "--layer=source", "--report=json", *STORE)
+        database = write_postgis(rows, epsg, PostGis(has_extension=True))
+        return program.run("push", database, "--layer=source", "--report=json", *STORE)
     return program.run("push", WRITERS[source](rows, epsg), "--report=json", *STORE)
 
 
@@ -84,7 +85,7 @@ def test_a_layer_of_curves_keeps_its_type_and_its_index_has_the_arcs(program, co
 @pytest.mark.parametrize("seed", SEEDS)
 @pytest.mark.parametrize("epsg", GRIDS)
 def test_a_region_has_the_features_that_postgis_finds(program, epsg, seed):
-    drawing, database = Drawing(seed, epsg), PostGis()
+    drawing, database = Drawing(seed, epsg), PostGis(has_extension=True)
     rows = drawing.rows(600, [1, 1, 1, 2, 3, 4, 5, 6, 7, 8, 8, 9, 10, 11, 12]) | {
         1000: drawing.large(2, "M"),
         1001: drawing.large(2, ""),

@@ -148,7 +148,7 @@ def test_an_undefined_system_is_named(program, file, srs_id, place, copied):
 
 @pytest.mark.postgis
 def test_postgis_names_its_systems_by_its_own_numbers(program, file):
-    database = PostGis()
+    database = PostGis(has_extension=True)
     write_postgis(points((7e5, 9e5)), 900_914, database)
     database.execute(
         "INSERT INTO spatial_ref_sys SELECT 900914, NULL, NULL, srtext, proj4text FROM spatial_ref_sys WHERE srid = 2223"

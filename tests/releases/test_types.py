@@ -27,7 +27,7 @@ SOURCES = ["parquet", "gpkg", pytest.param("postgis", marks=pytest.mark.postgis)
 
 def push(program, table, database=None):
     if table.source == "postgis":
-        database = database or PostGis()
+        database = database or PostGis(has_extension=True)
         table.write_postgis(database, "source")
         return program.push(database, "--layer=source", *STORE)
     write = table.write_parquet if table.source == "parquet" else table.write_gpkg
@@ -93,7 +93,7 @@ def test_a_geopackage_and_the_exports_have_the_values_of_the_source(program, fil
 @pytest.mark.parametrize("seed", SEEDS)
 @pytest.mark.parametrize("source", ["parquet", "gpkg", "postgis"])
 def test_postgis_has_the_values_of_the_source(program, source, seed):
-    table, database = TypedTable(seed, source), PostGis()
+    table, database = TypedTable(seed, source), PostGis(has_extension=True)
     columns = ", ".join(f"{name}::text AS {name}" for name in ["id", *table.kinds, "geom"])
     for _ in range(2):
         push(program, table, database)
@@ -110,7 +110,7 @@ def test_postgis_has_the_values_of_the_source(program, source, seed):
 @pytest.mark.parametrize("seed", SEEDS)
 @pytest.mark.parametrize("source", ["parquet", "postgis"])
 def test_random_filters_select_what_postgresql_does(program, file, source, seed):
-    table, database = TypedTable(seed, source), PostGis()
+    table, database = TypedTable(seed, source), PostGis(has_extension=True)
     push(program, table, database)
     table.write_postgis(database, "expected")
     conditions = [table.test_of(name) for name in table.kinds] + [table.condition() for _ in range(15)]
@@ -125,7 +125,7 @@ def test_random_filters_select_what_postgresql_does(program, file, source, seed)
 
 @pytest.mark.postgis
 def test_a_consumer_and_a_copy_compare_long_decimals_as_numbers(program, file):
-    database = PostGis()
+    database = PostGis(has_extension=True)
     database.execute("CREATE EXTENSION IF NOT EXISTS postgis")
     database.execute(
         """CREATE TABLE shares AS SELECT n AS id, n / 7.0 AS share, ST_Point(8, 47, 4326)::geometry(Point, 4326) AS geom

@@ -11,7 +11,6 @@ import sqlite3
 import struct
 import subprocess
 import sys
-import uuid
 from dataclasses import dataclass, field
 from pathlib import Path
 from xml.sax.saxutils import escape, quoteattr
@@ -428,22 +427,14 @@ LAYER_STYLES = """CREATE TABLE IF NOT EXISTS public.layer_styles (id serial PRIM
     update_time timestamp DEFAULT CURRENT_TIMESTAMP, type varchar)"""
 
 
-@functools.cache
-def template():
-    database = PostGis()
-    database.execute("CREATE EXTENSION postgis")
-    return database.url.rsplit("/", 1)[1]
-
-
 class Database(PostGis):
-    """A new database that already has the extension, which takes a second to create."""
+    """A new database that already has the extension."""
 
     def __init__(self, url=None):
-        self.url = url or os.environ["TEST_POSTGRES"]
-        if not url:
-            name = f"releases_{uuid.uuid4().hex}"
-            self.execute(f"CREATE DATABASE {name} TEMPLATE {template()}")
-            self.url = f"{self.url.rsplit('/', 1)[0]}/{name}"
+        if url:
+            self.url = url
+        else:
+            super().__init__(has_extension=True)
 
     def drop(self):
         Database(os.environ["TEST_POSTGRES"]).execute(f"DROP DATABASE {self.url.rsplit('/', 1)[1]} WITH (FORCE)")

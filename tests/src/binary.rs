@@ -12,7 +12,7 @@ use std::{
 
 use serde_json::Value;
 
-use crate::components;
+use crate::components::{self, process::is_release};
 
 /// Maximum duration of one run.
 const PATIENCE: Duration = Duration::from_secs(600);
@@ -52,13 +52,6 @@ pub fn example(name: &str) -> &'static Path {
     // A benchmark needs only the program, and optimising the others takes minutes.
     let needs_all = !is_release() || !matches!(name, "geoclaim" | "dies-at");
     &BUILT[usize::from(needs_all)].get_or_init(|| build(needs_all))[name]
-}
-
-/// Returns whether this program has the profile `release`, as a benchmark has.
-fn is_release() -> bool {
-    let own = std::env::current_exe().expect("the path of this program");
-    let profile = own.ancestors().nth(2);
-    profile.is_some_and(|folder| folder.ends_with("release"))
 }
 
 /// Builds the programs that the tests run. Returns their paths by name.
@@ -158,6 +151,7 @@ pub struct RunningProcess {
     child: Child,
     out: PathBuf,
     err: PathBuf,
+    has_started: bool,
     peak_bytes: u64,
     cpu_seconds: f64,
     _folder: tempfile::TempDir,
@@ -209,6 +203,7 @@ pub fn start_program(
         child,
         out,
         err,
+        has_started: false,
         peak_bytes: 0,
         cpu_seconds: 0.0,
         _folder: scratch,
@@ -343,7 +338,8 @@ impl RunningProcess {
     }
 
     fn look(&mut self) {
-        if self.is_starting() {
+        self.has_started = self.has_started || !self.is_starting();
+        if !self.has_started {
             return;
         }
         let status = fs::read_to_string(format!("/proc/{}/status", self.pid())).unwrap_or_default();

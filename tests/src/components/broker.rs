@@ -24,10 +24,16 @@ const JVM: [&str; 6] = [
 /// timeout.
 pub(super) const QUICK_RETURN: (&str, &str) = ("broker.session.timeout.ms", "2000");
 
+/// Setting for a broker that runs as long as the tests: Kafka's default, which costs less when idle.
+#[cfg(feature = "servers")]
+pub(super) const RARE_HEARTBEATS: (&str, &str) = ("broker.heartbeat.interval.ms", "2000");
+
 /// Broker settings for tests: small internal topics and short timeouts.
 ///
 /// `broker.session.timeout.ms` is 60 s instead of 9 s. On a busy machine, a broker can miss its
 /// heartbeats for seconds, and the controller would take it out of service.
+///
+/// Without `metadata.max.idle.interval.ms=0`, an idle controller writes two empty records a second.
 const SETTINGS: &str = "\
 process.roles=broker,controller
 controller.listener.names=CONTROLLER
@@ -46,6 +52,7 @@ group.min.session.timeout.ms=1000
 broker.session.timeout.ms=60000
 broker.heartbeat.interval.ms=500
 log.cleaner.dedupe.buffer.size=8388608
+metadata.max.idle.interval.ms=0
 ";
 
 const LOGGING: &str = "\

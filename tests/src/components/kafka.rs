@@ -65,7 +65,7 @@ impl Kafka {
                     bootstrap,
                 }),
                 Ok(bootstrap) => Err(Unavailable(format!("kafka: no answer from {bootstrap}"))),
-                Err(_) => Self::start_with(&[]),
+                Err(_) => Self::start_with(&[super::broker::RARE_HEARTBEATS]),
             })
             .as_ref()
             .map_err(Clone::clone)

@@ -12,7 +12,7 @@ use std::{
     path::{Path, PathBuf},
     process::Command,
     sync::{
-        OnceLock,
+        Mutex, OnceLock, PoisonError,
         atomic::{AtomicU32, Ordering},
     },
     time::Duration,
@@ -40,6 +40,22 @@ max_wal_size = 1GB
 log_min_messages = warning
 ";
 
+/// Additional settings of the shared cluster, which no test stops.
+///
+/// Autovacuum would keep visiting the databases of finished tests. Most connections make one short
+/// query, which takes less time than loading PostGIS or LLVM.
+#[cfg(feature = "servers")]
+const SHARED_SETTINGS: &str = "
+fsync = off
+full_page_writes = off
+autovacuum = off
+jit = off
+shared_preload_libraries = 'postgis-3'
+";
+
+/// Name of the database that has only the extension PostGIS.
+const TEMPLATE: &str = "template_postgis";
+
 /// Additional settings of a cluster with TLS.
 const TLS_SETTINGS: &str = "
 ssl = on
@@ -62,12 +78,13 @@ pub struct Postgres {
     service: Service,
     _folder: Folder,
     port: u16,
+    has_template: Mutex<bool>,
 }
 
 impl Postgres {
     /// Returns the cluster that all tests of this process share. The first call starts it.
     ///
-    /// Each test must use its own database.
+    /// Each test must use its own database. A benchmark gets the settings of [`Postgres::start`].
     ///
     /// # Errors
     /// If PostgreSQL or PostGIS is missing, or does not start. Later calls return the same result
@@ -75,8 +92,13 @@ impl Postgres {
     #[cfg(feature = "servers")]
     pub fn shared() -> Result<&'static Self, Unavailable> {
         static SHARED: OnceLock<Result<Postgres, Unavailable>> = OnceLock::new();
+        let settings = if super::process::is_release() {
+            ""
+        } else {
+            SHARED_SETTINGS
+        };
         SHARED
-            .get_or_init(Self::start)
+            .get_or_init(|| start_on_free_ports(|| Self::try_start(&[], settings)))
             .as_ref()
             .map_err(Clone::clone)
     }
@@ -155,6 +177,7 @@ impl Postgres {
             service,
             _folder: folder,
             port,
+            has_template: Mutex::new(false),
         })
     }
 
@@ -173,13 +196,36 @@ impl Postgres {
     /// # Errors
     /// If the cluster refuses.
     pub fn create_database(&self) -> io::Result<String> {
+        self.create_database_with("")
+    }
+
+    /// As [`Postgres::create_database`], with the extension PostGIS. Copying it from a template
+    /// takes a tenth of the time that a sink needs to create it.
+    ///
+    /// # Errors
+    /// If the cluster refuses.
+    pub fn create_database_with_postgis(&self) -> io::Result<String> {
+        let mut has_template = self
+            .has_template
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
+        if !*has_template {
+            self.query("postgres", &format!("CREATE DATABASE {TEMPLATE}"))?;
+            self.query(TEMPLATE, "CREATE EXTENSION postgis")?;
+            *has_template = true;
+        }
+        drop(has_template);
+        self.create_database_with(&format!("TEMPLATE {TEMPLATE} STRATEGY FILE_COPY"))
+    }
+
+    fn create_database_with(&self, options: &str) -> io::Result<String> {
         static NUMBER: AtomicU32 = AtomicU32::new(0);
         let name = format!(
             "test_{}_{}",
             std::process::id(),
             NUMBER.fetch_add(1, Ordering::Relaxed)
         );
-        self.query("postgres", &format!("CREATE DATABASE {name}"))?;
+        self.query("postgres", &format!("CREATE DATABASE {name} {options}"))?;
         Ok(name)
     }
 

@@ -44,6 +44,13 @@ wait "$child"
 /// Maximum wait for the watchdog to kill the child and remove its files.
 const STOP_DEADLINE: Duration = Duration::from_secs(10);
 
+/// Returns whether this program has the profile `release`, as a benchmark has.
+pub(crate) fn is_release() -> bool {
+    let own = std::env::current_exe().expect("the path of this program");
+    let profile = own.ancestors().nth(2);
+    profile.is_some_and(|folder| folder.ends_with("release"))
+}
+
 /// A signal for [`Process::signal`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Signal {

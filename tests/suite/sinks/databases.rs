@@ -44,12 +44,24 @@ impl SinkDatabase {
     pub fn another(&self) -> Self {
         match self {
             Self::GeoPackage(_) => Self::gpkg(),
-            Self::Postgis(cluster, _) => Self::Postgis(cluster, cluster.create_database().unwrap()),
+            Self::Postgis(cluster, _) => {
+                Self::Postgis(cluster, cluster.create_database_with_postgis().unwrap())
+            }
         }
     }
 
     #[cfg(feature = "servers")]
     pub fn postgis() -> Option<Self> {
+        let cluster = require("postgres", Postgres::shared())?;
+        Some(Self::Postgis(
+            cluster,
+            cluster.create_database_with_postgis().unwrap(),
+        ))
+    }
+
+    /// Returns a database in which the sink has to create the extension.
+    #[cfg(feature = "servers")]
+    pub fn postgres_without_postgis() -> Option<Self> {
         let cluster = require("postgres", Postgres::shared())?;
         Some(Self::Postgis(cluster, cluster.create_database().unwrap()))
     }

@@ -59,7 +59,7 @@ impl SiteCopy {
     #[cfg(feature = "servers")]
     pub fn postgis(site: Site) -> Option<Self> {
         let postgres = require("postgres", Postgres::shared())?;
-        let database = Some((postgres, postgres.create_database().unwrap()));
+        let database = Some((postgres, postgres.create_database_with_postgis().unwrap()));
         Some(Self { site, database })
     }
 
