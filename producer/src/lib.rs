@@ -38,8 +38,6 @@ pub mod sizes;
 #[cfg(feature = "kafka")]
 pub mod sweep;
 
-use geoclaim_sources::wkb;
-
 #[cfg(feature = "parquet")]
 pub use geoclaim_sources::parquet;
 pub use geoclaim_sources::{EventMetadata, EventProperties, identity, read, source};
@@ -57,17 +55,5 @@ pub use sweep::{Sweep, SweepReport, SweepSettings};
 /// # Errors
 /// Returns a description of the problem, such as a curve, which GeoJSON does not have.
 pub fn geojson_of_wkb(bytes: &[u8]) -> Result<String, String> {
-    wkb::to_geojson(bytes).map(|converted| converted.geojson)
-}
-
-/// Returns a geometry as GeoJSON can hold it. `edges` names geodesic edges as GeoParquet does.
-///
-/// # Errors
-/// Returns an error if these need too many positions.
-#[doc(hidden)]
-pub fn straight_geometry(
-    geometry: geoclaim_geometry::wkb::GeometryTree,
-    edges: Option<&str>,
-) -> Result<geoclaim_geometry::wkb::GeometryTree, String> {
-    wkb::straight(geometry, edges.and_then(wkb::GeodesicEdges::named).as_ref())
+    Ok(geoclaim_geometry::wkb::to_geojson(bytes)?.geojson)
 }

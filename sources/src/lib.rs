@@ -13,7 +13,6 @@ pub mod read;
 pub mod source;
 #[doc(hidden)]
 pub mod table;
-#[doc(hidden)]
-pub mod wkb;
+mod wkb;
 
 pub use metadata::{EventMetadata, EventProperties};

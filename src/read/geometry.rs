@@ -1,10 +1,11 @@
 //! Decides whether the geometry of a row is in the areas, and gives it the form that a job wants.
 //!
-//! Most lie well inside an area and keep their reference system, and pass as they are. Any other is compared with the
-//! areas as GeoJSON, with straight edges. Unless it is cut or transformed, it keeps its arcs all the same.
+//! Most lie well inside an area and keep their reference system, and pass as they are. Any other is
+//! compared with the areas, with straight edges. Unless it is cut or transformed, it keeps its arcs
+//! all the same. Only cutting needs its GeoJSON.
 #![warn(clippy::too_many_lines, clippy::match_bool)]
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{borrow::Cow, collections::BTreeMap, sync::Arc};
 
 use bytes::Bytes;
 use geoclaim_common::{Fault, Spool};
@@ -17,13 +18,13 @@ use geoclaim_geometry::{
     Bbox,
     geojson::{BodyCrs, Epsg},
     system::{Conversion, WGS_84},
-    wkb::{self, GeometryKind, GeometryTree},
+    wkb::{self, ArcEdges, GeometryKind, GeometryTree, WkbType, straight},
 };
 use geoclaim_table::{RowHead, TableShape};
 use parking_lot::Mutex;
 
 use super::{RegionFeature, receiver::state_of, rows::RowReading};
-use crate::release::{feature_of_geometry, straight, widened};
+use crate::release::{feature_of_geometry, widened};
 
 const INVALID: &str = "its geometry is no valid WKB";
 
@@ -117,27 +118,23 @@ impl GeometryJudge {
         if self.conversion.is_none() && !loses_edges {
             return Ok(Verdict::Whole);
         }
+        let kind = GeometryKind::of(geometry).ok_or(INVALID)?;
         let geometry = if loses_edges {
-            straight(geometry, self.edges.as_deref())?
-        } else {
+            self.for_output(geometry)?
+        } else if kind.base.is_simple() {
             geometry.into()
+        } else {
+            let tree = GeometryTree::read(geometry)?;
+            tree.without_arcs(ArcEdges::FromLesserEnd).wkb().into()
         };
-        let geometry = GeometryTree::read(&geometry)
-            .ok_or(INVALID)?
-            .0
-            .without_arcs();
         let crosses = head.bbox.is_some_and(|[west, _, east, _]| west > east);
         if crosses
             && self.epsg == WGS_84
             && self.conversion.is_some()
-            && geometry.kind.ordinates() == 2
+            && GeometryKind::of(&geometry).is_some_and(|kind| kind.ordinates() == 2)
         {
             // This way cuts it at the antimeridian.
-            let state = state_of(
-                feature_of_geometry(&geometry.wkb())?,
-                self.crs,
-                &Arc::default(),
-            );
+            let state = state_of(feature_of_geometry(&geometry)?, self.crs, &Arc::default());
             let feature =
                 state.and_then(|it| RegionFeature::in_system(head.id, &it, None, &self.spool));
             return feature
@@ -147,11 +144,30 @@ impl GeometryJudge {
         self.converted(geometry, head)
     }
 
-    fn converted(&self, mut geometry: GeometryTree, head: RowHead<'_>) -> Result<Verdict, String> {
-        self.conversion
-            .as_ref()
-            .map_or(Ok(()), |it| it.apply(&mut geometry))?;
-        Ok(Verdict::Reshaped(Some(geometry.wkb().into()), head.bbox))
+    fn converted(&self, geometry: Cow<'_, [u8]>, head: RowHead<'_>) -> Result<Verdict, String> {
+        let converted = match &self.conversion {
+            Some(conversion) => conversion.apply(&geometry)?,
+            None => geometry.into_owned(),
+        };
+        Ok(Verdict::Reshaped(Some(converted.into()), head.bbox))
+    }
+
+    /// Returns a geometry with the straight edges that decide whether it meets an area.
+    fn for_comparison<'a>(&self, geometry: &'a [u8]) -> Result<Cow<'a, [u8]>, String> {
+        Ok(straight(
+            geometry,
+            self.edges.as_deref(),
+            ArcEdges::FromStart,
+        )?)
+    }
+
+    /// Returns a geometry with the straight edges that it has in common with its neighbours.
+    fn for_output<'a>(&self, geometry: &'a [u8]) -> Result<Cow<'a, [u8]>, String> {
+        Ok(straight(
+            geometry,
+            self.edges.as_deref(),
+            ArcEdges::FromLesserEnd,
+        )?)
     }
 
     fn in_wgs84(
@@ -167,7 +183,15 @@ impl GeometryJudge {
         if bbox.is_some_and(|it| areas.selects_all_of(&it)) {
             return self.whole(geometry, head);
         }
-        let body = feature_of_geometry(&straight(geometry, self.edges.as_deref())?)?;
+        if self.clip_bytes.is_none() {
+            let is_met = areas.selects_wkb(&self.for_comparison(geometry)?, self.crs, bbox);
+            return if is_met.map_err(|error| error.problem)? {
+                self.whole(geometry, head)
+            } else {
+                Ok(Verdict::Absent)
+            };
+        }
+        let body = feature_of_geometry(&self.for_output(geometry)?)?;
         match self.share(head.id, (body, self.crs), bbox, areas)? {
             Share::All => self.whole(geometry, head),
             Share::Nothing => Ok(Verdict::Absent),
@@ -187,19 +211,20 @@ impl GeometryJudge {
         head: RowHead<'_>,
         areas: &WrittenAreas,
     ) -> Result<Verdict, String> {
-        let straight = straight(geometry, self.edges.as_deref())?;
+        let straight = self.for_comparison(geometry)?;
         let bounds = wkb::bounds(&straight).flatten().ok_or(INVALID)?;
         if areas.contains(bounds) || self.meets_beyond_antimeridian(&straight, bounds, areas)? {
             return self.whole(geometry, head);
         }
         if areas
-            .met_by(&feature_of_geometry(&straight)?)
+            .met_by_wkb(&straight, bounds)
             .map_err(|it| it.problem)?
             .is_empty()
         {
             return Ok(Verdict::Absent);
         }
-        if self.clip_bytes.is_none() || GeometryKind::of(geometry).is_some_and(|it| it.number == 1)
+        if self.clip_bytes.is_none()
+            || GeometryKind::of(geometry).is_some_and(|kind| kind.base == WkbType::Point)
         {
             return self.whole(geometry, head);
         }
@@ -212,7 +237,7 @@ impl GeometryJudge {
                 .entry(factor.to_bits())
                 .or_insert_with(new),
         );
-        let (mut shrunk, _) = GeometryTree::read(&straight).ok_or(INVALID)?;
+        let mut shrunk = GeometryTree::read(&self.for_output(geometry)?)?;
         shrunk.scale(factor);
         match self.share(
             head.id,
@@ -224,11 +249,10 @@ impl GeometryJudge {
             Share::Nothing => Ok(Verdict::Absent),
             Share::Part(state) => {
                 let part = state.wkb(&self.spool).map_err(|error| error.to_string())?;
-                let (mut part, _) = part
-                    .and_then(|it| GeometryTree::read(&it.0))
-                    .ok_or(INVALID)?;
+                let (part, _) = part.ok_or(INVALID)?;
+                let mut part = GeometryTree::read(&part)?;
                 part.scale(factor.recip());
-                self.converted(part, head)
+                self.converted(part.wkb().into(), head)
             }
         }
     }
@@ -237,27 +261,24 @@ impl GeometryJudge {
     fn meets_beyond_antimeridian(
         &self,
         straight: &[u8],
-        [west, _, east, _]: [f64; 4],
+        [west, south, east, north]: [f64; 4],
         areas: &WrittenAreas,
     ) -> Result<bool, String> {
         if self.edges.is_none() || (west >= -180.0 && east <= 180.0) {
             return Ok(false);
         }
-        let (mut turned, _) = GeometryTree::read(straight).ok_or(INVALID)?;
+        let mut turned = GeometryTree::read(straight)?;
         let turn = if east > 180.0 { -360.0 } else { 360.0 };
         turned.move_positions(&mut |[x, y]| Ok::<_, String>([x + turn, y]))?;
-        let met = areas.met_by(&feature_of_geometry(&turned.wkb())?);
+        let met = areas.met_by_wkb(&turned.wkb(), [west + turn, south, east + turn, north]);
         Ok(!met.map_err(|it| it.problem)?.is_empty())
     }
 
     /// Returns whether clipping has cut nothing off a feature. It has then only rounded it, and dropped its heights.
     fn has_all_of(&self, clipped: &FeatureState, whole: &FeatureState) -> bool {
         let sizes = |state: &FeatureState| {
-            Some(
-                GeometryTree::read(&state.wkb(&self.spool).ok()??.0)?
-                    .0
-                    .sizes(),
-            )
+            let (wkb, _) = state.wkb(&self.spool).ok()??;
+            Some(GeometryTree::read(&wkb).ok()?.sizes())
         };
         let (Some(clipped), Some(all), Some(bbox)) =
             (sizes(clipped), sizes(whole), whole.extent.bbox)

@@ -327,12 +327,19 @@ impl ReleasedTable {
         }
     }
 
-    /// Lets a result in WGS 84 hold the parts of projected features that are cut at the antimeridian.
+    /// Lets a result hold the parts of projected features that are cut at the antimeridian: any in
+    /// WGS 84, and those at a pole in any degrees.
     pub(crate) fn make_room_for_cuts(&self, result: &mut TableShape) {
         let crosses = self
             .extent
             .is_some_and(|[west, _, east, _]| east - west == 360.0);
-        if crosses && result.system.epsg == WGS_84 && self.schema.system.epsg != WGS_84 {
+        let meets_pole = self
+            .extent
+            .is_some_and(|[_, south, _, north]| south == -90.0 || north == 90.0);
+        let system = &self.schema.system;
+        if (crosses && result.system.epsg == WGS_84 && system.epsg != WGS_84)
+            || (crosses && meets_pole && system.is_projected() && !result.system.is_projected())
+        {
             result.allow_parts();
         }
     }

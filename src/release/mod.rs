@@ -67,7 +67,7 @@ pub use listing::DatasetDownload;
 pub(crate) use listing::{DatasetList, ListedDataset};
 pub(crate) use manifest::{ChangeSet, Release, ReleaseTally, ReleasedTable, spelling_of};
 pub(crate) use mirror::{MISSING_BODY, awaiting_mirror};
-pub(crate) use place::{feature_of_geometry, straight, straight_rows, widened};
+pub(crate) use place::{feature_of_geometry, straight_rows, widened};
 pub(crate) use rewrite::{LARGE_BYTES, Rewrite, RowProblem};
 pub(crate) use rules::{DatasetRules, IdSource, InputRules, add_names, has_name, token_of};
 pub(crate) use settings::DatasetSettings;

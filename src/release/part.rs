@@ -8,7 +8,7 @@ use bytes::Bytes;
 use geoclaim_common::values::{Cell, CellType, Column};
 use geoclaim_geometry::{
     system::WGS_84,
-    wkb::{self, GeometryKind},
+    wkb::{self, GeometryKind, WkbType},
 };
 use geoclaim_table::{
     RowDigest, Rows, TableKey, TableShape,
@@ -126,7 +126,9 @@ fn geo(rows: &Rows, shape: &TableShape, name: &str) -> Option<String> {
             .flatten()
             .filter_map(GeometryKind::of),
     );
-    let may_have_arcs = |kind: &GeometryKind| kind.number == 7 && !shape.extended_types.is_empty();
+    let may_have_arcs = |kind: &GeometryKind| {
+        kind.base == WkbType::GeometryCollection && !shape.extended_types.is_empty()
+    };
     if kinds
         .iter()
         .any(|it| *it != it.straight() || may_have_arcs(it))

@@ -5,13 +5,12 @@ use std::borrow::Cow;
 use bytes::Bytes;
 use geoclaim_common::Fault;
 use geoclaim_geometry::{
-    extent::{LongEdges, MeasureOptions, measure},
+    extent::{LongEdges, MeasureOptions, measure_wkb},
     system::WGS_84,
-    wkb::{self, GeometryKind, GeometryTree},
+    wkb::{self, ArcEdges, straight},
 };
 use geoclaim_producer::PublishSettings;
 use geoclaim_table::{Rows, arrow_array::BinaryArray, by_id};
-use serde_json::json;
 
 use super::manifest::ReleasedTable;
 use crate::parts::place::key_of_box;
@@ -19,19 +18,7 @@ use crate::parts::place::key_of_box;
 /// Number of metres that count as a degree in the order of rows whose boxes are in their own system.
 const DEGREE: f64 = 131_072.0;
 
-/// Returns a geometry as GeoJSON can hold it. `edges` are those of its table.
-pub(crate) fn straight<'a>(wkb: &'a [u8], edges: Option<&str>) -> Result<Cow<'a, [u8]>, String> {
-    let is_usual = |kind: GeometryKind| kind == kind.straight() && kind.number < 7;
-    if edges.is_none() && GeometryKind::of(wkb).is_some_and(is_usual) {
-        return Ok(wkb.into());
-    }
-    let (tree, _) = GeometryTree::read(wkb).ok_or("its geometry is no valid WKB")?;
-    Ok(geoclaim_producer::straight_geometry(tree, edges)?
-        .wkb()
-        .into())
-}
-
-/// Does the same for all rows of a table with some shape.
+/// Returns rows for an output, with their geometries as GeoJSON can hold them.
 pub(crate) fn straight_rows(rows: Rows, shape: &geoclaim_table::TableShape) -> Result<Rows, Fault> {
     if shape.is_straight() {
         return Ok(rows);
@@ -39,7 +26,7 @@ pub(crate) fn straight_rows(rows: Rows, shape: &geoclaim_table::TableShape) -> R
     let geometry = |row: usize| {
         let straight = rows
             .geometry(row)
-            .map(|it| straight(it, shape.edges.as_deref()))
+            .map(|it| straight(it, shape.edges.as_deref(), ArcEdges::FromLesserEnd))
             .transpose();
         straight.map_err(|why| {
             Fault::malformed(format!("cannot read the feature {:?}: {why}", rows.id(row)))
@@ -53,7 +40,7 @@ pub(crate) fn straight_rows(rows: Rows, shape: &geoclaim_table::TableShape) -> R
 
 /// Returns the GeoJSON feature that has only this geometry.
 pub(crate) fn feature_of_geometry(wkb: &[u8]) -> Result<Bytes, String> {
-    let mut text = geoclaim_producer::geojson_of_wkb(wkb)?;
+    let mut text = wkb::to_geojson(wkb)?.geojson;
     text.insert_str(0, r#"{"type":"Feature","properties":null,"geometry":"#);
     text.push('}');
     Ok(text.into())
@@ -76,7 +63,7 @@ pub(super) fn box_of(
     if edges.is_none() && (table.has_own_boxes || (is_simple && shape.system.epsg == WGS_84)) {
         return Ok(Some(widened(planar)));
     }
-    let straight = straight(geometry, edges)?;
+    let straight = straight(geometry, edges, ArcEdges::FromStart)?;
     if table.has_own_boxes {
         let [west, south, east, north] = wkb::bounds(&straight).flatten().unwrap_or(planar);
         let crosses = west < -180.0 || east > 180.0;
@@ -87,23 +74,16 @@ pub(super) fn box_of(
         })));
     }
     // An arc reaches farther than the edges that replace it.
-    let has_arcs = edges.is_none() && wkb::bounds(&straight) != Some(Some(planar));
-    let body = if has_arcs {
-        let corners = [
-            [west, south],
-            [east, south],
-            [east, north],
-            [west, north],
-            [west, south],
-        ];
-        json!({"type": "Polygon", "coordinates": [corners]})
-            .to_string()
-            .into()
-    } else {
-        feature_of_geometry(&straight)?
+    let around = match edges {
+        None => wkb::around_arcs(geometry)?,
+        Some(_) => None,
     };
-    let (extent, _) = measure(&body, options).map_err(|it| it.problem)?;
-    Ok(extent.bbox.map(|it| widened(it.to_array())))
+    // The tangents of an arc at the rim of its system can leave that.
+    let extent = match around.map(|around| measure_wkb(&around, options)) {
+        Some(Ok(extent)) => extent,
+        _ => measure_wkb(&straight, options).map_err(|error| error.problem)?,
+    };
+    Ok(extent.map(|extent| widened(extent.bbox.to_array())))
 }
 
 /// Returns the box of single precision around a box, which takes half the space in a part.

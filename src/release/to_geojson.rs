@@ -11,7 +11,10 @@ use geoclaim_common::{
     values::{Cell, JsonWriter, Spelling, members},
 };
 use geoclaim_consumer::areas::AreaSet;
-use geoclaim_geometry::geojson::member;
+use geoclaim_geometry::{
+    geojson::member,
+    wkb::{ArcEdges, straight, to_geojson},
+};
 use geoclaim_producer::{PublishSettings, publish::table::prepare_feature};
 use geoclaim_table::{Destination, Losses, RowHead, Rows};
 use tokio::runtime::Handle;
@@ -20,7 +23,7 @@ use super::{
     claims::{BodyStorage, GeometryClaim, fetch_body},
     files::ReleaseFiles,
     manifest::{ReleasedTable, spelling_of},
-    place::{for_box, straight},
+    place::for_box,
 };
 use crate::{
     base::worker::{OrderedWork, Worker},
@@ -71,7 +74,7 @@ pub(super) fn geometry_of(rows: &Rows, row: usize, edges: Option<&str>) -> Resul
 }
 
 fn geojson_of(wkb: &[u8], edges: Option<&str>) -> Result<String, String> {
-    geoclaim_producer::geojson_of_wkb(&straight(wkb, edges)?)
+    Ok(to_geojson(&straight(wkb, edges, ArcEdges::FromStart)?)?.geojson)
 }
 
 impl EnvelopeMaker {

@@ -9,7 +9,7 @@ use crate::{Destination, Losses};
 use geoclaim_common::{schema::SchemaColumn, values::BinaryText};
 use geoclaim_geometry::{
     system::ReferenceSystem,
-    wkb::{GeometryKind, GeometryTree},
+    wkb::{GeometryKind, GeometryTree, WkbType},
 };
 use serde::{Deserialize, Serialize};
 
@@ -128,7 +128,7 @@ impl TableShape {
     pub fn clipped(mut self) -> Self {
         self.geometry_type = self
             .kind()
-            .filter(|it| it.number < 7)
+            .filter(|kind| kind.base.is_simple())
             .and(self.geometry_type.clone());
         self.allow_parts();
         for ordinate in [&mut self.heights, &mut self.measures] {
@@ -142,15 +142,9 @@ impl TableShape {
 
     /// Gives a table of lines or polygons the multi type.
     pub fn allow_parts(&mut self) {
-        if let Some(kind) = self.kind().filter(|it| matches!(it.number, 2 | 3)) {
-            self.geometry_type = Some(
-                GeometryKind {
-                    number: kind.number + 3,
-                    ..kind
-                }
-                .name()
-                .to_owned(),
-            );
+        let single = self.kind().filter(|kind| kind.base != WkbType::Point);
+        if let Some(multi) = single.and_then(|kind| kind.base.multi()) {
+            self.geometry_type = Some(multi.name().to_owned());
         }
     }
 
@@ -186,11 +180,11 @@ impl TableShape {
         let has_arcs = self
             .extended_types
             .iter()
-            .any(|it| GeometryKind::named(it).is_some_and(|it| it.number < 13));
+            .any(|it| WkbType::named(it).is_some_and(WkbType::is_curved));
         let has_surfaces = self
             .extended_types
             .iter()
-            .any(|it| GeometryKind::named(it).is_some_and(|it| it.number > 13));
+            .any(|it| WkbType::named(it).is_some_and(WkbType::is_surface));
         let all = [
             (
                 is_straight && has_arcs,
@@ -261,19 +255,19 @@ impl TableShape {
             return wkb.into();
         };
         let wanted = GeometryKind {
-            number: self.kind().unwrap_or(own).number,
+            base: self.kind().unwrap_or(own).base,
             has_heights: self.heights.applied_to(own.has_heights),
             has_measures: self.measures.applied_to(own.has_measures),
         };
         let one = 1_u32.to_le_bytes();
-        match (wanted.number, own.number) {
+        match (wanted.base, own.base) {
             _ if is_empty && wanted != own => GeometryTree::empty(wanted).wkb().into(),
-            (several, single @ 1..=3) if several == single + 3 => {
-                [&[1][..], &(own.code() + 3).to_le_bytes(), &one, wkb]
+            (several, single) if single.multi() == Some(several) => {
+                [&own.with_base(several).header()[..], &one, wkb]
                     .concat()
                     .into()
             }
-            (1, 4) if wkb.get(5..9) == Some(&one) => wkb[9..].into(),
+            (WkbType::Point, WkbType::MultiPoint) if wkb.get(5..9) == Some(&one) => wkb[9..].into(),
             _ => wkb.into(),
         }
     }

@@ -3,10 +3,14 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use geoclaim_common::FeatureFilter;
-use geoclaim_geometry::{Bbox, cover::Cover};
+use geoclaim_geometry::{
+    Bbox,
+    cover::Cover,
+    geojson::{BodyCrs, ScanError},
+};
 use parking_lot::RwLock;
 
-use super::{Area, AreaIndex, AreaMatch, AreaSetDigest, own_form::OwnForm};
+use super::{Area, AreaIndex, AreaMatch, AreaSetDigest, own_form::OwnForm, refine::refine_wkb};
 
 /// Immutable set of areas. A run can select some of them.
 #[derive(Debug)]
@@ -98,6 +102,11 @@ impl AreaSet {
         }
     }
 
+    /// Margin around [transformed](Self::is_transformed) areas, in degrees. It covers the difference
+    /// between two transformations of a CRS.
+    #[doc(hidden)]
+    pub const TRANSFORM_MARGIN_DEGREES: f64 = 0.05;
+
     /// Returns whether features can be compared with the areas in another CRS than WGS 84.
     #[doc(hidden)]
     pub fn is_transformed(&self) -> bool {
@@ -175,6 +184,22 @@ impl AreaSet {
             Some(chosen) => chosen.index.contains(bbox),
             None => self.all.contains(bbox),
         }
+    }
+
+    /// Returns whether a geometry in WKB with straight edges meets a selected area in WGS 84.
+    /// `declared` is its bounding box in a release.
+    ///
+    /// # Errors
+    /// Returns an error if the geometry is invalid, or cannot be transformed.
+    #[doc(hidden)]
+    pub fn selects_wkb(
+        &self,
+        geometry: &[u8],
+        crs: BodyCrs,
+        declared: Option<Bbox>,
+    ) -> Result<bool, ScanError> {
+        let met = refine_wkb(geometry, crs, declared, &self.all)?;
+        Ok(!met.is_empty() && self.wants(&self.all.names(&met)))
     }
 
     /// Returns whether at least one of these areas is selected.

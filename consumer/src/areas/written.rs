@@ -12,6 +12,7 @@ use geoclaim_geometry::{
     Bbox,
     geojson::{GeometryType, Position, ScanError, ScanOptions, Visitor, scan},
     system::{Conversion, ReferenceSystem, WGS_84},
+    wkb,
 };
 use serde_json::json;
 
@@ -208,6 +209,23 @@ impl WrittenAreas {
         };
         let mut refinement = Shrinker(RefineVisitor::planar(&bbox, &self.index));
         scan(body, &options, &mut refinement)?;
+        Ok(refinement.0.places())
+    }
+
+    /// Does the same for a geometry in WKB with straight edges. `bounds` is its planar box.
+    ///
+    /// # Errors
+    /// Returns the errors of [`wkb::scan`].
+    pub fn met_by_wkb(
+        &self,
+        geometry: &[u8],
+        bounds: [f64; 4],
+    ) -> Result<BTreeSet<usize>, ScanError> {
+        let Some(bbox) = shrunk(bounds) else {
+            return Ok(BTreeSet::new());
+        };
+        let mut refinement = Shrinker(RefineVisitor::planar(&bbox, &self.index));
+        wkb::scan(geometry, self.system.body_crs(), &mut refinement)?;
         Ok(refinement.0.places())
     }
 

@@ -13,9 +13,8 @@ use geoclaim_geometry::{
         self, BodyCrs, Epsg, GeoJsonType, GeometryType, MemberRanges, Position, ScanError,
         ScanOptions, Visitor,
     },
-    reproject::{self, Transform},
-    system::Conversion,
-    wkb::GeometryTree,
+    system::{Conversion, WGS_84},
+    wkb::GeometryKind,
 };
 
 use super::FeatureState;
@@ -70,30 +69,6 @@ impl FeatureState {
         system: Option<Epsg>,
         spool: &Spool,
     ) -> io::Result<Option<(Bytes, Option<[f64; 4]>)>> {
-        let invalid = |why| io::Error::new(io::ErrorKind::InvalidData, why);
-        let own = match &self.body {
-            BodyBytes::Clipped(clipped) => clipped.crs,
-            _ => self.crs,
-        };
-        if let (BodyCrs::Epsg(own), Some(wanted)) = (own, system)
-            && own != wanted
-            && let Some(direct) = Conversion::between(own.0, wanted.0)
-                .ok()
-                .filter(Conversion::is_direct)
-        {
-            let Some((mut geometry, _)) = self
-                .wkb_in(Some(own), spool)?
-                .and_then(|it| GeometryTree::read(&it.0))
-            else {
-                return Ok(None);
-            };
-            direct.apply(&mut geometry).map_err(invalid)?;
-            let bytes = Bytes::from(geometry.wkb());
-            return Ok(Some((
-                bytes.clone(),
-                geoclaim_geometry::wkb::bounds(&bytes).flatten(),
-            )));
-        }
         let encoded = encode_in(self, system, &self::spool(spool.clone()), |_| [])?;
         Ok(encoded.map(|wkb| (wkb.bytes, wkb.bounds)))
     }
@@ -136,6 +111,68 @@ fn encode_in<const HEADER: usize>(
         .flatten();
     #[cfg(feature = "clip")]
     let state = cut.as_ref().unwrap_or(state);
+    let wanted = system.map_or(WGS_84, |epsg| epsg.0);
+    let mut present = code_of(state.crs);
+    if present == wanted {
+        return encode_as_written(state, spool, header);
+    }
+    let Some(mut wkb) = encode_as_written(state, spool, |_| [])? else {
+        return Ok(None);
+    };
+    // Clipping has led through WGS 84. A whole feature can take a more exact way.
+    if let BodyBytes::Clipped(clipped) = &state.body
+        && let own = code_of(clipped.crs)
+        && own != wanted
+        && Conversion::between(own, wanted).is_ok_and(|conversion| conversion.is_direct())
+    {
+        wkb = transformed(&wkb, present, own, spool, |_| [])?;
+        present = own;
+    }
+    transformed(&wkb, present, wanted, spool, header).map(Some)
+}
+
+fn code_of(crs: BodyCrs) -> u16 {
+    match crs {
+        BodyCrs::Epsg(epsg) => epsg.0,
+        BodyCrs::Wgs84 | BodyCrs::IgnoredMember => WGS_84,
+    }
+}
+
+/// Transforms a geometry without a header between the systems with two EPSG codes.
+fn transformed<const HEADER: usize>(
+    wkb: &Wkb,
+    from: u16,
+    to: u16,
+    spool: &Spool,
+    header: impl FnOnce(Option<[f64; 4]>) -> [u8; HEADER],
+) -> io::Result<Wkb> {
+    let begin = || {
+        let mut out = SpoolBuffer::new(spool.clone(), HEADER + wkb.bytes.len());
+        out.push(&[0; HEADER]);
+        out
+    };
+    let mut out = begin();
+    let result = Conversion::between(from, to)
+        .and_then(|conversion| conversion.apply_in_pieces(&wkb.bytes, |piece| out.push(piece)))
+        .map_err(|why| io::Error::new(io::ErrorKind::InvalidData, why))?;
+    if let Some(replacement) = &result.replacement {
+        out = begin();
+        out.push(replacement);
+    }
+    out.replace(0, &header(result.bounds));
+    Ok(Wkb {
+        bytes: out.finish()?,
+        bounds: result.bounds,
+        flaw: wkb.flaw,
+    })
+}
+
+/// Encodes the geometry of a state with the coordinates of its body.
+fn encode_as_written<const HEADER: usize>(
+    state: &FeatureState,
+    spool: &Spool,
+    header: impl FnOnce(Option<[f64; 4]>) -> [u8; HEADER],
+) -> io::Result<Option<Wkb>> {
     let has_geometry = match state.members.kind {
         GeoJsonType::Geometry(_) | GeoJsonType::FeatureCollection => true,
         GeoJsonType::Feature => state.members.geometry.is_some(),
@@ -152,29 +189,13 @@ fn encode_in<const HEADER: usize>(
         crs: state.crs,
         ..ScanOptions::default()
     };
-    let invalid = |why| io::Error::new(io::ErrorKind::InvalidData, why);
     let text = match (state.members.kind, state.members.geometry.clone()) {
         (GeoJsonType::Feature, Some(geometry)) => &state.body.bytes()[geometry],
         _ => &state.body.bytes()[..],
     };
-    let scanned = match system {
-        Some(epsg) if state.crs == BodyCrs::Epsg(epsg) => {
-            geojson::scan(text, &options, &mut writer)
-        }
-        _ => {
-            writer.target = system
-                .map(Transform::from_epsg)
-                .transpose()
-                .map_err(invalid)?;
-            reproject::scan(text, &options, &mut writer)
-        }
-    };
     // The body was scanned before it became a state, so this scan cannot fail.
-    if scanned.is_err() {
+    if geojson::scan(text, &options, &mut writer).is_err() {
         return Ok(None);
-    }
-    if let Some(why) = writer.failure.take() {
-        return Err(invalid(why));
     }
     if is_collection {
         writer.end_geometry();
@@ -194,7 +215,7 @@ pub(super) fn measure_small(body: &[u8], vertex_count: u64) -> Option<(Extent, M
     let (extent, members) = measure_beside(body, &options, &mut writer).ok()?;
     if extent.has_z {
         writer = new(true);
-        reproject::scan(body, &options.scan, &mut writer).ok()?;
+        geojson::scan(body, &options.scan, &mut writer).ok()?;
     }
     Some((extent, members, writer.finish().ok()?))
 }
@@ -240,9 +261,6 @@ struct WkbFrame {
 }
 
 struct WkbWriter {
-    /// System to which the positions are transformed from WGS 84, and why that has failed.
-    target: Option<Transform>,
-    failure: Option<String>,
     out: SpoolBuffer,
     has_z: bool,
     /// Whether a position has had a height.
@@ -253,14 +271,14 @@ struct WkbWriter {
     /// Whether the polygon has an empty outer ring. Its holes are then left out.
     is_void: bool,
     points_at: usize,
-    line: WkbLine,
+    line: WrittenLine,
     bounds: [f64; 4],
     flaw: Option<&'static str>,
 }
 
 /// Line or ring that is being written.
 #[derive(Default)]
-struct WkbLine {
+struct WrittenLine {
     points: u32,
     first: [f64; 3],
     last: [f64; 2],
@@ -280,11 +298,9 @@ impl WkbWriter {
             f64::NEG_INFINITY,
         ];
         let frames = Vec::new();
-        let line = WkbLine::default();
+        let line = WrittenLine::default();
         let flaw = None;
         Self {
-            target: None,
-            failure: None,
             out,
             has_z,
             has_met_z: false,
@@ -312,18 +328,11 @@ impl WkbWriter {
     }
 
     fn header(&mut self, kind: GeometryType) {
-        let code = match kind {
-            GeometryType::Point => 1_u32,
-            GeometryType::LineString => 2,
-            GeometryType::Polygon => 3,
-            GeometryType::MultiPoint => 4,
-            GeometryType::MultiLineString => 5,
-            GeometryType::MultiPolygon => 6,
-            GeometryType::GeometryCollection => 7,
+        let kind = GeometryKind {
+            has_heights: self.has_z,
+            ..GeometryKind::flat(kind.into())
         };
-        self.out.push(&[1]);
-        self.out
-            .push(&(code + if self.has_z { 1_000 } else { 0 }).to_le_bytes());
+        self.out.push(&kind.header());
     }
 
     /// Writes a placeholder for a count, and returns its offset.
@@ -397,7 +406,7 @@ impl Visitor for WkbWriter {
     }
 
     fn begin_line(&mut self) {
-        self.line = WkbLine::default();
+        self.line = WrittenLine::default();
         if !self.is_in_rings() {
             self.points_at = self.count();
         }
@@ -408,11 +417,6 @@ impl Visitor for WkbWriter {
         if self.is_void {
             return;
         }
-        let [x, y] = match self.target.as_ref().map(|it| it.invert([x, y])) {
-            None => [x, y],
-            Some(Ok(position)) => position,
-            Some(Err(why)) => return self.failure = Some(why),
-        };
         if self.line.points == 0 {
             self.line.first = [x, y, z.unwrap_or(f64::NAN)];
             // An empty ring is left out.
@@ -431,12 +435,8 @@ impl Visitor for WkbWriter {
         self.ordinates([x, y, z.unwrap_or(f64::NAN)]);
     }
 
-    /// Ignores vertices that the reprojection inserts: the output has only the vertices of the
-    /// body.
-    fn inserted(&mut self, _: Position) {}
-
     fn end_line(&mut self) {
-        let WkbLine {
+        let WrittenLine {
             points,
             first,
             last,

@@ -8,6 +8,7 @@ use geoclaim_consumer::{
     },
     sink::RowDifference,
 };
+use geoclaim_geometry::wkb::{GpkgBlob, GpkgEnvelope, GpkgHeader};
 use geoclaim_table::TableShape;
 use rusqlite::{
     CachedStatement, ErrorCode, OptionalExtension as _, Params, ffi, params,
@@ -83,8 +84,7 @@ pub(super) fn last_key(connection: LayerConnection<'_>) -> rusqlite::Result<Opti
 
 /// Returns the geometry after the header of a GeoPackage.
 pub(super) fn wkb_of(blob: &[u8]) -> Option<&[u8]> {
-    let box_bytes = [0, 32, 48, 48, 64].get(usize::from(blob.get(3)? >> 1 & 7))?;
-    blob.get(8 + box_bytes..)
+    Some(GpkgBlob::read(blob)?.wkb)
 }
 
 /// Returns the number of the reference system in the file. The standard has -1 for an undefined Cartesian one.
@@ -98,24 +98,12 @@ pub(super) fn srs_id(shape: &TableShape) -> i32 {
 /// Returns a geometry with the header of a GeoPackage. That of a point has no box.
 pub(super) fn blob(row: &TableRow, shape: &TableShape) -> Option<Vec<u8>> {
     let wkb = shape.fitted(row.wkb()?, row.bounds.is_none());
-    let mut blob = Vec::with_capacity(40 + wkb.len());
-    let edges = row.bounds.filter(|_| wkb.len() > 29);
-    let flags = match (row.bounds, edges) {
-        (None, _) => 0b1_0001,
-        (_, None) => 0b0_0001,
-        _ => 0b0_0011,
+    let envelope = match row.bounds {
+        None => GpkgEnvelope::Empty,
+        Some(_) if wkb.len() <= 29 => GpkgEnvelope::Omitted,
+        Some(bounds) => GpkgEnvelope::Bounds(bounds),
     };
-    blob.extend([b'G', b'P', 0, flags]);
-    blob.extend(srs_id(shape).to_le_bytes());
-    if let Some([west, south, east, north]) = edges {
-        blob.extend(
-            [west, east, south, north]
-                .map(f64::to_le_bytes)
-                .as_flattened(),
-        );
-    }
-    blob.extend(&*wkb);
-    Some(blob)
+    Some([GpkgHeader::new(srs_id(shape), envelope).bytes(), &wkb].concat())
 }
 
 /// Returns a value of [`TableLayout::values`]. A decimal is the double that its column makes of it, because SQLite

@@ -3,12 +3,10 @@
 use std::{borrow::Cow, io::Write as _};
 
 use geoclaim_common::{Fault, FaultKind, schema::ColumnType, values::Cell};
+use geoclaim_geometry::wkb::with_srid;
 use geoclaim_table::TableShape;
 
 use crate::{TableLayout, TableRow};
-
-/// Flag in the type of a geometry that says that its reference system follows.
-const HAS_SYSTEM: u32 = 0x2000_0000;
 
 /// Returns the values of a row for the columns of a layout.
 pub(super) fn values<'a>(row: &'a TableRow, layout: &TableLayout) -> Result<Vec<Cell<'a>>, Fault> {
@@ -50,10 +48,7 @@ pub(super) fn text(value: Cell<'_>) -> Option<Cow<'_, str>> {
 /// Returns the geometry of a row with its reference system.
 pub(super) fn ewkb(row: &TableRow, shape: &TableShape) -> Option<Vec<u8>> {
     let wkb = shape.fitted(row.wkb()?, row.bounds.is_none());
-    let ([order, code @ ..], rest) = wkb.split_first_chunk::<5>()?;
-    let code = (u32::from_le_bytes(*code) | HAS_SYSTEM).to_le_bytes();
-    let system = shape.system.srid().to_le_bytes();
-    Some([&[*order][..], &code, &system, rest].concat())
+    with_srid(&wkb, shape.system.srid())
 }
 
 /// Appends a text in the format of `COPY`.

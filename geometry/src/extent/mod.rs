@@ -11,11 +11,14 @@
 mod edges;
 mod fold;
 mod longitudes;
+mod of_wkb;
 mod together;
 mod within;
 
 pub use edges::{EdgeTracker, RingEnd};
 pub use longitudes::{planar as planar_longitudes, turns_of};
+#[doc(hidden)]
+pub use of_wkb::{WkbExtent, measure_wkb};
 pub use within::holds;
 
 use together::{Nothing, Together};
@@ -143,6 +146,27 @@ struct Measured {
     is_planar: bool,
 }
 
+/// Returns the visitor that measures the positions of a body after their transformation.
+fn visitor_for(
+    transform: Option<&reproject::Transform>,
+    options: &MeasureOptions,
+    trace: Option<Box<Trace>>,
+) -> fold::ExtentVisitor {
+    let margin = if transform.is_some() {
+        2.0 * reproject::TOLERANCE_DEGREES
+    } else {
+        0.0
+    };
+    // The longitudes of a projected body are computed, so its edges always go the short way round.
+    let is_projected = transform.is_some_and(|transform| !transform.is_geographic());
+    let long_edges = if is_projected {
+        LongEdges::Cross
+    } else {
+        options.long_edges
+    };
+    fold::ExtentVisitor::new(long_edges, margin, trace)
+}
+
 /// Measures a body, and passes its positions to a second visitor.
 fn measure_with(
     body: &[u8],
@@ -151,21 +175,7 @@ fn measure_with(
 ) -> Result<Measured, ScanError> {
     let trace = (options.cover_bytes > 0).then(|| Box::new(Trace::new(body.len())));
     let transform = reproject::transform_of(&options.scan)?;
-    let margin = if transform.is_some() {
-        2.0 * reproject::TOLERANCE_DEGREES
-    } else {
-        0.0
-    };
-    // The longitudes of a projected body are computed, so its edges always go the short way round.
-    let is_projected = transform
-        .as_ref()
-        .is_some_and(|transform| !transform.is_geographic());
-    let long_edges = if is_projected {
-        LongEdges::Cross
-    } else {
-        options.long_edges
-    };
-    let mut fold = fold::ExtentVisitor::new(long_edges, margin, trace);
+    let mut fold = visitor_for(transform.as_ref(), options, trace);
     let mut both = Together(&mut fold, other);
     let members = reproject::scan_through(transform, body, &options.scan, &mut both)?;
     let summary = fold.finish();

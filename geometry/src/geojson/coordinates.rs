@@ -213,25 +213,32 @@ impl<'a, V: Visitor> Scanner<'a, V> {
             }
             z = z.or(Some(ordinate));
         }
-        if y.abs() > 90.0 || x.abs() > limits::LONGITUDE_DEGREES {
-            self.check_projected(start, x, y)?;
-        }
+        check_position(self.options.crs, start, x, y)?;
         let position = Position { x, y, z };
         self.visitor.position(position);
         Ok(position)
     }
+}
 
-    /// Checks ordinates that cannot be longitude and latitude in degrees.
-    #[cold]
-    fn check_projected(&self, at: usize, x: f64, y: f64) -> ScanResult<()> {
-        match self.options.crs {
-            BodyCrs::Epsg(_) if x.abs().max(y.abs()) <= limits::ORDINATE_MAGNITUDE => Ok(()),
-            BodyCrs::Epsg(epsg) => Err(ScanError::new(
-                at,
-                format!("[{x}, {y}] is not a valid position in {epsg}"),
-            )),
-            BodyCrs::Wgs84 | BodyCrs::IgnoredMember => Err(out_of_range(at, x, y)),
+/// Checks that the position at a byte offset can be in a reference system.
+#[inline]
+pub(crate) fn check_position(crs: BodyCrs, at: usize, x: f64, y: f64) -> ScanResult<()> {
+    let is_valid = (y.abs() <= 90.0 && x.abs() <= limits::LONGITUDE_DEGREES)
+        || (matches!(crs, BodyCrs::Epsg(_)) && x.abs().max(y.abs()) <= limits::ORDINATE_MAGNITUDE);
+    if is_valid {
+        Ok(())
+    } else {
+        Err(invalid_position(crs, at, x, y))
+    }
+}
+
+#[cold]
+fn invalid_position(crs: BodyCrs, at: usize, x: f64, y: f64) -> ScanError {
+    match crs {
+        BodyCrs::Epsg(epsg) => {
+            ScanError::new(at, format!("[{x}, {y}] is not a valid position in {epsg}"))
         }
+        BodyCrs::Wgs84 | BodyCrs::IgnoredMember => out_of_range(at, x, y),
     }
 }
 

@@ -32,6 +32,7 @@ mod visit;
 
 use std::{fmt, ops::Range};
 
+pub(crate) use coordinates::check_position;
 pub use crs::{BodyCrs, Epsg, check_crs, is_wgs84};
 pub use crs_name::crs_name;
 pub use cursor::{Cursor, Key};

@@ -1,8 +1,11 @@
 //! Inserts positions into edges that are curved in longitude and latitude.
 
-use super::{TOLERANCE_DEGREES, Transform};
+use super::{
+    TOLERANCE_DEGREES, Transform,
+    turns::{LongitudeRange, ProjectedPosition, along, longitude_near_end, nearest_turn},
+};
 use crate::{
-    geojson::{GeometryType, Position, Visitor},
+    geojson::{GeometryType, Position, ScanError, Visitor},
     limits,
 };
 
@@ -10,8 +13,8 @@ use crate::{
 const MAX_HALVINGS: u32 = 24;
 
 /// Maximum number of inserted positions for each position of the body. The work is therefore
-/// limited by the size of the body.
-const INSERTED_FOR_EACH: u64 = 20_000;
+/// limited by the size of the body. An edge across the whole map of Web Mercator needs about 40,000.
+const INSERTED_FOR_EACH: u64 = 50_000;
 
 /// Maximum number of positions that a body may insert at that rate. Beyond it, only
 /// [`FURTHER_FOR_EACH`] applies.
@@ -22,8 +25,8 @@ const FURTHER_FOR_EACH: u64 = 16;
 
 /// A visitor that transforms positions to WGS 84, inserts positions where needed, and passes all of
 /// them to another visitor.
-pub(super) struct Densifier<'a, V> {
-    transform: Transform,
+pub(crate) struct Densifier<'a, V> {
+    transform: &'a Transform,
     visitor: &'a mut V,
     /// The first error.
     problem: Option<String>,
@@ -32,23 +35,14 @@ pub(super) struct Densifier<'a, V> {
     /// The part of [`MAX_INSERTED`] that has not been added to `allowance` yet.
     reserve: u64,
     in_rings: bool,
-    /// Longitude of the first position of the current part. Each further line of the part begins in
-    /// the turn nearest to it.
-    anchor: Option<f64>,
+    /// Those of the current part.
+    longitudes: LongitudeRange,
     /// First and last position of the current line.
     line: Option<(ProjectedPosition, ProjectedPosition)>,
 }
 
-/// A position in the body's reference system, with its longitude and latitude.
-#[derive(Clone, Copy)]
-struct ProjectedPosition {
-    written: [f64; 2],
-    at: [f64; 2],
-}
-
 impl<'a, V: Visitor> Densifier<'a, V> {
-    pub(super) fn new(transform: Transform, visitor: &'a mut V) -> Self {
-        let anchor = None;
+    pub(crate) fn new(transform: &'a Transform, visitor: &'a mut V) -> Self {
         let line = None;
         Self {
             transform,
@@ -57,14 +51,15 @@ impl<'a, V: Visitor> Densifier<'a, V> {
             allowance: 0,
             reserve: MAX_INSERTED,
             in_rings: false,
-            anchor,
+            longitudes: LongitudeRange::default(),
             line,
         }
     }
 
     /// Returns the first error, if any.
-    pub(super) fn finish(self) -> Result<(), String> {
-        self.problem.map_or(Ok(()), Err)
+    pub(crate) fn finish(self) -> Result<(), ScanError> {
+        self.problem
+            .map_or(Ok(()), |problem| Err(ScanError::new(0, problem)))
     }
 
     /// Transforms a position. In a geographic system, the longitude stays in the turn in which it
@@ -77,7 +72,7 @@ impl<'a, V: Visitor> Densifier<'a, V> {
         } else {
             near.unwrap_or(longitude)
         };
-        let longitude = longitude + 360.0 * ((near - longitude) / 360.0).round();
+        let longitude = nearest_turn(longitude, near);
         if longitude.abs() > limits::LONGITUDE_DEGREES {
             return Err(self.transform.no_position(written));
         }
@@ -87,18 +82,28 @@ impl<'a, V: Visitor> Densifier<'a, V> {
         })
     }
 
+    /// Transforms the end of an edge.
+    fn end_of_edge(
+        &self,
+        from: ProjectedPosition,
+        to: [f64; 2],
+    ) -> Result<ProjectedPosition, String> {
+        let near = longitude_near_end(from, to, |between| self.transform.apply(between));
+        self.both(to, Some(near))
+    }
+
     fn take(&mut self, Position { x, y, z }: Position) -> Result<(), String> {
         let more = self.reserve.min(INSERTED_FOR_EACH);
         self.reserve -= more;
         self.allowance += more + FURTHER_FOR_EACH;
-        let both = self.both(
-            [x, y],
-            self.line.map(|(_, last)| last.at[0]).or(self.anchor),
-        )?;
+        let both = match self.line {
+            Some((_, last)) => self.end_of_edge(last, [x, y])?,
+            None => self.both([x, y], self.longitudes.middle())?,
+        };
         if let Some((_, last)) = self.line {
             self.between(last, both, MAX_HALVINGS)?;
         }
-        self.anchor = self.anchor.or(Some(both.at[0]));
+        self.longitudes.add(both.at[0]);
         self.line = Some((self.line.map_or(both, |(first, _)| first), both));
         self.visitor.position(Position {
             x: both.at[0],
@@ -116,14 +121,17 @@ impl<'a, V: Visitor> Densifier<'a, V> {
         halvings: u32,
     ) -> Result<(), String> {
         // A long edge in a geographic system may or may not cross the antimeridian. The inner
-        // visitor decides.
-        let is_long = (a.at[0] - b.at[0]).abs() > 180.0;
+        // visitor decides. One in a projected system is halved, so that its way is not in doubt.
+        let is_long = is_long(a, b);
         if self.transform.is_geographic() && is_long {
             return Ok(());
         }
         let middle = self.part_way(a, b, 0.5)?;
         // The curve may cross its chord in the middle, so a second point is compared too.
-        if is_on_chord(a, b, 0.5, middle) && is_on_chord(a, b, 0.3, self.part_way(a, b, 0.3)?) {
+        if !is_long
+            && is_on_chord(a, b, 0.5, middle)
+            && is_on_chord(a, b, 0.3, self.part_way(a, b, 0.3)?)
+        {
             return Ok(());
         }
         if halvings == 0 {
@@ -141,7 +149,12 @@ impl<'a, V: Visitor> Densifier<'a, V> {
         b: ProjectedPosition,
         share: f64,
     ) -> Result<ProjectedPosition, String> {
-        self.both(along(a.written, b.written, share), Some(a.at[0]))
+        let near = if is_long(a, b) {
+            along(a.at, b.at, share)
+        } else {
+            a.at
+        };
+        self.both(along(a.written, b.written, share), Some(near[0]))
     }
 
     /// Inserts the pole into an edge that passes over it. Halving does not help there: the edge
@@ -172,7 +185,7 @@ impl<'a, V: Visitor> Densifier<'a, V> {
     fn close(&mut self) -> Result<(), String> {
         match self.line {
             Some((first, last)) if self.in_rings && first.written != last.written => {
-                let first = self.both(first.written, Some(last.at[0]))?;
+                let first = self.end_of_edge(last, first.written)?;
                 self.between(last, first, MAX_HALVINGS)
             }
             _ => Ok(()),
@@ -199,9 +212,9 @@ fn is_on_chord(
     (0..2).all(|axis| (place.at[axis] - chord[axis]).abs() <= TOLERANCE_DEGREES)
 }
 
-/// Returns the point between two others, at a share of the way.
-pub(super) fn along(a: [f64; 2], b: [f64; 2], share: f64) -> [f64; 2] {
-    [a[0] + (b[0] - a[0]) * share, a[1] + (b[1] - a[1]) * share]
+/// Returns whether an edge spans more than 180 degrees of longitude.
+fn is_long(a: ProjectedPosition, b: ProjectedPosition) -> bool {
+    (a.at[0] - b.at[0]).abs() > 180.0
 }
 
 impl<V: Visitor> Visitor for Densifier<'_, V> {
@@ -211,7 +224,8 @@ impl<V: Visitor> Visitor for Densifier<'_, V> {
     }
 
     fn begin_part(&mut self) {
-        (self.anchor, self.line) = (None, None);
+        self.longitudes = LongitudeRange::default();
+        self.line = None;
         self.visitor.begin_part();
     }
 

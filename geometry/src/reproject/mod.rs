@@ -9,12 +9,15 @@
 //! far each is from PROJ, and corrects definitions. Ordinates are in the order of GDAL: east before
 //! north, whatever the axis order in the EPSG registry.
 
-mod densify;
+pub(crate) mod densify;
+pub(crate) mod local;
 mod table;
 mod transform;
+pub(crate) mod turns;
 
-use crate::geojson::{
-    self, BodyCrs, Epsg, MemberRanges, ScanError, ScanOptions, Visitor, is_wgs84,
+use crate::{
+    geojson::{self, BodyCrs, Epsg, MemberRanges, ScanError, ScanOptions, Visitor, is_wgs84},
+    wkb,
 };
 use densify::Densifier;
 pub use table::ACCURACY_METRES;
@@ -107,6 +110,24 @@ pub fn scan<V: Visitor>(
     scan_through(transform_of(options)?, body, options, visitor)
 }
 
+/// Does the same for a geometry in WKB.
+///
+/// # Errors
+/// Returns the errors of [`wkb::scan`], and those of [`scan`] about the transformation.
+#[doc(hidden)]
+pub fn scan_wkb(
+    geometry: &[u8],
+    options: &ScanOptions,
+    visitor: &mut impl Visitor,
+) -> Result<(), ScanError> {
+    let Some(transform) = transform_of(options)? else {
+        return wkb::scan(geometry, options.crs, visitor);
+    };
+    let mut densify = Densifier::new(&transform, visitor);
+    wkb::scan(geometry, options.crs, &mut densify)?;
+    densify.finish()
+}
+
 /// Returns the transformation for the reference system in `options`; `None` for WGS 84.
 pub(crate) fn transform_of(options: &ScanOptions) -> Result<Option<Transform>, ScanError> {
     let BodyCrs::Epsg(epsg) = options.crs else {
@@ -127,11 +148,9 @@ pub(crate) fn scan_through<V: Visitor>(
     let Some(transform) = transform else {
         return geojson::scan(body, options, visitor);
     };
-    let mut densify = Densifier::new(transform, visitor);
+    let mut densify = Densifier::new(&transform, visitor);
     let members = geojson::scan(body, options, &mut densify)?;
-    densify
-        .finish()
-        .map_err(|problem| ScanError::new(0, problem))?;
+    densify.finish()?;
     Ok(members)
 }
 

@@ -137,7 +137,7 @@ fn an_edge_that_bulges_in_longitude_and_latitude_is_within_bbox_and_cover() {
     ];
     for (epsg, a, b) in systems {
         let transform = Transform::from_epsg(Epsg(epsg)).unwrap();
-        for b in [b, densify::along(a, b, 0.01)] {
+        for b in [b, turns::along(a, b, 0.01)] {
             let extent = measured(
                 epsg,
                 &format!(r#"{{"type":"LineString","coordinates":[{a:?},{b:?}]}}"#),
@@ -151,7 +151,7 @@ fn an_edge_that_bulges_in_longitude_and_latitude_is_within_bbox_and_cover() {
             let cover = Cover::new(bbox, extent.cells.as_ref()).unwrap();
             for share in 0..=1_000 {
                 let [x, y] = transform
-                    .apply(densify::along(a, b, f64::from(share) / 1_000.0))
+                    .apply(turns::along(a, b, f64::from(share) / 1_000.0))
                     .unwrap();
                 assert!(
                     bbox.planar()

@@ -1,4 +1,4 @@
-//! Transforms geometries from one reference system to another.
+//! Transforms positions from one reference system to another.
 
 use std::cell::RefCell;
 
@@ -6,7 +6,6 @@ use super::{WGS_84, registry};
 use crate::{
     geojson::Epsg,
     reproject::{DirectTransform, Transform},
-    wkb::GeometryTree,
 };
 
 /// The way between two systems that geoclaim can transform.
@@ -70,6 +69,20 @@ impl Conversion {
         self.direct.is_some()
     }
 
+    /// Returns the way back.
+    pub(super) fn reversed(&self) -> Result<Self, String> {
+        let (from, to) = self.codes;
+        Self::new(to, from)
+    }
+
+    pub(super) fn is_from_degrees(&self) -> bool {
+        self.from.as_ref().is_none_or(Transform::is_geographic)
+    }
+
+    pub(super) fn is_to_degrees(&self) -> bool {
+        self.to.as_ref().is_none_or(Transform::is_geographic)
+    }
+
     /// Transforms a position.
     ///
     /// # Errors
@@ -85,30 +98,5 @@ impl Conversion {
         self.to
             .as_ref()
             .map_or(Ok(degrees), |it| it.invert(degrees))
-    }
-
-    /// Transforms x and y of each position. In degrees, a line across the antimeridian continues beyond 180.
-    ///
-    /// # Errors
-    /// Returns the first error of [`Self::position`].
-    pub fn apply(&self, geometry: &mut GeometryTree) -> Result<(), String> {
-        let [from_degrees, to_degrees] =
-            [&self.from, &self.to].map(|it| it.as_ref().is_none_or(Transform::is_geographic));
-        geometry.each_member(&mut |member| {
-            let mut last = None;
-            member.move_positions(&mut |written| {
-                let [mut x, y] = self.position(written)?;
-                if to_degrees {
-                    let near = if from_degrees {
-                        written[0]
-                    } else {
-                        last.unwrap_or(x)
-                    };
-                    x += 360.0 * ((near - x) / 360.0).round();
-                    last = Some(x);
-                }
-                Ok([x, y])
-            })
-        })
     }
 }

@@ -3,7 +3,10 @@
 #![warn(clippy::too_many_lines, clippy::match_bool)]
 
 mod conversion;
+mod poles;
 mod registry;
+mod reprojection;
+mod seam;
 mod wkt;
 
 use std::fmt;
@@ -17,6 +20,7 @@ use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 
 pub use conversion::Conversion;
+pub use reprojection::Reprojected;
 use wkt::WktNode;
 
 /// Code of WGS 84.

@@ -7,6 +7,22 @@ use super::kind::Vertex;
 /// Angle of a straight edge that replaces a part of an arc. It is that of PostGIS, so both find the same features.
 const STEP: f64 = FRAC_PI_2 / 32.0;
 
+/// Angle of an edge of [`ArcEdges::Around`]. Its ends are five millionths of the radius outside.
+const OUTER_STEP: f64 = STEP / 8.0;
+
+/// Which straight edges replace an arc.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ArcEdges {
+    /// Chords from its start on, as PostGIS makes them. They decide which features a region has.
+    /// Digests and ids from content depend on them, so a body in a topic has them too.
+    FromStart,
+    /// Chords from the end with the lesser coordinates on. Neighbours run through a shared arc in
+    /// opposite directions, and get the same line.
+    FromLesserEnd,
+    /// Tangents, which enclose the arc. They serve only for its bounding box.
+    Around,
+}
+
 /// A part of a circle.
 pub(super) struct CircularArc {
     centre: [f64; 2],
@@ -91,20 +107,45 @@ impl CircularArc {
             line.push([x, y, value(2), value(3)]);
         }
     }
+
+    /// Appends the corners between the tangents that lead from one of its ends to the other.
+    fn add_around(&self, line: &mut Vec<Vertex>) {
+        let count = (self.sweep.abs() / OUTER_STEP).ceil().max(1.0);
+        let step = self.sweep / count;
+        let radius = self.radius / (step / 2.0).cos();
+        for corner in 0..count as u32 {
+            let (sine, cosine) = (self.start + (f64::from(corner) + 0.5) * step).sin_cos();
+            let [x, y] = self.centre;
+            line.push([x + radius * cosine, y + radius * sine, f64::NAN, f64::NAN]);
+        }
+    }
 }
 
 /// Returns the line that replaces a string of arcs.
-pub(super) fn straightened(arcs: &[Vertex]) -> Vec<Vertex> {
+pub(super) fn straightened(arcs: &[Vertex], edges: ArcEdges) -> Vec<Vertex> {
     let mut line = Vec::from_iter(arcs.first().copied());
-    for three in arcs.windows(3).step_by(2) {
-        let [from, middle, to] = [0, 1, 2].map(|at| [three[at][0], three[at][1]]);
-        match CircularArc::through(from, middle, to) {
-            Some(arc) => arc.add_between([three[0], three[1], three[2]], &mut line),
-            None => line.push(three[1]),
+    for &[start, middle, end] in arcs.array_windows().step_by(2) {
+        let is_reversed = edges == ArcEdges::FromLesserEnd && end[..2] < start[..2];
+        let [from, to] = if is_reversed {
+            [end, start]
+        } else {
+            [start, end]
+        };
+        let added_from = line.len();
+        match CircularArc::through([from[0], from[1]], [middle[0], middle[1]], [to[0], to[1]]) {
+            Some(arc) if edges == ArcEdges::Around => arc.add_around(&mut line),
+            Some(arc) => arc.add_between([from, middle, to], &mut line),
+            None => line.push(middle),
         }
-        line.push(three[2]);
+        if is_reversed {
+            line[added_from..].reverse();
+        }
+        line.push(end);
     }
     // An invalid string has a position too many.
     line.extend(arcs.last().filter(|_| arcs.len().is_multiple_of(2)));
     line
 }
+
+#[cfg(test)]
+mod tests;

@@ -3,7 +3,11 @@
 
 use geographiclib_rs::{DirectGeodesic as _, Geodesic, InverseGeodesic as _};
 
-use super::{GeometryTree, Vertex};
+use super::{
+    error::WkbError,
+    kind::{Vertex, WkbType},
+    tree::GeometryTree,
+};
 use crate::limits;
 
 /// Maximum distance between the middles of a geodesic and of its straight edge, in degrees (about a
@@ -46,7 +50,7 @@ impl GeodesicEdges {
 
     /// Adds positions along all edges of a geometry without arcs. A line across the antimeridian continues beyond 180
     /// degrees, and a ring around a pole is closed along that pole.
-    pub fn follow(&self, geometry: &mut GeometryTree) -> Result<(), String> {
+    pub(super) fn follow(&self, geometry: &mut GeometryTree) -> Result<(), WkbError> {
         let mut added = 0;
         geometry.each_member(&mut |member| {
             let mut middle = None;
@@ -54,7 +58,7 @@ impl GeodesicEdges {
                 let count = line.len();
                 *line = self.along(line, middle, limits::GEODESIC_POSITIONS - added)?;
                 added += line.len() - count;
-                if member.kind.number == 3 {
+                if member.kind.base == WkbType::Polygon {
                     close_along_pole(line);
                 }
                 // A hole is in the same turn as its outer ring.
@@ -74,7 +78,7 @@ impl GeodesicEdges {
         line: &[Vertex],
         mut near: Option<f64>,
         most: usize,
-    ) -> Result<Vec<Vertex>, String> {
+    ) -> Result<Vec<Vertex>, WkbError> {
         let mut all = Vec::from_iter(line.first().copied());
         for [from, to] in line.array_windows() {
             let height = |share: f64| from[2] + (to[2] - from[2]) * share;
@@ -82,9 +86,7 @@ impl GeodesicEdges {
             all.extend(between.map(|([x, y], share)| [x, y, height(share), f64::NAN]));
             all.push(*to);
             if all.len() > line.len() + most {
-                return Err(
-                    "its geodesic edges need too many positions; divide the geometry".to_owned(),
-                );
+                return Err(WkbError::TooManyPositions);
             }
         }
         for [x, ..] in all.iter_mut().filter(|_| !self.wraps) {
@@ -110,9 +112,10 @@ impl GeodesicEdges {
         let is_unrolled = from[0].abs().max(to[0].abs()) > 180.0;
         let place = |share: f64| {
             let (y, x): (f64, f64) = self.earth.direct(from[1], from[0], azimuth, metres * share);
-            match is_unrolled {
-                true => [from[0] + turn(x - from[0]), y],
-                false => [x, y],
+            if is_unrolled {
+                [from[0] + turn(x - from[0]), y]
+            } else {
+                [x, y]
             }
         };
         let mut found = Vec::new();

@@ -1,8 +1,10 @@
 //! A geometry of any type as a tree. Only those that must be converted are decoded.
 
 use super::{
-    arcs,
-    kind::{GeometryKind, HAS_SYSTEM, Vertex},
+    arcs::{self, ArcEdges},
+    error::WkbError,
+    kind::{GeometryKind, Vertex, WkbContent, WkbType},
+    walk::{WkbElement, WkbLine, WkbVisitor, is_missing, walk, write_vertex},
 };
 use crate::limits;
 
@@ -30,73 +32,42 @@ pub struct GeometrySizes {
     pub area: f64,
 }
 
-/// Unread WKB.
-struct WkbReader<'a> {
-    rest: &'a [u8],
-    is_little_endian: bool,
+/// Builds a tree during a walk.
+#[derive(Default)]
+struct TreeBuilder {
+    /// The geometries that have begun and not ended, from the outermost on. That one stays.
+    open: Vec<GeometryTree>,
     srid: u32,
 }
 
-impl WkbReader<'_> {
-    /// Returns the next number as little-endian bytes.
-    fn bytes<const N: usize>(&mut self) -> Option<[u8; N]> {
-        let (bytes, rest) = self.rest.split_first_chunk::<N>()?;
-        let mut bytes = *bytes;
-        self.rest = rest;
-        if !self.is_little_endian {
-            bytes.reverse();
+impl WkbVisitor for TreeBuilder {
+    type Error = WkbError;
+
+    fn begin(&mut self, element: &WkbElement) -> Result<(), WkbError> {
+        self.srid = element.header.srid.unwrap_or(self.srid);
+        self.open.push(GeometryTree {
+            kind: element.header.kind,
+            lines: Vec::new(),
+            parts: Vec::new(),
+        });
+        Ok(())
+    }
+
+    fn line(&mut self, _: &WkbElement, line: WkbLine<'_>) -> Result<(), WkbError> {
+        if let Some(tree) = self.open.last_mut() {
+            tree.lines.push(line.vertices().collect());
         }
-        Some(bytes)
+        Ok(())
     }
 
-    fn number(&mut self) -> Option<u32> {
-        self.bytes().map(u32::from_le_bytes)
-    }
-
-    /// Reads a count and its items. No memory is reserved for the count, which can be wrong.
-    fn list<T>(&mut self, mut item: impl FnMut(&mut Self) -> Option<T>) -> Option<Vec<T>> {
-        (0..self.number()?).map(|_| item(self)).collect()
-    }
-
-    fn vertex(&mut self, kind: GeometryKind) -> Option<Vertex> {
-        let mut vertex = [f64::NAN; 4];
-        for at in places(kind) {
-            vertex[at] = f64::from_le_bytes(self.bytes()?);
+    fn end(&mut self, element: &WkbElement) {
+        if element.parent.is_some()
+            && let Some(part) = self.open.pop()
+            && let Some(whole) = self.open.last_mut()
+        {
+            whole.parts.push(part);
         }
-        Some(vertex)
     }
-
-    fn geometry(&mut self, depth: usize) -> Option<GeometryTree> {
-        let [order @ (0 | 1)] = self.bytes()? else {
-            return None;
-        };
-        self.is_little_endian = order == 1;
-        let code = self.number()?;
-        let kind = GeometryKind::of_code(code)?;
-        if code & HAS_SYSTEM != 0 {
-            self.srid = self.number()?;
-        }
-        let mut tree = GeometryTree::empty(kind);
-        let line = |this: &mut Self| this.list(|it| it.vertex(kind));
-        match kind.number {
-            1 => tree.lines = vec![vec![self.vertex(kind)?]],
-            2 | 8 => tree.lines = vec![line(self)?],
-            3 | 17 => tree.lines = self.list(line)?,
-            _ => {
-                tree.parts = self.list(|it| {
-                    it.geometry(depth.checked_sub(1)?)
-                        .filter(|part| kind.admits(part.kind))
-                })?
-            }
-        }
-        Some(tree)
-    }
-}
-
-/// Returns the indices of the ordinates that a type has in a vertex.
-fn places(kind: GeometryKind) -> impl Iterator<Item = usize> {
-    let is_present = [true, true, kind.has_heights, kind.has_measures];
-    (0..4).filter(move |at| is_present[*at])
 }
 
 fn is_closed(line: &[Vertex]) -> bool {
@@ -108,10 +79,10 @@ fn is_closed(line: &[Vertex]) -> bool {
 impl GeometryTree {
     /// Creates a geometry without positions.
     pub fn empty(kind: GeometryKind) -> Self {
-        let lines = match kind.number {
-            1 => vec![vec![[f64::NAN; 4]]],
-            2 | 8 => vec![Vec::new()],
-            _ => Vec::new(),
+        let lines = match kind.base.content() {
+            WkbContent::Position => vec![vec![[f64::NAN; 4]]],
+            WkbContent::Line => vec![Vec::new()],
+            WkbContent::Rings | WkbContent::Parts => Vec::new(),
         };
         Self {
             kind,
@@ -120,15 +91,20 @@ impl GeometryTree {
         }
     }
 
-    /// Reads WKB or EWKB of either byte order. Also returns the SRID that it names, or 0.
-    pub fn read(bytes: &[u8]) -> Option<(Self, u32)> {
-        let mut reader = WkbReader {
-            rest: bytes,
-            is_little_endian: true,
-            srid: 0,
-        };
-        let tree = reader.geometry(limits::COLLECTION_DEPTH)?;
-        reader.rest.is_empty().then_some((tree, reader.srid))
+    /// Reads WKB or EWKB of either byte order.
+    ///
+    /// # Errors
+    /// Returns an error if the bytes are invalid.
+    pub fn read(bytes: &[u8]) -> Result<Self, WkbError> {
+        Self::with_srid(bytes).map(|(tree, _)| tree)
+    }
+
+    /// Does the same, and also returns the SRID that it names, or 0.
+    pub(super) fn with_srid(bytes: &[u8]) -> Result<(Self, u32), WkbError> {
+        let mut builder = TreeBuilder::default();
+        walk(bytes, &mut builder)?;
+        let tree = builder.open.pop().ok_or(WkbError::EndsEarly)?;
+        Ok((tree, builder.srid))
     }
 
     /// Returns it as little-endian ISO WKB.
@@ -140,17 +116,17 @@ impl GeometryTree {
 
     fn write(&self, to: &mut Vec<u8>) {
         let count = |count: usize| (count as u32).to_le_bytes();
-        to.push(1);
-        to.extend(self.kind.code().to_le_bytes());
-        if !matches!(self.kind.number, 1 | 2 | 8) {
+        let content = self.kind.base.content();
+        to.extend(self.kind.header());
+        if matches!(content, WkbContent::Rings | WkbContent::Parts) {
             to.extend(count(self.lines.len() + self.parts.len()));
         }
         for line in &self.lines {
-            if self.kind.number != 1 {
+            if content != WkbContent::Position {
                 to.extend(count(line.len()));
             }
             for vertex in line {
-                places(self.kind).for_each(|at| to.extend(vertex[at].to_le_bytes()));
+                write_vertex(self.kind, *vertex, &mut |bytes| to.extend_from_slice(bytes));
             }
         }
         self.parts.iter().for_each(|it| it.write(to));
@@ -158,39 +134,45 @@ impl GeometryTree {
 
     /// Returns whether it is a point without a position, which WKB writes as NaN.
     fn is_empty_point(&self) -> bool {
-        self.kind.number == 1
-            && self
-                .lines
-                .iter()
-                .flatten()
-                .all(|it| it[0].is_nan() && it[1].is_nan())
+        self.kind.base == WkbType::Point && self.lines.iter().flatten().all(|at| is_missing(*at))
     }
 
-    /// Returns whether databases take it as it is. Its lines are long enough, its rings closed, and x and y are numbers.
+    /// Returns whether databases take it as it is. Its lines are long enough, its rings closed, x
+    /// and y are numbers, and all parts have the same ordinates. It also has no more levels than a
+    /// body can have, so that a topic can carry it.
     pub fn is_sound(&self) -> bool {
+        self.is_sound_within(limits::COLLECTION_DEPTH)
+    }
+
+    fn is_sound_within(&self, levels_below: usize) -> bool {
         let is_number = |it: f64| it.abs() <= limits::ORDINATE_MAGNITUDE;
         let is_position = |it: &Vertex| {
             is_number(it[0]) && is_number(it[1]) && (is_number(it[2]) || it[2].is_nan())
         };
-        let is_long = |line: &Vec<Vertex>| match self.kind.number {
-            1 => true,
-            2 => line.len() != 1,
-            8 => line.is_empty() || (line.len() >= 3 && line.len() % 2 == 1),
+        let is_long = |line: &Vec<Vertex>| match self.kind.base {
+            WkbType::Point => true,
+            WkbType::LineString => line.len() != 1,
+            WkbType::CircularString => line.is_empty() || (line.len() >= 3 && line.len() % 2 == 1),
             _ => line.len() >= 4 && is_closed(line),
         };
-        let is_joined = match self.kind.number {
-            9 => self
+        let is_joined = match self.kind.base {
+            WkbType::CompoundCurve => self
                 .parts
                 .windows(2)
                 .all(|two| is_closed(&[two[0].ends()[1], two[1].ends()[0]])),
-            10 => self.parts.iter().all(|it| is_closed(&it.ends())),
+            WkbType::CurvePolygon => self.parts.iter().all(|it| is_closed(&it.ends())),
             _ => true,
         };
         let has_positions = self.is_empty_point() || self.lines.iter().flatten().all(is_position);
+        let is_sound_part = |part: &Self| {
+            levels_below > 0
+                && part.kind.has_dimensions_of(self.kind)
+                && part.is_sound_within(levels_below - 1)
+        };
         has_positions
             && is_joined
             && self.lines.iter().all(is_long)
-            && self.parts.iter().all(Self::is_sound)
+            && self.parts.iter().all(is_sound_part)
     }
 
     /// Returns the first and the last position of a curve.
@@ -207,41 +189,30 @@ impl GeometryTree {
         [first, last].map(|it| it.unwrap_or([f64::NAN; 4]))
     }
 
-    /// Returns it as GeoJSON can hold it: [without arcs](Self::without_arcs), and without measures.
-    #[must_use]
-    pub fn straight(self) -> Self {
-        let mut straight = self.without_arcs();
-        straight.drop_measures();
-        straight
-    }
-
-    fn drop_measures(&mut self) {
+    pub(super) fn drop_measures(&mut self) {
         self.kind.has_measures = false;
         self.parts.iter_mut().for_each(Self::drop_measures);
     }
 
     /// Returns it with short straight edges for its arcs, and with polygons for its triangles and surfaces.
     #[must_use]
-    pub fn without_arcs(self) -> Self {
-        let kind = GeometryKind {
-            number: self.kind.straight().number,
-            ..self.kind
-        };
+    pub fn without_arcs(self, edges: ArcEdges) -> Self {
+        let kind = self.kind.with_base(self.kind.base.straight());
         let mut straight = Self {
             kind,
             lines: self.lines,
             parts: Vec::new(),
         };
-        let parts = self.parts.into_iter().map(Self::without_arcs);
-        match self.kind.number {
-            8 => {
+        let parts = self.parts.into_iter().map(|part| part.without_arcs(edges));
+        match self.kind.base {
+            WkbType::CircularString => {
                 straight.lines = straight
                     .lines
                     .iter()
-                    .map(|it| arcs::straightened(it))
+                    .map(|it| arcs::straightened(it, edges))
                     .collect()
             }
-            9 => {
+            WkbType::CompoundCurve => {
                 let mut line = Vec::new();
                 for part in parts.flat_map(|it| it.lines) {
                     line.pop_if(|last: &mut Vertex| {
@@ -251,7 +222,7 @@ impl GeometryTree {
                 }
                 straight.lines = vec![line];
             }
-            10 => straight.lines = parts.flat_map(|it| it.lines).collect(),
+            WkbType::CurvePolygon => straight.lines = parts.flat_map(|it| it.lines).collect(),
             _ => straight.parts = parts.collect(),
         }
         straight
@@ -261,11 +232,11 @@ impl GeometryTree {
     ///
     /// # Errors
     /// Returns the first error of `visit`.
-    pub fn each_member<E>(
+    pub(super) fn each_member<E>(
         &mut self,
         visit: &mut impl FnMut(&mut Self) -> Result<(), E>,
     ) -> Result<(), E> {
-        if matches!(self.kind.number, 4..=7 | 11 | 12 | 15 | 16) {
+        if self.kind.base.has_members() {
             return self
                 .parts
                 .iter_mut()
@@ -305,14 +276,14 @@ impl GeometryTree {
     }
 
     fn add_sizes(&self, sizes: &mut GeometrySizes) {
-        sizes.points += usize::from(self.kind.number == 1);
+        sizes.points += usize::from(self.kind.base == WkbType::Point);
         for (at, line) in self.lines.iter().enumerate() {
             sizes.vertices += line.len();
             sizes.length += line
                 .array_windows()
                 .map(|[a, b]| (b[0] - a[0]).hypot(b[1] - a[1]))
                 .sum::<f64>();
-            if self.kind.number == 3 {
+            if self.kind.base == WkbType::Polygon {
                 let area: f64 = line
                     .array_windows()
                     .map(|[a, b]| (b[0] - a[0]) * (a[1].midpoint(b[1]) - line[0][1]))

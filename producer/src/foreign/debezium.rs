@@ -7,8 +7,7 @@ use std::{collections::BTreeMap, fmt};
 
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use geoclaim_common::{Setting, Timestamp};
-use geoclaim_geometry::geojson::Epsg;
-use geoclaim_sources::wkb;
+use geoclaim_geometry::{geojson::Epsg, wkb};
 use serde::de::{Deserialize, Deserializer, MapAccess, Visitor};
 use serde_json::{Map, Value, json};
 
@@ -311,7 +310,7 @@ fn shape(value: &Value) -> Option<Result<(String, Option<Epsg>), String>> {
         let bytes = BASE64_STANDARD.decode(encoded);
         let bytes = bytes.map_err(|error| format!("cannot decode the geometry: {error}"))?;
         let converted = wkb::to_geojson(&bytes)?;
-        let named = wkb::epsg(u32::try_from(srid).unwrap_or(u32::MAX))?;
+        let named = wkb::epsg_of_srid(u32::try_from(srid).unwrap_or(u32::MAX))?;
         Ok((converted.geojson, converted.crs.or(named)))
     };
     Some(converted())

@@ -5,7 +5,10 @@
 use std::sync::Arc;
 
 use geoclaim_common::values::{Cell, JsonWriter, Spelling};
-use geoclaim_geometry::geojson::Epsg;
+use geoclaim_geometry::{
+    geojson::Epsg,
+    wkb::{self, ConvertedGeometry},
+};
 use geoclaim_table::{
     arrow_array::{ArrayRef, UInt32Array},
     arrow_select::take::take,
@@ -20,7 +23,6 @@ use super::{
 use crate::{
     read::{NoteKind, UNREADABLE_ROW},
     table::{BatchHeads, BatchRequest, TypedBatch},
-    wkb::{self, ConvertedGeometry},
 };
 
 /// Size of the lines that are passed on at once, in bytes.
@@ -77,7 +79,9 @@ impl FileContext {
                 .id(&member, &property)
                 .filter(|_| plain.is_some() || stored.is_null())
             {
-                Some(_) if !self.is_near(|| plain.as_ref()?.bounds.map(wkb::bounds)) => continue,
+                Some(_) if !self.is_near(|| plain.as_ref()?.bounds.map(wkb::bbox_of_bounds)) => {
+                    continue;
+                }
                 Some(id) => heads.add_plain(&id, plain.as_ref().map(|it| &*it.wkb)),
                 None => {
                     let mut line = Vec::new();
@@ -126,7 +130,10 @@ impl FileContext {
 
     /// Converts a value of the geometry column.
     fn geojson(&self, value: &Cell<'_>) -> Result<Option<ConvertedGeometry>, String> {
-        let convert = |bytes: &[u8]| wkb::straightened(bytes, self.column.edges(), wkb::to_geojson);
+        let convert = |bytes: &[u8]| {
+            wkb::to_straight_geojson(bytes, self.column.edges(), wkb::to_geojson)
+                .map_err(String::from)
+        };
         let converted = match (value, self.column.encoding()) {
             (Cell::Null, _) => return Ok(None),
             (Cell::Bytes(bytes), None) => convert(bytes),

@@ -1,21 +1,11 @@
 //! Converts geometries in the encodings of GeoArrow to WKB, so that all encodings give the same body.
 
 use geoclaim_common::values::Cell;
-use geoclaim_geometry::wkb::GeometryKind;
+use geoclaim_geometry::wkb::{GeometryKind, WkbContent, WkbType};
 
-/// Names of the encodings, in the order of their types in WKB.
-const ENCODINGS: [&str; 6] = [
-    "point",
-    "linestring",
-    "polygon",
-    "multipoint",
-    "multilinestring",
-    "multipolygon",
-];
-
-/// Type of all geometries of a column, as its number in WKB.
+/// Type of all geometries of a column. An encoding has the name of that in lower case.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct ArrowEncoding(u32);
+pub(super) struct ArrowEncoding(WkbType);
 
 /// Geometry in WKB. In a column with heights, a position without one has NaN.
 #[derive(Default)]
@@ -29,17 +19,18 @@ impl ArrowEncoding {
     /// Returns the encoding with a name of GeoParquet.
     pub(super) fn named(name: &str) -> Option<Self> {
         let name = name.strip_prefix("geoarrow.").unwrap_or(name);
-        let mut known = (1..).zip(ENCODINGS);
-        known
-            .find(|(_, known)| name.eq_ignore_ascii_case(known))
-            .map(|(kind, _)| Self(kind))
+        WkbType::named(name)
+            .filter(|base| base.is_simple())
+            .map(Self)
     }
 
     /// Converts a value that is not null.
     pub(super) fn convert(self, value: &Cell<'_>) -> Result<ArrowGeometry, String> {
         let mut geometry = ArrowGeometry::default();
-        let name = ENCODINGS[self.0 as usize - 1];
-        let wrong = || format!("the geometry does not have the structure of the encoding {name}");
+        let wrong = || {
+            let name = self.0.name().to_ascii_lowercase();
+            format!("the geometry does not have the structure of the encoding {name}")
+        };
         geometry.add(self.0, value).ok_or_else(wrong)?;
         if geometry.has_heights || geometry.has_measures {
             // Only a position shows that.
@@ -51,20 +42,18 @@ impl ArrowEncoding {
 }
 
 impl ArrowGeometry {
-    fn add(&mut self, kind: u32, value: &Cell<'_>) -> Option<()> {
-        self.wkb.push(1);
-        let code = GeometryKind {
-            number: kind as u8,
+    fn add(&mut self, base: WkbType, value: &Cell<'_>) -> Option<()> {
+        let kind = GeometryKind {
+            base,
             has_heights: self.has_heights,
             has_measures: self.has_measures,
-        }
-        .code();
-        self.wkb.extend(code.to_le_bytes());
-        match kind {
-            1 => self.position(value),
-            2 => self.list(value, Self::position),
-            3 => self.list(value, |this, ring| this.list(ring, Self::position)),
-            _ => self.list(value, |this, part| this.add(kind - 3, part)),
+        };
+        self.wkb.extend(kind.header());
+        match base.content() {
+            WkbContent::Position => self.position(value),
+            WkbContent::Line => self.list(value, Self::position),
+            WkbContent::Rings => self.list(value, |this, ring| this.list(ring, Self::position)),
+            WkbContent::Parts => self.list(value, |this, part| this.add(base.usual_part()?, part)),
         }
     }
 

@@ -6,7 +6,7 @@ use geoclaim_geometry::{
     Bbox,
     geojson::Epsg,
     system::{NO_CODE, ReferenceSystem, WGS_84},
-    wkb::GeometryKind,
+    wkb::{GeodesicEdges, GeometryKind},
 };
 use parquet::{
     basic::{ConvertedType, LogicalType, Type as PhysicalType},
@@ -20,7 +20,6 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use super::geoarrow::ArrowEncoding;
-use crate::wkb::GeodesicEdges;
 
 /// Names of a binary column that has the geometries if no metadata names one.
 const USUAL_NAMES: [&str; 4] = ["geometry", "geom", "wkb_geometry", "wkb"];

@@ -66,7 +66,7 @@ pub(crate) struct ParquetReading<'a> {
     pub(crate) is_in_wgs84: bool,
     /// Whether the reader gets the reference system from [`ParquetFeatures::geometries`], and not from each line.
     pub(crate) carries_system: bool,
-    /// See [`GeodesicEdges::wraps`](crate::wkb::GeodesicEdges::wraps).
+    /// See [`GeodesicEdges::wraps`](geoclaim_geometry::wkb::GeodesicEdges::wraps).
     pub(crate) wraps_longitudes: bool,
     /// Whether a file without geometry is refused.
     pub(crate) needs_geometry: bool,

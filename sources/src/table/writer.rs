@@ -8,17 +8,14 @@ use std::{
 };
 
 use geoclaim_common::values::Cell;
-use geoclaim_geometry::wkb::SoundGeometry;
+use geoclaim_geometry::wkb::{ConvertedGeometry, SoundGeometry};
 use parking_lot::Mutex;
 
 use super::{
     batches::{BatchSender, Batches},
     typed::{BatchBuilder, TypedBatch, TypedBatches},
 };
-use crate::{
-    read::{DAMAGED, InputNotes, NO_FEATURES, NoteKind, UNREADABLE_ROW},
-    wkb::ConvertedGeometry,
-};
+use crate::read::{DAMAGED, InputNotes, NO_FEATURES, NoteKind, UNREADABLE_ROW};
 
 /// Number of batches by which the thread can be ahead of its reader.
 const AHEAD: usize = 2;

@@ -1,7 +1,7 @@
 //! Reads the WKT that the crate `wkt` does not: curves, surfaces, and ordinates that are NaN.
 #![warn(clippy::too_many_lines, clippy::match_bool)]
 
-use geoclaim_geometry::wkb::{GeometryKind, GeometryTree, Vertex};
+use geoclaim_geometry::wkb::{GeometryKind, GeometryTree, Vertex, WkbContent};
 
 /// Unread text.
 struct WktReader<'a> {
@@ -82,26 +82,20 @@ impl WktReader<'_> {
 
     /// Reads a geometry. Within a `parent`, one of the usual type has no name.
     fn geometry(&mut self, parent: Option<GeometryKind>) -> Option<GeometryTree> {
-        let usual = parent.and_then(|it| match it.number {
-            4..=6 => Some(it.number - 3),
-            9..=11 => Some(2),
-            12 | 15 => Some(3),
-            16 => Some(17),
-            _ => None,
-        });
-        let kind = self
-            .kind()
-            .or_else(|| GeometryKind::of_code(usual?.into()))?;
+        let usual = parent.and_then(|whole| whole.base.usual_part());
+        let kind = self.kind().or(usual.map(GeometryKind::flat))?;
         let mut tree = GeometryTree::empty(kind);
-        match kind.number {
-            1 if self.skips("EMPTY") => {}
-            1 if parent.is_some() && !self.rest.starts_with('(') => {
+        match kind.base.content() {
+            WkbContent::Position if self.skips("EMPTY") => {}
+            WkbContent::Position if parent.is_some() && !self.rest.starts_with('(') => {
                 tree.lines = vec![vec![self.vertex()?]]
             }
-            1 => tree.lines = vec![self.list(Self::vertex).filter(|it| it.len() == 1)?],
-            2 | 8 => tree.lines = vec![self.list(Self::vertex)?],
-            3 | 17 => tree.lines = self.list(|it| it.list(Self::vertex))?,
-            _ => tree.parts = self.list(|it| it.geometry(Some(kind)))?,
+            WkbContent::Position => {
+                tree.lines = vec![self.list(Self::vertex).filter(|it| it.len() == 1)?]
+            }
+            WkbContent::Line => tree.lines = vec![self.list(Self::vertex)?],
+            WkbContent::Rings => tree.lines = self.list(|it| it.list(Self::vertex))?,
+            WkbContent::Parts => tree.parts = self.list(|it| it.geometry(Some(kind)))?,
         }
         Some(tree)
     }

@@ -3,39 +3,12 @@
 use std::borrow::Cow;
 
 use geoclaim_common::limits;
+use geoclaim_geometry::wkb::{GeometryKind, WkbType, to_geojson, with_srid};
 use serde_json::Value;
 use wkt::{
     Wkt,
     types::{Coord, Dimension, LineString, Point, Polygon},
 };
-
-/// Names of the geometry types, by their number in WKB from 1 on.
-const GEOMETRY_TYPES: [&str; 7] = [
-    "Point",
-    "LineString",
-    "Polygon",
-    "MultiPoint",
-    "MultiLineString",
-    "MultiPolygon",
-    "GeometryCollection",
-];
-
-/// Types that the crate `wkt` lacks.
-const CURVES: [&str; 8] = [
-    "POLYHEDRALSURFACE",
-    "TIN",
-    "TRIANGLE",
-    "CIRCULARSTRING",
-    "COMPOUNDCURVE",
-    "CURVEPOLYGON",
-    "MULTICURVE",
-    "MULTISURFACE",
-];
-
-/// Flags of PostGIS in the type of a geometry.
-const HAS_Z: u32 = 0x8000_0000;
-const HAS_M: u32 = 0x4000_0000;
-const HAS_SRID: u32 = 0x2000_0000;
 
 /// Length of a point in hexadecimal WKB.
 const POINT_DIGITS: usize = 42;
@@ -44,13 +17,13 @@ const POINT_DIGITS: usize = 42;
 pub(crate) fn is_text(text: &str) -> bool {
     let (_, text) = split_srid(text.trim());
     let start = String::from_iter(text.chars().take(32)).to_ascii_uppercase();
-    let is_type = |name: &&str| {
-        let rest = start.strip_prefix(&name.to_ascii_uppercase());
+    let is_type = |base: &WkbType| {
+        let rest = start.strip_prefix(&base.name().to_ascii_uppercase());
         let rest = rest.map(|it| it.trim_start_matches([' ', 'Z', 'M']));
         rest.is_some_and(|it| it.starts_with('(') || it.starts_with("EMPTY"))
     };
-    GEOMETRY_TYPES.iter().chain(&CURVES).any(is_type)
-        || of_hexadecimal(text).is_some_and(|it| super::to_geojson(&it).is_ok())
+    WkbType::ALL.iter().any(is_type)
+        || of_hexadecimal(text).is_some_and(|it| to_geojson(&it).is_ok())
 }
 
 /// Returns whether a text looks like a geometry of GeoJSON.
@@ -94,9 +67,9 @@ fn wkt_of_geojson(geometry: &Value) -> Option<String> {
         }
         _ => list(&geometry["coordinates"])?,
     };
-    GEOMETRY_TYPES
-        .contains(&kind)
-        .then(|| format!("{kind} {content}"))
+    WkbType::named(kind)
+        .filter(|base| !base.is_extended() && base.name() == kind)
+        .map(|_| format!("{kind} {content}"))
 }
 
 /// Adds `Z` or `ZM` after each type of a WKT that has more than two numbers in a position and does not say so.
@@ -108,11 +81,7 @@ fn with_dimensions(text: &str) -> Cow<'_, str> {
         Some(4) => " ZM",
         _ => return text.into(),
     };
-    let is_type = |word: &str| {
-        GEOMETRY_TYPES
-            .iter()
-            .any(|it| it.eq_ignore_ascii_case(word))
-    };
+    let is_type = |word: &str| WkbType::named(word).is_some_and(|base| !base.is_extended());
     let mut tagged = String::with_capacity(text.len() + tag.len());
     for piece in text.split_inclusive(|it: char| !it.is_ascii_alphabetic()) {
         let word = piece.trim_end_matches(|it: char| !it.is_ascii_alphabetic());
@@ -157,7 +126,7 @@ pub(crate) fn hexadecimal_bytes(digits: &str) -> Option<Vec<u8>> {
     pairs.iter().map(byte).collect()
 }
 
-/// Returns the EWKB of a text.
+/// Returns the WKB of a text, with the SRID that it names.
 pub(crate) fn of_text(text: &str) -> Result<Vec<u8>, String> {
     if let Some(bytes) = of_hexadecimal(text) {
         return Ok(bytes);
@@ -182,51 +151,45 @@ pub(crate) fn of_text(text: &str) -> Result<Vec<u8>, String> {
             return Err("text follows the WKT".to_owned());
         }
     }
+    let wkb = of_wkt(text)?;
+    Ok(srid.and_then(|srid| with_srid(&wkb, srid)).unwrap_or(wkb))
+}
+
+/// Returns the ISO WKB of a WKT whose depth the caller has checked.
+fn of_wkt(text: &str) -> Result<Vec<u8>, String> {
     let upper = text.to_ascii_uppercase();
-    if CURVES.iter().any(|name| upper.contains(name)) || upper.contains("NAN") {
-        let mut wkb = super::curved_text::parse(&upper)
-            .ok_or("the geometry is no valid WKT")?
-            .wkb();
-        if let Some(srid) = srid {
-            wkb[4] |= HAS_SRID.to_le_bytes()[3];
-            wkb.splice(5..5, srid.to_le_bytes());
-        }
-        return Ok(wkb);
+    // The crate `wkt` lacks these types.
+    let is_named =
+        |base: &WkbType| base.is_extended() && upper.contains(&base.name().to_ascii_uppercase());
+    if WkbType::ALL.iter().any(is_named) || upper.contains("NAN") {
+        let tree = super::curved_text::parse(&upper).ok_or("the geometry is no valid WKT")?;
+        return Ok(tree.wkb());
     }
     let geometry: Wkt = with_dimensions(text)
         .parse()
         .map_err(|cause| format!("the geometry is no valid WKT ({cause})"))?;
-    let mut writer = EwkbWriter {
+    let mut writer = WktEncoder {
         bytes: Vec::new(),
-        srid,
-        flags: 0,
+        kind: GeometryKind::flat(WkbType::Point),
     };
     writer.geometry(&geometry);
     Ok(writer.bytes)
 }
 
-struct EwkbWriter {
+struct WktEncoder {
     bytes: Vec<u8>,
-    /// Only the outermost geometry has it.
-    srid: Option<u32>,
-    /// Dimensions of the present geometry.
-    flags: u32,
+    /// Type of the present geometry.
+    kind: GeometryKind,
 }
 
-impl EwkbWriter {
-    fn begin(&mut self, kind: u32, dimension: Dimension) {
-        self.flags = match dimension {
-            Dimension::XY => 0,
-            Dimension::XYZ => HAS_Z,
-            Dimension::XYM => HAS_M,
-            Dimension::XYZM => HAS_Z | HAS_M,
+impl WktEncoder {
+    fn begin(&mut self, base: WkbType, dimension: Dimension) {
+        self.kind = GeometryKind {
+            base,
+            has_heights: matches!(dimension, Dimension::XYZ | Dimension::XYZM),
+            has_measures: matches!(dimension, Dimension::XYM | Dimension::XYZM),
         };
-        let srid = self.srid.take();
-        self.bytes.push(1);
-        self.bytes
-            .extend((kind | self.flags | srid.map_or(0, |_| HAS_SRID)).to_le_bytes());
-        self.bytes
-            .extend(srid.into_iter().flat_map(u32::to_le_bytes));
+        self.bytes.extend(self.kind.header());
     }
 
     fn list<T>(&mut self, items: &[T], add: impl Fn(&mut Self, &T)) {
@@ -237,8 +200,9 @@ impl EwkbWriter {
     /// Adds a position; without one, that of an empty point.
     fn position(&mut self, at: Option<&Coord>) {
         let [x, y, z, m] = at.map_or([None; 4], |at| [Some(at.x), Some(at.y), at.z, at.m]);
-        for (ordinate, flag) in [(x, 0), (y, 0), (z, HAS_Z), (m, HAS_M)] {
-            if self.flags & flag == flag {
+        let are_present = [true, true, self.kind.has_heights, self.kind.has_measures];
+        for (ordinate, is_present) in [x, y, z, m].into_iter().zip(are_present) {
+            if is_present {
                 self.bytes
                     .extend(ordinate.unwrap_or(f64::NAN).to_le_bytes());
             }
@@ -250,17 +214,17 @@ impl EwkbWriter {
     }
 
     fn point(&mut self, point: &Point) {
-        self.begin(1, point.dimension());
+        self.begin(WkbType::Point, point.dimension());
         self.position(point.coord());
     }
 
     fn line(&mut self, line: &LineString) {
-        self.begin(2, line.dimension());
+        self.begin(WkbType::LineString, line.dimension());
         self.ring(line);
     }
 
     fn polygon(&mut self, polygon: &Polygon) {
-        self.begin(3, polygon.dimension());
+        self.begin(WkbType::Polygon, polygon.dimension());
         self.list(polygon.rings(), Self::ring);
     }
 
@@ -270,19 +234,19 @@ impl EwkbWriter {
             Wkt::LineString(it) => self.line(it),
             Wkt::Polygon(it) => self.polygon(it),
             Wkt::MultiPoint(it) => {
-                self.begin(4, it.dimension());
+                self.begin(WkbType::MultiPoint, it.dimension());
                 self.list(it.points(), Self::point);
             }
             Wkt::MultiLineString(it) => {
-                self.begin(5, it.dimension());
+                self.begin(WkbType::MultiLineString, it.dimension());
                 self.list(it.line_strings(), Self::line);
             }
             Wkt::MultiPolygon(it) => {
-                self.begin(6, it.dimension());
+                self.begin(WkbType::MultiPolygon, it.dimension());
                 self.list(it.polygons(), Self::polygon);
             }
             Wkt::GeometryCollection(it) => {
-                self.begin(7, it.dimension());
+                self.begin(WkbType::GeometryCollection, it.dimension());
                 self.list(it.geometries(), Self::geometry);
             }
         }

@@ -12,7 +12,7 @@ use geoclaim_common::{
 };
 use geoclaim_geometry::{
     system::{NO_CODE, ReferenceSystem, WGS_84},
-    wkb::{self, GeometryKind},
+    wkb::{self, ArcEdges, GeometryKind},
 };
 use geoclaim_table::{
     ColumnBuilder, Destination, Rows, SortedBatches, TableShape, cell_bytes, common_type,
@@ -24,7 +24,7 @@ use crate::{
     base::worker::Worker,
     parts::first_of,
     read::{PropertyForm, export::TableSorter},
-    release::{ReleasedTable, as_format_1, free_name, straight, straight_rows},
+    release::{ReleasedTable, as_format_1, free_name, straight_rows},
 };
 
 /// Names and types of the columns that describe a change.
@@ -95,12 +95,14 @@ impl SideWalk<'_> {
         ) else {
             return false;
         };
-        let (Some(own), Ok(straight)) = (self.geometry(), straight(exact, shape.edges.as_deref()))
-        else {
+        let (Some(own), Ok(straight)) = (
+            self.geometry(),
+            wkb::straight(exact, shape.edges.as_deref(), ArcEdges::FromStart),
+        ) else {
             return self.geometry().is_none() && wkb::is_empty(exact);
         };
         // GDAL and PostGIS have straightened the arcs, each in its own way.
-        let has_arcs = GeometryKind::of(exact).is_some_and(|it| it.number >= 7)
+        let has_arcs = GeometryKind::of(exact).is_some_and(|kind| !kind.base.is_simple())
             && straight.len() > exact.len();
         let is_near = |(own, exact): ([f64; 4], [f64; 4])| {
             let size = (exact[2] - exact[0]).max(exact[3] - exact[1]);

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use geoclaim_common::Fault;
 use geoclaim_geometry::{
     system::{NO_CODE, ReferenceSystem, WGS_84},
-    wkb::GeometryKind,
+    wkb::{GeometryKind, WkbType},
 };
 use geoclaim_table::TableHeights;
 
@@ -22,22 +22,18 @@ impl ShapeFacts<'_> {
     }
 
     pub(super) fn geometry_type(&self) -> Option<String> {
-        let found = BTreeSet::from_iter(self.survey.kinds.iter().map(|it| it.number));
-        let holds = |number: &u8| {
+        let found = BTreeSet::from_iter(self.survey.kinds.iter().map(|kind| kind.base));
+        let holds = |base: &WkbType| {
             found
                 .iter()
-                .all(|it| it == number || (*it <= 3 && it + 3 == *number))
+                .all(|own| own == base || own.multi() == Some(*base))
         };
-        let number = match (self.declared(), self.before) {
+        let base = match (self.declared(), self.before) {
             // A Shapefile calls its multipolygons polygons, and a layer for curves need not have any.
             (Some(kind), _) => {
-                let straight = kind.straight().number;
-                let several = if straight <= 3 {
-                    straight + 3
-                } else {
-                    straight
-                };
-                [kind.number, straight, several].into_iter().find(holds)
+                let straight = kind.base.straight();
+                let several = straight.multi().unwrap_or(straight);
+                [kind.base, straight, several].into_iter().find(holds)
             }
             _ if self.has_types() => None,
             (_, Some(before))
@@ -47,7 +43,7 @@ impl ShapeFacts<'_> {
             }
             _ => only(found),
         };
-        Some(GeometryKind::of_code(number?.into())?.name().to_owned())
+        Some(base?.name().to_owned())
     }
 
     /// Returns which geometries have an ordinate. Empty ones count only in a table that allows any type.

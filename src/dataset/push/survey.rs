@@ -73,9 +73,8 @@ impl<'a> Surveyor<'a> {
         let Some(kind) = GeometryKind::of(geometry) else {
             return false;
         };
-        if let Some((tree, _)) = (kind.number >= 7)
-            .then(|| GeometryTree::read(geometry))
-            .flatten()
+        if !kind.base.is_simple()
+            && let Ok(tree) = GeometryTree::read(geometry)
         {
             self.survey.add_extended(&tree);
         }

@@ -3,7 +3,7 @@
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use bytes::Bytes;
 use geoclaim_producer::foreign::{ForeignChange, ForeignRecord, convert};
-use serde_json::{Value, json};
+use serde_json::{Value, json, value::RawValue};
 
 /// Maximum bytes of GeoJSON for a byte of WKB. The longest number has 327 characters for 8 bytes.
 const MAX_GROWTH: usize = 42;
@@ -14,8 +14,12 @@ pub fn check(wkb: &[u8]) {
         return;
     };
     assert!(body.len() <= 100 + MAX_GROWTH * wkb.len());
-    let feature: Value = serde_json::from_slice(&body).expect("the feature is JSON");
-    check_geometry(&feature["geometry"]);
+    // A raw value has no limit on its depth. A value has 128 levels: two for a collection.
+    let text: &RawValue = serde_json::from_slice(&body).expect("the feature is JSON");
+    match serde_json::from_str::<Value>(text.get()) {
+        Ok(feature) => check_geometry(&feature["geometry"]),
+        Err(error) => assert!(text.get().matches("geometries").count() > 60, "{error}"),
+    }
     // WKB says where it ends.
     assert!(feature_of(&wkb[..wkb.len() - 1]).is_err());
     assert!(feature_of(&[wkb, &[0]].concat()).is_err());

@@ -169,8 +169,8 @@ fn each_external_api_is_used_in_one_place() {
     );
     assert_eq!(naming(&["rstar"]), ["consumer/src/areas/box_tree.rs"]);
     assert_eq!(
-        naming(&["geozero"]),
-        ["producer/src/wkb/mod.rs", "producer/src/wkb/writer.rs"]
+        naming(&["0x2000_0000", "b'G', b'P'"]),
+        ["geometry/src/wkb/header.rs"]
     );
     assert_eq!(
         naming(&["proj4rs"]),

@@ -21,9 +21,9 @@ use std::{
 use geo_types::{Coord, Line};
 use geoclaim_geometry::{
     Bbox,
-    extent::{EdgeTracker, turns_of},
+    extent::{EdgeTracker, MeasureOptions, measure_wkb, turns_of},
     geojson::{BodyCrs, GeometryType, MemberRanges, Position, ScanError, ScanOptions, Visitor},
-    reproject::scan,
+    reproject::{scan, scan_wkb},
 };
 
 use super::{
@@ -63,6 +63,33 @@ pub fn refine_places(
     let mut refine = RefineVisitor::new(bbox, index, EdgeTracker::default());
     if !refine.unmet.is_empty() {
         scan(body, options, &mut refine)?;
+    }
+    Ok(refine.places())
+}
+
+/// Finds areas like [`refine_places`], for a geometry in WKB with straight edges. `declared` is its
+/// bbox in a release, which shows the direction of long edges.
+///
+/// # Errors
+/// Returns an error if [`scan_wkb`] rejects the geometry.
+pub(super) fn refine_wkb(
+    geometry: &[u8],
+    crs: BodyCrs,
+    declared: Option<Bbox>,
+    index: &AreaIndex,
+) -> Result<BTreeSet<usize>, ScanError> {
+    let mut options = MeasureOptions::default();
+    options.scan.crs = crs;
+    let Some(extent) = measure_wkb(geometry, &options)? else {
+        return Ok(BTreeSet::new());
+    };
+    let bbox = match declared {
+        Some(declared) if extent.suspect => declared,
+        _ => extent.bbox,
+    };
+    let mut refine = RefineVisitor::new(&bbox, index, EdgeTracker::default());
+    if !refine.unmet.is_empty() {
+        scan_wkb(geometry, &options.scan, &mut refine)?;
     }
     Ok(refine.places())
 }

@@ -2,7 +2,7 @@
 
 use rusqlite::{MAIN_DB, Params, Result};
 
-use super::{connection::LayerConnection, functions::edge, geometry::HEADER_BYTES};
+use super::{connection::LayerConnection, functions::bounds_of, geometry::HEADER_BYTES};
 
 /// Edges in the order of a geometry's header and of the spatial index: west, east, south, north.
 pub type Edges = [f64; 4];
@@ -43,9 +43,9 @@ pub(super) fn each_box(
                 &header
             }
         };
-        let edges = [0, 1, 2, 3].map(|at| edge(blob, at).unwrap_or(f64::NAN));
-        if edges[0] <= edges[1] && edges[2] <= edges[3] {
-            visit(number, edges)?;
+        let [west, south, east, north] = bounds_of(blob).unwrap_or([f64::NAN; 4]);
+        if west <= east && south <= north {
+            visit(number, [west, east, south, north])?;
         }
     }
     Ok(())

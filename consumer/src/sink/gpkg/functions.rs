@@ -10,6 +10,7 @@
 use std::{cell::RefCell, ffi::c_int, ptr};
 
 use bytes::Bytes;
+use geoclaim_geometry::wkb::{self, GpkgBlob, GpkgEnvelope};
 use rusqlite::{Connection, Result, ffi, functions::FunctionFlags};
 
 /// Name of the function that returns the geometry of the row.
@@ -48,13 +49,8 @@ unsafe extern "C" fn geometry(
     });
 }
 
-/// Names of the functions for the edges of a geometry, with the position of the edge in the header.
-const EDGES: [(&str, usize); 4] = [
-    ("ST_MinX", 0),
-    ("ST_MaxX", 1),
-    ("ST_MinY", 2),
-    ("ST_MaxY", 3),
-];
+/// Names of the functions for the edges of a geometry, in the order of [`bounds_of`].
+const EDGES: [&str; 4] = ["ST_MinX", "ST_MinY", "ST_MaxX", "ST_MaxY"];
 
 /// Adds the functions to a connection.
 pub fn register(connection: &Connection) -> Result<()> {
@@ -80,29 +76,24 @@ pub fn register(connection: &Connection) -> Result<()> {
     let flags = FunctionFlags::SQLITE_UTF8 | FunctionFlags::SQLITE_DETERMINISTIC;
     connection.create_scalar_function("ST_IsEmpty", 1, flags, |context| {
         let blob = context.get_raw(0).as_blob_or_null()?;
-        Ok(blob.map(|blob| edge(blob, 0).is_none()))
+        Ok(blob.map(|blob| bounds_of(blob).is_none()))
     })?;
-    for (name, at) in EDGES {
+    for (at, name) in EDGES.into_iter().enumerate() {
         connection.create_scalar_function(name, 1, flags, move |context| {
             let blob = context.get_raw(0).as_blob_or_null()?;
-            Ok(blob.and_then(|blob| edge(blob, at)))
+            Ok(blob.and_then(bounds_of).map(|bounds| bounds[at]))
         })?;
     }
     Ok(())
 }
 
-/// Returns an edge of a geometry blob: west, east, south or north; `None` for an empty geometry.
+/// Returns west, south, east and north of a geometry blob; `None` for an empty geometry.
 ///
 /// The sink writes the edges of every geometry into the header. GDAL leaves them out for points.
-pub(super) fn edge(blob: &[u8], at: usize) -> Option<f64> {
-    const EMPTY: u8 = 0b1_0000;
-    const EDGES: u8 = 0b1110;
-    let flags = *blob.get(3)?;
-    let start = match (flags & EMPTY, flags & EDGES) {
-        (0, 0) => 8 + 5 + 8 * (at / 2),
-        (0, _) => 8 + 8 * at,
-        _ => return None,
-    };
-    let number = blob.get(start..start + 8)?;
-    Some(f64::from_le_bytes(number.try_into().ok()?))
+pub(super) fn bounds_of(blob: &[u8]) -> Option<[f64; 4]> {
+    match GpkgEnvelope::of(blob)? {
+        GpkgEnvelope::Empty => None,
+        GpkgEnvelope::Omitted => wkb::bounds(GpkgBlob::read(blob)?.wkb)?,
+        GpkgEnvelope::Bounds(bounds) => Some(bounds),
+    }
 }

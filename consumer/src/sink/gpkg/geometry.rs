@@ -3,7 +3,10 @@
 use std::io;
 
 use geoclaim_common::Spool;
-use geoclaim_geometry::geojson::BodyCrs;
+use geoclaim_geometry::{
+    geojson::BodyCrs,
+    wkb::{GpkgEnvelope, GpkgHeader},
+};
 
 use crate::sink::{
     FeatureState,
@@ -11,7 +14,7 @@ use crate::sink::{
 };
 
 /// Length of a header with a bounding box, in bytes.
-pub(super) const HEADER_BYTES: usize = 8 + 32;
+pub(super) const HEADER_BYTES: usize = GpkgHeader::MAX_BYTES;
 
 /// Encodes the geometry of a state. Returns `None` if the state has no geometry.
 ///
@@ -59,26 +62,15 @@ pub fn gpkg_geometry(
         .map(|wkb| wkb.bytes.to_vec()))
 }
 
-/// Returns the header: magic, version 0, flags, EPSG:4326, and the box. The flags say
-/// little-endian, and either a box of four doubles or an empty geometry. Without a box, the header
-/// is in the last eight bytes.
+/// Returns the header for EPSG:4326. Without a box, it is in the last eight bytes.
 fn header(bounds: Option<[f64; 4]>) -> [u8; HEADER_BYTES] {
-    let (flags, start) = match bounds {
-        Some(_) => (0b0000_0011, 0),
-        None => (0b0001_0001, HEADER_BYTES - 8),
-    };
-    let mut header = [0; HEADER_BYTES];
-    header[start..start + 4].copy_from_slice(&[b'G', b'P', 0, flags]);
-    header[start + 4..start + 8].copy_from_slice(&4326_i32.to_le_bytes());
-    if let Some([west, south, east, north]) = bounds {
-        for (slot, number) in header[8..]
-            .chunks_exact_mut(8)
-            .zip([west, east, south, north])
-        {
-            slot.copy_from_slice(&number.to_le_bytes());
-        }
-    }
-    header
+    let header = GpkgHeader::new(
+        4326,
+        bounds.map_or(GpkgEnvelope::Empty, GpkgEnvelope::Bounds),
+    );
+    let mut padded = [0; HEADER_BYTES];
+    padded[HEADER_BYTES - header.bytes().len()..].copy_from_slice(header.bytes());
+    padded
 }
 
 #[cfg(test)]

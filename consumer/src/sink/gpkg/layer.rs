@@ -4,28 +4,20 @@ use std::borrow::Cow;
 
 use bytes::Bytes;
 use geoclaim_common::Spool;
+use geoclaim_geometry::wkb::{GeometryKind, GpkgBlob};
 use rusqlite::{Result, params};
 
 use super::{
     connection::LayerConnection,
     declaration::{declare, without_triggers},
     functions::{GEOMETRY, with_geometry},
-    multi::{as_multi, type_code},
+    multi::as_multi,
     row::full,
     values::each_feature,
 };
 
-/// Names of the geometry types, by their codes. The first one is for layers with several types.
-const GEOMETRY_TYPES: [&str; 8] = [
-    "GEOMETRY",
-    "POINT",
-    "LINESTRING",
-    "POLYGON",
-    "MULTIPOINT",
-    "MULTILINESTRING",
-    "MULTIPOLYGON",
-    "GEOMETRYCOLLECTION",
-];
+/// Name of the type of a layer with several types.
+const ANY_TYPE: &str = "GEOMETRY";
 
 /// Geometry type of a layer, as the table `gpkg_geometry_columns` has it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -106,10 +98,11 @@ impl LayerType {
 
     /// Returns the type of a geometry blob.
     fn of(blob: &[u8]) -> Option<Self> {
-        let (_, code) = type_code(blob)?;
+        let kind =
+            GeometryKind::of(GpkgBlob::read(blob)?.wkb).filter(|kind| !kind.is_extended())?;
         Some(Self {
-            name: (*GEOMETRY_TYPES.get(code as usize % 1_000)?).into(),
-            z: i64::from(code >= 1_000),
+            name: kind.name().to_ascii_uppercase().into(),
+            z: i64::from(kind.ordinates() > 2),
         })
     }
 
@@ -123,7 +116,7 @@ impl LayerType {
             } else if is_multi_of(other, self) {
                 other.name.clone()
             } else {
-                GEOMETRY_TYPES[0].into()
+                ANY_TYPE.into()
             },
             z: if self.z == other.z { self.z } else { 2 },
         }

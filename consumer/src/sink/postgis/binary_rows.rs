@@ -7,6 +7,7 @@ use std::fmt::Display;
 
 use bytes::{BufMut as _, Bytes, BytesMut};
 use geoclaim_common::{Timestamp, values::PropertyValue};
+use geoclaim_geometry::wkb::ewkb_pieces;
 use jiff::civil::{DateTime, datetime};
 use tokio_postgres::types::Type;
 
@@ -18,9 +19,6 @@ const HEADER: &[u8] = b"PGCOPY\n\xff\r\n\0\0\0\0\0\0\0\0\0";
 /// Time from which PostgreSQL counts, and that time in milliseconds since 1970.
 const EPOCH: DateTime = datetime(2000, 1, 1, 0, 0, 0, 0);
 const EPOCH_MILLIS: i64 = 946_684_800_000;
-
-/// Bit in the type of a geometry that announces its SRID.
-const HAS_SRID: u32 = 0x2000_0000;
 
 /// Rows for one `COPY`. A value that has no binary form is written empty, so that PostgreSQL refuses it.
 #[derive(Default)]
@@ -131,11 +129,9 @@ impl BinaryRows {
     /// Adds a geometry in WGS 84. Its WKB must be little-endian.
     pub(super) fn geometry(&mut self, wkb: Option<&[u8]>) {
         self.value(wkb, |to, wkb| {
-            if let [1, a, b, c, d, rest @ ..] = wkb {
-                to.put_u8(1);
-                to.put_u32_le(u32::from_le_bytes([*a, *b, *c, *d]) | HAS_SRID);
-                to.put_u32_le(4326);
-                to.put_slice(rest);
+            if let Some((header, content)) = ewkb_pieces(wkb, 4326) {
+                to.put_slice(&header);
+                to.put_slice(content);
             }
         });
     }

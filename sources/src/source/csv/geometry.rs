@@ -1,12 +1,12 @@
 //! Finds the columns with the geometry, and converts their values.
 
 use geoclaim_common::Setting;
+use geoclaim_geometry::wkb::{
+    ConvertedGeometry, GeometryKind, WkbType, to_geojson_as_gdal, to_straight_geojson,
+};
 
 use super::numbers::{coordinate, is_coordinate, is_missing};
-use crate::{
-    source::DecimalMark,
-    wkb::{self, ConvertedGeometry},
-};
+use crate::{source::DecimalMark, wkb};
 
 /// Names of the columns with x and with y, in lower case and without signs. An earlier pair wins.
 const NAMES: [[&str; 2]; 2] = [
@@ -193,11 +193,12 @@ impl GeometryPlace {
             Self::Text(at) => wkb::of_text(cells[at].trim()),
             Self::Point([x, y]) => {
                 let [x, y] = [coordinate(cells[x], mark)?, coordinate(cells[y], mark)?];
-                Ok([&[1, 1, 0, 0, 0][..], &x.to_le_bytes(), &y.to_le_bytes()].concat())
+                let header = GeometryKind::flat(WkbType::Point).header();
+                Ok([&header[..], &x.to_le_bytes(), &y.to_le_bytes()].concat())
             }
         };
         let converted = bytes.and_then(|bytes| {
-            let converted = wkb::straightened(&bytes, None, wkb::to_geojson_as_gdal)?;
+            let converted = to_straight_geojson(&bytes, None, to_geojson_as_gdal)?;
             Ok(Some((bytes, converted)))
         });
         converted.map_err(|problem| problem + "; correct this geometry")

@@ -9,6 +9,7 @@ mod typed;
 
 use std::path::Path;
 
+use geoclaim_geometry::wkb::{self, ConvertedGeometry, GpkgBlob, WkbError};
 use geoclaim_table::description::is_table_of_qgis;
 use rusqlite::{Connection, config::DbConfig};
 
@@ -17,11 +18,7 @@ pub(super) use rows::{LayerRows, RowIds};
 pub(super) use table::{GpkgTable, declared_key};
 
 use super::names::LayerRank;
-use crate::{
-    read::file_start,
-    table::quoted,
-    wkb::{self, ConvertedGeometry},
-};
+use crate::{read::file_start, table::quoted};
 
 /// Problem of a file whose rollback journal must be played back. That would write to the user's source.
 const UNFINISHED: &str = "a program has ended while it changed the file; open the file once for writing, \
@@ -133,31 +130,26 @@ fn plain_tables(connection: &Connection) -> rusqlite::Result<Vec<(String, LayerR
 
 /// Returns the WKB after the header in a value of a geometry column.
 fn wkb_of(blob: &[u8]) -> Option<&[u8]> {
-    let [b'G', b'P', 0, flags, ..] = *blob else {
-        return None;
-    };
-    let envelope = [0, 32, 48, 48, 64].get(usize::from(flags >> 1 & 7))?;
-    blob.get(8 + envelope..)
+    Some(GpkgBlob::read(blob)?.wkb)
 }
 
 /// Converts the value of a geometry column. A curve is an error.
-fn geometry_of(blob: &[u8]) -> Result<ConvertedGeometry, String> {
+fn geometry_of(blob: &[u8]) -> Result<ConvertedGeometry, WkbError> {
     converted(blob, wkb::to_geojson_as_gdal)
 }
 
 /// Does the same with short straight edges for a curve.
-fn straight_geometry_of(blob: &[u8]) -> Result<ConvertedGeometry, String> {
+fn straight_geometry_of(blob: &[u8]) -> Result<ConvertedGeometry, WkbError> {
     converted(blob, |bytes| {
-        wkb::straightened(bytes, None, wkb::to_geojson_as_gdal)
+        wkb::to_straight_geojson(bytes, None, wkb::to_geojson_as_gdal)
     })
 }
 
 fn converted(
     blob: &[u8],
-    convert: fn(&[u8]) -> Result<ConvertedGeometry, String>,
-) -> Result<ConvertedGeometry, String> {
-    const NO_HEADER: &str = "the geometry has no valid header of a GeoPackage";
-    let converted = convert(wkb_of(blob).ok_or(NO_HEADER)?)?;
+    convert: fn(&[u8]) -> Result<ConvertedGeometry, WkbError>,
+) -> Result<ConvertedGeometry, WkbError> {
+    let converted = convert(wkb_of(blob).ok_or(WkbError::NoGpkgHeader)?)?;
     // The table has the reference system.
     Ok(ConvertedGeometry {
         crs: None,

@@ -7,7 +7,7 @@ use geoclaim_common::{
 use geoclaim_geometry::{
     geojson::Epsg,
     system::{Conversion, NO_CODE, ReferenceSystem, WGS_84},
-    wkb::{self, GeometryTree},
+    wkb::{ConvertedGeometry, WkbError},
 };
 use std::{io, sync::Arc};
 
@@ -24,7 +24,6 @@ use crate::{
         run::InputRun,
     },
     table::{BatchBuilder, FeatureWriter, TableOutput},
-    wkb::{ConvertedGeometry, is_curve},
 };
 
 /// What gives a row its member `id`.
@@ -313,13 +312,14 @@ fn crosses_antimeridian(blob: &[u8], system: &ReferenceSystem) -> bool {
             .check_transformable()
             .ok()
             .filter(|()| system.is_projected())?;
-        let (mut geometry, _) = GeometryTree::read(wkb_of(blob)?)?;
-        Conversion::between(system.epsg, WGS_84)
-            .and_then(|it| it.apply(&mut geometry))
-            .ok()?;
-        wkb::bounds(&geometry.wkb())?
+        let conversion = Conversion::between(system.epsg, WGS_84).ok()?;
+        conversion
+            .apply_in_pieces(wkb_of(blob)?, |_| {})
+            .ok()?
+            .bounds
     };
-    bounds().is_some_and(|[west, _, east, _]| west < -180.0 || east > 180.0)
+    // A ring around a pole is cut there.
+    bounds().is_some_and(|[west, _, east, _]| west <= -180.0 || east >= 180.0)
 }
 
 impl LayerGeometries {
@@ -346,17 +346,15 @@ impl LayerGeometries {
     ) -> RowGeometry {
         let own = match geometry_of(blob) {
             // Only an id from the content and a comparison with earlier data depend on the edges that GDAL makes.
-            Err(problem)
-                if is_curve(&problem)
-                    && rule.takes_any
-                    && to.builder().is_none_or(|it| !it.request.needs_spelling()) =>
+            Err(WkbError::Curve(_))
+                if rule.takes_any && to.builder().is_none_or(|it| !it.request.needs_spelling()) =>
             {
                 return Ok(straight_geometry_of(blob)
                     .map(Some)
-                    .map_err(|problem| problem + "; correct this geometry"));
+                    .map_err(|problem| format!("{problem}; correct this geometry")));
             }
-            Err(problem) if is_curve(&problem) => None,
-            Err(problem) => return Ok(Err(problem + "; correct this geometry")),
+            Err(WkbError::Curve(_)) => None,
+            Err(problem) => return Ok(Err(format!("{problem}; correct this geometry"))),
             Ok(own) if own.bounds.is_none() || !self.is_transformed => return Ok(Ok(Some(own))),
             Ok(own) => Some(own),
         };

@@ -20,6 +20,7 @@ use geoclaim_geometry::{
     geojson::Epsg,
     reproject,
     system::{NO_CODE, ReferenceSystem},
+    wkb::{self, ConvertedGeometry, GeodesicEdges},
 };
 use std::{borrow::Cow, io, pin::pin, sync::Arc};
 
@@ -33,7 +34,6 @@ use super::{FileOptions, OpenedText, Opening, Purpose, Source, database::Databas
 use crate::{
     read::{CrsRule, NoteKind, degrees},
     table::{BatchBuilder, FeatureWriter, GeometryFacts, TableFacts, TableOutput},
-    wkb::{self, ConvertedGeometry, GeodesicEdges},
 };
 use access::DatabaseAccess;
 use query::TableQuery;
@@ -336,13 +336,13 @@ impl DatabaseRows {
         if self.srid.is_none() && !self.rule.ignores_names {
             return Ok(Some(ewkb.0.into()));
         }
-        let (own, wkb) = ewkb.split();
+        let (own, wkb) = wkb::without_srid(ewkb.0);
         // A row without an SRID has the system of the settings, and an empty one is right in any.
         let assumed = ReferenceSystem::of_body(self.rule.declared).epsg.into();
         let is_other = |srid: &u32| {
             *srid != own
                 && (own, *srid) != (0, assumed)
-                && geoclaim_geometry::wkb::sound(&wkb).is_none_or(|it| it.bounds.is_some())
+                && wkb::sound(&wkb).is_none_or(|it| it.bounds.is_some())
         };
         match self.srid.filter(|srid| at == 0 && !self.rule.ignores_names && is_other(srid)) {
             Some(srid) => Err(Setting::Sql.after(format!(
@@ -361,11 +361,13 @@ impl DatabaseRows {
         to: &mut FeatureWriter<'_>,
     ) -> Result<Option<ConvertedGeometry>, String> {
         let convert = |bytes: Cow<'_, [u8]>| {
-            wkb::straightened(&bytes, self.edges.as_ref(), wkb::to_geojson_as_gdal)
+            wkb::to_straight_geojson(&bytes, self.edges.as_ref(), wkb::to_geojson_as_gdal)
         };
         let stored = self.wkb(row, 0)?;
-        let is_undefined =
-            self.srid.is_none() && stored.as_ref().is_some_and(|it| Ewkb(it).split().0 == 0);
+        let is_undefined = self.srid.is_none()
+            && stored
+                .as_ref()
+                .is_some_and(|ewkb| wkb::without_srid(ewkb).0 == 0);
         if is_undefined
             && !(self.rule.is_declared || self.rule.ignores_names || self.rule.takes_any)
         {
@@ -391,7 +393,7 @@ impl DatabaseRows {
             }
         }
         let geometry = made.transpose().or(own.transpose()).transpose();
-        let geometry = geometry.map_err(|problem| problem + "; correct this geometry")?;
+        let geometry = geometry.map_err(|problem| format!("{problem}; correct this geometry"))?;
         let geometry = geometry.map(|it| it.with_own_system(self.rule.is_declared));
         if let Some(geometry) = &geometry {
             let known = geometry.crs.map(|epsg| reproject::named(&epsg.to_string()));
@@ -405,24 +407,6 @@ impl DatabaseRows {
 
 /// Value of a geometry or geography, as the server sends it.
 struct Ewkb<'a>(&'a [u8]);
-
-impl<'a> Ewkb<'a> {
-    /// Returns its SRID or 0, and the geometry without that.
-    fn split(&self) -> (u32, Cow<'a, [u8]>) {
-        const HAS_SRID: u8 = 0x20;
-        match *self.0 {
-            [1, a, b, c, flags, e, f, g, h, ref rest @ ..] if flags & HAS_SRID != 0 => (
-                u32::from_le_bytes([e, f, g, h]),
-                [&[1, a, b, c, flags ^ HAS_SRID], rest].concat().into(),
-            ),
-            [0, flags, b, c, d, e, f, g, h, ref rest @ ..] if flags & HAS_SRID != 0 => (
-                u32::from_be_bytes([e, f, g, h]),
-                [&[0, flags ^ HAS_SRID, b, c, d], rest].concat().into(),
-            ),
-            _ => (0, self.0.into()),
-        }
-    }
-}
 
 impl<'a> FromSql<'a> for Ewkb<'a> {
     fn from_sql(_: &Type, raw: &'a [u8]) -> Result<Self, Box<dyn std::error::Error + Sync + Send>> {

@@ -8,7 +8,7 @@ use geoclaim_common::{
 };
 use geoclaim_geometry::{
     system::{ReferenceSystem, WGS_84},
-    wkb::GeometryKind,
+    wkb::{GeometryKind, WkbType},
 };
 use std::borrow::Cow;
 
@@ -207,16 +207,16 @@ impl TableQuery {
     async fn describe_geometries(&mut self, client: &Client, modifier: i32) -> Result<(), Fault> {
         let modifier = modifier.max(0);
         // PostGIS has its own numbers for the surfaces.
-        let number = match modifier >> 2 & 0x3f {
-            13 => 15,
-            14 => 17,
-            15 => 16,
-            number => number.cast_unsigned(),
+        let base = match modifier >> 2 & 0x3f {
+            13 => Some(WkbType::PolyhedralSurface),
+            14 => Some(WkbType::Triangle),
+            15 => Some(WkbType::Tin),
+            number => WkbType::of_number(number.cast_unsigned()),
         };
-        self.kind = GeometryKind::of_code(number).map(|it| GeometryKind {
+        self.kind = base.map(|base| GeometryKind {
+            base,
             has_heights: modifier & 2 != 0,
             has_measures: modifier & 1 != 0,
-            ..it
         });
         self.schema.geometry_type = geometry_type(self.kind);
         let srid = modifier >> 8 & 0x1f_ffff;

@@ -1,6 +1,6 @@
 //! Converts the geometries of Esri JSON. Its polygons are only a list of rings: clockwise shells, and their holes.
 
-use geoclaim_geometry::wkb::{GeometryKind, GeometryTree};
+use geoclaim_geometry::wkb::{GeometryKind, GeometryTree, WkbType};
 use serde_json::Value;
 
 /// x, y, height and measure.
@@ -47,14 +47,20 @@ impl EsriShape {
             lines.retain(|it| !it.is_empty());
             Ok::<_, &'static str>(lines)
         };
-        let parts = match self.kind.number {
-            1 => return self.point(geometry),
-            4 => {
+        let parts = match self.kind.base {
+            WkbType::Point => return self.point(geometry),
+            WkbType::MultiPoint => {
                 let points = line(&geometry["points"]).ok_or(INVALID)?.into_iter();
-                Vec::from_iter(points.map(|it| self.part(1, vec![vec![it]])))
+                Vec::from_iter(points.map(|it| self.part(WkbType::Point, vec![vec![it]])))
             }
-            5 => Vec::from_iter(lines("paths")?.into_iter().map(|it| self.part(2, vec![it]))),
-            _ => Vec::from_iter(polygons(lines("rings")?).map(|it| self.part(3, it))),
+            WkbType::MultiLineString => Vec::from_iter(
+                lines("paths")?
+                    .into_iter()
+                    .map(|it| self.part(WkbType::LineString, vec![it])),
+            ),
+            _ => {
+                Vec::from_iter(polygons(lines("rings")?).map(|it| self.part(WkbType::Polygon, it)))
+            }
         };
         Ok((!parts.is_empty()).then(|| GeometryTree {
             parts,
@@ -71,7 +77,7 @@ impl EsriShape {
         if position[0].is_nan() || position[1].is_nan() {
             return Err(INVALID);
         }
-        Ok(Some(self.part(1, vec![vec![position]])))
+        Ok(Some(self.part(WkbType::Point, vec![vec![position]])))
     }
 
     fn position(self, value: &Value) -> Option<EsriPosition> {
@@ -84,13 +90,10 @@ impl EsriShape {
         Some([value[0].as_f64()?, value[1].as_f64()?, height, measure])
     }
 
-    fn part(self, number: u8, lines: Vec<Vec<EsriPosition>>) -> GeometryTree {
+    fn part(self, base: WkbType, lines: Vec<Vec<EsriPosition>>) -> GeometryTree {
         GeometryTree {
             lines,
-            ..GeometryTree::empty(GeometryKind {
-                number,
-                ..self.kind
-            })
+            ..GeometryTree::empty(self.kind.with_base(base))
         }
     }
 }

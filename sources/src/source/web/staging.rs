@@ -7,7 +7,7 @@ use std::{
 
 use geoclaim_geometry::{
     system::ReferenceSystem,
-    wkb::{GeometryKind, GeometryTree},
+    wkb::{GeometryKind, GeometryTree, GpkgEnvelope, GpkgHeader},
 };
 use geoclaim_table::description::{About, MetadataDocument};
 use rusqlite::{Connection, Result, params, params_from_iter, types::Value as SqlValue};
@@ -149,8 +149,8 @@ impl<'a> StagedLayer<'a> {
     ) -> Result<()> {
         let mut values = vec![SqlValue::Integer(id)];
         if self.geometry.is_some() {
-            let number = number_of(system).to_le_bytes();
-            let blob = geometry.map(|it| [b"GP\0\x01", &number[..], &it.wkb()].concat());
+            let header = GpkgHeader::new(number_of(system), GpkgEnvelope::Omitted);
+            let blob = geometry.map(|tree| [header.bytes(), &tree.wkb()].concat());
             values.push(blob.into());
         }
         let is_utc = self.layer.dates_in_unknown_timezone != Some(true);
