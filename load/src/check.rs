@@ -16,8 +16,23 @@ use crate::sent::{EventTables, ExpectedState, SentEvent};
 /// Number of features that are read in one query.
 const PAGE: u32 = 1_000;
 
-/// Features of a sink, and the log of its writes.
-pub(crate) type CheckedSink = (Box<dyn FeatureReader>, Box<dyn WriteLog>);
+/// File or database that is checked, with the copies that it has.
+#[derive(Debug)]
+pub struct CheckedSink {
+    /// Log of the writes of all these copies.
+    pub writes: Box<dyn WriteLog>,
+    /// The copies.
+    pub copies: Vec<CheckedCopy>,
+}
+
+/// The features of one consumer in a sink.
+#[derive(Debug)]
+pub struct CheckedCopy {
+    /// Name of the consumer.
+    pub consumer: String,
+    /// Its features.
+    pub features: Box<dyn FeatureReader>,
+}
 
 /// Difference between the sink and what was sent.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -73,24 +88,26 @@ impl fmt::Display for Difference {
     }
 }
 
-/// Finds all differences in some sinks, which have the areas together. Each has the name of its consumer.
+/// Finds all differences in some sinks, which have the areas together.
 ///
 /// # Errors
 /// Returns an error if the sink cannot be read.
 pub(crate) async fn check(
     events: &EventTables,
     prefix: &str,
-    sinks: &[(&str, &CheckedSink)],
+    sinks: &[CheckedSink],
 ) -> Result<Vec<Difference>, Fault> {
     let mut differences: Vec<Difference> = lost(events, prefix).collect();
     let mut repeated: Vec<(String, u64)> = Vec::new();
     let mut held: HashMap<u32, Option<i64>> = HashMap::new();
-    for (consumer, sink) in sinks {
-        repeated.extend(sink.1.repeated(consumer).await?);
-        for (feature, version) in read(sink.0.as_ref(), prefix).await? {
-            // A region that has missed a move has an older version than the others.
-            let oldest = held.entry(feature).or_insert(version);
-            *oldest = version.min(*oldest);
+    for sink in sinks {
+        for copy in &sink.copies {
+            repeated.extend(sink.writes.repeated(&copy.consumer).await?);
+            for (feature, version) in read(copy.features.as_ref(), prefix).await? {
+                // A region that has missed a move has an older version than the others.
+                let oldest = held.entry(feature).or_insert(version);
+                *oldest = version.min(*oldest);
+            }
         }
     }
     let ours = repeated

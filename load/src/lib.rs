@@ -24,6 +24,8 @@ mod sent;
 pub mod synthetic;
 
 pub use check::Difference;
+#[doc(hidden)]
+pub use check::{CheckedCopy, CheckedSink};
 pub use fleet::{FleetLedger, regions};
 pub use latency::{Latencies, SecondOfRun};
 pub use plot::plot;

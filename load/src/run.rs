@@ -28,7 +28,7 @@ use tokio::sync::mpsc;
 
 use crate::{
     ahead::{EventsAhead, ahead},
-    check::{CheckedSink, check},
+    check::{CheckedCopy, CheckedSink, check},
     deletions::{Deletion, send_all},
     latency::{Latencies, follow, of_small_events, summarize},
     recording::RecordingWriter,
@@ -76,7 +76,7 @@ pub struct LoadTest {
     settings: LoadSettings,
     order: EventOrder,
     target: LoadTarget,
-    regions: Vec<(String, CheckedSink)>,
+    checked: Vec<CheckedSink>,
     events: Arc<SentEvents>,
     small_latencies: Arc<Mutex<Latencies>>,
 }
@@ -86,7 +86,7 @@ impl LoadTest {
     ///
     /// # Errors
     /// [`geoclaim_common::FaultKind::Configuration`] if the mix or the rate is impossible.
-    pub fn new(settings: LoadSettings, target: LoadTarget) -> Result<Self, Fault> {
+    pub fn new(settings: LoadSettings, mut target: LoadTarget) -> Result<Self, Fault> {
         settings.mix.validate()?;
         if settings
             .rate
@@ -96,11 +96,16 @@ impl LoadTest {
                 "cannot start the load test: the rate is not above 0; raise it",
             ));
         }
+        let checked = target.check.take().map(|(features, writes)| {
+            let consumer = target.consumer.clone();
+            let copies = vec![CheckedCopy { consumer, features }];
+            CheckedSink { writes, copies }
+        });
         Ok(Self {
             settings,
             order: EventOrder::default(),
             target,
-            regions: Vec::new(),
+            checked: Vec::from_iter(checked),
             events: Arc::default(),
             small_latencies: Arc::default(),
         })
@@ -112,10 +117,10 @@ impl LoadTest {
         Self { order, ..self }
     }
 
-    /// Adds the sink of one region of a fleet to the check. These sinks must have all areas together.
+    /// Adds a sink to the check. The checked sinks must have all areas together.
     #[doc(hidden)]
-    pub fn check_region(&mut self, consumer: String, sink: CheckedSink) {
-        self.regions.push((consumer, sink));
+    pub fn check_sink(&mut self, sink: CheckedSink) {
+        self.checked.push(sink);
     }
 
     /// Returns a function that reads the latencies of the events of up to 256 KiB, after the test.
@@ -163,19 +168,12 @@ impl LoadTest {
             ended = self.measure(store, topic, shutdown, drained) => ended,
             fault = failure => Err(fault),
         };
-        for (_, sink) in self.checked() {
+        for sink in &self.checked {
             // Remove the trigger also after an error.
-            let removed = sink.1.remove().await;
+            let removed = sink.writes.remove().await;
             ended = ended.and_then(|report| removed.map(|()| report));
         }
         ended
-    }
-
-    fn checked(&self) -> Vec<(&str, &CheckedSink)> {
-        let consumer = self.target.consumer.as_str();
-        let own = self.target.check.iter().map(|it| (consumer, it));
-        let regions = self.regions.iter().map(|it| (it.0.as_str(), &it.1));
-        own.chain(regions).collect()
     }
 
     async fn measure(
@@ -202,9 +200,8 @@ impl LoadTest {
         let tables = std::mem::take(&mut *self.events.tables());
         self.summarize(&tables, started, &mut report);
         drained.await?;
-        let sinks = self.checked();
-        if !sinks.is_empty() {
-            report.set_differences(check(&tables, &self.settings.run, &sinks).await?);
+        if !self.checked.is_empty() {
+            report.set_differences(check(&tables, &self.settings.run, &self.checked).await?);
         }
         Ok(report)
     }

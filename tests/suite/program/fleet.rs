@@ -1,5 +1,7 @@
 //! `geoclaim load --regions`.
 
+#[cfg(feature = "servers")]
+use crate::support::copy::SiteCopy;
 use crate::support::site::Site;
 
 const FLEET: &str =
@@ -73,4 +75,43 @@ fn a_region_with_a_foreign_row_fails_the_test() {
     let verdicts = printed.lines().filter(|line| line.starts_with("region"));
     let verdicts: Vec<_> = verdicts.map(|line| line.ends_with("verified")).collect();
     assert_eq!(verdicts, [false, true], "{printed}");
+}
+
+#[test]
+fn the_check_of_a_fleet_names_the_events_that_a_region_writes_twice() {
+    let site = Site::local();
+    let point = r#"{"type":"Feature","id":"a","geometry":{"type":"Point","coordinates":[50,50]}}"#;
+    site.run(0, "publish -", point);
+    site.run(0, "consume --aoi=5,0,10,9 --sink c-2.gpkg -e", "");
+    let file = rusqlite::Connection::open(site.path("c-2.gpkg")).unwrap();
+    file.execute_batch(
+        "CREATE TRIGGER twice AFTER INSERT ON features
+         BEGIN UPDATE features SET event_id = event_id WHERE fid = NEW.fid; END",
+    )
+    .unwrap();
+    let fleet = "load --regions 2 --aoi=0,0,10,9 --duration 1s --rate 40 --large 0 --sink c.gpkg";
+    let report = site
+        .run(1, &format!("{fleet} --check --report json"), "")
+        .report();
+    assert!(report["doubled"].as_u64().unwrap() > 0, "{report}");
+    assert_eq!(report["wrong"], 0, "{report}");
+    assert_eq!(report["lost"], 0, "{report}");
+}
+
+#[cfg(feature = "servers")]
+#[test]
+fn the_regions_of_a_checked_fleet_can_share_a_database() {
+    let Some(copy) = SiteCopy::postgis(Site::local()) else {
+        return;
+    };
+    let options = format!("--check --moves 30 --report json --sink {}", copy.url());
+    let report = copy.site.run(0, &format!("{FLEET} {options}"), "").report();
+    assert!(report["applied"].as_u64().unwrap() > 10, "{report}");
+    for name in ["lost", "doubled", "wrong"] {
+        assert_eq!(report[name], 0, "{report}");
+    }
+    assert_eq!(
+        copy.count("pg_trigger WHERE tgname LIKE 'geoclaim_writes%'"),
+        0
+    );
 }

@@ -1,17 +1,22 @@
 //! Regional copies of a load test: one, or with `--regions` a fleet.
 
-use std::path::Path;
+use std::{path::Path, sync::Arc, time::Duration};
 
 use geoclaim::{
-    Connection, Verified,
+    Connection, Fault, Verified,
+    common::clock::Stopwatch,
     consumer::{areas::AreaSet, ledger::LedgerReader},
     geometry::Bbox,
     sink::{self, SinkUrl},
+    topics::blocking,
 };
-use geoclaim_load::{FleetLedger, regions};
+use geoclaim_load::{CheckedCopy, CheckedSink, FleetLedger, regions};
 
 use super::LoadTestArgs;
 use crate::{args::areas::read_areas, failure::Failure};
+
+/// Time between two looks at the offsets of a group.
+const LOOK_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Options of the consumers of one copy.
 pub(super) struct TestedCopy {
@@ -66,6 +71,46 @@ impl TestedCopy {
         SinkUrl::from(&self.sink)
     }
 
+    /// Waits until its group has read the records that its topic has now, or has stood still for `patience`.
+    pub(super) async fn drain(
+        &self,
+        connection: &Connection,
+        patience: Duration,
+    ) -> Result<(), Fault> {
+        let place = connection.place().clone();
+        let topic = self
+            .topic
+            .as_deref()
+            .unwrap_or(connection.topic_name())
+            .to_owned();
+        let group = self.group.clone();
+        let reader = blocking(move || place.positions(&topic, &group)).await?;
+        let positions = || {
+            let read = Arc::clone(&reader);
+            blocking(move || read())
+        };
+        // Other publishers can keep writing to the topic.
+        let wanted = positions().await?;
+        let mut fewest = i64::MAX;
+        let mut waiting = Stopwatch::start();
+        while waiting.elapsed() < patience {
+            let mut unread = 0;
+            for (partition, position) in positions().await? {
+                let end = wanted.get(&partition).map_or(0, |first| first.end);
+                unread += (end - position.next).max(0);
+            }
+            if unread == 0 {
+                break;
+            }
+            if unread < fewest {
+                fewest = unread;
+                waiting = Stopwatch::start();
+            }
+            tokio::time::sleep(LOOK_INTERVAL).await;
+        }
+        Ok(())
+    }
+
     /// Compares the copy with the topic that it reads.
     pub(super) async fn verify(&self, connection: &Connection) -> Result<Verified, Failure> {
         let topic = self.topic.as_deref().unwrap_or(connection.topic_name());
@@ -89,4 +134,23 @@ pub(super) async fn ledger(copies: &[TestedCopy]) -> Result<Box<dyn LedgerReader
         Some((_, ledger)) => ledger,
         None => Box::new(FleetLedger(ledgers)),
     })
+}
+
+/// Begins to log the writes to all copies. Those in one database share a log, because its trigger fires
+/// for the writes of all.
+pub(super) async fn checked(copies: &[TestedCopy], run: &str) -> Result<Vec<CheckedSink>, Failure> {
+    let mut sinks = Vec::new();
+    for of_sink in copies.chunk_by(|first, second| first.sink == second.sink) {
+        let url = of_sink[0].url();
+        let mut copies = Vec::new();
+        for copy in of_sink {
+            copies.push(CheckedCopy {
+                consumer: copy.group.clone(),
+                features: url.features(&copy.group).await?,
+            });
+        }
+        let writes = url.log_writes(run).await?;
+        sinks.push(CheckedSink { writes, copies });
+    }
+    Ok(sinks)
 }

@@ -1,14 +1,12 @@
 //! The router in front of a fleet.
 
-use std::{path::Path, time::Duration};
+use std::path::Path;
 
-use geoclaim::{Connection, Fault, areas::box_numbers, common::clock::Stopwatch};
+use geoclaim::{Connection, areas::box_numbers};
 use serde_json::{Value, json};
 
 use super::copies::TestedCopy;
 use crate::failure::Failure;
-
-const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Gives each copy a regional topic, and returns the options of the router that fills them.
 ///
@@ -53,38 +51,8 @@ fn polygon_of(aoi: &str) -> Value {
     // An edge of more than 180 degrees would lead the other way around the earth.
     let third = (east - west) / 3.0;
     let longitudes = [west, west + third, east - third, east];
-    let mut ring = Vec::from(longitudes.map(|it| [it, south]));
-    ring.extend(longitudes.iter().rev().map(|it| [*it, north]));
+    let mut ring = Vec::from(longitudes.map(|longitude| [longitude, south]));
+    ring.extend(longitudes.iter().rev().map(|longitude| [*longitude, north]));
     ring.push([west, south]);
     json!({"type": "Polygon", "coordinates": [ring]})
-}
-
-/// Waits until the router, and then each region, has read its topic to the end. The test itself
-/// awaits no removal, so a check could otherwise come before the last one.
-pub(super) async fn drain(
-    connection: &Connection,
-    router: Option<&TestedCopy>,
-    copies: &[TestedCopy],
-    patience: Duration,
-) -> Result<(), Fault> {
-    let Some(router) = router else {
-        return Ok(());
-    };
-    for reader in std::iter::once(router).chain(copies) {
-        let topic = reader.topic.as_deref().unwrap_or(connection.topic_name());
-        let mut fewest = u64::MAX;
-        let mut waiting = Stopwatch::start();
-        while waiting.elapsed() < patience {
-            let progress = connection.place().progress(topic, &reader.group).await?;
-            if progress.unread == 0 {
-                break;
-            }
-            if progress.unread < fewest {
-                fewest = progress.unread;
-                waiting = Stopwatch::start();
-            }
-            tokio::time::sleep(CHECK_INTERVAL).await;
-        }
-    }
-    Ok(())
 }

@@ -63,9 +63,10 @@ pub(crate) async fn run(mut args: LoadTestArgs) -> Result<ExitCode, Failure> {
         .writer(connection.topic_name(), Some(args.partitions))
         .await?;
     let store = connection.writable_store().await?;
-    let router = match args.router {
-        true => Some(routing::prepare(&connection, &mut copies, folder.path()).await?),
-        false => None,
+    let router = if args.router {
+        Some(routing::prepare(&connection, &mut copies, folder.path()).await?)
+    } else {
+        None
     };
     let group = &copies[0].group;
 
@@ -107,10 +108,6 @@ pub(crate) async fn run(mut args: LoadTestArgs) -> Result<ExitCode, Failure> {
         }
     }
     let ledger = copies::ledger(&copies).await?;
-    let check = match args.check && args.regions.is_none() {
-        true => Some((sink.features(group).await?, sink.log_writes(&run).await?)),
-        false => None,
-    };
     let settings = LoadSettings {
         run: run.clone(),
         rate: args.rate.0,
@@ -129,16 +126,12 @@ pub(crate) async fn run(mut args: LoadTestArgs) -> Result<ExitCode, Failure> {
     let target = LoadTarget {
         consumer: group.clone(),
         ledger,
-        check,
+        check: None,
     };
     let mut test = LoadTest::new(settings, target)?.order(args.order);
-    if args.check && args.router {
-        // `verify` compares a copy only with its regional topic, so it misses a fault of the router.
-        for (number, copy) in copies.iter().enumerate() {
-            let sink = copy.url();
-            let features = sink.features(&copy.group).await?;
-            let writes = sink.log_writes(&format!("{run}_{number}")).await?;
-            test.check_region(copy.group.clone(), (features, writes));
+    if args.check {
+        for sink in copies::checked(&copies, &run).await? {
+            test.check_sink(sink);
         }
     }
     let small_latencies = test.small_latencies();
@@ -146,22 +139,35 @@ pub(crate) async fn run(mut args: LoadTestArgs) -> Result<ExitCode, Failure> {
     let line = ProgressLine::of_work();
     let look = |bar: &indicatif::ProgressBar| bar.set_message(described(progress()));
     let report = {
-        let drained = routing::drain(&connection, router.as_ref(), &copies, args.patience);
+        // The test itself awaits no removal, so a check could otherwise come before the last one.
+        let drained = async {
+            if args.check || args.router {
+                for reader in router.iter().chain(&copies) {
+                    reader.drain(&connection, args.patience).await?;
+                }
+            }
+            Ok(())
+        };
         let failed = consumers.failed();
         let running = test.run_and_drain(store, topic, stop.requested(), failed, drained);
         line.during(running, look).await?
     };
     let publisher_cpu_seconds = process::cpu_seconds(std::process::id()).unwrap_or(0.0);
     let mut verified = Vec::new();
-    for copy in copies.iter().filter(|_| args.regions.is_some()) {
-        // Waits until the consumer has read the topic to its end.
-        verified.push(copy.verify(&connection).await?);
+    if args.regions.is_some() {
+        for copy in &copies {
+            // Waits until the consumer has read the topic to its end.
+            verified.push(copy.verify(&connection).await?);
+        }
     }
     let mut used = consumers
         .stop(args.regions.is_some() && !place.is_local())
         .await;
-    let broker_bytes: Option<u64> = used.iter().map(|it| it.broker_bytes).sum();
-    let broker_bytes = broker_bytes.filter(|_| !used.is_empty());
+    let broker_bytes = if used.is_empty() {
+        None
+    } else {
+        used.iter().map(|process| process.broker_bytes).sum()
+    };
     // The router was started first.
     let router = args.router.then(|| used.remove(0));
     let consumers = (args.consumers > 0).then(|| ConsumerUse::of(&used));
@@ -189,9 +195,10 @@ pub(crate) async fn run(mut args: LoadTestArgs) -> Result<ExitCode, Failure> {
         router,
         regions,
     };
-    match args.report.is_json() {
-        true => output::json(&output)?,
-        false => print(&output),
+    if args.report.is_json() {
+        output::json(&output)?;
+    } else {
+        print(&output);
     }
     Ok(status(!is_right))
 }
@@ -296,13 +303,12 @@ fn print(output: &LoadTestOutput) {
         rows.push(("broker", format!("{} read in all", output::bytes(*bytes))));
     }
     if let Some(router) = router {
-        let read = router.broker_bytes.map(output::bytes);
-        let read = read.map(|it| format!("{it} from the broker, "));
+        let read = match router.broker_bytes {
+            Some(bytes) => format!("{} from the broker, ", output::bytes(bytes)),
+            None => String::new(),
+        };
         let seconds = router.cpu_seconds;
-        rows.push((
-            "router",
-            format!("{}{seconds:.1} s of CPU time", read.unwrap_or_default()),
-        ));
+        rows.push(("router", format!("{read}{seconds:.1} s of CPU time")));
     }
     if let (Some(doubled), Some(wrong)) = (report.doubled, report.wrong) {
         rows.push((
