@@ -15,7 +15,8 @@ pub trait Bookkeeping: Send + Sync {
 
     /// Deletes the last changes of features without a row that are
     /// [forgotten](geoclaim_common::order::is_forgotten) at this time. Keeps those of stored bodies near the
-    /// areas, which spare each comparison their download.
+    /// areas, which spare each comparison their download. Uses many short transactions, so that other
+    /// writes need not wait.
     async fn forget_removed(&self, now: Timestamp) -> Result<(), Fault>;
 
     /// Returns a text that changes when the table of the features is replaced without its bookkeeping.

@@ -28,6 +28,9 @@ pub(super) fn earlier_of(history: &FeatureHistory) -> Option<&[u8]> {
     Some(&*history.earlier).filter(|earlier| !earlier.is_empty())
 }
 
+/// Number of last changes that one transaction examines for removals to forget.
+pub(crate) const FORGETTING_PAGE: i64 = 2_000;
+
 /// Returns the lowest `record_time` of a removal that is not
 /// [forgotten](geoclaim_common::order::is_forgotten) at this time.
 pub(super) fn kept_from(now: Timestamp) -> i64 {

@@ -17,6 +17,7 @@ for_both!(
     an_earlier_event_is_a_duplicate_without_the_ledger,
     a_loaded_feature_gets_its_history,
     removals_are_forgotten_after_their_time,
+    removals_are_forgotten_in_all_pages,
 );
 
 async fn apply(sink: &dyn Sink, changes: impl Into<Vec<Change>>) -> Vec<Effect> {
@@ -101,6 +102,22 @@ async fn removals_are_forgotten_after_their_time(database: SinkDatabase) {
     bookkeeping(&sink).forget_removed(now).await.unwrap();
     apply(&sink, ids.map(|id| at(3, change(id, "3", Some(1), 9)))).await;
     assert_eq!(database.query(ROWS), "held|1\nmarked|1\nold|9");
+}
+
+async fn removals_are_forgotten_in_all_pages(database: SinkDatabase) {
+    let sink = database.sink("c").await;
+    let ids = Vec::from_iter((0..4_500).map(|number| format!("f{number:04}")));
+    let upserts = ids.iter().map(|id| change(id, "1", None, 1));
+    apply(&sink, Vec::from_iter(upserts)).await;
+    let deleted = ids.iter().filter(|id| !id.ends_with('7'));
+    let deletions = deleted.map(|id| of_kind(id, "2", None, ChangeKind::Delete));
+    apply(&sink, Vec::from_iter(deletions)).await;
+    database.query("UPDATE geoclaim_features SET record_time = 0");
+    let count = || database.query("SELECT count(*) FROM geoclaim_features");
+    assert_eq!(count(), "4500");
+    let now = Timestamp::from_millis(0).after(2 * REMOVALS_KEPT);
+    bookkeeping(&sink).forget_removed(now).await.unwrap();
+    assert_eq!(count(), "450");
 }
 
 #[cfg(feature = "servers")]

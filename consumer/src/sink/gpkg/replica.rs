@@ -19,7 +19,7 @@ use crate::sink::{
     binding::{Binding, fenced},
     foreign::OtherOwners,
     overrule::WriteMode,
-    stored::{earlier_of, kept_from},
+    stored::{FORGETTING_PAGE, earlier_of, kept_from},
 };
 
 #[async_trait]
@@ -110,8 +110,13 @@ impl Bookkeeping for GeoPackageSink {
     }
 
     async fn forget_removed(&self, now: Timestamp) -> Result<(), Fault> {
-        self.behind_fence(move |connection, others| forget_removed(connection, others, now))
-            .await
+        let mut next = Some(i64::MIN);
+        while let Some(after) = next {
+            next = self
+                .behind_fence(move |connection, others| forget_page(connection, others, now, after))
+                .await?;
+        }
+        Ok(())
     }
 
     /// The features and their bookkeeping are one file.
@@ -151,48 +156,53 @@ impl Bookkeeping for GeoPackageSink {
 
 impl GeoPackageSink {
     /// Runs `work` in a transaction, unless the sink is fenced.
-    async fn behind_fence(
+    async fn behind_fence<T: Send + 'static>(
         &self,
-        work: impl FnOnce(LayerConnection<'_>, &OtherOwners) -> Result<()> + Send + 'static,
-    ) -> Result<(), Fault> {
+        work: impl FnOnce(LayerConnection<'_>, &OtherOwners) -> Result<T> + Send + 'static,
+    ) -> Result<T, Fault> {
         let (consumer, binding) = (Arc::clone(&self.settings.consumer), *self.binding.lock());
         let write = move |connection: LayerConnection<'_>| {
             let transaction = connection.begin()?;
             if is_fenced(connection, &consumer, binding)? {
                 return Ok(None);
             }
-            work(connection, &owners::others(connection, &consumer, binding)?)?;
-            transaction.commit().map(Some)
+            let done = work(connection, &owners::others(connection, &consumer, binding)?)?;
+            transaction.commit()?;
+            Ok(Some(done))
         };
         self.with(write).await?.ok_or_else(fenced)
     }
 }
 
-fn forget_removed(
+/// Forgets the removals among the last changes that follow the number `after`. Returns the last number of
+/// that page, or `None` at the end.
+fn forget_page(
     connection: LayerConnection<'_>,
     others: &OtherOwners,
     now: Timestamp,
-) -> Result<()> {
-    const DUE: &str =
-        "FROM {geoclaim_features} AS last WHERE (record_time IS NULL OR record_time < ?1) AND near_areas IS NULL
-      AND held IS NOT TRUE AND NOT EXISTS (SELECT 1 FROM {features} AS stored WHERE stored.feature_id = last.feature_id)";
+    after: i64,
+) -> Result<Option<i64>> {
+    const PAGE_END: &str = "SELECT max(number)
+      FROM (SELECT number FROM {geoclaim_features} WHERE number > ?1 ORDER BY number LIMIT ?2)";
+    const DUE: &str = "FROM {geoclaim_features} AS last WHERE number > ?1 AND number <= ?2
+      AND (record_time IS NULL OR record_time < ?3) AND near_areas IS NULL AND held IS NOT TRUE
+      AND NOT EXISTS (SELECT 1 FROM {features} AS stored WHERE stored.feature_id = last.feature_id)";
+    let end: Option<i64> =
+        connection.query_row(PAGE_END, [after, FORGETTING_PAGE], |row| row.get(0))?;
     let due = connection.tables.sql(DUE);
-    let (from, writers) = (
-        kept_from(now),
-        format!("SELECT DISTINCT written_by, dataset {due}"),
-    );
-    let mut writers = connection.file.prepare(&writers)?;
+    let from = kept_from(now);
+    let writers = format!("SELECT DISTINCT written_by, dataset {due}");
+    let mut writers = connection.file.prepare_cached(&writers)?;
     let writers: Vec<(Option<String>, _)> =
-        readable(writers.query_map([from], |row| row.try_into())?)?;
+        readable(writers.query_map(params![after, end, from], |row| row.try_into())?)?;
     for (name, dataset) in writers {
         if others.find(name.as_deref(), dataset).is_none() {
-            let forget = format!("DELETE {due} AND written_by IS ?2 AND dataset IS ?3");
-            connection
-                .file
-                .execute(&forget, params![from, name, dataset])?;
+            let forget = format!("DELETE {due} AND written_by IS ?4 AND dataset IS ?5");
+            let values = params![after, end, from, name, dataset];
+            connection.file.execute(&forget, values)?;
         }
     }
-    Ok(())
+    Ok(end)
 }
 
 fn remember(

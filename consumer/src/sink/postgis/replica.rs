@@ -17,9 +17,12 @@ use crate::{
         StoredOwner,
         binding::{Binding, fenced},
         overrule::WriteMode,
-        stored::{earlier_of, kept_from},
+        stored::{FORGETTING_PAGE, earlier_of, kept_from},
     },
 };
+
+/// Without statistics, as after a first load, PostgreSQL would sort all later rows for each page.
+const BY_INDEX: &str = "SET LOCAL enable_sort = off; SET LOCAL jit = off";
 
 #[async_trait]
 impl Replica for PostgisSink {
@@ -148,15 +151,29 @@ impl Bookkeeping for PostgisSink {
             ],
         )
         .await
+        .map(drop)
     }
 
     async fn forget_removed(&self, now: Timestamp) -> Result<(), Fault> {
-        const FORGET: &str = "DELETE FROM {geoclaim_features} AS last
-          WHERE consumer = $1 AND (record_time IS NULL OR record_time < $2) AND near_areas IS NULL AND NOT held
-            AND (SELECT true FROM {features} WHERE consumer = $1 AND feature_id = last.feature_id) IS NULL
-            AND (dataset IN (SELECT dataset FROM {geoclaim_copies} WHERE consumer = $1 AND dataset <> $3)) IS NOT TRUE";
-        self.behind_fence(FORGET, &[&self.consumer, &kept_from(now), &self.dataset()])
-            .await
+        const FORGET_PAGE: &str = "WITH page AS MATERIALIZED (SELECT feature_id, held FROM {geoclaim_features}
+              WHERE consumer = $1 AND feature_id > $4 ORDER BY feature_id LIMIT $5),
+            forgotten AS (DELETE FROM {geoclaim_features} AS last
+              WHERE consumer = $1 AND feature_id = ANY (ARRAY(SELECT feature_id FROM page WHERE NOT held))
+                AND (record_time IS NULL OR record_time < $2) AND near_areas IS NULL AND NOT held
+                AND (SELECT true FROM {features} WHERE consumer = $1 AND feature_id = last.feature_id) IS NULL
+                AND (dataset IN (SELECT dataset FROM {geoclaim_copies} WHERE consumer = $1 AND dataset <> $3)) IS NOT TRUE)
+          SELECT max(feature_id) FROM page HAVING count(*) > 0";
+        let from = kept_from(now);
+        let dataset = self.dataset();
+        let mut after = String::new();
+        loop {
+            let values: [&(dyn ToSql + Sync); 5] =
+                [&self.consumer, &from, &dataset, &after, &FORGETTING_PAGE];
+            let Some(last) = self.behind_fence(FORGET_PAGE, &values).await?.pop() else {
+                return Ok(());
+            };
+            after = last.try_get(0).map_err(fault_of)?;
+        }
     }
 
     /// A restored table has another oid, and a truncated one another file.
@@ -208,12 +225,12 @@ impl PostgisSink {
         self.binding.lock().map(|binding| binding.dataset)
     }
 
-    /// Executes a statement, unless the sink is fenced.
+    /// Executes a statement and returns its rows, unless the sink is fenced.
     async fn behind_fence(
         &self,
         sql: &'static str,
         values: &[&(dyn ToSql + Sync)],
-    ) -> Result<(), Fault> {
+    ) -> Result<Vec<Row>, Fault> {
         let mut slot = self.connection.lock().await;
         let connection = self.connected(&mut slot).await?;
         let binding = *self.binding.lock();
@@ -223,9 +240,9 @@ impl PostgisSink {
             if !fence.pass(&transaction, &self.consumer, binding).await? {
                 return Ok(None);
             }
-            transaction.batch_execute("SET LOCAL jit = off").await?;
-            transaction.execute(&*self.tables.sql(sql), values).await?;
-            transaction.commit().await.map(Some)
+            transaction.batch_execute(BY_INDEX).await?;
+            let rows = transaction.query(&*self.tables.sql(sql), values).await?;
+            transaction.commit().await.map(|()| Some(rows))
         };
         let written = write.await.map_err(fault_of);
         written.inspect_err(|_| *slot = None)?.ok_or_else(fenced)
@@ -263,8 +280,6 @@ async fn entries(
     after: Option<&str>,
     most: u32,
 ) -> Result<Vec<CopyEntry>, Error> {
-    // Without statistics, as after a first load, PostgreSQL would sort all later rows for each page.
-    const BY_INDEX: &str = "SET LOCAL enable_sort = off; SET LOCAL jit = off";
     // A feature whose only change was rejected has a last change without an event.
     const PAGE: &str = "SELECT event_id, version, versioned, earlier, feature_id, held IS TRUE, dataset,
         is_marked IS NOT NULL, is_marked IS TRUE, row_event
