@@ -21,6 +21,13 @@ const LATENCY: Duration = Duration::from_millis(50);
 const EVENTS: u32 = 1_500;
 const INTERVAL: Duration = Duration::from_millis(5);
 
+/// Which events a run has.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum EventSizes {
+    Small,
+    Mixed,
+}
+
 /// In a mix, one event in this many is large.
 const LARGE: u32 = 75;
 const LARGE_BYTES: usize = 300_000;
@@ -31,14 +38,18 @@ pub(crate) fn print() {
         Err(why) => return println!("delays: skipped: {why}"),
     };
     let runtime = tokio::runtime::Runtime::new().unwrap();
-    let run = |topic: &str, has_large, order| {
-        let measuring = measure(kafka.bootstrap(), topic, has_large, order);
+    let run = |topic: &str, sizes, order| {
+        let measuring = measure(kafka.bootstrap(), topic, sizes, order);
         let limited = async { tokio::time::timeout(Duration::from_secs(120), measuring).await };
         runtime.block_on(limited).expect("all events arrive")
     };
-    let alone = run("delays-small", false, ConsumeOrder::Feature);
-    let by_feature = run("delays-feature", true, ConsumeOrder::Feature);
-    let in_order = run("delays-partition", true, ConsumeOrder::Partition);
+    let alone = run("delays-small", EventSizes::Small, ConsumeOrder::Feature);
+    let by_feature = run("delays-feature", EventSizes::Mixed, ConsumeOrder::Feature);
+    let in_order = run(
+        "delays-partition",
+        EventSizes::Mixed,
+        ConsumeOrder::Partition,
+    );
     add(
         "delay of 99 % of the events without large features, ms",
         alone,
@@ -59,7 +70,7 @@ fn point(number: u32, bytes: usize) -> NewFeature {
 }
 
 /// Returns the delay of 99 % of the small events, from the time at which they are due, in milliseconds.
-async fn measure(brokers: &str, topic: &str, has_large: bool, order: ConsumeOrder) -> f64 {
+async fn measure(brokers: &str, topic: &str, sizes: EventSizes, order: ConsumeOrder) -> f64 {
     let folder = tempfile::tempdir().unwrap();
     let url = format!("file://{}", folder.path().display());
     let near = geoclaim::store::open(&url).unwrap();
@@ -74,7 +85,8 @@ async fn measure(brokers: &str, topic: &str, has_large: bool, order: ConsumeOrde
     first.durable().await.unwrap();
     let (arrivals, mut arrived) = mpsc::unbounded_channel();
     let job = connection.consume_with(async move |event: RegionEvent| {
-        let _ = arrivals.send((event.feature.id.parse::<u32>().unwrap(), Instant::now()));
+        let number: u32 = event.feature.id.parse().unwrap();
+        let _ = arrivals.send((number, Instant::now()));
         Ok(())
     });
     let job = job.group(topic).order(order).open().await.unwrap();
@@ -82,11 +94,12 @@ async fn measure(brokers: &str, topic: &str, has_large: bool, order: ConsumeOrde
     let consumer = tokio::spawn(job.run_until(async { stopped.await.unwrap_or(()) }));
     arrived.recv().await.unwrap();
 
-    let is_large = |number: u32| has_large && number.is_multiple_of(LARGE);
+    let is_large = |number: u32| sizes == EventSizes::Mixed && number.is_multiple_of(LARGE);
     let began = Instant::now();
     let due = |number: u32| began + INTERVAL * number;
     for number in 0..EVENTS {
-        let feature = point(number, if is_large(number) { LARGE_BYTES } else { 0 });
+        let bytes = if is_large(number) { LARGE_BYTES } else { 0 };
+        let feature = point(number, bytes);
         tokio::time::sleep_until(due(number).into()).await;
         feed.send(feature).await.unwrap();
     }
@@ -97,7 +110,8 @@ async fn measure(brokers: &str, topic: &str, has_large: bool, order: ConsumeOrde
             delays.push(time.duration_since(due(number)));
         }
     }
-    drop((feed, stop));
+    drop(feed);
+    drop(stop);
     publisher.await.unwrap().unwrap();
     drop(consumer.await.unwrap().unwrap());
     delays.sort();

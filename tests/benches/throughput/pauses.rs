@@ -41,11 +41,12 @@ pub(crate) fn print() {
         (Ok(kafka), Ok(store)) => (kafka, store),
         (Err(why), _) | (_, Err(why)) => return println!("pauses: skipped: {why}"),
     };
-    let rows = std::env::var("GEOCLAIM_BENCH_ROWS").map_or(1_000_000, |it| it.parse().unwrap());
+    let rows = std::env::var("GEOCLAIM_BENCH_ROWS").map_or(1_000_000, |text| text.parse().unwrap());
     let folder = tempfile::tempdir().unwrap();
     store.create_bucket(NAME).unwrap();
     let endpoint = store.endpoint();
-    let proxy = Proxy::before(endpoint.rsplit(':').next().unwrap().parse().unwrap()).unwrap();
+    let (_, port) = endpoint.rsplit_once(':').unwrap();
+    let proxy = Proxy::before(port.parse().unwrap()).unwrap();
     proxy.set(ProxyMode::Distant {
         delay: LATENCY,
         bytes_per_second: u32::MAX,
@@ -88,23 +89,25 @@ pub(crate) fn print() {
     consumer.signal("INT");
     consumer.wait();
 
-    for (figure, value) in [
-        (
-            format!("longest pause of a live copy with {rows} rows after a snapshot, s"),
-            compared.longest_pause,
-        ),
-        ("the same without a snapshot, s".into(), quiet.longest_pause),
-        (
-            "delay of 99 % of the small events without a snapshot, ms".into(),
-            quiet.p99 * 1e3,
-        ),
-        (
-            "the same after a snapshot, × that run".into(),
-            compared.p99 / quiet.p99,
-        ),
-    ] {
-        add(figure, value);
-    }
+    add(
+        format!("longest pause of a live copy with {rows} rows after a snapshot, s"),
+        compared.longest_pause,
+    );
+    add("the same without a snapshot, s", quiet.longest_pause);
+    add(
+        "delay of 99 % of the small events without a snapshot, ms",
+        quiet.p99 * 1e3,
+    );
+    add(
+        "the same after a snapshot, × that run",
+        compared.p99 / quiet.p99,
+    );
+}
+
+/// A point that the copy does not have yet.
+struct SentProbe {
+    id: String,
+    due: Instant,
 }
 
 /// Result of a run, in seconds.
@@ -135,20 +138,23 @@ impl<'a> DelayProbes<'a> {
     /// Sends for at least `length`, and until `is_done`.
     fn run(&mut self, length: Duration, is_done: impl Fn(&Self) -> bool) -> ProbeDelays {
         let started = Instant::now();
-        let (mut waiting, mut delays) = (Vec::new(), Vec::new());
+        let mut waiting = Vec::new();
+        let mut delays = Vec::new();
         let mut next = Some(started);
         let mut last_arrival = started;
         let mut longest_pause = Duration::ZERO;
         while next.is_some() || !waiting.is_empty() {
             assert!(started.elapsed() < PATIENCE, "the run does not end");
             if let Some(due) = next.filter(|due| *due <= Instant::now()) {
-                waiting.push((self.send(), due));
-                next = (started.elapsed() < length || !is_done(self)).then_some(due + INTERVAL);
+                let id = self.send();
+                waiting.push(SentProbe { id, due });
+                let goes_on = started.elapsed() < length || !is_done(self);
+                next = goes_on.then_some(due + INTERVAL);
             }
-            waiting.retain(|(id, sent)| {
-                let has_arrived = self.has_row(id);
+            waiting.retain(|probe| {
+                let has_arrived = self.has_row(&probe.id);
                 if has_arrived {
-                    delays.push(sent.elapsed());
+                    delays.push(probe.due.elapsed());
                     longest_pause = longest_pause.max(last_arrival.elapsed());
                     last_arrival = Instant::now();
                 }

@@ -33,8 +33,9 @@ fn published(topic: &str) -> Option<(Site, Proxy)> {
     text.extend((HANGING..HANGING + BEHIND).map(small));
     let publish = "publish - --inline-limit 2KiB --create-topic --partitions 1";
     site.run(0, publish, &text);
-    let port = real.store.endpoint().rsplit(':').next()?.parse().unwrap();
-    let proxy = Proxy::before(port).unwrap();
+    let direct = real.store.endpoint();
+    let (_, port) = direct.rsplit_once(':').unwrap();
+    let proxy = Proxy::before(port.parse().unwrap()).unwrap();
     proxy.set(ProxyMode::HoldAnswerTo(|sent| {
         let sent = String::from_utf8_lossy(sent);
         // A job checks its access with the key of this body, which does not exist.
@@ -110,8 +111,9 @@ fn a_topic_gets_each_event_once_and_its_transactions_keep_the_offset() {
     site.run(0, &format!("{command} -e"), "");
     let events = |site: &Site| {
         let mut records = site.log();
-        records.sort_by_key(|it| (it.key.clone(), it.offset));
-        Vec::from_iter(records.iter().map(|it| envelope_of(it)["event_id"].take()))
+        records.sort_by_key(|record| (record.key.clone(), record.offset));
+        let envelopes = records.iter().map(envelope_of);
+        Vec::from_iter(envelopes.map(|mut envelope| envelope["event_id"].take()))
     };
     assert_eq!(events(&output), events(&site));
 }

@@ -91,11 +91,16 @@ async fn the_concurrency_counts_downloads_and_not_the_records_between_them() {
     let store = memory();
     let text = (0..1_500).map(|n| event(&id(n), 0, n % 75 == 74)).collect();
     let records = records_of(&store, text).await;
-    for (order, concurrency, passed) in [
-        (ConsumeOrder::Partition, 8, 74),
-        (ConsumeOrder::Partition, 3, 74),
-        (ConsumeOrder::Feature, 8, 1_480),
+    for (order, concurrency) in [
+        (ConsumeOrder::Partition, 8),
+        (ConsumeOrder::Partition, 3),
+        (ConsumeOrder::Feature, 8),
     ] {
+        // All small events, or those before the first large one.
+        let passed = match order {
+            ConsumeOrder::Feature => 1_480,
+            _ => 74,
+        };
         let hang = |_, _: &str, _| Behaviour::Slow(Duration::from_secs(3_600));
         let hanging = FaultyStore::new(Arc::clone(&store), hang);
         let mut fixture = ConsumerFixture::new();
@@ -109,7 +114,8 @@ async fn the_concurrency_counts_downloads_and_not_the_records_between_them() {
         wait_until("the downloads overlap", || {
             downloads() >= concurrency && applied() >= passed
         });
-        assert_eq!((downloads(), applied()), (concurrency, passed), "{order:?}");
+        assert_eq!(downloads(), concurrency, "{order:?}");
+        assert_eq!(applied(), passed, "{order:?}");
         running.abort();
     }
 }
@@ -119,7 +125,10 @@ async fn the_concurrency_counts_downloads_and_not_the_records_between_them() {
 async fn each_order_holds_with_little_memory_and_no_progress_passes_a_download() {
     let store = memory();
     let mut random = Random::new(3);
-    let next = |n| event(&id(random.below(12) as usize), n, random.one_in(3));
+    let next = |edit| {
+        let feature = id(random.below(12) as usize);
+        event(&feature, edit, random.one_in(3))
+    };
     let records = records_of(&store, (0..240).map(next).collect()).await;
     for order in [ConsumeOrder::Partition, ConsumeOrder::Feature] {
         let unsteady = FaultyStore::new(Arc::clone(&store), |operation, key, before| {
@@ -141,8 +150,11 @@ async fn each_order_holds_with_little_memory_and_no_progress_passes_a_download()
         let ended = tokio::time::timeout(Duration::from_secs(120), running).await;
         let report = ended.expect("the consumer must not hang").unwrap();
         let seen = sink.0.lock().unwrap();
-        assert_eq!((report.applied, seen.early_commits), (240, 0), "{order:?}");
-        assert!(seen.features.values().all(|it| it.is_sorted()), "{order:?}");
+        assert_eq!(report.applied, 240, "{order:?}");
+        assert_eq!(seen.early_commits, 0, "{order:?}");
+        for (feature, offsets) in &seen.features {
+            assert!(offsets.is_sorted(), "{order:?} {feature}: {offsets:?}");
+        }
         assert_eq!(seen.offsets.is_sorted(), order == ConsumeOrder::Partition);
     }
 }
@@ -165,9 +177,10 @@ async fn a_handler_gets_no_event_before_the_failing_download_of_its_feature_also
     let store = FaultyStore::new(bodies, move |_, key, _| {
         // A job checks its access with the key of a body that does not exist.
         let is_body = key.starts_with("geom/") && folder.join(key).exists();
-        match is_body && flag.load(Ordering::Relaxed) {
-            true => Behaviour::Unavailable,
-            false => Behaviour::Pass,
+        if is_body && flag.load(Ordering::Relaxed) {
+            Behaviour::Unavailable
+        } else {
+            Behaviour::Pass
         }
     });
     let connection = site.data.clone().object_store(Arc::new(store));

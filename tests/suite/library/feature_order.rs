@@ -270,6 +270,30 @@ async fn the_input_waits_and_loses_nothing_if_the_spool_cannot_be_written() {
     assert_eq!(site.records(), 5);
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_stop_counts_the_bodies_that_stay_in_the_spool_as_failed() {
+    let site = Site::local();
+    let (connection, _is_held) = with_held_uploads(&site);
+    let (job, feed) = connection.feed();
+    let job = by_feature(job, with_room_for_six).open().await.unwrap();
+    let (stop, stopped) = tokio::sync::oneshot::channel::<()>();
+    let job = tokio::spawn(job.run_until(async { drop(stopped.await) }));
+    let mut receipts = Vec::new();
+    for (id, bytes) in [("a", LARGE), ("b", LARGE), ("c", LARGE), ("c", 0), ("p", 0)] {
+        receipts.push(feed.send(point(id, 1, bytes)).await.unwrap());
+    }
+    wait_until("the small event", || site.records() >= 1);
+    drop(stop);
+    let published = job.await.unwrap().unwrap();
+    assert!(!published.is_complete());
+    assert_eq!(published.report.published, 1);
+    assert_eq!(published.report.failed, 4);
+    assert_eq!(logged(&site), ["p@1"]);
+    for receipt in receipts {
+        assert_eq!(receipt.durable().await.unwrap_err().kind, FaultKind::Fenced);
+    }
+}
+
 /// Event of a source: the feature, and its size unless it is deleted.
 type SourceEvent = (String, Option<usize>);
 
