@@ -62,7 +62,13 @@ impl LocatorView {
     fn path(&self, lines: &[LandLine], end: &str) -> String {
         let mut data = String::new();
         for line in lines {
+            let [west, east] = longitudes_of(line);
             for turn in [-360.0, 0.0, 360.0] {
+                let [left, _] = self.place([west + turn, 0.0]);
+                let [right, _] = self.place([east + turn, 0.0]);
+                if right <= -MARGIN || left >= WIDTH + MARGIN {
+                    continue;
+                }
                 let points = self.visible(line, turn);
                 let [[x, y], _, ..] = points[..] else {
                     continue;
@@ -118,6 +124,16 @@ impl LocatorView {
         }
         points
     }
+}
+
+/// Returns the lowest and the highest longitude of a line.
+fn longitudes_of(line: &LandLine) -> [f64; 2] {
+    let [mut west, mut east] = [f64::INFINITY, f64::NEG_INFINITY];
+    for [longitude, _] in line {
+        west = west.min(*longitude);
+        east = east.max(*longitude);
+    }
+    [west, east]
 }
 
 /// Returns the map for a box in WGS 84, with a caption.
