@@ -31,7 +31,7 @@ def features_in(name, area, count):
 def test_all_readers_together_get_at_most_three_times_the_published_bytes(program):
     world = RoutedTopic(program, grid(REGIONS)).create()
     # Each process has a fixed cost, so a few regions need more events.
-    events = max(EVENTS, 1_280 // REGIONS)
+    events = max(EVENTS, 2_560 // REGIONS)
     with CountingProxy(world.brokers) as publisher:
         world.publish([it for area in world.areas.items() for it in features_in(*area, events)], publisher.option)
     with CountingProxy(world.brokers) as router:

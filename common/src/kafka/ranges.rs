@@ -10,6 +10,9 @@ use super::{
 };
 use crate::{Fault, stream::StoredRecord, telemetry};
 
+/// Number of offsets from which a range gets large fetches. They would read far beyond a shorter one.
+const LONG_RECORDS: i64 = 500;
+
 /// Passes the committed records in these ranges of offsets to `visit`, each partition in order.
 /// Returns `false` if it has skipped an unreadable batch. Blocks.
 ///
@@ -26,7 +29,13 @@ pub fn read_ranges(
         return Ok(true);
     }
     settings.validate()?;
-    let client = connect(settings.range_reader().set("auto.offset.reset", "error"))?;
+    let is_long = |range: &Range<i64>| range.end - range.start >= LONG_RECORDS;
+    let mut config = if ranges.values().any(is_long) {
+        settings.range_reader()
+    } else {
+        settings.reader_without_group()
+    };
+    let client = connect(config.set("auto.offset.reset", "error"))?;
     let scan = OffsetScan {
         client: &client,
         settings,
