@@ -7,7 +7,7 @@ use geoclaim_common::{Clock, Fault, Timestamp, clock::SystemClock, store::Store}
 use crate::{
     Bookmarks, ConsumeCounters, ConsumeOrder, ConsumeSettings, Consumer, DeadLetters,
     areas::{AreaSet, LiveAreas},
-    resolve::BodyCache,
+    resolve::{BodyBudgets, BodyCache},
     sink::Sink,
 };
 
@@ -31,6 +31,7 @@ pub struct ConsumerBuilder {
     bookmarks: Option<Arc<Bookmarks>>,
     knows_since: Option<Timestamp>,
     order: ConsumeOrder,
+    budgets: Option<BodyBudgets>,
 }
 
 impl Consumer {
@@ -53,6 +54,7 @@ impl Consumer {
             bookmarks: None,
             knows_since: None,
             order: ConsumeOrder::default(),
+            budgets: None,
         }
     }
 }
@@ -126,6 +128,13 @@ impl ConsumerBuilder {
         self
     }
 
+    /// Sets budgets for bodies that are shared with another consumer. Default: new ones, from the settings.
+    #[doc(hidden)]
+    pub fn budgets(mut self, budgets: BodyBudgets) -> Self {
+        self.budgets = Some(budgets);
+        self
+    }
+
     /// Sets the clock that the age of an envelope is measured with. Default: the system's clock.
     pub fn clock(mut self, clock: impl Clock + 'static) -> Self {
         self.clock = Arc::new(clock);
@@ -178,6 +187,7 @@ impl ConsumerBuilder {
             bookmarks: self.bookmarks,
             knows_since: self.knows_since,
             order: self.order,
+            budgets: self.budgets,
             clock: self.clock,
             counters: self.counters,
             closes_sink: self.closes_sink,

@@ -105,8 +105,9 @@ impl ConsumeSettings {
         })
     }
 
-    /// Returns the budgets of fetched bodies.
-    pub(crate) fn budgets(&self) -> BodyBudgets {
+    /// Returns new budgets for fetched bodies.
+    #[doc(hidden)]
+    pub fn budgets(&self) -> BodyBudgets {
         BodyBudgets::new(
             self.body_bytes,
             self.budget_bytes - self.record_bytes() as u64,

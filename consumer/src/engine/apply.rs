@@ -342,7 +342,7 @@ fn progress(context: &EngineContext, batch: &[InFlightRecord]) -> Vec<PartitionP
         progress.next = progress.next.max(next);
     }
     // A delayed record in this batch is applied with it, so it does not limit the progress.
-    let place = |it: &InFlightRecord| (it.ticket.partition(), it.ticket.offset());
+    let place = |record: &InFlightRecord| (record.ticket.partition(), record.ticket.offset());
     let places = LazyCell::new(|| batch.iter().map(place).collect::<HashSet<_>>());
     for progress in partitions.values_mut() {
         let is_in_batch = |offset| places.contains(&(progress.partition, offset));

@@ -57,7 +57,7 @@ use crate::{
     dead_letter::DeadLetters,
     feature_index::FeatureIndex,
     report::{ConsumeCounters, ConsumeReport},
-    resolve::BodyCache,
+    resolve::{BodyBudgets, BodyCache},
     sink::Sink,
 };
 use prefilter::AreaPrefilter;
@@ -94,6 +94,7 @@ pub struct Consumer {
     pub(crate) bookmarks: Option<Arc<Bookmarks>>,
     pub(crate) knows_since: Option<Timestamp>,
     pub(crate) order: ConsumeOrder,
+    pub(crate) budgets: Option<BodyBudgets>,
 }
 
 impl Consumer {

@@ -122,7 +122,7 @@ pub(super) async fn run(
                     telemetry::body_awaited(feature_id, &record.failed.fault, longest);
                 }
                 // A record that keeps its memory needs its slot for the same reason.
-                let slot = slot.filter(|_| record.reservation.is_some());
+                let slot = record.reservation.as_ref().and(slot);
                 waiting.push(async move {
                     let result = context.wait_for_body(*record, slots).await;
                     drop(slot);

@@ -30,6 +30,8 @@ pub(super) struct ConsumerTasks {
     tasks: JoinSet<Result<(), Fault>>,
     is_aborted: bool,
     gauges: JobGauges,
+    /// Whether the budgets are those of another engine, whose gauge has their bytes.
+    borrows_memory: bool,
 }
 
 impl ConsumerTasks {
@@ -53,12 +55,14 @@ impl ConsumerTasks {
             bookmarks,
             knows_since,
             order,
+            budgets,
         } = consumer.clone();
+        let borrows_memory = rows.is_some() && budgets.is_some();
         let resolver = Resolver::new(
             store,
             Arc::clone(&clock),
             settings.retry,
-            settings.budgets(),
+            budgets.unwrap_or_else(|| settings.budgets()),
             Arc::clone(&counters),
         )
         .cache(cache);
@@ -103,6 +107,7 @@ impl ConsumerTasks {
             context,
             concurrency,
             gauges: JobGauges::default(),
+            borrows_memory,
             ready: Some(ready),
             lanes: HashMap::new(),
             tasks,
@@ -176,8 +181,10 @@ impl ConsumerTasks {
         let gauges = &self.gauges;
         gauges.set_in_sum(metrics::IN_FLIGHT_EVENTS, count as f64);
         gauges.set_in_max(metrics::OLDEST_EVENT_AGE, age.as_secs_f64());
-        let reserved = context.resolver.budgets().reserved_bytes();
-        gauges.set_in_sum(metrics::IN_FLIGHT_BYTES, reserved as f64);
+        if !self.borrows_memory {
+            let reserved = context.resolver.budgets().reserved_bytes();
+            gauges.set_in_sum(metrics::IN_FLIGHT_BYTES, reserved as f64);
+        }
     }
 
     /// Returns the rows that have failed so far.

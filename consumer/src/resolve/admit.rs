@@ -4,8 +4,8 @@ use geoclaim_common::{
     Budget, ClaimCheck, Fault, FaultKind, Setting, Spool, budget::Reservation, encoding, limits,
 };
 
-/// Limits for fetched bodies: size of one body, and memory and disk space of all.
-#[derive(Debug)]
+/// Limits for fetched bodies: size of one body, and memory and disk space of all. Clones share them.
+#[derive(Clone, Debug)]
 pub struct BodyBudgets {
     max_bytes: u64,
     memory: Budget,

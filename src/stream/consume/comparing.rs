@@ -3,6 +3,7 @@
 use std::{future::pending, time::Duration};
 
 use geoclaim_common::{Fault, FaultKind, clock::Stopwatch, telemetry};
+use geoclaim_consumer::resolve::BodyBudgets;
 use tokio::task::JoinSet;
 
 use super::{parts::JobParts, start::RunStart};
@@ -13,7 +14,8 @@ use crate::{
 };
 
 /// First and longest pause after a comparison that has failed.
-const PAUSES: (Duration, Duration) = (Duration::from_secs(5), Duration::from_secs(600));
+const FIRST_PAUSE: Duration = Duration::from_secs(5);
+const LONGEST_PAUSE: Duration = Duration::from_secs(600);
 
 /// Time for which the other members of a group leave a comparison to the one with the first partition.
 const HEAD_START: Duration = Duration::from_secs(60);
@@ -32,6 +34,8 @@ struct EndedComparison {
 pub(super) struct LiveComparisons<'a> {
     parts: &'a JobParts,
     start: &'a RunStart,
+    /// Those of the engine, so that both together stay within the memory budget.
+    budgets: &'a BodyBudgets,
     running: JoinSet<EndedComparison>,
     /// Number of failures in a row.
     failures: u32,
@@ -40,10 +44,11 @@ pub(super) struct LiveComparisons<'a> {
 }
 
 impl<'a> LiveComparisons<'a> {
-    pub(super) fn new(parts: &'a JobParts, start: &'a RunStart) -> Self {
+    pub(super) fn new(parts: &'a JobParts, start: &'a RunStart, budgets: &'a BodyBudgets) -> Self {
         Self {
             parts,
             start,
+            budgets,
             running: JoinSet::new(),
             failures: 0,
             failed: None,
@@ -62,10 +67,15 @@ impl<'a> LiveComparisons<'a> {
         let must_wait = !self.running.is_empty()
             || self.is_resting()
             || (self.is_left_to_other(kind, state) && due.elapsed() < HEAD_START);
-        let Some(copy) = parts.copy.clone().filter(|_| !must_wait) else {
+        if must_wait {
+            return;
+        }
+        let Some(copy) = parts.copy.clone() else {
             return;
         };
-        let context = parts.context.beside_engine(&parts.job.settings);
+        let context = parts
+            .context
+            .beside_engine(&parts.job.settings, self.budgets.clone());
         let unsure = parts.context.counters.unsure();
         let unclean_run = parts.loads.lock().unclean_run.clone();
         let run = parts.run.clone();
@@ -101,14 +111,14 @@ impl<'a> LiveComparisons<'a> {
 
     fn is_resting(&self) -> bool {
         let factor = 2_u32.saturating_pow(self.failures.saturating_sub(1));
-        let pause = PAUSES.0.saturating_mul(factor).min(PAUSES.1);
+        let pause = FIRST_PAUSE.saturating_mul(factor).min(LONGEST_PAUSE);
         self.failed.is_some_and(|since| since.elapsed() < pause)
     }
 
     /// Returns whether another member has the first partition, and the same reason to compare.
     fn is_left_to_other(&self, kind: LoadKind, state: &CurrentState) -> bool {
         let bookmarks = self.start.bookmarks.as_deref();
-        let is_mine = |id: &i32| bookmarks.is_some_and(|it| it.is_assigned(*id));
+        let is_mine = |id: &i32| bookmarks.is_some_and(|marks| marks.is_assigned(*id));
         let first_of_mine = state.span.offsets.keys().position(is_mine);
         kind == LoadKind::Routine
             && self.parts.loads.lock().unclean_run.is_none()
@@ -137,7 +147,7 @@ impl<'a> LiveComparisons<'a> {
             Ok(LiveCheckEnd::Equal { is_whole }) => {
                 let unsure = if is_whole { ended.unsure } else { 0 };
                 loads.lock().add_equal(ended.kind, unsure);
-                *self = Self::new(self.parts, self.start);
+                *self = Self::new(self.parts, self.start, self.budgets);
             }
             Ok(LiveCheckEnd::Unreadable) => loads.lock().unreadable = Some(ended.identity),
             Ok(LiveCheckEnd::Different | LiveCheckEnd::Outdated) => {}

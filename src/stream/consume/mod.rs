@@ -1,13 +1,15 @@
 //! Jobs that keep a regional copy up to date.
 //!
 //! A job repeats three things: `facts.rs` reads the log, the manifest, the group and the sink; `plan.rs`
-//! decides the next step from them; and `run.rs` takes that step, with `steps.rs`.
+//! decides the next step from them; and `run.rs` takes that step, with `following.rs` and `steps.rs`.
 
 mod catch_up;
 mod comparing;
+mod control;
 mod explain;
 mod facts;
 mod filter;
+mod following;
 mod input;
 #[cfg(feature = "kafka")]
 mod kafka_topics;

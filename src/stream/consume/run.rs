@@ -1,38 +1,20 @@
 //! Run of a consume job: takes one [planned](super::plan) step after the other.
 
-use std::{
-    convert::Infallible,
-    future::pending,
-    sync::{Arc, atomic::Ordering},
-    time::Duration,
-};
+use std::{convert::Infallible, future::pending, sync::Arc, time::Duration};
 
-use futures_util::future::OptionFuture;
-use geoclaim_common::{
-    Fault, FaultKind, Setting, Timestamp, clock::Stopwatch, fault::pause, telemetry,
-};
-use geoclaim_consumer::{Bookmarks, ConsumerBuilder, DeadLetters};
-use tokio::sync::watch;
+use geoclaim_common::{Fault, FaultKind, Setting, clock::Stopwatch, fault::pause, telemetry};
 
 use super::{
-    catch_up,
-    comparing::LiveComparisons,
+    control::RunControl,
+    following::EngineRun,
     live::LiveSelection,
     parts::JobParts,
-    plan::{Reading, StateKind, Step},
+    plan::{Reading, Step},
     questions::QuestionsEnd,
-    shared_group::OtherBookmarks,
     start::RunStart,
     status::{ConsumeStatus, Consumed},
 };
-use crate::{
-    Shortfall,
-    state::CurrentState,
-    stream::{
-        copy::{CopyStamp, DoubtingWriter},
-        order::{OrderedRun, Resumption},
-    },
-};
+use crate::{Shortfall, state::CurrentState};
 
 /// Number of times in a row that the bookmarks may be lost, each within [`CALM`] of the last start.
 const MAX_LOSSES: u32 = 5;
@@ -40,44 +22,12 @@ const MAX_LOSSES: u32 = 5;
 /// Time after which a lost bookmark is not blamed on another consumer.
 const CALM: Duration = Duration::from_secs(60);
 
-/// Pause after an outage that has ended a run.
-const RESTART_PAUSE: Duration = Duration::from_secs(1);
-
-/// Time between two looks of a running consumer at its topic.
-const LOOK_INTERVAL: Duration = Duration::from_secs(5);
-
-/// Time between two notes of the offsets of a running job, which may be killed before its last one.
-const NOTING_INTERVAL: Duration = Duration::from_secs(30);
-
-/// Time between two prunings of the ledger.
-const PRUNING_INTERVAL: Duration = Duration::from_secs(3_600);
-
 /// An open job that applies its events to one sink.
 pub(super) struct SinkJob {
     parts: JobParts,
     start: RunStart,
     first: Step,
     _questions: QuestionsEnd,
-}
-
-/// What can end a run from outside.
-struct RunControl {
-    is_stopped: watch::Sender<bool>,
-    selection: LiveSelection,
-}
-
-impl RunControl {
-    fn is_stopped(&self) -> bool {
-        *self.is_stopped.borrow()
-    }
-
-    async fn stopped(&self) {
-        let _ = self
-            .is_stopped
-            .subscribe()
-            .wait_for(|stopped| *stopped)
-            .await;
-    }
 }
 
 /// Plans the first step of a run, and says what the sink lacks.
@@ -118,13 +68,10 @@ impl SinkJob {
         let (sink, has_end) = (Arc::clone(&self.parts.context.sink), self.parts.has_end());
         #[cfg(feature = "gpkg")]
         let url = job.url.clone();
-        let control = RunControl {
-            is_stopped: watch::Sender::new(false),
-            selection: LiveSelection::of(job),
-        };
+        let control = RunControl::new(LiveSelection::of(job));
         let stopping = async {
             shutdown.await;
-            control.is_stopped.send_replace(true);
+            control.stop();
             pending::<Infallible>().await
         };
         let ended = tokio::select! {
@@ -189,7 +136,9 @@ impl SinkJob {
             step = match step {
                 Step::Follow => {
                     let started = Stopwatch::start();
-                    let interruption = self.run_engine(control, is_restarted).await?;
+                    let interruption = EngineRun::new(&self.parts, &self.start, control)
+                        .run(is_restarted)
+                        .await?;
                     losses *= u32::from(started.elapsed() < CALM);
                     match interruption {
                         _ if control.is_stopped() => Step::Done,
@@ -201,7 +150,7 @@ impl SinkJob {
                                 if !control.is_stopped()
                                     && (self.start.bookmarks.is_some()
                                         || self.parts.notes.is_some())
-                                    && self.has_other_areas(control) =>
+                                    && control.has_other_areas(&self.parts) =>
                             {
                                 Step::Restart
                             }
@@ -216,7 +165,7 @@ impl SinkJob {
                 step => {
                     let taken = self.parts.take(step, &self.start, control.stopped()).await;
                     let leads_on = matches!(step, Step::PassMissed | Step::Renew);
-                    match self.outlive(taken).await? {
+                    match self.parts.outlive(taken).await? {
                         _ if control.is_stopped() => Step::Done,
                         true if leads_on => Step::Follow,
                         _ => Step::Restart,
@@ -229,7 +178,10 @@ impl SinkJob {
 
     /// Reads all facts anew, for the latest areas. A running consumer outlives an outage meanwhile.
     async fn restart(&mut self, control: &RunControl, losses: &mut u32) -> Result<Step, Fault> {
-        let (is_lost, has_new_areas) = (self.has_lost_bookmarks(), self.has_other_areas(control));
+        let (is_lost, has_new_areas) = (
+            self.has_lost_bookmarks(),
+            control.has_other_areas(&self.parts),
+        );
         self.parts.context.selection.areas = control.selection.areas.now();
         let (mut start, step) = tokio::select! {
             biased;
@@ -258,24 +210,6 @@ impl SinkJob {
 
     fn has_lost_bookmarks(&self) -> bool {
         self.start.bookmarks.as_ref().is_some_and(|it| it.is_lost())
-    }
-
-    /// Returns whether a step has succeeded. A running consumer outlives an outage, and any consumer
-    /// the load of another one.
-    async fn outlive(&self, step: Result<(), Fault>) -> Result<bool, Fault> {
-        match step {
-            Err(fault) if self.is_fenced(&fault) => Ok(false),
-            Err(fault) if fault.kind == FaultKind::Unavailable && !self.parts.has_end() => {
-                telemetry::retried("load the state", &fault, 1);
-                tokio::time::sleep(RESTART_PAUSE).await;
-                Ok(false)
-            }
-            step => step.map(|()| true),
-        }
-    }
-
-    fn is_fenced(&self, fault: &Fault) -> bool {
-        fault.kind == FaultKind::Fenced && self.parts.copy.is_some()
     }
 
     /// Ends a run that has reached the end of the topic: makes the copy right, or says why it is not.
@@ -318,176 +252,6 @@ impl SinkJob {
             parts.status.notices.give(notice);
         }
         Ok(Step::Done)
-    }
-
-    /// Looks at the topic and the copy beside a running engine. Returns the step for which it must stop.
-    async fn watch(&self, order: Option<&OrderedRun>) -> Step {
-        let (parts, start) = (&self.parts, &self.start);
-        let (mut state, mut others) = (start.state.clone(), OtherBookmarks::new());
-        let (mut pruned, mut noted) = (None::<Stopwatch>, Stopwatch::start());
-        let mut comparisons = LiveComparisons::new(parts, start);
-        loop {
-            let look = async {
-                // Another member removes its note when it ends.
-                if start.is_noted(parts) {
-                    parts.open_run().await?;
-                }
-                let facts = start.later_facts(parts, &state, Some(&mut others)).await?;
-                parts.decide(&facts).await
-            };
-            match look.await {
-                Ok(Step::Follow) => comparisons.note_none_due(),
-                Ok(Step::Compare(kind)) => comparisons.begin(kind, &state),
-                Ok(step) => return step,
-                Err(fault) => telemetry::minor_failure("read the status of the copy", &fault),
-            }
-            if let Some(order) = order {
-                order.forget_released();
-                order.limit_journal(&state);
-                parts.show_gap_of(order);
-            }
-            if pruned.is_none_or(|since| since.elapsed() > PRUNING_INTERVAL) {
-                parts.prune_ledger(&state).await;
-                pruned = Some(Stopwatch::start());
-            }
-            if noted.elapsed() > NOTING_INTERVAL {
-                parts.note_offsets().await;
-                noted = Stopwatch::start();
-            }
-            tokio::select! {
-                kind = comparisons.difference() => return Step::Load(kind),
-                () = tokio::time::sleep(LOOK_INTERVAL) => {}
-            }
-            match state.again().await {
-                Ok(now) => state = now,
-                // The engine outlives an outage, and reports it.
-                Err(fault) => telemetry::minor_failure("look at the topic", &fault),
-            }
-        }
-    }
-
-    /// Returns the engine for the records of the topic.
-    fn engine(&self, control: &RunControl, order: Option<&Arc<OrderedRun>>) -> ConsumerBuilder {
-        let JobParts { context, input, .. } = &self.parts;
-        let stamp = self
-            .start
-            .status
-            .as_ref()
-            .map(|it| CopyStamp::of(&it.basis));
-        let known_since = stamp.and_then(|stamp| stamp.known_since_ms);
-        let mut engine = order
-            .map_or_else(
-                || context.engine_of(Arc::clone(&context.sink)),
-                OrderedRun::engine,
-            )
-            .knowing_since(known_since.map(Timestamp::from_millis));
-        // Also in a topic that looks plain, which it does with a wrong store.
-        if let Some(copy) = self.parts.copy.clone() {
-            let letters = DeadLetters::new(DoubtingWriter(copy, Arc::clone(&input.dead_letters)));
-            engine = engine.dead_letters(letters.of_consumer(&*self.parts.status.name));
-        }
-        match &self.start.bookmarks {
-            Some(bookmarks) => engine.bookmarks(Arc::clone(bookmarks)),
-            None if order.is_some() || self.start.watches_output(&self.parts) => engine,
-            None => engine.live_areas(Arc::clone(&control.selection.areas)),
-        }
-    }
-
-    /// Runs the engine until its source ends, the job is stopped, or the bookmarks no longer fit.
-    /// Returns why it must run again, if not for lost bookmarks.
-    async fn run_engine(
-        &self,
-        control: &RunControl,
-        is_restarted: bool,
-    ) -> Result<Option<Step>, Fault> {
-        let status = &self.parts.status;
-        let has_records = self.start.positions.values().any(|at| at.next < at.end);
-        if has_records
-            && self.start.is_noted(&self.parts)
-            && !self.outlive(self.parts.open_run().await).await?
-        {
-            return Ok(Some(Step::Restart));
-        }
-        let order = self
-            .parts
-            .ordered_run(self.start.kind != StateKind::Plain)
-            .await;
-        let outdated = async {
-            let bookmarks = self.start.bookmarks.as_deref();
-            if bookmarks.is_none() && order.is_none() && !self.start.watches_output(&self.parts) {
-                return pending().await;
-            }
-            while !self.has_other_areas(control) {
-                tokio::select! {
-                    Some(()) = OptionFuture::from(bookmarks.map(Bookmarks::lost)) => return,
-                    () = control.selection.changed.notified() => {}
-                }
-            }
-        };
-        let waiting = async {
-            #[cfg(feature = "kafka")]
-            super::waiting::explain(status).await;
-            pending::<Infallible>().await
-        };
-        let gap = OptionFuture::from(self.start.gaps.as_deref().map(Resumption::gap));
-        let answering = Box::pin(catch_up::answer(
-            &self.parts,
-            &self.start,
-            &control.selection,
-            order.as_deref(),
-        ));
-        let failing = OptionFuture::from(order.as_ref().map(|it| it.failure()));
-        let mut interruption = None;
-        let stop = async {
-            tokio::select! {
-                () = control.stopped() => {}
-                Some(()) = failing => {}
-                Some(()) = gap => interruption = Some(Step::Restart),
-                () = outdated => interruption = Some(Step::Restart),
-                found = self.watch(order.as_deref()), if !self.parts.has_end() => interruption = Some(found),
-                found = answering, if !self.parts.has_end() => interruption = Some(found),
-                never = waiting => match never {},
-            }
-        };
-        let consumed = || status.now().report.consumed;
-        let before = consumed();
-        let engine = self.engine(control, order.as_ref()).build()?;
-        status.copy.is_paused.store(false, Ordering::Relaxed);
-        let source = self
-            .parts
-            .input
-            .source
-            .watched_by(order.clone(), self.start.gaps.clone());
-        let running = Box::pin(engine.run_until(source, stop));
-        let ended = match &order {
-            Some(order) => Box::pin(order.accompany(running)).await,
-            None => running.await,
-        };
-        status.copy.is_paused.store(true, Ordering::Relaxed);
-        if let Some(order) = &order {
-            self.parts.show_gap_of(order);
-        }
-        match ended {
-            Ok(_) if self.start.has_gap() => Ok(Some(Step::Restart)),
-            Err(fault) if self.is_fenced(&fault) => Ok(Some(Step::Restart)),
-            Err(fault) if fault.is_full_disk() && self.parts.has_end() => Err(fault),
-            // An outage between two runs must not end a service that outlives all others.
-            Err(fault)
-                if fault.kind == FaultKind::Unavailable
-                    && (interruption.is_some() || is_restarted && consumed() == before) =>
-            {
-                telemetry::retried("start the consumer again", &fault, 1);
-                tokio::time::sleep(RESTART_PAUSE).await;
-                Ok(Some(Step::Restart))
-            }
-            ended => ended.map(|_| interruption),
-        }
-    }
-
-    /// Returns whether the job has another selection than the engine.
-    fn has_other_areas(&self, control: &RunControl) -> bool {
-        let used = &self.parts.context.selection.areas;
-        control.selection.differs_from(used)
     }
 
     /// Prepares the next run.

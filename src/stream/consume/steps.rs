@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use geoclaim_common::{Clock as _, Fault, clock::SystemClock, telemetry};
+use geoclaim_common::{Clock as _, Fault, FaultKind, clock::SystemClock, telemetry};
 use geoclaim_consumer::sink::CopyPhase;
 
 use super::{
@@ -27,6 +27,9 @@ const PRUNED_AT_ONCE: u32 = 5_000;
 
 /// Time for noting a clean end. Without that note, the next run compares the copy.
 const LAST_WRITE: Duration = Duration::from_secs(5);
+
+/// Pause after an outage that has ended a run.
+pub(super) const RESTART_PAUSE: Duration = Duration::from_secs(1);
 
 impl JobParts {
     /// Returns the step that follows from the facts. Stores and shows what they say about the sink.
@@ -76,6 +79,24 @@ impl JobParts {
                 done = Box::pin(work) => done,
             },
         }
+    }
+
+    /// Returns whether a step has succeeded. A running consumer outlives an outage, and any consumer
+    /// the load of another one.
+    pub(super) async fn outlive(&self, step: Result<(), Fault>) -> Result<bool, Fault> {
+        match step {
+            Err(fault) if self.is_fenced(&fault) => Ok(false),
+            Err(fault) if fault.kind == FaultKind::Unavailable && !self.has_end() => {
+                telemetry::retried("load the state", &fault, 1);
+                tokio::time::sleep(RESTART_PAUSE).await;
+                Ok(false)
+            }
+            step => step.map(|()| true),
+        }
+    }
+
+    pub(super) fn is_fenced(&self, fault: &Fault) -> bool {
+        fault.kind == FaultKind::Fenced && self.copy.is_some()
     }
 
     async fn load(

@@ -12,7 +12,7 @@ use crate::{
     state::CurrentState,
     stream::copy::{
         BOOKMARK_PATIENCE, CopyContext, Depth, Findings, LoadEnd, LoadKind, RegionalCopy,
-        records_behind, without_later_changes,
+        records_behind, without_applied_changes,
     },
 };
 
@@ -149,7 +149,8 @@ async fn verify(
         equal,
         named,
         mut unnamed,
-    } = without_later_changes(findings, state, &context.progress, |_| true).await?;
+        ..
+    } = without_applied_changes(findings, state, copy, &context.progress).await?;
     let (index_flaw, column_flaws) = match check {
         Some(check) => (
             check.index_flaw().await?,

@@ -52,8 +52,11 @@ struct Diff<'a> {
 impl Diff<'_> {
     fn in_region(&mut self, row: FeatureRow, entry: Option<CopyEntry>) -> Result<(), Fault> {
         let last = &row.entry;
-        if self.is_pending(&last.feature_id)? {
+        if self.is_pending(last)? {
             return Ok(());
+        }
+        if let Some(entry) = &entry {
+            self.note_outdated(entry, last);
         }
         let is_last = |event: &Option<String>| event.as_ref() == Some(&last.event_id);
         // The row has its own event, so a table that was restored alone does not pass.
@@ -110,15 +113,20 @@ impl Diff<'_> {
     }
 
     fn outside(&mut self, entry: CopyEntry) -> Result<(), Fault> {
-        let id = entry.feature_id;
+        let id = entry.feature_id.clone();
         if entry.is_foreign {
             self.strangers.foreign += u64::from(entry.has_row);
             return Ok(());
         }
-        if !(entry.has_row || entry.is_held) || self.is_pending(&id)? {
+        if !(entry.has_row || entry.is_held) {
             return Ok(());
         }
         let last = self.state.entry(&id)?;
+        if let Some(last) = &last
+            && self.is_pending(last)?
+        {
+            return Ok(());
+        }
         let is_legacy = last.is_none() && entry.dataset.is_none() && entry.event_id.is_some();
         if is_legacy && self.is_shared {
             self.strangers.foreign += u64::from(entry.has_row);
@@ -126,11 +134,22 @@ impl Diff<'_> {
             self.strangers.unknown += u64::from(entry.has_row);
         } else {
             if let Some(last) = &last {
+                self.note_outdated(&entry, last);
                 self.teach(last, entry.is_held || entry.history != Some(last.history()));
             }
             self.rows.absence(id, last)?;
         }
         Ok(())
+    }
+
+    /// Notes an entry from an earlier event, so that a later repeat of that event does not excuse it.
+    fn note_outdated(&self, entry: &CopyEntry, last: &StateEntry) {
+        if let (Some(findings), Some(history)) = (&self.sink.findings, &entry.history)
+            && entry.event_id.as_ref() != Some(&last.event_id)
+        {
+            let mut findings = findings.lock();
+            findings.note_outdated(&last.feature_id, history, &last.history());
+        }
     }
 
     /// Lets the sink store the history of a feature when it writes its change. With `is_due`, it writes
@@ -140,16 +159,22 @@ impl Diff<'_> {
         histories.insert(last.feature_id.clone(), (last.history(), is_due));
     }
 
-    /// Returns whether a feature has a record that the copy is going to read.
-    fn is_pending(&mut self, id: &str) -> Result<bool, Fault> {
+    /// Returns whether the copy has yet to read the last change of a feature. A repeated or outdated record
+    /// does not count, because it would not correct a wrong row.
+    fn is_pending(&mut self, last: &StateEntry) -> Result<bool, Fault> {
         let Some(next) = self.depth.position().filter(|_| !self.is_release) else {
             return Ok(false);
         };
-        let mut positions = self.state.records_of(id)?.iter().map(|it| it.position);
-        Ok(positions.any(|at| {
-            next.get(&at.partition)
-                .is_none_or(|next| at.offset >= *next)
-        }))
+        let at = last.position;
+        let is_unread = next
+            .get(&at.partition)
+            .is_none_or(|next| at.offset >= *next);
+        if !is_unread {
+            return Ok(false);
+        }
+        // A change in the snapshot can have its position from an earlier log.
+        let tail = self.state.records_of(&last.feature_id)?;
+        Ok(tail.iter().any(|record| record.is_same_record(last)))
     }
 }
 

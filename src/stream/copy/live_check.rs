@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use geoclaim_common::{Fault, Timestamp};
-use geoclaim_consumer::{ConsumeSettings, sink::CopyPhase};
+use geoclaim_consumer::{ConsumeSettings, resolve::BodyBudgets, sink::CopyPhase};
 
 use super::{
     context::CopyContext,
@@ -38,9 +38,9 @@ pub(crate) enum LiveCheckEnd {
 }
 
 impl CopyContext {
-    /// Returns the context for a comparison beside an engine with these settings. Its rows are not counted
-    /// among the events of the job.
-    pub(crate) fn beside_engine(&self, settings: &ConsumeSettings) -> Self {
+    /// Returns the context for a comparison beside an engine with these settings and budgets. Its rows are
+    /// not counted among the events of the job.
+    pub(crate) fn beside_engine(&self, settings: &ConsumeSettings, budgets: BodyBudgets) -> Self {
         let settings = ConsumeSettings {
             batch_events: settings.batch_events.min(BATCH_ROWS),
             batch_bytes: settings.batch_bytes.min(BATCH_BYTES),
@@ -48,7 +48,7 @@ impl CopyContext {
             ..settings.clone()
         };
         Self {
-            engine: self.engine.clone().settings(settings),
+            engine: self.engine.clone().settings(settings).budgets(budgets),
             counters: Arc::default(),
             ..self.clone()
         }
@@ -74,7 +74,8 @@ impl CopyContext {
         if !region.reader.is_complete() {
             return Ok(LiveCheckEnd::Unreadable);
         }
-        let (state, latest) = (region.reader.state.clone(), region.reader.latest);
+        let state = region.reader.state.clone();
+        let latest = region.reader.latest;
         let Some(bookmarks) = self.bookmarks(&state).await? else {
             return Ok(LiveCheckEnd::Outdated);
         };
@@ -82,10 +83,12 @@ impl CopyContext {
             return Ok(LiveCheckEnd::Different);
         };
         let is_whole = behind == 0;
-        let depth = match position_within(&bookmarks, &state) {
-            Some(next) if kind == LoadKind::Events => Depth::Events(next),
-            Some(next) => Depth::Values(next),
-            None => return Ok(LiveCheckEnd::Outdated),
+        let Some(next) = position_within(&bookmarks, &state) else {
+            return Ok(LiveCheckEnd::Outdated);
+        };
+        let depth = match kind {
+            LoadKind::Events => Depth::Events(next),
+            _ => Depth::Values(next),
         };
         let written = Timestamp::from_millis(state.manifest.written_ms);
         let (findings, strangers) = self.reconcile(copy, region, depth, false).await?;

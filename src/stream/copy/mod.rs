@@ -29,7 +29,7 @@ mod stamp;
 mod status;
 
 pub(crate) use context::CopyContext;
-pub(crate) use later::without_later_changes;
+pub(crate) use later::without_applied_changes;
 pub(crate) use live_check::LiveCheckEnd;
 pub(crate) use load::{LoadEnd, LoadKind};
 #[cfg(feature = "kafka")]

@@ -36,12 +36,14 @@ pub(super) fn position_within(
     bookmarks: &Bookmarks,
     state: &CurrentState,
 ) -> Option<BTreeMap<i32, i64>> {
+    if !has_position(bookmarks) {
+        return None;
+    }
     let reached = |(id, tail): (i32, std::ops::Range<i64>)| {
         let next = bookmarks.reached(id);
         (tail.start <= next).then_some((id, next.min(tail.end)))
     };
-    let all: Option<_> = state.tail().into_iter().map(reached).collect();
-    all.filter(|_| has_position(bookmarks))
+    state.tail().into_iter().map(reached).collect()
 }
 
 /// Returns how many records of a state the copy has not read; `None` if it has no position for its

@@ -8,7 +8,7 @@ use std::{
 use async_trait::async_trait;
 use geoclaim_common::{
     Fault,
-    order::{EventHash, FeatureHistory, event_hash},
+    order::{Arrival, EventHash, FeatureHistory, Ruling, event_hash},
 };
 use geoclaim_consumer::sink::{Change, Effect, MatchedEnvelope, Replica, RowDifference, Sink};
 use parking_lot::Mutex;
@@ -19,7 +19,7 @@ use super::status::RegionalCopy;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Depth {
     /// By the last event of each feature, for a copy that has followed the topic up to these offsets
-    /// with its present selection. Features with later records are left to their events.
+    /// with its present selection. Features with later changes are left to their events.
     Events(BTreeMap<i32, i64>),
     /// The same by the values of the rows, except those with a stored body.
     Values(BTreeMap<i32, i64>),
@@ -53,6 +53,8 @@ pub(crate) struct Findings {
     pub(crate) named: HashMap<String, (RowDifference, EventHash)>,
     /// Numbers of the others: missing, extra, different.
     pub(crate) unnamed: [u64; 3],
+    /// Features for which the copy has an event that the state has replaced, each with that event.
+    pub(super) outdated: HashMap<String, EventHash>,
 }
 
 impl Findings {
@@ -81,6 +83,33 @@ impl Findings {
         }
     }
 
+    /// Notes whether the copy is at an earlier change of a feature than the state.
+    pub(super) fn note_outdated(
+        &mut self,
+        feature_id: &str,
+        of_copy: &FeatureHistory,
+        of_state: &FeatureHistory,
+    ) {
+        let judge = |history: &FeatureHistory, other: &FeatureHistory| {
+            let versions = other.versions;
+            history.judge(Arrival {
+                event: other.last,
+                version: if versions.is_of_last {
+                    versions.highest
+                } else {
+                    None
+                },
+                is_overtaken: false,
+            })
+        };
+        // After a deletion, a later change can have the version of the state again.
+        let has_passed = judge(of_copy, of_state) == Ruling::Repeats;
+        let is_earlier = matches!(judge(of_state, of_copy), Ruling::Repeats | Ruling::Loses);
+        if is_earlier && !has_passed && self.outdated.len() < MAX_NAMED {
+            self.outdated.insert(feature_id.to_owned(), of_copy.last);
+        }
+    }
+
     /// Returns whether there is no difference.
     pub(super) fn is_empty(&self) -> bool {
         self.named.is_empty() && self.unnamed == [0; 3]
@@ -105,7 +134,11 @@ pub(super) struct Reconciler {
 impl Reconciler {
     /// Returns the findings of a comparison beside the engine of the copy. A verification has no position.
     pub(super) fn live_findings(&self) -> Option<&Mutex<Findings>> {
-        self.findings.as_ref().filter(|_| self.expects_equal)
+        if self.expects_equal {
+            self.findings.as_ref()
+        } else {
+            None
+        }
     }
 
     /// Stores the histories that the sink lacks, as it does for each feature that has entered the areas.

@@ -1,0 +1,219 @@
+//! One run of the engine, and what a consumer does beside it: it looks at the topic, compares its copy,
+//! and answers questions.
+
+use std::{
+    convert::Infallible,
+    future::pending,
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
+
+use futures_util::future::OptionFuture;
+use geoclaim_common::{Fault, FaultKind, Timestamp, clock::Stopwatch, telemetry};
+use geoclaim_consumer::{Bookmarks, ConsumerBuilder, DeadLetters, resolve::BodyBudgets};
+
+use super::{
+    catch_up,
+    comparing::LiveComparisons,
+    control::RunControl,
+    parts::JobParts,
+    plan::{StateKind, Step},
+    shared_group::OtherBookmarks,
+    start::RunStart,
+    steps::RESTART_PAUSE,
+};
+use crate::stream::{
+    copy::{CopyStamp, DoubtingWriter},
+    order::{OrderedRun, Resumption},
+};
+
+/// Time between two looks of a running consumer at its topic.
+const LOOK_INTERVAL: Duration = Duration::from_secs(5);
+
+/// Time between two notes of the offsets of a running job, which may be killed before its last one.
+const NOTING_INTERVAL: Duration = Duration::from_secs(30);
+
+/// Time between two prunings of the ledger.
+const PRUNING_INTERVAL: Duration = Duration::from_secs(3_600);
+
+/// The step [`Step::Follow`].
+pub(super) struct EngineRun<'a> {
+    parts: &'a JobParts,
+    start: &'a RunStart,
+    control: &'a RunControl,
+    /// For the bodies of the engine, and of the comparisons beside it.
+    budgets: BodyBudgets,
+}
+
+impl<'a> EngineRun<'a> {
+    pub(super) fn new(parts: &'a JobParts, start: &'a RunStart, control: &'a RunControl) -> Self {
+        Self {
+            parts,
+            start,
+            control,
+            budgets: parts.job.settings.budgets(),
+        }
+    }
+
+    /// Looks at the topic and the copy beside a running engine. Returns the step for which it must stop.
+    async fn watch(&self, order: Option<&OrderedRun>) -> Step {
+        let Self { parts, start, .. } = *self;
+        let (mut state, mut others) = (start.state.clone(), OtherBookmarks::new());
+        let (mut pruned, mut noted) = (None::<Stopwatch>, Stopwatch::start());
+        let mut comparisons = LiveComparisons::new(parts, start, &self.budgets);
+        loop {
+            let look = async {
+                // Another member removes its note when it ends.
+                if start.is_noted(parts) {
+                    parts.open_run().await?;
+                }
+                let facts = start.later_facts(parts, &state, Some(&mut others)).await?;
+                parts.decide(&facts).await
+            };
+            match look.await {
+                Ok(Step::Follow) => comparisons.note_none_due(),
+                Ok(Step::Compare(kind)) => comparisons.begin(kind, &state),
+                Ok(step) => return step,
+                Err(fault) => telemetry::minor_failure("read the status of the copy", &fault),
+            }
+            if let Some(order) = order {
+                order.forget_released();
+                order.limit_journal(&state);
+                parts.show_gap_of(order);
+            }
+            if pruned.is_none_or(|since| since.elapsed() > PRUNING_INTERVAL) {
+                parts.prune_ledger(&state).await;
+                pruned = Some(Stopwatch::start());
+            }
+            if noted.elapsed() > NOTING_INTERVAL {
+                parts.note_offsets().await;
+                noted = Stopwatch::start();
+            }
+            tokio::select! {
+                kind = comparisons.difference() => return Step::Load(kind),
+                () = tokio::time::sleep(LOOK_INTERVAL) => {}
+            }
+            match state.again().await {
+                Ok(now) => state = now,
+                // The engine outlives an outage, and reports it.
+                Err(fault) => telemetry::minor_failure("look at the topic", &fault),
+            }
+        }
+    }
+
+    /// Returns the engine for the records of the topic.
+    fn engine(&self, order: Option<&Arc<OrderedRun>>) -> ConsumerBuilder {
+        let JobParts { context, input, .. } = self.parts;
+        let stamp = self
+            .start
+            .status
+            .as_ref()
+            .map(|it| CopyStamp::of(&it.basis));
+        let known_since = stamp.and_then(|stamp| stamp.known_since_ms);
+        let mut engine = order
+            .map_or_else(
+                || context.engine_of(Arc::clone(&context.sink)),
+                OrderedRun::engine,
+            )
+            .budgets(self.budgets.clone())
+            .knowing_since(known_since.map(Timestamp::from_millis));
+        // Also in a topic that looks plain, which it does with a wrong store.
+        if let Some(copy) = self.parts.copy.clone() {
+            let letters = DeadLetters::new(DoubtingWriter(copy, Arc::clone(&input.dead_letters)));
+            engine = engine.dead_letters(letters.of_consumer(&*self.parts.status.name));
+        }
+        match &self.start.bookmarks {
+            Some(bookmarks) => engine.bookmarks(Arc::clone(bookmarks)),
+            None if order.is_some() || self.start.watches_output(self.parts) => engine,
+            None => engine.live_areas(Arc::clone(&self.control.selection.areas)),
+        }
+    }
+
+    /// Runs the engine until its source ends, the job is stopped, or the bookmarks no longer fit.
+    /// Returns why it must run again, if not for lost bookmarks.
+    pub(super) async fn run(&self, is_restarted: bool) -> Result<Option<Step>, Fault> {
+        let control = self.control;
+        let status = &self.parts.status;
+        let has_records = self.start.positions.values().any(|at| at.next < at.end);
+        if has_records
+            && self.start.is_noted(self.parts)
+            && !self.parts.outlive(self.parts.open_run().await).await?
+        {
+            return Ok(Some(Step::Restart));
+        }
+        let order = self
+            .parts
+            .ordered_run(self.start.kind != StateKind::Plain)
+            .await;
+        let outdated = async {
+            let bookmarks = self.start.bookmarks.as_deref();
+            if bookmarks.is_none() && order.is_none() && !self.start.watches_output(self.parts) {
+                return pending().await;
+            }
+            while !control.has_other_areas(self.parts) {
+                tokio::select! {
+                    Some(()) = OptionFuture::from(bookmarks.map(Bookmarks::lost)) => return,
+                    () = control.selection.changed.notified() => {}
+                }
+            }
+        };
+        let waiting = async {
+            #[cfg(feature = "kafka")]
+            super::waiting::explain(status).await;
+            pending::<Infallible>().await
+        };
+        let gap = OptionFuture::from(self.start.gaps.as_deref().map(Resumption::gap));
+        let answering = Box::pin(catch_up::answer(
+            self.parts,
+            self.start,
+            &control.selection,
+            order.as_deref(),
+        ));
+        let failing = OptionFuture::from(order.as_ref().map(|it| it.failure()));
+        let mut interruption = None;
+        let stop = async {
+            tokio::select! {
+                () = control.stopped() => {}
+                Some(()) = failing => {}
+                Some(()) = gap => interruption = Some(Step::Restart),
+                () = outdated => interruption = Some(Step::Restart),
+                found = self.watch(order.as_deref()), if !self.parts.has_end() => interruption = Some(found),
+                found = answering, if !self.parts.has_end() => interruption = Some(found),
+                never = waiting => match never {},
+            }
+        };
+        let consumed = || status.now().report.consumed;
+        let before = consumed();
+        let engine = self.engine(order.as_ref()).build()?;
+        status.copy.is_paused.store(false, Ordering::Relaxed);
+        let source = self
+            .parts
+            .input
+            .source
+            .watched_by(order.clone(), self.start.gaps.clone());
+        let running = Box::pin(engine.run_until(source, stop));
+        let ended = match &order {
+            Some(order) => Box::pin(order.accompany(running)).await,
+            None => running.await,
+        };
+        status.copy.is_paused.store(true, Ordering::Relaxed);
+        if let Some(order) = &order {
+            self.parts.show_gap_of(order);
+        }
+        match ended {
+            Ok(_) if self.start.has_gap() => Ok(Some(Step::Restart)),
+            Err(fault) if self.parts.is_fenced(&fault) => Ok(Some(Step::Restart)),
+            Err(fault) if fault.is_full_disk() && self.parts.has_end() => Err(fault),
+            // An outage between two runs must not end a service that outlives all others.
+            Err(fault)
+                if fault.kind == FaultKind::Unavailable
+                    && (interruption.is_some() || is_restarted && consumed() == before) =>
+            {
+                telemetry::retried("start the consumer again", &fault, 1);
+                tokio::time::sleep(RESTART_PAUSE).await;
+                Ok(Some(Step::Restart))
+            }
+            ended => ended.map(|_| interruption),
+        }
+    }
+}
