@@ -90,6 +90,24 @@ def test_lines_and_rectangles_of_web_mercator_can_be_wider_than_half_the_earth(p
         assert set(wkb_in(region)) == keys, box
 
 
+def test_a_ring_that_begins_on_the_edge_of_the_web_map_stays_on_that_map(program, file):
+    # The usual extent is rounded, and lies just beyond the antimeridian.
+    edge = 20_037_508.3428
+    rows = {key: polygon([(x, 0), (-x, 0), (-x, 1e6), (x, 1e6)]) for key, x in {1: -edge, 2: edge}.items()}
+    program.push(write_gpkg(rows, 3857), *STORE)
+    program.pull(file, *STORE, "--to-crs=EPSG:4326")
+    expected = shapes_of_gdal("-t_srs", "EPSG:4326")
+    found = shapes_in(file)
+    assert [found[key].bounds for key in rows] == [pytest.approx(expected[key].bounds, abs=1e-6) for key in rows]
+
+
+def test_a_published_line_of_web_mercator_takes_the_way_across_its_map(program):
+    line = Shape(2, "", [[-13_600_000.0, 4_000_000.0], [13_500_000.0, 4_000_000.0]])
+    program.run("publish", write_gpkg({1: line}, 3857), "--local=feed", "--long-edges=cross")
+    program.run("export", "out.parquet", "--local=feed", "--aoi=-1,30,1,40")
+    assert list(shapes_in_parquet("out.parquet")) == [1]
+
+
 @pytest.mark.parametrize(
     "shape",
     [

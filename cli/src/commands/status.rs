@@ -133,7 +133,9 @@ pub(super) fn print_offer(page: Option<&str>, downloads: &[DatasetDownload]) {
 
 /// Returns the extent as the end of a line.
 fn within(table: &DatasetStatus) -> String {
-    let edges = table.extent.map(|it| it.map(|edge| format!("{edge:.4}")));
+    // The margin of a bounding box must not turn 0 into -0.
+    let rounded = |edge: f64| format!("{:.4}", (edge * 1e4).round() / 1e4 + 0.0);
+    let edges = table.extent.map(|edges| edges.map(rounded));
     edges.map_or(String::new(), |it| format!(", within {}", it.join(",")))
 }
 

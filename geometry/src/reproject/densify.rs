@@ -13,7 +13,8 @@ use crate::{
 const MAX_HALVINGS: u32 = 24;
 
 /// Maximum number of inserted positions for each position of the body. The work is therefore
-/// limited by the size of the body. An edge across the whole map of Web Mercator needs about 40,000.
+/// limited by the size of the body. An edge across the whole map of Web Mercator needs about
+/// 40,000.
 const INSERTED_FOR_EACH: u64 = 50_000;
 
 /// Maximum number of positions that a body may insert at that rate. Beyond it, only

@@ -12,7 +12,8 @@ const MAX_DEGREES: f64 = 2.0;
 /// Largest error of a usable model, as a share of the size of its box in degrees.
 const MAX_ERROR_SHARE: f64 = 0.01;
 
-/// Factor on the estimated error. In samples of all EPSG codes, the real one is at most 1.2 times that.
+/// Factor on the estimated error. In samples of all EPSG codes, the real one is at most 1.2 times
+/// that.
 const SAFETY_FACTOR: f64 = 3.0;
 
 /// Where the model is compared with the transformation. A cubic term is largest there.

@@ -13,6 +13,9 @@ use crate::{
     },
 };
 
+/// Distance in degrees from the antimeridian within which rounded coordinates can be on either side.
+const NEAR_ANTIMERIDIAN: f64 = 1e-3;
+
 /// Result of [`Conversion::apply_in_pieces`].
 #[derive(Debug)]
 pub struct Reprojected {
@@ -100,9 +103,38 @@ impl<'a, W: FnMut(&[u8])> PositionMover<'a, W> {
         }
     }
 
+    /// Returns the longitude at which a projected line begins. On the antimeridian, that is on the
+    /// side of the rest of the line.
+    fn first_longitude(&self, line: WkbLine<'_>, first: ProjectedPosition) -> Result<f64, String> {
+        let start = first.at[0];
+        if start.abs() < 180.0 - NEAR_ANTIMERIDIAN {
+            return Ok(start);
+        }
+        let transform = |written| self.conversion.position(written);
+        let mut longitudes = LongitudeRange::default();
+        longitudes.add(start);
+        let mut last = first;
+        for [x, y, ..] in line.vertices().skip(1) {
+            let written = [x, y];
+            let [longitude, latitude] = transform(written)?;
+            let longitude = nearest_turn(longitude, longitude_near_end(last, written, transform));
+            longitudes.add(longitude);
+            last = ProjectedPosition {
+                written,
+                at: [longitude, latitude],
+            };
+        }
+        let middle = longitudes.middle().unwrap_or(start);
+        if middle.abs() <= 180.0 + NEAR_ANTIMERIDIAN {
+            return Ok(start);
+        }
+        Ok(start - 360_f64.copysign(middle))
+    }
+
     /// Transforms the position that follows `last` in a line.
     fn moved(
         &mut self,
+        line: WkbLine<'_>,
         written: [f64; 2],
         last: Option<ProjectedPosition>,
     ) -> Result<ProjectedPosition, String> {
@@ -113,7 +145,13 @@ impl<'a, W: FnMut(&[u8])> PositionMover<'a, W> {
                 Some(last) => {
                     longitude_near_end(last, written, |between| self.conversion.position(between))
                 }
-                None => self.longitudes.middle().unwrap_or(x),
+                None => match self.longitudes.middle() {
+                    Some(middle) => middle,
+                    None => {
+                        let at = [x, y];
+                        self.first_longitude(line, ProjectedPosition { written, at })?
+                    }
+                },
             };
             x = nearest_turn(x, near);
             self.longitudes.add(x);
@@ -143,7 +181,7 @@ impl<W: FnMut(&[u8])> WkbVisitor for PositionMover<'_, W> {
         let mut may_meet_pole = false;
         for mut vertex in line.vertices() {
             if !(element.base() == WkbType::Point && is_missing(vertex)) {
-                let position = self.moved([vertex[0], vertex[1]], last)?;
+                let position = self.moved(line, [vertex[0], vertex[1]], last)?;
                 [vertex[0], vertex[1]] = position.at;
                 may_meet_pole |= is_at_pole(vertex[1])
                     || last.is_some_and(|last| is_half_turn(last.at[0], vertex[0]));

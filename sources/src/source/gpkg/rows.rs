@@ -5,9 +5,9 @@ use geoclaim_common::{
     values::{Cell, JsonWriter},
 };
 use geoclaim_geometry::{
-    geojson::Epsg,
+    geojson::{Epsg, Position, Visitor},
     system::{Conversion, NO_CODE, ReferenceSystem, WGS_84},
-    wkb::{ConvertedGeometry, WkbError},
+    wkb::{self, ConvertedGeometry, WkbError},
 };
 use std::{io, sync::Arc};
 
@@ -305,21 +305,45 @@ fn is_uncut(geometry: &ConvertedGeometry) -> bool {
             .is_some_and(|it| it.east() - it.west() == 360.0)
 }
 
-/// Returns whether an edge of a geometry in a projected system crosses the antimeridian.
-fn crosses_antimeridian(blob: &[u8], system: &ReferenceSystem) -> bool {
-    let bounds = || {
-        system
-            .check_transformable()
-            .ok()
-            .filter(|()| system.is_projected())?;
-        let conversion = Conversion::between(system.epsg, WGS_84).ok()?;
-        conversion
-            .apply_in_pieces(wkb_of(blob)?, |_| {})
-            .ok()?
-            .bounds
+/// Finds two successive positions of a part whose longitudes are more than 180 degrees apart.
+struct LongStepFinder {
+    conversion: Conversion,
+    last: Option<f64>,
+    is_found: bool,
+}
+
+impl Visitor for LongStepFinder {
+    fn begin_part(&mut self) {
+        self.last = None;
+    }
+
+    fn position(&mut self, Position { x, y, .. }: Position) {
+        let Ok([longitude, _]) = self.conversion.position([x, y]) else {
+            return;
+        };
+        let turns = ((self.last.unwrap_or(longitude) - longitude) / 360.0).round();
+        let continued = longitude + 360.0 * turns;
+        self.is_found |= continued.abs() > 180.0;
+        self.last = Some(continued);
+    }
+}
+
+/// Returns whether degrees would leave the way of a projected geometry in doubt: it crosses the
+/// antimeridian, or has a wider edge than 180 degrees. Digests and ids depend on the result.
+fn has_long_step(blob: &[u8], system: &ReferenceSystem) -> bool {
+    if !system.is_projected() || system.check_transformable().is_err() {
+        return false;
+    }
+    let (Some(wkb), Ok(conversion)) = (wkb_of(blob), Conversion::between(system.epsg, WGS_84))
+    else {
+        return false;
     };
-    // A ring around a pole is cut there.
-    bounds().is_some_and(|[west, _, east, _]| west <= -180.0 || east >= 180.0)
+    let mut finder = LongStepFinder {
+        conversion,
+        last: None,
+        is_found: false,
+    };
+    wkb::scan(wkb, system.body_crs(), &mut finder).is_ok() && finder.is_found
 }
 
 impl LayerGeometries {
@@ -383,7 +407,7 @@ impl LayerGeometries {
         Ok(match (found.flatten(), own) {
             // GDAL cuts most geometries at the antimeridian, but not those in Web Mercator.
             (Some(Ok(found)), Some(own))
-                if is_uncut(&found) && crosses_antimeridian(blob, &table.system) =>
+                if is_uncut(&found) && has_long_step(blob, &table.system) =>
             {
                 Ok(Some(ConvertedGeometry {
                     crs: Some(Epsg(table.system.epsg)),
