@@ -280,7 +280,6 @@ fn run(cli: Cli) -> Result<ExitCode, Failure> {
     ended
 }
 
-#[cfg(unix)]
 #[cfg(test)]
 mod tests {
     use super::*;
