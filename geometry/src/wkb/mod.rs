@@ -4,7 +4,7 @@
 //! GeoPackages. Everything else is a visitor of that walk:
 //!
 //! - [`bounds`] and [`sound`] check a geometry and find its planar bounding box.
-//! - [`scan`] drives a [`Visitor`](crate::geojson::Visitor), as the scanner of GeoJSON does.
+//! - `scan` drives a [`Visitor`](crate::geojson::Visitor), as the scanner of GeoJSON does.
 //! - [`to_geojson`] writes GeoJSON.
 //! - [`GeometryTree`] decodes the few geometries that must be rebuilt, such as those with arcs.
 #![warn(clippy::too_many_lines, clippy::match_bool)]

@@ -14,7 +14,7 @@ use super::{
 };
 use crate::metadata::EventMetadata;
 
-/// Body of a [`Source`](geoclaim_producer::Source), with its reference system.
+/// Body of a [`Source`](crate::source::Source), with its reference system.
 #[derive(Clone, Debug)]
 pub struct InputBody {
     /// The bytes and their location.

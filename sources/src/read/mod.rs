@@ -57,7 +57,7 @@ pub(crate) const DAMAGED: &str = "it is damaged, or a value is out of range; wri
 /// Start of the line for a row that cannot become a feature. The cause and a brace follow.
 pub(crate) const UNREADABLE_ROW: &str = r#"{"unreadable":"#;
 
-/// Returns why a row is no feature, if the text of [`Source::open`](geoclaim_producer::Source::open) has such a row.
+/// Returns why a row is no feature, if the text of [`Source::open`](crate::source::Source::open) has such a row.
 #[doc(hidden)]
 pub fn first_unreadable_row(text: &[u8]) -> Option<String> {
     let mut lines = text.split(|byte| *byte == b'\n');

@@ -40,7 +40,7 @@ pub struct TableFacts {
     pub(crate) other_columns: Vec<String>,
     /// Columns that the schema lacks, because the user may not read them.
     pub(crate) unreadable_columns: Vec<String>,
-    /// See [`SourceFacts::guessed_columns`](geoclaim_producer::publish::table::SourceFacts::guessed_columns).
+    /// See `SourceFacts::guessed_columns` of the producer.
     pub guessed_columns: Vec<String>,
     /// Most characters in the columns that declare a limit.
     pub widths: BTreeMap<String, u32>,
