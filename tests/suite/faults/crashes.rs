@@ -176,51 +176,80 @@ async fn a_consumer_outlives_its_broker_its_database_and_its_store() {
     // Not a static member: this consumer is never restarted, and a restarted broker can fence one.
     let member = [&MEMBER[..2], &MEMBER[4..]].concat();
     let mut child = binary::start(&consume(&url, &member), &place.env, None);
-    let flow = Flow::start(
-        &settings,
-        &place.name,
-        records,
-        Duration::from_millis(30_000 / (count as u64 / 20)),
-    );
+    // Each outage has its own third of the events, so that a slow test cannot find all of them applied before it.
+    let pause = Duration::from_millis(30_000 / (count as u64 / 20));
+    let mut thirds = records.chunks(records.len().div_ceil(3));
+    let mut next_flow = || {
+        Flow::start(
+            &settings,
+            &place.name,
+            thirds.next().unwrap().to_vec(),
+            pause,
+        )
+    };
     // Not `effects`: a consumer that is far behind writes a row once for both of its events.
     let ledger = |postgres: &Postgres| -> BTreeSet<String> {
         let ids = postgres.query(&database, "SELECT event_id FROM geoclaim_ledger");
         ids.unwrap().lines().map(str::to_owned).collect()
     };
-    let applied = |postgres: &Postgres| ledger(postgres).len();
+    let catch_up =
+        async |child: &mut binary::RunningProcess, flow: Flow, postgres: &Postgres, why: &str| {
+            flow.task.await.unwrap();
+            let all = wanted(&settings, &place.name);
+            let all: BTreeSet<&String> = all
+                .values()
+                .filter(|(_, wanted)| *wanted)
+                .map(|(event, _)| event)
+                .collect();
+            child.wait_until(why, || {
+                let found = ledger(postgres);
+                all.iter().all(|event| found.contains(*event))
+            });
+        };
+
+    let flow = next_flow();
     child.wait_until("the consumer must start to apply events", || {
-        applied(&postgres) > count / 20
+        ledger(&postgres).len() > count / 20
     });
     kafka.stop_hard();
     tokio::time::sleep(Duration::from_secs(2)).await;
     kafka.restart().unwrap();
-    let after = applied(&postgres);
+    catch_up(
+        &mut child,
+        flow,
+        &postgres,
+        "the consumer must catch up after the broker restart",
+    )
+    .await;
+
+    let before = ledger(&postgres).len();
+    let flow = next_flow();
     child.wait_until(
-        "the consumer must continue after the broker restart",
-        || applied(&postgres) > after + count / 20,
+        "the consumer must get new events after the broker restart",
+        || ledger(&postgres).len() > before,
     );
     postgres.stop_immediately().unwrap();
     tokio::time::sleep(Duration::from_secs(2)).await;
     postgres.restart().unwrap();
-    let after = applied(&postgres);
-    child.wait_until(
-        "the consumer must continue after the database restart",
-        || applied(&postgres) > after + count / 20,
-    );
+    catch_up(
+        &mut child,
+        flow,
+        &postgres,
+        "the consumer must catch up after the database restart",
+    )
+    .await;
+
     proxy.set(ProxyMode::Unavailable);
+    let flow = next_flow();
     tokio::time::sleep(Duration::from_secs(10)).await;
     proxy.set(ProxyMode::Pass);
-    flow.task.await.unwrap();
-    let all = wanted(&settings, &place.name);
-    let all: BTreeSet<&String> = all
-        .values()
-        .filter(|(_, wanted)| *wanted)
-        .map(|(event, _)| event)
-        .collect();
-    child.wait_until("the consumer must apply all events", || {
-        let found = ledger(&postgres);
-        all.iter().all(|event| found.contains(*event))
-    });
+    catch_up(
+        &mut child,
+        flow,
+        &postgres,
+        "the consumer must apply all events",
+    )
+    .await;
     child.signal("TERM");
     let run = child.wait();
     assert_eq!(
