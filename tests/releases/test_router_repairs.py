@@ -9,7 +9,7 @@ import shapely
 from confluent_kafka import Consumer, TopicPartition
 
 from counting_proxy import CountingProxy
-from program import wait_until
+from program import PATIENCE, wait_until
 from regional import PARTITIONS, SHORT_SESSION, RoutedTopic, deletion, upsert
 
 pytestmark = pytest.mark.kafka
@@ -151,15 +151,61 @@ def test_running_routers_follow_their_files_and_make_up_for_each_other(world):
         wait_until(lambda: set(world.latest("east").values()) == {"second"}, 0.2)
         assert_regions_have(world, "second")
 
-        # The source forgets this deletion with its snapshot, but the region has only just got it.
-        long_ago = int(time.time() - 40 * 86_400) * 1_000
-        world.send(upsert("old", "5", POINTS["west"], version=5), deletion("old", "deleted"), timestamp=long_ago)
-        world.wait_for(router)
-        world.program.run("snapshot")
-        world.send(upsert("old", "1", POINTS["west"], version=1))
-        world.wait_until_said(router, 'the feature "old" has returned with a lower version')
         router.process.terminate()
         router.end().says(f"the topics {world.topic_of('west')} and {world.topic_of('east')}")
+
+
+def test_a_deleted_group_makes_no_region_get_an_event_again(world):
+    change_all(world, "first")
+    change_all(world, "second")
+    world.route()
+    admin = world.admin()
+    admin.delete_consumer_groups([world.group])[world.group].result(PATIENCE)
+    change_all(world, "third")
+    world.route()
+    assert_regions_have(world, "third")
+    assert len(world.envelopes("west")) == 3 * len(NUMBERS)
+
+
+@pytest.mark.parametrize("restarts", [False, True])
+def test_a_region_follows_the_source_in_what_it_forgets(world, restarts):
+    long_ago = int(time.time() - 40 * 86_400) * 1_000
+    point = POINTS["west"]
+
+    def delete_long_ago(*names):
+        for name in names:
+            world.send(upsert(name, "five", point, version=5), deletion(name, "deleted"), timestamp=long_ago)
+
+    with contextlib.ExitStack() as stack:
+        router = None if restarts else stack.enter_context(world.program.start(*world.router(), *SHORT_SESSION))
+        route = world.route if restarts else lambda: world.wait_for(router)
+        # The second snapshot forgets these deletions, but the region has only just got them.
+        delete_long_ago("lower", "same", "unversioned", "moving")
+        world.program.run("snapshot")
+        delete_long_ago("remembered")
+        route()
+        assert world.copy_of("west") == {}
+        world.program.run("snapshot")
+        world.send(
+            upsert("lower", "one", point, version=1),
+            upsert("same", "five", point, version=5),
+            upsert("unversioned", "back", point),
+            upsert("moving", "one", point, version=1),
+            upsert("remembered", "late", point, version=1),
+        )
+        route()
+        world.program.run("snapshot")
+        world.send(
+            upsert("lower", "two", point, version=2),
+            upsert("lower", "late", point, version=1),
+            upsert("unversioned", "one", point, version=1),
+            upsert("moving", "two", POINTS["east"], version=2),
+        )
+        route()
+    assert world.copies() == {"west": {"lower": "two", "same": "five", "unversioned": "one"}, "east": {"moving": "two"}}
+    world.program.run("export", "source.geojson")
+    source = json.loads((world.program.folder / "source.geojson").read_text())["features"]
+    assert {feature["id"] for feature in source} == {"pole", "lower", "same", "unversioned", "moving"}
 
 
 def test_a_router_stops_in_a_transaction_that_reaches_no_broker(world):

@@ -17,14 +17,11 @@ use geoclaim_consumer::{Outcome, dead_letter::Origin};
 
 use super::{
     features::{Destinations, FeatureRoutes},
+    forgetting::SourceSnapshots,
     regions::RegionNumber,
     router::{RegionalRecord, RouterRun, TRANSACTION_BYTES, derived_id, record_of},
 };
-use crate::{
-    Notice,
-    parts::{RecordedChange, failed},
-    topics::blocking,
-};
+use crate::{parts::RecordedChange, topics::blocking};
 
 /// A record of the source, and what has become of it.
 struct RoutedRecord {
@@ -34,8 +31,6 @@ struct RoutedRecord {
     /// The error makes it a dead letter.
     outcome: Result<Outcome, Fault>,
     copies: Vec<RegionalRecord>,
-    /// The id of its feature, if a regional topic can ignore its version.
-    below_deletion: Option<String>,
 }
 
 impl RoutedRecord {
@@ -52,18 +47,12 @@ impl RouterRun {
         records: Vec<IncomingRecord>,
     ) -> Result<FeatureRoutes, Fault> {
         let run = Arc::clone(self);
+        let mut snapshots = SourceSnapshots::new(&self.router);
         let (features, routed) = blocking(move || {
-            let routed = run.judge_all(&mut features, records)?;
+            let routed = run.judge_all(&mut features, &mut snapshots, records)?;
             Ok((features, routed))
         })
         .await?;
-        if let Some(id) = routed.iter().find_map(|one| one.below_deletion.as_ref()) {
-            self.router.source.notices.give(Notice::Routing {
-                cause: format!(
-                    "the feature {id:?} has returned with a lower version than before its deletion, and a regional topic that still knows that deletion ignores it; if a region lacks the feature, delete its topic, and restart the router"
-                ),
-            });
-        }
         let mut transaction = Vec::new();
         let mut bytes = 0;
         for routed in routed {
@@ -84,6 +73,7 @@ impl RouterRun {
     fn judge_all(
         &self,
         features: &mut FeatureRoutes,
+        snapshots: &mut SourceSnapshots,
         records: Vec<IncomingRecord>,
     ) -> Result<Vec<RoutedRecord>, Fault> {
         let partitions = self.share.all();
@@ -99,19 +89,23 @@ impl RouterRun {
                 next: partition.next.max(offset + 1),
                 outcome: Ok(Outcome::Duplicate),
                 copies: Vec::new(),
-                below_deletion: None,
                 record,
             };
             // A renewal stands for earlier records.
             if offset >= partition.next {
-                self.judge(features, &mut routed)?;
+                self.judge(features, snapshots, &mut routed)?;
             }
             all.push(routed);
         }
         Ok(all)
     }
 
-    fn judge(&self, features: &mut FeatureRoutes, routed: &mut RoutedRecord) -> Result<(), Fault> {
+    fn judge(
+        &self,
+        features: &mut FeatureRoutes,
+        snapshots: &mut SourceSnapshots,
+        routed: &mut RoutedRecord,
+    ) -> Result<(), Fault> {
         let record = &routed.record;
         let topic = self.router.source.connection.topic_name();
         let Some(decoded) = RecordedChange::of(topic, &stored(record)) else {
@@ -129,17 +123,14 @@ impl RouterRun {
             }
         };
         let areas = self.regions.touched_by(&envelope);
-        let judged = features
-            .judge(&envelope, position, &areas)
-            .map_err(failed)?;
+        let judged = features.judge(&envelope, position, &areas, |deletion| {
+            snapshots.lacks(deletion, position)
+        })?;
         routed.outcome = Ok(match judged {
             Err(Ruling::Loses) => Outcome::Stale,
             Err(_) => Outcome::Duplicate,
             Ok(destinations) => {
-                routed.copies = copies_of(record, &envelope, &areas, &destinations);
-                if destinations.has_lower_version && !areas.is_empty() {
-                    routed.below_deletion = Some(envelope.feature_id);
-                }
+                routed.copies = copies_of(record, envelope, &areas, &destinations);
                 if !areas.is_empty() {
                     Outcome::Applied
                 } else if destinations.left.is_empty() {
@@ -259,19 +250,35 @@ fn progress_of(records: &[RoutedRecord]) -> Vec<PartitionProgress> {
 /// Returns what the regional topics get for a change that wins.
 fn copies_of(
     record: &IncomingRecord,
-    envelope: &Envelope,
+    mut envelope: Envelope,
     areas: &[RegionNumber],
     destinations: &Destinations,
 ) -> Vec<RegionalRecord> {
+    if destinations.needs_no_version {
+        envelope.version = None;
+    }
+    if destinations.needs_new_id {
+        let suffix = format!(
+            "route-{}-{}",
+            record.ticket.partition(),
+            record.ticket.offset()
+        );
+        envelope.event_id = derived_id(&envelope.event_id, &suffix);
+    }
     let id = &envelope.feature_id;
-    let unchanged = || OutgoingRecord {
-        key: Some(id.clone().into()),
-        // The event id of a tombstone comes from its position, which is another in the regional topic.
-        value: (record.value.clone()).or_else(|| Some(envelope.encode().into())),
-        headers: record.headers.clone(),
+    let copy = || {
+        if destinations.needs_no_version || destinations.needs_new_id {
+            return record_of(&envelope);
+        }
+        OutgoingRecord {
+            key: Some(id.clone().into()),
+            // The event id of a tombstone comes from its position, which is another in the regional topic.
+            value: (record.value.clone()).or_else(|| Some(envelope.encode().into())),
+            headers: record.headers.clone(),
+        }
     };
     let removal = || match envelope.content {
-        Content::Deleted => unchanged(),
+        Content::Deleted => copy(),
         _ => record_of(&Envelope {
             version: envelope.version,
             occurred_at: envelope.occurred_at,
@@ -287,6 +294,6 @@ fn copies_of(
     let mut copies = Vec::new();
     copies.extend(destinations.left.iter().map(|it| (*it, removal())));
     copies.extend(destinations.reopened.iter().map(|it| (*it, reopening())));
-    copies.extend(areas.iter().map(|it| (*it, unchanged())));
+    copies.extend(areas.iter().map(|it| (*it, copy())));
     copies
 }

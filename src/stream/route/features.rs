@@ -3,23 +3,22 @@
 
 use std::io;
 
-use bytes::{Buf as _, BufMut as _};
 use geoclaim_common::{
-    Envelope, Spool,
+    Envelope, Fault, Spool,
     envelope::Content,
     order::{Arrival, FeatureHistory, Ruling},
-    sort::ScratchFile,
     stream::LogPosition,
 };
 
-use super::regions::RegionNumber;
+use super::{past::RegionalPast, regions::RegionNumber, slots::SlotFile};
 use crate::{
-    state::{IdTable, IdValue},
+    parts::{StateEntry, failed},
     stream::order::JournalEntry,
 };
 
-/// Size of the table of slots that stays in memory, in bytes.
-const TABLE_BYTES: usize = 64 << 20;
+/// Sizes of the two tables of slots that stay in memory, in bytes.
+const ROUTES_BYTES: usize = 64 << 20;
+const PASTS_BYTES: usize = 8 << 20;
 
 /// Where a change goes.
 #[derive(Debug, PartialEq, Eq)]
@@ -29,39 +28,36 @@ pub(super) struct Destinations {
     /// Areas that it enters with a version that has been used before. One of them can have had a removal with that
     /// version, and has not seen the deletion elsewhere that has made the version free again.
     pub(super) reopened: Vec<RegionNumber>,
-    /// Whether it wins with a lower version, because the deletion before it is old enough to be
-    /// forgotten. A regional topic can still know that deletion.
-    pub(super) has_lower_version: bool,
+    /// Whether a region would ignore its version, because of a [`RegionalPast`].
+    pub(super) needs_no_version: bool,
+    /// Whether a region would take it for a repeated event, for the same reason.
+    pub(super) needs_new_id: bool,
 }
 
 #[derive(Debug)]
 pub(super) struct FeatureRoutes {
-    slots: IdTable,
-    file: ScratchFile,
-}
-
-#[derive(Clone, Copy, Debug, Default)]
-struct FeatureSlot {
-    start: u64,
-    length: u32,
-    capacity: u32,
+    routes: SlotFile,
+    /// Few features have a [`RegionalPast`].
+    pasts: SlotFile,
 }
 
 impl FeatureRoutes {
     pub(super) fn new(spool: &Spool) -> io::Result<Self> {
         Ok(Self {
-            slots: IdTable::within(TABLE_BYTES, 0, spool)?,
-            file: ScratchFile::new(spool),
+            routes: SlotFile::new(ROUTES_BYTES, spool)?,
+            pasts: SlotFile::new(PASTS_BYTES, spool)?,
         })
     }
 
     /// Applies the ordering rule to an event that touches some areas. Returns the ruling if it does not win.
+    /// `is_forgotten` tells whether the source has forgotten the deletion at a position before this event.
     pub(super) fn judge(
         &mut self,
         envelope: &Envelope,
         position: LogPosition,
         areas: &[RegionNumber],
-    ) -> io::Result<Result<Destinations, Ruling>> {
+        is_forgotten: impl FnOnce(LogPosition) -> Result<bool, Fault>,
+    ) -> Result<Result<Destinations, Ruling>, Fault> {
         let arrival = Arrival::new(&envelope.event_id, envelope.version);
         let record = JournalEntry {
             history: FeatureHistory::after(None, arrival),
@@ -71,25 +67,64 @@ impl FeatureRoutes {
             folded_to: None,
         };
         let id = &envelope.feature_id;
-        let (before, had) = self.get(id)?.unzip();
+        let (mut before, had) = self.get(id).map_err(failed)?.unzip();
         let had = had.unwrap_or_default();
+        if let Some(deletion) = before.as_mut().filter(|last| last.is_deletion) {
+            // The entry would otherwise expire by its time alone.
+            deletion.is_deletion = false;
+            if is_forgotten(deletion.position)? {
+                self.add_past(id, &deletion.history, None).map_err(failed)?;
+                before = None;
+            }
+        }
         match record.ruling(before.as_ref(), position) {
             Ruling::Wins => {}
             ruling => return Ok(Err(ruling)),
         }
         let highest = before.as_ref().and_then(|it| it.history.versions.highest);
+        let past = self.past(id).map_err(failed)?;
         let mut destinations = Destinations {
             left: without(&had, areas),
             reopened: Vec::new(),
-            has_lower_version: envelope.version.is_some() && envelope.version < highest,
+            needs_no_version: past.hides(envelope.version),
+            needs_new_id: past.has(arrival.event),
         };
-        if highest.is_some() && envelope.version == highest {
+        if highest.is_some() && envelope.version == highest && !destinations.needs_no_version {
             destinations.reopened = without(areas, &had);
         }
         if let Some(last) = record.onto(before) {
-            self.set(id, &last, areas)?;
+            self.set(id, &last, areas).map_err(failed)?;
         }
         Ok(Ok(destinations))
+    }
+
+    /// Notes what the entry of a regional topic remembers beyond the source.
+    pub(super) fn note_regional(&mut self, entry: &StateEntry) -> io::Result<()> {
+        let source = self.get(&entry.feature_id)?.map(|(last, _)| last.history);
+        self.add_past(&entry.feature_id, &entry.history(), source.as_ref())
+    }
+
+    fn add_past(
+        &mut self,
+        id: &str,
+        regional: &FeatureHistory,
+        source: Option<&FeatureHistory>,
+    ) -> io::Result<()> {
+        let before = self.past(id)?;
+        let mut past = before.clone();
+        past.add(regional, source);
+        if past == before {
+            return Ok(());
+        }
+        self.pasts.set(id, past.to_bytes())
+    }
+
+    fn past(&mut self, id: &str) -> io::Result<RegionalPast> {
+        let bytes = self.pasts.get(id)?;
+        Ok(bytes
+            .as_deref()
+            .map(RegionalPast::from_bytes)
+            .unwrap_or_default())
     }
 
     /// Returns the last change of a feature, and its areas.
@@ -97,12 +132,9 @@ impl FeatureRoutes {
         &mut self,
         id: &str,
     ) -> io::Result<Option<(JournalEntry, Vec<RegionNumber>)>> {
-        let Some(value) = self.slots.update(id, |_| Ok(None))? else {
+        let Some(bytes) = self.routes.get(id)? else {
             return Ok(None);
         };
-        let slot = FeatureSlot::decode(value);
-        let mut bytes = vec![0; slot.length as usize];
-        self.file.read(slot.start, &mut bytes)?;
         let (entry, rest) = JournalEntry::from_bytes(&bytes);
         let areas = rest.as_chunks().0.iter().copied();
         Ok(Some((
@@ -119,21 +151,7 @@ impl FeatureRoutes {
     ) -> io::Result<()> {
         let mut bytes = entry.to_bytes();
         bytes.extend(areas.iter().flat_map(|it| it.to_le_bytes()));
-        let updated = self.slots.update(id, |value| {
-            let mut slot = value.map(FeatureSlot::decode).unwrap_or_default();
-            slot.length = bytes.len() as u32;
-            if slot.length <= slot.capacity {
-                self.file.replace(slot.start, &bytes)?;
-            } else {
-                // Most features never change. The others double their slots, until their histories are full.
-                slot.capacity = slot.length.max(2 * slot.capacity);
-                slot.start = self.file.end();
-                bytes.resize(slot.capacity as usize, 0);
-                self.file.append(&bytes)?;
-            }
-            Ok(Some(slot.encode()))
-        });
-        updated.map(drop)
+        self.routes.set(id, bytes)
     }
 }
 
@@ -141,30 +159,6 @@ impl FeatureRoutes {
 fn without(areas: &[RegionNumber], others: &[RegionNumber]) -> Vec<RegionNumber> {
     let is_missing = |it: &RegionNumber| others.binary_search(it).is_err();
     areas.iter().copied().filter(is_missing).collect()
-}
-
-impl FeatureSlot {
-    const START_BYTES: usize = 6;
-
-    fn decode(value: IdValue) -> Self {
-        let mut from = &value[1..];
-        Self {
-            start: from.get_uint_le(Self::START_BYTES),
-            length: from.get_u32_le(),
-            capacity: from.get_u32_le(),
-        }
-    }
-
-    fn encode(self) -> IdValue {
-        let mut value = IdValue::default();
-        let mut to = &mut value[..];
-        // The table takes a first byte of 0 for a free slot.
-        to.put_u8(1);
-        to.put_uint_le(self.start, Self::START_BYTES);
-        to.put_u32_le(self.length);
-        to.put_u32_le(self.capacity);
-        value
-    }
 }
 
 #[cfg(test)]
@@ -188,7 +182,9 @@ mod tests {
             offset,
             timestamp: Some(Timestamp::from_millis(1)),
         };
-        let judged = routes.judge(&envelope, position, areas).unwrap();
+        let judged = routes
+            .judge(&envelope, position, areas, |_| Ok(false))
+            .unwrap();
         judged.map(|it| [it.left, it.reopened])
     }
 
@@ -210,7 +206,7 @@ mod tests {
             for offset in offsets {
                 assert!(judge(routes, offset, None, &[1]).is_ok());
             }
-            routes.file.end()
+            routes.routes.size()
         });
         assert_eq!(sizes[0], sizes[1]);
     }

@@ -8,9 +8,11 @@
 //! 3. Only the member that has a partition routes its features. It first *takes the partition over*, and *renews* each
 //!    topic that the note does not list: it compares the states of both topics, and sends the difference.
 //! 4. An offset counts only if a router of these topics has committed it. After any other, all topics are renewed.
+//! 5. No regional topic ignores a change that wins, whatever it remembers of the feature.
 //!
 //! - `names.rs`, `regions.rs`: the topics of the areas, and which of them an envelope may touch.
-//! - `features.rs`: the history and the areas of each feature.
+//! - `features.rs`, `slots.rs`: the history and the areas of each feature.
+//! - `forgetting.rs`, `past.rs`: what the source has forgotten, and regional topics have not.
 //! - `share.rs`: the partitions of this member.
 //! - `group.rs`: offsets that others have committed in the group.
 //! - `router.rs`: what a job has, and what one of its runs has.
@@ -18,14 +20,17 @@
 
 mod batch;
 mod features;
+mod forgetting;
 mod group;
 mod names;
 mod notes;
+mod past;
 mod regions;
 mod renewal;
 mod router;
 mod run;
 mod share;
+mod slots;
 mod takeover;
 
 pub(crate) use names::{PLACEHOLDER, topics_of};

@@ -12,12 +12,16 @@ use crate::state::CurrentState;
 /// Maximum size of a note, in bytes.
 const NOTE_BYTES: u64 = 16 << 20;
 
+/// Stands for the offset of a partition for which the group has committed none.
+pub(super) const NO_OFFSET: i64 = -1;
+
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(super) struct RouteNote {
     /// [Basis](CurrentState::basis) of the source.
     basis: String,
     /// Offset of the last renewal. The records before it must not be routed again, because they would undo that.
-    from: i64,
+    /// It is [`NO_OFFSET`] until a router first takes the partition over.
+    pub(super) from: i64,
     /// Mark of each topic that has all changes before the offset of the group.
     pub(super) marks: BTreeMap<String, String>,
 }

@@ -51,8 +51,6 @@ struct RenewedTopic {
     has_same_partitions: bool,
     sent: u64,
     removed: u64,
-    /// A feature of which the topic has had a higher version than the source has now.
-    ahead: Option<String>,
 }
 
 impl Renewal {
@@ -61,11 +59,7 @@ impl Renewal {
         owned: &BTreeMap<i32, RoutedPartition>,
         outdated: BTreeMap<i32, BTreeSet<RegionNumber>>,
     ) -> Self {
-        let progress = outdated.keys().map(|id| PartitionProgress {
-            partition: *id,
-            next: owned[id].next,
-            assignment: Arc::clone(&owned[id].assignment),
-        });
+        let progress = outdated.keys().map(|id| owned[id].progress(*id));
         Self {
             run: Arc::clone(run),
             progress: progress.collect(),
@@ -101,7 +95,6 @@ impl Renewal {
                     has_same_partitions: target.span.offsets.len() == span.offsets.len(),
                     sent: 0,
                     removed: 0,
-                    ahead: None,
                 };
                 let held = StateReader::of_entries(target, worker)?;
                 self.compare(&mut topic, &wanted, &held, &mut features, worker)?;
@@ -177,6 +170,9 @@ impl Renewal {
             if order.is_le() {
                 before = std::mem::replace(&mut entry, entries.next().transpose()?);
             }
+            if let Some(before) = &before {
+                features.note_regional(before).map_err(failed)?;
+            }
             let row = if order.is_ge() { rows.take()? } else { None };
             match (before, row) {
                 (before, Some(row)) => self.upsert(topic, before.as_ref(), row)?,
@@ -210,9 +206,6 @@ impl Renewal {
             envelope.event_id = derived_id(&envelope.event_id, &topic.suffix);
             let versions = history.map(|it| it.versions).unwrap_or_default();
             if versions.hides(envelope.version) {
-                if envelope.version < versions.highest {
-                    topic.ahead = Some(envelope.feature_id.clone());
-                }
                 envelope.version = None;
             }
             record = record_of(&envelope);
@@ -273,11 +266,6 @@ impl Renewal {
                 topic: name.to_owned(),
                 sent: topic.sent,
                 removed: topic.removed,
-            });
-        }
-        if let Some(id) = topic.ahead {
-            notices.give(Notice::Routing {
-                cause: format!("topic {name} has had higher versions than the source has now, such as of the feature {id:?}, and ignores further changes below them; delete it, and restart the router"),
             });
         }
     }

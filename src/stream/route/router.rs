@@ -15,7 +15,7 @@ use geoclaim_consumer::{ConsumeCounters, DeadLetters, areas::AreaSet};
 use object_store::PutMode;
 
 use super::{
-    notes::RouteNote,
+    notes::{NO_OFFSET, RouteNote},
     regions::{RegionNumber, RegionalTopics, RouteSource},
     share::RouterShare,
 };
@@ -68,7 +68,7 @@ impl Router {
         let regions = RegionalTopics::open(source, areas).await?;
         // Empty topics have all that precedes the first record, so the regions get the whole log.
         if first.manifest.epoch == 0 && regions.topics.iter().all(|it| it.is_empty) {
-            let note = RouteNote::new(&first, 0, &regions, &BTreeSet::new());
+            let note = RouteNote::new(&first, NO_OFFSET, &regions, &BTreeSet::new());
             let committed = self.committed().await?;
             for id in first.span.offsets.keys() {
                 if committed.get(id).is_none_or(|offset| offset.next == 0) {

@@ -27,6 +27,17 @@ pub(super) struct RoutedPartition {
     round: u64,
 }
 
+impl RoutedPartition {
+    /// Returns what a transaction commits for it.
+    pub(super) fn progress(&self, id: i32) -> PartitionProgress {
+        PartitionProgress {
+            partition: id,
+            next: self.next,
+            assignment: Arc::clone(&self.assignment),
+        }
+    }
+}
+
 #[derive(Debug, Default)]
 pub(super) struct RouterShare {
     partitions: Mutex<BTreeMap<i32, RoutedPartition>>,

@@ -7,12 +7,13 @@ use std::{
 };
 
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
-use geoclaim_common::{Envelope, Fault};
+use geoclaim_common::{Envelope, Fault, FaultKind};
 use object_store::PutMode;
 
 use super::{
     features::FeatureRoutes,
-    notes::RouteNote,
+    forgetting::SourceSnapshots,
+    notes::{NO_OFFSET, RouteNote},
     regions::{RegionNumber, TOPICS_AT_ONCE},
     renewal::Renewal,
     router::RouterRun,
@@ -22,7 +23,7 @@ use crate::{
     Notice,
     base::worker::Worker,
     parts::{RecordedChange, failed, near_rows},
-    state::CurrentState,
+    state::{CurrentState, StateReader},
     stream::order::JournalEntry,
     topics::{blocking, wait_for_transactions},
 };
@@ -41,10 +42,23 @@ impl RouterRun {
         // That ends a transaction of an earlier attempt.
         blocking(move || router.writer.ensure_connected()).await?;
         let mut owned = self.share.all();
-        self.check_offsets(&mut owned).await?;
+        let uncommitted = self.check_offsets(&mut owned).await?;
         let mut now = self.router.source_state().await?;
-        let outdated = self.outdated(&mut owned, &now).await?;
-        let targets = self.states_of(&outdated).await?;
+        let outdated = self.outdated(&mut owned, &uncommitted, &now).await?;
+        let renewed = BTreeSet::from_iter(outdated.values().flatten().copied());
+        let mut others = Vec::new();
+        if owned
+            .values()
+            .any(|partition| partition.has_gap || partition.next > 0)
+        {
+            others.extend(
+                self.regions
+                    .numbers()
+                    .filter(|number| !renewed.contains(number)),
+            );
+        }
+        let others = self.states_of(others).await?;
+        let targets = self.states_of(Vec::from_iter(renewed)).await?;
         if !targets.is_empty() {
             // The source must know each feature that another member has written to these topics.
             now = self.router.source_state().await?;
@@ -66,9 +80,15 @@ impl RouterRun {
         tail.retain(|id, _| needs_all || owned.contains_key(id));
         let run = Arc::clone(self);
         let source = state.clone();
-        let read = move |worker: &Worker| run.read_features(&source, &tail, worker);
+        let mut snapshots = SourceSnapshots::new(&self.router);
+        let read = move |worker: &Worker| {
+            let mut features = run.read_features(&source, &tail, &mut snapshots, worker)?;
+            run.read_pasts(others, &mut features, worker)?;
+            Ok(features)
+        };
         let mut features = Worker::run(&self.router.progress, read).await?;
 
+        self.commit_starts(&owned, &uncommitted).await?;
         self.write_notes(&owned, &now, &outdated).await?;
         if !targets.is_empty() {
             let renewal = Renewal::new(self, &owned, outdated.clone());
@@ -81,7 +101,12 @@ impl RouterRun {
     }
 
     /// Gives a gap to each new partition that does not start where a router of these topics has ended.
-    async fn check_offsets(&self, owned: &mut BTreeMap<i32, RoutedPartition>) -> Result<(), Fault> {
+    /// Returns the new partitions that have no offset.
+    async fn check_offsets(
+        &self,
+        owned: &mut BTreeMap<i32, RoutedPartition>,
+    ) -> Result<BTreeSet<i32>, Fault> {
+        let mut uncommitted = BTreeSet::new();
         let committed = self.router.committed().await?;
         let mut has_foreign = false;
         for (id, partition) in owned.iter_mut().filter(|(_, owned)| !owned.is_ready) {
@@ -89,6 +114,8 @@ impl RouterRun {
                 let is_foreign = self.router.is_foreign(offset);
                 partition.has_gap |= is_foreign || offset.next != partition.next;
                 has_foreign |= is_foreign;
+            } else {
+                uncommitted.insert(*id);
             }
         }
         if has_foreign {
@@ -100,13 +127,30 @@ impl RouterRun {
                 ),
             });
         }
-        Ok(())
+        Ok(uncommitted)
+    }
+
+    /// Gives an offset to the partitions that are routed from their first record. A partition that
+    /// lacks one later has lost it, and must not be routed again.
+    async fn commit_starts(
+        self: &Arc<Self>,
+        owned: &BTreeMap<i32, RoutedPartition>,
+        uncommitted: &BTreeSet<i32>,
+    ) -> Result<(), Fault> {
+        let starting = uncommitted.iter().filter(|id| !owned[id].has_gap);
+        let progress = Vec::from_iter(starting.map(|id| owned[id].progress(*id)));
+        if progress.is_empty() {
+            return Ok(());
+        }
+        let run = Arc::clone(self);
+        blocking(move || run.write(std::iter::empty(), &progress)).await
     }
 
     /// Reads the notes of the new partitions. One that cannot continue gets a gap, and renews all topics.
     async fn outdated(
         &self,
         owned: &mut BTreeMap<i32, RoutedPartition>,
+        uncommitted: &BTreeSet<i32>,
         now: &CurrentState,
     ) -> Result<OutdatedTopics, Fault> {
         let mut all = OutdatedTopics::new();
@@ -114,11 +158,17 @@ impl RouterRun {
             let log = now.span.offsets.get(id).cloned().unwrap_or_default();
             let has_records = !partition.has_gap && (log.start..=log.end).contains(&partition.next);
             let note = self.router.source.note(*id).await?;
-            match note.filter(|it| has_records && it.continues_at(now, partition.next)) {
+            let offset = if uncommitted.contains(id) {
+                NO_OFFSET
+            } else {
+                partition.next
+            };
+            match note.filter(|it| has_records && it.continues_at(now, offset)) {
                 Some(note) => {
                     let outdated = note.outdated(&self.regions);
                     // A topic that this run leaves out falls behind, so the note must not list it any more.
-                    if !outdated.is_empty() || note.marks.len() != self.regions.topics.len() {
+                    let has_other_topics = note.marks.len() != self.regions.topics.len();
+                    if !outdated.is_empty() || has_other_topics || note.from == NO_OFFSET {
                         all.insert(*id, outdated);
                     }
                 }
@@ -131,12 +181,11 @@ impl RouterRun {
         Ok(all)
     }
 
-    /// Returns the states of the topics to renew, with all that the last owners of the partitions have written.
+    /// Returns the states of some topics, with all that the last owners of the partitions have written.
     async fn states_of(
         &self,
-        outdated: &OutdatedTopics,
+        numbers: Vec<RegionNumber>,
     ) -> Result<BTreeMap<RegionNumber, CurrentState>, Fault> {
-        let numbers = BTreeSet::from_iter(outdated.values().flatten().copied());
         let reading = Vec::from_iter(numbers.into_iter().map(|it| self.settled_state(it)));
         stream::iter(reading)
             .buffered(TOPICS_AT_ONCE)
@@ -200,6 +249,7 @@ impl RouterRun {
         &self,
         state: &CurrentState,
         tail: &BTreeMap<i32, std::ops::Range<i64>>,
+        snapshots: &mut SourceSnapshots,
         worker: &Worker,
     ) -> Result<FeatureRoutes, Fault> {
         let mut features = FeatureRoutes::new(worker.spool()).map_err(failed)?;
@@ -229,11 +279,39 @@ impl RouterRun {
             worker.count()?;
             if let Some(Ok(change)) = RecordedChange::of(topic, &record) {
                 let areas = self.regions.touched_by(&change.envelope);
-                let judged = features.judge(&change.envelope, change.position, &areas);
-                return judged.map(drop).map_err(failed);
+                let is_forgotten = |deletion| snapshots.lacks(deletion, change.position);
+                let judged =
+                    features.judge(&change.envelope, change.position, &areas, is_forgotten);
+                return judged.map(drop);
             }
             Ok(())
         })?;
         Ok(features)
+    }
+
+    /// Notes what some regional topics remember beyond the source. A renewal does that for the others.
+    fn read_pasts(
+        &self,
+        states: BTreeMap<RegionNumber, CurrentState>,
+        features: &mut FeatureRoutes,
+        worker: &Worker,
+    ) -> Result<(), Fault> {
+        for (number, state) in states {
+            let read = StateReader::of_entries(state, worker).and_then(|reader| {
+                let mut entries = reader.entries(worker)?;
+                entries.try_for_each(|entry| features.note_regional(&entry?).map_err(failed))
+            });
+            match read {
+                // The damaged snapshot of one region must not stop all others.
+                Err(fault) if fault.kind == FaultKind::Corrupt => {
+                    let topic = self.regions.name(number);
+                    self.router.source.notices.give(Notice::Routing {
+                        cause: format!("cannot read the state of topic {topic}: {fault}"),
+                    });
+                }
+                read => read?,
+            }
+        }
+        Ok(())
     }
 }
