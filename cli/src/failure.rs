@@ -76,6 +76,7 @@ fn option(setting: Setting) -> &'static str {
         Setting::IdColumns => "--id-columns",
         Setting::TableIdRule => "--table-id TABLE=RULE",
         Setting::TextColumns => "--text-columns",
+        Setting::DownloadBytes => "--max-download",
         Setting::Columns => "--columns",
         Setting::DropColumns => "--drop-columns",
         Setting::MaxChange => "--max-change",

@@ -33,6 +33,9 @@ pub const CRS_BYTES: usize = 64;
 /// Default maximum size of a body that is read, published or fetched, in bytes.
 pub const BODY_BYTES: u64 = 256 << 20;
 
+/// Default maximum size of the download of a web address, in bytes without its compression.
+pub const DOWNLOAD_BYTES: u64 = 10_000_000_000;
+
 /// Least number of bytes that input may have without a feature, after its decompression. With a large
 /// maximum size of a body, it is twice that size.
 pub const EXPANSION_BYTES: u64 = 64 << 20;

@@ -164,6 +164,8 @@ settings! {
     IdColumns = "id_columns",
     /// Source of the ids of one table.
     TableIdRule = "table_id_rule",
+    /// Maximum size of the download of a web address.
+    DownloadBytes = "FileOptions::download_bytes",
 }
 
 /// Text before the first name.

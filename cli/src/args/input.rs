@@ -100,6 +100,10 @@ pub(crate) struct InputArgs {
     /// Size of the largest body. A larger one is rejected
     #[arg(long, value_name = "BYTES", default_value_t = ByteSize(limits::BODY_BYTES))]
     pub(crate) max_body: ByteSize,
+    /// Size of the largest download from a web address, without its compression
+    /// [default: 10GB]
+    #[arg(long, value_name = "BYTES")]
+    max_download: Option<ByteSize>,
     #[command(flatten)]
     pub(crate) spool: SpoolArgs,
 }
@@ -175,6 +179,7 @@ impl InputArgs {
         options.bucket.region.clone_from(&self.input_region);
         options.bucket.endpoint.clone_from(&self.input_endpoint);
         options.download_directory = Some(self.spool.spool()?.directory);
+        options.download_bytes = self.max_download.map(|size| size.as_u64());
         options.sql.clone_from(&self.sql);
         options.geometry_columns.clone_from(&self.geometry_columns);
         options.encoding.clone_from(&self.input_encoding);

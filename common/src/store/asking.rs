@@ -1,4 +1,5 @@
-//! Sends a request to a web server, and repeats it while the server is busy.
+//! Repeats a request while the web server of a store is busy, and reads the headers of answers.
+//! `patience.rs` has the waits for an input.
 
 use std::{
     sync::atomic::{AtomicBool, Ordering::Relaxed},
@@ -13,7 +14,7 @@ use url::Url;
 
 use super::{
     cause::{ClientText, StoreCause},
-    fault::explained,
+    fault::{NO_COMMON_TLS, NO_PROXY_LOGIN, explained},
     read::PATIENCE,
 };
 use crate::{
@@ -29,21 +30,12 @@ const RETRIES: u32 = 3;
 const LONGEST_WAIT: Duration = Duration::from_secs(300);
 
 /// The requests to one server.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Asking {
-    /// Maximum number of times that one request is repeated.
-    most_retries: u32,
     has_answered: AtomicBool,
 }
 
 impl Asking {
-    pub(super) fn new(most_retries: u32) -> Self {
-        Self {
-            most_retries,
-            has_answered: AtomicBool::new(false),
-        }
-    }
-
     pub(super) fn has_answered(&self) -> bool {
         self.has_answered.load(Relaxed)
     }
@@ -66,7 +58,6 @@ impl Asking {
                 (Ok(answer), _) if !is_busy(answer.status()) => true,
                 // The address is probably wrong.
                 (Err(_), _) if failures == RETRIES && !self.has_answered() => true,
-                _ if failures == self.most_retries => true,
                 (_, Some(wait)) if !wait.is_zero() => {
                     started.elapsed().saturating_add(wait) > LONGEST_WAIT
                 }
@@ -104,11 +95,46 @@ pub(super) fn login_for(url: &Url) -> Option<(String, String)> {
     super::netrc::login(host).filter(|_| is_private)
 }
 
+/// Returns why no password helps, if a server or a proxy takes only kinds of login that geoclaim lacks.
+pub(super) fn unknown_login(answer: &Response) -> Option<String> {
+    let (name, who, advice) = match answer.status() {
+        StatusCode::UNAUTHORIZED => (
+            header::WWW_AUTHENTICATE,
+            "it",
+            "download the data with a browser or with curl --anyauth, or ask for a token",
+        ),
+        StatusCode::PROXY_AUTHENTICATION_REQUIRED => (
+            header::PROXY_AUTHENTICATE,
+            "the proxy",
+            "run a local proxy that logs in for you, such as Px or Cntlm, and name that in HTTP_PROXY and HTTPS_PROXY",
+        ),
+        _ => return None,
+    };
+    let lines = answer.headers().get_all(name).iter();
+    let offers = lines.filter_map(|line| line.to_str().ok());
+    let offers = offers.flat_map(|line| line.split(','));
+    let schemes = Vec::from_iter(offers.filter_map(|offer| offer.split_whitespace().next()));
+    let is_offered = |name: &&str| {
+        schemes
+            .iter()
+            .any(|scheme| scheme.eq_ignore_ascii_case(name))
+    };
+    let unknown = ["Negotiate", "NTLM", "Kerberos", "Digest"].into_iter();
+    let unknown = Vec::from_iter(unknown.filter(is_offered));
+    if unknown.is_empty() || is_offered(&"Basic") {
+        return None;
+    }
+    Some(format!(
+        "{who} wants a login by {}, and geoclaim has only Basic; {advice}",
+        unknown.join(" or ")
+    ))
+}
+
 /// Failure of a request, or of its answer.
 pub(super) struct RequestFailure {
     pub(super) cause: StoreCause,
-    /// Whether the certificate of the server is refused.
-    pub(super) is_untrusted: bool,
+    /// Whether the certificate or the ciphers of the server are refused, or the login at a proxy.
+    pub(super) is_lasting: bool,
     /// The cause for people, and what to do.
     pub(super) explanation: String,
 }
@@ -130,7 +156,7 @@ impl RequestFailure {
         };
         Self {
             cause,
-            is_untrusted: text.says(&["certificate"]),
+            is_lasting: text.says(&["certificate", NO_PROXY_LOGIN]) || text.says(&NO_COMMON_TLS),
             explanation,
         }
     }
@@ -162,7 +188,7 @@ pub(super) fn time_of(headers: &HeaderMap, name: HeaderName) -> Option<Timestamp
 }
 
 /// Returns the pause that `Retry-After` asks for. A date counts by the clock of the server.
-fn wait_of(headers: &HeaderMap) -> Option<Duration> {
+pub(super) fn wait_of(headers: &HeaderMap) -> Option<Duration> {
     let text = headers.get(header::RETRY_AFTER)?.to_str().ok()?;
     if let Ok(seconds) = text.trim().parse() {
         return Some(Duration::from_secs(seconds));

@@ -74,8 +74,19 @@ const WRONG_REGION: [&str; 5] = [
 /// Start of the error for a missing permission for an encryption key.
 const NO_KEY: &str = "the account cannot use the KMS key";
 
+/// Words of errors for a server that shares no version or cipher of TLS with the client.
+pub(super) const NO_COMMON_TLS: [&str; 4] = [
+    "alert: HandshakeFailure",
+    "alert: ProtocolVersion",
+    "alert: InsufficientSecurity",
+    "peer is incompatible",
+];
+
+/// Words of the error for a proxy that refuses a tunnel. The client does not pass on which login it wants.
+pub(super) const NO_PROXY_LOGIN: &str = "proxy authorization required";
+
 /// Causes that a user can remove, by words in the reason of an error.
-const CAUSES: [(&str, &str); 16] = [
+const CAUSES: [(&str, &str); 17] = [
     (
         "NoSuchBucket",
         "the bucket does not exist (NoSuchBucket); create it, or correct the URL of the store",
@@ -137,8 +148,12 @@ const CAUSES: [(&str, &str); 16] = [
         "the certificate of the server is invalid; check it with openssl s_client",
     ),
     (
-        "proxy authorization required",
-        "the proxy refuses the user or the password; correct them in HTTPS_PROXY, as in http://USER:PASSWORD@HOST:PORT",
+        "tls handshake eof",
+        "the server ends the TLS handshake; check that it runs, and that it has TLS 1.3, or TLS 1.2 with ECDHE and AES-GCM",
+    ),
+    (
+        NO_PROXY_LOGIN,
+        "the proxy refuses the user or the password; correct them in HTTPS_PROXY, as in http://USER:PASSWORD@HOST:PORT, or, if it wants NTLM or Negotiate, name a local proxy that logs in for you, such as Px or Cntlm",
     ),
 ];
 
@@ -196,6 +211,9 @@ pub(super) fn explained(error: &ClientText) -> String {
     }
     if error.says(&WRONG_REGION) {
         return format!("the bucket is in another region{in_brackets}; set AWS_REGION to it");
+    }
+    if error.says(&NO_COMMON_TLS) {
+        return "the TLS handshake fails, as the server has neither TLS 1.3 nor TLS 1.2 with ECDHE and AES-GCM or ChaCha20, or wants a client certificate; tell its owner, or download the data with curl".to_owned();
     }
     if let Some(explanation) = error.lack_of_credentials() {
         return explanation.to_owned();

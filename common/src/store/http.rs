@@ -102,13 +102,29 @@ pub(super) fn client(https_only: bool) -> Result<reqwest::Client, Fault> {
     built(builder(https_only)?.read_timeout(SILENCE))
 }
 
-/// Creates such a client for a web server. Without TLS, it needs no certificate authorities.
+/// Creates such a client for the web server of a store.
 pub(super) fn web_client(uses_tls: bool) -> Result<reqwest::Client, Fault> {
+    any_web_client(uses_tls, |builder| builder.read_timeout(SILENCE))
+}
+
+/// Creates such a client for an input. It has no read timeout, because its caller waits much longer.
+pub(super) fn input_client(uses_tls: bool) -> Result<reqwest::Client, Fault> {
+    any_web_client(uses_tls, |builder| {
+        builder.connect_timeout(Duration::from_secs(15))
+    })
+}
+
+/// Without TLS, a client needs no certificate authorities.
+fn any_web_client(
+    uses_tls: bool,
+    with_timeouts: fn(reqwest::ClientBuilder) -> reqwest::ClientBuilder,
+) -> Result<reqwest::Client, Fault> {
+    let start = || builder(false).map(with_timeouts);
     if uses_tls {
-        return check_system_file().and_then(|()| client(false));
+        return check_system_file().and_then(|()| built(start()?));
     }
     // A proxy can have TLS all the same.
-    client(false).or_else(|_| built(builder(false)?.tls_certs_only([]).read_timeout(SILENCE)))
+    built(start()?).or_else(|_| built(start()?.tls_certs_only([])))
 }
 
 /// Environment variable with a PEM file that replaces the authorities of the system.

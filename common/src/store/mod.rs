@@ -23,6 +23,8 @@ mod check;
 mod clock;
 #[cfg(feature = "cloud")]
 mod cloud;
+#[cfg(feature = "cloud")]
+mod cookies;
 mod damage;
 mod download;
 mod fault;
@@ -39,6 +41,8 @@ mod location;
 mod netrc;
 mod own_keys;
 pub(crate) mod pace;
+#[cfg(feature = "cloud")]
+mod patience;
 #[cfg(feature = "aws")]
 mod profile;
 mod public;
@@ -60,6 +64,8 @@ mod validators;
 mod web;
 #[cfg(feature = "cloud")]
 mod web_input;
+#[cfg(feature = "cloud")]
+mod web_meter;
 #[cfg(feature = "cloud")]
 mod web_transfer;
 
@@ -97,11 +103,20 @@ pub use {
 };
 #[cfg(feature = "cloud")]
 #[doc(hidden)]
-pub use {web_input::WebInput, web_transfer::SavedFile};
+pub use {
+    patience::{Patience, Setback, WebFailure},
+    web_input::WebInput,
+    web_transfer::SavedFile,
+};
 
 /// Stands for the URL of a store that a program has opened itself. Pulled copies keep it.
 #[doc(hidden)]
 pub const UNNAMED: &str = "application://store";
+
+/// Target of the log events that report the progress of a download, one in each second. The last has the field
+/// `has_ended`.
+#[doc(hidden)]
+pub const DOWNLOAD_PROGRESS: &str = "geoclaim::download";
 
 /// Shared object store.
 pub type Store = Arc<dyn ObjectStore>;

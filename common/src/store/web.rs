@@ -18,7 +18,9 @@ use url::Url;
 
 use super::{
     Store,
-    asking::{Asking, RequestFailure, dismissal_of, encoding_of, header_of, login_for},
+    asking::{
+        Asking, RequestFailure, dismissal_of, encoding_of, header_of, login_for, unknown_login,
+    },
     cause::{StoreCause, StoreFailure},
     traffic::{Traffic, unsupported},
 };
@@ -50,7 +52,7 @@ pub(super) fn open(url: &str, traffic: Arc<Traffic>) -> Result<Store, Fault> {
     Ok(super::resume::resuming(WebStore {
         login: login_for(&folder),
         client: super::http::web_client(folder.scheme() == "https")?,
-        asking: Asking::new(u32::MAX),
+        asking: Asking::default(),
         folder,
         token,
         traffic,
@@ -122,6 +124,10 @@ impl WebStore {
             return Err(failed(FaultKind::Unavailable, detail));
         }
         let status = answer.status();
+        if let Some(cause) = unknown_login(&answer) {
+            let detail = format!("cannot read {url}: the server answers {status}: {cause}");
+            return Err(failed(FaultKind::Configuration, detail));
+        }
         let (kind, advice) = match status.as_u16() {
             200 | 206 => return Ok(answer),
             404 | 410 => (FaultKind::Missing, "check the address"),

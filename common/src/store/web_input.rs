@@ -1,21 +1,28 @@
 //! Requests for an input at a web address. Unlike those for a store, they follow redirects.
 
-use std::{fmt, sync::OnceLock};
+use std::{
+    fmt,
+    sync::{
+        OnceLock,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+};
 
+use parking_lot::Mutex;
 use reqwest::{RequestBuilder, Response, StatusCode, header};
 use url::Url;
 
 use super::{
     Validators,
-    asking::{Asking, RequestFailure, dismissal_of, header_of, is_busy, login_for},
+    asking::{RequestFailure, is_busy, login_for, unknown_login, wait_of},
+    cookies::Cookies,
+    patience::{Setback, WebFailure},
+    web_meter::DownloadMeter,
 };
 use crate::{Digest, Fault, FaultKind};
 
 /// Maximum number of redirects of one request.
 const REDIRECTS: usize = 10;
-
-/// Maximum number of times that a request to a busy server is repeated.
-const RETRIES: u32 = 10;
 
 /// Length from which a value in a query can be a secret. Hiding shorter ones would garble a message.
 const SECRET_BYTES: usize = 8;
@@ -25,7 +32,8 @@ pub struct WebInput {
     address: Url,
     client: reqwest::Client,
     login: Option<(String, String)>,
-    asking: Asking,
+    has_answered: AtomicBool,
+    pub(super) meter: Mutex<DownloadMeter>,
     /// Set once the server has asked for a longer pause than geoclaim makes. It then gets no further request.
     dismissal: OnceLock<Fault>,
 }
@@ -37,6 +45,56 @@ pub(super) struct WebQuestion<'a> {
     pub(super) form: Option<&'a str>,
     pub(super) known: Option<&'a Validators>,
     pub(super) accepts_gzip: bool,
+}
+
+/// The redirects of one request so far. A further attempt goes on at their end, where the server may prepare the file.
+pub(super) struct RedirectChain<'a> {
+    url: Url,
+    question: WebQuestion<'a>,
+    redirects: usize,
+    cookies: Cookies,
+}
+
+impl<'a> RedirectChain<'a> {
+    pub(super) fn new(url: &Url, question: WebQuestion<'a>) -> Self {
+        Self {
+            url: url.clone(),
+            question,
+            redirects: 0,
+            cookies: Cookies::default(),
+        }
+    }
+}
+
+/// Returns the header `Location`. Many servers do not encode its letters outside ASCII.
+fn location_of(answer: &Response) -> Option<String> {
+    let bytes = answer.headers().get(header::LOCATION)?.as_bytes();
+    if let Ok(text) = str::from_utf8(bytes) {
+        return Some(text.to_owned());
+    }
+    let encoded = |byte: &u8| {
+        if byte.is_ascii() {
+            char::from(*byte).to_string()
+        } else {
+            format!("%{byte:02X}")
+        }
+    };
+    Some(bytes.iter().map(encoded).collect())
+}
+
+/// Returns what an answer without the data says about the next attempt.
+fn setback_of(answer: &Response) -> Setback {
+    let status = answer.status();
+    let wait = wait_of(answer.headers()).filter(|wait| !wait.is_zero());
+    match status.as_u16() {
+        202 | 429 => Setback::Busy(wait),
+        // Some servers have this status for a quota.
+        403 if wait.is_some() => Setback::Busy(wait),
+        _ if !is_busy(status) => Setback::Final,
+        _ if wait.is_some() => Setback::Busy(wait),
+        502 | 503 => Setback::Outage,
+        _ => Setback::Failed,
+    }
 }
 
 /// Returns the [place](Validators::place) of a file. A signed query differs each time, so it counts only without an ETag.
@@ -85,10 +143,11 @@ impl WebInput {
     /// Returns an error if the certificate authorities cannot be read.
     pub fn new(address: &Url) -> Result<Self, Fault> {
         Ok(Self {
-            client: super::http::web_client(address.scheme() == "https")?,
+            client: super::http::input_client(address.scheme() == "https")?,
             login: login_for(address),
             address: address.clone(),
-            asking: Asking::new(RETRIES),
+            has_answered: AtomicBool::new(false),
+            meter: Mutex::default(),
             dismissal: OnceLock::new(),
         })
     }
@@ -108,20 +167,42 @@ impl WebInput {
                 cause = cause.replace(&*value, "…");
             }
         }
-        let shown = &self.address[..url::Position::AfterPath];
-        Fault::new(kind, format!("cannot read {shown}: {cause}"))
+        Fault::new(kind, format!("cannot read {}: {cause}", self.shown()))
+    }
+
+    /// Returns the address without its query.
+    pub(super) fn shown(&self) -> &str {
+        &self.address[..url::Position::AfterPath]
+    }
+
+    pub(super) fn has_answered(&self) -> bool {
+        self.has_answered.load(Relaxed)
+    }
+
+    /// Makes all further requests fail with this fault.
+    pub(super) fn dismiss(&self, fault: Fault) -> Fault {
+        self.dismissal.get_or_init(|| fault).clone()
+    }
+
+    /// Returns a failure that can pass.
+    pub(super) fn failure(&self, setback: Setback, cause: impl fmt::Display) -> WebFailure {
+        let fault = self.fault(FaultKind::Unavailable, cause);
+        WebFailure { fault, setback }
     }
 
     /// Converts the error of a request, or of its answer.
-    pub(super) fn broken(&self, url: &Url, error: reqwest::Error) -> Fault {
-        let failure = RequestFailure::of(error, self.asking.has_answered());
-        let cause = failure.explanation;
-        let kind = if failure.is_untrusted {
-            FaultKind::Configuration
+    pub(super) fn broken(&self, url: &Url, error: reqwest::Error) -> WebFailure {
+        let setback = if error.is_connect() {
+            Setback::Outage
         } else {
-            FaultKind::Unavailable
+            Setback::Failed
         };
-        self.fault(kind, format_args!("{}{cause}", self.detour(url)))
+        let failure = RequestFailure::of(error, self.has_answered());
+        let cause = format!("{}{}", self.detour(url), failure.explanation);
+        if failure.is_lasting {
+            return self.fault(FaultKind::Configuration, cause).into();
+        }
+        self.failure(setback, cause)
     }
 
     /// Returns the start of a cause that lies with another server.
@@ -133,7 +214,8 @@ impl WebInput {
         format!("it redirects to {server}, where ")
     }
 
-    fn request(&self, url: &Url, question: WebQuestion<'_>) -> RequestBuilder {
+    fn request(&self, chain: &RedirectChain<'_>) -> RequestBuilder {
+        let RedirectChain { url, question, .. } = chain;
         let mut request = match question.form {
             Some(form) => self
                 .client
@@ -145,6 +227,9 @@ impl WebInput {
         let is_own = is_same_server(&self.address, url);
         if let Some((user, password)) = self.login.as_ref().filter(|_| is_own) {
             request = request.basic_auth(user, Some(password));
+        }
+        if let Some(cookies) = chain.cookies.header_for(url) {
+            request = request.header(header::COOKIE, cookies);
         }
         let is_here = |it: &&Validators| it.place == place_of(url, it.etag.is_some());
         if let Some(known) = question.known.filter(is_here) {
@@ -164,47 +249,52 @@ impl WebInput {
             .header(header::CACHE_CONTROL, "no-cache")
     }
 
-    /// Returns an answer with the status 200, or with 304 for a file that is known.
-    pub(super) async fn ask(
-        &self,
-        url: &Url,
-        mut question: WebQuestion<'_>,
-    ) -> Result<Response, Fault> {
+    /// Makes one attempt. Returns an answer with the status 200, or with 304 for a file that is known.
+    pub(super) async fn ask(&self, chain: &mut RedirectChain<'_>) -> Result<Response, WebFailure> {
         self.dismissal.get().cloned().map_or(Ok(()), Err)?;
         let refused = |why: &str| {
             let cause = format!("{why}; use the address of the data itself");
             self.fault(FaultKind::Configuration, cause)
         };
-        let mut url = url.clone();
-        for _ in 0..=REDIRECTS {
-            let answer = self.asking.send(|| self.request(&url, question)).await;
-            let answer = answer.map_err(|error| self.broken(&url, error))?;
+        while chain.redirects <= REDIRECTS {
+            let answer = self.first_byte(self.request(chain).send()).await?;
+            let answer = answer.map_err(|error| self.broken(&chain.url, error))?;
+            self.has_answered.store(true, Relaxed);
+            chain.cookies.keep(&chain.url, answer.headers());
             let status = answer.status();
-            match (status.as_u16(), header_of(&answer, header::LOCATION)) {
+            match (status.as_u16(), location_of(&answer)) {
                 (200, _) => return Ok(answer),
-                (304, _) if question.known.is_some() => return Ok(answer),
+                (304, _) if chain.question.known.is_some() => return Ok(answer),
                 (301..=303 | 307 | 308, Some(location)) => {
-                    url = redirected(&self.address, &url, location).map_err(refused)?;
-                    question.form = question.form.filter(|_| status != StatusCode::SEE_OTHER);
+                    chain.url =
+                        redirected(&self.address, &chain.url, &location).map_err(refused)?;
+                    chain.redirects += 1;
+                    if status == StatusCode::SEE_OTHER {
+                        chain.question.form = None;
+                    }
                 }
                 _ => return Err(self.refusal(&answer)),
             }
         }
-        Err(refused(&format!(
-            "it redirects more than {REDIRECTS} times"
-        )))
+        Err(refused(&format!("it redirects more than {REDIRECTS} times")).into())
     }
 
-    fn refusal(&self, answer: &Response) -> Fault {
+    fn refusal(&self, answer: &Response) -> WebFailure {
         let status = answer.status();
-        let detour = self.detour(answer.url());
-        if let Some(cause) = dismissal_of(answer) {
-            let fault = || self.fault(FaultKind::Unavailable, format_args!("{detour}{cause}"));
-            return self.dismissal.get_or_init(fault).clone();
+        let setback = setback_of(answer);
+        let start = format!("{}the server answers {status}", self.detour(answer.url()));
+        if status == StatusCode::ACCEPTED {
+            let cause = format!("{start}, as it is still preparing the file; try again later");
+            return self.failure(setback, cause);
+        }
+        if setback != Setback::Final {
+            return self.failure(setback, format_args!("{start}; try again later"));
+        }
+        if let Some(cause) = unknown_login(answer) {
+            let fault = self.fault(FaultKind::Configuration, format_args!("{start}: {cause}"));
+            return fault.into();
         }
         let advice = match status.as_u16() {
-            202 => "it is still preparing the file; try again later",
-            _ if is_busy(status) => "try again later",
             401 | 403 if !is_same_server(&self.address, answer.url()) => {
                 "no credential follows a redirect, so use an address on that server"
             }
@@ -223,21 +313,16 @@ impl WebInput {
         };
         let kind = match status.as_u16() {
             404 | 410 => FaultKind::Missing,
-            202 => FaultKind::Unavailable,
-            _ if is_busy(status) => FaultKind::Unavailable,
             _ => FaultKind::Configuration,
         };
-        self.fault(
-            kind,
-            format_args!("{detour}the server answers {status}; {advice}"),
-        )
+        self.fault(kind, format_args!("{start}; {advice}")).into()
     }
 }
 
 // Without the password and the query.
 impl fmt::Debug for WebInput {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "WebInput({})", &self.address[..url::Position::AfterPath])
+        write!(f, "WebInput({})", self.shown())
     }
 }
 

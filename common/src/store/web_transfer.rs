@@ -8,20 +8,27 @@ use std::{
 };
 
 use flate2::write::MultiGzDecoder;
-use reqwest::{Response, StatusCode, Version, header};
+use reqwest::{
+    Response, StatusCode, Version,
+    header::{self, HeaderMap},
+};
 use url::Url;
 
 use super::{
     Validators,
     asking::{encoding_of, header_of, time_of},
-    web_input::{WebInput, WebQuestion, place_of},
+    patience::{STALL, Setback, WebFailure, real_timeout},
+    web_input::{RedirectChain, WebInput, WebQuestion, place_of},
 };
 use crate::{
     Fault, FaultKind,
+    clock::Stopwatch,
     digest::{Digest, Digester},
-    fault::{RetrySettings, pause},
     limits,
 };
+
+/// Number of bytes that count as progress. A server that sends fewer could hold a job for years.
+const PROGRESS_BYTES: u64 = 1 << 10;
 
 /// Maximum number of downloads of one file.
 const DOWNLOADS: u32 = 4;
@@ -38,9 +45,17 @@ pub struct SavedFile {
     pub disposition: Option<String>,
     /// `None` if the server gives none that can be trusted.
     pub validators: Option<Validators>,
+    headers: HeaderMap,
 }
 
 impl SavedFile {
+    /// Returns the values of a header, joined by commas.
+    pub fn header(&self, name: &str) -> Option<String> {
+        let values = self.headers.get_all(name).iter();
+        let values = Vec::from_iter(values.map(|value| String::from_utf8_lossy(value.as_bytes())));
+        (!values.is_empty()).then(|| values.join(", "))
+    }
+
     fn of(answer: &Response) -> Self {
         let text = |name| header_of(answer, name).map(str::to_owned);
         let now = time_of(answer.headers(), header::DATE);
@@ -51,6 +66,7 @@ impl SavedFile {
         let is_trusted = age.map_or(etag.is_some(), |age| age >= FRESH);
         Self {
             url: answer.url().clone(),
+            headers: answer.headers().clone(),
             disposition: text(header::CONTENT_DISPOSITION),
             validators: is_trusted.then(|| Validators {
                 place: place_of(answer.url(), etag.is_some()),
@@ -77,19 +93,25 @@ fn confirms(answer: &Response, known: &Validators) -> bool {
         && (known.etag.is_some() || has_time)
 }
 
-/// An answer in memory.
-struct BoundedAnswer(Vec<u8>);
+/// Destination of an answer. It counts what remains without the compression.
+struct CountedAnswer<'a, W> {
+    input: &'a WebInput,
+    to: W,
+    /// Number of bytes that it still takes.
+    room: u64,
+}
 
-impl Write for BoundedAnswer {
+impl<W: Write> Write for CountedAnswer<'_, W> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        if (self.0.len() + bytes.len()) as u64 > limits::BODY_BYTES {
-            return Err(io::ErrorKind::OutOfMemory.into());
-        }
-        self.0.write(bytes)
+        let room = self.room.checked_sub(bytes.len() as u64);
+        self.room = room.ok_or(io::ErrorKind::OutOfMemory)?;
+        let counted = self.input.count_bytes(bytes.len());
+        counted.map_err(io::Error::other)?;
+        self.to.write_all(bytes).map(|()| bytes.len())
     }
 
     fn flush(&mut self) -> io::Result<()> {
-        Ok(())
+        self.to.flush()
     }
 }
 
@@ -112,7 +134,7 @@ impl WebInput {
                 known,
                 ..WebQuestion::default()
             };
-            let answer = self.ask(self.address(), question).await?;
+            let answer = self.ask_patiently(question).await?;
             let asked = known.take();
             if answer.status() == StatusCode::NOT_MODIFIED {
                 if asked.is_some_and(|it| confirms(&answer, it)) {
@@ -127,18 +149,35 @@ impl WebInput {
                 return Ok(None);
             }
             let is_framed = has_end(&answer);
-            let file = File::create(path).map_err(|error| self.unwritten(&error))?;
-            match self.receive(answer, file).await {
+            self.restart_count();
+            if let Some(bytes) = answer.content_length()
+                && encoding_of(&answer) == "identity"
+            {
+                self.expect_bytes(bytes)?;
+            }
+            let file = File::create(path).map_err(|error| self.unsaved(&error))?;
+            match self.receive(answer, file, u64::MAX).await {
                 Ok(digest) if is_framed || digests.contains(&digest) => return Ok(Some(saved)),
                 Ok(digest) => digests.push(digest),
-                Err(fault) if fault.kind == FaultKind::Unavailable && !fault.is_full_disk() => {
-                    failure = fault;
-                    tokio::time::sleep(pause(attempt, &RetrySettings::default())).await;
+                Err(broken) if attempt == DOWNLOADS => return Err(broken.fault),
+                Err(broken) => {
+                    failure = broken.fault.clone();
+                    self.patience().wait(broken).await?;
                 }
-                Err(fault) => return Err(fault),
             }
         }
         Err(failure)
+    }
+
+    async fn ask_patiently(&self, question: WebQuestion<'_>) -> Result<Response, Fault> {
+        let mut chain = RedirectChain::new(self.address(), question);
+        let mut patience = self.patience();
+        loop {
+            match self.ask(&mut chain).await {
+                Ok(answer) => return Ok(answer),
+                Err(failure) => patience.wait(failure).await?,
+            }
+        }
     }
 
     /// Returns the answer of an address on the same server. With a `form`, the request is a POST.
@@ -150,19 +189,51 @@ impl WebInput {
         url: &Url,
         form: Option<&str>,
     ) -> Result<Result<Vec<u8>, Fault>, Fault> {
+        let mut patience = self.patience();
+        loop {
+            match self.read_once(url, form, limits::BODY_BYTES).await {
+                Ok(bytes) => return Ok(Ok(bytes)),
+                Err(failure) if failure.setback == Setback::Failed => {
+                    return Ok(Err(failure.fault));
+                }
+                Err(failure) => patience.wait(failure).await?,
+            }
+        }
+    }
+
+    /// Asks once for an address on the same server. With a `form`, the request is a POST.
+    ///
+    /// # Errors
+    /// [`Setback::TooLong`] if the answer has more than `max_bytes` without its compression.
+    pub async fn read_once(
+        &self,
+        url: &Url,
+        form: Option<&str>,
+        max_bytes: u64,
+    ) -> Result<Vec<u8>, WebFailure> {
         let question = WebQuestion {
             form,
             known: None,
             accepts_gzip: true,
         };
-        let answer = self.ask(url, question).await?;
-        let mut bytes = BoundedAnswer(Vec::new());
-        let received = self.receive(answer, &mut bytes).await;
-        Ok(received.map(|_| bytes.0))
+        let answer = self.ask(&mut RedirectChain::new(url, question)).await?;
+        let mut bytes = Vec::new();
+        self.receive(answer, &mut bytes, max_bytes).await?;
+        Ok(bytes)
     }
 
     /// Writes an answer without its compression. Returns the digest of the bytes that have arrived.
-    async fn receive(&self, answer: Response, mut to: impl Write) -> Result<Digest, Fault> {
+    async fn receive(
+        &self,
+        answer: Response,
+        to: impl Write,
+        max_bytes: u64,
+    ) -> Result<Digest, WebFailure> {
+        let mut to = CountedAnswer {
+            input: self,
+            to,
+            room: max_bytes,
+        };
         match &*encoding_of(&answer) {
             "identity" => self.copy(answer, &mut to).await,
             "gzip" | "x-gzip" => {
@@ -174,32 +245,67 @@ impl WebInput {
             }
             // The readers of text undo this themselves.
             "zstd" => self.copy(answer, &mut to).await,
-            other => Err(self.fault(
-                FaultKind::Malformed,
-                format_args!("its encoding {other:.20} is unknown; check the server"),
-            )),
+            other => {
+                let cause = format!("its encoding {other:.20} is unknown; check the server");
+                Err(self.fault(FaultKind::Malformed, cause).into())
+            }
         }
     }
 
-    async fn copy(&self, mut answer: Response, to: &mut impl Write) -> Result<Digest, Fault> {
+    async fn copy(&self, mut answer: Response, to: &mut impl Write) -> Result<Digest, WebFailure> {
         let url = answer.url().clone();
         let mut digester = Digester::default();
-        while let Some(piece) = answer.chunk().await.map_err(|it| self.broken(&url, it))? {
+        let mut bytes = 0;
+        // A server can send its headers before it does the work.
+        let mut next = self.first_byte(answer.chunk()).await?;
+        let mut last_progress = Stopwatch::start();
+        while let Some(piece) = next.map_err(|error| self.broken(&url, error))? {
+            let before = bytes;
+            bytes += piece.len() as u64;
+            // Compressed bytes can unpack to nothing.
+            self.check_size(bytes)?;
             digester.update(&piece);
             to.write_all(&piece).map_err(|it| self.unwritten(&it))?;
+            if before / PROGRESS_BYTES != bytes / PROGRESS_BYTES {
+                last_progress = Stopwatch::start();
+            }
+            let rest = real_timeout(STALL).saturating_sub(last_progress.elapsed());
+            let waited = tokio::time::timeout(rest, answer.chunk()).await;
+            next = waited.map_err(|_| self.stalled())?;
         }
         Ok(digester.finish())
     }
 
-    fn unwritten(&self, error: &io::Error) -> Fault {
+    fn stalled(&self) -> WebFailure {
+        let minutes = STALL.as_secs() / 60;
+        let cause =
+            format!("the answer has made no progress for {minutes} minutes; try again later");
+        self.failure(Setback::Failed, cause)
+    }
+
+    fn unwritten(&self, error: &io::Error) -> WebFailure {
+        if let Some(fault) = error
+            .get_ref()
+            .and_then(|inner| inner.downcast_ref::<Fault>())
+        {
+            return fault.clone().into();
+        }
         if error.kind() == io::ErrorKind::OutOfMemory {
             let cause = "an answer is too long for the memory; check the server";
-            return self.fault(FaultKind::TooLarge, cause);
+            return WebFailure {
+                fault: self.fault(FaultKind::TooLarge, cause),
+                setback: Setback::TooLong,
+            };
         }
         if error.raw_os_error().is_none() {
             let cause = format!("the compressed answer is damaged ({error}); try again later");
-            return self.fault(FaultKind::Unavailable, cause);
+            return self.failure(Setback::Failed, cause);
         }
+        self.unsaved(error).into()
+    }
+
+    /// Converts the error of a temporary file.
+    pub fn unsaved(&self, error: &io::Error) -> Fault {
         let cause = format!("its temporary file cannot be written: {error}; make room for it");
         Fault::configuration(self.fault(FaultKind::Configuration, cause).detail)
             .about(crate::Setting::SpoolDirectory)

@@ -39,6 +39,9 @@ pub struct FileOptions {
     pub schema: Option<String>,
     /// Directory for the download of a web address. Default: that of [`geoclaim_common::Spool`]. A push takes that of its settings.
     pub download_directory: Option<PathBuf>,
+    /// Maximum size of the download of a web address, in bytes without its compression. Default:
+    /// [`geoclaim_common::limits::DOWNLOAD_BYTES`].
+    pub download_bytes: Option<u64>,
     /// Column of a GeoPackage that identifies its rows, whose primary key then only counts them.
     pub(crate) id_column: Option<String>,
     /// Whether the caller takes a table without geometry, and can take several tables.

@@ -80,6 +80,13 @@ pub fn drafts() -> tempfile::Builder<'static, 'static> {
     builder
 }
 
+/// Returns the room that the user has on the disk of a folder.
+pub fn free_bytes(folder: &Path) -> Option<u64> {
+    let disk = rustix::fs::statvfs(folder).ok()?;
+    // Some file systems of networks have no figures.
+    (disk.f_blocks > 0).then(|| disk.f_bavail.saturating_mul(disk.f_frsize))
+}
+
 /// Returns the name of the network file system that a file or a directory lies on, if any.
 pub fn network_of(path: &Path) -> Option<&'static str> {
     network_name(&rustix::fs::statfs(path).ok()?)

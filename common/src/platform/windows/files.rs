@@ -119,6 +119,11 @@ pub fn drafts() -> tempfile::Builder<'static, 'static> {
     tempfile::Builder::new()
 }
 
+/// Returns `None`, because the standard library cannot ask for the room on a disk.
+pub fn free_bytes(_: &Path) -> Option<u64> {
+    None
+}
+
 /// Returns a name for the network share that a file or a directory lies on, if any.
 pub fn network_of(path: &Path) -> Option<&'static str> {
     // The second one follows links.

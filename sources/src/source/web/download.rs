@@ -51,6 +51,7 @@ impl WebRequest {
     pub(in crate::source) fn essence(&self) -> String {
         let mut options = self.options.clone();
         options.download_directory = None;
+        options.download_bytes = None;
         format!("{:?} {options:?}", self.text)
     }
 
@@ -147,7 +148,10 @@ async fn fetch(
     folder: &Path,
     known: Option<&Validators>,
 ) -> Result<Option<FetchedFile>, Fault> {
-    let input = geoclaim_common::store::WebInput::new(url)?;
+    use geoclaim_common::{limits, store::WebInput};
+
+    let max_bytes = options.download_bytes.unwrap_or(limits::DOWNLOAD_BYTES);
+    let input = WebInput::new(url)?.limited(max_bytes, folder);
     match super::esri_service::EsriService::at(&input)? {
         Some(service) => super::arcgis::fetch(service, options, folder)
             .await

@@ -1,0 +1,253 @@
+//! How long geoclaim waits for the server of an input, whether a status or the text of an answer names the failure.
+
+use std::{pin::pin, sync::LazyLock, time::Duration};
+
+use super::web_input::WebInput;
+use crate::{
+    Fault,
+    clock::Stopwatch,
+    fault::{RetrySettings, pause},
+};
+
+/// Maximum time from the first failure of a request to its last attempt.
+const LONGEST_WAIT: Duration = Duration::from_secs(900);
+
+/// Maximum time for which a server may fail without saying that it is busy.
+const LONGEST_OUTAGE: Duration = Duration::from_secs(180);
+
+/// Maximum time until an answer begins.
+pub(super) const FIRST_BYTE: Duration = Duration::from_secs(600);
+
+/// Time in which an answer that has begun must make progress.
+pub(super) const STALL: Duration = Duration::from_secs(120);
+
+/// Time after which a silent server is announced.
+const LONG_SILENCE: Duration = Duration::from_secs(30);
+
+/// Length from which a pause is announced.
+const LONG_PAUSE: Duration = Duration::from_secs(5);
+
+/// Time after which a further pause is announced.
+const REMINDER: Duration = Duration::from_secs(60);
+
+const FIRST_PAUSE: Duration = Duration::from_millis(500);
+const MAX_PAUSE: Duration = Duration::from_secs(30);
+
+/// Number of times that a request is repeated while the server has never answered. The address is probably wrong.
+const RETRIES_OF_STRANGER: u32 = 3;
+
+/// Number by which tests divide all pauses and timeouts.
+static SPEED: LazyLock<u32> = LazyLock::new(|| {
+    let text = std::env::var("GEOCLAIM_TEST_SPEED").unwrap_or_default();
+    text.parse().unwrap_or(1).max(1)
+});
+
+/// Returns the real length of a timeout. Even in a test, a busy machine must not reach it.
+pub(super) fn real_timeout(timeout: Duration) -> Duration {
+    (timeout / *SPEED).max(Duration::from_secs(5))
+}
+
+/// What a failed request says about the next attempt.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Setback {
+    /// It would fail too.
+    Final,
+    /// The server has a quota or a queue, and can name the time to wait.
+    Busy(Option<Duration>),
+    /// The server is down.
+    Outage,
+    /// The server has failed at this request. It can be down, or the request can be too heavy.
+    Failed,
+    /// The answer has not begun in time. Only a lighter request can succeed.
+    Silent,
+    /// The answer is too long for the memory. Only a lighter request can succeed.
+    TooLong,
+}
+
+/// Failure of one attempt.
+#[derive(Clone, Debug)]
+pub struct WebFailure {
+    /// The error if no further attempt is made.
+    pub fault: Fault,
+    /// Whether and when another attempt can succeed.
+    pub setback: Setback,
+}
+
+impl From<Fault> for WebFailure {
+    fn from(fault: Fault) -> Self {
+        let setback = Setback::Final;
+        Self { fault, setback }
+    }
+}
+
+/// The failures of one request so far.
+#[derive(Debug, Default)]
+struct Attempts {
+    failures: u32,
+    /// Time from the first failure to the last one that was [`Setback::Busy`], with its pause.
+    busy_until: Duration,
+}
+
+impl Attempts {
+    /// Returns the pause before the next attempt, or `None` to give up. `waited` counts from the first failure.
+    fn pause_after(&mut self, setback: Setback, waited: Duration) -> Option<Duration> {
+        self.failures += 1;
+        let settings = RetrySettings {
+            first_pause: FIRST_PAUSE,
+            max_pause: MAX_PAUSE,
+            ..RetrySettings::default()
+        };
+        let growing = pause(self.failures, &settings);
+        let pause = match setback {
+            Setback::Final | Setback::Silent | Setback::TooLong => return None,
+            Setback::Busy(named) => {
+                let pause = named.filter(|wait| !wait.is_zero()).unwrap_or(growing);
+                self.busy_until = waited.saturating_add(pause);
+                pause
+            }
+            _ if waited.saturating_sub(self.busy_until) > LONGEST_OUTAGE => return None,
+            Setback::Outage | Setback::Failed => growing,
+        };
+        (waited.saturating_add(pause) <= LONGEST_WAIT).then_some(pause)
+    }
+}
+
+/// The waiting for one request. After a success, the next request gets a new one.
+#[derive(Debug)]
+pub struct Patience<'a> {
+    input: &'a WebInput,
+    attempts: Attempts,
+    first_failure: Option<Stopwatch>,
+    /// Time that a test has left out of the pauses.
+    skipped: Duration,
+    /// Time of the last announcement, counted from the first failure.
+    announced: Option<Duration>,
+}
+
+impl Patience<'_> {
+    /// Waits until the next attempt is due.
+    ///
+    /// # Errors
+    /// Returns the fault of the failure if there is no further attempt.
+    pub async fn wait(&mut self, failure: WebFailure) -> Result<(), Fault> {
+        let WebFailure { fault, setback } = failure;
+        let first_failure = self.first_failure.get_or_insert_with(Stopwatch::start);
+        let waited = first_failure.elapsed() + self.skipped;
+        if !self.input.has_answered() && self.attempts.failures == RETRIES_OF_STRANGER {
+            return Err(fault);
+        }
+        let Some(pause) = self.attempts.pause_after(setback, waited) else {
+            return Err(self.give_up(fault, setback, waited));
+        };
+        let is_due = match self.announced {
+            Some(then) => waited + pause >= then + REMINDER,
+            None => waited + pause >= LONG_PAUSE,
+        };
+        if is_due {
+            self.announced = Some(waited);
+            let seconds = pause.as_secs().max(1);
+            tracing::warn!("{}; asking again in {seconds} s", cause_of(&fault));
+        }
+        let real = pause / *SPEED;
+        self.skipped += pause - real;
+        tokio::time::sleep(real).await;
+        Ok(())
+    }
+
+    fn give_up(&self, fault: Fault, setback: Setback, waited: Duration) -> Fault {
+        let cause = cause_of(&fault);
+        match setback {
+            Setback::Final | Setback::Silent | Setback::TooLong => fault,
+            Setback::Busy(Some(wait)) if wait > MAX_PAUSE => {
+                let seconds = wait.as_secs();
+                let detail = format!("{cause}, and asks to wait {seconds} s more; try again then");
+                self.input.dismiss(Fault::new(fault.kind, detail))
+            }
+            Setback::Busy(_) | Setback::Outage | Setback::Failed => {
+                let minutes = (waited.as_secs() + 30) / 60;
+                fault.advising(&format!("geoclaim has tried for {minutes} minutes"))
+            }
+        }
+    }
+}
+
+/// Returns the message of a fault without its advice.
+fn cause_of(fault: &Fault) -> &str {
+    let message = fault.message();
+    let parts = message.rsplit_once("; ");
+    parts.map_or(message, |(cause, _advice)| cause)
+}
+
+impl WebInput {
+    /// Returns the patience for one request.
+    pub fn patience(&self) -> Patience<'_> {
+        Patience {
+            input: self,
+            attempts: Attempts::default(),
+            first_failure: None,
+            skipped: Duration::ZERO,
+            announced: None,
+        }
+    }
+
+    /// Waits for the start of an answer.
+    pub(super) async fn first_byte<T>(
+        &self,
+        start: impl Future<Output = T>,
+    ) -> Result<T, WebFailure> {
+        let mut start = pin!(start);
+        let unannounced = LONG_SILENCE / *SPEED;
+        if let Ok(begun) = tokio::time::timeout(unannounced, &mut start).await {
+            return Ok(begun);
+        }
+        let minutes = FIRST_BYTE.as_secs() / 60;
+        tracing::warn!(
+            "{} has not answered for {} s; waiting up to {minutes} minutes",
+            self.shown(),
+            LONG_SILENCE.as_secs()
+        );
+        let rest = real_timeout(FIRST_BYTE.saturating_sub(LONG_SILENCE));
+        tokio::time::timeout(rest, start).await.map_err(|_| {
+            let cause =
+                format!("the server has sent nothing for {minutes} minutes; try again later");
+            self.failure(Setback::Silent, cause)
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const QUOTA: Setback = Setback::Busy(Some(Duration::from_secs(60)));
+
+    /// Returns the seconds after which these failures end the attempts, if they do.
+    fn end_of(setbacks: impl IntoIterator<Item = Setback>) -> Option<u64> {
+        let mut attempts = Attempts::default();
+        let mut waited = Duration::ZERO;
+        for setback in setbacks.into_iter().take(10_000) {
+            match attempts.pause_after(setback, waited) {
+                Some(pause) => waited += pause,
+                None => return Some(waited.as_secs()),
+            }
+        }
+        None
+    }
+
+    #[test]
+    fn each_kind_of_waiting_ends_at_its_limit() {
+        let end = |setback| end_of(std::iter::repeat(setback)).unwrap();
+        assert_eq!(end(QUOTA), 900);
+        assert!((870..=900).contains(&end(Setback::Busy(None))));
+        assert!((870..=900).contains(&end(Setback::Busy(Some(Duration::ZERO)))));
+        assert!((180..=210).contains(&end(Setback::Outage)));
+        assert_eq!(end(Setback::Busy(Some(Duration::MAX))), 0);
+        assert_eq!(end(Setback::Silent), 0);
+    }
+
+    #[test]
+    fn a_quota_does_not_use_up_the_time_for_an_outage() {
+        let setbacks = [[QUOTA; 5], [Setback::Failed; 5]];
+        assert_eq!(end_of(setbacks.concat()), None);
+    }
+}
