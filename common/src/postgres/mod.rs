@@ -1,40 +1,35 @@
 //! Connections to PostgreSQL and the conversion of its errors, shared by the source, the sink and the leases.
 
+mod authorities;
+mod certificate;
+mod connection_string;
 mod fault;
+mod parameters;
 mod password_file;
 mod query;
 mod refusal;
+mod servers;
+mod service_file;
+mod session;
 mod tls;
+mod tls_files;
 mod verifier;
 
-use std::{fmt, time::Duration};
+use std::{fmt, path::PathBuf, time::Duration};
 
-use crate::{Fault, telemetry};
-use tokio_postgres::{Client, Config};
-use tokio_postgres_rustls::MakeRustlsConnect;
+use crate::{Fault, platform, telemetry};
+use tokio_postgres::{Client, Config, Error, SimpleQueryMessage, config::SslMode};
 
 pub use fault::{cannot, fault_of};
 #[doc(hidden)]
 pub use fault::{has_code, lacks_action};
 pub use query::QueryClient;
 
-use tls::TlsParameters;
-
-/// Connect timeout, if the URL sets none.
-const CONNECT: Duration = Duration::from_secs(10);
-
-/// Maximum time that sent bytes may stay unacknowledged before the connection counts as lost, if
-/// the URL sets none.
-const SILENCE: Duration = Duration::from_secs(60);
+use servers::{DatabaseServer, ServerList, ServerRole};
+use tls::DatabaseTls;
 
 /// Maximum time for the TLS handshake and the login at a server, after the connect timeout.
 const LOGIN: Duration = Duration::from_secs(20);
-
-/// Time without an answer after which the connection is tested, interval of the tests, and their
-/// number. Without them, a consumer would wait for hours for a server that has lost its power.
-const QUIET: Duration = Duration::from_secs(30);
-const TEST_INTERVAL: Duration = Duration::from_secs(10);
-const TESTS: u32 = 3;
 
 /// Settings of each session. They ensure READ COMMITTED and durable commits, whatever the server's
 /// defaults are. Transactions that are idle for 60 seconds are ended, so that a stalled owner
@@ -67,50 +62,30 @@ const WHOLE_TABLE: &str = "SET LOCAL statement_timeout = 0; SET LOCAL lock_timeo
 /// Settings of a connection to a database.
 #[derive(Clone)]
 pub struct Database {
+    /// What all servers share.
     config: Config,
-    tls: MakeRustlsConnect,
+    servers: ServerList,
+    tls: DatabaseTls,
+    password_file: Option<PathBuf>,
 }
 
 impl Database {
-    /// Parses a URL. Adds timeouts, the application name, `PGPASSWORD`, `PGOPTIONS`, and the
-    /// TLS settings, unless the URL sets them.
+    /// Parses a URL as libpq does. What it does not set comes from its service, then from variables
+    /// such as `PGHOST`. A parameter that cannot be obeyed is an error, unless it is harmless.
     pub fn parse(url: &str) -> Result<Self, Fault> {
-        let (tls, url) = TlsParameters::take_from(url);
-        let mut config: Config = url.parse().map_err(|error: tokio_postgres::Error| {
-            Fault::configuration(format!(
-                "cannot read the PostgreSQL URL: {error}; use postgres://USER@HOST/DATABASE"
-            ))
-        })?;
-        let (mode, tls) = tls.or_environment().connector()?;
-        config.ssl_mode(mode);
-        let password = std::env::var_os("PGPASSWORD").filter(|password| !password.is_empty());
-        if let (None, Some(password)) = (config.get_password(), password) {
-            config.password(password.as_encoded_bytes());
-        }
-        let options = std::env::var("PGOPTIONS").ok().filter(|it| !it.is_empty());
-        if let (None, Some(options)) = (config.get_options(), options) {
-            config.options(options);
-        }
-        if config.get_connect_timeout().is_none() {
-            config.connect_timeout(CONNECT);
-        }
-        if config.get_tcp_user_timeout().is_none() {
-            config.tcp_user_timeout(SILENCE);
-        }
-        // The default is two hours.
-        if config.get_keepalives_idle() == Config::new().get_keepalives_idle() {
-            config.keepalives_idle(QUIET);
-        }
-        if config.get_keepalives_interval().is_none() {
-            config.keepalives_interval(TEST_INTERVAL);
-        }
-        if config.get_keepalives_retries().is_none() {
-            config.keepalives_retries(TESTS);
-        }
-        if config.get_application_name().is_none() {
-            config.application_name("geoclaim");
-        }
-        Ok(Self { config, tls })
+        let mut parameters = connection_string::parse(url)?;
+        service_file::add_service(&mut parameters)?;
+        parameters.add_environment();
+        let mut config = session::config_of(&parameters)?;
+        let servers = ServerList::of(&parameters, &mut config)?;
+        let tls = DatabaseTls::of(&parameters, &servers.all, &mut config)?;
+        let password_file = parameters.text("passfile").map(PathBuf::from);
+        Ok(Self {
+            config,
+            servers,
+            tls,
+            password_file: password_file.or_else(platform::postgres_passwords),
+        })
     }
 
     /// Connects, and applies the session settings.
@@ -130,40 +105,108 @@ impl Database {
     }
 
     async fn connect_with(&self, statements: &str) -> Result<Client, Fault> {
+        let connected = self.connect_to_any().await;
+        let naming = |fault| refusal::naming_servers(fault, &self.servers.all, &self.config);
+        let client = connected.map_err(naming)?;
+        let started = client.batch_execute(statements).await;
+        started.map_err(|error| refusal::refused(error, &self.config))?;
+        Ok(client)
+    }
+
+    /// Connects to the first server that fits. Otherwise returns the fault of the last one.
+    async fn connect_to_any(&self) -> Result<Client, Fault> {
         let connect = self.config.get_connect_timeout().copied();
-        let servers = self.config.get_hosts().len().max(1);
-        let most =
-            (connect.unwrap_or(CONNECT) + LOGIN) * u32::try_from(servers).unwrap_or(u32::MAX);
+        let most = connect.unwrap_or(session::CONNECT) + LOGIN;
+        let seconds = most.as_secs();
+        let silent = Fault::unavailable(format!(
+            "cannot connect to PostgreSQL: no answer for {seconds} s"
+        ));
+        let servers = self.servers.in_order();
+        let mut last = None;
+        for role in self.servers.roles {
+            for server in &servers {
+                match tokio::time::timeout(most, self.connect_as(server, *role)).await {
+                    Ok(Ok(client)) => return Ok(client),
+                    Ok(Err(fault)) => last = Some(fault),
+                    Err(_) => last = None,
+                }
+            }
+        }
+        Err(last.unwrap_or(silent))
+    }
+
+    async fn connect_as(&self, server: &DatabaseServer, role: ServerRole) -> Result<Client, Fault> {
+        let refused = |error| refusal::refused(error, &self.config);
+        let client = self.connect_to(server).await.map_err(refused)?;
+        if role != ServerRole::Any && role_of(&client).await.map_err(refused)? != role {
+            let wanted = format!("{role:?}").to_lowercase();
+            return Err(Fault::unavailable(format!(
+                "cannot connect to PostgreSQL: the server is no {wanted}; check target_session_attrs"
+            )));
+        }
+        Ok(client)
+    }
+
+    async fn connect_to(&self, server: &DatabaseServer) -> Result<Client, Error> {
+        let mut config = server.config(&self.config);
+        // As in libpq, a socket has no TLS.
+        if server.is_socket() {
+            config.ssl_mode(SslMode::Disable);
+        }
         // Each connection reads the file, so that a changed password needs no restart.
-        let mut config = self.config.clone();
         if config.get_password().is_none()
-            && let Some(password) = password_file::password(&config)
+            && let Some(file) = &self.password_file
+            && let Some(password) = password_file::password(file, server, &config)
         {
             config.password(password);
         }
-        let connecting = tokio::time::timeout(most, config.connect(self.tls.clone()));
-        let connected = connecting.await.map_err(|_| {
-            Fault::unavailable(format!(
-                "cannot connect to PostgreSQL: no answer for {} s",
-                most.as_secs()
-            ))
-        });
-        let connected = connected.and_then(|it| it.map_err(refusal::refused));
-        let (client, connection) = connected.map_err(|it| refusal::naming_servers(it, &config))?;
+        match self.open(&config).await {
+            Err(first)
+                if config.get_ssl_mode() == SslMode::Prefer && self.may_need_plain(&first) =>
+            {
+                match self.open(config.ssl_mode(SslMode::Disable)).await {
+                    Err(second) if refusal::is_of_access_rules(&second) => Err(first),
+                    second => second,
+                }
+            }
+            opened => opened,
+        }
+    }
+
+    /// Returns whether `sslmode=prefer` tries again without TLS. Unlike libpq, it does not do so
+    /// after the server has failed a verification that the user has asked for.
+    fn may_need_plain(&self, error: &Error) -> bool {
+        refusal::is_of_access_rules(error)
+            || (!self.tls.verifies && refusal::tls_error(error).is_some())
+    }
+
+    async fn open(&self, config: &Config) -> Result<Client, Error> {
+        let (client, connection) = config.connect(self.tls.connector.clone()).await?;
         tokio::spawn(async move {
             if let Err(error) = connection.await {
                 telemetry::minor_failure("keep the connection to PostgreSQL", &error);
             }
         });
-        let started = client.batch_execute(statements).await;
-        started.map_err(refusal::refused)?;
         Ok(client)
     }
 }
 
+async fn role_of(client: &Client) -> Result<ServerRole, Error> {
+    let query = "SELECT 1 WHERE pg_catalog.pg_is_in_recovery()";
+    let answer = client.simple_query(query).await?;
+    let is_row = |message: &SimpleQueryMessage| matches!(message, SimpleQueryMessage::Row(_));
+    if answer.iter().any(is_row) {
+        return Ok(ServerRole::Standby);
+    }
+    Ok(ServerRole::Primary)
+}
+
 impl fmt::Debug for Database {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        // Does not print the password.
-        self.config.fmt(f)
+        // `Config` does not print the password.
+        f.debug_struct("Database")
+            .field("servers", &self.servers.all)
+            .field("config", &self.config)
+            .finish_non_exhaustive()
     }
 }

@@ -1,40 +1,29 @@
 //! Password file of libpq, with lines of `HOST:PORT:DATABASE:USER:PASSWORD`.
 
-use std::{env, fs, path::PathBuf};
+use std::{fs, path::Path};
 
 use tokio_postgres::Config;
 
+use super::servers::DatabaseServer;
 use crate::platform;
 
-const DEFAULT_PORT: u16 = 5432;
-
-/// Returns the password for a connection from `PGPASSFILE` or the usual file, such as `~/.pgpass`. Like libpq, it ignores a
-/// file to which other users have access.
-pub(super) fn password(config: &Config) -> Option<String> {
-    let named = env::var_os("PGPASSFILE").filter(|name| !name.is_empty());
-    let path = match named {
-        Some(name) => PathBuf::from(name),
-        None => platform::postgres_passwords()?,
-    };
-    let file = fs::metadata(&path).ok()?;
+/// Returns the password for a server. Like libpq, it ignores a file to which other users have access.
+pub(super) fn password(path: &Path, server: &DatabaseServer, config: &Config) -> Option<String> {
+    let file = fs::metadata(path).ok()?;
     if !file.is_file() || !platform::is_private(&file) {
         return None;
     }
     let text = fs::read(path).ok()?;
     let text = String::from_utf8_lossy(&text);
-    let user = config.get_user().map(str::to_owned);
-    let user = user.or_else(platform::user_name).unwrap_or_default();
-    let database = config.get_dbname().unwrap_or(&user);
-    let ports = config.get_ports();
-    config
-        .get_hosts()
-        .iter()
-        .enumerate()
-        .find_map(|(at, host)| {
-            let port = ports.get(at).or(ports.first()).unwrap_or(&DEFAULT_PORT);
-            let find = |host: &str| find(&text, [host, &port.to_string(), database, &user]);
-            platform::host_names(host).iter().find_map(|it| find(it))
-        })
+    let user = config.get_user().unwrap_or_default();
+    let database = config.get_dbname().unwrap_or(user);
+    let port = server.port.to_string();
+    let hosts = [
+        Some(&*server.host),
+        server.is_socket().then_some("localhost"),
+    ];
+    let mut hosts = hosts.into_iter().flatten();
+    hosts.find_map(|host| find(&text, [host, &port, database, user]))
 }
 
 /// Returns the password of the first line that matches.

@@ -2,18 +2,23 @@
 
 use std::{error::Error as _, io};
 
-use crate::{Fault, FaultKind, platform};
+use crate::{Fault, FaultKind};
 use rustls::CertificateError;
-use tokio_postgres::{Config, Error, config::Host, error::SqlState};
+use tokio_postgres::{
+    Config, Error,
+    config::{SslNegotiation, TargetSessionAttrs},
+    error::SqlState,
+};
 
-use super::{fault::cause_of, fault_of};
+use super::{authorities::UncheckedRevocation, fault::cause_of, fault_of, servers::DatabaseServer};
 
 const SET_PASSWORD: &str =
     "set the password of the user in PGPASSWORD, or in ~/.pgpass with the mode 0600";
 
 /// Converts the error of a connection attempt.
-pub(super) fn refused(error: Error) -> Fault {
+pub(super) fn refused(error: Error, config: &Config) -> Fault {
     let advice = advice(&error);
+    let general = general_advice(&error, config);
     let cause = cause_of(&error);
     let fault = fault_of(error);
     let kind = match (advice, fault.kind) {
@@ -22,7 +27,7 @@ pub(super) fn refused(error: Error) -> Fault {
         (None, FaultKind::Rejected) => FaultKind::Unavailable,
         (None, kind) => kind,
     };
-    let advice = advice.unwrap_or("check the URL, and that the server runs");
+    let advice = advice.unwrap_or(general);
     Fault::new(
         kind,
         format!("cannot connect to PostgreSQL: {cause}; {advice}"),
@@ -30,22 +35,33 @@ pub(super) fn refused(error: Error) -> Fault {
 }
 
 /// Names the servers in the fault of a connection attempt that has reached none of them.
-pub(super) fn naming_servers(fault: Fault, config: &Config) -> Fault {
-    let ports = config.get_ports();
-    let server = |(at, host): (usize, &Host)| match (host, ports.get(at).or(ports.first())) {
-        (Host::Tcp(name), Some(port)) => format!("{name}:{port}"),
-        _ => platform::host_names(host).swap_remove(0),
-    };
-    let servers = Vec::from_iter(config.get_hosts().iter().enumerate().map(server)).join(", ");
+pub(super) fn naming_servers(fault: Fault, servers: &[DatabaseServer], config: &Config) -> Fault {
+    let servers = Vec::from_iter(servers.iter().map(ToString::to_string)).join(", ");
     // After a password with an unescaped @, the host is a part of that password.
     let is_secret = servers.contains('@') || config.get_dbname().is_some_and(|it| it.contains('@'));
-    if fault.kind != FaultKind::Unavailable || servers.is_empty() || is_secret {
+    if fault.kind != FaultKind::Unavailable || is_secret {
         return fault;
     }
     let named = format!("PostgreSQL at {servers}:");
     Fault::unavailable(fault.detail.replacen("PostgreSQL:", &named, 1))
 }
 
+/// Returns the advice for a failure that can pass.
+fn general_advice(error: &Error, config: &Config) -> &'static str {
+    // The client makes such an error itself for a server of the wrong kind.
+    let is_wrong_kind = io_error(error).is_some_and(|failed| {
+        failed.kind() == io::ErrorKind::PermissionDenied && failed.raw_os_error().is_none()
+    });
+    if is_wrong_kind && config.get_target_session_attrs() != TargetSessionAttrs::Any {
+        "check target_session_attrs"
+    } else if config.get_ssl_negotiation() == SslNegotiation::Direct && error.code().is_none() {
+        "check that the server runs, and has PostgreSQL 17 or newer for sslnegotiation=direct"
+    } else {
+        "check the URL, and that the server runs"
+    }
+}
+
+/// Returns the advice for a failure that a person must repair.
 fn advice(error: &Error) -> Option<&'static str> {
     if let Some(database_error) = error.as_db_error() {
         let is_plain = database_error.message().ends_with("no encryption");
@@ -64,25 +80,61 @@ fn advice(error: &Error) -> Option<&'static str> {
     if text.contains("password missing") {
         return Some(SET_PASSWORD);
     }
-    match certificate_error(error)? {
-        CertificateError::UnknownIssuer => {
-            Some("the authority is unknown: set sslrootcert to its certificate")
-        }
-        CertificateError::Expired | CertificateError::ExpiredContext { .. } => {
-            Some("renew the certificate of the server")
-        }
-        CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. } => {
-            Some("use a host name of the certificate, or sslmode=verify-ca")
-        }
+    if text.contains("did not use channel binding") {
+        return Some("channel_binding=require needs TLS and a password with SCRAM");
+    }
+    if text.contains("unsupported authentication") || text.contains("unsupported SASL") {
+        return Some(
+            "GSSAPI, SSPI and OAuth are not supported: let pg_hba.conf take a password or a certificate",
+        );
+    }
+    match tls_error(error)? {
+        rustls::Error::InvalidCertificate(why) => Some(certificate_advice(why)),
+        rustls::Error::InvalidCertRevocationList(_) => Some("check the list in sslcrl"),
+        rustls::Error::PeerIncompatible(_) | rustls::Error::AlertReceived(_) => Some(
+            "check sslcert, ssl_min_protocol_version and ssl_max_protocol_version; the server needs TLS 1.2 or newer with ECDHE",
+        ),
         _ => None,
     }
 }
 
-/// Returns why the certificate of the server is refused.
-fn certificate_error(error: &Error) -> Option<&CertificateError> {
-    let failed = error.source()?.downcast_ref::<io::Error>()?;
-    match failed.get_ref()?.downcast_ref::<rustls::Error>()? {
-        rustls::Error::InvalidCertificate(why) => Some(why),
-        _ => None,
+fn certificate_advice(error: &CertificateError) -> &'static str {
+    use CertificateError as Cause;
+    match error {
+        Cause::UnknownIssuer => "the authority is unknown: set sslrootcert to its certificate",
+        Cause::Expired | Cause::ExpiredContext { .. } => {
+            "renew the certificate of the server, or that of its authority in sslrootcert"
+        }
+        Cause::NotValidForName | Cause::NotValidForNameContext { .. } => {
+            "use a host name of the certificate, or sslmode=verify-ca"
+        }
+        Cause::Revoked => "sslcrl lists the certificate as revoked: the server needs a new one",
+        Cause::UnknownRevocationStatus
+        | Cause::ExpiredRevocationList
+        | Cause::ExpiredRevocationListContext { .. } => {
+            "sslcrl needs a current list of each authority in the chain"
+        }
+        Cause::Other(other) if other.0.is::<UncheckedRevocation>() => {
+            "sslcrl needs a server certificate of version 3 that is no authority"
+        }
+        _ => {
+            "check sslmode and sslrootcert; the server needs a valid certificate with a subjectAltName, \
+             SHA-256 or better, and a key of RSA from 2048 bits, P-256, P-384 or Ed25519"
+        }
     }
+}
+
+/// Returns whether the server has refused the user before it has asked for a password, as it does
+/// if no line of `pg_hba.conf` allows the connection.
+pub(super) fn is_of_access_rules(error: &Error) -> bool {
+    error.code() == Some(&SqlState::INVALID_AUTHORIZATION_SPECIFICATION)
+}
+
+fn io_error(error: &Error) -> Option<&io::Error> {
+    error.source()?.downcast_ref()
+}
+
+/// Returns why TLS has failed.
+pub(super) fn tls_error(error: &Error) -> Option<&rustls::Error> {
+    io_error(error)?.get_ref()?.downcast_ref()
 }

@@ -1,197 +1,223 @@
-//! TLS to PostgreSQL, with the parameters and environment variables of libpq.
-//!
-//! | Parameter | Variable | File in `~/.postgresql` |
-//! | --- | --- | --- |
-//! | `sslmode` | `PGSSLMODE` | |
-//! | `sslrootcert` | `PGSSLROOTCERT` | `root.crt` |
-//! | `sslcert` | `PGSSLCERT` | `postgresql.crt` |
-//! | `sslkey` | `PGSSLKEY` | `postgresql.key` |
+//! TLS to PostgreSQL, with the parameters of libpq.
 
-use std::{env, sync::Arc};
+use std::sync::Arc;
 
 use crate::{Fault, tls};
-use percent_encoding::percent_decode_str;
 use rustls::{
-    ClientConfig, RootCertStore,
-    pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject as _},
+    ClientConfig, ProtocolVersion, SupportedProtocolVersion, crypto::CryptoProvider,
+    sign::SingleCertAndKey,
 };
-use tokio_postgres::config::SslMode;
+use tokio_postgres::{
+    Config,
+    config::{SslMode, SslNegotiation},
+};
 use tokio_postgres_rustls::MakeRustlsConnect;
 
-use super::verifier::{CertificateVerifier, Verification};
+use super::{
+    authorities::TrustedAuthorities,
+    parameters::ConnectionParameters,
+    servers::DatabaseServer,
+    tls_files::{self, SYSTEM},
+    verifier::{CertificateVerifier, Verification},
+};
 
-/// Value of `sslrootcert` for the root certificates of the operating system.
-const SYSTEM: &str = "system";
+/// Name of the protocol for ALPN. A server demands it if TLS begins at once.
+const PROTOCOL: &[u8] = b"postgresql";
 
-/// TLS parameters of a connection.
-#[derive(Debug, Default)]
-pub(super) struct TlsParameters {
-    mode: Option<String>,
-    root: Option<String>,
-    certificate: Option<String>,
-    key: Option<String>,
+const VERSIONS: [&str; 4] = ["TLSv1", "TLSv1.1", "TLSv1.2", "TLSv1.3"];
+
+/// TLS of a connection.
+#[derive(Clone)]
+pub(super) struct DatabaseTls {
+    pub(super) connector: MakeRustlsConnect,
+    /// Whether the certificate of the server is verified.
+    pub(super) verifies: bool,
 }
 
-impl TlsParameters {
-    /// Removes the parameters from a URL, because `tokio_postgres` knows only some of them. Returns
-    /// them and the rest.
-    pub(super) fn take_from(url: &str) -> (Self, String) {
-        let (base, query) = url.split_once('?').unwrap_or((url, ""));
-        let mut found = Self::default();
-        let mut rest = Vec::new();
-        for pair in query.split('&').filter(|pair| !pair.is_empty()) {
-            let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
-            let slot = match name {
-                "sslmode" => &mut found.mode,
-                "sslrootcert" => &mut found.root,
-                "sslcert" => &mut found.certificate,
-                "sslkey" => &mut found.key,
-                _ => {
-                    rest.push(pair);
-                    continue;
-                }
-            };
-            *slot = Some(percent_decode_str(value).decode_utf8_lossy().into_owned());
+impl DatabaseTls {
+    /// Reads the parameters and their files, and sets the mode in `config`.
+    pub(super) fn of(
+        parameters: &ConnectionParameters,
+        servers: &[DatabaseServer],
+        config: &mut Config,
+    ) -> Result<Self, Fault> {
+        let root = tls_files::root_file(parameters);
+        let (mode, verification) = mode_of(parameters, root.as_deref())?;
+        let negotiation = negotiation_of(parameters, mode)?;
+        config.ssl_mode(mode).ssl_negotiation(negotiation);
+        if verification == Verification::Full && servers.iter().any(|server| server.lacks_name) {
+            let problem = "verify-full needs the name in the certificate; also set host";
+            return Err(parameters.cannot_use("hostaddr", problem));
         }
-        let url = match rest.is_empty() {
-            true => base.to_owned(),
-            false => format!("{base}?{}", rest.join("&")),
-        };
-        (found, url)
-    }
-
-    /// Adds what the environment and the user's files set.
-    pub(super) fn or_environment(self) -> Self {
-        let variable = |name| env::var(name).ok().filter(|value| !value.is_empty());
-        let file = |name| {
-            let path = crate::platform::postgres_folder()?.join(name);
-            path.is_file().then(|| path.display().to_string())
-        };
-        let or = |own: Option<String>, name, default| {
-            own.or_else(|| variable(name)).or_else(|| file(default))
-        };
-        Self {
-            mode: self.mode.or_else(|| variable("PGSSLMODE")),
-            root: or(self.root, "PGSSLROOTCERT", "root.crt"),
-            certificate: or(self.certificate, "PGSSLCERT", "postgresql.crt"),
-            key: or(self.key, "PGSSLKEY", "postgresql.key"),
-        }
-    }
-
-    /// Returns whether TLS is used, and how much is verified.
-    ///
-    /// As in libpq, a root certificate turns on the verification of the chain, and `system` that of
-    /// the host name.
-    fn mode(&self) -> Result<(SslMode, Verification), Fault> {
-        let is_system = self.root.as_deref() == Some(SYSTEM);
-        let default = if is_system { "verify-full" } else { "prefer" };
-        let mode = self.mode.as_deref().unwrap_or(default);
-        let weakest = match self.root {
-            Some(_) => Verification::Chain,
-            None => Verification::None,
-        };
-        let found = match mode {
-            "disable" => (SslMode::Disable, Verification::None),
-            // libpq first tries without TLS. Here, TLS comes first.
-            "allow" | "prefer" => (SslMode::Prefer, weakest),
-            "require" => (SslMode::Require, weakest),
-            "verify-ca" => (SslMode::Require, Verification::Chain),
-            "verify-full" => (SslMode::Require, Verification::Full),
-            _ => {
-                return Err(Fault::configuration(format!(
-                    "cannot use sslmode={mode}: unknown mode; use disable, prefer, require, verify-ca or verify-full"
-                )));
-            }
-        };
-        if is_system && found.1 != Verification::Full {
-            return Err(Fault::configuration(format!(
-                "cannot use sslrootcert=system with sslmode={mode}: any public certificate would do; use sslmode=verify-full"
-            )));
-        }
-        Ok(found)
-    }
-
-    /// Returns the TLS mode of the connection, and the connector.
-    pub(super) fn connector(&self) -> Result<(SslMode, MakeRustlsConnect), Fault> {
-        let (mode, verification) = self.mode()?;
+        let sends_certificate = sends_certificate(parameters)?;
+        let is_used = mode != SslMode::Disable && !servers.iter().all(DatabaseServer::is_socket);
         tls::install_provider();
-        let (roots, trusted) = match (verification, self.root.as_deref()) {
-            (Verification::None, _) => (RootCertStore::empty(), Vec::new()),
-            (_, None | Some(SYSTEM)) => (system_roots(), Vec::new()),
-            (_, Some(file)) => (roots(file)?, certificates(file)?),
+        let provider = CryptoProvider::get_default().ok_or_else(|| {
+            Fault::configuration(
+                "cannot use TLS: the program has no cryptography provider for rustls",
+            )
+        })?;
+        let mut verifier = CertificateVerifier {
+            authorities: None,
+            checks_name: verification == Verification::Full,
+            algorithms: provider.signature_verification_algorithms,
         };
-        let verifier = CertificateVerifier::new(roots, trusted, verification)?;
-        let config = ClientConfig::builder()
+        if is_used {
+            verifier.authorities =
+                authorities(parameters, root.as_deref(), verification, provider)?;
+        }
+        let verifies = verifier.authorities.is_some();
+        let mut client = ClientConfig::builder_with_provider(Arc::clone(provider))
+            .with_protocol_versions(&versions_of(parameters)?)
+            .map_err(|_| {
+                let problem = "it leaves neither TLSv1.2 nor TLSv1.3; raise it";
+                parameters.cannot_use_value("ssl_max_protocol_version", problem)
+            })?
             .dangerous()
-            .with_custom_certificate_verifier(Arc::new(verifier));
-        let config = match (&self.certificate, &self.key) {
-            (Some(certificate), Some(key)) => {
-                let chain = certificates(certificate)?;
-                let secret =
-                    PrivateKeyDer::from_pem_file(key).map_err(|error| cannot(key, error))?;
-                config
-                    .with_client_auth_cert(chain, secret)
-                    .map_err(|error| cannot(certificate, error))?
-            }
-            (Some(_), None) => {
-                return Err(Fault::configuration(
-                    "cannot use sslcert without its key; set sslkey to the file of the private key",
-                ));
-            }
-            (None, _) => config.with_no_client_auth(),
+            .with_custom_certificate_verifier(Arc::new(verifier))
+            .with_no_client_auth();
+        if is_used
+            && sends_certificate
+            && let Some(identity) = tls_files::identity(parameters, provider)?
+        {
+            client.client_auth_cert_resolver = Arc::new(SingleCertAndKey::from(identity));
+        }
+        client.enable_sni = parameters
+            .bytes("sslsni")
+            .is_none_or(|value| value.starts_with(b"1"));
+        if negotiation == SslNegotiation::Direct {
+            client.alpn_protocols = vec![PROTOCOL.to_vec()];
+        }
+        Ok(Self {
+            connector: MakeRustlsConnect::new(client),
+            verifies,
+        })
+    }
+}
+
+/// Returns whether TLS is used, and how much is verified.
+///
+/// As in libpq, a root certificate turns on the verification of the chain, and `system` that of
+/// the host name.
+fn mode_of(
+    parameters: &ConnectionParameters,
+    root: Option<&str>,
+) -> Result<(SslMode, Verification), Fault> {
+    let modes = [
+        "disable",
+        "allow",
+        "prefer",
+        "require",
+        "verify-ca",
+        "verify-full",
+    ];
+    let is_system = root == Some(SYSTEM);
+    let mode = match parameters.choice("sslmode", &modes)? {
+        Some(mode) => mode,
+        None if is_system => "verify-full",
+        None if parameters
+            .text("requiressl")
+            .is_some_and(|text| text.starts_with('1')) =>
+        {
+            "require"
+        }
+        None => "prefer",
+    };
+    if is_system && mode != "verify-full" {
+        return Err(Fault::configuration(format!(
+            "cannot use sslrootcert=system with sslmode={mode}: any public certificate would do; use sslmode=verify-full"
+        )));
+    }
+    let weakest = root.map_or(Verification::None, |_| Verification::Chain);
+    Ok(match mode {
+        "disable" => (SslMode::Disable, Verification::None),
+        // For `allow`, libpq first tries without TLS. Here, TLS comes first.
+        "allow" | "prefer" => (SslMode::Prefer, weakest),
+        "require" => (SslMode::Require, weakest),
+        "verify-ca" => (SslMode::Require, Verification::Chain),
+        _ => (SslMode::Require, Verification::Full),
+    })
+}
+
+fn negotiation_of(
+    parameters: &ConnectionParameters,
+    mode: SslMode,
+) -> Result<SslNegotiation, Fault> {
+    match parameters.choice("sslnegotiation", &["postgres", "direct"])? {
+        Some("direct") if mode == SslMode::Require => Ok(SslNegotiation::Direct),
+        Some("direct") => Err(parameters.cannot_use_value(
+            "sslnegotiation",
+            "sslmode does not demand TLS; use sslmode=require or a stricter mode",
+        )),
+        _ => Ok(SslNegotiation::Postgres),
+    }
+}
+
+fn sends_certificate(parameters: &ConnectionParameters) -> Result<bool, Fault> {
+    match parameters.choice("sslcertmode", &["disable", "allow", "require"])? {
+        Some("require") => Err(parameters.cannot_use_value(
+            "sslcertmode",
+            "it cannot be checked that the server asks for the certificate; use sslcertmode=allow",
+        )),
+        mode => Ok(mode != Some("disable")),
+    }
+}
+
+fn versions_of(
+    parameters: &ConnectionParameters,
+) -> Result<Vec<&'static SupportedProtocolVersion>, Fault> {
+    let bound = |name, default: ProtocolVersion| {
+        let Some(text) = parameters.text(name) else {
+            return Ok(u16::from(default));
         };
-        Ok((mode, MakeRustlsConnect::new(config)))
+        let mut numbered = VERSIONS.iter().zip(u16::from(ProtocolVersion::TLSv1_0)..);
+        let found = numbered.find(|(version, _)| version.eq_ignore_ascii_case(&text));
+        let problem = "unknown version; use TLSv1.2 or TLSv1.3";
+        found
+            .map(|(_, number)| number)
+            .ok_or_else(|| parameters.cannot_use_value(name, problem))
+    };
+    let oldest = bound("ssl_min_protocol_version", ProtocolVersion::TLSv1_2)?;
+    let newest = bound("ssl_max_protocol_version", ProtocolVersion::TLSv1_3)?;
+    let mut versions = rustls::ALL_VERSIONS.to_vec();
+    versions.retain(|supported| (oldest..=newest).contains(&u16::from(supported.version)));
+    Ok(versions)
+}
+
+/// Returns the authorities that verify the server, if it is verified.
+fn authorities(
+    parameters: &ConnectionParameters,
+    root: Option<&str>,
+    verification: Verification,
+    provider: &CryptoProvider,
+) -> Result<Option<TrustedAuthorities>, Fault> {
+    let lists = ["sslcrl", "sslcrldir"];
+    let named_list = lists
+        .into_iter()
+        .find(|name| parameters.bytes(name).is_some());
+    if verification == Verification::None {
+        let problem = "the server is not verified; also set sslrootcert";
+        return named_list.map_or(Ok(None), |name| Err(parameters.cannot_use(name, problem)));
     }
-}
-
-fn cannot(file: &str, why: impl std::fmt::Display) -> Fault {
-    Fault::configuration(format!(
-        "cannot read {file}: {why}; use a PEM file without a password"
-    ))
-}
-
-fn certificates(file: &str) -> Result<Vec<CertificateDer<'static>>, Fault> {
-    let found =
-        CertificateDer::pem_file_iter(file).and_then(Iterator::collect::<Result<Vec<_>, _>>);
-    match found {
-        Ok(found) if found.is_empty() => Err(cannot(file, "it has no certificate")),
-        found => found.map_err(|error| cannot(file, error)),
-    }
-}
-
-fn roots(file: &str) -> Result<RootCertStore, Fault> {
-    let mut roots = RootCertStore::empty();
-    for certificate in certificates(file)? {
-        roots
-            .add(certificate)
-            .map_err(|error| cannot(file, error))?;
-    }
-    Ok(roots)
-}
-
-/// Returns the root certificates of the operating system, without those that cannot be read.
-fn system_roots() -> RootCertStore {
-    let mut roots = RootCertStore::empty();
-    roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-    roots
+    let certificates = tls_files::roots(parameters, root)?;
+    let revoked = tls_files::revocation_lists(parameters)?;
+    let algorithms = provider.signature_verification_algorithms;
+    let authorities = TrustedAuthorities::new(certificates, revoked, algorithms);
+    authorities.map(Some).map_err(|cause| {
+        let problem = format!("{cause}; use a list of version 2, which has a crlnumber");
+        parameters.cannot_use(named_list.unwrap_or("sslcrl"), problem)
+    })
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::postgres::connection_string;
 
-    fn mode(url: &str) -> Result<(SslMode, Verification), String> {
-        let (found, _) = TlsParameters::take_from(url);
-        found.mode().map_err(|fault| fault.detail)
-    }
-
-    #[test]
-    fn parameters_of_libpq_are_taken_from_the_url() {
-        let url = "postgres://a@b/c?sslrootcert=%2Fa%20b.pem&application_name=x&sslmode=require";
-        let (found, rest) = TlsParameters::take_from(url);
-        assert_eq!(rest, "postgres://a@b/c?application_name=x");
-        assert_eq!(found.root.as_deref(), Some("/a b.pem"));
-        assert_eq!(found.mode(), Ok((SslMode::Require, Verification::Chain)));
+    fn mode(query: &str) -> Result<(SslMode, Verification), String> {
+        let parameters = connection_string::parse(&format!("postgres://b?{query}")).unwrap();
+        let root = parameters.text("sslrootcert");
+        mode_of(&parameters, root.as_deref()).map_err(|fault| fault.detail)
     }
 
     #[test]
@@ -201,19 +227,18 @@ mod tests {
             ("", (SslMode::Prefer, None)),
             ("sslmode=disable", (SslMode::Disable, None)),
             ("sslmode=require", (SslMode::Require, None)),
+            ("ssl=true", (SslMode::Require, None)),
+            ("sslmode=verify-full&ssl=true", (SslMode::Require, Full)),
             ("sslmode=verify-ca", (SslMode::Require, Chain)),
             ("sslrootcert=system", (SslMode::Require, Full)),
             ("sslrootcert=a.pem", (SslMode::Prefer, Chain)),
+            ("sslrootcert=a&sslmode=require", (SslMode::Require, Chain)),
         ] {
-            assert_eq!(
-                mode(&format!("postgres://b?{query}")),
-                Ok(expected),
-                "{query}"
-            );
+            assert_eq!(mode(query), Ok(expected), "{query}");
         }
-        let weak = mode("postgres://b?sslrootcert=system&sslmode=require").unwrap_err();
+        let weak = mode("sslrootcert=system&sslmode=require").unwrap_err();
         assert!(weak.contains("verify-full"), "{weak}");
-        let unknown = mode("postgres://b?sslmode=yes").unwrap_err();
-        assert!(unknown.contains("unknown mode"), "{unknown}");
+        let unknown = mode("sslmode=yes").unwrap_err();
+        assert!(unknown.contains("sslmode=yes: unknown value"), "{unknown}");
     }
 }

@@ -1,20 +1,19 @@
 //! Verification of the certificate of a PostgreSQL server, as far as `sslmode` demands it.
 
-use std::sync::Arc;
-
-use crate::Fault;
 use rustls::{
-    CertificateError, DigitallySignedStruct, Error, OtherError, RootCertStore, SignatureScheme,
-    client::{
-        WebPkiServerVerifier,
-        danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
-        verify_server_name,
-    },
+    CertificateError, DigitallySignedStruct, Error, SignatureScheme,
+    client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
     crypto::{
-        CryptoProvider, WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature,
+        WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature,
+        verify_tls13_signature_with_raw_key,
     },
     pki_types::{CertificateDer, ServerName, UnixTime},
     server::ParsedCertificate,
+};
+
+use super::{
+    authorities::{PresentedChain, TrustedAuthorities},
+    certificate::X509Certificate,
 };
 
 /// How much of the server's certificate is verified.
@@ -32,50 +31,16 @@ pub(super) enum Verification {
 #[derive(Debug)]
 pub(super) struct CertificateVerifier {
     /// `None` if the certificate is not verified.
-    chain: Option<Arc<WebPkiServerVerifier>>,
-    /// Root certificates that the user has set. A server can use one of them as its own.
-    trusted: Vec<CertificateDer<'static>>,
+    pub(super) authorities: Option<TrustedAuthorities>,
     /// Whether the certificate must be for the name of the host.
-    checks_name: bool,
-    algorithms: WebPkiSupportedAlgorithms,
+    pub(super) checks_name: bool,
+    pub(super) algorithms: WebPkiSupportedAlgorithms,
 }
 
-impl CertificateVerifier {
-    pub(super) fn new(
-        roots: RootCertStore,
-        trusted: Vec<CertificateDer<'static>>,
-        verification: Verification,
-    ) -> Result<Self, Fault> {
-        let Some(provider) = CryptoProvider::get_default() else {
-            return Err(Fault::configuration(
-                "cannot use TLS: the program has no cryptography provider for rustls",
-            ));
-        };
-        let chain = match verification {
-            Verification::None => None,
-            _ => {
-                let built = WebPkiServerVerifier::builder(Arc::new(roots)).build();
-                let built = built.map_err(|error| {
-                    Fault::configuration(format!(
-                        "cannot verify the server: {error}; set sslrootcert to the certificate of its authority"
-                    ))
-                })?;
-                Some(built)
-            }
-        };
-        Ok(Self {
-            chain,
-            trusted,
-            checks_name: verification == Verification::Full,
-            algorithms: provider.signature_verification_algorithms,
-        })
-    }
-}
-
-/// Returns whether a server certificate is refused because it is marked as that of a certificate
-/// authority. `openssl req -x509` makes such certificates. Their dates have been checked before.
-fn is_authority(why: &OtherError) -> bool {
-    format!("{why:?}").contains("CaUsedAsEndEntity")
+/// Returns a certificate that rustls cannot parse, such as one of version 1.
+fn unusual(certificate: &CertificateDer<'_>) -> Option<X509Certificate> {
+    ParsedCertificate::try_from(certificate).err()?;
+    X509Certificate::parse(certificate)
 }
 
 impl ServerCertVerifier for CertificateVerifier {
@@ -83,29 +48,20 @@ impl ServerCertVerifier for CertificateVerifier {
         &self,
         certificate: &CertificateDer<'_>,
         intermediates: &[CertificateDer<'_>],
-        name: &ServerName<'_>,
-        ocsp_response: &[u8],
+        host: &ServerName<'_>,
+        _ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        let Some(chain) = &self.chain else {
-            return Ok(ServerCertVerified::assertion());
-        };
-        let found = chain.verify_server_cert(certificate, intermediates, name, ocsp_response, now);
-        match found {
-            // The name is checked last, after the chain.
-            Err(Error::InvalidCertificate(
-                CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. },
-            )) if !self.checks_name => Ok(ServerCertVerified::assertion()),
-            Err(Error::InvalidCertificate(CertificateError::Other(why)))
-                if is_authority(&why) && self.trusted.contains(certificate) =>
-            {
-                if self.checks_name {
-                    verify_server_name(&ParsedCertificate::try_from(certificate)?, name)?;
-                }
-                Ok(ServerCertVerified::assertion())
-            }
-            found => found,
+        if let Some(authorities) = &self.authorities {
+            let chain = PresentedChain {
+                certificate,
+                intermediates,
+                host,
+                now,
+            };
+            authorities.verify(&chain, self.checks_name)?;
         }
+        Ok(ServerCertVerified::assertion())
     }
 
     fn verify_tls12_signature(
@@ -114,7 +70,17 @@ impl ServerCertVerifier for CertificateVerifier {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls12_signature(message, certificate, signature, &self.algorithms)
+        let Some(certificate) = unusual(certificate) else {
+            return verify_tls12_signature(message, certificate, signature, &self.algorithms);
+        };
+        let schemes = self.algorithms.mapping.iter();
+        let algorithms = schemes
+            .filter(|(scheme, _)| *scheme == signature.scheme)
+            .flat_map(|(_, algorithms)| *algorithms);
+        if !certificate.has_signed(message, signature.signature(), algorithms) {
+            return Err(CertificateError::BadSignature.into());
+        }
+        Ok(HandshakeSignatureValid::assertion())
     }
 
     fn verify_tls13_signature(
@@ -123,7 +89,10 @@ impl ServerCertVerifier for CertificateVerifier {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls13_signature(message, certificate, signature, &self.algorithms)
+        let Some(key) = unusual(certificate).and_then(|parsed| parsed.public_key()) else {
+            return verify_tls13_signature(message, certificate, signature, &self.algorithms);
+        };
+        verify_tls13_signature_with_raw_key(message, &key.into(), signature, &self.algorithms)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
@@ -157,10 +126,15 @@ y++qVD1cuHLQloYJja0IZ6MldyfWAx6nHdoigg==
     fn a_server_can_have_the_root_certificate_itself() {
         crate::tls::install_provider();
         let own = CertificateDer::from_pem_slice(OWN.as_bytes()).unwrap();
+        let algorithms = rustls::crypto::ring::default_provider().signature_verification_algorithms;
         let verified = |verification, trusted, name: &'static str, seconds| {
-            let mut roots = RootCertStore::empty();
-            roots.add(own.clone()).unwrap();
-            let verifier = CertificateVerifier::new(roots, trusted, verification).unwrap();
+            let verifier = CertificateVerifier {
+                authorities: Some(
+                    TrustedAuthorities::new(trusted, Vec::new(), algorithms).unwrap(),
+                ),
+                checks_name: verification == Verification::Full,
+                algorithms,
+            };
             let now = UnixTime::since_unix_epoch(Duration::from_secs(seconds));
             let name = ServerName::try_from(name).unwrap();
             verifier

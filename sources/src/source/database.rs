@@ -18,9 +18,16 @@ pub fn is_database(input: &str) -> bool {
 /// Returns whether a text is a list of parameters without `PG:`. A path of a partition has only one.
 fn is_of_libpq(input: &str) -> bool {
     let is_usual = |word: &&str| {
-        ["host=", "dbname=", "user=", "password="]
-            .iter()
-            .any(|it| word.starts_with(it))
+        [
+            "host=",
+            "port=",
+            "dbname=",
+            "user=",
+            "password=",
+            "service=",
+        ]
+        .iter()
+        .any(|it| word.starts_with(it))
     };
     input.split_whitespace().filter(is_usual).count() > 1
 }

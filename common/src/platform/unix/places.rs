@@ -34,22 +34,31 @@ pub fn postgres_passwords() -> Option<PathBuf> {
     Some(env::home_dir()?.join(".pgpass"))
 }
 
-/// Returns the name of the user.
-pub fn user_name() -> Option<String> {
-    env::var("USER").ok()
+/// Returns the user's service file of libpq.
+pub fn postgres_services() -> Option<PathBuf> {
+    Some(env::home_dir()?.join(".pg_service.conf"))
 }
 
-/// Returns the names under which the password file of libpq can have a host. Its own comes first.
-#[cfg(feature = "postgres")]
-pub(crate) fn host_names(host: &tokio_postgres::config::Host) -> Vec<String> {
-    use tokio_postgres::config::Host;
-    match host {
-        Host::Tcp(name) => vec![name.clone()],
-        Host::Unix(folder) => vec![
-            folder.to_string_lossy().into_owned(),
-            "localhost".to_owned(),
-        ],
+/// Returns the folders in which the usual builds of libpq look for the system's service file.
+pub fn postgres_system_folders() -> Vec<PathBuf> {
+    let folders = ["/etc/postgresql-common", "/etc/sysconfig/pgsql", "/etc"];
+    folders.map(PathBuf::from).into()
+}
+
+/// Returns the host of a connection that names none: the folder of the server's socket.
+pub fn postgres_host() -> &'static str {
+    // The packages of Linux have this folder. PostgreSQL itself has the other one.
+    let packaged = "/var/run/postgresql";
+    if Path::new(packaged).is_dir() {
+        packaged
+    } else {
+        "/tmp"
     }
+}
+
+/// Returns whether a host of PostgreSQL is the folder of a socket.
+pub fn is_postgres_socket(host: &str) -> bool {
+    host.starts_with('/')
 }
 
 /// Returns `TMPDIR`, or else `/var/tmp`. `/tmp` may be in memory, so it is used only if `/var/tmp` cannot be written.

@@ -28,16 +28,24 @@ pub fn postgres_passwords() -> Option<PathBuf> {
     Some(postgres_folder()?.join("pgpass.conf"))
 }
 
-/// Returns the name of the user.
-pub fn user_name() -> Option<String> {
-    env::var("USERNAME").ok()
+/// Returns the user's service file of libpq.
+pub fn postgres_services() -> Option<PathBuf> {
+    Some(postgres_folder()?.join(".pg_service.conf"))
 }
 
-/// Returns the names under which the password file of libpq can have a host.
-#[cfg(feature = "postgres")]
-pub(crate) fn host_names(host: &tokio_postgres::config::Host) -> Vec<String> {
-    let tokio_postgres::config::Host::Tcp(name) = host;
-    vec![name.clone()]
+/// Returns no folder: here, the system's service file of libpq depends on the installation.
+pub fn postgres_system_folders() -> Vec<PathBuf> {
+    Vec::new()
+}
+
+/// Returns the host of a connection that names none.
+pub fn postgres_host() -> &'static str {
+    "localhost"
+}
+
+/// Returns `false`: here, the client of PostgreSQL has no sockets.
+pub fn is_postgres_socket(_host: &str) -> bool {
+    false
 }
 
 /// Returns `TMP`, or else `TEMP`.

@@ -1,0 +1,235 @@
+//! Reads a URL of PostgreSQL, or a list of `NAME=VALUE`.
+
+use percent_encoding::percent_decode_str;
+
+use super::parameters::{ConnectionParameters, known_name};
+use crate::Fault;
+
+/// A parameter as it is written.
+struct WrittenParameter {
+    name: String,
+    value: Vec<u8>,
+}
+
+impl WrittenParameter {
+    fn decoded(name: &str, value: &str) -> Self {
+        Self {
+            name: percent_decode_str(name).decode_utf8_lossy().into_owned(),
+            value: percent_decode_str(value).collect(),
+        }
+    }
+}
+
+fn unreadable(problem: &str) -> Fault {
+    Fault::configuration(format!("cannot read the PostgreSQL URL: {problem}"))
+}
+
+fn malformed(cause: &str) -> Fault {
+    unreadable(&format!("{cause}; use postgres://USER@HOST/DATABASE"))
+}
+
+/// Returns the parameters in a text. An error repeats nothing that can be a part of a password.
+pub(super) fn parse(text: &str) -> Result<ConnectionParameters, Fault> {
+    let schemes = ["postgres://", "postgresql://"];
+    let url = schemes.iter().find_map(|scheme| text.strip_prefix(scheme));
+    let written = url.map_or_else(|| of_list(text), of_url)?;
+    let mut parameters = ConnectionParameters::default();
+    let mut may_be_password = false;
+    for WrittenParameter { name, value } in &written {
+        match (&**name, known_name(name)) {
+            // These come from JDBC, and from libpq before version 7.4.
+            ("ssl", _) if value == b"true" => require_tls(&mut parameters),
+            ("requiressl", _) if value.starts_with(b"1") => require_tls(&mut parameters),
+            // Earlier versions of geoclaim have known only this name.
+            ("keepalives_retries", _) => parameters.set("keepalives_count", value.clone()),
+            (_, Some(name)) => parameters.set(name, value.clone()),
+            // A password whose signs are not encoded goes on in what seems to be a parameter.
+            _ if may_be_password || text.matches('@').count() > 1 => {
+                return Err(unreadable(
+                    "a parameter after the password is unknown; check its name, and percent-encode the password",
+                ));
+            }
+            _ => {
+                return Err(unreadable(&format!(
+                    "libpq has no parameter {name:?}; correct it, or leave it out"
+                )));
+            }
+        }
+        may_be_password = name.ends_with("password");
+    }
+    join_hosts(&written, &mut parameters);
+    Ok(parameters)
+}
+
+fn require_tls(parameters: &mut ConnectionParameters) {
+    let mode = parameters.bytes("sslmode").unwrap_or_default();
+    if !mode.starts_with(b"verify") {
+        parameters.set("sslmode", "require");
+    }
+}
+
+/// Lets a repeated `host` add a server, as in earlier versions and in SQLAlchemy. libpq takes only
+/// the last one.
+fn join_hosts(written: &[WrittenParameter], parameters: &mut ConnectionParameters) {
+    let values = |name: &str| {
+        let named = written.iter().filter(|parameter| parameter.name == name);
+        Vec::from_iter(named.map(|parameter| &*parameter.value))
+    };
+    let count = |list: &[u8]| list.split(|byte| *byte == b',').count();
+    for name in ["host", "hostaddr"] {
+        let lists = values(name);
+        if lists.len() < 2 {
+            continue;
+        }
+        let servers = lists.join(&b',');
+        let ports = values("port").join(&b',');
+        if count(&ports) == count(&servers) {
+            parameters.set("port", ports);
+        }
+        parameters.set(name, servers);
+    }
+}
+
+/// Reads a URL after its scheme.
+fn of_url(url: &str) -> Result<Vec<WrittenParameter>, Fault> {
+    let (credentials, rest) = match url.split_once('@') {
+        Some((before, rest)) if !has_query(before) => (before, rest),
+        _ => ("", url),
+    };
+    let (user, password) = credentials.split_once(':').unwrap_or((credentials, ""));
+    let (place, query) = rest.split_once('?').unwrap_or((rest, ""));
+    let (servers, database) = place.split_once('/').unwrap_or((place, ""));
+    let mut hosts = Vec::new();
+    let mut ports = Vec::new();
+    for server in servers.split(',') {
+        let (host, port) =
+            host_and_port(server).ok_or_else(|| malformed("its IPv6 address is invalid"))?;
+        hosts.push(host);
+        ports.push(port);
+    }
+    let mut written = Vec::new();
+    for (name, value) in [
+        ("password", password),
+        ("user", user),
+        ("host", &hosts.join(",")),
+        ("port", &ports.join(",")),
+        ("dbname", database),
+    ] {
+        if !value.is_empty() {
+            written.push(WrittenParameter::decoded(name, value));
+        }
+    }
+    for pair in query.split('&').filter(|pair| !pair.is_empty()) {
+        let (name, value) = pair
+            .split_once('=')
+            .ok_or_else(|| malformed("a parameter has no value"))?;
+        let parameter = WrittenParameter::decoded(name, value);
+        if parameter.name == "host" && ports == [""] && !servers.is_empty() {
+            // The first host keeps its place in the list of ports.
+            ports.clear();
+            written.insert(0, WrittenParameter::decoded("port", ""));
+        }
+        written.push(parameter);
+    }
+    Ok(written)
+}
+
+/// Returns whether the start of a URL reaches its parameters. An `@` after it is in a value.
+fn has_query(start: &str) -> bool {
+    let query = start.split_once('?').map(|(_, query)| query);
+    let first = query.and_then(|query| query.split_once('='));
+    first.is_some_and(|(name, _)| known_name(name).is_some())
+}
+
+fn host_and_port(server: &str) -> Option<(&str, &str)> {
+    let Some(in_brackets) = server.strip_prefix('[') else {
+        return Some(server.split_once(':').unwrap_or((server, "")));
+    };
+    match in_brackets.split_once(']')? {
+        (host, "") => Some((host, "")),
+        (host, rest) => Some((host, rest.strip_prefix(':')?)),
+    }
+}
+
+fn of_list(list: &str) -> Result<Vec<WrittenParameter>, Fault> {
+    let invalid = || malformed("it is neither a URL nor a list of NAME=VALUE");
+    let mut written = Vec::new();
+    let mut rest = list.trim_start();
+    while !rest.is_empty() {
+        let (name, after) = rest.split_once('=').ok_or_else(invalid)?;
+        let (value, after) = listed_value(after.trim_start()).ok_or_else(invalid)?;
+        let name = name.trim_end();
+        if !name
+            .bytes()
+            .all(|byte| byte.is_ascii_lowercase() || byte == b'_')
+        {
+            return Err(invalid());
+        }
+        written.push(WrittenParameter {
+            name: name.to_owned(),
+            value: value.into_bytes(),
+        });
+        rest = after.trim_start();
+    }
+    Ok(written)
+}
+
+/// Returns the value at the start of a text, without its quotes and escapes, and the rest.
+fn listed_value(text: &str) -> Option<(String, &str)> {
+    let quoted = text.strip_prefix('\'');
+    let mut letters = quoted.unwrap_or(text).chars();
+    let mut value = String::new();
+    loop {
+        match (letters.next(), quoted) {
+            (None, Some(_)) => return None,
+            (None, None) | (Some('\''), Some(_)) => break,
+            (Some(space), None) if space.is_whitespace() => break,
+            (Some('\\'), _) => value.push(letters.next()?),
+            (Some(letter), _) => value.push(letter),
+        }
+    }
+    Some((value, letters.as_str()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn urls_and_lists_give_their_parameters() {
+        for (text, expected) in [
+            ("postgres://u:p%40@h:1/d", "u|p@|h|1|d"),
+            ("postgresql://", "||||"),
+            ("postgres://u:a/b?c@h", "u|a/b?c|h||"),
+            ("postgres://h/d?user=me@server&port=2", "me@server||h|2|d"),
+            ("postgres://[::1]:1,b/d", "||::1,b|1,|d"),
+            ("postgres://%2Frun%2Fpg/d", "||/run/pg||d"),
+            ("postgres://:1/d?host=/run", "||/run|1|d"),
+            ("postgres://a:1/d?port=2", "||a|2|d"),
+            ("postgres://a/d?host=b&port=2", "||a,b|,2|d"),
+            ("postgres://?host=a&host=b&port=2", "||a,b|2|"),
+            (r"host = h password='a \' b' dbname=d", "|a ' b|h||d"),
+        ] {
+            let parameters = parse(text).unwrap();
+            let names = ["user", "password", "host", "port", "dbname"];
+            let found = names.map(|name| parameters.text(name).unwrap_or_default());
+            assert_eq!(found.join("|"), expected, "{text}");
+        }
+    }
+
+    #[test]
+    fn an_error_names_the_parameter_but_no_part_of_a_password() {
+        let error = |text| parse(text).err().unwrap().detail;
+        assert!(error("postgres://u@h/d?schema=a").contains("\"schema\""));
+        assert!(error("postgres://u:p@h/d?schema=a").contains("\"schema\""));
+        for text in [
+            "postgres://u:a@b?secret=c@h/d",
+            "postgres://h/d?password=a&secret=b",
+            "postgres://h/d?password=a&secret",
+            "password=a secret=b",
+            "mysql://u:secret@h/d?a=b",
+        ] {
+            assert!(!error(text).contains("secret"), "{text}");
+        }
+    }
+}

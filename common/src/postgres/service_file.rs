@@ -1,0 +1,104 @@
+//! Service files of libpq, which have the parameters of a connection under a name.
+
+use std::{
+    fs, io,
+    path::{Path, PathBuf},
+};
+
+use super::parameters::{ConnectionParameters, known_name, variable};
+use crate::{Fault, platform};
+
+/// Adds the parameters of the service that the URL or `PGSERVICE` names.
+pub(super) fn add_service(parameters: &mut ConnectionParameters) -> Result<(), Fault> {
+    if let Some(service) = variable("PGSERVICE") {
+        parameters.set_default("service", service.as_encoded_bytes(), "PGSERVICE");
+    }
+    let Some(service) = parameters.text("service") else {
+        return Ok(());
+    };
+    let named = variable("PGSERVICEFILE").map(PathBuf::from);
+    let of_user = named.clone().or_else(platform::postgres_services);
+    let folder = variable("PGSYSCONFDIR").map(PathBuf::from);
+    let folders = folder.map_or_else(platform::postgres_system_folders, |folder| vec![folder]);
+    let of_system = folders.iter().map(|folder| folder.join("pg_service.conf"));
+    let files = Vec::from_iter(of_user.into_iter().chain(of_system));
+    for file in &files {
+        let bytes = match fs::read(file) {
+            Ok(bytes) => bytes,
+            Err(error) if is_absent(&error) && named.as_ref() != Some(file) => continue,
+            Err(error) => {
+                let file = file.display();
+                let problem = format!("cannot read {file}: {error}; check PGSERVICEFILE");
+                return Err(parameters.cannot_use_value("service", problem));
+            }
+        };
+        let added = add_section(&String::from_utf8_lossy(&bytes), &service, file, parameters);
+        if added.map_err(|problem| parameters.cannot_use_value("service", problem))? {
+            return Ok(());
+        }
+    }
+    let files = Vec::from_iter(files.iter().map(|file| file.display().to_string())).join(", ");
+    let problem =
+        format!("it is in none of {files}; correct the name, or set PGSERVICEFILE to its file");
+    Err(parameters.cannot_use_value("service", problem))
+}
+
+/// A service account often cannot enter the home folder that it has inherited.
+fn is_absent(error: &io::Error) -> bool {
+    use io::ErrorKind::{NotADirectory, NotFound, PermissionDenied};
+    matches!(error.kind(), NotFound | NotADirectory | PermissionDenied)
+}
+
+/// Adds the parameters of a service. Returns whether the text has it.
+fn add_section(
+    text: &str,
+    service: &str,
+    file: &Path,
+    parameters: &mut ConnectionParameters,
+) -> Result<bool, String> {
+    let heading = format!("[{service}]");
+    let mut lines = text.lines().map(str::trim).zip(1..);
+    if !lines.any(|(line, _)| line.starts_with(&heading)) {
+        return Ok(false);
+    }
+    let origin = file.display().to_string();
+    for (line, number) in lines.take_while(|(line, _)| !line.starts_with('[')) {
+        if line.is_empty() || line.starts_with('#') {
+            continue;
+        }
+        let (name, value) = line.split_once('=').unwrap_or_default();
+        let problem = match known_name(name) {
+            Some("service") => "names another service; copy the parameters of that",
+            Some(name) => {
+                parameters.set_default(name, value.as_bytes(), &origin);
+                continue;
+            }
+            None if line.starts_with("ldap") => {
+                "asks LDAP, which is not supported; write the parameters into the file"
+            }
+            None => "is no parameter of libpq; write NAME=VALUE, without spaces around the sign",
+        };
+        return Err(format!("line {number} of {origin} {problem}"));
+    }
+    Ok(true)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_service_fills_what_the_url_lacks() {
+        let text =
+            "[gis2]\nhost=other\n[gis]\r\n # note\n host=a \nhost=b\nport=1\n[next]\nuser=u\nbad\n";
+        let mut parameters = ConnectionParameters::default();
+        parameters.set("port", "2");
+        let mut add = |service| add_section(text, service, Path::new("f"), &mut parameters);
+        assert_eq!(add("gi"), Ok(false));
+        assert_eq!(add("gis"), Ok(true));
+        let found = ["host", "port", "user"].map(|name| parameters.text(name));
+        assert_eq!(found, [Some("a".into()), Some("2".into()), None]);
+        let problem = add_section(text, "next", Path::new("f"), &mut parameters).unwrap_err();
+        assert!(problem.starts_with("line 10 of f"), "{problem}");
+    }
+}
