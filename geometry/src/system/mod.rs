@@ -251,6 +251,16 @@ impl ReferenceSystem {
         }
     }
 
+    /// Returns whether its WKT still has the code of another system, whose parameters it lacks.
+    #[doc(hidden)]
+    pub fn is_edited_from(&self, other: &Self) -> bool {
+        let stated = || {
+            let root = WktNode::parse(self.definition.as_ref()?.wkt.as_ref()?)?;
+            code_in(&root.horizontal()?.code()?)
+        };
+        self.epsg != other.epsg && stated() == Some(other.epsg)
+    }
+
     /// Returns whether its code says all.
     pub fn is_plain(&self) -> bool {
         self.epsg != NO_CODE && self.definition.is_none()

@@ -36,6 +36,8 @@ pub(super) struct Essence {
     numbers: [f64; 6],
     /// Those of the projection that are not 0, by their names.
     parameters: Vec<(String, f64)>,
+    /// All of them, by their names in version 1.
+    stated: Vec<(String, f64)>,
 }
 
 pub(super) fn plain(name: &str) -> String {
@@ -52,6 +54,16 @@ fn plain_datum(name: &str) -> String {
         // Each version of PROJ has its own name for a datum of which it knows only the ellipsoid.
         name if name.starts_with("unknown") => "unknown".to_owned(),
         name => name.to_owned(),
+    }
+}
+
+/// Returns the name that version 1 of WKT has for a parameter.
+fn in_version_1(name: String) -> String {
+    match &*name {
+        "latitudeofnaturalorigin" => "latitudeoforigin".to_owned(),
+        "longitudeofnaturalorigin" => "centralmeridian".to_owned(),
+        "scalefactoratnaturalorigin" => "scalefactor".to_owned(),
+        _ => name,
     }
 }
 
@@ -180,6 +192,8 @@ impl<'a> WktNode<'a> {
             .iter()
             .filter(|it| it.keyword == "PARAMETER");
         let parameters = parameters.filter_map(|it| Some((plain(it.name()), it.number(1)?)));
+        let stated = parameters.clone();
+        let stated = Vec::from_iter(stated.map(|(name, value)| (in_version_1(name), value)));
         let mut parameters = Vec::from_iter(parameters.filter(|it| it.1 != 0.0));
         parameters.sort_by(|a, b| a.0.cmp(&b.0));
         Some(Essence {
@@ -201,6 +215,7 @@ impl<'a> WktNode<'a> {
                 f64::from(self.child(&["EXTENSION"]).is_some()),
             ],
             parameters,
+            stated,
         })
     }
 }
@@ -221,12 +236,10 @@ impl Essence {
     /// Returns whether both have the same projection, and a parameter differs by more than its rounding.
     pub(super) fn contradicts(&self, other: &Self) -> bool {
         let differs = |(name, own): &(String, f64)| {
-            other
-                .parameters
-                .iter()
-                .any(|it| it.0 == *name && (it.1 - own).abs() > 1e-6 * own.abs())
+            let found = other.stated.iter().find(|stated| stated.0 == *name);
+            found.is_some_and(|(_, value)| (value - own).abs() > 1e-6 * own.abs().max(1e-3))
         };
-        self.method == other.method && self.parameters.iter().any(differs)
+        self.method == other.method && self.stated.iter().any(differs)
     }
 
     /// Returns whether both give a place of their datum the same coordinates. Each dialect has its own names for the

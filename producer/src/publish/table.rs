@@ -71,10 +71,7 @@ impl SourceFacts {
     /// Returns the problem of the row with an index and an id.
     pub fn problem_of_row(&self, index: u64, id: &str, problem: &str) -> Problem {
         let place = SourceLocation::in_table(index, self.has_all_rows);
-        match place.offset {
-            0 => self.problem(place, format!("id {id:.80}: {problem}")),
-            _ => self.problem(place, problem.to_owned()),
-        }
+        self.problem(place, format!("id {id:.80}: {problem}"))
     }
 }
 

@@ -21,7 +21,8 @@ use super::{
     group::{DecodedRows, FileContext},
 };
 use crate::{
-    read::{NoteKind, UNREADABLE_ROW},
+    identity::joined_id,
+    read::{FOR_THE_OWNER, NoteKind, UNREADABLE_ROW, with_row_id},
     table::{BatchHeads, BatchRequest, TypedBatch},
 };
 
@@ -142,7 +143,7 @@ impl FileContext {
         };
         converted
             .map(Some)
-            .map_err(|problem| problem + "; correct this geometry")
+            .map_err(|problem| format!("{problem}; {FOR_THE_OWNER}"))
     }
 }
 
@@ -177,6 +178,18 @@ impl<'a> LineWriter<'a> {
         })
     }
 
+    /// Returns the id of a row for a message.
+    fn shown_id(&self, row: usize) -> Option<String> {
+        let columns = &self.rows.columns;
+        let place = |name: &String| columns.iter().position(|column| column.name == *name);
+        let places = match &self.file.id_columns[..] {
+            [] => vec![self.id?],
+            names => names.iter().map(place).collect::<Option<_>>()?,
+        };
+        let json = |at: usize| JsonWriter::new(Spelling::Parquet).text(&self.cell(at, row));
+        joined_id(&Vec::from_iter(places.into_iter().map(json)))
+    }
+
     /// Appends the line of a row, unless it is outside of the box.
     ///
     /// The line of a row that cannot be converted has only the cause. The publisher then rejects only
@@ -187,6 +200,7 @@ impl<'a> LineWriter<'a> {
             Ok(geometry) if !file.is_near(|| geometry.as_ref()?.bounds) => return,
             Ok(geometry) => geometry,
             Err(problem) => {
+                let problem = with_row_id(self.shown_id(row), problem);
                 return text
                     .extend(format!("{UNREADABLE_ROW}{}}}\n", Value::from(problem)).bytes());
             }

@@ -33,6 +33,8 @@ pub(super) struct GeometryColumn {
     crs: Option<String>,
     /// That system with its definition.
     pub(super) system: Option<ReferenceSystem>,
+    /// Coordinate epoch, as a decimal year.
+    pub(super) epoch: Option<f64>,
     /// Names of the other columns with geometries.
     pub(super) others: Vec<String>,
     /// Paths of the columns with west, south, east and north of each feature.
@@ -62,6 +64,8 @@ struct ColumnMetadata {
     crs: Value,
     /// Only geoclaim's Python module writes this.
     crs_wkt: Option<String>,
+    #[serde(default)]
+    epoch: Value,
     covering: Option<Covering>,
     edges: Option<String>,
     #[serde(default)]
@@ -137,6 +141,7 @@ impl GeometryColumn {
             name,
             crs: name_of(&system),
             system: Some(system),
+            epoch: column.epoch.as_f64(),
             others: geo.columns.into_keys().collect(),
             covering,
             encoding,

@@ -47,6 +47,8 @@ pub(super) struct FileContext {
     /// Member with the reference system of that column; empty for WGS 84.
     pub(super) crs_member: String,
     pub(super) within: Option<Bbox>,
+    /// Columns that the user has named for the ids.
+    pub(super) id_columns: Vec<String>,
     pub(super) path: String,
     pub(super) notes: InputNotes,
     /// Kinds of notes that count files, and have counted this one.

@@ -70,8 +70,8 @@ pub(crate) struct ParquetReading<'a> {
     pub(crate) wraps_longitudes: bool,
     /// Whether a file without geometry is refused.
     pub(crate) needs_geometry: bool,
-    /// Column that the user has named for the ids.
-    pub(crate) id_column: Option<&'a str>,
+    /// Columns that the user has named for the ids.
+    pub(crate) id_columns: &'a [String],
     /// Keys of the path that are text in other files of the dataset.
     pub(crate) path_columns: &'a crate::path_columns::PathColumns,
     pub(crate) notes: &'a InputNotes,
@@ -133,7 +133,7 @@ impl ParquetFeatures {
             carries_system: false,
             wraps_longitudes: false,
             needs_geometry: true,
-            id_column: None,
+            id_columns: &[],
             path_columns: &Default::default(),
             notes: &InputNotes::default(),
         };
@@ -215,7 +215,7 @@ impl ParquetFeatures {
         };
         columns.retain(|FileColumn { column: it, .. }| {
             let is_index =
-                pandas::is_unnamed_index(&it.name) && Some(&*it.name) != reading.id_column;
+                pandas::is_unnamed_index(&it.name) && !reading.id_columns.contains(&it.name);
             !is_index && Some(&*it.name) != column.covering_root()
         });
         columns::add_others(
@@ -228,6 +228,7 @@ impl ParquetFeatures {
             crs_member: geometry_column::crs_member(
                 column.crs().filter(|_| !reading.carries_system),
             ),
+            id_columns: reading.id_columns.to_vec(),
             path: path.to_owned(),
             notes: notes.clone(),
             noted: Default::default(),
@@ -261,6 +262,11 @@ impl ParquetFeatures {
             column: Some(column.name().to_owned()),
             ..GeometryFacts::default()
         }
+    }
+
+    /// Returns the coordinate epoch.
+    pub(crate) fn epoch(&self) -> Option<f64> {
+        self.groups.context.column.epoch
     }
 
     pub(crate) fn description(&self) -> TableDescription {

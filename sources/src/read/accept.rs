@@ -11,8 +11,9 @@ use geoclaim_geometry::{
 use super::{
     ColumnChoice, InputNotes, RawBody, ReadProblem,
     crs::{CrsRule, name_of},
+    with_row_id,
 };
-use crate::metadata::EventMetadata;
+use crate::{identity::id_of_properties, metadata::EventMetadata};
 
 /// Body of a [`Source`](crate::source::Source), with its reference system.
 #[derive(Clone, Debug)]
@@ -29,6 +30,8 @@ pub struct InputBody {
     pub metadata: Option<Box<EventMetadata>>,
     rule: CrsRule,
     choice: Option<Arc<ColumnChoice>>,
+    /// The columns that the user has named for the ids, if there are any.
+    pub(crate) id_columns: Option<Arc<[String]>>,
 }
 
 impl InputBody {
@@ -42,6 +45,7 @@ impl InputBody {
             metadata: None,
             rule,
             choice,
+            id_columns: None,
         }
     }
 
@@ -95,15 +99,17 @@ impl InputBody {
             })
     }
 
-    /// Names the id in a problem of a row that has no number, such as one of a database.
+    /// Names the id in a problem of a row of a table.
     #[doc(hidden)]
     pub fn with_id(&self, problem: String) -> String {
-        let (body, place) = (&self.raw.bytes, self.raw.place);
-        let id = member(body, 0..body.len(), "id").filter(|_| place.line == 0 && place.offset == 0);
-        match id.and_then(|at| scalar_text(&body[at])) {
-            Some(id) => format!("id {id:.80}: {problem}"),
-            None => problem,
+        if self.raw.place.line > 0 {
+            return problem;
         }
+        let body = &self.raw.bytes;
+        let find = |name| member(body, 0..body.len(), name);
+        let of_columns = || id_of_properties(body, find("properties")?, self.id_columns.as_ref()?);
+        let of_member = || Some(scalar_text(&body[find("id")?])?.to_string());
+        with_row_id(of_columns().or_else(of_member), problem)
     }
 
     fn measure_mended<T>(

@@ -57,6 +57,18 @@ pub(crate) const DAMAGED: &str = "it is damaged, or a value is out of range; wri
 /// Start of the line for a row that cannot become a feature. The cause and a brace follow.
 pub(crate) const UNREADABLE_ROW: &str = r#"{"unreadable":"#;
 
+/// Advice for a faulty row. The user often has the data from someone else.
+pub(crate) const FOR_THE_OWNER: &str =
+    "ask the owner of the data to correct it, or leave out the row";
+
+/// Names the id of a row in its problem. The number of a row is hard to find, and can change.
+pub(crate) fn with_row_id(id: Option<String>, problem: String) -> String {
+    match id {
+        Some(id) => format!("id {id:.80}: {problem}"),
+        None => problem,
+    }
+}
+
 /// Returns why a row is no feature, if the text of [`Source::open`](crate::source::Source::open) has such a row.
 #[doc(hidden)]
 pub fn first_unreadable_row(text: &[u8]) -> Option<String> {

@@ -66,6 +66,10 @@ pub enum NoteKind {
     FieldLeftOut,
     /// ArcGIS layers in which some rows lack the global id, or share it.
     UnfitGlobalId,
+    /// Files with doubles in a `FLOAT` column, which was widened, or whose values were rounded.
+    ExcessDigits,
+    /// Files with a coordinate epoch, which was left out.
+    CoordinateEpoch,
 }
 
 impl From<Flaw> for NoteKind {
@@ -121,6 +125,8 @@ impl fmt::Display for InputNote {
             NoteKind::MissingValueMarks => format!("{first}; leave a cell empty if its value is missing"),
             NoteKind::PrefixedIds => Setting::IdRule.after(format!("the ids of {first}, because an earlier input has the same numbers; for ids that do not depend on the other inputs, take them from a property")),
             NoteKind::UndefinedSystem => Setting::Crs.after(format!("{first}; if you know the system, name it")),
+            NoteKind::ExcessDigits => first,
+            NoteKind::CoordinateEpoch => format!("the coordinate epoch {first} is left out, so copies and exports lack it; tell their users, who need it for precise transformations"),
             NoteKind::MendedGeometry => format!("{features} with an open ring; databases refuse that, so it is closed"),
             NoteKind::FieldLeftOut => format!("the field {first} is left out, because the service does not send its values, or does not declare it"),
             NoteKind::UnfitGlobalId => format!("some rows lack or share the global id {first}, so by default the ids are the object ids, which a reload can renumber"),

@@ -52,6 +52,8 @@ pub struct SourceBodies {
     /// Whether another source of the run can have row numbers as its ids.
     is_beside_layers: bool,
     table: Option<TableFacts>,
+    /// The columns that the user has named for the ids, if there are any.
+    id_columns: Option<Arc<[String]>>,
     choice: Option<Arc<ColumnChoice>>,
     /// Chosen columns that no feature has had so far.
     unseen: Option<UnseenColumns>,
@@ -77,6 +79,7 @@ impl Source {
         rule.ignores_names |= self.ignores_crs;
         rule.is_declared |= self.declares_wgs84;
         rule.takes_any = self.run.takes_any_system;
+        let id_columns = self.run.id_rule.columns();
         let mut bodies = SourceBodies {
             reader: None,
             batches: None,
@@ -88,6 +91,7 @@ impl Source {
             run: self.run.clone(),
             is_beside_layers: self.is_beside_layers,
             table: None,
+            id_columns: (!id_columns.is_empty()).then(|| id_columns.into()),
             choice: None,
             unseen: None,
             unseen_earlier: None,
@@ -205,10 +209,15 @@ impl SourceBodies {
             unseen.see_feature(&raw.bytes);
         }
         self.check_id(&raw)?;
-        self.check_degrees(&raw, crs)?;
+        let checked = self.check_degrees(&raw, crs);
         let choice = self.choice_for(&raw);
         let mut body = InputBody::new(raw, crs, self.rule).with_choice(choice);
         body.wkb = wkb;
+        body.id_columns.clone_from(&self.id_columns);
+        checked.map_err(|problem| ReadProblem {
+            problem: body.with_id(problem.problem),
+            ..problem
+        })?;
         Ok(body)
     }
 

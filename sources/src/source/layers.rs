@@ -126,6 +126,7 @@ impl FileLayer {
         } else {
             opening.system_of(declared).map_err(io::Error::other)?
         };
+        opening.note_epoch(rows.table.epoch());
         let mut description = opening.described(|| rows.table.description())?;
         // GDAL also writes what changes with each export, such as the date of a Shapefile.
         if rows.is_of_gdal {
@@ -152,7 +153,10 @@ impl FileLayer {
         let (mut builder, mut guessed_columns) = (None, Vec::new());
         if let Some(request) = opening.batch_request(crs, &geometries) {
             let columns;
-            (columns, guessed_columns) = rows.table.typed_columns().map_err(io::Error::other)?;
+            (columns, guessed_columns) = rows
+                .table
+                .typed_columns(opening)
+                .map_err(io::Error::other)?;
             schema.columns = columns.iter().cloned().map(SchemaColumn::of).collect();
             builder = Some(BatchBuilder::new(request, columns));
         }

@@ -8,7 +8,6 @@ use parquet::file::reader::ChunkReader;
 
 use super::{FileOptions, OpenedText, Source};
 use crate::{
-    identity::IdRule,
     parquet::{ParquetFeatures, ParquetReading, RemoteFile, cause_of, files_in_bucket},
     read::{NoteKind, with_conversion},
     table::{TableFacts, TableOutput},
@@ -83,15 +82,13 @@ impl Source {
                 wraps_longitudes: opening.run.wraps_longitudes(),
                 carries_system: rule.takes_any,
                 needs_geometry: !opening.run.wants_batches,
-                id_column: match &opening.run.id_rule {
-                    IdRule::Property(name) => Some(name),
-                    _ => None,
-                },
+                id_columns: opening.run.id_rule.columns(),
                 path_columns: &opening.path_columns,
                 notes: &opening.notes,
             };
             let features = ParquetFeatures::at_path(open()?, &reading);
             let features = features.map_err(|error| io::Error::other(cause_of(error)))?;
+            opening.note_epoch(features.epoch());
             let mut geometries = features.geometries();
             if geometries.is_absent && opening.run.earlier.is_new {
                 let choice = format!(

@@ -39,6 +39,10 @@ pub struct EarlierData {
     pub has_geojson: bool,
     /// Whether a source without a reference system counts as WGS 84, whatever its coordinates are.
     pub assumes_wgs84: bool,
+    /// Its reference system, if it has geometries.
+    pub system: Option<geoclaim_geometry::system::ReferenceSystem>,
+    /// Columns that stay doubles, although a GeoPackage declares them as `FLOAT`.
+    pub double_columns: Vec<String>,
     /// Whether the dataset lacks the table so far.
     pub is_new: bool,
     /// Whether the descriptions of its tables are read.

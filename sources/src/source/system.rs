@@ -14,6 +14,7 @@ impl Opening {
         declared: ReferenceSystem,
     ) -> Result<(BodyCrs, Option<ReferenceSystem>), String> {
         let rule = self.rule;
+        let declared = self.continued(declared);
         if rule.ignores_names
             || self.purpose == Purpose::Schema
             || (rule.is_declared && declared.epsg == NO_CODE)
@@ -44,6 +45,32 @@ impl Opening {
             code => rule.choose(Some(&Epsg(code).to_string()))?,
         };
         Ok((crs, Some(system)))
+    }
+
+    /// Returns the system for a dataset that an earlier version may have given another one.
+    fn continued(&self, declared: ReferenceSystem) -> ReferenceSystem {
+        let Some(earlier) = &self.run.earlier.system else {
+            return declared;
+        };
+        if earlier.is_unknown() && declared == ReferenceSystem::cartesian() {
+            return earlier.clone();
+        }
+        if declared.is_edited_from(earlier) && !self.rule.is_declared {
+            let choice = format!(
+                "{} names {earlier}, but has other parameters, so it has a system of its own",
+                self.name
+            );
+            self.notes.add(NoteKind::Choice, choice);
+        }
+        declared
+    }
+
+    /// Notes that the coordinate epoch of a table is lost, if it has one.
+    pub(super) fn note_epoch(&self, epoch: Option<f64>) {
+        if let Some(epoch) = epoch {
+            let detail = format_args!("{epoch} of {}", self.name);
+            self.notes.add(NoteKind::CoordinateEpoch, detail);
+        }
     }
 
     /// Notes that a table is not tied to the Earth. Unless it `stays` so, it counts as WGS 84.

@@ -303,6 +303,20 @@ impl TableSet {
         listed.map(|it| it.name.clone()).collect()
     }
 
+    /// Returns the tables with data of the user that count only if they are named.
+    pub fn unlisted(&self) -> Vec<String> {
+        let has_data = |table: &&FoundTable| match table.origin {
+            #[cfg(feature = "postgis")]
+            TableOrigin::Relation => {
+                let schema = self.schema.as_ref();
+                schema.is_some_and(|schema| schema.is_unreadable(&table.name))
+            }
+            _ => !table.is_listed && !super::gpkg::is_table_of_program(&table.name),
+        };
+        let unlisted = self.tables.iter().filter(has_data);
+        unlisted.map(|table| table.name.clone()).collect()
+    }
+
     /// Returns whether it has a table.
     pub fn has(&self, name: &str) -> bool {
         self.tables.iter().any(|it| it.name == name)

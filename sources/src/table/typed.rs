@@ -13,7 +13,7 @@ use geoclaim_common::{
     Setting,
     envelope::check_id,
     limits,
-    values::{Cell, Column, JsonWriter, Spelling},
+    values::{Cell, CellType, Column, JsonWriter, Spelling},
 };
 use geoclaim_geometry::{
     system::{NO_CODE, ReferenceSystem, WGS_84},
@@ -155,7 +155,7 @@ pub fn unfit_problem(columns: &[Column], unfit: &Unfit) -> String {
     let Column { name, kind } = &columns[unfit.column];
     let kind = geoclaim_common::schema::ColumnType::of(kind);
     Setting::DropColumns.after(format!(
-        "the column {name:?} has the type {kind}, but the value {}; correct the value, or leave out the column",
+        "the column {name:?} has the type {kind}, but the value {}; ask the owner of the data to correct the value, or leave out the column",
         unfit.value
     ))
 }
@@ -239,6 +239,16 @@ impl BatchBuilder {
         {
             self.unfit.get_or_insert_with(|| Unfit::of(at, &value()));
         }
+    }
+
+    /// Does the same, but takes null for a value that the column cannot hold. Returns `false` then.
+    pub(crate) fn add_or_null(&mut self, column: usize, value: Cell<'_>) -> bool {
+        self.places[column].is_none_or(|at| self.builders[at].push(value))
+    }
+
+    /// Returns the type of a column of the table, if that is wanted.
+    pub(crate) fn kind_of(&self, column: usize) -> Option<&CellType> {
+        Some(&self.columns[self.places[column]?].kind)
     }
 
     pub(crate) fn wants(&self, column: usize) -> bool {

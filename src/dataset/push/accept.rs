@@ -262,7 +262,7 @@ fn oversized(rows: &Rows, most_bytes: u64) -> BTreeMap<usize, String> {
         let texts = texts.as_string::<i32>().iter().enumerate();
         for (row, _) in texts.filter(|it| it.1.is_some_and(is_too_deep)) {
             let why = format!(
-                "the column {:?} is nested more than {} levels deep; correct the value, or leave out the column",
+                "the column {:?} is nested more than {} levels deep; ask the owner of the data to correct the value, or leave out the column",
                 column.name,
                 limits::JSON_DEPTH
             );

@@ -68,6 +68,11 @@ pub(super) struct Predecessor {
 }
 
 impl Predecessor {
+    fn is_of_earlier_version(&self) -> bool {
+        let release = self.release.as_ref();
+        release.is_some_and(|release| !release.rules.is_cumulative)
+    }
+
     pub(super) fn table(&self, name: &str) -> Option<&ReleasedTable> {
         self.release.as_ref()?.table(name)
     }
@@ -138,7 +143,14 @@ impl PushJob {
         table.counts = comparison.counts;
         let same = earlier.filter(|_| has_parent && comparison.counts.sum() == 0);
         table.earlier_tally = same.and_then(ReleasedTable::tally_of_format_1);
-        let breaks = earlier.map(|it| breaks(&it.schema, &table.schema, &facts.excused(it)));
+        let breaks = earlier.map(|it| {
+            let mut shape = it.schema.clone();
+            // Earlier versions have taken some edited definitions for the system of their code.
+            if before.is_of_earlier_version() && table.schema.system.is_edited_from(&shape.system) {
+                shape.system = table.schema.system.clone();
+            }
+            breaks(&shape, &table.schema, &facts.excused(it))
+        });
         Ok(ExaminedTable {
             objections: self.guards.objections(
                 &table.name,
@@ -243,6 +255,15 @@ impl PushJob {
             assumes_wgs84: has_topic
                 || earlier
                     .is_some_and(|it| it.schema.system.epsg == WGS_84 && !it.schema.lacks_geometry),
+            system: earlier
+                .filter(|table| !table.schema.lacks_geometry)
+                .map(|table| table.schema.system.clone()),
+            double_columns: earlier
+                .iter()
+                .flat_map(|table| &table.schema.columns)
+                .filter(|column| column.kind == ColumnType::Float64)
+                .map(|column| column.name.clone())
+                .collect(),
             is_new: earlier.is_none(),
             descriptions: self.descriptions.need(of_dataset, before.release.is_none()),
         };

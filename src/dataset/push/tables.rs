@@ -206,6 +206,13 @@ impl PushJob {
             }
         }
         others.retain(|it| self.tables == TableRequest::All || !rules.passes(it));
+        // A publisher who has named the tables does not expect the others.
+        if self.tables == TableRequest::All
+            || (self.tables == TableRequest::Remembered && rules.passed.is_empty())
+        {
+            let unlisted = set.unlisted().into_iter();
+            others.extend(unlisted.filter(|name| !names.contains(name)));
+        }
         others
     }
 

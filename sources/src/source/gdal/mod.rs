@@ -198,7 +198,8 @@ impl GdalLayer {
             ));
         }
         // Some versions of GDAL write this for any layer without a system.
-        if table.system == ReferenceSystem::cartesian() && end != "gpkg" {
+        let has_prj = end == "shp" && self.dataset.with_extension("prj").is_file();
+        if table.system == ReferenceSystem::cartesian() && end != "gpkg" && !has_prj {
             table.system = ReferenceSystem::of_code(NO_CODE);
         }
         table.columns.retain(|(name, _)| name != PLACEMARK_ID);

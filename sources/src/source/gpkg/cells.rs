@@ -64,6 +64,21 @@ pub(super) fn cell_of(value: ValueRef<'_>, kind: ColumnType) -> Result<Cell<'_>,
     })
 }
 
+/// Returns whether a number has digits that a float of 32 bits would change. 0.1 has none.
+pub(super) fn exceeds_float(number: f64) -> bool {
+    let single = f64::from(number as f32);
+    if single == number {
+        return false;
+    }
+    let written = format!("{number:e}");
+    let mantissa = written.bytes().take_while(|byte| *byte != b'e');
+    let decimals = mantissa
+        .filter(u8::is_ascii_digit)
+        .count()
+        .saturating_sub(1);
+    format!("{single:.decimals$e}") != written
+}
+
 fn hexadecimal(bytes: &[u8]) -> String {
     let mut text = String::with_capacity(2 * bytes.len());
     for byte in bytes {
@@ -80,4 +95,26 @@ fn moment(text: &str) -> Cow<'_, str> {
     let (date, time) = (&text[..10], &text[11..text.len() - zone.len()]);
     let zone = if zone == "+00:00" { "Z" } else { zone };
     format!("{date}T{}{zone}", time.strip_suffix(".000").unwrap_or(time)).into()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_spelling_of_a_float_fits_into_one() {
+        for number in [
+            0.0,
+            0.1,
+            -47.3,
+            0.100_000_001,
+            f64::from(0.1_f32),
+            f64::INFINITY,
+        ] {
+            assert!(!exceeds_float(number), "{number}");
+        }
+        for number in [5_512_345.678, 16_777_217.0, 1.0 / 3.0, 1e39, 1e-50] {
+            assert!(exceeds_float(number), "{number}");
+        }
+    }
 }

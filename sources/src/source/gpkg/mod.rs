@@ -5,6 +5,7 @@ mod description;
 mod moment;
 mod rows;
 mod table;
+mod times;
 mod typed;
 
 use std::path::Path;
@@ -89,10 +90,11 @@ pub(super) fn layers_in(
     Ok(Some(spatial.chain(others).collect()))
 }
 
-/// Returns the tables without geometries. As in GDAL, one that is not registered is hidden if others are.
+/// Returns the tables without geometries. As in GDAL, one that is not registered is hidden if
+/// others are, unless it belongs to a relation. Tiles are hidden too.
 fn plain_tables(connection: &Connection) -> rusqlite::Result<Vec<(String, LayerRank)>> {
-    const TABLES: &str = "SELECT name, data_type NOT NULL FROM sqlite_schema LEFT JOIN gpkg_contents ON table_name = name COLLATE NOCASE
-        WHERE type IN ('table', 'view') AND coalesce(data_type, 'attributes') IN ('attributes', 'aspatial')
+    const TABLES: &str = "SELECT name, data_type FROM sqlite_schema LEFT JOIN gpkg_contents ON table_name = name COLLATE NOCASE
+        WHERE type IN ('table', 'view')
         ORDER BY gpkg_contents.rowid IS NULL, gpkg_contents.rowid, name";
     const RESERVED: [&str; 6] = [
         "gpkg_",
@@ -106,7 +108,7 @@ fn plain_tables(connection: &Connection) -> rusqlite::Result<Vec<(String, LayerR
         return Ok(Vec::new());
     }
     let mut list = connection.prepare(TABLES)?;
-    let mut all: Vec<(String, bool)> = list
+    let mut all: Vec<(String, Option<String>)> = list
         .query_map([], |row| row.try_into())?
         .collect::<Result<_, _>>()?;
     all.retain(|(name, _)| {
@@ -116,16 +118,42 @@ fn plain_tables(connection: &Connection) -> rusqlite::Result<Vec<(String, LayerR
     });
     let marked =
         connection.prepare("SELECT 1 FROM gpkg_extensions WHERE extension_name = 'gdal_aspatial'");
-    let registers =
-        all.iter().any(|it| it.1) || marked.is_ok_and(|mut it| it.exists([]).unwrap_or(false));
-    let ranked = |(name, is_registered): (String, bool)| {
-        if (is_registered || !registers) && name != "ogr_empty_table" && !is_table_of_qgis(&name) {
-            (name, LayerRank::Plain)
+    let is_plain = |kind: &str| ["attributes", "aspatial"].contains(&kind);
+    let registers = all
+        .iter()
+        .any(|(_, kind)| kind.as_deref().is_some_and(is_plain))
+        || marked.is_ok_and(|mut it| it.exists([]).unwrap_or(false));
+    let related = related_tables(connection);
+    let mut ranked = Vec::new();
+    for (name, kind) in all {
+        let is_related = related
+            .iter()
+            .any(|table| table.eq_ignore_ascii_case(&name));
+        let is_data = is_related || kind.as_deref().map_or(!registers, is_plain);
+        if is_data && !is_table_of_program(&name) {
+            ranked.push((name, LayerRank::Plain));
         } else {
-            (name, LayerRank::Hidden)
+            ranked.push((name, LayerRank::Hidden));
         }
+    }
+    Ok(ranked)
+}
+
+/// Returns whether a table has no data of the user, so that nobody misses it.
+pub(super) fn is_table_of_program(name: &str) -> bool {
+    name == "ogr_empty_table" || is_table_of_qgis(name)
+}
+
+/// Returns the tables of the extension Related Tables. Most files have none.
+fn related_tables(connection: &Connection) -> Vec<String> {
+    const RELATED: &str = "SELECT mapping_table_name FROM gpkgext_relations
+        UNION SELECT related_table_name FROM gpkgext_relations
+        UNION SELECT base_table_name FROM gpkgext_relations";
+    let names = || -> rusqlite::Result<Vec<String>> {
+        let mut list = connection.prepare(RELATED)?;
+        Ok(list.query_map([], |row| row.get(0))?.flatten().collect())
     };
-    Ok(all.into_iter().map(ranked).collect())
+    names().unwrap_or_default()
 }
 
 /// Returns the WKB after the header in a value of a geometry column.

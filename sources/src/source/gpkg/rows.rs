@@ -2,7 +2,7 @@
 
 use geoclaim_common::{
     schema::{ColumnType, SchemaColumn},
-    values::{Cell, JsonWriter},
+    values::Cell,
 };
 use geoclaim_geometry::{
     geojson::{Epsg, Position, Visitor},
@@ -14,10 +14,16 @@ use std::{io, sync::Arc};
 use rusqlite::{OptionalExtension as _, Row, types::ValueRef};
 use tempfile::TempDir;
 
-use super::{GpkgTable, cells::cell_of, damaged, geometry_of, straight_geometry_of, typed, wkb_of};
+use super::{
+    GpkgTable,
+    cells::{cell_of, exceeds_float},
+    damaged, geometry_of, straight_geometry_of,
+    times::{ChangedTimes, add_time},
+    typed, wkb_of,
+};
 use crate::{
     identity::joined_id,
-    read::{CrsRule, NoteKind, degrees},
+    read::{CrsRule, FOR_THE_OWNER, NoteKind, degrees, with_row_id},
     source::{
         Opening,
         gdal::{GeometryConverter, LayerCopy, ShapefileFacts},
@@ -119,7 +125,7 @@ impl LayerRows {
         let names = Vec::from_iter(self.table.columns.iter().map(|(_, it)| it.name.clone()));
         let (rule, run, name) = (opening.rule, opening.run.clone(), opening.name.clone());
         let write = move |to: &mut FeatureWriter<'_>| {
-            let written = self.write_all(rule, &run, to);
+            let written = self.write_all(&name, rule, &run, to);
             if written.is_err() {
                 run.so_far().broken.get_or_insert(name);
             }
@@ -137,6 +143,7 @@ impl LayerRows {
 
     fn write_all(
         mut self,
+        source: &str,
         rule: CrsRule,
         run: &InputRun,
         to: &mut FeatureWriter<'_>,
@@ -149,6 +156,8 @@ impl LayerRows {
             .map_err(failed)?;
         let mut rows = query.query([]).map_err(failed)?;
         let kinds = Vec::from_iter(table.schema().columns.iter().map(|it| it.kind));
+        let id_columns = id_columns(&self.ids, table, run);
+        let mut changed_times = ChangedTimes::default();
         while let Some(row) = rows.next().map_err(failed)? {
             let (key, blob) = (row.get(0).map_err(failed)?, row.get_ref(1).map_err(failed)?);
             let mut id = match &self.ids {
@@ -163,10 +172,18 @@ impl LayerRows {
                 _ => Cell::Null,
             };
             let lost = self.shapefile.as_ref().and_then(|it| it.loss_of(key));
-            let is_readable = add_values(row, table, &kinds, to);
+            let shown_id = || match (&self.ids, &id_columns[..]) {
+                (RowIds::Key(prefix), []) => Some(format!("{prefix}{key}")),
+                (_, []) => self.has_stored_keys.then(|| key.to_string()),
+                (_, columns) => id_in(row, table, columns),
+            };
+            let number = to.count + 1;
+            let row_name =
+                || shown_id().map_or(format!("row {number}"), |id| format!("id {id:.80}"));
             if let Some(builder) = to.builder() {
+                let is_readable = add_values(row, &kinds, builder, &mut changed_times, row_name);
                 if let Some(problem) = builder.take_problem() {
-                    to.reject(&problem)?;
+                    to.reject(&with_row_id(shown_id(), problem))?;
                     continue;
                 }
                 let spelled = |at: Option<usize>| {
@@ -215,10 +232,22 @@ impl LayerRows {
             }
             match geometry {
                 Ok(geometry) => to.end(&id, geometry.as_ref())?,
-                Err(problem) => to.reject(&problem)?,
+                Err(problem) => to.reject(&with_row_id(shown_id(), problem))?,
             }
         }
+        if let Some(note) = changed_times.note(source, &table.columns) {
+            to.notes().add(NoteKind::ChangedDates, note);
+        }
         Ok(())
+    }
+}
+
+/// Returns the indices of the columns with the ids; none if the key or the content gives them.
+fn id_columns(ids: &RowIds, table: &GpkgTable, run: &InputRun) -> Vec<usize> {
+    match (run.id_rule.columns(), ids) {
+        ([], RowIds::Column(at)) => vec![*at],
+        ([], RowIds::Joined(columns)) => columns.clone(),
+        (names, _) => Vec::from_iter(names.iter().filter_map(|name| table.column(name))),
     }
 }
 
@@ -234,47 +263,31 @@ fn id_in(row: &Row<'_>, table: &GpkgTable, columns: &[usize]) -> Option<String> 
     joined_id(&columns.iter().map(value).collect::<Option<Vec<_>>>()?)
 }
 
-/// Adds the values of a row to the batch, if there is one. Returns `false` if a text is invalid.
+/// Adds the values of a row to the batch. Returns `false` if a text is invalid.
 fn add_values(
     row: &Row<'_>,
-    table: &GpkgTable,
     kinds: &[ColumnType],
-    to: &mut FeatureWriter<'_>,
+    builder: &mut BatchBuilder,
+    changed_times: &mut ChangedTimes,
+    row_name: impl Fn() -> String,
 ) -> bool {
+    use ColumnType::{Date, LocalTimestamp, Timestamp};
     let mut is_readable = true;
     for (at, kind) in kinds.iter().enumerate() {
-        if !to.builder().is_some_and(|it| it.wants(at)) {
+        if !builder.wants(at) {
             continue;
         }
-        let value = row
-            .get_ref(at + 2)
-            .ok()
-            .and_then(|it| typed::value_of(it, *kind));
-        is_readable &= value.is_some();
-        let mut value = value.unwrap_or(Cell::Null);
-        if let (
-            Cell::Text(text),
-            ColumnType::Date | ColumnType::Timestamp | ColumnType::LocalTimestamp,
-        ) = (&value, kind)
-            && let Some((time, is_changed)) = typed::time_as_gdal(text, *kind)
-        {
-            if is_changed {
-                let (name, read) = (&table.columns[at].1.name, JsonWriter::default().text(&time));
-                to.note_once(NoteKind::ChangedDates, |source| {
-                    format!("column {name:?} of {source} has values such as {text:?}, which is read as {read}")
-                });
+        let stored = row.get_ref(at + 2).ok();
+        if let (Some(stored), Date | Timestamp | LocalTimestamp) = (stored, kind) {
+            if let Some(change) = add_time(builder, at, stored) {
+                changed_times.add(at, stored, &change, &row_name);
             }
-            value = time;
-        } else if let (Cell::Moment { .. }, Ok(ValueRef::Text(text))) =
-            (&value, row.get_ref(at + 2))
-            && text.get(10) == Some(&b'T')
-            && text[10..].iter().any(|it| b"+-".contains(it))
-        {
-            value = Cell::Text(String::from_utf8_lossy(text));
+            continue;
         }
-        to.builder()
-            .into_iter()
-            .for_each(|it| it.add(at, || value.clone()));
+        let value = stored.and_then(|stored| typed::value_of(stored, *kind));
+        is_readable &= value.is_some();
+        let value = value.unwrap_or(Cell::Null);
+        builder.add(at, || value.clone());
     }
     is_readable
 }
@@ -291,9 +304,19 @@ fn value_of<'r>(
         let detail = |source: &str| format!("column {name:?} of {source}, in hexadecimal");
         to.note_once(NoteKind::BinaryColumn, detail);
     }
+    if let (ValueRef::Real(number), ColumnType::Float32) = (value, kind)
+        && to.builder().is_none()
+        && exceeds_float(number)
+    {
+        to.note_once(NoteKind::ExcessDigits, |source| {
+            format!(
+                "the FLOAT column {name:?} of {source} has values such as {number}, which are rounded to 32 bits; to keep them, convert the file with ogr2ogr -mapFieldType 'Real(Float32)=Real'"
+            )
+        });
+    }
     cell_of(value, *kind).map_err(|error| match shapefile {
         Some(shapefile) => shapefile.problem_of_text(name, error),
-        None => format!("the column {name:?} has invalid UTF-8; correct this value"),
+        None => format!("the column {name:?} has invalid UTF-8; {FOR_THE_OWNER}"),
     })
 }
 
@@ -375,10 +398,10 @@ impl LayerGeometries {
             {
                 return Ok(straight_geometry_of(blob)
                     .map(Some)
-                    .map_err(|problem| format!("{problem}; correct this geometry")));
+                    .map_err(|problem| format!("{problem}; {FOR_THE_OWNER}")));
             }
             Err(WkbError::Curve(_)) => None,
-            Err(problem) => return Ok(Err(format!("{problem}; correct this geometry"))),
+            Err(problem) => return Ok(Err(format!("{problem}; {FOR_THE_OWNER}"))),
             Ok(own) if own.bounds.is_none() || !self.is_transformed => return Ok(Ok(Some(own))),
             Ok(own) => Some(own),
         };
@@ -423,7 +446,7 @@ impl LayerGeometries {
             _ if is_transformed => Err(
                 "GDAL cannot transform the geometry to WGS 84; check its coordinates".to_owned(),
             ),
-            _ => Err("GDAL cannot read the curve; correct this geometry".to_owned()),
+            _ => Err(format!("GDAL cannot read the curve; {FOR_THE_OWNER}")),
         })
     }
 }

@@ -150,6 +150,16 @@ impl GpkgTable {
         schema
     }
 
+    /// Returns the coordinate epoch. Only a file that has one has its column.
+    pub(in crate::source) fn epoch(&self) -> Option<f64> {
+        const EPOCH: &str = "SELECT s.epoch FROM gpkg_spatial_ref_sys s
+            JOIN gpkg_geometry_columns USING (srs_id) WHERE table_name = ?1 COLLATE NOCASE";
+        let found = self
+            .connection
+            .query_row(EPOCH, [&self.name], |row| row.get(0));
+        found.ok()
+    }
+
     /// Returns the index of a column.
     pub(in crate::source) fn column(&self, name: &str) -> Option<usize> {
         self.columns.iter().position(|(_, it)| it.name == name)
@@ -266,16 +276,24 @@ fn system_of(connection: &Connection, srs_id: i64) -> Result<ReferenceSystem> {
         "NULL"
     };
     let query = format!(
-        "SELECT srs_name LIKE 'Undefined%', organization, organization_coordsys_id,
+        "SELECT lower(coalesce(srs_name, '')), organization, organization_coordsys_id,
            coalesce(nullif(definition, 'undefined'), {newer}, '') FROM gpkg_spatial_ref_sys WHERE srs_id = ?1"
     );
     let found = connection.query_row(&query, [srs_id], |row| row.try_into());
-    let found: Option<(bool, String, i64, String)> = found.optional()?;
-    Ok(match found {
-        _ if srs_id == -1 => ReferenceSystem::cartesian(),
-        Some((false, authority, number, wkt)) if srs_id != 0 => {
-            ReferenceSystem::of_record(&authority, number, &wkt)
-        }
-        _ => ReferenceSystem::of_code(NO_CODE),
-    })
+    let found: Option<(String, String, i64, String)> = found.optional()?;
+    if srs_id == -1 {
+        return Ok(ReferenceSystem::cartesian());
+    }
+    let Some((name, authority, number, wkt)) = found else {
+        return Ok(ReferenceSystem::of_code(NO_CODE));
+    };
+    let system = ReferenceSystem::of_record(&authority, number, &wkt);
+    if srs_id != 0 && !name.starts_with("undefined") {
+        return Ok(system);
+    }
+    // R and other programs give such a system a number of their own.
+    if name.contains("cartesian") || (system.is_local() && !system.is_unknown()) {
+        return Ok(ReferenceSystem::cartesian());
+    }
+    Ok(ReferenceSystem::of_code(NO_CODE))
 }

@@ -32,7 +32,7 @@ use tokio_postgres::{
 
 use super::{FileOptions, OpenedText, Opening, Purpose, Source, database::DatabaseName};
 use crate::{
-    read::{CrsRule, NoteKind, degrees},
+    read::{CrsRule, FOR_THE_OWNER, NoteKind, degrees, with_row_id},
     table::{BatchBuilder, FeatureWriter, GeometryFacts, TableFacts, TableOutput},
 };
 use access::DatabaseAccess;
@@ -213,7 +213,12 @@ fn open(
         table.schema.columns = columns.iter().cloned().map(SchemaColumn::of).collect();
         builder = Some(BatchBuilder::new(request, columns.clone()));
     }
+    let place = |name: &String| {
+        let mut columns = table.schema.columns.iter();
+        columns.position(|column| column.name == *name)
+    };
     let mut rows = DatabaseRows {
+        id_columns: Vec::from_iter(opening.run.id_rule.columns().iter().filter_map(place)),
         edges,
         srid,
         projected: system.filter(|it| is_transformed && it.is_projected()),
@@ -235,6 +240,8 @@ struct DatabaseRows {
     query: TableQuery,
     /// The columns of the batches, if these are wanted.
     columns: Vec<Column>,
+    /// Indices of the columns that the user has named for the ids.
+    id_columns: Vec<usize>,
     edges: Option<GeodesicEdges>,
     rule: CrsRule,
     /// The SRID of all rows, if that is known.
@@ -297,12 +304,21 @@ impl DatabaseRows {
                         .for_each(|(at, cell)| to.value(at, cell));
                     to.end(&id, geometry.as_ref())
                 }
-                Err(problem) if id == Cell::Null => to.reject(&problem),
-                Err(problem) => to.reject(&format!("id {}: {problem}", query::text_of(&id))),
+                Err(problem) => to.reject(&with_row_id(self.shown_id(&id, &cells), problem)),
             };
             written.map_err(|error| Fault::unavailable(error.to_string()))?;
         }
         Ok(())
+    }
+
+    /// Returns the id of a row for a message. `key` is the one that its key gives it.
+    fn shown_id(&self, key: &Cell<'_>, cells: &[Cell<'_>]) -> Option<String> {
+        let named = Vec::from_iter(self.id_columns.iter().map(|at| &cells[*at]));
+        let parts = if named.is_empty() { vec![key] } else { named };
+        let texts = parts
+            .iter()
+            .map(|cell| (!cell.is_null()).then(|| query::text_of(cell)));
+        Some(texts.collect::<Option<Vec<_>>>()?.join("/"))
     }
 
     /// Ends a row in the batch, if there is one, and the row is plain.
@@ -393,7 +409,9 @@ impl DatabaseRows {
             }
         }
         let geometry = made.transpose().or(own.transpose()).transpose();
-        let geometry = geometry.map_err(|problem| format!("{problem}; correct this geometry"))?;
+        let geometry = geometry.map_err(|problem| {
+            Setting::Sql.after(format!("{problem}; {FOR_THE_OWNER} with a query"))
+        })?;
         let geometry = geometry.map(|it| it.with_own_system(self.rule.is_declared));
         if let Some(geometry) = &geometry {
             let known = geometry.crs.map(|epsg| reproject::named(&epsg.to_string()));

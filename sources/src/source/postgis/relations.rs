@@ -19,7 +19,7 @@ const RELATIONS: &str = "SELECT nspname::text, relname::text, format('%I.%I', ns
       WHERE attrelid = c.oid AND NOT attisdropped AND coalesce(b.typname, t.typname) IN ('geometry', 'geography')),
     relname LIKE 'geoclaim\\_%'
       OR nspname = 'ogr_system_tables' OR c.oid IN (SELECT objid FROM pg_depend WHERE classid = 'pg_class'::regclass AND deptype = 'e'),
-    c.oid
+    c.oid, relispartition
   FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace
   WHERE relkind IN ('r', 'p', 'v', 'm', 'f') AND relpersistence <> 't' AND nspname NOT IN ('pg_catalog', 'information_schema')
   ORDER BY 1, 2";
@@ -35,6 +35,7 @@ pub(super) struct Relation {
     has_geometry: bool,
     /// Whether it belongs to an extension, or to GDAL or geoclaim.
     is_of_program: bool,
+    is_partition: bool,
     oid: u32,
 }
 
@@ -57,6 +58,7 @@ impl Relation {
                 has_geometry: row.get(5),
                 is_of_program: row.get(6),
                 oid: row.get(7),
+                is_partition: row.get(8),
             })
         };
         Ok(rows.iter().filter_map(relation).collect())
@@ -69,6 +71,14 @@ impl Relation {
     /// Returns whether it is one of all tables of its schema.
     pub(super) fn is_listed(&self) -> bool {
         !self.is_hidden && !self.is_of_program && !is_table_of_qgis(&self.table)
+    }
+
+    /// Returns whether it would be listed if the role could read it.
+    pub(super) fn is_unreadable(&self) -> bool {
+        self.is_hidden
+            && !self.is_partition
+            && !self.is_of_program
+            && !is_table_of_qgis(&self.table)
     }
 
     /// Returns the query for all its rows, with the columns that the role may read. `named` can name its geometry column.

@@ -72,6 +72,12 @@ impl SchemaTables {
         self.relations.iter().map(|it| (&*it.table, it.is_listed()))
     }
 
+    /// Returns whether a table is not one of all only because the role may not read it.
+    pub(in crate::source) fn is_unreadable(&self, name: &str) -> bool {
+        let mut relations = self.relations.iter();
+        relations.any(|relation| relation.table == name && relation.is_unreadable())
+    }
+
     /// Begins a transaction, and returns the sources of those tables that have one of some names.
     pub(in crate::source) fn sources(
         &self,

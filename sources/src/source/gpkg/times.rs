@@ -1,0 +1,212 @@
+//! Reads dates and times that are not in the form of the standard, and tells the user of them.
+
+use std::collections::BTreeMap;
+
+use geoclaim_common::{
+    schema::SchemaColumn,
+    values::{Cell, CellType, JsonWriter, TimeKind, parse_time},
+};
+use rusqlite::types::ValueRef;
+
+use crate::table::BatchBuilder;
+
+const DAY_MILLIS: i64 = 86_400_000;
+
+/// Julian day of the start of 1970.
+const JULIAN_1970: f64 = 2_440_587.5;
+
+/// What has happened to a value that was not taken as it is.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum TimeChange {
+    /// It is read as this JSON.
+    Read(String),
+    Lost,
+}
+
+/// The values of one column that have changed in one way.
+#[derive(Debug)]
+struct ChangedValues {
+    count: u64,
+    /// The first one, with its row and what it has become.
+    example: String,
+}
+
+/// The changed values of a table, by the index of their column and by whether they are lost.
+#[derive(Debug, Default)]
+pub(super) struct ChangedTimes(BTreeMap<(usize, bool), ChangedValues>);
+
+impl ChangedTimes {
+    /// Counts a value. `row` names its row, as in `id 7`.
+    pub(super) fn add(
+        &mut self,
+        column: usize,
+        stored: ValueRef<'_>,
+        change: &TimeChange,
+        row: impl FnOnce() -> String,
+    ) {
+        let first = || {
+            let value = match stored {
+                ValueRef::Integer(number) => number.to_string(),
+                ValueRef::Real(number) => number.to_string(),
+                ValueRef::Text(text) => {
+                    let text = format!("{:.60}", String::from_utf8_lossy(text));
+                    format!("{text:?}")
+                }
+                _ => "bytes".to_owned(),
+            };
+            let read = match change {
+                TimeChange::Read(json) => json,
+                TimeChange::Lost => "null",
+            };
+            ChangedValues {
+                count: 0,
+                example: format!("{value}, which is read as {read} ({}", row()),
+            }
+        };
+        let entry = self.0.entry((column, *change == TimeChange::Lost));
+        entry.or_insert_with(first).count += 1;
+    }
+
+    /// Returns the text of a warning that names each column, if a value has changed.
+    pub(super) fn note(&self, source: &str, columns: &[(String, SchemaColumn)]) -> Option<String> {
+        let mut parts = Vec::new();
+        for ((column, _), ChangedValues { count, example }) in &self.0 {
+            let name = &columns[*column].1.name;
+            let others = match count - 1 {
+                0 => String::new(),
+                others => format!(", and {others} more"),
+            };
+            parts.push(format!(
+                "column {name:?} of {source} has values such as {example}{others})"
+            ));
+        }
+        (!parts.is_empty()).then(|| parts.join("; "))
+    }
+}
+
+/// Adds a value to a column of dates or timestamps. One that is no time becomes null.
+pub(super) fn add_time(
+    builder: &mut BatchBuilder,
+    column: usize,
+    stored: ValueRef<'_>,
+) -> Option<TimeChange> {
+    let kind = builder.kind_of(column)?;
+    let is_date = *kind == CellType::Date;
+    let found = match stored {
+        ValueRef::Null => Some((Cell::Null, false)),
+        ValueRef::Text(text) => str::from_utf8(text)
+            .ok()
+            .and_then(|text| of_text(text, is_date)),
+        ValueRef::Integer(number) => of_number(number as f64, kind).map(|time| (time, true)),
+        ValueRef::Real(number) => of_number(number, kind).map(|time| (time, true)),
+        ValueRef::Blob(_) => None,
+    };
+    let Some((time, is_changed)) = found else {
+        builder.add_or_null(column, Cell::Null);
+        return Some(TimeChange::Lost);
+    };
+    let change = is_changed.then(|| TimeChange::Read(JsonWriter::default().text(&time)));
+    if builder.add_or_null(column, time) {
+        change
+    } else {
+        Some(TimeChange::Lost)
+    }
+}
+
+/// Returns the time in a text, and whether that loses something.
+fn of_text(text: &str, is_date: bool) -> Option<(Cell<'_>, bool)> {
+    match parse_time(text) {
+        // As text, it keeps its offset.
+        Some(Cell::Moment { .. }) if !is_date && has_offset(text) => {
+            Some((Cell::Text(text.into()), false))
+        }
+        Some(time) if !is_date || matches!(time, Cell::Date(_)) => Some((time, false)),
+        _ => as_gdal(text, is_date),
+    }
+}
+
+fn has_offset(text: &str) -> bool {
+    let clock = text.get(10..).and_then(|rest| rest.strip_prefix('T'));
+    clock.is_some_and(|clock| clock.contains(['+', '-']))
+}
+
+/// Returns the value that GDAL reads for a time in another form than that of the standard, and
+/// whether that loses something.
+fn as_gdal(text: &str, is_date: bool) -> Option<(Cell<'static>, bool)> {
+    let mut usual = text.trim().replace('/', "-");
+    if usual.as_bytes().get(13) == Some(&b':')
+        && usual.as_bytes().get(16) != Some(&b':')
+        && usual.is_char_boundary(16)
+    {
+        usual.insert_str(16, ":00");
+    }
+    let time = parse_time(&usual)?;
+    if !is_date {
+        return Some((time, false));
+    }
+    let (date, clock) = usual.split_at_checked(10)?;
+    let clock = clock.split(['+', '-']).next().unwrap_or_default();
+    Some((
+        parse_time(date)?,
+        clock.contains(|digit| matches!(digit, '1'..='9')),
+    ))
+}
+
+/// Returns the time that a number stands for, if its size shows the unit.
+fn of_number(number: f64, kind: &CellType) -> Option<Cell<'static>> {
+    let millis = match number {
+        // From the year 1653 to 2286, as the driver for Java writes them.
+        -1e13..=-1e11 | 1e11..=1e13 => number,
+        // From 1973 to 2286, and from the year 1 to 9999, as the functions of SQLite give them.
+        1e8..=1e10 => number * 1e3,
+        1_721_425.5..5_373_484.5 => (number - JULIAN_1970) * DAY_MILLIS as f64,
+        // SQLite makes a number of the text `20220415`.
+        1e7..1e8 => {
+            let digits = number.to_string();
+            return parse_time(&format!(
+                "{}-{}-{}",
+                &digits[..4],
+                &digits[4..6],
+                &digits[6..]
+            ));
+        }
+        _ => return None,
+    };
+    let millis = millis.round() as i64;
+    let is_utc = match kind {
+        // Any other time can be the midnight of an unknown zone.
+        CellType::Date if millis % DAY_MILLIS != 0 => return None,
+        CellType::Date => return (millis / DAY_MILLIS).try_into().ok().map(Cell::Date),
+        CellType::Timestamp { zone, .. } => zone.is_some(),
+        kind => *kind == CellType::TimeText(TimeKind::Timestamp),
+    };
+    let nanos = i128::from(millis) * 1_000_000;
+    Some(Cell::Moment { nanos, is_utc })
+}
+
+#[cfg(test)]
+mod tests {
+    use geoclaim_common::values::Precision;
+
+    use super::*;
+
+    #[test]
+    fn a_number_is_a_time_only_if_its_size_shows_the_unit() {
+        let instant = CellType::timestamp(Precision::Micros, true);
+        for (number, kind, expected) in [
+            (1_650_000_000_123.0, &instant, "2022-04-15T05:20:00.123Z"),
+            (-315_619_200_000.0, &instant, "1960-01-01T00:00:00Z"),
+            (1_650_000_000.0, &instant, "2022-04-15T05:20:00Z"),
+            (2_459_685.0, &instant, "2022-04-15T12:00:00Z"),
+            (20_220_415.0, &CellType::Date, "2022-04-15"),
+            (1_649_980_800_000.0, &CellType::Date, "2022-04-15"),
+            (1_649_973_600_000.0, &CellType::Date, ""),
+            (20_221_315.0, &CellType::Date, ""),
+            (0.0, &instant, ""),
+            (44_666.0, &instant, ""),
+            (f64::INFINITY, &instant, ""),
+        ] {
+            assert_eq!(of_number(number, kind), parse_time(expected), "{number}");
+        }
+    }
+}
