@@ -153,7 +153,8 @@ def test_an_empty_point_and_a_stray_one_do_not_end_a_projected_file(program, fil
     right = towns().to_crs(25832).geometry[0]
     towns([shapely.Point(), shapely.Point(9e9, 9e9), right], 25832).to_file(file)
     report = program.publish(file, code=1)
-    assert (report["published"], report["rejected"]) == (2, 1) and "row 2: GDAL cannot transform" in program.said
+    assert (report["published"], report["rejected"]) == (2, 1)
+    assert f"row 2: {'id 2: ' if file == 't.gpkg' else ''}GDAL cannot transform" in program.said
     copy = program.copy()
     assert list(copy.index) == ["3"] and copy.geometry["3"].equals_exact(POINTS[0], 1e-7)
 

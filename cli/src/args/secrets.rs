@@ -52,8 +52,12 @@ fn has_password(text: &str) -> bool {
     let Some((_, rest)) = text.split_once("://") else {
         return false;
     };
-    // The password can contain a slash.
-    let user = rest.rsplit_once('@').map(|(user, _)| user);
+    // The password can contain a slash, and the value of a parameter an @.
+    let place = match rest.split_once('?') {
+        Some((place, query)) if place.contains('/') && query.contains('=') => place,
+        _ => rest,
+    };
+    let user = place.rsplit_once('@').map(|(user, _)| user);
     let is_database = text.contains("postgres");
     let has_parameter = rest.contains("?password=") || rest.contains("&password=");
     let user = user.filter(|user| is_database || !user.contains('/'));
@@ -91,6 +95,7 @@ mod tests {
         for args in [
             &["consume", "-X", "sasl.username=x"][..],
             &["consume", "--sink", "postgres://a@c:5432/d"],
+            &["consume", "--sink", "postgres://c:5432/d?user=a@b"],
             &["publish", "https://example.org/a:b@c"],
         ] {
             assert!(!is_refused(args), "{args:?}");

@@ -111,8 +111,8 @@ fn a_bad_row_is_named_and_lost_ordinates_are_counted() {
     assert_says(
         &run,
         &[
-            "flaws.parquet, row 3: the geometry ends too early",
-            "flaws.parquet, row 4: latitude 100",
+            "flaws.parquet, row 3: id 2: the geometry ends too early",
+            "flaws.parquet, row 4: id 3: latitude 100",
             "1 feature with a height",
             "the measures (M) of the geometries in flaws.parquet",
         ],

@@ -173,7 +173,7 @@ impl LayerRows {
             };
             let lost = self.shapefile.as_ref().and_then(|it| it.loss_of(key));
             let shown_id = || match (&self.ids, &id_columns[..]) {
-                (RowIds::Key(prefix), []) => Some(format!("{prefix}{key}")),
+                (RowIds::Key(prefix), []) if !prefix.is_empty() => Some(format!("{prefix}{key}")),
                 (_, []) => self.has_stored_keys.then(|| key.to_string()),
                 (_, columns) => id_in(row, table, columns),
             };
