@@ -54,6 +54,9 @@ services:
       - --mode=dev-container
       - --smp=1
       - --memory=1G
+      # No telemetry. Only a new volume takes this setting.
+      - --set
+      - redpanda.enable_metrics_reporter=false
       - --kafka-addr=internal://0.0.0.0:9092,external://0.0.0.0:19092
       - --advertise-kafka-addr=internal://redpanda:9092,external://localhost:19092
     ports:
@@ -71,6 +74,7 @@ services:
     image: "redpandadata/console:${CONSOLE_TAG:?missing in .env}"
     environment:
       KAFKA_BROKERS: redpanda:9092
+      ANALYTICS_ENABLED: "false"
     ports:
       - "127.0.0.1:8080:8080"
     depends_on:
@@ -88,6 +92,7 @@ services:
       - -ip=seaweedfs
       - -ip.bind=0.0.0.0
       - -master.volumeSizeLimitMB=256
+      - -master.telemetry=false
       - -volume.max=0
       - -filer
       - -s3
@@ -268,6 +273,9 @@ services:
     environment:
       # Anyone on this machine can see the dashboard without a password.
       GF_AUTH_ANONYMOUS_ENABLED: "true"
+      GF_ANALYTICS_REPORTING_ENABLED: "false"
+      GF_ANALYTICS_CHECK_FOR_UPDATES: "false"
+      GF_ANALYTICS_CHECK_FOR_PLUGIN_UPDATES: "false"
       GF_DASHBOARDS_DEFAULT_HOME_DASHBOARD_PATH: /var/lib/grafana/dashboards/geoclaim.json
     ports:
       - "127.0.0.1:3000:3000"
