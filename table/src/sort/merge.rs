@@ -1,0 +1,187 @@
+//! Reads the runs of a sorter as one sequence.
+
+use std::{
+    cmp::Ordering,
+    collections::{BinaryHeap, binary_heap::PeekMut},
+    sync::Arc,
+};
+
+use geoclaim_common::Fault;
+
+use super::{BatchRuns, SortedBatches};
+use crate::rows::Rows;
+
+/// Most rows and bytes of a batch that [`SortedBatches::all`] returns.
+const BATCH: (usize, usize) = (8_192, 2 << 20);
+
+impl SortedBatches {
+    /// Returns a merger at the first row.
+    pub fn merger(&self) -> RowMerger {
+        let head = |run: usize| BatchRunHead {
+            runs: Arc::clone(&self.runs),
+            run,
+            chunk: 0,
+            loaded: None,
+            row: 0,
+            key: self.runs.list[run][0].first.0,
+            source: (0, 0),
+        };
+        RowMerger {
+            heads: (0..self.runs.list.len()).map(head).map(Box::new).collect(),
+            gathers: 0,
+        }
+    }
+
+    /// Returns all rows in batches. Rows with one id are in one batch.
+    pub fn all(&self) -> impl Iterator<Item = Result<Rows, Fault>> + Send + use<> {
+        let mut merger = self.merger();
+        let mut next = move || merger.gather(BATCH, |_| 0)?.map(Gather::rows).transpose();
+        std::iter::from_fn(move || next().transpose())
+    }
+}
+
+/// The next rows of a merge. Any thread can copy them into a batch.
+#[derive(Debug, Default)]
+pub struct Gather {
+    sources: Vec<Arc<Rows>>,
+    picks: Vec<(usize, usize)>,
+    /// Sum of their weights.
+    pub bytes: usize,
+}
+
+impl Gather {
+    /// Returns the number of rows.
+    pub fn count(&self) -> usize {
+        self.picks.len()
+    }
+
+    /// Returns the rows.
+    ///
+    /// # Errors
+    /// Returns an error if an array would have 2 GiB.
+    pub fn rows(self) -> Result<Rows, Fault> {
+        match &self.sources[..] {
+            [only] if only.len() == self.picks.len() => Ok(Rows::clone(only)),
+            all => Rows::interleave(&Vec::from_iter(all.iter().map(|it| &**it)), &self.picks),
+        }
+    }
+
+    fn last_id(&self) -> Option<&str> {
+        let (source, row) = self.picks.last()?;
+        Some(self.sources[*source].id(*row))
+    }
+}
+
+/// Position in sorted rows.
+#[derive(Debug)]
+pub struct RowMerger {
+    heads: BinaryHeap<Box<BatchRunHead>>,
+    gathers: usize,
+}
+
+impl RowMerger {
+    /// Takes the next rows, until they reach a number or a size, or until the `group` of their key changes.
+    ///
+    /// # Errors
+    /// Returns an error if the temporary file cannot be read.
+    pub fn gather(
+        &mut self,
+        (most_rows, most_bytes): (usize, usize),
+        group: impl Fn(u128) -> u64,
+    ) -> Result<Option<Gather>, Fault> {
+        self.gathers += 1;
+        let mut gather = Gather::default();
+        let first = self.heads.peek().map(|it| group(it.key));
+        while let Some(mut head) = self.heads.peek_mut() {
+            let is_full = gather.count() >= most_rows || gather.bytes >= most_bytes;
+            if Some(group(head.key)) != first
+                || (is_full && gather.last_id() != Some(head.rest().0))
+            {
+                break;
+            }
+            if !head.take(self.gathers, &mut gather)? {
+                PeekMut::pop(head);
+            }
+        }
+        Ok(first.map(|_| gather))
+    }
+}
+
+/// The next row of a run. The head with the first row is the greatest.
+#[derive(Debug)]
+struct BatchRunHead {
+    runs: Arc<BatchRuns>,
+    run: usize,
+    chunk: usize,
+    /// The chunk, and the weights of its rows.
+    loaded: Option<(Arc<Rows>, Vec<usize>)>,
+    row: usize,
+    key: u128,
+    /// Number of the last gather that has the chunk, and its index there.
+    source: (usize, usize),
+}
+
+impl BatchRunHead {
+    fn rest(&self) -> (&str, u8, usize) {
+        match &self.loaded {
+            Some((rows, _)) => (rows.id(self.row), rows.ranks.value(self.row), self.run),
+            None => {
+                let (_, id, rank) = &self.runs.list[self.run][self.chunk].first;
+                (id, *rank, self.run)
+            }
+        }
+    }
+
+    /// Adds its row to the gather with a number. Returns whether it has another one.
+    fn take(&mut self, number: usize, gather: &mut Gather) -> Result<bool, Fault> {
+        let chunks = &self.runs.list[self.run];
+        let (rows, weights) = match &self.loaded {
+            Some(loaded) => loaded,
+            None => {
+                let rows = self.runs.file.read(&chunks[self.chunk].stored)?;
+                let weights = rows.weights();
+                self.source.0 = 0;
+                &*self.loaded.insert((Arc::new(rows), weights))
+            }
+        };
+        if self.source.0 != number {
+            self.source = (number, gather.sources.len());
+            gather.sources.push(Arc::clone(rows));
+        }
+        gather.picks.push((self.source.1, self.row));
+        gather.bytes += weights[self.row];
+        if self.row + 1 < rows.len() {
+            self.row += 1;
+            self.key = (self.runs.key)(rows, self.row);
+        } else if let Some(next) = chunks.get(self.chunk + 1) {
+            self.chunk += 1;
+            self.row = 0;
+            self.key = next.first.0;
+            self.loaded = None;
+        } else {
+            return Ok(false);
+        }
+        Ok(true)
+    }
+}
+
+impl Ord for BatchRunHead {
+    fn cmp(&self, other: &Self) -> Ordering {
+        let rest = || other.rest().cmp(&self.rest());
+        other.key.cmp(&self.key).then_with(rest)
+    }
+}
+
+impl PartialOrd for BatchRunHead {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
+impl PartialEq for BatchRunHead {
+    fn eq(&self, other: &Self) -> bool {
+        self.cmp(other).is_eq()
+    }
+}
+
+impl Eq for BatchRunHead {}
