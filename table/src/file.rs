@@ -2,16 +2,16 @@
 
 use std::{io, sync::Arc};
 
-use arrow_array::{RecordBatch, make_array};
+use arrow_array::{Array, ArrayRef, NullArray, RecordBatch, make_array, new_null_array};
 use arrow_buffer::{Buffer, MutableBuffer};
 use arrow_ipc::{reader::StreamDecoder, writer::StreamWriter};
-use arrow_schema::{Field, Schema};
+use arrow_schema::{DataType, Field, Schema};
 use geoclaim_common::{Fault, Spool, sort::ScratchFile, values::Column};
 
-use super::rows::{Rows, failed};
+use super::rows::{OWN_ARRAYS, OWN_TYPES, Rows, failed};
 
-/// Size of the pieces in which a batch is written, so that a large one is not in memory once more.
-const PIECE_BYTES: usize = 1 << 20;
+/// Most bytes that are reserved for a batch at first. Its arrays can be slices of much larger ones.
+const ROOM_BYTES: usize = 8 << 20;
 
 /// Rows in the stream format of Arrow. Any thread can encode them.
 #[derive(Debug)]
@@ -41,18 +41,24 @@ fn unusable(error: io::Error) -> Fault {
 }
 
 impl EncodedRows {
-    /// Encodes rows.
+    /// Encodes rows. An array of their heads that has only nulls takes no space.
     ///
     /// # Errors
     /// Returns an error if their arrays differ in length.
     pub fn of(rows: &Rows) -> Result<Self, Fault> {
-        let arrays = Vec::from_iter(rows.arrays().map(|it| make_array(it.to_data())));
+        let compact = |(at, array): (usize, &dyn Array)| -> ArrayRef {
+            if at < OWN_ARRAYS && array.null_count() == array.len() {
+                return Arc::new(NullArray::new(array.len()));
+            }
+            make_array(array.to_data())
+        };
+        let arrays = Vec::from_iter(rows.arrays().enumerate().map(compact));
         let fields = arrays
             .iter()
             .map(|it| Field::new("", it.data_type().clone(), true));
         let schema = Arc::new(Schema::new(Vec::from_iter(fields)));
         let batch = RecordBatch::try_new(Arc::clone(&schema), arrays).map_err(failed)?;
-        let room = batch.get_array_memory_size().min(8 * PIECE_BYTES) + 4_096;
+        let room = batch.get_array_memory_size().min(ROOM_BYTES) + 4_096;
         let mut writer =
             StreamWriter::try_new(Vec::with_capacity(room), &schema).map_err(failed)?;
         writer.write(&batch).map_err(failed)?;
@@ -76,9 +82,7 @@ impl RowFile {
     /// Returns an error if the file cannot be written.
     pub fn append(&mut self, rows: EncodedRows) -> Result<StoredRows, Fault> {
         let offset = self.0.end();
-        for piece in rows.bytes.chunks(PIECE_BYTES) {
-            self.0.append(piece).map_err(unusable)?;
-        }
+        self.0.append(&rows.bytes).map_err(unusable)?;
         Ok(StoredRows {
             offset,
             columns: rows.columns,
@@ -101,6 +105,12 @@ impl RowFile {
             )
         })?;
         let columns = Arc::clone(&stored.columns);
-        Ok(Rows::of_arrays(columns, batch.into_parts().1))
+        let mut arrays = batch.into_parts().1;
+        for (array, kind) in arrays.iter_mut().zip(&OWN_TYPES) {
+            if *array.data_type() == DataType::Null {
+                *array = new_null_array(kind, stored.rows);
+            }
+        }
+        Ok(Rows::of_arrays(columns, arrays))
     }
 }

@@ -8,7 +8,7 @@ use arrow_array::{
     cast::AsArray as _,
     new_null_array,
 };
-use arrow_schema::ArrowError;
+use arrow_schema::{ArrowError, DataType};
 use geoclaim_common::{
     Fault, FilteredRows,
     values::{Cell, CellType, Column, JsonWriter},
@@ -27,7 +27,19 @@ pub type RowDigest = [u8; 12];
 const BOX_BYTES: usize = 16;
 
 /// Number of the arrays that are no cells.
-const OWN_ARRAYS: usize = 8;
+pub(super) const OWN_ARRAYS: usize = 8;
+
+/// Their types, in the order of [`Rows::arrays`].
+pub(super) const OWN_TYPES: [DataType; OWN_ARRAYS] = [
+    DataType::Utf8,
+    DataType::FixedSizeBinary(size_of::<RowDigest>() as i32),
+    DataType::UInt8,
+    DataType::UInt8,
+    DataType::Binary,
+    DataType::FixedSizeBinary(BOX_BYTES as i32),
+    DataType::Utf8,
+    DataType::Utf8,
+];
 
 /// All of a row but its cells.
 #[derive(Clone, Copy, Debug, Default)]

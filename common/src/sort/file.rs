@@ -83,19 +83,23 @@ impl ScratchFile {
     /// # Errors
     /// Returns an error if the file cannot be written.
     pub fn append(&mut self, bytes: &[u8]) -> io::Result<()> {
-        self.tail.extend_from_slice(bytes);
+        if self.file.is_none() && !self.share.grow(bytes.len()) {
+            self.share = MemoryShare::default();
+            let file = tempfile::tempfile_in(self.directory());
+            self.file = Some(file.map_err(|error| self.advised(&error))?);
+        }
         let file = match &self.file {
-            Some(file) if self.tail.len() >= WRITE_BYTES => file,
-            None if !self.share.grow(bytes.len()) => {
-                self.share = MemoryShare::default();
-                let file = tempfile::tempfile_in(self.directory());
-                self.file = Some(file.map_err(|error| self.advised(&error))?);
-                return self.append(&[]);
+            Some(file) if self.tail.len() + bytes.len() >= WRITE_BYTES => file,
+            _ => {
+                self.tail.extend_from_slice(bytes);
+                return Ok(());
             }
-            _ => return Ok(()),
         };
-        platform::write_at(file, &self.tail, self.written).map_err(|error| self.advised(&error))?;
-        self.written = self.end();
+        // The new bytes are not copied into the tail first.
+        platform::write_at(file, &self.tail, self.written)
+            .and_then(|()| platform::write_at(file, bytes, self.end()))
+            .map_err(|error| self.advised(&error))?;
+        self.written = self.end() + bytes.len() as u64;
         self.tail.clear();
         self.tail.shrink_to(2 * WRITE_BYTES);
         Ok(())

@@ -8,28 +8,41 @@ use std::{
 
 use geoclaim_common::Fault;
 
-use super::{BatchRuns, SortedBatches};
+use super::{ChunkRows, RunGroup, SortedBatches};
 use crate::rows::Rows;
 
 /// Most rows and bytes of a batch that [`SortedBatches::all`] returns.
 const BATCH: (usize, usize) = (8_192, 2 << 20);
 
 impl SortedBatches {
+    /// Returns the rows [without their values](Rows::bare). Their weight stays.
+    #[must_use]
+    pub fn bare(mut self) -> Self {
+        for group in &mut self.groups {
+            group.is_bare = true;
+        }
+        self
+    }
+
     /// Returns a merger at the first row.
     pub fn merger(&self) -> RowMerger {
-        let head = |run: usize| BatchRunHead {
-            runs: Arc::clone(&self.runs),
-            run,
-            chunk: 0,
-            loaded: None,
-            row: 0,
-            key: self.runs.list[run][0].first.0,
-            source: (0, 0),
-        };
-        RowMerger {
-            heads: (0..self.runs.list.len()).map(head).map(Box::new).collect(),
-            gathers: 0,
+        let mut heads = BinaryHeap::new();
+        for group in &self.groups {
+            for (run, chunks) in group.runs.list.iter().enumerate() {
+                let age = heads.len();
+                heads.push(Box::new(BatchRunHead {
+                    group: group.clone(),
+                    run,
+                    age,
+                    chunk: 0,
+                    loaded: None,
+                    row: 0,
+                    key: chunks[0].first.0,
+                    source: (0, 0),
+                }));
+            }
         }
+        RowMerger { heads, gathers: 0 }
     }
 
     /// Returns all rows in batches. Rows with one id are in one batch.
@@ -107,11 +120,27 @@ impl RowMerger {
     }
 }
 
+impl RunGroup {
+    fn read(&self, chunk: &ChunkRows) -> Result<Arc<Rows>, Fault> {
+        let rows = match chunk {
+            ChunkRows::Stored(stored) => Arc::new(self.runs.file.read(stored)?),
+            ChunkRows::Kept(rows) => Arc::clone(rows),
+        };
+        Ok(if self.is_bare {
+            Arc::new(rows.bare())
+        } else {
+            rows
+        })
+    }
+}
+
 /// The next row of a run. The head with the first row is the greatest.
 #[derive(Debug)]
 struct BatchRunHead {
-    runs: Arc<BatchRuns>,
+    group: RunGroup,
     run: usize,
+    /// Place of the run among those of all groups. It decides between equal rows.
+    age: usize,
     chunk: usize,
     /// The chunk, and the weights of its rows.
     loaded: Option<(Arc<Rows>, Vec<usize>)>,
@@ -124,24 +153,24 @@ struct BatchRunHead {
 impl BatchRunHead {
     fn rest(&self) -> (&str, u8, usize) {
         match &self.loaded {
-            Some((rows, _)) => (rows.id(self.row), rows.ranks.value(self.row), self.run),
+            Some((rows, _)) => (rows.id(self.row), rows.ranks.value(self.row), self.age),
             None => {
-                let (_, id, rank) = &self.runs.list[self.run][self.chunk].first;
-                (id, *rank, self.run)
+                let (_, id, rank) = &self.group.runs.list[self.run][self.chunk].first;
+                (id, *rank, self.age)
             }
         }
     }
 
     /// Adds its row to the gather with a number. Returns whether it has another one.
     fn take(&mut self, number: usize, gather: &mut Gather) -> Result<bool, Fault> {
-        let chunks = &self.runs.list[self.run];
+        let chunks = &self.group.runs.list[self.run];
         let (rows, weights) = match &self.loaded {
             Some(loaded) => loaded,
             None => {
-                let rows = self.runs.file.read(&chunks[self.chunk].stored)?;
+                let rows = self.group.read(&chunks[self.chunk].rows)?;
                 let weights = rows.weights();
                 self.source.0 = 0;
-                &*self.loaded.insert((Arc::new(rows), weights))
+                &*self.loaded.insert((rows, weights))
             }
         };
         if self.source.0 != number {
@@ -152,7 +181,7 @@ impl BatchRunHead {
         gather.bytes += weights[self.row];
         if self.row + 1 < rows.len() {
             self.row += 1;
-            self.key = (self.runs.key)(rows, self.row);
+            self.key = (self.group.runs.key)(rows, self.row);
         } else if let Some(next) = chunks.get(self.chunk + 1) {
             self.chunk += 1;
             self.row = 0;

@@ -2,9 +2,11 @@
 //!
 //! Only keys and row numbers are sorted. Another thread writes each sorted *run* to a temporary file, in
 //! *chunks* of rows. A merge has one chunk of each run in memory, and reads it only when its first row is due.
-//! A large row is a chunk of its own.
+//! A large row is a chunk of its own. The last run stays in memory, if the process has room for it.
 
 mod merge;
+mod ordered;
+mod share;
 
 use std::{sync::Arc, thread::JoinHandle};
 
@@ -14,9 +16,14 @@ use super::{
 };
 use geoclaim_common::{Fault, Spool};
 pub use merge::{Gather, RowMerger};
+use ordered::OrderedBatches;
+use share::RunShare;
 
 /// Size of a run, in bytes. Two are in memory at a time.
 const RUN_BYTES: usize = 40 << 20;
+
+/// The same for rows without cells and geometries. Their sorter often runs beside another one.
+const HEAD_RUN_BYTES: usize = 16 << 20;
 
 /// Size of a chunk, in bytes, and what each column adds to it.
 const CHUNK_BYTES: (usize, usize) = (256 << 10, 2 << 10);
@@ -45,8 +52,14 @@ pub fn by_number(rows: &Rows, row: usize) -> u128 {
 }
 
 #[derive(Debug)]
+enum ChunkRows {
+    Stored(StoredRows),
+    Kept(Arc<Rows>),
+}
+
+#[derive(Debug)]
 struct RunChunk {
-    stored: StoredRows,
+    rows: ChunkRows,
     /// Key, id and rank of its first row.
     first: (u128, Box<str>, u8),
 }
@@ -56,6 +69,16 @@ struct BatchRuns {
     key: RowKey,
     file: RowFile,
     list: Vec<Vec<RunChunk>>,
+    /// With it, the next run stays in memory.
+    share: Option<RunShare>,
+}
+
+/// The runs of one file.
+#[derive(Clone, Debug)]
+struct RunGroup {
+    runs: Arc<BatchRuns>,
+    /// Whether their rows are read [without their values](Rows::bare).
+    is_bare: bool,
 }
 
 /// Collects batches with the same columns.
@@ -68,6 +91,8 @@ pub struct RowSort {
     waiting: Vec<(Rows, Vec<usize>)>,
     waiting_bytes: usize,
     run_bytes: usize,
+    ordered: OrderedBatches,
+    adopted: Vec<RunGroup>,
     rows: u64,
     bytes: u64,
 }
@@ -75,20 +100,46 @@ pub struct RowSort {
 impl RowSort {
     /// Creates a sorter whose temporary file is in the directory of a spool.
     pub fn new(key: RowKey, spool: &Spool) -> Self {
-        let runs = BatchRuns {
-            key,
-            file: RowFile::new(spool),
-            list: Vec::new(),
-        };
         Self {
-            runs: Some(runs),
+            runs: Some(BatchRuns::new(key, spool)),
             writer: None,
             waiting: Vec::new(),
             waiting_bytes: 0,
             run_bytes: RUN_BYTES,
+            ordered: OrderedBatches::new(key, spool),
+            adopted: Vec::new(),
             rows: 0,
             bytes: 0,
         }
+    }
+
+    /// Does the same for rows without cells and geometries, and needs less memory.
+    pub fn of_heads(key: RowKey, spool: &Spool) -> Self {
+        Self {
+            run_bytes: HEAD_RUN_BYTES,
+            ..Self::new(key, spool)
+        }
+    }
+
+    /// Adds rows that were sorted by the same key. They are merged with the others, and not sorted again.
+    pub fn adopt(&mut self, sorted: SortedBatches) {
+        self.rows += sorted.rows;
+        self.bytes += sorted.bytes;
+        self.adopted.extend(sorted.groups);
+    }
+
+    /// Adds rows that are probably a piece of the result, which then needs no sorting. Rows with one key, id and rank
+    /// can change their order.
+    ///
+    /// # Errors
+    /// Returns an error if the temporary file cannot be written.
+    pub fn push_piece(&mut self, rows: Rows) -> Result<(), Fault> {
+        let Some(bytes) = self.ordered.add(&rows)? else {
+            return self.push(rows);
+        };
+        self.rows += rows.len() as u64;
+        self.bytes += bytes as u64;
+        Ok(())
     }
 
     /// Adds rows.
@@ -148,9 +199,15 @@ impl RowSort {
     /// Returns an error if the temporary file cannot be written.
     pub fn finish(&mut self) -> Result<SortedBatches, Fault> {
         let mut runs = self.take_runs()?;
+        runs.share = RunShare::of(self.waiting_bytes);
         runs.add(&std::mem::take(&mut self.waiting))?;
-        Ok(SortedBatches {
+        let mut groups = std::mem::take(&mut self.adopted);
+        groups.extend([self.ordered.finish(), runs].map(|runs| RunGroup {
             runs: Arc::new(runs),
+            is_bare: false,
+        }));
+        Ok(SortedBatches {
+            groups,
             rows: self.rows,
             bytes: self.bytes,
         })
@@ -162,6 +219,15 @@ fn stopped(cause: &dyn std::fmt::Display) -> Fault {
 }
 
 impl BatchRuns {
+    fn new(key: RowKey, spool: &Spool) -> Self {
+        Self {
+            key,
+            file: RowFile::new(spool),
+            list: Vec::new(),
+            share: None,
+        }
+    }
+
     fn add(&mut self, run: &[(Rows, Vec<usize>)]) -> Result<(), Fault> {
         let sources = Vec::from_iter(run.iter().map(|it| &it.0));
         let mut order = Vec::with_capacity(sources.iter().map(|it| it.len()).sum());
@@ -203,12 +269,21 @@ impl BatchRuns {
 
     fn chunk(&mut self, sources: &[&Rows], picks: &[(usize, usize)]) -> Result<RunChunk, Fault> {
         let rows = match picks {
+            // A batch can share its memory with larger ones.
+            [(batch, row)] if self.share.is_some() => sources[*batch].one(*row)?,
             [(batch, row)] => sources[*batch].take(&[*row as u32])?,
             _ => Rows::interleave(sources, picks)?,
         };
+        self.chunk_of(rows)
+    }
+
+    fn chunk_of(&mut self, rows: Rows) -> Result<RunChunk, Fault> {
         Ok(RunChunk {
             first: ((self.key)(&rows, 0), rows.id(0).into(), rows.ranks.value(0)),
-            stored: self.file.append(EncodedRows::of(&rows)?)?,
+            rows: match self.share {
+                Some(_) => ChunkRows::Kept(Arc::new(rows)),
+                None => ChunkRows::Stored(self.file.append(EncodedRows::of(&rows)?)?),
+            },
         })
     }
 }
@@ -216,7 +291,7 @@ impl BatchRuns {
 /// Sorted rows, which can be read several times.
 #[derive(Clone, Debug)]
 pub struct SortedBatches {
-    runs: Arc<BatchRuns>,
+    groups: Vec<RunGroup>,
     /// Their number.
     pub rows: u64,
     /// Sum of their [weights](Rows::weights).
@@ -259,7 +334,10 @@ mod tests {
         }
         expected.sort_by(|a, b| (&a.0, a.1).cmp(&(&b.0, b.1)));
         let sorted = sort.finish().unwrap();
-        assert!(sorted.runs.list.len() > 3);
+        let runs = &sorted.groups[1].runs.list;
+        assert!(runs.len() > 3);
+        assert!(matches!(runs[0][0].rows, ChunkRows::Stored(_)));
+        assert!(matches!(runs[runs.len() - 1][0].rows, ChunkRows::Kept(_)));
         let mut found: Vec<(String, u8, Vec<u8>)> = Vec::new();
         for rows in sorted.all() {
             let rows = rows.unwrap();
@@ -269,5 +347,68 @@ mod tests {
                 .extend(heads.map(|it| (it.id.to_owned(), it.rank, it.geometry.unwrap().to_vec())));
         }
         assert!(found == expected);
+    }
+
+    fn rows_with(ids: impl Iterator<Item = u32>) -> Rows {
+        let mut heads = HeadBuilder::default();
+        for id in ids {
+            heads.push(RowHead {
+                id: &id.to_string(),
+                geometry: Some(b"some bytes"),
+                ..RowHead::default()
+            });
+        }
+        heads.with_nulls(&Arc::default())
+    }
+
+    /// Returns the id of each row, and whether it has a geometry.
+    fn found_in(sorted: &SortedBatches) -> Vec<(u32, bool)> {
+        let mut found = Vec::new();
+        for rows in sorted.all() {
+            let rows = rows.unwrap();
+            let heads = (0..rows.len()).map(|row| rows.head(row));
+            found.extend(heads.map(|head| (head.id.parse().unwrap(), head.geometry.is_some())));
+        }
+        assert_eq!(found.len() as u64, sorted.rows);
+        found
+    }
+
+    #[test]
+    fn only_pieces_that_are_sorted_and_apart_skip_the_sort() {
+        let pieces = [
+            Vec::from_iter(200..300),
+            Vec::from_iter(0..100),
+            Vec::from_iter(100..200),
+            Vec::from_iter(299..400),
+            Vec::from_iter(120..180),
+            Vec::from_iter((500..600).rev()),
+            Vec::from_iter((1_000..1_100).map(|id| id ^ 1)),
+            Vec::from_iter(700..800),
+            Vec::from_iter(650..900),
+        ];
+        let in_pairs: RowKey = |rows, row| {
+            let id: u128 = rows.id(row).parse().unwrap();
+            ((id / 2) << 64) | id
+        };
+        let mut sort = RowSort::new(in_pairs, &Spool::default());
+        for ids in &pieces {
+            sort.push_piece(rows_with(ids.iter().copied())).unwrap();
+        }
+        let sorted = sort.finish().unwrap();
+        assert_eq!(sorted.groups[0].runs.list[0].len(), 5);
+        let mut expected = Vec::from_iter(pieces.concat().into_iter().map(|id| (id, true)));
+        expected.sort_unstable();
+        assert_eq!(found_in(&sorted), expected);
+    }
+
+    #[test]
+    fn adopted_rows_merge_with_the_others() {
+        let mut even = RowSort::new(by_number, &Spool::default());
+        even.push(rows_with((0..100).step_by(2))).unwrap();
+        let mut all = RowSort::new(by_number, &Spool::default());
+        all.adopt(even.finish().unwrap().bare());
+        all.push(rows_with((1..100).step_by(2))).unwrap();
+        let expected = Vec::from_iter((0..100).map(|id| (id, id % 2 == 1)));
+        assert_eq!(found_in(&all.finish().unwrap()), expected);
     }
 }

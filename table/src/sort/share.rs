@@ -1,0 +1,27 @@
+//! Limits the memory of the runs that finished sorters keep. A job can have several for each of many tables.
+
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+/// Most bytes of all such runs of the process.
+const MOST_BYTES: usize = 64 << 20;
+
+static KEPT_BYTES: AtomicUsize = AtomicUsize::new(0);
+
+/// Permission to keep a run of this size in memory.
+#[derive(Debug)]
+pub(super) struct RunShare(usize);
+
+impl RunShare {
+    pub(super) fn of(bytes: usize) -> Option<Self> {
+        let before = KEPT_BYTES.fetch_add(bytes, Ordering::Relaxed);
+        // If it is refused, it returns its bytes at once.
+        let share = Self(bytes);
+        (before + bytes <= MOST_BYTES).then_some(share)
+    }
+}
+
+impl Drop for RunShare {
+    fn drop(&mut self) {
+        KEPT_BYTES.fetch_sub(self.0, Ordering::Relaxed);
+    }
+}
