@@ -41,6 +41,7 @@ fn along_curve(rows: &Rows, row: usize) -> u128 {
 /// Collects the batches of an [`ExportTable`], from any thread.
 #[derive(Debug)]
 pub(crate) struct TableSorter {
+    order: RowOrder,
     form: PropertyForm,
     columns: Arc<[Column]>,
     collected: Mutex<(RowSort, ColumnSurvey)>,
@@ -60,6 +61,7 @@ impl TableSorter {
         };
         let collected = Mutex::new((RowSort::new(key, spool), ColumnSurvey::default()));
         Self {
+            order,
             form,
             columns,
             collected,
@@ -71,7 +73,11 @@ impl TableSorter {
         let survey = ColumnSurvey::of(&rows, self.form);
         let mut collected = self.collected.lock();
         collected.1.merge(survey);
-        collected.0.push(rows)
+        match self.order {
+            // The parts of a release have this order already.
+            RowOrder::Place => collected.0.push_piece(rows),
+            RowOrder::Id => collected.0.push(rows),
+        }
     }
 
     /// Returns the table. The sorter cannot be used after that.
