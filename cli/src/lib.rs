@@ -161,12 +161,13 @@ fn apply(changes: &VariableChanges, set_variable: SetVariable<'_>) -> Result<(),
 
 fn parse_and_run(args: Vec<OsString>, names: clap::Command) -> Result<ExitCode, Failure> {
     let cli = parse(args);
-    allocator::return_large_blocks(match cli.command {
+    match cli.command {
         Command::Push(_) | Command::Pull(_) | Command::Export(_) => {
-            allocator::LARGE_BYTES_IN_TABLES
+            allocator::return_large_blocks(allocator::LARGE_BYTES_IN_TABLES);
+            allocator::share_arenas();
         }
-        _ => allocator::LARGE_BYTES,
-    });
+        _ => allocator::return_large_blocks(allocator::LARGE_BYTES),
+    }
     let is_typed = settings_file::env::is_typed;
     failure::speak_of_datasets(
         is_typed("--dataset") || cli.command.is_of_datasets() && !is_typed("--topic"),

@@ -13,16 +13,34 @@ pub const LARGE_BYTES_IN_TABLES: i32 = 8 << 20;
 /// of countries with a budget of 96 MiB. Its peak is 222 MiB by default, and 133 MiB with this
 /// setting.
 #[cfg(all(target_os = "linux", target_env = "gnu"))]
+pub fn return_large_blocks(large_bytes: i32) {
+    set_option(libc::M_MMAP_THRESHOLD, large_bytes);
+    // As glibc does with its own threshold. Otherwise each batch would get fresh pages.
+    set_option(libc::M_TRIM_THRESHOLD, 2 * large_bytes);
+}
+
+/// Lets threads share their free memory, unless the variable `MALLOC_ARENA_MAX` decides.
+///
+/// By default, glibc gives each thread an arena of its own. Batches pass between many threads, and
+/// each arena keeps the most that it ever needed. Threads wait for an arena, so more cores get more.
+#[cfg(all(target_os = "linux", target_env = "gnu"))]
+#[doc(hidden)]
+pub fn share_arenas() {
+    if std::env::var_os("MALLOC_ARENA_MAX").is_none() {
+        let cores = std::thread::available_parallelism().map_or(1, usize::from);
+        set_option(libc::M_ARENA_MAX, (cores / 2).clamp(1, 8) as i32);
+    }
+}
+
+#[cfg(all(target_os = "linux", target_env = "gnu"))]
 #[allow(
     unsafe_code,
     reason = "the C library has no safe interface for this setting"
 )]
-pub fn return_large_blocks(large_bytes: i32) {
+fn set_option(option: i32, value: i32) {
     // SAFETY: mallopt takes two integers and keeps no pointer. No other thread exists yet.
     unsafe {
-        libc::mallopt(libc::M_MMAP_THRESHOLD, large_bytes);
-        // As glibc does with its own threshold. Otherwise each batch would get fresh pages.
-        libc::mallopt(libc::M_TRIM_THRESHOLD, 2 * large_bytes);
+        libc::mallopt(option, value);
     }
 }
 
@@ -45,6 +63,11 @@ pub fn return_free_memory() {
 /// Does nothing: other allocators keep their settings.
 #[cfg(not(all(target_os = "linux", target_env = "gnu")))]
 pub fn return_large_blocks(_: i32) {}
+
+/// Does nothing: other allocators keep their settings.
+#[cfg(not(all(target_os = "linux", target_env = "gnu")))]
+#[doc(hidden)]
+pub fn share_arenas() {}
 
 /// Does nothing: other allocators have no such call.
 #[cfg(not(all(target_os = "linux", target_env = "gnu")))]
