@@ -11,9 +11,9 @@ COPY . .
 RUN --mount=type=cache,target=/usr/local/cargo/registry \
     --mount=type=cache,target=/usr/local/cargo/git \
     --mount=type=cache,target=/src/target \
-    CARGO_INCREMENTAL=0 cargo build --release --locked --package geoclaim-cli --bin geoclaim \
+    CARGO_INCREMENTAL=0 cargo build --profile packaged --locked --package geoclaim-cli --bin geoclaim \
     && packaging/licenses \
-    && cp target/release/geoclaim /usr/local/bin/geoclaim \
+    && cp target/packaged/geoclaim /usr/local/bin/geoclaim \
     && strip --strip-debug /usr/local/bin/geoclaim
 
 FROM debian:bookworm-slim
