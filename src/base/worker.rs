@@ -24,6 +24,9 @@ static PIECES: LazyLock<usize> = LazyLock::new(|| {
         * 2
 });
 
+/// Size of the pieces that run from which the worker waits for the oldest one, in bytes.
+const RUNNING_BYTES: usize = 16 << 20;
+
 /// Progress of a job that reads or writes the state of a topic. Other tasks can read it.
 ///
 /// `Display` gives the current step and its count, with the total if that is known. Between two
@@ -207,7 +210,12 @@ impl Worker {
 /// Pieces of work that run on other threads. Their results come in the order of the pieces.
 pub(crate) struct OrderedWork<'w, T> {
     worker: &'w Worker,
-    running: VecDeque<JoinHandle<T>>,
+    running: VecDeque<WorkPiece<T>>,
+}
+
+struct WorkPiece<T> {
+    task: JoinHandle<T>,
+    bytes: usize,
 }
 
 impl<'w, T: Send + 'static> OrderedWork<'w, T> {
@@ -217,17 +225,25 @@ impl<'w, T: Send + 'static> OrderedWork<'w, T> {
     }
 
     pub(crate) fn push(&mut self, work: impl FnOnce() -> T + Send + 'static) {
-        let piece = self.worker.runtime.spawn_blocking(work);
-        self.running.push_back(piece);
+        self.push_sized(0, work);
+    }
+
+    /// Adds a piece whose input has `bytes`. Fewer large pieces run at the same time.
+    pub(crate) fn push_sized(&mut self, bytes: usize, work: impl FnOnce() -> T + Send + 'static) {
+        let task = self.worker.runtime.spawn_blocking(work);
+        self.running.push_back(WorkPiece { task, bytes });
     }
 
     /// Waits for the oldest piece, if enough others run or if `is_ending`.
     pub(crate) fn take(&mut self, is_ending: bool) -> Result<Option<T>, Fault> {
-        let is_due = is_ending || self.running.len() >= *PIECES;
+        let bytes: usize = self.running.iter().map(|piece| piece.bytes).sum();
+        let is_due = is_ending || self.running.len() >= *PIECES || bytes >= RUNNING_BYTES;
         let oldest = self.running.pop_front_if(|_| is_due);
         let stopped = |error| Fault::unavailable(format!("cannot read the state: {error}"));
-        let result =
-            |piece: JoinHandle<T>| self.worker.wait(async { piece.await.map_err(stopped) });
+        let result = |piece: WorkPiece<T>| {
+            self.worker
+                .wait(async { piece.task.await.map_err(stopped) })
+        };
         oldest.map(result).transpose()
     }
 }

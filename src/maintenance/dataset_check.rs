@@ -204,7 +204,9 @@ impl DatasetCheck {
             files.mend(mend).await?;
         }
         files.recovered().await?;
-        files.reserve().await?;
+        if !files.is_reserved().await? {
+            files.reserve().await?;
+        }
         files.change_settings(DatasetSettings::default()).await?;
         bar_sweeps_without_releases(&files.0.store).await?;
         remove_emptied(files, &found.report.damaged).await?;

@@ -13,7 +13,7 @@ use tokio::sync::mpsc;
 use crate::{
     Connection,
     base::worker::{StateProgress, Worker},
-    parts::{Manifest, Snapshots, TRANSFERS},
+    parts::{Manifest, Snapshots, transfers_for},
     state::span,
     topics::LogSpan,
 };
@@ -155,7 +155,8 @@ impl KeptSnapshots {
             Err(Fault::new(FaultKind::Corrupt, detail))
         };
         let parts = stream::iter(0..manifest.index.len()).map(Ok);
-        parts.try_for_each_concurrent(TRANSFERS, verify).await
+        let transfers = transfers_for(manifest.index.iter().map(|part| part.bytes));
+        parts.try_for_each_concurrent(transfers, verify).await
     }
 
     /// Checks that the log has all records after the newest snapshot.

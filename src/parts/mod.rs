@@ -1,15 +1,18 @@
 //! The files that snapshots and releases share: Parquet parts in spatial order, their manifests and
-//! their uploads, and the sorting of their rows.
+//! their transfers, and the sorting of their rows.
 
 mod difference;
 pub(crate) mod digests;
+pub(crate) mod downloads;
 pub(crate) mod entry;
+pub(crate) mod fetched;
 pub(crate) mod manifest;
 pub(crate) mod near;
 pub(crate) mod part;
 pub(crate) mod place;
 pub(crate) mod snapshots;
 pub(crate) mod sorted;
+mod transfers;
 pub(crate) mod uploads;
 
 pub(crate) use difference::{Delta, difference};
@@ -19,7 +22,10 @@ pub(crate) use entry::RecordedChange;
 pub(crate) use entry::{FeatureRow, StateEntry, content_of, in_order_of_time};
 pub(crate) use manifest::Manifest;
 pub(crate) use near::{near_rows, reaches};
-pub(crate) use snapshots::{Snapshots, TRANSFERS};
+pub(crate) use snapshots::Snapshots;
 #[cfg(any(feature = "kafka", feature = "parquet"))]
 pub(crate) use sorted::first_of;
 pub(crate) use sorted::{RowSorter, SortedRows, failed};
+#[cfg(feature = "parquet")]
+pub(crate) use transfers::LARGE_TRANSFERS;
+pub(crate) use transfers::{TRANSFERS, UploadQueue, transfers_for};

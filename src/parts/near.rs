@@ -48,15 +48,22 @@ pub(crate) fn near_parts(
     areas: Option<&AreaSet>,
     worker: &Worker,
 ) -> Vec<PartFile> {
-    let is_wanted =
-        |part: &&PartFile| (part.bbox.is_some() || areas.is_none()) && is_near(part.bbox, areas);
+    let is_wanted = |part: &&PartFile| is_part_near(part, areas);
     let near = Vec::from_iter(parts.iter().filter(is_wanted).cloned());
-    worker.begin("features read from the store");
-    worker.count_to(
-        near.iter()
-            .fold(0, |sum, part| part.rows.saturating_add(sum)),
-    );
+    begin_reading(&near, worker);
     near
+}
+
+/// Begins the step that counts the rows of some parts.
+pub(crate) fn begin_reading(parts: &[PartFile], worker: &Worker) {
+    worker.begin("features read from the store");
+    let rows = parts.iter().map(|part| part.rows);
+    worker.count_to(rows.fold(0, u64::saturating_add));
+}
+
+/// Returns whether a part can have rows that meet the areas.
+pub(crate) fn is_part_near(part: &PartFile, areas: Option<&AreaSet>) -> bool {
+    (part.bbox.is_some() || areas.is_none()) && is_near(part.bbox, areas)
 }
 
 /// Returns whether a box meets the areas, or is unknown.

@@ -1,9 +1,6 @@
 //! Files of the snapshots of one topic.
 
-use std::{
-    fmt::Display,
-    sync::atomic::{AtomicBool, Ordering::Relaxed},
-};
+use std::fmt::Display;
 
 use bytes::Bytes;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
@@ -17,12 +14,7 @@ use object_store::{
     Attribute, Attributes, Error, ObjectStore as _, ObjectStoreExt as _, PutMode, path::Path,
 };
 
-use super::{
-    FeatureRow, Manifest,
-    manifest::PartFile,
-    part::{self, PartRow},
-};
-use crate::{base::worker::Worker, topics::blocking};
+use super::{Manifest, fetched::FetchedFiles, manifest::PartFile, transfers::TRANSFERS};
 
 /// Maximum size of a manifest, in bytes.
 pub(crate) const MANIFEST_BYTES: u64 = 64 << 20;
@@ -33,9 +25,6 @@ pub(crate) const PART_BYTES: u64 = 600 << 20;
 /// Number of attempts to create a manifest while the store reports a conflict.
 const CONFLICTS: u32 = 6;
 
-/// Number of parts that are transferred at the same time.
-pub(crate) const TRANSFERS: usize = 4;
-
 /// Folder with the snapshots of a topic: `N.json` is a manifest, and `N-RANDOM/` has its parts.
 ///
 /// A damaged or missing file is a [`FaultKind::Corrupt`].
@@ -43,6 +32,7 @@ pub(crate) const TRANSFERS: usize = 4;
 pub(crate) struct Snapshots {
     pub(crate) store: Store,
     pub(crate) folder: Path,
+    pub(crate) fetched: FetchedFiles,
 }
 
 /// Content of the folder.
@@ -57,25 +47,6 @@ pub(crate) struct SnapshotList {
     pub(crate) is_routed: bool,
 }
 
-/// A downloaded part whose digest is right.
-pub(crate) struct VerifiedPart {
-    key: Path,
-    file: Bytes,
-}
-
-impl VerifiedPart {
-    /// Returns what `decode` makes of the file. The Parquet library can panic in one that is no part.
-    pub(crate) fn decoded<T>(
-        self,
-        decode: impl FnOnce(Bytes) -> parquet::errors::Result<T>,
-    ) -> Result<T, Fault> {
-        match std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| decode(self.file))) {
-            Ok(decoded) => decoded.map_err(|why| damaged(&self.key, &why)),
-            Err(_) => Err(damaged(&self.key, &"it is no valid Parquet")),
-        }
-    }
-}
-
 impl Snapshots {
     /// Returns the snapshots of a Kafka topic, or of the local topic with this id. Several
     /// directories with the same names of topics can share a store.
@@ -84,6 +55,7 @@ impl Snapshots {
         Self {
             store: Store::clone(store),
             folder: Path::from_iter([STATE, &name]),
+            fetched: FetchedFiles::default(),
         }
     }
 
@@ -225,7 +197,7 @@ impl Snapshots {
         self.read_whole(key, max_bytes, |_| true).await
     }
 
-    async fn read_whole(
+    pub(super) async fn read_whole(
         &self,
         key: &Path,
         max_bytes: u64,
@@ -237,74 +209,6 @@ impl Snapshots {
             Err(fault) if fault.kind == FaultKind::TooLarge => Err(damaged(key, &"it is too long")),
             Err(fault) => Err(fault),
         }
-    }
-
-    /// Downloads and verifies parts, and returns the rows of one after the other.
-    pub(crate) fn rows<'a, R: PartRow>(
-        &self,
-        parts: Vec<PartFile>,
-        worker: &'a Worker,
-    ) -> impl Iterator<Item = Result<Vec<R>, Fault>> + use<'a, R> {
-        self.read_parts(parts, worker, |it| {
-            part::decode(it.file).map_err(|why| damaged(&it.key, &why))
-        })
-    }
-
-    /// Downloads and verifies parts, and passes them to `read` on other threads. The results keep their order.
-    pub(crate) fn read_parts<'a, T, F>(
-        &self,
-        parts: Vec<PartFile>,
-        worker: &'a Worker,
-        read: F,
-    ) -> impl Iterator<Item = Result<T, Fault>> + use<'a, T, F>
-    where
-        T: Send + 'static,
-        F: FnOnce(VerifiedPart) -> Result<T, Fault> + Clone + Send + 'static,
-    {
-        let snapshots = self.clone();
-        let download = move |part: PartFile| {
-            let (snapshots, progress) = (snapshots.clone(), worker.progress.clone());
-            let read = read.clone();
-            // In a task, so that the download continues while this thread works.
-            worker.runtime.spawn(async move {
-                let key = snapshots.key_of(&part)?;
-                let is_right = AtomicBool::new(false);
-                let is_whole = |file: &[u8]| {
-                    is_right.store(Digest::of(file).to_string() == part.sha256, Relaxed);
-                    is_right.load(Relaxed)
-                };
-                let file = snapshots
-                    .read_whole(&key, part.bytes.min(PART_BYTES), is_whole)
-                    .await?;
-                progress.add_bytes(file.len() as u64);
-                match is_right.into_inner() {
-                    true => blocking(move || read(VerifiedPart { key, file })).await,
-                    false => Err(damaged(&key, &"its digest is wrong")),
-                }
-            })
-        };
-        let mut files = stream::iter(parts).map(download).buffered(TRANSFERS);
-        let mut next = move || {
-            worker.wait(async {
-                let joined = files.next().await.transpose();
-                let rows = joined.map_err(|error| Fault::unavailable(error.to_string()))?;
-                rows.transpose()
-            })
-        };
-        std::iter::from_fn(move || next().transpose())
-    }
-
-    /// Passes the value of each record in a snapshot to `visit`.
-    pub(crate) fn envelopes(
-        &self,
-        manifest: &Manifest,
-        worker: &Worker,
-        mut visit: impl FnMut(&[u8]) -> Result<(), Fault>,
-    ) -> Result<(), Fault> {
-        for rows in self.rows::<FeatureRow>(manifest.parts.clone(), worker) {
-            rows?.iter().try_for_each(|row| visit(&row.envelope))?;
-        }
-        Ok(())
     }
 }
 

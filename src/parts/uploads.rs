@@ -1,20 +1,17 @@
 //! Cuts sorted rows into parts, and uploads them. Snapshots and releases share this.
 
-use std::collections::BTreeMap;
-
 use bytes::Bytes;
 use geoclaim_common::{Digest, Fault};
-use tokio::task::JoinSet;
 
 use super::{
     FeatureRow, Snapshots, StateEntry,
     manifest::PartFile,
     part,
     place::{class_of, enlarged},
-    snapshots::TRANSFERS,
     sorted::PackedRows,
+    transfers::UploadQueue,
 };
-use crate::{base::worker::Worker, topics::blocking};
+use crate::base::worker::{OrderedWork, Worker};
 
 /// Number of parts with envelopes that a large snapshot has. A region reads whole parts, so more of
 /// them save bytes, and cost requests.
@@ -22,6 +19,11 @@ const PARTS: u64 = 1_500;
 
 /// Least and most bytes of envelopes in a part.
 const PART_BYTES: (u64, u64) = (128 << 10, 8 << 20);
+
+/// Least bytes of rows in a part of a base, and what each leaf column adds to that. Each column of
+/// each part costs a zstd context, an entry in the footer, and arrays.
+const BASE_PART_BYTES: u64 = 384 << 10;
+const LEAF_COLUMN_BYTES: u64 = 8 << 10;
 
 /// Number of parts of a large index.
 const INDEX_PARTS: u64 = 250;
@@ -34,10 +36,20 @@ pub(crate) fn part_bytes(all: u64) -> u64 {
     (all / PARTS).clamp(PART_BYTES.0, PART_BYTES.1)
 }
 
+/// Does the same for the rows of a base whose table has a number of leaf columns.
+pub(crate) fn base_part_bytes(all: u64, leaves: u64) -> u64 {
+    (all / PARTS)
+        .max(BASE_PART_BYTES + leaves * LEAF_COLUMN_BYTES)
+        .min(PART_BYTES.1)
+}
+
 /// Does the same for the changes of a release. Their list of parts is read each night, so its size
 /// is weighed against that of the parts at the edge of a region.
-pub(crate) fn change_part_bytes(all: u64) -> u64 {
-    (all.saturating_mul(PARTS).isqrt()).clamp(PART_BYTES.0 / 4, PART_BYTES.1)
+pub(crate) fn change_part_bytes(all: u64, leaves: u64) -> u64 {
+    (all.saturating_mul(PARTS).isqrt())
+        .max(PART_BYTES.0 / 4)
+        .max(leaves * LEAF_COLUMN_BYTES / 2)
+        .min(PART_BYTES.1)
 }
 
 /// Returns the number of rows in one part of an index, from that of all.
@@ -51,8 +63,8 @@ pub(crate) fn place_of(entry: &StateEntry) -> Vec<u8> {
 }
 
 /// Cuts rows in the order of [`place_of`] into parts.
-pub(crate) struct PlaceCutter<'w> {
-    files: PartUploads<'w>,
+pub(crate) struct PlaceCutter<'q, 'w> {
+    files: PartUploads<'q, 'w>,
     most_bytes: u64,
     rows: PackedRows,
     /// What is known about these rows, and their class.
@@ -62,8 +74,8 @@ pub(crate) struct PlaceCutter<'w> {
     bytes: (u64, u64),
 }
 
-impl<'w> PlaceCutter<'w> {
-    pub(crate) fn new(files: PartUploads<'w>, most_bytes: u64) -> Self {
+impl<'q, 'w> PlaceCutter<'q, 'w> {
+    pub(crate) fn new(files: PartUploads<'q, 'w>, most_bytes: u64) -> Self {
         Self {
             files,
             most_bytes,
@@ -75,7 +87,7 @@ impl<'w> PlaceCutter<'w> {
     }
 
     pub(crate) fn worker(&self) -> &'w Worker {
-        self.files.worker
+        self.files.worker()
     }
 
     pub(crate) fn push(&mut self, row: FeatureRow) -> Result<(), Fault> {
@@ -87,7 +99,7 @@ impl<'w> PlaceCutter<'w> {
         let bytes = row.weight();
         self.bytes = (self.bytes.0 + bytes, self.bytes.1 + bytes);
         self.rows.push(&row);
-        self.files.worker.count()
+        self.worker().count()
     }
 
     /// Returns the parts, and the size of their envelopes.
@@ -97,94 +109,96 @@ impl<'w> PlaceCutter<'w> {
     }
 
     fn end_part(&mut self) -> Result<(), Fault> {
-        self.bytes.0 = 0;
-        self.files
-            .put_packed(std::mem::take(&mut self.about), self.rows.take())
-    }
-}
-
-/// Encodes and uploads the parts of one kind, several at the same time.
-pub(crate) struct PartUploads<'w> {
-    snapshots: Snapshots,
-    /// Start of their keys; `None` if they are named by their digests.
-    prefix: Option<String>,
-    uploads: JoinSet<Result<(usize, PartFile), Fault>>,
-    written: BTreeMap<usize, PartFile>,
-    pub(crate) worker: &'w Worker,
-}
-
-impl<'w> PartUploads<'w> {
-    pub(crate) fn new(snapshots: &Snapshots, prefix: Option<String>, worker: &'w Worker) -> Self {
-        Self {
-            snapshots: snapshots.clone(),
-            prefix,
-            uploads: JoinSet::new(),
-            written: BTreeMap::new(),
-            worker,
-        }
-    }
-
-    /// Starts the upload of a part with these rows, if there are any.
-    pub(crate) fn put_packed(&mut self, about: PartFile, rows: PackedRows) -> Result<(), Fault> {
+        let row_bytes = std::mem::take(&mut self.bytes.0);
+        let about = std::mem::take(&mut self.about);
+        let rows = self.rows.take();
         if rows.count() == 0 {
             return Ok(());
         }
-        self.put(about, || rows.unpack(), part::encode)
+        self.files
+            .put(about, row_bytes as usize, || rows.unpack(), part::encode)
+    }
+}
+
+/// A part that is not stored yet.
+pub(crate) struct EncodedPart {
+    pub(crate) about: PartFile,
+    pub(crate) file: Bytes,
+}
+
+/// Encodes the parts of one kind on other threads, and passes them to the uploads of the job.
+pub(crate) struct PartUploads<'q, 'w> {
+    snapshots: Snapshots,
+    /// Start of their keys; `None` if they are named by their digests.
+    prefix: Option<String>,
+    encoding: OrderedWork<'w, Result<EncodedPart, Fault>>,
+    uploads: &'q mut UploadQueue<'w>,
+    queued: Vec<PartFile>,
+}
+
+impl<'q, 'w> PartUploads<'q, 'w> {
+    pub(crate) fn new(
+        snapshots: &Snapshots,
+        prefix: Option<String>,
+        uploads: &'q mut UploadQueue<'w>,
+    ) -> Self {
+        Self {
+            snapshots: snapshots.clone(),
+            prefix,
+            encoding: OrderedWork::new(uploads.worker),
+            uploads,
+            queued: Vec::new(),
+        }
     }
 
-    /// Starts the upload of a part. `about` has what the caller knows about its rows.
+    pub(crate) fn worker(&self) -> &'w Worker {
+        self.uploads.worker
+    }
+
+    /// Adds a part whose rows have `row_bytes`. `about` has what the caller knows about them.
     pub(crate) fn put<R: Send + 'static>(
         &mut self,
         mut about: PartFile,
+        row_bytes: usize,
         rows: impl FnOnce() -> Result<Vec<R>, Fault> + Send + 'static,
         encode: fn(&[R]) -> parquet::errors::Result<Bytes>,
     ) -> Result<(), Fault> {
-        self.put_file(move || {
+        self.put_file(row_bytes, move || {
             let rows = rows()?;
             let file = encode(&rows)
                 .map_err(|error| Fault::unavailable(format!("cannot write a part: {error}")))?;
-            (about.rows, about.bytes) = (rows.len() as u64, file.len() as u64);
+            about.rows = rows.len() as u64;
+            about.bytes = file.len() as u64;
             about.sha256 = Digest::of(&file).to_string();
-            Ok((about, file))
+            Ok(EncodedPart { about, file })
         })
     }
 
-    /// Starts the upload of the part that `encode` makes on another thread.
+    /// Adds the part that `encode` makes of rows with `row_bytes`.
     pub(crate) fn put_file(
         &mut self,
-        encode: impl FnOnce() -> Result<(PartFile, Bytes), Fault> + Send + 'static,
+        row_bytes: usize,
+        encode: impl FnOnce() -> Result<EncodedPart, Fault> + Send + 'static,
     ) -> Result<(), Fault> {
-        self.wait_for(TRANSFERS - 1)?;
-        let at = self.written.len() + self.uploads.len();
-        let key = self
-            .prefix
-            .as_ref()
-            .map_or_else(String::new, |it| format!("{it}-{at:05}.parquet"));
-        let snapshots = self.snapshots.clone();
-        let upload = async move {
-            let (mut part, file) = blocking(encode).await?;
-            part.key = key;
-            snapshots.put(&snapshots.key_of(&part)?, file).await?;
-            Ok((at, part))
-        };
-        self.worker.start(&mut self.uploads, upload);
-        Ok(())
+        self.encoding.push_sized(row_bytes, encode);
+        self.queue_encoded(false)
     }
 
-    /// Returns the parts in their order, once all are in the store.
+    /// Returns the parts in their order. They are in the store once the uploads have finished.
     pub(crate) fn finish(mut self) -> Result<Vec<PartFile>, Fault> {
-        self.wait_for(0)?;
-        Ok(self.written.into_values().collect())
+        self.queue_encoded(true)?;
+        Ok(self.queued)
     }
 
-    /// Waits until at most `most` uploads are unfinished.
-    pub(crate) fn wait_for(&mut self, most: usize) -> Result<(), Fault> {
-        while self.uploads.len() > most {
-            self.written.extend(self.worker.wait(async {
-                let ended = self.uploads.join_next().await.transpose();
-                let part = ended.map_err(|error| Fault::unavailable(error.to_string()))?;
-                part.transpose()
-            })?);
+    fn queue_encoded(&mut self, is_ending: bool) -> Result<(), Fault> {
+        while let Some(encoded) = self.encoding.take(is_ending)? {
+            let EncodedPart { mut about, file } = encoded?;
+            if let Some(prefix) = &self.prefix {
+                about.key = format!("{prefix}-{:05}.parquet", self.queued.len());
+            }
+            let key = self.snapshots.key_of(&about)?;
+            self.uploads.put(&self.snapshots, key, file)?;
+            self.queued.push(about);
         }
         Ok(())
     }

@@ -6,6 +6,9 @@ use geoclaim_common::{Fault, FaultKind, Timestamp};
 
 use super::{files::ReleaseFiles, manifest::Release};
 
+/// Most manifests that are read from parent to parent, where a search by the number is possible.
+const WALKED_RELEASES: u64 = 4;
+
 /// A release of a dataset. Its text is `latest`, a number, a date such as `2026-03-01`, or a time in RFC 3339.
 ///
 /// A copy stays at a release that a number or a time names, until it is told otherwise.
@@ -54,13 +57,83 @@ impl ReleaseFiles {
         }
     }
 
-    async fn latest_at(&self, mut release: Release, time: Timestamp) -> Result<Release, Fault> {
+    /// Returns the kept release with a number.
+    pub(crate) async fn numbered(&self, latest: Release, number: u64) -> Result<Release, Fault> {
+        if latest.number.saturating_sub(number) > WALKED_RELEASES
+            && let Some(commit) = self.commit_of(&latest, number).await?
+            && self.has_twin(&commit).await?
+        {
+            return Ok(commit);
+        }
+        let newest = latest.number;
+        let mut history = self.history(latest, number).await?;
+        let oldest = history.last().map_or(newest, |release| release.number);
+        // A lost manifest hides the releases before it from their descendants.
+        if number < oldest
+            && let Some(commit) = self.commit_of(&history[0], number).await?
+        {
+            history.extend(self.release_if_kept(&commit.digest).await?);
+        }
+        let found = history.pop().filter(|release| release.number == number);
+        found.ok_or_else(|| lacks_number(number, oldest, newest))
+    }
+
+    /// Returns the release in `N.json`, if the source offers that file and it is of the same dataset.
+    async fn commit_of(&self, later: &Release, number: u64) -> Result<Option<Release>, Fault> {
+        let commit = self.commit_if_offered(number).await?;
+        Ok(commit.filter(|commit| commit.dataset == later.dataset))
+    }
+
+    /// Verifies the text of a commit: only that of a real manifest has a file with its digest.
+    async fn has_twin(&self, commit: &Release) -> Result<bool, Fault> {
+        match self.release_if_kept(&commit.digest).await {
+            Err(fault) if fault.kind == FaultKind::Corrupt => Ok(false),
+            twin => Ok(twin?.is_some()),
+        }
+    }
+
+    /// Returns a release from which few parents lead to the last one up to a time. It halves the range
+    /// of the numbers, in which a release that is not offered counts as old enough.
+    async fn soon_after(&self, latest: Release, time: Timestamp) -> Result<Release, Fault> {
+        if latest.written_ms <= time.as_millis() {
+            return Ok(latest);
+        }
+        let mut before = 0;
+        let mut after = latest.clone();
+        while after.number - before > WALKED_RELEASES {
+            let middle = before.midpoint(after.number);
+            match self.commit_of(&latest, middle).await? {
+                Some(commit) if commit.written_ms > time.as_millis() => after = commit,
+                _ => before = middle,
+            }
+        }
+        if after.number < latest.number && self.has_twin(&after).await? {
+            return Ok(after);
+        }
+        Ok(latest)
+    }
+
+    async fn latest_at(&self, latest: Release, time: Timestamp) -> Result<Release, Fault> {
+        let mut release = self.soon_after(latest, time).await?;
         while release.written_ms > time.as_millis() {
             let earlier = self.parent_of(&release).await?;
             release = earlier.ok_or_else(|| none_so_old(&release, time))?;
         }
         Ok(release)
     }
+}
+
+/// Returns the error for a number outside those that are kept.
+fn lacks_number(number: u64, oldest: u64, newest: u64) -> Fault {
+    let why = if number > newest {
+        format!("the latest one is {newest}")
+    } else if oldest == newest {
+        format!("the dataset keeps only {newest}")
+    } else {
+        format!("the dataset keeps only {oldest} to {newest}")
+    };
+    let detail = format!("cannot find release {number}: {why}; choose another one");
+    Fault::new(FaultKind::Missing, detail)
 }
 
 /// Returns the error for a time before the oldest release that is kept.

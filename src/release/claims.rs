@@ -9,6 +9,7 @@ use geoclaim_common::{
     Body, ClaimCheck, Digest, Envelope, Fault, FaultKind, Setting, Spool,
     envelope::Content,
     fetch::{BodyDestination, fetch},
+    retention::bar_sweeps_without_releases,
     store::Store,
 };
 use geoclaim_geometry::{
@@ -21,8 +22,10 @@ use geoclaim_producer::{
     put::{PutOutcome, Putter},
 };
 use object_store::ObjectStoreExt as _;
+use tokio::sync::OnceCell;
 
 use super::{from_geojson::scan_feature, manifest::ReleasedTable, place::feature_of_geometry};
+use crate::parts::UploadQueue;
 
 /// Member of the envelope with the SHA-256 of the WKB, by which a push knows the geometry again.
 const WKB_DIGEST: &str = "wkb_sha256";
@@ -209,25 +212,49 @@ pub(crate) async fn fetch_body(
 #[derive(Clone)]
 pub(crate) struct BodyStorage {
     putter: Arc<Putter>,
-    /// The store, if bodies that it has are written again. One of the right size can still be damaged.
-    overwritten: Option<Store>,
+    store: Store,
+    /// Whether bodies that the store has are written again. One of the right size can still be damaged.
+    overwrites: bool,
+    /// Set once no sweep that ignores releases can delete a body.
+    bar: Arc<OnceCell<()>>,
 }
 
 impl BodyStorage {
     pub(crate) fn new(store: &Store, settings: &PublishSettings, overwrites: bool) -> Self {
         Self {
             putter: Arc::new(Putter::new(Arc::clone(store), settings.put())),
-            overwritten: overwrites.then(|| Arc::clone(store)),
+            store: Arc::clone(store),
+            overwrites,
+            bar: Arc::default(),
         }
+    }
+
+    /// Makes the versions that know no releases refuse to sweep the store. Each body waits for that.
+    pub(crate) async fn bar_old_sweeps(&self) -> Result<(), Fault> {
+        let bar = || bar_sweeps_without_releases(&self.store);
+        self.bar.get_or_try_init(bar).await.copied()
+    }
+
+    /// Adds a body to the uploads.
+    pub(super) fn queue(&self, body: Body, uploads: &mut UploadQueue<'_>) -> Result<(), Fault> {
+        let check = body.claim();
+        let storage = self.clone();
+        let held_bytes = check.length.max(check.stored_length());
+        uploads.start(
+            check.key(),
+            held_bytes,
+            async move { storage.put(&body).await },
+        )
     }
 
     /// Returns the number of bytes that it has written.
     pub(super) async fn put(&self, body: &Body) -> Result<u64, Fault> {
+        self.bar_old_sweeps().await?;
         if self.putter.put(body).await?.put == PutOutcome::Present {
-            let Some(store) = &self.overwritten else {
+            if !self.overwrites {
                 return Ok(0);
-            };
-            store
+            }
+            self.store
                 .put(&body.claim().key(), body.stored().clone().into())
                 .await?;
         }

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use geoclaim_common::{
     Digest, Fault, FaultKind, Setting,
     store::{self, Store, layout::RELEASES},
@@ -13,7 +14,8 @@ use serde::{Deserialize, Serialize};
 
 use super::manifest::{self, Release, ReleasedTable};
 use crate::parts::{
-    Snapshots,
+    Snapshots, TRANSFERS, UploadQueue,
+    fetched::FetchedFiles,
     manifest::PartFile,
     snapshots::{MANIFEST_BYTES, damaged, missing},
 };
@@ -109,6 +111,7 @@ impl ReleaseFiles {
         Self(Snapshots {
             store: Store::clone(store),
             folder: Path::from_iter([RELEASES, name]),
+            fetched: FetchedFiles::default(),
         })
     }
 
@@ -237,36 +240,27 @@ impl ReleaseFiles {
         }
     }
 
-    /// Returns the kept release with a number.
-    pub(crate) async fn numbered(&self, latest: Release, number: u64) -> Result<Release, Fault> {
-        let (newest, mut history) = (latest.number, self.history(latest, number).await?);
-        let oldest = history.last().map_or(newest, |it| it.number);
-        // A lost manifest hides the releases before it from their descendants.
-        if number < oldest
-            && let Some(commit) = self.commit_if_offered(number).await?
-            && commit.dataset == history[0].dataset
-        {
-            history.extend(self.release_if_kept(&commit.digest).await?);
+    /// Returns the verified text of a list or of descriptions.
+    pub(super) async fn text(&self, digest: &str) -> Result<Bytes, Fault> {
+        if let Some(text) = self.0.fetched.get(digest) {
+            return Ok(text);
         }
-        history
-            .pop()
-            .filter(|it| it.number == number)
-            .ok_or_else(|| {
-                let why = match number > newest {
-                    true => format!("the latest one is {newest}"),
-                    false if oldest == newest => format!("the dataset keeps only {newest}"),
-                    false => format!("the dataset keeps only {oldest} to {newest}"),
-                };
-                Fault::new(
-                    FaultKind::Missing,
-                    format!("cannot find release {number}: {why}; choose another one"),
-                )
-            })
+        let (key, text) = self.verified(digest).await?;
+        text.ok_or_else(|| missing(&key))
+    }
+
+    /// Returns the parts of each of some lists, which it fetches at the same time.
+    pub(super) async fn lists<'l>(
+        &self,
+        lists: impl Iterator<Item = &'l String>,
+    ) -> Result<Vec<Vec<PartFile>>, Fault> {
+        let each = Vec::from_iter(lists.map(|list| self.parts(list)));
+        stream::iter(each).buffered(TRANSFERS).try_collect().await
     }
 
     pub(crate) async fn parts(&self, list: &str) -> Result<Vec<PartFile>, Fault> {
-        let (key, text) = self.verified(list).await?;
-        let text = text.ok_or_else(|| missing(&key))?;
+        let key = self.0.by_digest(list, "json")?;
+        let text = self.text(list).await?;
         let parts: Vec<PartFile> =
             serde_json::from_slice(&text).map_err(|why| damaged(&key, &why))?;
         Ok(parts
@@ -286,13 +280,24 @@ impl ReleaseFiles {
         let Some(digest) = &table.description else {
             return Ok(TableDescription::default());
         };
-        let (key, text) = self.verified(digest).await?;
-        let text = text.ok_or_else(|| missing(&key))?;
+        let key = self.0.by_digest(digest, "json")?;
+        let text = self.text(digest).await?;
         serde_json::from_slice(&text).map_err(|why| damaged(&key, &why))
     }
 
-    /// Stores a manifest, a list or descriptions. Returns the digest.
-    pub(crate) async fn put(&self, text: Vec<u8>) -> Result<String, Fault> {
+    /// Adds a list or descriptions to the uploads. Returns the digest.
+    pub(crate) fn queue(
+        &self,
+        text: Vec<u8>,
+        uploads: &mut UploadQueue<'_>,
+    ) -> Result<String, Fault> {
+        let digest = Digest::of(&text).to_string();
+        uploads.put(&self.0, self.0.by_digest(&digest, "json")?, text.into())?;
+        Ok(digest)
+    }
+
+    /// Stores a manifest. Returns the digest.
+    async fn put(&self, text: Vec<u8>) -> Result<String, Fault> {
         let digest = Digest::of(&text).to_string();
         self.0
             .put(&self.0.by_digest(&digest, "json")?, text.into())
@@ -300,11 +305,8 @@ impl ReleaseFiles {
         Ok(digest)
     }
 
-    /// Makes the folder appear in the list of the datasets.
+    /// Makes a folder that is not [reserved](Self::is_reserved) appear in the list of the datasets.
     pub(crate) async fn reserve(&self) -> Result<(), Fault> {
-        if self.is_reserved().await? {
-            return Ok(());
-        }
         self.0.put(&self.0.below(RESERVATION), Bytes::new()).await
     }
 
@@ -317,9 +319,14 @@ impl ReleaseFiles {
     /// Does the same for a writer that has the turn, and moves the pointer to that release. A dataset
     /// without a commit must be reserved.
     pub(crate) async fn recovered(&self) -> Result<Option<Release>, Fault> {
-        let Some((release, unoffered)) = self.last_commit().await? else {
+        let reservation = self.0.below(RESERVATION);
+        let (last, is_reserved) = tokio::join!(
+            self.last_commit(),
+            store::exists(&self.0.store, &reservation)
+        );
+        let Some((release, unoffered)) = last? else {
             // A sweep can have had the turn first. The next one would not wait for this push.
-            if store::exists(&self.0.store, &self.0.below(RESERVATION)).await? {
+            if is_reserved? {
                 return Ok(None);
             }
             return Err(Fault::new(
@@ -335,8 +342,9 @@ impl ReleaseFiles {
 
     /// Also returns the text of the release, if readers cannot find it.
     async fn last_commit(&self) -> Result<Option<(Release, Option<Bytes>)>, Fault> {
-        let numbers = self.0.list().await?.numbers;
-        let pointer = match self.pointer().await {
+        let (listed, pointer) = tokio::join!(self.0.list(), self.pointer());
+        let numbers = listed?.numbers;
+        let pointer = match pointer {
             Err(fault) if fault.kind != FaultKind::Corrupt => return Err(fault),
             pointer => pointer,
         };

@@ -23,9 +23,9 @@ use super::{
 use crate::{
     base::worker::Worker,
     parts::{
-        TRANSFERS,
         manifest::PartFile,
         snapshots::{MANIFEST_BYTES, PART_BYTES, damaged},
+        transfers_for,
     },
 };
 
@@ -239,7 +239,8 @@ impl InventoryWalk<'_> {
         scrutiny: &Scrutiny,
     ) -> Result<(), Fault> {
         let dataset = self.files;
-        self.judge(parts, async |key, part| match scrutiny {
+        let transfers = transfers_for(parts.values().map(|part| part.bytes));
+        self.judge(parts, transfers, async |key, part| match scrutiny {
             Scrutiny::Content => {
                 let max_bytes = part.bytes.min(PART_BYTES);
                 Ok(dataset.probe(key, &part.sha256, max_bytes).await?.err())
@@ -252,10 +253,11 @@ impl InventoryWalk<'_> {
     fn judge<T>(
         &mut self,
         files: &BTreeMap<Path, T>,
+        transfers: usize,
         flaw_of: impl AsyncFn(&Path, &T) -> Result<Option<FileFlaw>, Fault>,
     ) -> Result<(), Fault> {
         let each = stream::iter(files).map(|(key, file)| flaw_of(key, file));
-        let flaws: Vec<_> = self.worker.wait(each.buffered(TRANSFERS).try_collect())?;
+        let flaws: Vec<_> = self.worker.wait(each.buffered(transfers).try_collect())?;
         for (key, flaw) in files.keys().zip(flaws) {
             self.note(key.clone(), flaw);
         }
@@ -287,7 +289,8 @@ impl InventoryWalk<'_> {
         });
         let dataset = self.files;
         let scrutiny = self.scrutiny;
-        self.judge(&claims, async |key, (claim, _)| match scrutiny {
+        let transfers = transfers_for(claims.values().map(|(claim, _)| claim.length));
+        self.judge(&claims, transfers, async |key, (claim, _)| match scrutiny {
             Scrutiny::Content => body_flaw(dataset, *claim).await,
             Scrutiny::Lengths { bodies: None, .. } => Ok(None),
             Scrutiny::Lengths {

@@ -6,6 +6,7 @@
 //!
 //! - `staged.rs` keeps a whole table in temporary files, and `compare.rs` finds how it differs from another.
 //! - `write.rs` and `claims.rs` store rows, and `rows.rs` reads them.
+//! - `chain.rs` decides when a new base pays, and `read_ahead.rs` fetches the files of several tables at once.
 //! - `from_geojson.rs` and `to_geojson.rs` are the only ways between rows and features.
 //! - `settings.rs` has what a dataset remembers beside its releases, and `listing.rs` what it tells a web server's clients.
 //! - `lineage.rs` and `inventory.rs` find the files of the releases and their damage, and `removal.rs` deletes the others.
@@ -23,6 +24,7 @@
 #![warn(clippy::too_many_lines, clippy::match_bool)]
 
 mod announced;
+mod chain;
 mod choice;
 mod claims;
 mod compare;
@@ -39,6 +41,7 @@ mod memory;
 mod mirror;
 mod part;
 mod place;
+mod read_ahead;
 mod removal;
 mod restage;
 mod rewrite;
@@ -51,6 +54,7 @@ mod to_geojson;
 mod write;
 
 pub(crate) use announced::{Announced, ReleaseAhead};
+pub(crate) use chain::ChainLimit;
 pub use choice::ReleaseChoice;
 pub(crate) use claims::{BodyStorage, GeometryClaim, fetch_body};
 pub(crate) use compare::{Comparer, TableComparison};
@@ -68,6 +72,7 @@ pub(crate) use listing::{DatasetList, ListedDataset};
 pub(crate) use manifest::{ChangeSet, Release, ReleaseTally, ReleasedTable, spelling_of};
 pub(crate) use mirror::{MISSING_BODY, awaiting_mirror};
 pub(crate) use place::{feature_of_geometry, straight_rows, widened};
+pub(crate) use read_ahead::{ReadAhead, TableNeeds};
 pub(crate) use rewrite::{LARGE_BYTES, Rewrite, RowProblem};
 pub(crate) use rules::{DatasetRules, IdSource, InputRules, add_names, has_name, token_of};
 pub(crate) use settings::DatasetSettings;

@@ -78,6 +78,20 @@ pub(crate) fn free_name(name: &str, columns: &[Column]) -> String {
     name
 }
 
+/// Returns the number of the Parquet columns that store some columns of a table.
+pub(super) fn leaf_count(columns: &[Column]) -> u64 {
+    columns.iter().map(|column| leaves_of(&column.kind)).sum()
+}
+
+fn leaves_of(kind: &CellType) -> u64 {
+    match kind {
+        CellType::List(item) => leaves_of(item),
+        CellType::Struct(fields) => leaf_count(fields),
+        CellType::Map(entry) => entry.iter().map(leaves_of).sum(),
+        _ => 1,
+    }
+}
+
 /// Returns the values of a column as ids, if they are texts or whole numbers.
 fn ids_in(array: &ArrayRef, kind: &CellType) -> Option<StringArray> {
     if array.null_count() > 0 {

@@ -16,7 +16,10 @@ use super::{
     staged::{StagedBatch, StagedTable, number_of},
     write::{RowRole, TableWriter},
 };
-use crate::base::worker::{OrderedWork, Worker};
+use crate::{
+    base::worker::{OrderedWork, Worker},
+    parts::UploadQueue,
+};
 
 /// Size from which a batch is in memory alone, in bytes.
 pub(crate) const LARGE_BYTES: usize = 16 << 20;
@@ -277,6 +280,9 @@ impl ReleaseFiles {
         Rewrite::new(staged, comparison, writer.table(), &settings, true)
             .run(&mut writer, worker)?;
         let bodies = BodyStorage::new(&self.0.store, &settings, false);
-        Ok(writer.store(self, &bodies, worker)?.table)
+        let mut uploads = UploadQueue::new(worker);
+        let stored = writer.store(self, &bodies, &mut uploads)?;
+        uploads.finish()?;
+        Ok(stored.table)
     }
 }

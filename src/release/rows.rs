@@ -18,9 +18,9 @@ use super::{
 use crate::{
     base::worker::Worker,
     parts::{
+        downloads::VerifiedPart,
         manifest::PartFile,
-        near::{is_near, near_parts},
-        snapshots::VerifiedPart,
+        near::{begin_reading, is_near, is_part_near, near_parts},
     },
 };
 
@@ -121,21 +121,21 @@ impl ReleaseFiles {
         worker: &Worker,
     ) -> Result<SortedBatches, Fault> {
         let mut sorter = RowSort::new(by_id, worker.spool());
-        for (list, rank) in lists.zip(0..=u8::MAX) {
-            let parts = near_parts(
-                &worker.wait(self.parts(list))?,
-                reading.areas.as_deref(),
-                worker,
-            );
-            let reading = reading.clone();
-            for rows in self
-                .0
-                .read_parts(parts, worker, move |part| reading.rows(part, |_, _| true))
-            {
-                let rows = rows?;
-                worker.count_many(rows.len() as u64)?;
-                sorter.push(rows.with_rank(rank))?;
-            }
+        let areas = reading.areas.as_deref();
+        let mut parts = Vec::new();
+        let mut ranks = Vec::new();
+        for (mut list, rank) in worker.wait(self.lists(lists))?.into_iter().zip(0..=u8::MAX) {
+            list.retain(|part| is_part_near(part, areas));
+            parts.append(&mut list);
+            ranks.resize(parts.len(), rank);
+        }
+        begin_reading(&parts, worker);
+        let reading = reading.clone();
+        let read = move |part| reading.rows(part, |_, _| true);
+        for (rows, rank) in self.0.read_parts(parts, worker, read).zip(ranks) {
+            let rows = rows?;
+            worker.count_many(rows.len() as u64)?;
+            sorter.push(rows.with_rank(rank))?;
         }
         sorter.finish()
     }

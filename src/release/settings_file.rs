@@ -56,7 +56,7 @@ impl ReleaseFiles {
         })
     }
 
-    pub(super) async fn is_reserved(&self) -> Result<bool, Fault> {
+    pub(crate) async fn is_reserved(&self) -> Result<bool, Fault> {
         Ok(self.copied_settings().await?.is_ok())
     }
 
@@ -70,14 +70,10 @@ impl ReleaseFiles {
 
     /// A damaged file is an error, because a sweep would otherwise delete what the dataset is to keep.
     pub(crate) async fn settings(&self) -> Result<DatasetSettings, Fault> {
-        match self.stored_settings().await? {
+        let (stored, copy) = tokio::join!(self.stored_settings(), self.copied_settings());
+        match stored? {
             Ok(stored) => Ok(stored.settings),
-            Err(FileFlaw::Missing) => Ok(self
-                .copied_settings()
-                .await?
-                .ok()
-                .flatten()
-                .unwrap_or_default()),
+            Err(FileFlaw::Missing) => Ok(copy?.ok().flatten().unwrap_or_default()),
             Err(FileFlaw::Wrong) => Err(self.damaged_settings()),
         }
     }
@@ -95,10 +91,16 @@ impl ReleaseFiles {
         {
             return Ok(false);
         }
-        if self.summary().await?.is_some() {
+        self.has_traces_of_settings().await
+    }
+
+    /// Does the same for a dataset that is known to have no such record.
+    async fn has_traces_of_settings(&self) -> Result<bool, Fault> {
+        let (summary, listed) = tokio::join!(self.summary(), self.0.list());
+        if summary?.is_some() {
             return Ok(true);
         }
-        let numbers = self.0.list().await?.numbers;
+        let numbers = listed?.numbers;
         let days = if numbers.contains(&1) {
             FIRST_DUE_DAYS
         } else {
@@ -145,12 +147,12 @@ impl ReleaseFiles {
     /// Stores these settings, keeps the others, and mends either file from the other. The caller has the turn of
     /// the dataset. Returns whether the retention is in doubt, so that all releases stay.
     pub(crate) async fn change_settings(&self, mut given: DatasetSettings) -> Result<bool, Fault> {
-        let stored = self.stored_settings().await?;
-        let copy = self.copied_settings().await?.ok().flatten();
+        let (stored, copy) = tokio::try_join!(self.stored_settings(), self.copied_settings())?;
+        let copy = copy.ok().flatten();
         let before = stored.ok().map(|it| it.settings).or(copy);
         let is_in_doubt = before.is_none()
             && given.keep_releases.is_none()
-            && (stored == Err(FileFlaw::Wrong) || self.doubts_retention().await?);
+            && (stored == Err(FileFlaw::Wrong) || self.has_traces_of_settings().await?);
         if is_in_doubt {
             if given == DatasetSettings::default() {
                 return Ok(true);

@@ -10,9 +10,9 @@ use geoclaim_table::{
     EncodedRows, HeadBuilder, RowFile, RowHead, RowKey, RowSort, Rows, SortedBatches, StoredRows,
     TableShape, by_id,
 };
-use tokio::runtime::Handle;
 
 use super::{
+    chain::ChainLimit,
     claims::{BodyStorage, GeometryClaim, large_bytes},
     files::ReleaseFiles,
     manifest::{Base, ChangeSet, ReleasedTable},
@@ -22,14 +22,12 @@ use super::{
 use crate::{
     base::worker::{OrderedWork, Worker},
     parts::{
+        UploadQueue,
         manifest::PartFile,
         place::class_of,
-        uploads::{PartUploads, change_part_bytes, index_rows, part_bytes},
+        uploads::{EncodedPart, PartUploads, base_part_bytes, change_part_bytes, index_rows},
     },
 };
-
-/// Most change sets in a manifest, and so after a base.
-const SETS: usize = 32;
 
 /// Size from which the values of a row are a part of their own, in bytes. Only a copy near it then downloads them.
 const LONG_ROW_BYTES: usize = 1 << 20;
@@ -73,11 +71,9 @@ pub(crate) struct TableWriter {
     large: (RowFile, Vec<StoredRows>),
 }
 
-/// A table whose files are stored.
+/// A table whose files are stored once the uploads have finished.
 pub(crate) struct StoredTable {
     pub(crate) table: ReleasedTable,
-    /// Number of bytes that were written.
-    pub(crate) bytes: u64,
     /// The changes by their ids, if they were asked for. A deletion has no digest.
     pub(crate) events: Option<SortedBatches>,
 }
@@ -102,11 +98,11 @@ fn extends(before: &ReleasedTable, now: &ReleasedTable) -> bool {
 
 impl TableWriter {
     /// Creates the writer of a table, which has its counts and its tally. `parent` is the table that its rows were
-    /// compared with, and its [state](ChangeSet::parent). Without `needs_base`, a new base is made only if it pays.
+    /// compared with, and its [state](ChangeSet::parent). `limit` decides whether it gets a new base.
     pub(crate) fn new(
         mut table: ReleasedTable,
         (number, parent): (u64, Option<(&ReleasedTable, String)>),
-        needs_base: bool,
+        limit: ChainLimit,
         settings: &PublishSettings,
         worker: &Worker,
     ) -> Self {
@@ -118,12 +114,12 @@ impl TableWriter {
             .unzip();
         let keeps_base = parent.is_some_and(|parent| {
             let sets = parent.since_base();
-            !needs_base
-                && sets.len() < SETS
+            !limit.needs_base
+                && sets.len() < limit.sets
                 && 4 * (changes + sets.iter().map(|it| it.rows).sum::<u64>()) <= features
         });
         let earlier = parent.map_or(&[][..], |it| &it.changes);
-        table.changes = earlier[earlier.len().saturating_sub(SETS - 1)..].to_vec();
+        table.changes = earlier[earlier.len().saturating_sub(limit.sets - 1)..].to_vec();
         table.base = parent.map(|it| it.base.clone()).unwrap_or_default();
         table.extent = None;
         table.body_bytes = 0;
@@ -151,7 +147,13 @@ impl TableWriter {
         settings: &PublishSettings,
         worker: &Worker,
     ) -> Self {
-        let mut writer = Self::new(table, (number, Some(parent)), true, settings, worker);
+        let mut writer = Self::new(
+            table,
+            (number, Some(parent)),
+            ChainLimit::NEW_BASE,
+            settings,
+            worker,
+        );
         writer.table.changes.clear();
         writer
     }
@@ -226,26 +228,25 @@ impl TableWriter {
         Ok(())
     }
 
-    /// Stores the large geometries, several at the same time. Returns the bytes that it has written.
-    fn store_geometries(&mut self, bodies: &BodyStorage, worker: &Worker) -> Result<u64, Fault> {
+    /// Makes the bodies of the large geometries, several at the same time, and adds them to the uploads.
+    fn store_geometries(
+        &mut self,
+        bodies: &BodyStorage,
+        uploads: &mut UploadQueue<'_>,
+    ) -> Result<(), Fault> {
+        let worker = uploads.worker;
         let (file, list) =
             std::mem::replace(&mut self.large, (RowFile::new(worker.spool()), Vec::new()));
         worker.begin("large geometries written to the store");
         worker.count_to(list.len() as u64);
-        let shared = Arc::new((
-            file,
-            self.settings.clone(),
-            bodies.clone(),
-            self.table.clone(),
-        ));
+        let shared = Arc::new((file, self.settings.clone(), self.table.clone()));
         let mut working = OrderedWork::new(worker);
-        let mut bytes = 0;
         let count = list.len();
         for (at, stored) in list.into_iter().enumerate() {
             let is_alone = stored.bytes as u64 >= self.settings.spool.from_bytes / 4;
             let shared = Arc::clone(&shared);
             working.push(move || {
-                let (file, settings, bodies, table) = &*shared;
+                let (file, settings, table) = &*shared;
                 let rows = file.read(&stored)?;
                 let head = rows.head(0);
                 let (body, claim) = GeometryClaim::make(
@@ -254,7 +255,6 @@ impl TableWriter {
                     table,
                     &for_box(settings, head.bbox),
                 )?;
-                let written = Handle::current().block_on(bodies.put(&body))?;
                 let mut heads = HeadBuilder::default();
                 heads.push(RowHead {
                     geometry: None,
@@ -262,52 +262,52 @@ impl TableWriter {
                     ..head
                 });
                 // A copy, because the arrays of the row share their memory with its geometry.
-                Ok::<_, Fault>((rows.with_heads(heads).one(0)?, written))
+                Ok::<_, Fault>((rows.with_heads(heads).one(0)?, body))
             });
             while let Some(stored) = working.take(is_alone || at + 1 == count)? {
-                let (rows, written) = stored?;
+                let (rows, body) = stored?;
                 worker.count()?;
-                bytes += written;
+                bodies.queue(body, uploads)?;
                 self.distribute(&rows)?;
             }
         }
-        Ok(bytes)
+        Ok(())
     }
 
-    /// Stores all files.
+    /// Adds all files to the uploads.
     pub(crate) fn store(
         mut self,
         files: &ReleaseFiles,
         bodies: &BodyStorage,
-        worker: &Worker,
+        uploads: &mut UploadQueue<'_>,
     ) -> Result<StoredTable, Fault> {
-        let mut bytes = self.store_geometries(bodies, worker)?;
+        self.store_geometries(bodies, uploads)?;
         let shape = Arc::new(self.table.schema.clone());
-        let mut put_list = |parts: &[PartFile]| {
-            let text = serde_json::to_vec(parts).unwrap_or_default();
-            bytes += text.len() as u64 + parts.iter().map(|part| part.bytes).sum::<u64>();
-            worker.wait(files.put(text))
+        let leaves = part::leaf_count(&self.table.columns());
+        let put_list = |parts: &[PartFile], uploads: &mut UploadQueue<'_>| {
+            files.queue(serde_json::to_vec(parts).unwrap_or_default(), uploads)
         };
         if let Some(set) = self.set {
-            let parts = set.store(files, &shape, change_part_bytes, worker)?;
+            let parts = set.store(files, &shape, |all| change_part_bytes(all, leaves), uploads)?;
             self.table.changes.push(ChangeSet {
                 number: self.number,
                 parent: self.parent,
                 rows: parts.iter().map(|it| it.rows).sum(),
-                parts: put_list(&parts)?,
+                parts: put_list(&parts, uploads)?,
             });
         }
         if let Some((parts, mut index)) = self.base {
+            let parts = parts.store(files, &shape, |all| base_part_bytes(all, leaves), uploads)?;
+            let index = store_index(&index.finish()?, files, uploads)?;
             self.table.base = Base {
                 number: self.number,
-                parts: put_list(&parts.store(files, &shape, part_bytes, worker)?)?,
-                index: put_list(&store_index(&index.finish()?, files, worker)?)?,
+                parts: put_list(&parts, uploads)?,
+                index: put_list(&index, uploads)?,
             };
         }
         self.table.extent.take_if(|_| self.table.has_own_boxes);
         Ok(StoredTable {
             table: self.table,
-            bytes,
             events: self.events.map(|mut it| it.finish()).transpose()?,
         })
     }
@@ -346,13 +346,14 @@ impl PartList {
         mut self,
         files: &ReleaseFiles,
         shape: &Arc<TableShape>,
-        part_bytes: fn(u64) -> u64,
-        worker: &Worker,
+        part_bytes: impl Fn(u64) -> u64,
+        uploads: &mut UploadQueue<'_>,
     ) -> Result<Vec<PartFile>, Fault> {
+        let worker = uploads.worker;
         let sorted = self.sorter.finish()?;
         worker.begin("features written to the store");
         worker.count_to(sorted.rows + self.long.1.len() as u64);
-        let mut uploads = PartUploads::new(&files.0, None, worker);
+        let mut uploads = PartUploads::new(&files.0, None, uploads);
         let limits = (part::MOST_ROWS / 2, part_bytes(sorted.bytes) as usize);
         let mut merger = sorted.merger();
         while let Some(gather) =
@@ -360,14 +361,15 @@ impl PartList {
         {
             worker.count_many(gather.count() as u64)?;
             let shape = Arc::clone(shape);
-            uploads.put_file(move || file_of(&gather.rows()?, Some(&shape)))?;
+            uploads.put_file(gather.bytes, move || file_of(&gather.rows()?, Some(&shape)))?;
         }
         let (file, long) = (Arc::new(self.long.0), self.long.1);
         for stored in long {
             worker.count()?;
             let (file, shape) = (Arc::clone(&file), Arc::clone(shape));
-            uploads.wait_for(usize::from(stored.bytes < 16 * LONG_ROW_BYTES))?;
-            uploads.put_file(move || file_of(&file.read(&stored)?, Some(&shape)))?;
+            uploads.put_file(stored.bytes, move || {
+                file_of(&file.read(&stored)?, Some(&shape))
+            })?;
         }
         uploads.finish()
     }
@@ -376,19 +378,19 @@ impl PartList {
 fn store_index(
     index: &SortedBatches,
     files: &ReleaseFiles,
-    worker: &Worker,
+    uploads: &mut UploadQueue<'_>,
 ) -> Result<Vec<PartFile>, Fault> {
-    let mut uploads = PartUploads::new(&files.0, None, worker);
+    let mut uploads = PartUploads::new(&files.0, None, uploads);
     let limits = (index_rows(4 * index.rows) as usize, 8 << 20);
     let mut merger = index.merger();
     while let Some(gather) = merger.gather(limits, |_| 0)? {
-        uploads.put_file(move || file_of(&gather.rows()?, None))?;
+        uploads.put_file(gather.bytes, move || file_of(&gather.rows()?, None))?;
     }
     uploads.finish()
 }
 
 /// Returns the part with these rows of a table; without its shape, that of an index.
-fn file_of(rows: &Rows, shape: Option<&TableShape>) -> Result<(PartFile, bytes::Bytes), Fault> {
+fn file_of(rows: &Rows, shape: Option<&TableShape>) -> Result<EncodedPart, Fault> {
     let file = part::encode(rows, shape)
         .map_err(|error| Fault::unavailable(format!("cannot write a part: {error}")))?;
     let mut about = match shape {
@@ -404,5 +406,5 @@ fn file_of(rows: &Rows, shape: Option<&TableShape>) -> Result<(PartFile, bytes::
     about.rows = rows.len() as u64;
     about.bytes = file.len() as u64;
     about.sha256 = Digest::of(&file).to_string();
-    Ok((about, file))
+    Ok(EncodedPart { about, file })
 }

@@ -153,7 +153,7 @@ impl DatasetSite {
         let mut source = tokio::fs::File::open(&draft).await.map_err(cannot)?;
         let store = self.files.0.store.clone();
         let mut upload = object_store::buffered::BufWriter::new(store, file.key.clone())
-            .with_max_concurrency(crate::parts::TRANSFERS);
+            .with_max_concurrency(crate::parts::LARGE_TRANSFERS);
         match tokio::io::copy(&mut source, &mut upload).await {
             Ok(bytes) => upload.shutdown().await.map(|()| bytes).map_err(cannot),
             Err(error) => {

@@ -133,10 +133,11 @@ impl DatasetSite {
 
     /// Returns the settings. If they were lost, the summary shows what the site still offers.
     async fn settings(&self) -> Result<DatasetSettings, Fault> {
-        let mut settings = self.files.settings().await?;
+        let (settings, summary) = tokio::join!(self.files.settings(), self.files.summary());
+        let mut settings = settings?;
         if settings.pages.is_none()
             && settings.download.is_none()
-            && let Some(summary) = self.files.summary().await?
+            && let Some(summary) = summary?
         {
             settings.pages = summary.page.map(|_| true);
             settings.download = summary.downloads.first().map(|it| {

@@ -12,7 +12,7 @@ use super::{CurrentState, StateReader};
 use crate::{
     base::{number::number_of, worker::Worker},
     parts::{
-        FeatureRow, Manifest, StateEntry,
+        FeatureRow, Manifest, StateEntry, UploadQueue,
         entry::fold,
         manifest::PartFile,
         part,
@@ -43,17 +43,21 @@ pub(super) fn write(
     let state = &reader.state;
     let number = state.list.numbers.last().map_or(1, |last| last + 1);
     let folder = format!("{number}-{}", &new_run()[24..]);
-    let files = |kind| PartUploads::new(&state.snapshots, Some(format!("{folder}/{kind}")), worker);
+    let prefix = |kind| Some(format!("{folder}/{kind}"));
+    let mut uploads = UploadQueue::new(worker);
     let (now, offsets) = (SystemClock.now(), state.span.ends());
     let mut forgotten = state.manifest.forgotten.clone();
     forgotten.retain(|_, _| state.is_of_log());
-    let (index, verdicts) = write_index(&reader, files("index"), now, &mut forgotten)?;
+    let files = PartUploads::new(&state.snapshots, prefix("index"), &mut uploads);
+    let (index, verdicts) = write_index(&reader, files, now, &mut forgotten)?;
     let most_bytes = part_bytes(state.manifest.envelope_bytes.max(tail_bytes));
+    let files = PartUploads::new(&state.snapshots, prefix("features"), &mut uploads);
     let new = EnvelopeParts {
-        parts: PlaceCutter::new(files("features"), most_bytes),
+        parts: PlaceCutter::new(files, most_bytes),
         verdicts: verdicts.from("")?,
     };
     let (parts, envelope_bytes) = new.write(state, envelopes.from("")?)?;
+    uploads.finish()?;
     let complete = declares_complete || reader.is_complete();
     let is_continued = reader.is_complete()
         && state.has_same_partitions()
@@ -85,11 +89,11 @@ pub(super) fn write(
 /// otherwise only the key. Notes in `forgotten` the deletions that are too old by `now`.
 fn write_index(
     reader: &StateReader,
-    mut files: PartUploads<'_>,
+    mut files: PartUploads<'_, '_>,
     now: Timestamp,
     forgotten: &mut BTreeMap<i32, i64>,
 ) -> Result<(Vec<PartFile>, SortedRows), Fault> {
-    let (state, worker) = (&reader.state, files.worker);
+    let (state, worker) = (&reader.state, files.worker());
     let most = index_rows(state.manifest.features() + state.tail_records());
     let mut is_forgotten = |entry: &StateEntry| {
         let at = entry.position;
@@ -104,6 +108,7 @@ fn write_index(
     let mut end_part = |rows: Vec<StateEntry>| match rows.first() {
         Some(first) => files.put(
             PartFile::of_index(&first.feature_id),
+            size_of_val(&rows[..]),
             || Ok(rows),
             part::encode,
         ),
@@ -141,12 +146,12 @@ fn write_index(
 }
 
 /// Merges sorted rows into parts.
-struct EnvelopeParts<'w> {
-    parts: PlaceCutter<'w>,
+struct EnvelopeParts<'q, 'w> {
+    parts: PlaceCutter<'q, 'w>,
     verdicts: RowCursor,
 }
 
-impl EnvelopeParts<'_> {
+impl EnvelopeParts<'_, '_> {
     /// Writes the envelopes of the last snapshot and of the tail. Returns their parts and their size.
     fn write(
         mut self,

@@ -110,8 +110,7 @@ pub async fn check_creates(store: &Store) -> Result<(), Fault> {
             .await
     };
     create().await.map_err(|error| fault_for(&error))?;
-    let again = create().await;
-    let read = store.get(&key).await;
+    let (again, read) = futures_util::future::join(create(), store.get(&key)).await;
     // If the delete fails, a small object stays, which is harmless.
     let _ = store.delete(&key).await;
     if let Err(error) = read {

@@ -116,10 +116,15 @@ impl PullJob {
         scope: RowScope,
     ) -> Result<Option<Vec<LayerOutcome>>, Fault> {
         let mut staged = Vec::new();
-        for plan in &group.layers {
+        let mut ahead = group.read_ahead(scope);
+        for (at, plan) in group.layers.iter().enumerate() {
+            if let Some(ahead) = &mut ahead {
+                ahead.reach(at).await?;
+            }
             let change = Box::pin(self.stage_layer(plan, scope)).await;
             staged.push(change.map_err(|it| in_table(&plan.table.name, it))?);
         }
+        drop(ahead);
         let (place, on_notice) = (self.place()?, Arc::clone(&self.on_notice));
         Worker::run(&self.progress, move |worker| {
             let dropped = group
@@ -166,11 +171,7 @@ impl PullJob {
             (staged, _) => staged?,
         };
         staged.scope = scope;
-        let has_it = plan
-            .held
-            .as_ref()
-            .is_some_and(|it| it.note.description == plan.table.description);
-        if scope == RowScope::Whole || (scope == RowScope::Changes && !has_it) {
+        if plan.needs_description(scope) {
             staged.description = Some(plan.files.description(&plan.table).await?);
         }
         Ok(staged)

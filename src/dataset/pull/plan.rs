@@ -13,7 +13,9 @@ use crate::{
     AreaSet,
     base::worker::Worker,
     read::{FindHeld, RowOrigin},
-    release::{BatchTaker, ChangeSet, ReleaseFiles, ReleasedTable, digest_of_number},
+    release::{
+        BatchTaker, ChangeSet, ReadAhead, ReleaseFiles, ReleasedTable, TableNeeds, digest_of_number,
+    },
 };
 
 /// Number of the digests of a table that are sorted at once.
@@ -62,7 +64,37 @@ pub(super) struct GroupPlan {
     pub(super) stamp: String,
 }
 
+impl GroupPlan {
+    /// Returns what fetches the files of several layers at once; `None` for a single layer.
+    pub(super) fn read_ahead(&self, scope: RowScope) -> Option<ReadAhead> {
+        let [first, _, ..] = &self.layers[..] else {
+            return None;
+        };
+        let needs = self.layers.iter().map(|plan| plan.needs(scope));
+        Some(ReadAhead::new(&first.files, needs.collect()))
+    }
+}
+
 impl PullPlan {
+    fn needs(&self, scope: RowScope) -> TableNeeds {
+        let (way, scope) = self.way(scope);
+        let mut needs = match way {
+            Way::Changes(sets) => TableNeeds::of_changes(&sets, self.areas.clone()),
+            Way::Digests | Way::All => TableNeeds::of_region(&self.table, self.areas.clone()),
+        };
+        if self.needs_description(scope) {
+            needs.add_description(&self.table);
+        }
+        needs
+    }
+
+    /// Returns whether a [way](Self::way) with this scope also brings the descriptions.
+    pub(super) fn needs_description(&self, scope: RowScope) -> bool {
+        let held = self.held.as_ref();
+        let has_it = held.is_some_and(|held| held.note.description == self.table.description);
+        scope == RowScope::Whole || (scope == RowScope::Changes && !has_it)
+    }
+
     /// Returns the shortest way for a run, and what its rows then stand for.
     pub(super) fn way(&self, scope: RowScope) -> (Way, RowScope) {
         let continues = |it: &&HeldLayer| {

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use geoclaim_common::{Fault, store::Store};
+use geoclaim_common::Fault;
 
 use super::{
     PushJob, Pushed, credentials,
@@ -19,7 +19,7 @@ use crate::{
     Notice, Source,
     base::{selection::in_table, worker::Worker},
     notice::NoticeList,
-    release::{Release, ReleaseFiles, ReleasedTable},
+    release::{ReadAhead, Release, ReleaseFiles, ReleasedTable, TableNeeds},
     state::CurrentState,
 };
 
@@ -27,7 +27,7 @@ impl PushJob {
     /// Reads the input, compares it, and applies the guards.
     pub(super) async fn examine(
         self: &Arc<Self>,
-        store: &Store,
+        files: &ReleaseFiles,
         before: Option<&Release>,
         notices: &NoticeList,
     ) -> Result<ReleaseDraft, Fault> {
@@ -37,14 +37,14 @@ impl PushJob {
         let mut topic = None;
         if before.is_none() && !place.is_nowhere() && place.has_topic(name).await? {
             topic = Some(
-                CurrentState::find(&self.connection, store)
+                CurrentState::find(&self.connection, &files.0.store)
                     .await?
                     .tied()
                     .await?,
             );
         }
         let mut before = Predecessor {
-            files: ReleaseFiles::of(store, name),
+            files: files.clone(),
             release: before.cloned(),
             topic,
             is_damaged: false,
@@ -104,7 +104,12 @@ impl PushJob {
         let mut sources = Vec::new();
         let mut renamings =
             Renamings::new(before, &Vec::from_iter(inputs.iter().map(|it| &it.name)));
-        for input in inputs {
+        let needs = inputs.iter().map(|input| {
+            let earlier = before.table(&input.name);
+            earlier.map(TableNeeds::of_comparison).unwrap_or_default()
+        });
+        let mut ahead = ReadAhead::new(&before.files, needs.collect());
+        for (at, input) in inputs.into_iter().enumerate() {
             let name = input.name.clone();
             let mut request = ColumnRequest::of(&input);
             let is_unasked = input.is_unasked;
@@ -131,6 +136,13 @@ impl PushJob {
             }
             sources.push(SourceDescription::of(&staged.facts, &staged.table.rules));
             candidate.notes.append(&mut staged.notes);
+            // A push in which no table has changed reads no index.
+            if before
+                .table(&name)
+                .is_some_and(|earlier| earlier.tally != staged.rows.tally)
+            {
+                worker.wait(ahead.reach(at))?;
+            }
             let examined = self.judge(staged, rules.describes, before, worker);
             let examined = examined.map_err(|it| in_table(&name, it))?;
             if let Err(fault) =

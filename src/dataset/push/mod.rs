@@ -28,6 +28,7 @@ mod ids;
 #[warn(clippy::too_many_lines, clippy::match_bool)]
 mod input;
 #[cfg(feature = "parquet")]
+mod opening;
 mod preview;
 #[warn(clippy::too_many_lines, clippy::match_bool)]
 mod recall;

@@ -11,7 +11,7 @@ use crate::{
     dataset::diff::{TableSide, compare},
     notice::NoticeList,
     read::RowReading,
-    release::{ReleaseFiles, ReleasedTable, RowProblem, StagedTable, lazy},
+    release::{ReleasedTable, RowProblem, StagedTable, lazy},
 };
 
 /// Result of [`PushJob::preview`].
@@ -43,9 +43,8 @@ impl PushJob {
                 "cannot preview a rollback: it has no sources; compare the two releases instead",
             ));
         }
-        let (job, store, before, candidate) = Box::pin(self.try_out(&notices)).await?;
+        let (job, files, before, candidate) = Box::pin(self.try_out(&notices)).await?;
         let pushed = job.report(&candidate, before.as_ref());
-        let files = ReleaseFiles::of(&store, job.connection.topic_name());
         let mut settings = ConsumeSettings {
             body_bytes: job.settings.body_bytes,
             spool: job.settings.spool.clone(),
@@ -53,7 +52,7 @@ impl PushJob {
         };
         settings.retry.fresh_window = std::time::Duration::ZERO;
         let reading = RowReading {
-            store,
+            store: files.0.store.clone(),
             areas: None,
             is_clipping: false,
             choice: Default::default(),

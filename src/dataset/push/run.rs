@@ -2,26 +2,20 @@
 
 use std::{collections::BTreeMap, iter, sync::Arc};
 
-use geoclaim_common::{
-    Fault, FaultKind, Setting,
-    clock::Stopwatch,
-    encoding::LEVEL,
-    retention::{bar_sweeps_without_releases, states},
-    store::{self, Store},
-};
+use geoclaim_common::{Fault, FaultKind, Setting, clock::Stopwatch, encoding::LEVEL, store};
 use geoclaim_producer::IdRule;
 use geoclaim_table::TableKey;
 
 use super::{
     PushJob, Pushed, announce::Announcer, draft::ReleaseDraft, examine::ExaminedTable,
-    tables::several_with_topic,
+    opening::lacks_topic, tables::several_with_topic,
 };
 use crate::{
     Notice,
-    base::{address::check_name, turn::Turn, worker::Worker},
+    base::{address::check_name, worker::Worker},
     maintenance::Upkeep,
     notice::NoticeList,
-    release::{Announced, Release, ReleaseFiles, check_folder, no_dataset},
+    release::{Announced, BodyStorage, Release, ReleaseFiles, check_folder, no_dataset},
     site::DatasetSite,
     state::CurrentState,
 };
@@ -31,13 +25,6 @@ const MESSAGE_BYTES: usize = 4_096;
 
 /// Fewest changed rows that suggest a new numbering.
 const RENUMBERED_ROWS: u64 = 50;
-
-fn lacks_topic(topic: &str) -> Fault {
-    let detail = format!(
-        "cannot push to the store alone: the dataset {topic} has a topic, whose consumers would miss this release; connect to its brokers or its local directory"
-    );
-    Fault::new(FaultKind::Rejected, detail).about(Setting::Brokers)
-}
 
 impl PushJob {
     pub(super) async fn run(mut self) -> Result<Pushed, Fault> {
@@ -54,12 +41,12 @@ impl PushJob {
         }
         let pushed = match self.is_dry_run {
             true => {
-                let (job, _, before, candidate) = self.try_out(&notices).await?;
+                let (job, files, before, candidate) = self.try_out(&notices).await?;
                 candidate.refusal.clone().map_or(Ok(()), Err)?;
                 let pushed = job.report(&candidate, before.as_ref());
                 let progress = job.progress();
                 let prepare = move |worker: &Worker| {
-                    job.prepare_rows(candidate.tables, before.as_ref(), false, worker)
+                    job.prepare_rows(candidate.tables, &files, before.as_ref(), false, worker)
                         .map(drop)
                 };
                 if pushed.is_new {
@@ -114,21 +101,20 @@ impl PushJob {
         }
     }
 
-    /// Examines the input, and writes nothing. Also returns the store and its latest release.
+    /// Examines the input, and writes nothing. Also returns the dataset and its latest release.
     pub(super) async fn try_out(
         self,
         notices: &NoticeList,
-    ) -> Result<(Arc<Self>, Store, Option<Release>, ReleaseDraft), Fault> {
+    ) -> Result<(Arc<Self>, ReleaseFiles, Option<Release>, ReleaseDraft), Fault> {
         let store = match self.connection.open_store(store::open_existing) {
             Err(_) if !store::is_remote(self.connection.store_url())? => store::open("memory://")?,
             store => store?,
         };
-        let before = ReleaseFiles::of(&store, self.connection.topic_name())
-            .committed()
-            .await?;
+        let files = ReleaseFiles::of(&store, self.connection.topic_name());
+        let before = files.committed().await?;
         let job = Arc::new(self);
-        let candidate = job.examine(&store, before.as_ref(), notices).await?;
-        Ok((job, store, before, candidate))
+        let candidate = job.examine(&files, before.as_ref(), notices).await?;
+        Ok((job, files, before, candidate))
     }
 
     async fn push(self, notices: &NoticeList) -> Result<Pushed, Fault> {
@@ -155,32 +141,15 @@ impl PushJob {
             );
             self.settings.validate(opened.topic().max_record_bytes)?;
         }
-        let store = connection.writable_store().await?;
+        let store = connection.open_store(store::open)?;
         let files = ReleaseFiles::of(&store, topic);
-        if !files.is_dataset().await? {
-            let is_its = |state: &String| {
-                state == topic
-                    || state
-                        .rsplit_once('.')
-                        .is_some_and(|it| it.0 == topic && it.1.len() == 16)
-            };
-            if place.is_nowhere() && states(&store).await?.iter().any(is_its) {
-                return Err(lacks_topic(topic));
-            }
-            files.reserve().await?;
-            // A sweep that began before does not know this dataset, and could delete one of its bodies.
-            Turn::of_dataset(url, &store, None, notices)
-                .await?
-                .during(async { Ok(()) })
-                .await?;
-        }
+        let turn = self.take_turn(&files, notices).await?;
         let upkeep = Upkeep {
             connection: connection.clone(),
             store: Arc::clone(&store),
             progress: self.progress.clone(),
             notices: notices.clone(),
         };
-        let turn = Turn::of_dataset(url, &store, Some(topic), notices).await?;
         let work = async {
             let announcer = match writer {
                 Some(writer) => Some(Arc::new(
@@ -270,7 +239,7 @@ impl PushJob {
         if let Some(pushed) = self.report_of_known_files(before.as_ref()) {
             return unannounced.map_or(Ok(Pushed { sent, ..pushed }), Err);
         }
-        let candidate = self.examine(store, before.as_ref(), notices).await?;
+        let candidate = self.examine(files, before.as_ref(), notices).await?;
         candidate.refusal.clone().map_or(Ok(()), Err)?;
         let mut pushed = self.report(&candidate, before.as_ref());
         if !pushed.is_new {
@@ -287,7 +256,6 @@ impl PushJob {
                 notices.give(Notice::MaybeRenumbered { changed });
             }
         }
-        bar_sweeps_without_releases(store).await?;
         if announcer.is_some() && files.announced().await?.is_none() {
             files.note_announced(&Announced::default()).await?;
         }
@@ -297,8 +265,12 @@ impl PushJob {
             .as_ref()
             .is_some_and(|it| it.first_table().is_format_1);
         let (job, own, has_topic) = (Arc::clone(&self), files.clone(), announcer.is_some());
-        let write = move |worker: &Worker| job.write(candidate, (&own, before), has_topic, worker);
-        let written = Worker::run(&self.progress, write).await?;
+        let storage = BodyStorage::new(store, &self.settings, self.resends);
+        let shared = storage.clone();
+        let write =
+            move |worker: &Worker| job.write(candidate, (&own, before), &shared, has_topic, worker);
+        let ((), written) =
+            tokio::try_join!(storage.bar_old_sweeps(), Worker::run(&self.progress, write))?;
         let release = files.commit(written.release).await?;
         #[cfg(feature = "gpkg")]
         drop(bodies);

@@ -11,7 +11,10 @@ use super::{
 };
 use crate::{
     base::{selection::in_table, worker::Worker},
-    release::{BodyStorage, Release, ReleaseFiles, ReleasedTable, Rewrite, TableWriter},
+    parts::UploadQueue,
+    release::{
+        BodyStorage, ChainLimit, Release, ReleaseFiles, ReleasedTable, Rewrite, TableWriter,
+    },
 };
 
 /// A release whose files are stored, and that is not committed yet.
@@ -38,6 +41,7 @@ impl PushJob {
     pub(super) fn prepare_rows(
         &self,
         tables: Vec<ExaminedTable>,
+        files: &ReleaseFiles,
         before: Option<&Release>,
         has_topic: bool,
         worker: &Worker,
@@ -65,8 +69,12 @@ impl PushJob {
                     before.map_or(1, |it| it.number + 1),
                     before.zip(parent).map(|(release, it)| release.parent(it)),
                 );
+                let limit = match parent {
+                    Some(parent) if !self.resends => worker.wait(files.chain_limit(parent))?,
+                    _ => ChainLimit::NEW_BASE,
+                };
                 let mut writer =
-                    TableWriter::new(table.clone(), place, self.resends, &self.settings, worker);
+                    TableWriter::new(table.clone(), place, limit, &self.settings, worker);
                 if has_topic {
                     writer.collect_events(worker);
                 }
@@ -96,26 +104,28 @@ impl PushJob {
         &self,
         candidate: ReleaseDraft,
         (files, before): (&ReleaseFiles, Option<Release>),
+        bodies: &BodyStorage,
         has_topic: bool,
         worker: &Worker,
     ) -> Result<WrittenRelease, Fault> {
-        let bodies = BodyStorage::new(&files.0.store, &self.settings, self.resends);
-        let (mut tables, mut events, mut bytes) = (Vec::new(), None, 0);
-        for prepared in self.prepare_rows(candidate.tables, before.as_ref(), has_topic, worker)? {
+        let all = self.prepare_rows(candidate.tables, files, before.as_ref(), has_topic, worker)?;
+        let mut uploads = UploadQueue::new(worker);
+        let mut tables = Vec::new();
+        let mut events = None;
+        for prepared in all {
             if let Some(text) = prepared.description {
-                bytes += text.len() as u64;
-                worker.wait(files.put(text))?;
+                files.queue(text, &mut uploads)?;
             }
             let Some(writer) = prepared.writer else {
                 tables.push(prepared.table);
                 continue;
             };
-            let stored = writer.store(files, &bodies, worker)?;
+            let stored = writer.store(files, bodies, &mut uploads)?;
             let before = prepared.parent;
             events = stored.events.map(|rows| ReleaseEvents { rows, before });
-            bytes += stored.bytes;
             tables.push(stored.table);
         }
+        let bytes = uploads.finish()?;
         let release = Release {
             digest: String::new(),
             dataset: before

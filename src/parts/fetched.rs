@@ -1,0 +1,32 @@
+//! Files that a job has downloaded before it needs them.
+
+use std::{collections::HashMap, fmt, sync::Arc};
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+
+/// Verified files, by their digests. Clones share them.
+#[derive(Clone, Default)]
+pub(crate) struct FetchedFiles(Arc<Mutex<HashMap<String, Bytes>>>);
+
+impl FetchedFiles {
+    pub(crate) fn get(&self, digest: &str) -> Option<Bytes> {
+        self.0.lock().get(digest).cloned()
+    }
+
+    /// Adds a file whose digest is verified.
+    pub(crate) fn add(&self, digest: String, file: Bytes) {
+        self.0.lock().insert(digest, file);
+    }
+
+    /// Forgets the files whose digests do not pass a test.
+    pub(crate) fn retain(&self, is_kept: impl Fn(&str) -> bool) {
+        self.0.lock().retain(|digest, _| is_kept(digest));
+    }
+}
+
+impl fmt::Debug for FetchedFiles {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} fetched files", self.0.lock().len())
+    }
+}
