@@ -1,7 +1,7 @@
 //! Throughput benchmarks. `tests/bench` runs all of them, or those that are named:
 //!
 //! ```text
-//! tests/bench [--save] [buildings] [delays] [extents] [discard] [fetch] [fleet] [growth] [handlers] [memory] [parts] [pauses] [peers] [publish] [router] [scale] [state] [stream] [tables] [topics] [watch]
+//! tests/bench [--save] [buildings] [delays] [extents] [discard] [distant] [fetch] [fleet] [growth] [handlers] [memory] [parts] [pauses] [peers] [publish] [router] [scale] [state] [stream] [tables] [topics] [watch]
 //! ```
 //!
 //! Each rate is printed next to a reference rate from the same run. Both are medians of alternating
@@ -28,9 +28,10 @@ mod tables;
 mod topics;
 mod watch;
 
-const BENCHMARKS: [(&str, fn()); 20] = [
+const BENCHMARKS: [(&str, fn()); 21] = [
     ("tables", tables::print),
     ("scale", tables::scale::print),
+    ("distant", tables::distant::print),
     ("stream", tables::stream::print),
     ("buildings", buildings::print),
     ("fleet", fleet::print),

@@ -4,6 +4,7 @@
 //! Each round runs all steps of all programs. The figures compare the medians of the rounds.
 
 mod chart;
+pub(crate) mod distant;
 pub(crate) mod scale;
 pub(crate) mod stream;
 
