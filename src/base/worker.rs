@@ -11,7 +11,7 @@ use std::{
 
 use geoclaim_common::{Fault, Spool};
 use parking_lot::Mutex;
-use tokio::{runtime::Handle, task::JoinHandle};
+use tokio::{runtime::Handle, sync::Notify, task::JoinHandle};
 
 use crate::topics::blocking;
 
@@ -97,15 +97,24 @@ impl fmt::Display for StateProgress {
 pub(crate) struct Worker {
     pub(crate) progress: StateProgress,
     pub(crate) runtime: Handle,
-    is_abandoned: Arc<AtomicBool>,
+    abandonment: Arc<Abandonment>,
+}
+
+/// Whether the result of a worker is no longer wanted.
+#[derive(Default)]
+struct Abandonment {
+    is_abandoned: AtomicBool,
+    /// Wakes the thread. A timer would panic once the runtime shuts down.
+    signal: Notify,
 }
 
 /// Tells the thread that nobody waits for its result.
-struct Abandon(Arc<AtomicBool>);
+struct Abandon(Arc<Abandonment>);
 
 impl Drop for Abandon {
     fn drop(&mut self) {
-        self.0.store(true, Ordering::Relaxed);
+        self.0.is_abandoned.store(true, Ordering::SeqCst);
+        self.0.signal.notify_waiters();
     }
 }
 
@@ -120,7 +129,7 @@ impl Worker {
         let worker = Self {
             progress: progress.clone(),
             runtime: Handle::current(),
-            is_abandoned: Arc::clone(&abandon.0),
+            abandonment: Arc::clone(&abandon.0),
         };
         blocking(move || {
             let done = work(&worker);
@@ -181,30 +190,28 @@ impl Worker {
         request: impl Future<Output = Result<T, Fault>>,
     ) -> Result<T, Fault> {
         // A runtime that shuts down drives no requests, but waits for this thread.
-        let abandoned = async {
-            loop {
-                self.check()?;
-                tokio::time::sleep(std::time::Duration::from_millis(100)).await;
-            }
-        };
+        let abandoned = self.abandonment.signal.notified();
         self.check()?;
         self.runtime.block_on(async {
             tokio::select! {
+                // The request can have timers too.
                 biased;
+                () = abandoned => Err(stopped()),
                 answer = request => answer,
-                stopped = abandoned => stopped,
             }
         })
     }
 
     fn check(&self) -> Result<(), Fault> {
-        match self.is_abandoned.load(Ordering::Relaxed) {
-            true => Err(Fault::unavailable(
-                "cannot read the state: the job was stopped",
-            )),
-            false => Ok(()),
+        if self.abandonment.is_abandoned.load(Ordering::SeqCst) {
+            return Err(stopped());
         }
+        Ok(())
     }
+}
+
+fn stopped() -> Fault {
+    Fault::unavailable("cannot read the state: the job was stopped")
 }
 
 /// Pieces of work that run on other threads. Their results come in the order of the pieces.
@@ -245,5 +252,34 @@ impl<'w, T: Send + 'static> OrderedWork<'w, T> {
                 .wait(async { piece.task.await.map_err(stopped) })
         };
         oldest.map(result).transpose()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_waiting_worker_ends_without_a_panic_when_its_runtime_shuts_down() {
+        let runtime = tokio::runtime::Runtime::new().unwrap();
+        let (begun, has_begun) = tokio::sync::oneshot::channel();
+        let (ended, has_ended) = std::sync::mpsc::channel();
+        let work = move |worker: &Worker| {
+            let request = async {
+                begun.send(()).unwrap();
+                std::future::pending::<Result<(), Fault>>().await
+            };
+            ended.send(worker.wait(request)).unwrap();
+            Ok(())
+        };
+        let progress = StateProgress::default();
+        runtime.block_on(async {
+            tokio::select! {
+                _ = Worker::run(&progress, work) => {}
+                _ = has_begun => {}
+            }
+        });
+        runtime.shutdown_background();
+        assert_eq!(has_ended.recv().unwrap(), Err(stopped()));
     }
 }

@@ -1,8 +1,10 @@
-"""Writes the definitions and the direct datum shifts of the EPSG Dataset into geometry/src/system.
+"""Writes the definitions and the direct datum shifts of the EPSG Dataset, and the EPSG codes for those of ESRI, into
+geometry/src/system.
 
 `tests/long/epsg-codes registry` runs it.
 """
 
+import functools
 import json
 import re
 import sqlite3
@@ -36,6 +38,17 @@ DATUM = """WITH flat (code) AS
 PAIRS = """SELECT DISTINCT source_crs_code, target_crs_code FROM helmert_transformation
   WHERE auth_name = 'EPSG' AND source_crs_auth_name = 'EPSG' AND target_crs_auth_name = 'EPSG'
   AND NOT deprecated AND rate_tx IS NULL"""
+
+# Codes of ESRI, each with the EPSG code that ESRI has replaced it by, if any. Lower codes look like those of EPSG.
+ESRI_CODES = """SELECT code, (SELECT min(replacement_code) FROM deprecation
+    WHERE deprecated_auth_name = 'ESRI' AND deprecated_code = code AND replacement_auth_name = 'EPSG')
+  FROM crs_view WHERE auth_name = 'ESRI' AND table_name IN ('geodetic_crs', 'projected_crs') AND code >= 32768 ORDER BY code"""
+
+# Current projected systems of EPSG with the same geographic system as one of ESRI.
+SAME_BASE = """SELECT epsg.code FROM projected_crs esri JOIN projected_crs epsg USING (geodetic_crs_auth_name, geodetic_crs_code)
+  WHERE esri.auth_name = 'ESRI' AND esri.code = ? AND epsg.auth_name = 'EPSG' AND NOT epsg.deprecated"""
+
+system = functools.cache(CRS.from_epsg)
 
 
 def plain(name: str) -> str:
@@ -122,7 +135,28 @@ def shifts() -> dict[tuple[int, int], list[float]]:
     return found
 
 
+def twin(code: int, replacement: int | None) -> int | None:
+    """Returns the EPSG code of a system of ESRI: its replacement, or else the only current one with its definition."""
+    if replacement:
+        return replacement
+    crs = CRS.from_authority("ESRI", code)
+    candidates = [candidate for (candidate,) in DATABASE.execute(SAME_BASE, [code])]
+    equal = [candidate for candidate in candidates if system(candidate).equals(crs, ignore_axis_order=True)]
+    return equal[0] if len(equal) == 1 else None
+
+
+def write_twins() -> None:
+    twins = {code: twin(code, replacement) for code, replacement in DATABASE.execute(ESRI_CODES).fetchall()}
+    lines = [
+        f"# Written by tests/epsg/registry.py from PROJ {pyproj.proj_version_str}.",
+        "# A code of ESRI, and the EPSG code of the same system.",
+        *(f"{code}\t{epsg}" for code, epsg in twins.items() if epsg and epsg < 2**16),
+    ]
+    (FOLDER / "esri.tsv").write_text("".join(f"{it}\n" for it in lines), encoding="utf-8")
+
+
 def main() -> None:
+    write_twins()
     systems = [it for it in query_crs_info("EPSG", allow_deprecated=True) if int(it.code) < 2**16]
     # Of several codes with one definition, the first is taken.
     codes = dict.fromkeys(int(it.code) for it in sorted(systems, key=lambda it: (it.deprecated, int(it.code))))

@@ -8,6 +8,7 @@ pytest.register_assert_rewrite("custody", "custody_history", "database_history",
 from copies import GeoPackage, PostGis  # noqa: E402
 from dataset import Dataset  # noqa: E402
 from places import Directory  # noqa: E402
+from portal import Portal  # noqa: E402
 from program import Program  # noqa: E402
 from town import Database, Town  # noqa: E402
 from web import WebServer  # noqa: E402
@@ -46,6 +47,15 @@ def web(program):
     """Serves the folder `store`."""
     with WebServer(program.folder / "store") as server:
         yield server
+
+
+@pytest.fixture
+def portal(program):
+    """An ArcGIS service. geoclaim waits for it 500 times shorter than usual."""
+    program.env["GEOCLAIM_TEST_SPEED"] = "500"
+    with Portal() as portal:
+        yield portal
+    assert not list(program.folder.glob("geoclaim-*")), "a download has remained"
 
 
 @pytest.fixture

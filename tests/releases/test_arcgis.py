@@ -11,13 +11,6 @@ STORE = "--store=store", "--dataset=trees"
 SECRET = "a-secret-of-some-length"
 
 
-@pytest.fixture
-def portal(program):
-    with Portal() as portal:
-        yield portal
-    assert not list(program.folder.glob("geoclaim-*")), "a download has remained"
-
-
 def released(program, file, address, *options):
     program.push(address, *STORE, *options)
     program.pull(file, *STORE)
@@ -44,8 +37,8 @@ MISHAPS = {
     "error with 500": (lambda *_: Answer(500, headers={"Retry-After": "0"}), "answers 500"),
     "cut": (lambda _, page: answer(page, is_cut=True), "has broken off"),
     "cut without a length": (lambda _, page: answer(page, is_cut=True, framing="close"), "has broken off"),
-    "lost row": (lose_row, "lists the id 15, but does not send its row"),
-    "repeated row": (lambda _, page: page["features"].append(tree(15)), "the id 15 twice"),
+    "lost row": (lose_row, "lists the object id 15, but does not send its row"),
+    "repeated row": (lambda _, page: page["features"].append(tree(15)), "the object id 15 twice"),
     "no features": (lambda *_: answer({}), "missing field `features`"),
 }
 

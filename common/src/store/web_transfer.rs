@@ -24,7 +24,6 @@ use crate::{
     Fault, FaultKind,
     clock::Stopwatch,
     digest::{Digest, Digester},
-    limits,
 };
 
 /// Number of bytes that count as progress. A server that sends fewer could hold a job for years.
@@ -175,27 +174,6 @@ impl WebInput {
         loop {
             match self.ask(&mut chain).await {
                 Ok(answer) => return Ok(answer),
-                Err(failure) => patience.wait(failure).await?,
-            }
-        }
-    }
-
-    /// Returns the answer of an address on the same server. With a `form`, the request is a POST.
-    ///
-    /// # Errors
-    /// [`FaultKind::Unavailable`] if a later attempt can succeed. The inner error is that of an answer that has begun.
-    pub async fn read(
-        &self,
-        url: &Url,
-        form: Option<&str>,
-    ) -> Result<Result<Vec<u8>, Fault>, Fault> {
-        let mut patience = self.patience();
-        loop {
-            match self.read_once(url, form, limits::BODY_BYTES).await {
-                Ok(bytes) => return Ok(Ok(bytes)),
-                Err(failure) if failure.setback == Setback::Failed => {
-                    return Ok(Err(failure.fault));
-                }
                 Err(failure) => patience.wait(failure).await?,
             }
         }

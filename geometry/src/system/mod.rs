@@ -20,6 +20,8 @@ use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 
 pub use conversion::Conversion;
+#[doc(hidden)]
+pub use registry::epsg_of_esri;
 pub use reprojection::Reprojected;
 use wkt::WktNode;
 

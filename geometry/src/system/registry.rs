@@ -51,6 +51,13 @@ pub(super) fn find(code: u16) -> Option<Arc<RegisteredSystem>> {
     FOUND.lock().entry(code).or_insert_with(search).clone()
 }
 
+/// Returns the EPSG code of the system that has a code of ESRI, such as 2263 for 102718.
+pub fn epsg_of_esri(code: u32) -> Option<u16> {
+    let start = format!("{code}\t");
+    let mut lines = include_str!("esri.tsv").lines();
+    lines.find_map(|line| line.strip_prefix(&start)?.parse().ok())
+}
+
 /// Returns whether the system with a code has the same projection with other parameters.
 pub(super) fn contradicts(code: u16, other: &Essence) -> bool {
     let own = || WktNode::parse(&find(code)?.wkt)?.horizontal()?.essence();

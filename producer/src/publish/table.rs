@@ -71,7 +71,11 @@ impl SourceFacts {
     /// Returns the problem of the row with an index and an id.
     pub fn problem_of_row(&self, index: u64, id: &str, problem: &str) -> Problem {
         let place = SourceLocation::in_table(index, self.has_all_rows);
-        self.problem(place, format!("id {id:.80}: {problem}"))
+        let of_service = self.key.explain(place, problem);
+        self.problem(
+            place,
+            of_service.unwrap_or_else(|| format!("id {id:.80}: {problem}")),
+        )
     }
 }
 

@@ -9,7 +9,7 @@ use geoclaim_geometry::{
 };
 
 use super::{
-    ColumnChoice, InputNotes, RawBody, ReadProblem,
+    ColumnChoice, InputNotes, ObjectIds, RawBody, ReadProblem,
     crs::{CrsRule, name_of},
     with_row_id,
 };
@@ -32,6 +32,7 @@ pub struct InputBody {
     choice: Option<Arc<ColumnChoice>>,
     /// The columns that the user has named for the ids, if there are any.
     pub(crate) id_columns: Option<Arc<[String]>>,
+    pub(crate) object_ids: Option<Arc<ObjectIds>>,
 }
 
 impl InputBody {
@@ -46,6 +47,7 @@ impl InputBody {
             rule,
             choice,
             id_columns: None,
+            object_ids: None,
         }
     }
 
@@ -102,6 +104,10 @@ impl InputBody {
     /// Names the id in a problem of a row of a table.
     #[doc(hidden)]
     pub fn with_id(&self, problem: String) -> String {
+        let explain = |ids: &ObjectIds| ids.explain(self.raw.place, &problem);
+        if let Some(explained) = self.object_ids.as_deref().and_then(explain) {
+            return explained;
+        }
         if self.raw.place.line > 0 {
             return problem;
         }

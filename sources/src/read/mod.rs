@@ -25,6 +25,7 @@ pub mod degrees;
 mod format;
 mod nested;
 mod notes;
+mod object_ids;
 mod other_documents;
 mod other_formats;
 mod pages;
@@ -40,11 +41,14 @@ pub use accept::InputBody;
 pub use crs::CrsRule;
 pub use crs::with_conversion;
 pub use notes::{InputNote, InputNotes, NoteKind};
+#[cfg(feature = "http")]
+pub(crate) use object_ids::RowExclusion;
 pub use other_formats::{file_start, is_compressed, other_format};
 pub use reader::Reader;
 pub(crate) use {
     columns::ColumnChoice,
     context::{ReadContext, Reopen},
+    object_ids::ObjectIds,
     other_formats::{GZIP, OtherFormat, Remedy, START_BYTES, ZSTD},
 };
 

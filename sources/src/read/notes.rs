@@ -70,6 +70,14 @@ pub enum NoteKind {
     ExcessDigits,
     /// Files with a coordinate epoch, which was left out.
     CoordinateEpoch,
+    /// Fields of an ArcGIS layer that have a wider type than the layer declares.
+    RetypedField,
+    /// Fields of an ArcGIS layer with values that are no number or no time, and became null.
+    NulledValues,
+    /// Fields of an ArcGIS layer whose domain is left out, because it depends on the subtype of a row.
+    SubtypeDomain,
+    /// ArcGIS layers whose reference system has a code without a known definition.
+    UndefinedCode,
 }
 
 impl From<Flaw> for NoteKind {
@@ -130,6 +138,9 @@ impl fmt::Display for InputNote {
             NoteKind::MendedGeometry => format!("{features} with an open ring; databases refuse that, so it is closed"),
             NoteKind::FieldLeftOut => format!("the field {first} is left out, because the service does not send its values, or does not declare it"),
             NoteKind::UnfitGlobalId => format!("some rows lack or share the global id {first}, so by default the ids are the object ids, which a reload can renumber"),
+            NoteKind::RetypedField | NoteKind::NulledValues => first,
+            NoteKind::SubtypeDomain => format!("the coded values or the range of the field {first} are left out, because they depend on the subtype of a row; the cells keep their codes"),
+            NoteKind::UndefinedCode => format!("geoclaim has no definition of the CRS {first}, so other programs may show a copy without a CRS; install GDAL, or ask for another CRS with outSR=4326 in the address"),
             NoteKind::Converter => format!("GDAL warns: {first}"),
         })
     }

@@ -29,7 +29,7 @@ use crate::{
         ReadContext, ReadOptions, ReadProblem, Reader, SourceLocation, UNREADABLE_ROW, degrees,
         first_unreadable_row, with_conversion,
     },
-    table::{TableFacts, TypedBatch, TypedBatches},
+    table::{SourceKey, TableFacts, TypedBatch, TypedBatches},
 };
 
 /// Member that every GeoJSON object has.
@@ -214,6 +214,10 @@ impl SourceBodies {
         let mut body = InputBody::new(raw, crs, self.rule).with_choice(choice);
         body.wkb = wkb;
         body.id_columns.clone_from(&self.id_columns);
+        body.object_ids = self
+            .table
+            .as_ref()
+            .and_then(|table| table.key.object_ids.clone());
         checked.map_err(|problem| ReadProblem {
             problem: body.with_id(problem.problem),
             ..problem
@@ -353,7 +357,10 @@ impl SourceBodies {
         };
         if drops_id {
             Arc::make_mut(choice).drops_id = true;
-            table.key = Default::default();
+            table.key = SourceKey {
+                object_ids: table.key.object_ids.take(),
+                ..SourceKey::default()
+            };
         }
     }
 
@@ -466,8 +473,10 @@ fn in_table(
     table: &TableFacts,
 ) -> Result<RawBody, ReadProblem> {
     let row = |place: SourceLocation| SourceLocation::in_table(place.index, table.has_all_rows);
+    let explained = |place, problem: String| table.key.explain(place, &problem).unwrap_or(problem);
     let raw = item.map_err(|problem| ReadProblem {
         place: row(problem.place),
+        problem: explained(row(problem.place), problem.problem),
         ..problem
     })?;
     let place = row(raw.place);
@@ -477,7 +486,7 @@ fn in_table(
         .then(|| first_unreadable_row(&raw.bytes))
         .flatten()
     {
-        Some(cause) => Err(ReadProblem::new(place, cause)),
+        Some(cause) => Err(ReadProblem::new(place, explained(place, cause))),
         None => Ok(RawBody { place, ..raw }),
     }
 }

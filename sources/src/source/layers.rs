@@ -123,6 +123,8 @@ impl FileLayer {
         let is_absent = rows.table.geometry.is_empty();
         let (crs, system) = if is_absent {
             (opening.rule.declared, None)
+        } else if let Some(kept) = opening.kept_system(&declared, &options.former_system_codes) {
+            (kept.body_crs(), Some(kept))
         } else {
             opening.system_of(declared).map_err(io::Error::other)?
         };

@@ -44,6 +44,8 @@ pub struct FileOptions {
     pub download_bytes: Option<u64>,
     /// Column of a GeoPackage that identifies its rows, whose primary key then only counts them.
     pub(crate) id_column: Option<String>,
+    /// Codes that a service has had for the reference system of its layer.
+    pub(crate) former_system_codes: Vec<u32>,
     /// Whether the caller takes a table without geometry, and can take several tables.
     pub(crate) is_for_push: bool,
 }

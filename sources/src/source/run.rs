@@ -41,6 +41,8 @@ pub struct EarlierData {
     pub assumes_wgs84: bool,
     /// Its reference system, if it has geometries.
     pub system: Option<geoclaim_geometry::system::ReferenceSystem>,
+    /// Whether that system may change. Otherwise it stays if a source only has a newer code for it.
+    pub allows_other_system: bool,
     /// Columns that stay doubles, although a GeoPackage declares them as `FLOAT`.
     pub double_columns: Vec<String>,
     /// Whether the dataset lacks the table so far.

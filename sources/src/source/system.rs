@@ -1,8 +1,9 @@
 //! Decides which reference system the rows of a table have.
 #![warn(clippy::too_many_lines, clippy::match_bool)]
 
+use geoclaim_common::Setting;
 use geoclaim_geometry::geojson::{BodyCrs, Epsg};
-use geoclaim_geometry::system::{NO_CODE, ReferenceSystem, WGS_84};
+use geoclaim_geometry::system::{NO_CODE, ReferenceSystem, WGS_84, epsg_of_esri};
 
 use super::{Opening, Purpose, gdal};
 use crate::read::NoteKind;
@@ -71,6 +72,32 @@ impl Opening {
             let detail = format_args!("{epoch} of {}", self.name);
             self.notes.add(NoteKind::CoordinateEpoch, detail);
         }
+    }
+
+    /// Returns the system of the dataset, if the table declares the same one with a newer code. Its source can name
+    /// `former_codes` of that.
+    pub(super) fn kept_system(
+        &self,
+        declared: &ReferenceSystem,
+        former_codes: &[u32],
+    ) -> Option<ReferenceSystem> {
+        let earlier = self.run.earlier.system.as_ref()?;
+        let (authority, code) = earlier.authority()?;
+        let is_twin =
+            authority == "ESRI" && declared.is_plain() && epsg_of_esri(code) == Some(declared.epsg);
+        let is_renamed = earlier.authority() != declared.authority()
+            && (is_twin || former_codes.contains(&code));
+        let is_overruled = self.rule.is_declared || self.rule.ignores_names;
+        if !is_renamed || is_overruled || self.run.earlier.allows_other_system {
+            return None;
+        }
+        let note = format!(
+            "the dataset keeps the code {earlier} for the CRS of {}, which is the same as {declared}; to take that code, allow a change of the schema once",
+            self.name
+        );
+        self.notes
+            .add(NoteKind::Choice, Setting::SchemaChange.after(note));
+        Some(earlier.clone())
     }
 
     /// Notes that a table is not tied to the Earth. Unless it `stays` so, it counts as WGS 84.

@@ -1,8 +1,10 @@
 //! What gives the rows of a table their member `id`.
 
+use std::sync::Arc;
+
 use geoclaim_common::schema::{ColumnType, Schema};
 
-use crate::read::ColumnChoice;
+use crate::read::{ColumnChoice, ObjectIds, SourceLocation};
 
 /// Usual names of a key that says nothing about its row.
 const SURROGATES: &str = "fid gid globalid guid id objectid ogc_fid oid uuid";
@@ -18,6 +20,8 @@ pub struct SourceKey {
     pub unused: Vec<String>,
     /// Those of its columns whose values are not to be published.
     pub withheld: Vec<String>,
+    /// What names the rows of a service in messages, whatever their ids are.
+    pub(crate) object_ids: Option<Arc<ObjectIds>>,
 }
 
 impl SourceKey {
@@ -26,6 +30,11 @@ impl SourceKey {
             columns: columns.into_iter().collect(),
             ..Self::default()
         }
+    }
+
+    /// Returns the problem of a row with its object id and advice, if the table is a layer of a service.
+    pub fn explain(&self, place: SourceLocation, problem: &str) -> Option<String> {
+        self.object_ids.as_ref()?.explain(place, problem)
     }
 
     /// Returns whether a name is a usual one of a key that says nothing about its row. Any other number can be private.

@@ -258,6 +258,7 @@ impl PushJob {
             system: earlier
                 .filter(|table| !table.schema.lacks_geometry)
                 .map(|table| table.schema.system.clone()),
+            allows_other_system: infers_anew,
             double_columns: earlier
                 .iter()
                 .flat_map(|table| &table.schema.columns)

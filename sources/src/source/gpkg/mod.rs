@@ -17,6 +17,8 @@ use rusqlite::{Connection, config::DbConfig};
 pub(super) use moment::FileMoment;
 pub(super) use rows::{LayerRows, RowIds};
 pub(super) use table::{GpkgTable, declared_key};
+#[cfg(feature = "http")]
+pub(super) use times::as_gdal;
 
 use super::names::LayerRank;
 use crate::{read::file_start, table::quoted};

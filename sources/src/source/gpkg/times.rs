@@ -132,7 +132,7 @@ fn has_offset(text: &str) -> bool {
 
 /// Returns the value that GDAL reads for a time in another form than that of the standard, and
 /// whether that loses something.
-fn as_gdal(text: &str, is_date: bool) -> Option<(Cell<'static>, bool)> {
+pub(in crate::source) fn as_gdal(text: &str, is_date: bool) -> Option<(Cell<'static>, bool)> {
     let mut usual = text.trim().replace('/', "-");
     if usual.as_bytes().get(13) == Some(&b':')
         && usual.as_bytes().get(16) != Some(&b':')

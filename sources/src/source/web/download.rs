@@ -11,10 +11,7 @@ use tempfile::TempDir;
 use url::Url;
 
 use super::{FetchedFile, address};
-use crate::{
-    read::NoteKind,
-    source::{FileOptions, OpenedText, Opening, Source, names::split_layer},
-};
+use crate::source::{FileOptions, OpenedText, Opening, Source, names::split_layer};
 
 /// An address that is not yet downloaded.
 #[derive(Clone)]
@@ -130,8 +127,9 @@ impl WebRequest {
 
     fn downloaded(self, folder: TempDir, file: FetchedFile) -> WebDownload {
         let mut options = self.options;
-        options.layer = options.layer.filter(|_| !file.is_of_service);
-        options.id_column.clone_from(&file.id_column);
+        if let Some(layer) = &file.service {
+            layer.adjust(&mut options);
+        }
         WebDownload {
             _folder: folder,
             shown: address::shown(&self.text),
@@ -198,34 +196,6 @@ impl WebDownload {
         self.file.validators.as_ref()
     }
 
-    /// Tells of a global id that some rows lack or share. A stream would get each feature again under its object id.
-    fn check_global_id(&self, opening: &Opening) -> Result<(), String> {
-        let run = &opening.run;
-        let uses_key = matches!(
-            run.id_rule,
-            crate::identity::IdRule::Member | crate::identity::IdRule::Content
-        );
-        let Some((field, key)) = self.file.unfit_id.as_ref().filter(|_| uses_key) else {
-            return Ok(());
-        };
-        let cause = format!("some rows lack or share the global id {field:?}");
-        if run.earlier.key == crate::source::EarlierKey::Columns(vec![field.clone()]) {
-            return Err(format!(
-                "{cause}, which has the ids of the dataset; let the owner of the layer correct them"
-            ));
-        }
-        if run.is_stream {
-            return Err(Setting::IdColumns.after(format!(
-                "{cause}; let the owner of the layer correct them, or, unless the topic has global ids already, take the ids from {key:?}"
-            )));
-        }
-        opening.notes.add(
-            NoteKind::UnfitGlobalId,
-            format_args!("{field:?} of {}", self.shown),
-        );
-        Ok(())
-    }
-
     pub(in crate::source) fn path(&self) -> &PathBuf {
         &self.file.path
     }
@@ -248,16 +218,17 @@ impl WebDownload {
         let download = Arc::clone(self);
         let open = source.open;
         let open = move |opening: &Opening| {
-            download
-                .check_global_id(opening)
-                .map_err(io::Error::other)?;
-            for field in &download.file.left_out {
-                let note = format_args!("{field:?} of {}", download.shown);
-                opening.notes.add(NoteKind::FieldLeftOut, note);
+            let service = download.file.service.as_ref();
+            if let Some(layer) = service {
+                let opened = layer.open(&download.options, opening);
+                opened.map_err(io::Error::other)?;
             }
-            let opened = open(opening).map_err(|error| {
+            let mut opened = open(opening).map_err(|error| {
                 io::Error::new(error.kind(), download.with_address(&error.to_string()))
             })?;
+            if let Some((layer, table)) = service.zip(opened.table.as_mut()) {
+                table.key.object_ids = Some(Arc::clone(&layer.object_ids));
+            }
             let text = Box::new(DownloadedText {
                 text: opened.text,
                 _download: download,

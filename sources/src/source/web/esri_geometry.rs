@@ -1,7 +1,15 @@
 //! Converts the geometries of Esri JSON. Its polygons are only a list of rings: clockwise shells, and their holes.
 
+use std::{collections::BTreeMap, fmt};
+
 use geoclaim_geometry::wkb::{GeometryKind, GeometryTree, WkbType};
-use serde_json::Value;
+use serde::{
+    Deserialize, Deserializer,
+    de::{DeserializeOwned, IgnoredAny, SeqAccess, Visitor},
+};
+use serde_json::value::RawValue;
+
+use super::esri_json::EsriOrdinate;
 
 /// x, y, height and measure.
 type EsriPosition = [f64; 4];
@@ -28,38 +36,86 @@ pub(super) fn type_name(esri_name: &str) -> Option<&'static str> {
 
 const INVALID: &str = "its geometry is not of the type that the layer has";
 
-fn list<T>(value: &Value, item: impl Fn(&Value) -> Option<T>) -> Option<Vec<T>> {
-    value.as_array()?.iter().map(item).collect()
+const NO_NUMBER: &str = "a coordinate of its geometry is no number";
+
+/// Number of positions of a ring that show whether it lies in another one of the same direction.
+const SAMPLES: usize = 32;
+
+/// The members of a geometry, which are not yet parsed.
+type EsriMembers<'a> = BTreeMap<String, &'a RawValue>;
+
+/// The first four numbers of a position in a list. Missing ones are NaN.
+struct ListedPosition(EsriPosition);
+
+impl<'de> Deserialize<'de> for ListedPosition {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        deserializer.deserialize_seq(Self([f64::NAN; 4]))
+    }
+}
+
+impl<'de> Visitor<'de> for ListedPosition {
+    type Value = Self;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a position")
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(mut self, mut numbers: A) -> Result<Self, A::Error> {
+        for at in 0..self.0.len() {
+            match numbers.next_element()? {
+                Some(EsriOrdinate(number)) => self.0[at] = number,
+                None => return Ok(self),
+            }
+        }
+        while numbers.next_element::<IgnoredAny>()?.is_some() {}
+        Ok(self)
+    }
+}
+
+/// Parses a member that the type of the layer demands. Null stands for an empty list.
+fn list<T: DeserializeOwned>(
+    members: &EsriMembers<'_>,
+    name: &str,
+) -> Result<Vec<T>, &'static str> {
+    let list: Option<Vec<T>> =
+        serde_json::from_str(members.get(name).ok_or(INVALID)?.get()).map_err(|_| INVALID)?;
+    Ok(list.unwrap_or_default())
+}
+
+/// Returns whether a position stands for an empty point.
+const fn is_empty(position: &EsriPosition) -> bool {
+    position[0].is_nan()
+}
+
+fn checked(line: Vec<EsriPosition>) -> Result<Vec<EsriPosition>, &'static str> {
+    if line.iter().any(|[x, y, ..]| x.is_nan() || y.is_nan()) {
+        return Err(NO_NUMBER);
+    }
+    Ok(line)
 }
 
 impl EsriShape {
-    /// Returns `None` for a null or empty geometry.
-    pub(super) fn read(self, geometry: &Value) -> Result<Option<GeometryTree>, &'static str> {
-        let Some(members) = geometry.as_object() else {
-            return geometry.is_null().then_some(None).ok_or(INVALID);
-        };
-        if members.keys().all(|it| it == "spatialReference") {
+    /// Returns `None` for an empty geometry.
+    pub(super) fn read(self, geometry: &RawValue) -> Result<Option<GeometryTree>, &'static str> {
+        let members: EsriMembers<'_> = serde_json::from_str(geometry.get()).map_err(|_| INVALID)?;
+        if members.keys().all(|name| name == "spatialReference") {
             return Ok(None);
         }
-        let line = |value: &Value| list(value, |it| self.position(it));
-        let lines = |name: &str| {
-            let mut lines = list(&geometry[name], line).ok_or(INVALID)?;
-            lines.retain(|it| !it.is_empty());
-            Ok::<_, &'static str>(lines)
-        };
         let parts = match self.kind.base {
-            WkbType::Point => return self.point(geometry),
+            WkbType::Point => return self.point(&members),
             WkbType::MultiPoint => {
-                let points = line(&geometry["points"]).ok_or(INVALID)?.into_iter();
-                Vec::from_iter(points.map(|it| self.part(WkbType::Point, vec![vec![it]])))
+                let mut points = self.line(list(&members, "points")?);
+                points.retain(|point| !is_empty(point));
+                let points = checked(points)?.into_iter();
+                Vec::from_iter(points.map(|point| self.part(WkbType::Point, vec![vec![point]])))
             }
-            WkbType::MultiLineString => Vec::from_iter(
-                lines("paths")?
-                    .into_iter()
-                    .map(|it| self.part(WkbType::LineString, vec![it])),
-            ),
+            WkbType::MultiLineString => {
+                let paths = self.lines(&members, "paths")?.into_iter();
+                Vec::from_iter(paths.map(|path| self.part(WkbType::LineString, vec![path])))
+            }
             _ => {
-                Vec::from_iter(polygons(lines("rings")?).map(|it| self.part(WkbType::Polygon, it)))
+                let polygons = polygons(self.lines(&members, "rings")?);
+                Vec::from_iter(polygons.map(|rings| self.part(WkbType::Polygon, rings)))
             }
         };
         Ok((!parts.is_empty()).then(|| GeometryTree {
@@ -68,26 +124,43 @@ impl EsriShape {
         }))
     }
 
-    fn point(self, geometry: &Value) -> Result<Option<GeometryTree>, &'static str> {
-        let x = geometry.get("x").ok_or(INVALID)?;
-        if x.is_null() || x == "NaN" {
-            return Ok(None);
-        }
-        let position = ["x", "y", "z", "m"].map(|it| geometry[it].as_f64().unwrap_or(f64::NAN));
-        if position[0].is_nan() || position[1].is_nan() {
+    fn point(self, members: &EsriMembers<'_>) -> Result<Option<GeometryTree>, &'static str> {
+        if !members.contains_key("x") {
             return Err(INVALID);
         }
-        Ok(Some(self.part(WkbType::Point, vec![vec![position]])))
+        let mut position = [f64::NAN; 4];
+        for (number, name) in position.iter_mut().zip(["x", "y", "z", "m"]) {
+            if let Some(member) = members.get(name) {
+                EsriOrdinate(*number) = serde_json::from_str(member.get()).map_err(|_| INVALID)?;
+            }
+        }
+        if is_empty(&position) {
+            return Ok(None);
+        }
+        let line = checked(vec![position])?;
+        Ok(Some(self.part(WkbType::Point, vec![line])))
     }
 
-    fn position(self, value: &Value) -> Option<EsriPosition> {
-        let further = |at: usize| value[at].as_f64().unwrap_or(f64::NAN);
-        let (height, measure) = if self.lists_heights {
-            (further(2), further(3))
-        } else {
-            (f64::NAN, further(2))
+    /// Returns the paths or rings that are not empty.
+    fn lines(
+        self,
+        members: &EsriMembers<'_>,
+        name: &str,
+    ) -> Result<Vec<Vec<EsriPosition>>, &'static str> {
+        let lines = list(members, name)?.into_iter().map(|line| self.line(line));
+        let lines = lines.filter(|line| !line.iter().all(is_empty));
+        lines.map(checked).collect()
+    }
+
+    fn line(self, listed: Vec<ListedPosition>) -> Vec<EsriPosition> {
+        let position = |ListedPosition([x, y, third, fourth])| {
+            if self.lists_heights {
+                [x, y, third, fourth]
+            } else {
+                [x, y, f64::NAN, third]
+            }
         };
-        Some([value[0].as_f64()?, value[1].as_f64()?, height, measure])
+        listed.into_iter().map(position).collect()
     }
 
     fn part(self, base: WkbType, lines: Vec<Vec<EsriPosition>>) -> GeometryTree {
@@ -144,35 +217,40 @@ impl EsriRing {
         Some(is_inside)
     }
 
-    /// A hole can touch its shell, so the first position that is not on the shell decides.
-    fn surrounds(&self, hole: &Self) -> bool {
+    const fn is_clockwise(&self) -> bool {
+        self.area < 0.0
+    }
+
+    /// Returns whether a ring that is no larger lies in it. Rings can touch, so positions on this one do not count.
+    fn surrounds(&self, inner: &Self) -> bool {
         let is_within = |at: usize| {
-            self.bounds[at] <= hole.bounds[at] && hole.bounds[at + 2] <= self.bounds[at + 2]
+            self.bounds[at] <= inner.bounds[at] && inner.bounds[at + 2] <= self.bounds[at + 2]
         };
-        let mut places = hole
-            .positions
-            .iter()
-            .filter_map(|it| self.has(it[0], it[1]));
-        is_within(0) && is_within(1) && places.next().unwrap_or(true)
+        if !is_within(0) || !is_within(1) {
+            return false;
+        }
+        let is_inside = |[x, y, ..]: &EsriPosition| self.has(*x, *y);
+        let positions = inner.positions.iter();
+        if self.is_clockwise() == inner.is_clockwise() {
+            // Their directions deny it, so a repeated or an overlapping ring does not count.
+            let samples = positions.step_by(inner.positions.len().div_ceil(SAMPLES));
+            let mut places = samples.filter_map(is_inside).peekable();
+            return places.peek().is_some() && places.all(|is_inside| is_inside);
+        }
+        // Rounding can move a touching position across the ring, so two of three decide.
+        let mut places = positions.filter_map(is_inside);
+        let first = places.next().unwrap_or(true);
+        if places.next().is_none_or(|second| second == first) {
+            return first;
+        }
+        places.next().unwrap_or(first)
     }
 }
 
-/// Gives each hole to the smallest shell around it. If a hole has none, the directions of the rings say nothing.
+/// Makes polygons by the nesting of the rings, because many servers do not keep to the directions.
 fn polygons(rings: Vec<Vec<EsriPosition>>) -> impl Iterator<Item = Vec<Vec<EsriPosition>>> {
     let rings = Vec::from_iter(rings.into_iter().map(EsriRing::of));
-    let shells = Vec::from_iter((0..rings.len()).filter(|at| rings[*at].area < 0.0));
-    let shell_of = |at: usize| {
-        if rings[at].area < 0.0 {
-            return Some(at);
-        }
-        let around = shells
-            .iter()
-            .copied()
-            .filter(|it| rings[*it].surrounds(&rings[at]));
-        around.max_by(|one, other| rings[*one].area.total_cmp(&rings[*other].area))
-    };
-    let owners: Option<Vec<usize>> = (0..rings.len()).map(shell_of).collect();
-    let owners = owners.unwrap_or_else(|| shells_by_nesting(&rings));
+    let owners = shells_by_nesting(&rings);
     let mut polygons = vec![Vec::new(); rings.len()];
     for (at, (ring, shell)) in rings.into_iter().zip(owners).enumerate() {
         let place = if at == shell {
@@ -189,7 +267,13 @@ fn polygons(rings: Vec<Vec<EsriPosition>>) -> impl Iterator<Item = Vec<Vec<EsriP
 fn shells_by_nesting(rings: &[EsriRing]) -> Vec<usize> {
     let mut shells = Vec::from_iter(0..rings.len());
     let mut by_size = shells.clone();
-    by_size.sort_by(|one, other| rings[*other].area.abs().total_cmp(&rings[*one].area.abs()));
+    by_size.sort_by(|one, other| {
+        let [one, other] = [one, other].map(|at| rings[*at].area);
+        other
+            .abs()
+            .total_cmp(&one.abs())
+            .then(one.total_cmp(&other))
+    });
     for (rank, at) in by_size.iter().enumerate() {
         let around = by_size[..rank]
             .iter()

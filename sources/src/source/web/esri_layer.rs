@@ -1,9 +1,10 @@
 //! What an ArcGIS service says about a layer: its fields, their types and domains, and its reference system.
 
-use geoclaim_common::Timestamp;
-use rusqlite::types::Value as SqlValue;
+use geoclaim_geometry::system::epsg_of_esri;
 use serde::Deserialize;
 use serde_json::Value;
+
+use super::esri_json::integer;
 
 /// Description of a layer or a table. Servers leave out any member, or write null for it.
 #[derive(Clone, Debug, Default, Deserialize)]
@@ -15,52 +16,96 @@ pub(super) struct EsriLayer {
     pub(super) geometry_type: Option<String>,
     pub(super) has_z: Option<bool>,
     pub(super) has_m: Option<bool>,
-    pub(super) max_record_count: Option<i64>,
     pub(super) dates_in_unknown_timezone: Option<bool>,
     object_id_field: Option<String>,
     global_id_field: Option<String>,
     fields: Option<Vec<EsriField>>,
     extent: Value,
     editing_info: Value,
+    max_record_count: Value,
+    capabilities: Value,
+    /// Both list subtypes, each with its domains.
+    types: Value,
+    subtypes: Value,
 }
 
 /// A column of a layer.
 #[derive(Clone, Debug, PartialEq, Deserialize)]
 pub(super) struct EsriField {
     pub(super) name: String,
-    #[serde(rename = "type")]
-    kind: String,
+    #[serde(default, rename = "type")]
+    kind: Option<String>,
     pub(super) alias: Option<String>,
-    length: Option<i64>,
+    #[serde(default)]
+    length: Value,
     #[serde(default)]
     pub(super) domain: Value,
 }
 
 /// A reference system.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum EsriSystem {
-    Epsg(i32),
-    Esri(i32),
-    Wkt(String),
+pub(super) struct EsriSystem {
+    pub(super) code: Option<EsriCode>,
+    pub(super) wkt: Option<String>,
+    /// Its first code, which a server keeps in `wkid` when it learns a newer one.
+    first_code: Option<u32>,
+}
+
+/// The code of a reference system, by its authority.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum EsriCode {
+    Epsg(u32),
+    Esri(u32),
+}
+
+impl EsriCode {
+    /// Prefers the EPSG code of the same system.
+    fn of(number: u32) -> Self {
+        match number {
+            102_113 | 900_913 => Self::Epsg(3_857),
+            ..32_768 => Self::Epsg(number),
+            _ => epsg_of_esri(number).map_or(Self::Esri(number), |code| Self::Epsg(code.into())),
+        }
+    }
+
+    pub(super) const fn number(self) -> u32 {
+        let (Self::Epsg(number) | Self::Esri(number)) = self;
+        number
+    }
+
+    pub(super) const fn authority(self) -> &'static str {
+        match self {
+            Self::Epsg(_) => "EPSG",
+            Self::Esri(_) => "ESRI",
+        }
+    }
 }
 
 impl EsriSystem {
     /// Reads a member `spatialReference`.
     pub(super) fn of(value: &Value) -> Option<Self> {
-        let code = |name| {
-            i32::try_from(value[name].as_i64()?)
-                .ok()
-                .filter(|it| *it > 0)
+        let number = |name| {
+            let number = i32::try_from(integer(&value[name])?).ok()?;
+            (number > 0).then_some(number.unsigned_abs())
         };
-        match code("latestWkid").or(code("wkid")) {
-            Some(102_100 | 102_113 | 900_913) => Some(Self::Epsg(3_857)),
-            Some(code @ ..32_768) => Some(Self::Epsg(code)),
-            Some(code) => Some(Self::Esri(code)),
-            None => {
-                let wkt = value["wkt"].as_str().or(value["wkt2"].as_str());
-                wkt.map(|it| Self::Wkt(it.to_owned()))
-            }
-        }
+        let wkt = value["wkt"].as_str().or(value["wkt2"].as_str());
+        let system = Self {
+            code: number("latestWkid").or(number("wkid")).map(EsriCode::of),
+            wkt: wkt.map(str::to_owned),
+            first_code: number("wkid"),
+        };
+        (system.code.is_some() || system.wkt.is_some()).then_some(system)
+    }
+
+    /// Returns whether both have the same code, or else the same definition.
+    pub(super) fn is_same(&self, other: &Self) -> bool {
+        self.code == other.code && (self.code.is_some() || self.wkt == other.wkt)
+    }
+
+    /// Returns the codes that it has had before the server knew its latest one.
+    pub(super) fn former_codes(&self) -> Vec<u32> {
+        let both = |number| [number, EsriCode::of(number).number()];
+        self.first_code.into_iter().flat_map(both).collect()
     }
 }
 
@@ -91,6 +136,31 @@ impl EsriLayer {
         EsriSystem::of(&self.extent["spatialReference"])
     }
 
+    /// Returns the maximum number of rows in an answer, if the layer names one.
+    pub(super) fn record_limit(&self) -> Option<usize> {
+        let limit = integer(&self.max_record_count)?.try_into().ok();
+        limit.filter(|limit| *limit > 0)
+    }
+
+    /// Returns whether it lists its capabilities, and none of them allows queries.
+    pub(super) fn forbids_queries(&self) -> bool {
+        let listed = self.capabilities.as_str().unwrap_or_default();
+        let listed = listed.trim().to_lowercase();
+        !listed.is_empty() && !listed.contains("query") && !listed.contains("data")
+    }
+
+    /// Returns whether a subtype gives the values of a field another meaning than the field's own domain.
+    pub(super) fn has_subtype_domain(&self, field: &EsriField) -> bool {
+        let lists = [&self.types, &self.subtypes];
+        let subtypes = lists.into_iter().filter_map(Value::as_array).flatten();
+        let domains = subtypes.filter_map(|subtype| subtype["domains"].as_object());
+        domains.flatten().any(|(name, domain)| {
+            let differs =
+                |member| !domain[member].is_null() && domain[member] != field.domain[member];
+            name.eq_ignore_ascii_case(&field.name) && (differs("codedValues") || differs("range"))
+        })
+    }
+
     /// Returns whether a later description shows no edit.
     pub(super) fn is_unedited(&self, later: &Self) -> bool {
         let has_date = |name| self.editing_info[name] == later.editing_info[name];
@@ -101,60 +171,13 @@ impl EsriLayer {
 impl EsriField {
     /// Returns its type without the start that all types share.
     pub(super) fn kind(&self) -> &str {
-        self.kind.trim_start_matches("esriFieldType")
+        let name = self.kind.as_deref().unwrap_or_default();
+        name.trim_start_matches("esriFieldType")
     }
 
-    /// Returns its type in a GeoPackage; `None` if a query does not give its values.
-    pub(super) fn declared_type(&self) -> Option<String> {
-        let name = match (self.kind(), self.length) {
-            ("Geometry" | "Blob" | "Raster", _) => return None,
-            ("SmallInteger", _) => "SMALLINT",
-            ("Integer", _) => "MEDIUMINT",
-            ("BigInteger" | "OID", _) => "INTEGER",
-            ("Single", _) => "FLOAT",
-            ("Double", _) => "DOUBLE",
-            ("Date" | "TimestampOffset", _) => "DATETIME",
-            ("DateOnly", _) => "DATE",
-            // A larger length stands for no limit.
-            ("String", Some(length @ 1..=1_000_000)) => return Some(format!("TEXT({length})")),
-            _ => "TEXT",
-        };
-        Some(name.to_owned())
+    /// Returns the maximum number of characters of a text. A very large length stands for no limit.
+    pub(super) fn width(&self) -> Option<i64> {
+        let length = integer(&self.length)?;
+        (self.kind() == "String" && (1..=1_000_000).contains(&length)).then_some(length)
     }
-
-    /// Converts a value for a GeoPackage. One that does not fit the type stays as it is, for the reader to refuse.
-    pub(super) fn stored(&self, value: &Value, is_utc: bool) -> SqlValue {
-        let number = match value {
-            Value::Null => return SqlValue::Null,
-            Value::String(text) => return SqlValue::Text(text.clone()),
-            Value::Number(number) => number,
-            other => return SqlValue::Text(other.to_string()),
-        };
-        match (self.kind(), number.as_i64(), number.as_f64()) {
-            ("Date" | "TimestampOffset", Some(millis), _) => {
-                let text = time_of(millis);
-                let zone = if is_utc { "Z" } else { "" };
-                SqlValue::Text(format!("{}{zone}", text.trim_end_matches('Z')))
-            }
-            ("DateOnly", Some(millis), _) => {
-                let text = time_of(millis);
-                SqlValue::Text(text.split('T').next().unwrap_or_default().to_owned())
-            }
-            ("Single", _, Some(real)) => SqlValue::Real(f64::from(real as f32)),
-            (_, Some(whole), _) => SqlValue::Integer(whole),
-            ("SmallInteger" | "Integer" | "BigInteger" | "Double", _, Some(real)) => {
-                SqlValue::Real(real)
-            }
-            _ => SqlValue::Text(number.to_string()),
-        }
-    }
-}
-
-/// Returns a time as RFC 3339 has it, or the number if it is beyond the year 9999.
-fn time_of(millis: i64) -> String {
-    const YEARS_1_TO_9999: std::ops::Range<i64> = -62_135_596_800_000..253_402_300_800_000;
-    if !YEARS_1_TO_9999.contains(&millis) {
-        return millis.to_string();
-    }
-    Timestamp::from_millis(millis).to_rfc3339_with_millis()
 }

@@ -1,16 +1,20 @@
 //! The address of an ArcGIS service, and the requests to it. An error can come with the status 200.
 
+use std::{cell::Cell, time::Duration};
+
 use geoclaim_common::{
-    Fault, FaultKind,
-    fault::{RetrySettings, pause},
-    store::WebInput,
+    Fault, FaultKind, limits,
+    store::{Setback, WebFailure, WebInput},
 };
 use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::Value;
 use url::{Url, form_urlencoded};
 
-/// Number of times that a question is asked if its answer is cut off, or is a passing error.
-const ASKS: u32 = 3;
+use super::esri_json::{integer, mended};
+use crate::read::RowExclusion;
+
+/// Number of times that a question is repeated if the address is the more likely cause of its error.
+const DOUBTFUL_RETRIES: u32 = 2;
 
 /// Maximum length of the address of a GET, in bytes. Longer questions are a POST.
 const GET_BYTES: usize = 2_000;
@@ -27,11 +31,64 @@ pub(super) struct EsriService<'a> {
     pub(super) condition: Option<String>,
     /// Reference system that the address asks for.
     pub(super) out_system: Option<String>,
+    proof: Cell<AddressProof>,
 }
 
+/// What the answers so far have shown to be right. From then on, an error lies with the server.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum AddressProof {
+    Nothing,
+    Service,
+    Query,
+}
+
+/// The members of an answer that report an error.
 #[derive(Deserialize)]
 struct EsriFailure {
     error: Option<Value>,
+    /// The Web Adaptor has these three instead.
+    #[serde(default)]
+    status: Value,
+    #[serde(default)]
+    messages: Value,
+    #[serde(default)]
+    code: Value,
+}
+
+/// An error that a service reports.
+struct EsriError {
+    code: Option<i64>,
+    words: String,
+    is_of_adaptor: bool,
+}
+
+impl EsriFailure {
+    fn error(&self) -> Option<EsriError> {
+        let is_of_adaptor = self.error.is_none() && self.status == "error";
+        let error = self.error.as_ref();
+        let error = error.or(is_of_adaptor.then_some(&self.messages))?;
+        let lists = [error, &error["details"]].into_iter();
+        let details = lists.filter_map(Value::as_array).flatten();
+        let texts = [error, &error["message"]].into_iter().chain(details);
+        let mut texts = Vec::from_iter(texts.filter_map(Value::as_str));
+        texts.dedup();
+        Some(EsriError {
+            code: integer(&error["code"]).or_else(|| integer(&self.code)),
+            words: texts.join(" "),
+            is_of_adaptor,
+        })
+    }
+}
+
+/// Returns the pause that words such as "Retry after 60 sec." ask for.
+fn named_wait(words: &str) -> Option<Duration> {
+    let words = words.to_lowercase();
+    let rest = words.split_once("retry after")?.1.trim_start();
+    let unit = rest.trim_start_matches(|letter: char| letter.is_ascii_digit());
+    let number: u64 = rest[..rest.len() - unit.len()].parse().ok()?;
+    let is_minutes = unit.trim_start().starts_with("min");
+    let seconds = number.saturating_mul(if is_minutes { 60 } else { 1 });
+    Some(Duration::from_secs(seconds))
 }
 
 impl<'a> EsriService<'a> {
@@ -60,6 +117,7 @@ impl<'a> EsriService<'a> {
             layer,
             condition: None,
             out_system: None,
+            proof: Cell::new(AddressProof::Nothing),
         };
         service.root.set_path(&parts[..=at].join("/"));
         service.root.set_query(None);
@@ -88,12 +146,44 @@ impl<'a> EsriService<'a> {
         Ok(())
     }
 
-    /// Returns the answer of the resource with this path below the service.
+    /// Returns how to leave out rows by the field with their object ids.
+    pub(super) fn exclusion(&self, field: &str) -> RowExclusion {
+        RowExclusion {
+            field: field.to_owned(),
+            has_query: self.input.address().query().is_some(),
+            has_condition: self.condition.is_some(),
+        }
+    }
+
+    /// Returns the answer of the resource with this path below the service, and waits out passing failures.
     pub(super) async fn ask<T: DeserializeOwned>(
         &self,
         path: &str,
         parameters: &[(&str, &str)],
     ) -> Result<T, Fault> {
+        let mut patience = self.input.patience();
+        let mut doubts = 0;
+        loop {
+            let answer = self.ask_once(path, parameters, limits::BODY_BYTES).await;
+            let failure = match answer.and_then(|json| self.parsed(&json)) {
+                Ok(answer) => return Ok(answer),
+                Err(failure) => failure,
+            };
+            doubts += u32::from(failure.fault.kind == FaultKind::Configuration);
+            if doubts > DOUBTFUL_RETRIES {
+                return Err(failure.fault);
+            }
+            patience.wait(failure).await?;
+        }
+    }
+
+    /// Makes one attempt. Returns valid JSON that reports no error.
+    pub(super) async fn ask_once(
+        &self,
+        path: &str,
+        parameters: &[(&str, &str)],
+        max_bytes: u64,
+    ) -> Result<Vec<u8>, WebFailure> {
         let mut url = self.root.clone();
         url.set_path(&format!("{}{path}", self.root.path()));
         let form = form_urlencoded::Serializer::new(String::new())
@@ -105,67 +195,130 @@ impl<'a> EsriService<'a> {
             let pairs = form_urlencoded::parse(form.as_bytes());
             url.query_pairs_mut().extend_pairs(pairs);
         }
-        let form = Some(&*form).filter(|_| !is_short);
-        let is_for_rows = parameters.iter().any(|(name, _)| *name == "objectIds");
-        let mut failures = 0;
-        loop {
-            let answer = self.input.read(&url, form).await?;
-            failures += 1;
-            match answer.and_then(|text| self.parsed(&text, is_for_rows)) {
-                Err(fault) if fault.kind == FaultKind::Unavailable && failures < ASKS => {
-                    tokio::time::sleep(pause(failures, &RetrySettings::default())).await;
+        let form = (!is_short).then_some(&*form);
+        let json = self.checked(self.input.read_once(&url, form, max_bytes).await?)?;
+        let proof = if parameters.is_empty() {
+            AddressProof::Service
+        } else {
+            AddressProof::Query
+        };
+        self.proof.set(self.proof.get().max(proof));
+        Ok(json)
+    }
+
+    fn checked(&self, mut json: Vec<u8>) -> Result<Vec<u8>, WebFailure> {
+        const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
+        if json.starts_with(BYTE_ORDER_MARK) {
+            json.drain(..BYTE_ORDER_MARK.len());
+        }
+        if json.trim_ascii_start().starts_with(b"<") {
+            return Err(self.web_page());
+        }
+        let mut failure = serde_json::from_slice::<EsriFailure>(&json);
+        if failure.as_ref().is_err_and(serde_json::Error::is_syntax) {
+            json = mended(&json);
+            failure = serde_json::from_slice(&json);
+        }
+        match failure.map_err(|error| self.invalid(&error))?.error() {
+            Some(error) => Err(self.refusal(&error)),
+            None => Ok(json),
+        }
+    }
+
+    pub(super) fn parsed<'j, T: Deserialize<'j>>(&self, json: &'j [u8]) -> Result<T, WebFailure> {
+        serde_json::from_slice(json).map_err(|error| self.invalid(&error))
+    }
+
+    /// Returns a failure that a later run may not have.
+    pub(super) fn passing(&self, setback: Setback, cause: &str) -> WebFailure {
+        let cause = format!("{cause}; try again later");
+        let fault = self.input.fault(FaultKind::Unavailable, cause);
+        WebFailure { fault, setback }
+    }
+
+    fn web_page(&self) -> WebFailure {
+        let cause = "the server answers with a web page instead of JSON";
+        if self.proof.get() == AddressProof::Query {
+            return self.passing(Setback::Failed, cause);
+        }
+        let cause = format!(
+            "{cause}; if it is a login page, add ?token=TOKEN to the address, or write a password into ~/.netrc"
+        );
+        self.input.fault(FaultKind::Configuration, cause).into()
+    }
+
+    fn invalid(&self, error: &serde_json::Error) -> WebFailure {
+        if error.is_eof() {
+            return self.passing(Setback::Failed, "the answer has broken off");
+        }
+        let words = error.to_string();
+        if self.proof.get() == AddressProof::Query {
+            let cause = format!("the service sends an invalid answer ({words:.200})");
+            return self.passing(Setback::Failed, &cause);
+        }
+        let cause = format!(
+            "the answer is not that of an ArcGIS service ({words:.200}); check the address, or push a file that its portal exports"
+        );
+        self.input.fault(FaultKind::Malformed, cause).into()
+    }
+
+    fn refusal(&self, error: &EsriError) -> WebFailure {
+        let EsriError { code, words, .. } = error;
+        let shown_code = code.map(|code| format!(" {code}")).unwrap_or_default();
+        let cause = format!("the service reports the error{shown_code} {words:?}");
+        let lasting = |kind, advice| self.input.fault(kind, format!("{cause}; {advice}"));
+        let proof = self.proof.get();
+        let is_proven = proof == AddressProof::Query
+            || (proof == AddressProof::Service && self.condition.is_none());
+        let wait = named_wait(words);
+        let setback = match code {
+            _ if wait.is_some() => Setback::Busy(wait),
+            Some(429) => Setback::Busy(None),
+            Some(401 | 403 | 498 | 499) => {
+                let advice = "add a valid ?token=TOKEN to the address";
+                return lasting(FaultKind::Configuration, advice).into();
+            }
+            // ArcGIS Server has the code 500 for a service that does not exist, and for one that restarts.
+            _ if *code == Some(404) || words.contains("not found") => {
+                if proof < AddressProof::Query {
+                    return lasting(FaultKind::Missing, "check the address").into();
                 }
-                answer => return answer,
+                Setback::Outage
             }
-        }
-    }
-
-    fn parsed<T: DeserializeOwned>(&self, text: &[u8], is_for_rows: bool) -> Result<T, Fault> {
-        let text = text.strip_prefix(b"\xef\xbb\xbf").unwrap_or(text);
-        if text.trim_ascii_start().starts_with(b"<") {
-            let cause = "the server answers with a web page instead of JSON; if it is a login page, add ?token=TOKEN to the address, or write a password into ~/.netrc";
-            return Err(self.input.fault(FaultKind::Configuration, cause));
-        }
-        let invalid = |error: serde_json::Error| {
-            if error.is_eof() {
-                let cause = "the answer has broken off; try again later";
-                return self.input.fault(FaultKind::Unavailable, cause);
+            Some(502 | 503) => Setback::Outage,
+            _ if error.is_of_adaptor => Setback::Outage,
+            Some(408 | 500..) | None => Setback::Failed,
+            // ArcGIS has the code 400 for a wrong question, and also for a failure of its database.
+            Some(_) if is_proven => Setback::Failed,
+            Some(_) => {
+                let advice = match self.condition {
+                    Some(_) => "check the address, and the condition in its parameter where",
+                    None => "check the address",
+                };
+                return WebFailure {
+                    fault: lasting(FaultKind::Configuration, advice),
+                    setback: Setback::Failed,
+                };
             }
-            let cause = format!(
-                "the answer is not that of an ArcGIS service ({:.200}); check the address",
-                error.to_string()
-            );
-            self.input.fault(FaultKind::Malformed, cause)
         };
-        let failure: EsriFailure = serde_json::from_slice(text).map_err(invalid)?;
-        match failure.error {
-            Some(error) => Err(self.refusal(&error, is_for_rows)),
-            None => serde_json::from_slice(text).map_err(invalid),
+        let mut failure = self.passing(setback, &cause);
+        if setback == Setback::Failed && (self.condition.is_some() || self.out_system.is_some()) {
+            let advice = "try again later, or check where and outSR in the address";
+            failure.fault = lasting(FaultKind::Unavailable, advice);
         }
+        failure
     }
+}
 
-    fn refusal(&self, error: &Value, is_for_rows: bool) -> Fault {
-        let code = error["code"].as_i64();
-        let details = error["details"].as_array().into_iter().flatten();
-        let texts = [error, &error["message"]].into_iter().chain(details);
-        let mut texts = Vec::from_iter(texts.filter_map(Value::as_str));
-        texts.dedup();
-        let words = texts.join(" ");
-        let (kind, advice) = match code {
-            Some(401 | 403 | 498 | 499) => (
-                FaultKind::Configuration,
-                "add a valid ?token=TOKEN to the address",
-            ),
-            Some(404) => (FaultKind::Missing, "check the address"),
-            // ArcGIS Server has the code 500 for a service that does not exist.
-            _ if words.contains("not found") => (FaultKind::Missing, "check the address"),
-            Some(408 | 429 | 500..) | None => (FaultKind::Unavailable, "try again later"),
-            // The address has just given the ids, and ArcGIS has the code 400 for a failure of its database too.
-            Some(_) if is_for_rows => (FaultKind::Unavailable, "try again later"),
-            Some(_) => (FaultKind::Configuration, "check the address"),
-        };
-        let code = code.map(|it| format!(" {it}")).unwrap_or_default();
-        let cause = format!("the service reports the error{code} {words:?}; {advice}");
-        self.input.fault(kind, cause)
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_quota_names_its_pause() {
+        let seconds = |words| named_wait(words).map(|wait| wait.as_secs());
+        assert_eq!(seconds("(6000) per Minute. Retry after 60 sec."), Some(60));
+        assert_eq!(seconds("retry after 2 minutes"), Some(120));
+        assert_eq!(seconds("Retry after a while"), None);
     }
 }

@@ -52,10 +52,7 @@ pub(super) async fn fetch(
     Ok(Some(FetchedFile {
         path,
         validators: saved.validators,
-        is_of_service: false,
-        id_column: None,
-        unfit_id: None,
-        left_out: Vec::new(),
+        service: None,
     }))
 }
 

@@ -10,13 +10,28 @@ mod download;
 #[cfg(feature = "http")]
 mod esri_geometry;
 #[cfg(feature = "http")]
+mod esri_ids;
+#[cfg(feature = "http")]
+mod esri_json;
+#[cfg(feature = "http")]
 mod esri_layer;
 #[cfg(feature = "http")]
+mod esri_pages;
+#[cfg(feature = "http")]
+mod esri_query;
+#[cfg(feature = "http")]
 mod esri_service;
+#[cfg(feature = "http")]
+mod esri_values;
 #[cfg(feature = "http")]
 mod file;
 #[cfg(feature = "http")]
 mod markup;
+#[cfg(feature = "http")]
+mod page_size;
+mod service_layer;
+#[cfg(feature = "http")]
+mod staged_metadata;
 #[cfg(feature = "http")]
 mod staging;
 
@@ -34,12 +49,6 @@ pub use download::{WebDownload, WebRequest};
 struct FetchedFile {
     path: PathBuf,
     validators: Option<Validators>,
-    /// Whether it has the one layer of a service that was asked for.
-    is_of_service: bool,
-    /// Column that identifies the rows, instead of the primary key.
-    id_column: Option<String>,
-    /// Field with a global id that some rows lack or share, and the field with the object id.
-    unfit_id: Option<(String, String)>,
-    /// Fields of a service that the file lacks.
-    left_out: Vec<String>,
+    /// `Some` if it has the one layer of a service that was asked for.
+    service: Option<service_layer::ServiceLayer>,
 }

@@ -1,82 +1,67 @@
-//! Writes the rows of an ArcGIS layer into a temporary GeoPackage, with its types and its descriptions.
+//! Writes the rows of an ArcGIS layer into a temporary GeoPackage.
+//!
+//! Only the last row shows the types of the columns. So the rows arrive in a table without types, and then move.
 
-use std::{
-    collections::BTreeSet,
-    path::{Path, PathBuf},
-};
+use std::{collections::BTreeSet, path::Path};
 
-use geoclaim_geometry::{
-    system::ReferenceSystem,
-    wkb::{GeometryKind, GeometryTree, GpkgEnvelope, GpkgHeader},
+use geoclaim_geometry::wkb::{GeometryTree, GpkgEnvelope, GpkgHeader};
+use rusqlite::{
+    Connection, OptionalExtension as _, Result, params_from_iter, types::Value as SqlValue,
 };
-use geoclaim_table::description::{About, MetadataDocument};
-use rusqlite::{Connection, Result, params, params_from_iter, types::Value as SqlValue};
 use serde_json::{Map, Value};
 
 use super::{
-    FetchedFile,
     esri_layer::{EsriField, EsriLayer, EsriSystem},
-    markup::plain_text,
+    esri_query::LayerQuery,
+    esri_values::{EsriType, FieldValues},
+    service_layer::{ServiceLayer, ServiceNote},
+    staged_metadata::{StagedMetadata, TABLES, number_of},
 };
-use crate::{source::gdal, table::quoted};
+use crate::{
+    read::{NoteKind, ObjectIds},
+    table::quoted,
+};
 
-const TABLES: &str = "
-    PRAGMA application_id = 1196444487; PRAGMA user_version = 10200; PRAGMA journal_mode = OFF; PRAGMA synchronous = OFF;
-    BEGIN;
-    CREATE TABLE gpkg_spatial_ref_sys (srs_name TEXT, srs_id INTEGER PRIMARY KEY, organization TEXT,
-        organization_coordsys_id INTEGER, definition TEXT, description TEXT);
-    CREATE TABLE gpkg_contents (table_name TEXT PRIMARY KEY, data_type TEXT, identifier TEXT, description TEXT,
-        last_change DATETIME, min_x DOUBLE, min_y DOUBLE, max_x DOUBLE, max_y DOUBLE, srs_id INTEGER);
-    CREATE TABLE gpkg_geometry_columns (table_name TEXT, column_name TEXT, geometry_type_name TEXT, srs_id INTEGER,
-        z TINYINT, m TINYINT);
-    CREATE TABLE gpkg_data_columns (table_name TEXT, column_name TEXT, name TEXT, title TEXT, description TEXT,
-        mime_type TEXT, constraint_name TEXT);
-    CREATE TABLE gpkg_data_column_constraints (constraint_name TEXT, constraint_type TEXT, value TEXT, min NUMERIC,
-        min_is_inclusive BOOLEAN, max NUMERIC, max_is_inclusive BOOLEAN, description TEXT);
-    CREATE TABLE gpkg_metadata (id INTEGER PRIMARY KEY, md_scope TEXT, md_standard_uri TEXT, mime_type TEXT, metadata TEXT);
-    CREATE TABLE gpkg_metadata_reference (reference_scope TEXT, table_name TEXT, column_name TEXT, row_id_value INTEGER,
-        timestamp DATETIME, md_file_id INTEGER, md_parent_id INTEGER);";
+/// Number of rows that move at a time. They reuse the space of those before, so that the file hardly grows.
+const MOVED_ROWS: i64 = 256;
 
-/// Number in the file of a system that has no code.
-const OWN_SYSTEM: i32 = 100_000;
-
-/// The geometries of a layer.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct StagedGeometry {
-    pub(super) type_name: &'static str,
-    pub(super) kind: GeometryKind,
+/// A field that becomes a column.
+struct StagedColumn<'a> {
+    field: &'a EsriField,
+    /// Its name in the table without types.
+    arrival: String,
+    /// The type that the layer declares.
+    declared: EsriType,
+    values: FieldValues,
+    /// Whether a row has had it, if only as null.
+    is_sent: bool,
+    /// Number of its values that became null, and the first of them with its object id.
+    nulled: u64,
+    first_nulled: String,
 }
 
-/// A GeoPackage that is being written. Its primary key is the object id.
+/// A GeoPackage that is being written.
 pub(super) struct StagedLayer<'a> {
     connection: Connection,
-    path: PathBuf,
-    layer: &'a EsriLayer,
+    query: &'a LayerQuery<'a>,
     table: String,
-    /// The fields that are columns beside the key.
-    fields: Vec<&'a EsriField>,
-    /// The geometry column and its name.
-    geometry: Option<(String, StagedGeometry)>,
+    /// The columns beside the object id and the geometry.
+    columns: Vec<StagedColumn<'a>>,
     insert: String,
+    rows: i64,
     /// Names of the attributes that have no column.
     left_out: BTreeSet<String>,
-    /// The fields that no row so far has had, not even as null. `None` before the first row.
-    unsent: Option<Vec<&'a EsriField>>,
 }
 
 /// Returns an attribute. Some servers write its name in another case than that of its field.
-pub(super) fn attribute<'a>(attributes: &'a Map<String, Value>, name: &str) -> &'a Value {
+fn sent_attribute<'a>(attributes: &'a Map<String, Value>, name: &str) -> Option<&'a Value> {
     let in_any_case = || attributes.iter().find(|it| it.0.eq_ignore_ascii_case(name));
-    let found = attributes.get(name).or_else(|| Some(in_any_case()?.1));
-    found.unwrap_or(&Value::Null)
+    attributes.get(name).or_else(|| Some(in_any_case()?.1))
 }
 
-fn number_of(system: Option<&EsriSystem>) -> i32 {
-    match system {
-        Some(EsriSystem::Epsg(code) | EsriSystem::Esri(code)) => *code,
-        Some(EsriSystem::Wkt(_)) => OWN_SYSTEM,
-        None => 0,
-    }
+/// Returns an attribute, or null if the row lacks it.
+pub(super) fn attribute<'a>(attributes: &'a Map<String, Value>, name: &str) -> &'a Value {
+    sent_attribute(attributes, name).unwrap_or(&Value::Null)
 }
 
 /// Returns the name of the layer, unless that would hide the table in a GeoPackage.
@@ -93,51 +78,128 @@ fn table_name(layer: &EsriLayer) -> String {
     name.to_owned()
 }
 
+/// Returns a name for a column that no field has.
+fn free_name(layer: &EsriLayer, wanted: &str) -> String {
+    let mut name = wanted.to_owned();
+    let fields = layer.fields();
+    while fields
+        .iter()
+        .any(|field| field.name.eq_ignore_ascii_case(&name))
+    {
+        name.push('_');
+    }
+    name
+}
+
+impl StagedColumn<'_> {
+    fn add(&mut self, id: i64, attributes: &Map<String, Value>) -> SqlValue {
+        let Some(value) = sent_attribute(attributes, &self.field.name) else {
+            return SqlValue::Null;
+        };
+        self.is_sent = true;
+        self.values.add(value).unwrap_or_else(|| {
+            if self.nulled == 0 {
+                self.first_nulled = format!("{:.80} for the object id {id}", value.to_string());
+            }
+            self.nulled += 1;
+            SqlValue::Null
+        })
+    }
+
+    fn definition(&self) -> String {
+        let width = self.field.width().map(|width| format!("({width})"));
+        let name = quoted(&self.field.name);
+        format!(
+            "{name} {}{}",
+            self.values.kind().name(),
+            width.unwrap_or_default()
+        )
+    }
+
+    fn notes(&self) -> impl Iterator<Item = ServiceNote> {
+        let kind = self.values.kind();
+        let retyped = (kind != self.declared).then(|| {
+            let declared = self.field.kind();
+            let rest = format!(
+                "has the type {kind:?}, because its values are not of the declared type {declared}"
+            );
+            ServiceNote::new(NoteKind::RetypedField, &self.field.name, rest)
+        });
+        let nulled = (self.nulled > 0).then(|| {
+            let wanted = if kind.is_time() {
+                "no time of the years 0 to 10000"
+            } else {
+                "no number"
+            };
+            let rest = format!(
+                "has {wanted} in {} of its rows, such as {}; these values are null",
+                self.nulled, self.first_nulled
+            );
+            ServiceNote::new(NoteKind::NulledValues, &self.field.name, rest)
+        });
+        retyped.into_iter().chain(nulled)
+    }
+}
+
 impl<'a> StagedLayer<'a> {
-    /// Creates the file. `key` is the field with the object id.
-    pub(super) fn create(
-        path: &Path,
-        layer: &'a EsriLayer,
-        key: &'a str,
-        geometry: Option<StagedGeometry>,
-    ) -> Result<Self> {
-        let mut columns = vec![format!("{} INTEGER PRIMARY KEY", quoted(key))];
-        let mut name = "geom".to_owned();
-        while layer
+    /// Creates the file.
+    pub(super) fn create(path: &Path, query: &'a LayerQuery<'a>) -> Result<Self> {
+        let layer = query.layer;
+        let is_utc = layer.dates_in_unknown_timezone != Some(true);
+        let mut columns = Vec::new();
+        let mut left_out = BTreeSet::new();
+        // SQLite does not tell names apart by their case.
+        let mut names = BTreeSet::from([query.key.to_ascii_lowercase()]);
+        for field in layer
             .fields()
             .iter()
-            .any(|it| it.name.eq_ignore_ascii_case(&name))
+            .filter(|field| field.name != query.key)
         {
-            name.push('_');
-        }
-        columns.extend(geometry.map(|it| format!("{name} {}", it.type_name)));
-        let mut fields = Vec::new();
-        let mut left_out = BTreeSet::new();
-        for field in layer.fields().iter().filter(|it| it.name != key) {
-            if let Some(declared) = field.declared_type() {
-                columns.push(format!("{} {declared}", quoted(&field.name)));
-                fields.push(field);
-            } else if field.kind() != "Geometry" {
-                left_out.insert(field.name.clone());
+            match EsriType::named(field.kind()) {
+                Some(declared) if names.insert(field.name.to_ascii_lowercase()) => {
+                    columns.push(StagedColumn {
+                        field,
+                        arrival: format!("field{}", columns.len()),
+                        declared,
+                        values: FieldValues::new(declared, is_utc),
+                        is_sent: false,
+                        nulled: 0,
+                        first_nulled: String::new(),
+                    });
+                }
+                _ if field.kind() == "Geometry" => {}
+                _ => drop(left_out.insert(field.name.clone())),
             }
         }
-        let table = table_name(layer);
+        let arrivals = columns.iter().map(|column| &*column.arrival);
+        let arrivals = Vec::from_iter(["id", "geometry"].into_iter().chain(arrivals));
         let connection = Connection::open(path)?;
         connection.execute_batch(TABLES)?;
-        let create = format!("CREATE TABLE {} ({})", quoted(&table), columns.join(", "));
+        let create = format!("CREATE TABLE geoclaim_arrived ({})", arrivals.join(", "));
         connection.execute(&create, [])?;
-        let marks = vec!["?"; columns.len()].join(", ");
+        let marks = vec!["?"; arrivals.len()].join(", ");
         Ok(Self {
-            insert: format!("INSERT INTO {} VALUES ({marks})", quoted(&table)),
-            geometry: geometry.map(|it| (name, it)),
-            path: path.to_owned(),
+            insert: format!("INSERT INTO geoclaim_arrived VALUES ({marks})"),
+            table: table_name(layer),
             connection,
-            layer,
-            table,
-            fields,
+            query,
+            columns,
+            rows: 0,
             left_out,
-            unsent: None,
         })
+    }
+
+    /// Allows for the types that an answer declares.
+    pub(super) fn take_types(&mut self, fields: &[EsriField]) {
+        for column in &mut self.columns {
+            let is_own = |field: &&EsriField| {
+                field.name.eq_ignore_ascii_case(&column.field.name) && !field.kind().is_empty()
+            };
+            let field = fields.iter().find(is_own);
+            if let Some(kind) = field.and_then(|field| EsriType::named(field.kind())) {
+                column.values.widen(kind);
+            }
+        }
     }
 
     pub(super) fn add(
@@ -147,177 +209,131 @@ impl<'a> StagedLayer<'a> {
         geometry: Option<GeometryTree>,
         system: Option<&EsriSystem>,
     ) -> Result<()> {
-        let mut values = vec![SqlValue::Integer(id)];
-        if self.geometry.is_some() {
-            let header = GpkgHeader::new(number_of(system), GpkgEnvelope::Omitted);
-            let blob = geometry.map(|tree| [header.bytes(), &tree.wkb()].concat());
-            values.push(blob.into());
-        }
-        let is_utc = self.layer.dates_in_unknown_timezone != Some(true);
-        let stored = |it: &&EsriField| it.stored(attribute(attributes, &it.name), is_utc);
-        values.extend(self.fields.iter().map(stored));
-        let unsent = self.unsent.get_or_insert_with(|| self.fields.clone());
-        unsent.retain(|field| {
-            !attributes
-                .keys()
-                .any(|it| it.eq_ignore_ascii_case(&field.name))
-        });
+        let header = GpkgHeader::new(number_of(system), GpkgEnvelope::Omitted);
+        let wkb = geometry.map(|tree| tree.wkb());
+        let blob = wkb.map(|wkb| [header.bytes(), &wkb].concat());
+        let mut values = vec![SqlValue::Integer(id), blob.into()];
+        values.extend(
+            self.columns
+                .iter_mut()
+                .map(|column| column.add(id, attributes)),
+        );
         for name in attributes.keys() {
             let is_it = |field: &EsriField| field.name.eq_ignore_ascii_case(name);
-            if !self.layer.fields().iter().any(is_it) {
+            if !self.query.layer.fields().iter().any(is_it) {
                 self.left_out.insert(name.clone());
             }
         }
+        self.rows += 1;
         let mut insert = self.connection.prepare_cached(&self.insert)?;
         insert.execute(params_from_iter(values)).map(drop)
     }
 
-    /// Completes the file.
-    pub(super) fn finish(mut self, system: Option<&EsriSystem>) -> Result<FetchedFile> {
-        // As a column of nulls, such a field would pass the guard against lost columns.
-        for field in self.unsent.take().unwrap_or_default() {
-            let statement = format!(
-                "ALTER TABLE {} DROP COLUMN {}",
-                quoted(&self.table),
-                quoted(&field.name)
-            );
-            self.connection.execute(&statement, [])?;
-            self.fields.retain(|it| it.name != field.name);
-            self.left_out.insert(field.name.clone());
-        }
-        self.register(system)?;
-        self.describe_columns()?;
-        self.describe_rights()?;
-        let global_id = self
-            .layer
-            .global_id()
-            .filter(|name| self.fields.iter().any(|it| it.name == *name));
-        let id_column = self.id_column(global_id)?;
-        let key = "SELECT name FROM pragma_table_info(?1) WHERE pk > 0";
-        let key: String = self
-            .connection
-            .query_row(key, [&self.table], |row| row.get(0))?;
+    /// Completes the file. Its primary key is the object id, unless rows share these.
+    pub(super) fn finish(
+        mut self,
+        system: Option<&EsriSystem>,
+        has_repeated_ids: bool,
+    ) -> Result<ServiceLayer> {
+        // As a column of nulls, a field that was never sent would pass the guard against lost columns.
+        let is_empty = self.rows == 0;
+        let unsent = self
+            .columns
+            .extract_if(.., |column| !column.is_sent && !is_empty);
+        self.left_out
+            .extend(unsent.map(|column| column.field.name.clone()));
+        let LayerQuery {
+            layer, geometry, ..
+        } = *self.query;
+        let geometry_column = free_name(layer, "geom");
+        self.move_rows(&geometry_column, has_repeated_ids)?;
+        let metadata = StagedMetadata {
+            connection: &self.connection,
+            layer,
+            table: &self.table,
+        };
+        metadata.register(geometry.map_or("attributes", |_| "features"), system)?;
+        let undefined_code = match geometry {
+            Some(geometry) => metadata.register_geometry(&geometry_column, geometry, system)?,
+            None => None,
+        };
+        let fields = Vec::from_iter(self.columns.iter().map(|column| column.field));
+        let subtype_domains = metadata.describe_columns(&fields)?;
+        let is_column = |name: &&str| fields.iter().any(|field| field.name == *name);
+        let global_id = layer.global_id().filter(is_column);
+        let unfit_global_id = global_id.map_or(Ok(None), |name| self.unfit_global_id(name))?;
+        let staged = ServiceLayer {
+            object_ids: self.object_ids()?.into(),
+            has_repeated_ids,
+            global_id: global_id.map(str::to_owned),
+            unfit_global_id,
+            former_codes: system.map(EsriSystem::former_codes).unwrap_or_default(),
+            undefined_code,
+            subtype_domains,
+            notes: self.columns.iter().flat_map(StagedColumn::notes).collect(),
+            left_out: self.left_out.iter().cloned().collect(),
+        };
         self.connection.execute_batch("COMMIT")?;
-        Ok(FetchedFile {
-            path: self.path,
-            validators: None,
-            is_of_service: true,
-            unfit_id: global_id
-                .filter(|_| id_column.is_none())
-                .map(|it| (it.to_owned(), key)),
-            id_column,
-            left_out: self.left_out.into_iter().collect(),
+        Ok(staged)
+    }
+
+    /// Moves the rows into the table of the layer, whose types convert the values that have come before a wider one.
+    fn move_rows(&self, geometry_column: &str, has_repeated_ids: bool) -> Result<()> {
+        let key = quoted(self.query.key);
+        let mut definitions = vec![format!("{key} INTEGER PRIMARY KEY")];
+        let mut values = vec!["id"];
+        if has_repeated_ids {
+            let number = free_name(self.query.layer, "fid");
+            definitions = vec![
+                format!("{number} INTEGER PRIMARY KEY"),
+                format!("{key} INTEGER"),
+            ];
+            values = vec!["rowid", "id"];
+        }
+        if let Some(geometry) = self.query.geometry {
+            definitions.push(format!("{geometry_column} {}", geometry.type_name));
+            values.push("geometry");
+        }
+        definitions.extend(self.columns.iter().map(StagedColumn::definition));
+        values.extend(self.columns.iter().map(|column| &*column.arrival));
+        let table = quoted(&self.table);
+        let create = format!("CREATE TABLE {table} ({})", definitions.join(", "));
+        self.connection.execute(&create, [])?;
+        let moved = "FROM geoclaim_arrived WHERE rowid <= ?1";
+        let insert = format!("INSERT INTO {table} SELECT {} {moved}", values.join(", "));
+        let mut insert = self.connection.prepare(&insert)?;
+        let mut delete = self.connection.prepare(&format!("DELETE {moved}"))?;
+        let mut last = 0;
+        while last < self.rows {
+            last += MOVED_ROWS;
+            insert.execute([last])?;
+            delete.execute([last])?;
+        }
+        self.connection.execute_batch("DROP TABLE geoclaim_arrived")
+    }
+
+    /// Returns the object ids in the order in which the file is read.
+    fn object_ids(&self) -> Result<ObjectIds> {
+        let LayerQuery { service, key, .. } = self.query;
+        let query = format!("SELECT {} FROM {}", quoted(key), quoted(&self.table));
+        // The table has no index, so SQLite follows its primary key.
+        let mut query = self.connection.prepare(&query)?;
+        let ids = query.query_map([], |row| row.get(0))?;
+        Ok(ObjectIds {
+            ids: ids.collect::<Result<_>>()?,
+            exclusion: service.exclusion(key),
         })
     }
 
-    /// Returns the column with the global id, if each row has another one.
-    fn id_column(&self, global_id: Option<&str>) -> Result<Option<String>> {
-        let Some(name) = global_id else {
-            return Ok(None);
-        };
+    /// Returns the object id of a row that lacks or shares the global id, if there is one.
+    fn unfit_global_id(&self, name: &str) -> Result<Option<i64>> {
         let query = format!(
-            "SELECT count(DISTINCT nullif({}, '')) = count(*) FROM {}",
-            quoted(name),
-            quoted(&self.table)
+            "SELECT max({}) FROM {} GROUP BY {name} HAVING count(*) > 1 OR coalesce({name}, '') = '' LIMIT 1",
+            quoted(self.query.key),
+            quoted(&self.table),
+            name = quoted(name)
         );
-        let is_unique: bool = self.connection.query_row(&query, [], |row| row.get(0))?;
-        Ok(is_unique.then(|| name.to_owned()))
-    }
-
-    fn register(&self, system: Option<&EsriSystem>) -> Result<()> {
-        let number = number_of(system);
-        let data_type = self.geometry.as_ref().map_or("attributes", |_| "features");
-        self.connection.execute(
-            "INSERT INTO gpkg_contents (table_name, data_type, identifier, description, srs_id) VALUES (?1, ?2, ?1, ?3, ?4)",
-            params![self.table, data_type, self.layer.description.as_deref().map(plain_text), number],
-        )?;
-        let Some((column, StagedGeometry { type_name, kind })) = &self.geometry else {
-            return Ok(());
-        };
-        self.connection.execute(
-            "INSERT INTO gpkg_geometry_columns VALUES (?, ?, ?, ?, ?, ?)",
-            params![
-                self.table,
-                column,
-                type_name,
-                number,
-                kind.has_heights,
-                kind.has_measures
-            ],
-        )?;
-        let (authority, wkt) = match system {
-            Some(EsriSystem::Epsg(code)) => (
-                "EPSG",
-                ReferenceSystem::parse(&format!("EPSG:{code}")).wkt(),
-            ),
-            Some(EsriSystem::Esri(code)) => ("ESRI", gdal::wkt_of(&format!("ESRI:{code}"))),
-            Some(EsriSystem::Wkt(wkt)) => ("NONE", Some(wkt.clone())),
-            None => ("NONE", None),
-        };
-        self.connection.execute(
-            "INSERT INTO gpkg_spatial_ref_sys VALUES ('System of the service', ?1, ?2, ?1, coalesce(?3, 'undefined'), NULL)",
-            params![number, authority, wkt],
-        )?;
-        Ok(())
-    }
-
-    fn describe_columns(&self) -> Result<()> {
-        let mut domains = BTreeSet::new();
-        for field in &self.fields {
-            let domain = field.domain["name"].as_str().unwrap_or(&field.name);
-            // A GeoPackage has no domains of times.
-            let has_domain = field.domain.is_object() && !field.kind().contains("Date");
-            if has_domain && domains.insert(domain) {
-                self.describe_domain(domain, &field.domain)?;
-            }
-            self.connection.execute(
-                "INSERT INTO gpkg_data_columns (table_name, column_name, name, constraint_name) VALUES (?, ?, ?, ?)",
-                params![self.table, field.name, field.alias, has_domain.then_some(domain)],
-            )?;
-        }
-        Ok(())
-    }
-
-    fn describe_domain(&self, name: &str, domain: &Value) -> Result<()> {
-        for coded in domain["codedValues"].as_array().into_iter().flatten() {
-            let code = &coded["code"];
-            let code = code
-                .as_str()
-                .map_or_else(|| code.to_string(), str::to_owned);
-            self.connection.execute(
-                "INSERT INTO gpkg_data_column_constraints (constraint_name, constraint_type, value, description) VALUES (?, 'enum', ?, ?)",
-                params![name, code, coded["name"].as_str()],
-            )?;
-        }
-        if let [Some(min), Some(max)] = [0, 1].map(|at| domain["range"][at].as_f64()) {
-            self.connection.execute(
-                "INSERT INTO gpkg_data_column_constraints VALUES (?, 'range', NULL, ?, 1, ?, 1, NULL)",
-                params![name, min, max],
-            )?;
-        }
-        Ok(())
-    }
-
-    fn describe_rights(&self) -> Result<()> {
-        let rights = &plain_text(self.layer.copyright_text.as_deref().unwrap_or_default());
-        if rights.trim().is_empty() {
-            return Ok(());
-        }
-        let document =
-            MetadataDocument::of_gdal(&About::of(["", "", "", rights].map(str::to_owned)));
-        self.connection.execute(
-            "INSERT INTO gpkg_metadata VALUES (1, ?, ?, ?, ?)",
-            [
-                document.scope,
-                document.standard,
-                document.mime_type,
-                document.text,
-            ],
-        )?;
-        self.connection.execute(
-            "INSERT INTO gpkg_metadata_reference (reference_scope, table_name, md_file_id) VALUES ('table', ?, 1)",
-            [&self.table],
-        )?;
-        Ok(())
+        let id = self.connection.query_row(&query, [], |row| row.get(0));
+        id.optional()
     }
 }

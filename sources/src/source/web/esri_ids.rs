@@ -1,0 +1,129 @@
+//! Lists the object ids of an ArcGIS layer. A server can cut that list, and in any order, so a cut range is divided.
+
+use std::collections::BTreeSet;
+
+use geoclaim_common::{Fault, FaultKind};
+use serde::{Deserialize, de::IgnoredAny};
+
+use super::{
+    esri_json::EsriInteger,
+    esri_query::{LayerQuery, ReadingEnd},
+};
+
+#[derive(Deserialize)]
+struct EsriCount {
+    count: Option<EsriInteger>,
+    /// A server that does not know the question answers with rows.
+    features: Option<IgnoredAny>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct EsriIds {
+    /// Null for no rows.
+    object_ids: Option<Vec<EsriInteger>>,
+    exceeded_transfer_limit: Option<bool>,
+    features: Option<IgnoredAny>,
+}
+
+/// The rows that a layer has.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(super) struct IdListing {
+    pub(super) ids: BTreeSet<i64>,
+    /// Their number. It exceeds that of the ids if the layer is a join of one to many.
+    pub(super) rows: usize,
+}
+
+/// What the service says about a range of ids.
+struct ListedRange {
+    ids: BTreeSet<i64>,
+    /// Length of the list, with its repeated ids.
+    length: usize,
+    /// `None` if the server cannot count.
+    count: Option<usize>,
+    says_cut: bool,
+}
+
+impl IdListing {
+    pub(super) fn has_repeated_ids(&self) -> bool {
+        self.rows > self.ids.len()
+    }
+
+    pub(super) async fn of(query: &LayerQuery<'_>) -> Result<Self, ReadingEnd> {
+        let mut all = Self::default();
+        let mut ranges = vec![(i64::MIN, i64::MAX)];
+        let mut total = None;
+        let mut can_count = true;
+        // Whether the list has an id once, although several rows share it.
+        let mut lists_distinct = false;
+        let mut longest = 0;
+        while let Some((first, last)) = ranges.pop() {
+            let range = ListedRange::of(query, &query.condition(first, last), can_count).await?;
+            can_count = range.count.is_some();
+            longest = range.length.max(longest);
+            let count = range.count.unwrap_or(range.length);
+            total.get_or_insert(count);
+            lists_distinct |= range.length == 1 && count > 1 && !range.says_cut;
+            let lacks_rows = range.length < count && !lists_distinct;
+            // The count can have the same limit as the list. Without one, only a longer list shows that this is whole.
+            let is_at_limit = Some(range.length) == query.layer.record_limit()
+                || (!can_count && range.length == longest);
+            let is_cut = range.says_cut || lacks_rows || is_at_limit;
+            let is_in_range = range.ids.iter().all(|id| (first..=last).contains(id));
+            let middle = range.ids.iter().nth((range.ids.len() / 2).max(1));
+            match middle.copied() {
+                Some(middle) if is_in_range && is_cut => {
+                    ranges.extend([(middle, last), (first, middle - 1)]);
+                }
+                _ if is_in_range && !lacks_rows && range.length <= count => {
+                    all.ids.extend(range.ids);
+                    all.rows += count;
+                }
+                _ => {
+                    return Err(ReadingEnd::edited(&format!(
+                        "the service counts {count} rows in a range of ids, and lists {} ids that do not fit",
+                        range.length
+                    )));
+                }
+            }
+        }
+        match total.filter(|total| *total > all.rows) {
+            Some(total) => Err(ReadingEnd::edited(&format!(
+                "the service counts {total} rows, but lists {} ids",
+                all.rows
+            ))),
+            None => Ok(all),
+        }
+    }
+}
+
+impl ListedRange {
+    async fn of(query: &LayerQuery<'_>, condition: &str, can_count: bool) -> Result<Self, Fault> {
+        let asking = |what| [("where", condition), (what, "true")];
+        let refusal = |cause: &str| {
+            let cause = format!("{cause}; push a file that its portal exports");
+            query.service.input.fault(FaultKind::Configuration, cause)
+        };
+        let mut count = None;
+        if can_count {
+            let counted: EsriCount = query.ask(&asking("returnCountOnly")).await?;
+            count = counted.count.and_then(|count| count.0.try_into().ok());
+            if count.is_none() && counted.features.is_none() {
+                return Err(refusal("the service answers with neither a count nor rows"));
+            }
+        }
+        let listed: EsriIds = query.ask(&asking("returnIdsOnly")).await?;
+        if listed.object_ids.is_none() && listed.features.is_some() && count != Some(0) {
+            return Err(refusal(
+                "the server is too old to list the ids of its rows, so geoclaim cannot tell whether it has all",
+            ));
+        }
+        let ids = listed.object_ids.unwrap_or_default();
+        Ok(Self {
+            length: ids.len(),
+            ids: ids.into_iter().map(|id| id.0).collect(),
+            count,
+            says_cut: listed.exceeded_transfer_limit == Some(true),
+        })
+    }
+}

@@ -1,0 +1,163 @@
+//! How many rows of an ArcGIS layer are asked for at a time.
+//!
+//! A server does not say how much it can send, and rows differ in size by a factor of thousands. So the number follows
+//! the bytes of the last page, shrinks after a failure, and grows after successes.
+
+/// Maximum number of rows in a page.
+const MOST_ROWS: usize = 1_000;
+
+/// Size that a page should have, in bytes.
+const TARGET_BYTES: usize = 8 << 20;
+
+/// Factor by which a page shrinks after a failure, and grows while growing succeeds.
+const STEP: usize = 4;
+
+/// Maximum number of successes before a size that has failed is tried again.
+const LONGEST_CAUTION: u32 = 32;
+
+#[derive(Clone, Copy, Debug, Default)]
+struct ReceivedPage {
+    rows: usize,
+    bytes: usize,
+}
+
+#[derive(Debug)]
+pub(super) struct PageSize {
+    rows: usize,
+    limit: usize,
+    /// The last success, unless a page of that size has failed since.
+    last: Option<ReceivedPage>,
+    /// Number of successes since the size has changed.
+    successes: u32,
+    /// Number of successes after which it grows.
+    caution: u32,
+    /// Whether only its limits keep it from growing.
+    is_settled: bool,
+}
+
+impl PageSize {
+    /// `limit` is the maximum number of rows that the layer names.
+    pub(super) fn new(limit: Option<usize>) -> Self {
+        let limit = limit.map_or(MOST_ROWS, |limit| limit.min(MOST_ROWS));
+        Self {
+            rows: limit,
+            limit,
+            last: None,
+            successes: 0,
+            caution: 1,
+            is_settled: true,
+        }
+    }
+
+    pub(super) const fn rows(&self) -> usize {
+        self.rows
+    }
+
+    /// Returns the number of requests in flight. A size that may fail is tried with one.
+    pub(super) const fn at_once(&self) -> usize {
+        if self.is_settled { 2 } else { 1 }
+    }
+
+    /// Lowers the limit for good. Returns whether it was higher.
+    pub(super) fn limit_to(&mut self, limit: usize) -> bool {
+        let was_higher = self.limit > limit;
+        self.limit = self.limit.min(limit);
+        self.rows = self.rows.min(limit);
+        was_higher
+    }
+
+    /// Takes note of a page that was asked with `asked` ids, and has `rows` of them in `bytes`.
+    pub(super) fn succeeded(&mut self, asked: usize, rows: usize, bytes: usize) {
+        let row_bytes = (bytes / rows.max(1)).max(1);
+        let mut next = self.rows;
+        let mut factor = 2;
+        match self.last {
+            // The heavy rows are over, and the server has sent that many bytes before.
+            Some(last) if last.bytes / last.rows >= row_bytes * STEP => {
+                next = next.max(last.bytes / row_bytes);
+                self.caution = 1;
+            }
+            Some(last) if asked > last.rows => {
+                factor = STEP;
+                self.caution = 1;
+            }
+            _ => {}
+        }
+        self.successes += 1;
+        if self.successes >= self.caution {
+            next = next.max(self.rows * factor);
+            self.successes = 0;
+        }
+        let most = (TARGET_BYTES / row_bytes).clamp(1, self.limit);
+        self.is_settled = self.rows >= most;
+        self.rows = next.min(most);
+        self.last = Some(ReceivedPage {
+            rows: asked,
+            bytes: row_bytes.saturating_mul(asked),
+        });
+    }
+
+    /// Takes note of a page that may have been too heavy.
+    pub(super) fn failed(&mut self, asked: usize) {
+        self.successes = 0;
+        self.is_settled = false;
+        if let Some(last) = self.last.filter(|last| last.rows < asked) {
+            self.rows = last.rows;
+            self.caution = (self.caution * STEP as u32).min(LONGEST_CAUTION);
+        } else {
+            self.rows = (asked / STEP).max(1);
+            self.last = None;
+            self.caution = 1;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns the number of requests for rows of these sizes, from a server that fails above `most_bytes`.
+    fn requests(mut rows: &[usize], most_bytes: usize) -> usize {
+        let mut size = PageSize::new(None);
+        let mut requests = 0;
+        while !rows.is_empty() {
+            let (page, rest) = rows.split_at(size.rows().min(rows.len()));
+            let bytes = page.iter().sum();
+            requests += 1;
+            if bytes > most_bytes {
+                assert!(page.len() > 1);
+                size.failed(page.len());
+            } else {
+                size.succeeded(page.len(), page.len(), bytes);
+                rows = rest;
+            }
+        }
+        requests
+    }
+
+    #[test]
+    fn a_few_heavy_rows_cost_few_requests_wherever_they_are() {
+        assert_eq!(requests(&[100; 20_000], 1 << 20), 20);
+        for start in (0..19_000).step_by(137) {
+            let mut rows = vec![100; 20_000];
+            rows[start..start + 12].fill(250_000);
+            let requests = requests(&rows, 1 << 20);
+            assert!(requests <= 65, "{requests} requests for {start}");
+        }
+    }
+
+    #[test]
+    fn a_lasting_limit_is_seldom_tried_again() {
+        assert!(requests(&[100; 1_000], 100) <= 1_050);
+        assert!(requests(&[100; 20_000], 30_000) <= 90);
+    }
+
+    #[test]
+    fn a_page_follows_the_size_of_its_rows() {
+        let mut size = PageSize::new(Some(2_000));
+        size.succeeded(1_000, 1_000, 4 * TARGET_BYTES);
+        assert_eq!(size.rows(), 250);
+        size.succeeded(250, 250, 25_000);
+        assert_eq!(size.rows(), 1_000);
+    }
+}

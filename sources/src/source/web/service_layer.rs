@@ -1,0 +1,157 @@
+//! What the GeoPackage of an ArcGIS layer does not show, and what its reader must be told or refused.
+#![cfg_attr(not(feature = "http"), allow(dead_code))]
+
+use std::sync::Arc;
+
+use geoclaim_common::Setting;
+
+use crate::{
+    identity::IdRule,
+    read::{NoteKind, ObjectIds},
+    source::{DescriptionNeed, EarlierKey, FileOptions, Opening, Purpose},
+};
+
+/// A change of a field's type or values.
+#[derive(Debug)]
+pub(super) struct ServiceNote {
+    kind: NoteKind,
+    field: String,
+    /// The sentence after the name of the field and of the layer.
+    rest: String,
+}
+
+impl ServiceNote {
+    pub(super) fn new(kind: NoteKind, field: &str, rest: String) -> Self {
+        let field = field.to_owned();
+        Self { kind, field, rest }
+    }
+}
+
+/// The facts of a layer beside its file.
+#[derive(Debug)]
+pub(super) struct ServiceLayer {
+    pub(super) object_ids: Arc<ObjectIds>,
+    /// Whether rows share object ids. The primary key of the file then only counts them.
+    pub(super) has_repeated_ids: bool,
+    /// Field with the global id.
+    pub(super) global_id: Option<String>,
+    /// Object id of a row that lacks or shares the global id.
+    pub(super) unfit_global_id: Option<i64>,
+    /// Codes that the service has had for its reference system.
+    pub(super) former_codes: Vec<u32>,
+    /// Code of its reference system, if the file has no definition of that.
+    pub(super) undefined_code: Option<u32>,
+    /// Fields whose domains are left out, because they depend on the subtype.
+    pub(super) subtype_domains: Vec<String>,
+    /// Fields that the file lacks.
+    pub(super) left_out: Vec<String>,
+    pub(super) notes: Vec<ServiceNote>,
+}
+
+impl ServiceLayer {
+    fn key(&self) -> &String {
+        &self.object_ids.exclusion.field
+    }
+
+    /// Returns the field with the global id, if each row has another one.
+    fn unique_global_id(&self) -> Option<&String> {
+        match self.unfit_global_id {
+            Some(_) => None,
+            None => self.global_id.as_ref(),
+        }
+    }
+
+    /// Turns the options for the address into those for the file.
+    pub(super) fn adjust(&self, options: &mut FileOptions) {
+        let repeated = self.has_repeated_ids.then(|| self.key());
+        options.layer = None;
+        options.id_column = self.unique_global_id().or(repeated).cloned();
+        options.former_system_codes.clone_from(&self.former_codes);
+    }
+
+    /// Refuses ids that cannot identify the rows, and notes what was changed or left out.
+    pub(super) fn open(&self, options: &FileOptions, opening: &Opening) -> Result<(), String> {
+        let Opening { name, notes, .. } = opening;
+        if !self.has_repeated_ids {
+            self.check_global_id(opening)?;
+        } else if !options.as_areas && opening.purpose != Purpose::Schema {
+            self.check_repeated_ids(opening)?;
+        }
+        for field in &self.left_out {
+            notes.add(NoteKind::FieldLeftOut, format_args!("{field:?} of {name}"));
+        }
+        let is_chosen = |field: &str| {
+            opening
+                .choice
+                .as_ref()
+                .is_none_or(|choice| choice.has(field))
+        };
+        for ServiceNote { kind, field, rest } in &self.notes {
+            if is_chosen(field) {
+                notes.add(*kind, format_args!("the field {field:?} of {name} {rest}"));
+            }
+        }
+        if opening.run.earlier.descriptions == DescriptionNeed::Required {
+            for field in self.subtype_domains.iter().filter(|field| is_chosen(field)) {
+                notes.add(NoteKind::SubtypeDomain, format_args!("{field:?} of {name}"));
+            }
+        }
+        if let Some(code) = self.undefined_code
+            && !opening.rule.is_declared
+            && !opening.rule.ignores_names
+        {
+            notes.add(NoteKind::UndefinedCode, format_args!("{code} of {name}"));
+        }
+        Ok(())
+    }
+
+    /// Refuses the object ids of a join as the ids of its features.
+    fn check_repeated_ids(&self, opening: &Opening) -> Result<(), String> {
+        let run = &opening.run;
+        let key = self.key();
+        let keeps_key = run.earlier.key == EarlierKey::Columns(vec![key.clone()]);
+        let takes_key = match &run.id_rule {
+            IdRule::Member => keeps_key || self.unique_global_id().is_none(),
+            IdRule::Content => keeps_key,
+            rule => rule.columns() == [key.as_str()],
+        };
+        if !takes_key {
+            return Ok(());
+        }
+        let mut ids = self.object_ids.ids.clone();
+        ids.sort_unstable();
+        let pair = ids.windows(2).find(|pair| pair[0] == pair[1]);
+        Err(Setting::IdColumns.after(format!(
+            "several rows have the object id {}, as in a join of one to many; name the fields that identify a row, such as {key:?} and the key of the joined table",
+            pair.map_or(0, |pair| pair[0])
+        )))
+    }
+
+    /// Tells of a global id that some rows lack or share. A stream would get each feature again under its object id.
+    fn check_global_id(&self, opening: &Opening) -> Result<(), String> {
+        let run = &opening.run;
+        let (Some(field), Some(id), IdRule::Member | IdRule::Content) =
+            (&self.global_id, self.unfit_global_id, &run.id_rule)
+        else {
+            return Ok(());
+        };
+        let cause = format!(
+            "some rows lack or share the global id {field:?}, such as that with the object id {id}"
+        );
+        let exclusion = self.object_ids.exclusion.advice(id);
+        let key = self.key();
+        if run.earlier.key == EarlierKey::Columns(vec![field.clone()]) {
+            return Err(Setting::IdColumns.after(format!(
+                "{cause}, and the dataset has its ids from that field; {exclusion}; or change all ids once, to those in {key:?}"
+            )));
+        }
+        if run.is_stream {
+            return Err(Setting::IdColumns.after(format!(
+                "{cause}; {exclusion}; or, unless the topic has global ids already, take the ids from {key:?}"
+            )));
+        }
+        let note = format_args!("{field:?} of {} (see the object id {id})", opening.name);
+        opening.notes.add(NoteKind::UnfitGlobalId, note);
+        Ok(())
+    }
+}
