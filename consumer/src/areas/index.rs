@@ -1,7 +1,6 @@
 //! Spatial index of areas.
 
 use std::{
-    borrow::Cow,
     collections::{BTreeMap, BTreeSet},
     num::NonZeroU32,
     sync::Arc,
@@ -193,7 +192,10 @@ impl AreaIndex {
 
     /// Returns the polygons of all areas near a bbox, with their bounds. Returns `None` if there
     /// are too many.
-    pub(crate) fn polygons_near(&self, bbox: &Bbox) -> Option<Vec<(Bounds, Cow<'_, Polygon>)>> {
+    #[cfg(feature = "clip")]
+    pub(crate) fn polygons_near(&self, bbox: &Bbox) -> Option<Vec<super::runs::AreaPolygon<'_>>> {
+        use std::borrow::Cow;
+
         let mut found = BTreeMap::new();
         for planar in bbox.planar().chain(bbox.aliases()) {
             for shape in self.shapes_near(widened(planar)) {
@@ -201,7 +203,12 @@ impl AreaIndex {
                     Some(outline) => Cow::Borrowed(outline.polygon()),
                     None => Cow::Owned(box_polygon(shape.bounds)),
                 };
-                found.insert(shape.number, (shape.bounds, polygon));
+                let near = super::runs::AreaPolygon {
+                    bounds: shape.bounds,
+                    polygon,
+                    runs: shape.outline.map(|outline| &outline.runs),
+                };
+                found.insert(shape.number, near);
                 if found.len() > MAX_BOXES {
                     return None;
                 }

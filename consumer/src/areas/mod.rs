@@ -20,6 +20,8 @@ mod own_form;
 mod parse;
 mod planar;
 mod refine;
+#[cfg(feature = "clip")]
+mod runs;
 mod shape;
 mod systems;
 pub mod watch;
@@ -39,6 +41,8 @@ pub use parse::{AreaError, box_numbers, parse_areas, parse_areas_where, parse_bo
 pub(crate) use planar::boxes_meet;
 pub use refine::{refine, refine_places};
 pub(crate) use refine::{refine_reduced, shifted, turns};
+#[cfg(feature = "clip")]
+pub(crate) use runs::{AreaPolygon, PolygonRuns};
 pub(crate) use shape::is_own_box;
 #[cfg(feature = "clip")]
 #[doc(hidden)]

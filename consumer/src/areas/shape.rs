@@ -25,6 +25,8 @@ pub(super) struct PolygonOutline {
     polygon: Polygon,
     /// Edge index, built at first use. Of a million areas, most are never near a body.
     edges: OnceLock<Box<EdgeIndex>>,
+    #[cfg(feature = "clip")]
+    pub(super) runs: super::runs::PolygonRuns,
 }
 
 impl PolygonOutline {
@@ -33,6 +35,8 @@ impl PolygonOutline {
         (!is_own_box(&polygon)).then(|| Self {
             polygon,
             edges: OnceLock::new(),
+            #[cfg(feature = "clip")]
+            runs: Default::default(),
         })
     }
 

@@ -331,6 +331,59 @@ mod tests {
         assert_eq!(parts, expected.map(|part| LineString::new(coords(part))));
     }
 
+    /// Returns the positions that a cut to a box visits.
+    fn visited(ring: &[Coord], bounds: Bounds) -> Vec<Coord> {
+        let polygon = geo::Polygon::new(ring.to_vec().into(), Vec::new());
+        let runs = crate::areas::PolygonRuns::default();
+        runs.near(&polygon, bounds).next().unwrap()
+    }
+
+    /// Returns a closed ring that winds around the origin, at changing distances.
+    fn winding_ring(positions: u32, rounds: f64, waves: f64) -> Vec<Coord> {
+        let position = |at: u32| {
+            let share = f64::from(at % positions) / f64::from(positions) * std::f64::consts::TAU;
+            let radius = 5.0 + 4.0 * (waves * share).sin();
+            let (y, x) = (rounds * share).sin_cos();
+            Coord { x, y } * radius
+        };
+        (0..=positions).map(position).collect()
+    }
+
+    #[test]
+    fn a_cut_visits_only_the_positions_of_a_long_ring_near_its_box() {
+        let ring = winding_ring(200_000, 1.0, 0.0);
+        let bounds = [4.999, -0.001, 5.001, 0.001];
+        let near = visited(&ring, bounds);
+        assert!(near.len() < 400, "{}", near.len());
+        let whole = cut_ring(ring, bounds);
+        assert!(whole.is_some());
+        assert_eq!(cut_ring(near, bounds), whole);
+    }
+
+    #[test]
+    fn skipping_far_positions_changes_no_cut() {
+        let mut cuts = 0;
+        for positions in [3, 15, 16, 17, 255, 256, 257, 700] {
+            for (rounds, waves) in [(1.0, 0.0), (-1.0, 7.0), (2.0, 5.0), (3.0, 31.0)] {
+                let ring = winding_ring(positions, rounds, waves);
+                for cell in 0..100 {
+                    let west = f64::from(cell % 10 * 2 - 10);
+                    let south = f64::from(cell / 10 * 2 - 10);
+                    let size = f64::from(cell % 7 + 1) / 2.0;
+                    let bounds = [west, south, west + size, south + size];
+                    let whole = cut_ring(ring.iter().copied(), bounds);
+                    cuts += u32::from(whole.is_some());
+                    assert_eq!(
+                        cut_ring(visited(&ring, bounds), bounds),
+                        whole,
+                        "{bounds:?}"
+                    );
+                }
+            }
+        }
+        assert!(cuts > 500, "{cuts}");
+    }
+
     proptest! {
         #![proptest_config(ProptestConfig::with_cases(20_000))]
         #[test]

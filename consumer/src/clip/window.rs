@@ -12,8 +12,8 @@ use parking_lot::Mutex;
 
 use super::cut::cut_ring;
 use crate::areas::{
-    AreaSet, Bounds, bounds_of_rings, box_polygon, boxes_meet, is_own_box, separate_boxes, turns,
-    widened,
+    AreaPolygon, AreaSet, Bounds, PolygonRuns, bounds_of_rings, box_polygon, boxes_meet,
+    is_own_box, separate_boxes, turns, widened,
 };
 
 /// Margin for cutting an area before the overlay, in degrees.
@@ -26,15 +26,20 @@ const GRID_DEGREES: f64 = 1e-6;
 /// degrees. It is smaller than the margin around each body.
 const INSIDE_DEGREES: f64 = 1e-7;
 
-/// Polygon of an area with its bounds.
-pub(crate) type BoundedPolygon<'a> = (Bounds, Cow<'a, Polygon>);
+/// Polygon of a [`WholeArea`].
+#[derive(Debug)]
+struct OwnedPolygon {
+    bounds: Bounds,
+    polygon: Polygon,
+    runs: PolygonRuns,
+}
 
 /// Geometry of one area.
 #[derive(Debug)]
 pub(crate) struct WholeArea {
     /// Digest of the polygons.
     pub(crate) digest: Digest,
-    polygons: Vec<BoundedPolygon<'static>>,
+    polygons: Vec<OwnedPolygon>,
 }
 
 /// Parts of areas within the bbox of a body.
@@ -60,7 +65,11 @@ pub(super) struct AreaWindow {
 impl WholeArea {
     pub(crate) fn new(polygons: Vec<Polygon>) -> Self {
         let digest = digest_of(&polygons);
-        let bounded = |polygon| (bounds_of_rings(&polygon), Cow::Owned(polygon));
+        let bounded = |polygon| OwnedPolygon {
+            bounds: bounds_of_rings(&polygon),
+            polygon,
+            runs: PolygonRuns::default(),
+        };
         Self {
             digest,
             polygons: polygons.into_iter().map(bounded).collect(),
@@ -69,14 +78,19 @@ impl WholeArea {
 
     /// Returns the windows of the area for a body.
     pub(crate) fn within(&self, bbox: &Bbox) -> AreaWindows {
-        AreaWindows::new(&self.polygons, bbox)
+        let polygons = self.polygons.iter().map(|own| AreaPolygon {
+            bounds: own.bounds,
+            polygon: Cow::Borrowed(&own.polygon),
+            runs: Some(&own.runs),
+        });
+        AreaWindows::new(&Vec::from_iter(polygons), bbox)
     }
 }
 
 impl AreaWindows {
     /// Creates the windows for a body. The overlay's grid scales with its input, so a small window
     /// gives more precision.
-    pub(crate) fn new(polygons: &[BoundedPolygon<'_>], bbox: &Bbox) -> Self {
+    pub(crate) fn new(polygons: &[AreaPolygon<'_>], bbox: &Bbox) -> Self {
         let mut windows = Vec::new();
         let mut is_all = true;
         for planar in bbox.planar() {
@@ -112,16 +126,18 @@ impl AreaWindows {
 }
 
 /// Returns the windows within one planar box.
-fn windows_of(polygons: &[BoundedPolygon<'_>], planar: Bounds) -> Vec<AreaWindow> {
+fn windows_of(polygons: &[AreaPolygon<'_>], planar: Bounds) -> Vec<AreaWindow> {
     let around = widened(planar);
     let near = polygons.iter();
     let near: Vec<_> = near
-        .filter(|(bounds, _)| boxes_meet(*bounds, around))
+        .filter(|polygon| boxes_meet(polygon.bounds, around))
         .collect();
-    let boxes = separate_boxes(near.iter().map(|(bounds, _)| *bounds), planar);
+    let boxes = separate_boxes(near.iter().map(|polygon| polygon.bounds), planar);
     let windows = boxes.into_iter().filter_map(|bounds| {
-        let inside = near.iter().filter(|(of, _)| boxes_meet(*of, bounds));
-        let pieces = inside.filter_map(|(_, polygon)| cut(polygon, around));
+        let inside = near
+            .iter()
+            .filter(|polygon| boxes_meet(polygon.bounds, bounds));
+        let pieces = inside.filter_map(|polygon| cut(polygon, around));
         let area = joined(pieces.collect(), around);
         (!area.0.is_empty()).then_some(AreaWindow { bounds, area })
     });
@@ -148,14 +164,14 @@ fn joined(pieces: Vec<Polygon>, within: Bounds) -> MultiPolygon {
 ///
 /// The edges within the box stay exactly as they are. An overlay would move them, and slivers would
 /// remain along a border that the body shares.
-fn cut(polygon: &Polygon, within: Bounds) -> Option<Polygon> {
+fn cut(area: &AreaPolygon<'_>, within: Bounds) -> Option<Polygon> {
     let [west, south, east, north] = within;
-    if is_own_box(polygon) {
+    let polygon = &*area.polygon;
+    let (Some(runs), false) = (area.runs, is_own_box(polygon)) else {
         let [w, s, e, n] = bounds_of_rings(polygon);
         let cut = [west.max(w), south.max(s), east.min(e), north.min(n)];
         return Some(box_polygon(cut));
-    }
-    let rings = std::iter::once(polygon.exterior()).chain(polygon.interiors());
+    };
     // The windows on both sides of the antimeridian must not overlap.
     let around = [
         (west - MARGIN_DEGREES).max(-180.0),
@@ -163,7 +179,9 @@ fn cut(polygon: &Polygon, within: Bounds) -> Option<Polygon> {
         (east + MARGIN_DEGREES).min(180.0),
         (north + MARGIN_DEGREES).min(90.0),
     ];
-    let mut rings = rings.filter_map(|ring| cut_ring(ring.0.iter().copied(), around));
+    let mut rings = runs
+        .near(polygon, around)
+        .filter_map(|ring| cut_ring(ring, around));
     let exterior = rings.next()?;
     Some(Polygon::new(exterior, rings.collect()))
 }
