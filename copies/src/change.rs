@@ -127,17 +127,6 @@ impl TableRow {
     }
 }
 
-/// What a table has of the geometry of a feature.
-#[derive(Debug)]
-pub enum HeldGeometry {
-    /// The last writer has not given it the feature.
-    Absent,
-    /// The row has lost it.
-    Lost,
-    /// Its WKB.
-    Present(Vec<u8>),
-}
-
 /// Rows in any order, each id once.
 pub type TableRows<'a> = Box<dyn Iterator<Item = Result<TableRow, Fault>> + 'a>;
 
@@ -170,8 +159,10 @@ pub struct TableChange<'a> {
     pub scope: RowScope,
     /// Returns the rows, each time it is called.
     pub rows: &'a (dyn Fn() -> TableRows<'a> + Sync),
-    /// Whether there are any.
-    pub has_rows: bool,
+    /// Their number.
+    pub row_count: u64,
+    /// Number of those without a digest.
+    pub departure_count: u64,
     /// What explains the table.
     pub description: LayerDescription<'a>,
     /// Whether the bookkeeping of a GeoPackage gets names that GDAL never lists.
@@ -237,7 +228,7 @@ impl TableChange<'_> {
 
     /// Returns whether the change leaves all rows of a table with this status alone.
     pub(crate) fn is_idle(&self, status: &TableStatus) -> bool {
-        self.scope == RowScope::Changes && !self.has_rows && !status.has_rejected_values
+        self.scope == RowScope::Changes && self.row_count == 0 && !status.has_rejected_values
     }
 
     /// Returns the text of the status after the change.

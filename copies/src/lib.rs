@@ -35,11 +35,12 @@ mod ownership;
 mod place;
 #[cfg(feature = "postgis")]
 mod postgis;
+mod server;
 mod succession;
 
 pub use change::{
-    ColumnDifference, HeldGeometry, IdOrigin, RowScope, TableChange, TableDifferences, TableRow,
-    TableRows, TableStatus,
+    ColumnDifference, IdOrigin, RowScope, TableChange, TableDifferences, TableRow, TableRows,
+    TableStatus,
 };
 #[cfg(feature = "postgis")]
 use columns::renamed;
@@ -47,6 +48,7 @@ pub use described::LayerDescription;
 pub use group::{GroupChange, GroupOutcome};
 pub use ownership::{AsideCell, AsideRequest, FeatureScope, LayerLineage, OwnOutcome};
 pub use place::TablePlace;
+pub use server::PostgisServer;
 #[cfg(any(feature = "gpkg", feature = "postgis"))]
 use {
     columns::{ColumnList, TableColumns, blocked},

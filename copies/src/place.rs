@@ -5,9 +5,10 @@ use std::path::PathBuf;
 use geoclaim_common::{Fault, Setting};
 
 use super::{
-    change::{HeldGeometry, TableChange, TableDifferences, TableStatus},
+    change::{TableChange, TableDifferences, TableStatus},
     group::{GroupChange, GroupOutcome},
     ownership::{AsideCell, AsideRequest},
+    server::PostgisServer,
 };
 
 /// File or database with tables.
@@ -15,8 +16,8 @@ use super::{
 pub enum TablePlace {
     /// Path of a GeoPackage.
     GeoPackage(PathBuf),
-    /// URL of a database, which can contain a password.
-    Postgis(String),
+    /// A database.
+    Postgis(PostgisServer),
 }
 
 impl TablePlace {
@@ -33,7 +34,7 @@ impl TablePlace {
             #[cfg(feature = "gpkg")]
             Self::GeoPackage(file) => crate::gpkg::statuses(file, layers),
             #[cfg(feature = "postgis")]
-            Self::Postgis(url) => wait(crate::postgis::statuses(url, layers)),
+            Self::Postgis(server) => wait(crate::postgis::statuses(server, layers)),
             #[allow(unreachable_patterns)]
             _ => Err(not_compiled()),
         }
@@ -56,13 +57,13 @@ impl TablePlace {
             #[cfg(feature = "gpkg")]
             Self::GeoPackage(file) => crate::gpkg::each_digest(file, layer, visit),
             #[cfg(feature = "postgis")]
-            Self::Postgis(url) => wait(crate::postgis::each_digest(url, layer, visit)),
+            Self::Postgis(server) => wait(crate::postgis::each_digest(server, layer, visit)),
             #[allow(unreachable_patterns)]
             _ => Err(not_compiled()),
         }
     }
 
-    /// Returns the geometry of a feature in an intact layer.
+    /// Returns the WKB that an intact layer has for a feature. A user can have edited it.
     ///
     /// # Errors
     /// Returns an error if the place cannot be read.
@@ -75,12 +76,12 @@ impl TablePlace {
         layer: &str,
         status: &TableStatus,
         id: &str,
-    ) -> Result<HeldGeometry, Fault> {
+    ) -> Result<Option<Vec<u8>>, Fault> {
         match self {
             #[cfg(feature = "gpkg")]
             Self::GeoPackage(file) => crate::gpkg::geometry(file, layer, status, id),
             #[cfg(feature = "postgis")]
-            Self::Postgis(url) => wait(crate::postgis::geometry(url, layer, status, id)),
+            Self::Postgis(server) => wait(crate::postgis::geometry(server, layer, status, id)),
             #[allow(unreachable_patterns)]
             _ => Err(not_compiled()),
         }
@@ -104,7 +105,7 @@ impl TablePlace {
             #[cfg(feature = "gpkg")]
             Self::GeoPackage(file) => crate::gpkg::compare(file, layer, change),
             #[cfg(feature = "postgis")]
-            Self::Postgis(url) => wait(crate::postgis::compare(url, layer, change)),
+            Self::Postgis(server) => wait(crate::postgis::compare(server, layer, change)),
             #[allow(unreachable_patterns)]
             _ => Err(not_compiled()),
         }
@@ -123,7 +124,7 @@ impl TablePlace {
             #[cfg(feature = "gpkg")]
             Self::GeoPackage(file) => crate::gpkg::set_aside(file, request),
             #[cfg(feature = "postgis")]
-            Self::Postgis(url) => wait(crate::postgis::set_aside(url, request)),
+            Self::Postgis(server) => wait(crate::postgis::set_aside(server, request)),
             #[allow(unreachable_patterns)]
             _ => Err(not_compiled()),
         }
@@ -144,7 +145,7 @@ impl TablePlace {
             #[cfg(feature = "gpkg")]
             Self::GeoPackage(path) => crate::gpkg::apply(path, group),
             #[cfg(feature = "postgis")]
-            Self::Postgis(url) => wait(crate::postgis::apply(url, group)),
+            Self::Postgis(server) => wait(crate::postgis::apply(server, group)),
             #[allow(unreachable_patterns)]
             _ => Err(not_compiled()),
         }

@@ -8,10 +8,10 @@
 use std::{borrow::Cow, collections::BTreeMap, sync::Arc};
 
 use bytes::Bytes;
-use geoclaim_common::{Fault, Spool};
+use geoclaim_common::{Envelope, Fault, Spool};
 use geoclaim_consumer::{
     StateRow,
-    areas::{AreaSet, WrittenAreas},
+    areas::{AreaMatch, AreaSet, WrittenAreas},
     sink::FeatureState,
 };
 use geoclaim_geometry::{
@@ -42,6 +42,11 @@ impl Verdict {
     pub(super) fn of_feature(feature: RegionFeature) -> Self {
         Self::Reshaped(feature.wkb, feature.place.or(feature.bounds).map(widened))
     }
+}
+
+fn bbox_of(head: RowHead<'_>) -> Option<Bbox> {
+    let [west, south, east, north] = head.bbox?.map(f64::from);
+    Bbox::new(west, south, east, north).ok()
 }
 
 /// What the areas have of a geometry.
@@ -110,6 +115,38 @@ impl GeometryJudge {
         })
     }
 
+    /// Judges the large geometry of a row, which the row then gets.
+    pub(super) fn judge_body(&self, head: RowHead<'_>, body: Bytes) -> Result<Verdict, Fault> {
+        Ok(match self.judge(head, Some(&body))? {
+            Verdict::Whole => Verdict::Reshaped(Some(body), head.bbox),
+            verdict => verdict,
+        })
+    }
+
+    /// Returns whether the box of a row proves that the areas contain its geometry.
+    pub(super) fn contains(&self, head: RowHead<'_>) -> bool {
+        self.areas.as_ref().is_none_or(|areas| {
+            areas.written().is_none()
+                && bbox_of(head).is_some_and(|bbox| areas.selects_all_of(&bbox))
+        })
+    }
+
+    /// Returns whether a row can get another geometry than its own.
+    pub(super) fn may_reshape(&self, head: RowHead<'_>) -> bool {
+        self.conversion.is_some()
+            || (self.clip_bytes.is_some() && (self.edges.is_some() || !self.contains(head)))
+    }
+
+    /// Returns whether the engine needs the cells of a cover: to discard its body, or to fetch a part.
+    pub(super) fn needs_cells(&self, head: RowHead<'_>, envelope: &Envelope) -> bool {
+        let is_met = |areas: &Arc<AreaSet>| {
+            let cover = envelope.cover().ok().flatten();
+            cover.is_some_and(|cover| areas.reach_of_cover(&cover) == AreaMatch::Selected)
+        };
+        !self.contains(head)
+            && (self.clip_bytes.is_some() || !self.areas.as_ref().is_some_and(is_met))
+    }
+
     /// Returns the verdict for a geometry that is taken whole.
     fn whole(&self, geometry: &[u8], head: RowHead<'_>) -> Result<Verdict, String> {
         // Geodesic edges are known only in the system of the table, and a clipped table has none.
@@ -176,10 +213,7 @@ impl GeometryJudge {
         head: RowHead<'_>,
         areas: &Arc<AreaSet>,
     ) -> Result<Verdict, String> {
-        let bbox = head
-            .bbox
-            .map(|it| it.map(f64::from))
-            .and_then(|[west, south, east, north]| Bbox::new(west, south, east, north).ok());
+        let bbox = bbox_of(head);
         if bbox.is_some_and(|it| areas.selects_all_of(&it)) {
             return self.whole(geometry, head);
         }

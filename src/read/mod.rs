@@ -8,6 +8,7 @@ mod batches;
 pub(crate) mod export;
 mod feature;
 mod geometry;
+mod held;
 mod received;
 mod receiver;
 mod rows;
@@ -36,8 +37,9 @@ pub(crate) use sender::{RowSender, apply_rows};
 pub use stream::FeatureStream;
 pub(crate) use {
     batches::PropertyForm,
+    held::{FindHeld, GeometryMarks, HeldGeometries},
     rows::RowReading,
-    table::{FindHeld, RowOrigin},
+    table::RowOrigin,
 };
 
 /// Where a job finds the state.

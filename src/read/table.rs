@@ -14,7 +14,6 @@ use std::{
 use geoclaim_common::{
     Fault, FeatureFilter, Spool, schema::SchemaColumn, store::Store, values::Column,
 };
-use geoclaim_copies::HeldGeometry;
 use geoclaim_geometry::wkb;
 use geoclaim_table::{HeadBuilder, RowHead, Rows, TableShape};
 use parking_lot::Mutex;
@@ -23,6 +22,7 @@ use tokio::runtime::Handle;
 use super::{
     FeatureChange, ReadReport, RegionFeature,
     geometry::{GeometryJudge, Verdict},
+    held::HeldGeometries,
     rows::{RowReading, TakeRow},
 };
 use crate::{
@@ -34,9 +34,6 @@ use crate::{
 /// Function that takes the next rows. It may block.
 pub(crate) type TakeRows = dyn Fn(Rows) -> Result<(), Fault> + Send + Sync;
 
-/// Function that returns what a copy has of the geometry of a feature.
-pub(crate) type FindHeld = dyn Fn(&str) -> Result<HeldGeometry, Fault> + Send + Sync;
-
 /// The table that rows come from.
 pub(crate) struct RowOrigin {
     /// The shape for which the choice of the reading was made.
@@ -45,8 +42,10 @@ pub(crate) struct RowOrigin {
     pub(crate) is_format_1: bool,
     /// See [`ReleasedTable::has_own_boxes`].
     has_own_boxes: bool,
-    /// For the rows of change sets, the copy that has the release before them.
-    pub(crate) held: Option<Box<FindHeld>>,
+    /// What the copy that gets the rows has of their large geometries.
+    pub(crate) held: Option<Arc<HeldGeometries>>,
+    /// Whether a row with [`RowHead::SAME_GEOMETRY`] may stay without its geometry.
+    pub(crate) omits_same_geometries: bool,
 }
 
 impl RowOrigin {
@@ -56,6 +55,7 @@ impl RowOrigin {
             is_format_1: table.is_format_1,
             has_own_boxes: table.has_own_boxes,
             held: None,
+            omits_same_geometries: false,
         }
     }
 }
@@ -193,20 +193,38 @@ impl RowSelector {
         let rows = conformed(rows, &self.columns)?;
         let verdicts = (0..rows.len()).map(|row| self.judge(&rows, row));
         let verdicts = verdicts.collect::<Result<Vec<_>, _>>()?;
+        if let Some(held) = &self.origin.held {
+            held.forget(&rows);
+        }
         let mut large = Vec::new();
         for row in (0..rows.len()).filter(|row| matches!(verdicts[*row], Verdict::Large)) {
-            let claim = GeometryClaim::parse(rows.claim(row).unwrap_or_default())?;
-            if claim.is_wkb() {
-                self.pass_wkb(&rows.one(row)?, &claim)?;
-                continue;
-            }
-            large.push(envelope_of(rows.id(row), claim));
-            self.waiting
-                .lock()
-                .insert(rows.id(row).to_owned(), rows.one(row)?);
+            large.extend(self.select_large(rows.one(row)?)?);
         }
         self.pass(&rows, &verdicts)?;
         Ok(large)
+    }
+
+    /// Passes on a single row with a claim, or returns its envelope for the engine.
+    fn select_large(&self, rows: Rows) -> Result<Option<FeatureRow>, Fault> {
+        let head = rows.head(0);
+        let mut claim = GeometryClaim::parse(head.claim.unwrap_or_default())?;
+        let mut verdict = match &self.origin.held {
+            Some(held) => held.verdict(head, &claim, &self.geometries)?,
+            None => None,
+        };
+        if verdict.is_none() && claim.is_wkb() {
+            verdict = Some(self.judge_wkb(head, &claim)?);
+        }
+        if let Some(verdict) = verdict {
+            return self.pass_large(&rows, verdict).map(|()| None);
+        }
+        // The engine would check them against the body, to protect other consumers of a topic.
+        if !self.geometries.needs_cells(head, &claim.envelope) {
+            claim.envelope.cells = None;
+        }
+        let envelope = envelope_of(head.id, claim);
+        self.waiting.lock().insert(rows.id(0).to_owned(), rows);
+        Ok(Some(envelope))
     }
 
     fn judge(&self, rows: &Rows, row: usize) -> Result<Verdict, Fault> {
@@ -216,45 +234,38 @@ impl RowSelector {
         if head.digest.is_none() || filter.is_some_and(|it| !it.matches_row(rows, row)) {
             return Ok(Verdict::Absent);
         }
-        if head.claim.is_some() {
-            return self.judge_large(head);
+        if head.claim.is_none() {
+            return self.geometries.judge(head, head.geometry);
         }
-        self.geometries.judge(head, head.geometry)
-    }
-
-    /// A copy keeps a large geometry that has not changed.
-    fn judge_large(&self, head: RowHead<'_>) -> Result<Verdict, Fault> {
-        let held = self
-            .origin
-            .held
-            .as_ref()
-            .filter(|_| head.flags & RowHead::SAME_GEOMETRY != 0);
-        Ok(match held.map(|find| find(head.id)).transpose()? {
-            Some(HeldGeometry::Present(wkb)) if wkb::bounds(&wkb).is_some() => {
-                Verdict::Reshaped(Some(wkb.into()), head.bbox)
-            }
-            // Then only its place has kept it out.
-            Some(HeldGeometry::Absent) if self.filter.is_none() => Verdict::Absent,
-            _ => Verdict::Large,
+        let is_omitted = self.origin.omits_same_geometries
+            && head.flags & RowHead::SAME_GEOMETRY != 0
+            && self.geometries.contains(head);
+        Ok(if is_omitted {
+            Verdict::Reshaped(None, head.bbox)
+        } else {
+            Verdict::Large
         })
     }
 
-    /// Downloads the WKB of a single row, and passes that on.
-    fn pass_wkb(&self, rows: &Rows, claim: &GeometryClaim) -> Result<(), Fault> {
+    /// Downloads the WKB of a row, and judges that.
+    fn judge_wkb(&self, head: RowHead<'_>, claim: &GeometryClaim) -> Result<Verdict, Fault> {
         let body = Handle::current().block_on(fetch_body(&self.store, claim.check, &self.spool))?;
         self.fetched
             .fetch_add(claim.check.stored_length(), Ordering::Relaxed);
-        let head = rows.head(0);
         if wkb::bounds(&body).is_none() {
             return Err(Fault::malformed(format!(
                 "cannot read the feature {:?}: its body is no valid WKB; let the publisher push all features again",
                 head.id
             )));
         }
-        let verdict = match self.geometries.judge(head, Some(&body))? {
-            Verdict::Whole => Verdict::Reshaped(Some(body), head.bbox),
-            verdict => verdict,
-        };
+        self.geometries.judge_body(head, body)
+    }
+
+    /// Passes on a single row with a claim.
+    fn pass_large(&self, rows: &Rows, verdict: Verdict) -> Result<(), Fault> {
+        if let Some(held) = &self.origin.held {
+            held.note(rows.head(0), &verdict, &self.geometries);
+        }
         self.pass(rows, &[verdict])
     }
 
@@ -264,7 +275,7 @@ impl RowSelector {
             return Ok(());
         };
         if feature.change != FeatureChange::Upsert {
-            return self.pass(&rows, &[Verdict::Absent]);
+            return self.pass_large(&rows, Verdict::Absent);
         }
         if self.origin.is_format_1 {
             let own = RegionFeature::rows_of(std::slice::from_ref(&feature));
@@ -272,7 +283,7 @@ impl RowSelector {
             rows.cells = own.cells;
             rows.flags = own.flags;
         }
-        self.pass(&rows, &[Verdict::of_feature(feature)])
+        self.pass_large(&rows, Verdict::of_feature(feature))
     }
 
     fn pass(&self, rows: &Rows, verdicts: &[Verdict]) -> Result<(), Fault> {

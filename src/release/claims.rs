@@ -89,15 +89,20 @@ impl GeometryClaim {
         self.envelope.others.contains_key(WKB_EDGES)
     }
 
+    /// Returns whether its geometry has this WKB.
+    pub(crate) fn has_digest_of(&self, wkb: &[u8]) -> bool {
+        self.envelope.others.get(WKB_DIGEST) == Some(&digest_of(wkb))
+    }
+
     /// Returns whether it stands for this geometry in a table.
-    pub(super) fn is_of(&self, wkb: &[u8], table: &ReleasedTable) -> bool {
+    pub(crate) fn is_of(&self, wkb: &[u8], table: &ReleasedTable) -> bool {
         let others = &self.envelope.others;
         let has_edges = others
             .get(WKB_EDGES)
             .map_or(table.schema.edges.is_none(), |it| *it == edges_of(table));
         has_edges
             && self.envelope.crs == Epsg(table.schema.system.epsg).to_string()
-            && others.get(WKB_DIGEST) == Some(&digest_of(wkb))
+            && self.has_digest_of(wkb)
     }
 
     /// Returns the body of a large geometry, and the text of its claim.

@@ -98,10 +98,13 @@ impl Database {
     /// transaction, so a pooler can give the connection to another client.
     #[doc(hidden)]
     pub async fn begin(&self, mode: &str, settings: &str) -> Result<Client, Fault> {
-        let begin = format!(
-            "BEGIN ISOLATION LEVEL {mode}; {WHOLE_TABLE}; {settings}; {FIND_POSTGIS_LOCALLY}"
-        );
-        self.connect_with(&begin).await
+        self.connect_with(&Self::beginning(mode, settings)).await
+    }
+
+    /// Returns the statements with which [`Self::begin`] begins its transaction.
+    #[doc(hidden)]
+    pub fn beginning(mode: &str, settings: &str) -> String {
+        format!("BEGIN ISOLATION LEVEL {mode}; {WHOLE_TABLE}; {settings}; {FIND_POSTGIS_LOCALLY}")
     }
 
     async fn connect_with(&self, statements: &str) -> Result<Client, Fault> {

@@ -12,6 +12,7 @@ mod rename;
 mod reshape;
 mod rows;
 mod update;
+mod upkeep;
 
 use std::{fs, io, path::Path, sync::Arc};
 
@@ -32,8 +33,8 @@ use geoclaim_consumer::database::{
 use rusqlite::{Connection, OptionalExtension as _};
 
 use crate::{
-    AsideCell, AsideRequest, DescriptionMerge, Dialect, GroupChange, GroupOutcome, HeldGeometry,
-    RowScope, TableChange, TableDifferences, TableLayout, TableStatus, own::restore,
+    AsideCell, AsideRequest, DescriptionMerge, Dialect, GroupChange, GroupOutcome, RowScope,
+    TableChange, TableDifferences, TableLayout, TableStatus, own::restore,
 };
 use rows::RowFailure;
 
@@ -175,20 +176,20 @@ pub(crate) fn geometry(
     layer: &str,
     status: &TableStatus,
     id: &str,
-) -> Result<HeldGeometry, Fault> {
+) -> Result<Option<Vec<u8>>, Fault> {
     read(path, |file| {
         let tables = &tables_of(file, layer)?;
         let query = format!(
-            "SELECT CAST(layer.{} AS BLOB) FROM {} AS notes LEFT JOIN {} AS layer ON layer._rowid_ = notes.key WHERE notes.id = ?1",
+            "SELECT CAST(layer.{} AS BLOB) FROM {} AS notes JOIN {} AS layer ON layer._rowid_ = notes.key WHERE notes.id = ?1",
             quoted(&TableLayout::of(&status.shape, Dialect::Sqlite).geometry),
             tables.table("geoclaim_rows"),
             LayerConnection { file, tables }.features()
         );
         let found = file.query_row(&query, [id], |row| {
             let wkb = row.get_ref(0)?.as_blob().ok().and_then(rows::wkb_of);
-            Ok(wkb.map_or(HeldGeometry::Lost, |it| HeldGeometry::Present(it.to_vec())))
+            Ok(wkb.map(<[u8]>::to_vec))
         });
-        Ok(found.optional()?.unwrap_or(HeldGeometry::Absent))
+        Ok(found.optional()?.flatten())
     })
 }
 

@@ -7,6 +7,7 @@ use rusqlite::{Result, types::ValueRef};
 use super::{
     referrers,
     rows::{RowFailure, wkb_of},
+    upkeep::IndexUpkeep,
 };
 use crate::{RowPairing, Succession, Successors, TableChange, TableColumns, TableLayout};
 
@@ -15,6 +16,9 @@ pub(super) fn remove_listed(
     connection: LayerConnection<'_>,
     change: &TableChange<'_>,
 ) -> Result<u64, RowFailure> {
+    if change.departure_count == 0 {
+        return Ok(0);
+    }
     let (table, notes) = (
         connection.features(),
         connection.tables.table("geoclaim_rows"),
@@ -23,13 +27,20 @@ pub(super) fn remove_listed(
         "DELETE FROM {table} WHERE _rowid_ = (SELECT CAST(key AS INTEGER) FROM {notes} WHERE id = ?1)"
     ))?;
     let mut forget = connection.prepare_cached("DELETE FROM {geoclaim_rows} WHERE id = ?1")?;
+    let mut upkeep = IndexUpkeep::new(connection, change.departure_count);
+    let mut seen = 0;
     let mut count = 0;
     for row in (change.rows)() {
         let row = row?;
-        if row.digest.is_none() {
-            count += delete.execute([&row.id])? as u64;
-            forget.execute([&row.id])?;
+        if row.digest.is_some() {
+            continue;
         }
+        seen += 1;
+        if delete.execute([&row.id])? > 0 {
+            count += 1;
+            upkeep.count(seen)?;
+        }
+        forget.execute([&row.id])?;
     }
     Ok(count)
 }

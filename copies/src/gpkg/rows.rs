@@ -15,6 +15,7 @@ use rusqlite::{
     types::{ToSqlOutput, ValueRef},
 };
 
+use super::upkeep::IndexUpkeep;
 use crate::{RowScope, TableChange, TableDifferences, TableLayout, TableRow};
 
 /// Error of SQLite, or any other.
@@ -227,15 +228,47 @@ impl<'a> BoundRow<'a> {
             .query_row(self.params(), |it| it.try_into());
         compared.optional()
     }
+
+    /// Gives the table this row.
+    fn write(&mut self, statements: &mut PulledStatements<'_>) -> Result<RowWrite, RowFailure> {
+        let Some((is_equal, has_same_geometry)) = self.compare(statements)? else {
+            let key = statements.insert.insert(self.params())?;
+            self.key = Some(key);
+            return Ok(RowWrite::Inserted);
+        };
+        if is_equal {
+            return Ok(RowWrite::Nothing);
+        }
+        if has_same_geometry && let Some(update) = &mut statements.update_values {
+            update.execute(self.params())?;
+            return Ok(RowWrite::Values);
+        }
+        if let Some(update) = &mut statements.update {
+            update.execute(self.params())?;
+        }
+        Ok(RowWrite::Geometry)
+    }
+}
+
+/// What was written for a row.
+#[derive(Clone, Copy)]
+enum RowWrite {
+    Nothing,
+    Values,
+    /// The geometry and the values.
+    Geometry,
+    Inserted,
 }
 
 const FIND: &str = "SELECT CAST(key AS INTEGER) FROM {geoclaim_rows} WHERE id = ?1";
 
-/// Inserts and updates the rows that have a digest.
+/// Inserts and updates the rows that have a digest. A row that repeats a unique value is written
+/// again if `lift_indexes` returns true.
 pub(super) fn write(
     connection: LayerConnection<'_>,
     layout: &TableLayout,
     change: &TableChange<'_>,
+    lift_indexes: &mut dyn FnMut() -> rusqlite::Result<bool>,
 ) -> Result<TableDifferences, RowFailure> {
     // After a restore of the table alone, SQLite would give out keys that the notes have for other rows.
     const RESERVE: &str = "UPDATE sqlite_sequence SET seq = max(seq, (SELECT coalesce(max(CAST(key AS INTEGER)), 0) FROM {geoclaim_rows}))
@@ -248,27 +281,27 @@ pub(super) fn write(
     let mut note =
         connection.prepare_cached("INSERT OR REPLACE INTO {geoclaim_rows} VALUES (?1, ?2, ?3)")?;
     let (mut differences, mut edges) = (TableDifferences::default(), None);
-    for row in (change.rows)() {
+    let mut upkeep = IndexUpkeep::new(connection, change.row_count);
+    for (row, seen) in (change.rows)().zip(1..) {
         let row = row?;
         let Some(digest) = row.digest else { continue };
         let mut bound = BoundRow::of(&row, layout, change.shape, &mut find)?;
-        match bound.compare(&mut statements)? {
-            Some((true, _)) => differences.equal += 1,
-            Some((false, has_same_geometry)) => {
-                let of_values = statements.update_values.as_mut();
-                if let Some(update) = of_values
-                    .filter(|_| has_same_geometry)
-                    .or(statements.update.as_mut())
-                {
-                    update.execute(bound.params())?;
-                }
-                differences.different += 1;
-            }
-            None => {
-                let key = statements.insert.insert(bound.params())?;
-                bound.key = Some(key);
-                differences.missing += 1;
-            }
+        let mut written = bound.write(&mut statements);
+        // SQLite has undone only that statement, unless the user's constraint ends the transaction.
+        if written.as_ref().is_err_and(RowFailure::is_duplicate)
+            && !connection.file.is_autocommit()
+            && lift_indexes()?
+        {
+            written = bound.write(&mut statements);
+        }
+        let written = written?;
+        match written {
+            RowWrite::Nothing => differences.equal += 1,
+            RowWrite::Values | RowWrite::Geometry => differences.different += 1,
+            RowWrite::Inserted => differences.missing += 1,
+        }
+        if layout.has_geometry && matches!(written, RowWrite::Geometry | RowWrite::Inserted) {
+            upkeep.count(seen)?;
         }
         if let Some([west, south, east, north]) = row.bounds {
             edges = Some(joined(edges, [west, east, south, north]));

@@ -92,24 +92,19 @@ pub(super) fn with_all(
     })
 }
 
-/// Writes the rows. If two of them have the same value meanwhile, begins again without the unique indexes.
+/// Writes the rows. If two of them have the same value meanwhile, goes on without the unique indexes.
 fn write_rows(
     connection: LayerConnection<'_>,
     layout: &TableLayout,
     change: &TableChange<'_>,
 ) -> Result<TableDifferences, RowFailure> {
-    let file = connection.file;
-    file.execute_batch("SAVEPOINT geoclaim_rows")?;
-    let written = match rows::write(connection, layout, change) {
-        Err(failure) if failure.is_duplicate() && !file.is_autocommit() => {
-            file.execute_batch("ROLLBACK TO geoclaim_rows")?;
-            let indexes = lift_unique_indexes(connection)?;
-            let written = rows::write(connection, layout, change)?;
-            indexes.iter().try_for_each(|it| it.restore(connection))?;
-            written
-        }
-        written => written?,
-    };
-    file.execute_batch("RELEASE geoclaim_rows")?;
+    let mut lifted = Vec::new();
+    let written = rows::write(connection, layout, change, &mut || {
+        let indexes = lift_unique_indexes(connection)?;
+        let has_any = !indexes.is_empty();
+        lifted.extend(indexes);
+        Ok(has_any)
+    })?;
+    lifted.iter().try_for_each(|it| it.restore(connection))?;
     Ok(written)
 }

@@ -36,7 +36,7 @@ type EntryTarget = (String, i64);
 /// Returns whether a change can bring back a value. `before` is the status that the layer had.
 pub(crate) fn is_due(change: &TableChange<'_>, before: Option<&TableStatus>) -> bool {
     let is_due =
-        |it: &TableStatus| it.has_own_columns && (change.has_rows || it.has_rejected_values);
+        |it: &TableStatus| it.has_own_columns && (change.row_count > 0 || it.has_rejected_values);
     change.note.is_some() && (change.scope == RowScope::Whole || before.is_some_and(is_due))
 }
 

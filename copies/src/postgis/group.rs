@@ -12,16 +12,16 @@ use super::{
     write,
 };
 use crate::{
-    DescriptionMerge, Dialect, FeatureScope, GroupChange, GroupOutcome, RowScope, TableDifferences,
-    TableLayout, TableStatus, needed, own::restore,
+    DescriptionMerge, Dialect, FeatureScope, GroupChange, GroupOutcome, PostgisServer, RowScope,
+    TableDifferences, TableLayout, TableStatus, needed, own::restore,
 };
 
 /// Applies a change. Returns `None` if another writer has changed a layer since it was made.
 pub(crate) async fn apply(
-    url: &str,
+    server: &PostgisServer,
     group: &GroupChange<'_>,
 ) -> Result<Option<GroupOutcome>, Fault> {
-    let session = Session::begin(url).await?;
+    let session = Session::begin(server).await?;
     let former = group
         .changes
         .iter()
@@ -73,7 +73,7 @@ async fn write_related(
 ) -> Result<GroupOutcome, Fault> {
     let change = |at: usize| group.changes.get(at).map(|it| &it.1);
     let is_written =
-        |at: &usize| change(*at).is_none_or(|it| it.has_rows || it.scope != RowScope::Changes);
+        |at: &usize| change(*at).is_none_or(|it| it.row_count > 0 || it.scope != RowScope::Changes);
     let mut keys = PeerKey::all(session, &group.peers(before, Dialect::Postgres)).await?;
     keys.retain(|it| it.ends.iter().any(is_written));
     let mut locked = redefined(session, group, before).await?;

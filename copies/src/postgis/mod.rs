@@ -20,7 +20,7 @@ use geoclaim_consumer::{
 };
 
 use crate::{
-    DescriptionMerge, Dialect, HeldGeometry, RowScope, TableChange, TableDifferences, TableLayout,
+    DescriptionMerge, Dialect, PostgisServer, RowScope, TableChange, TableDifferences, TableLayout,
     TableStatus,
 };
 pub(crate) use group::apply;
@@ -40,17 +40,23 @@ const IDENTITY: &str = "SELECT coalesce(string_agg(concat(oid, '/', relfilenode)
   WHERE oid IN (to_regclass($1), to_regclass($2))";
 
 pub(crate) async fn statuses(
-    url: &str,
+    server: &PostgisServer,
     named: Option<&[String]>,
 ) -> Result<Vec<TableStatus>, Fault> {
-    let session = Session::begin(url).await?;
+    Session::read(server, async |session| statuses_in(session, named).await).await
+}
+
+async fn statuses_in(
+    session: &Session,
+    named: Option<&[String]>,
+) -> Result<Vec<TableStatus>, Fault> {
     let mut layers = named.unwrap_or_default().to_vec();
     if named.is_none() {
         let all = session.query(STATUS_TABLES, &[]).await?;
         // The layers of other users count only for one who has none.
         let has_own = all.iter().any(|row| row.get(2));
         for row in all.iter().filter(|row| !has_own || row.get(2)) {
-            let stored = session.unless_dropped(stored_status(&session, row.get(0)));
+            let stored = session.unless_dropped(stored_status(session, row.get(0)));
             let Some(name) = stored.await?.map(|it| it.layer) else {
                 continue;
             };
@@ -64,12 +70,12 @@ pub(crate) async fn statuses(
     for layer in layers {
         let tables = LayerTables::of_postgis(&layer)?;
         let status = session
-            .unless_dropped(status(&session, &tables))
+            .unless_dropped(status(session, &tables))
             .await?
             .flatten();
         found.extend(status.map(|status| TableStatus { layer, ..status }));
     }
-    session.end(found).await
+    Ok(found)
 }
 
 async fn stored_status(session: &Session, table: &str) -> Result<TableStatus, Fault> {
@@ -128,22 +134,22 @@ async fn take_turn(session: &Session, tables: &LayerTables) -> Result<(), Fault>
 }
 
 pub(crate) async fn each_digest(
-    url: &str,
+    server: &PostgisServer,
     layer: &str,
     visit: &mut dyn FnMut(&str, i64) -> Result<(), Fault>,
 ) -> Result<(), Fault> {
-    let session = Session::begin(url).await?;
-    removal::each_digest(&session, &LayerTables::of_postgis(layer)?, visit).await?;
-    session.end(()).await
+    let tables = LayerTables::of_postgis(layer)?;
+    let read = async |session: &Session| removal::each_digest(session, &tables, visit).await;
+    Session::read(server, read).await
 }
 
 pub(crate) async fn geometry(
-    url: &str,
+    server: &PostgisServer,
     layer: &str,
     status: &TableStatus,
     id: &str,
-) -> Result<HeldGeometry, Fault> {
-    let (session, tables) = (Session::begin(url).await?, LayerTables::of_postgis(layer)?);
+) -> Result<Option<Vec<u8>>, Fault> {
+    let tables = LayerTables::of_postgis(layer)?;
     let layout = TableLayout::of(&status.shape, Dialect::Postgres);
     let key = layout.id_column();
     let query = format!(
@@ -154,15 +160,9 @@ pub(crate) async fn geometry(
         key.declared,
         tables.table("geoclaim_rows")
     );
-    let found = session
-        .query(&query, &[&id])
-        .await?
-        .first()
-        .map(|row| row.get::<_, Option<_>>(0));
-    let held = found.map_or(HeldGeometry::Absent, |it| {
-        it.map_or(HeldGeometry::Lost, HeldGeometry::Present)
-    });
-    session.end(held).await
+    let read = async |session: &Session| session.query(&query, &[&id]).await;
+    let found = Session::read(server, read).await?;
+    Ok(found.first().and_then(|row| row.get(0)))
 }
 
 async fn write(
@@ -226,11 +226,14 @@ async fn write(
 }
 
 pub(crate) async fn compare(
-    url: &str,
+    server: &PostgisServer,
     layer: &str,
     change: &TableChange<'_>,
 ) -> Result<Option<TableDifferences>, Fault> {
-    let (session, tables) = (Session::begin(url).await?, &LayerTables::of_postgis(layer)?);
+    let (session, tables) = (
+        Session::begin(server).await?,
+        &LayerTables::of_postgis(layer)?,
+    );
     take_turn(&session, tables).await?;
     let status = status(&session, tables).await?;
     let Some(status) = status.filter(|it| change.fits(Some(it))) else {

@@ -11,8 +11,8 @@ use super::{
     session::{Session, failed},
 };
 use crate::{
-    AsideCell, AsideRequest, Dialect, FeatureScope, OwnOutcome, RowPairing, TableChange,
-    TableLayout, TableStatus,
+    AsideCell, AsideRequest, Dialect, FeatureScope, OwnOutcome, PostgisServer, RowPairing,
+    TableChange, TableLayout, TableStatus,
     own::{
         database::{OwnColumn, OwnDatabase, TextRow},
         layer::OwnLayer,
@@ -198,10 +198,10 @@ pub(super) async fn after_change(
 }
 
 pub(crate) async fn set_aside(
-    url: &str,
+    server: &PostgisServer,
     request: AsideRequest<'_>,
 ) -> Result<Vec<AsideCell>, Fault> {
-    let session = Session::begin(url).await?;
+    let session = Session::begin(server).await?;
     let right = if request.purges { "DELETE" } else { "SELECT" };
     let mut cells = Vec::new();
     for row in session.all(SHELVES, &[right]).await? {

@@ -9,7 +9,12 @@ use geoclaim_common::{
 };
 use tokio_postgres::{Client, Row, error::SqlState, types::ToSql};
 
-use crate::TableChange;
+use crate::{PostgisServer, TableChange};
+
+const ISOLATION: &str = "READ COMMITTED";
+
+/// Longest wait for a connection that has been idle. A firewall can have dropped it silently.
+const RESUMING: Duration = Duration::from_secs(5);
 
 /// Values are sent as text, with their times in UTC. A writer that holds a row for long ends the pull, and so
 /// does a policy that could hide a row.
@@ -50,9 +55,36 @@ pub(super) fn failed(error: tokio_postgres::Error) -> Fault {
 pub(super) struct Session(pub(super) Client);
 
 impl Session {
-    pub(super) async fn begin(url: &str) -> Result<Self, Fault> {
+    /// Begins a transaction, after which the connection ends.
+    pub(super) async fn begin(server: &PostgisServer) -> Result<Self, Fault> {
+        let idle = server.idle.lock().await.take();
+        Self::resume(idle, &server.url).await
+    }
+
+    /// Runs a transaction that only reads, and keeps the connection. Other readers wait for it.
+    pub(super) async fn read<T>(
+        server: &PostgisServer,
+        work: impl AsyncFnOnce(&Self) -> Result<T, Fault>,
+    ) -> Result<T, Fault> {
+        let mut idle = server.idle.lock().await;
+        let session = Self::resume(idle.take(), &server.url).await?;
+        let result = work(&session).await?;
+        session.run("ROLLBACK").await?;
+        *idle = Some(session.0);
+        Ok(result)
+    }
+
+    /// Begins a transaction on a connection that still works, or else on a new one.
+    async fn resume(idle: Option<Client>, url: &str) -> Result<Self, Fault> {
+        if let Some(client) = idle {
+            let beginning = Database::beginning(ISOLATION, SETTINGS);
+            let begun = tokio::time::timeout(RESUMING, client.batch_execute(&beginning)).await;
+            if matches!(begun, Ok(Ok(()))) {
+                return Ok(Self(client));
+            }
+        }
         let database = Database::parse(url)?;
-        Ok(Self(database.begin("READ COMMITTED", SETTINGS).await?))
+        Ok(Self(database.begin(ISOLATION, SETTINGS).await?))
     }
 
     pub(super) async fn commit(self) -> Result<(), Fault> {

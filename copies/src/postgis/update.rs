@@ -26,7 +26,10 @@ pub(super) async fn with_changes(
     status: &TableStatus,
 ) -> Result<TableDifferences, Fault> {
     let own = own::before_change(session, tables, status, change, None).await?;
-    let extra = removal::remove_listed(session, tables, layout, change).await?;
+    let extra = match change.departure_count {
+        0 => 0,
+        _ => removal::remove_listed(session, tables, layout, change).await?,
+    };
     let written = write_rows(session, tables, layout, change).await?;
     Ok(TableDifferences {
         extra,

@@ -21,7 +21,7 @@ use crate::{
     Notice,
     base::{selection::in_table, worker::Worker},
     notice::NoticeHandler,
-    read::RowReading,
+    read::{GeometryMarks, RowOrigin, RowReading},
     release::{BatchTaker, straight_rows},
 };
 
@@ -37,12 +37,22 @@ struct StagedChange {
     plan: Arc<PullPlan>,
     scope: RowScope,
     rows: SortedBatches,
+    /// Number of those that the layer must not have.
+    departures: u64,
+    marks: GeometryMarks,
     /// Bytes that were downloaded for their large geometries.
     body_bytes: u64,
     /// What the table cannot hold of them.
     losses: Losses,
     /// `None` if the descriptions of the layer stay.
     description: Option<TableDescription>,
+}
+
+/// Collects the rows of a [`StagedChange`].
+struct ChangeStaging {
+    sorter: RowSort,
+    losses: Losses,
+    departures: u64,
 }
 
 impl LayerOutcome {
@@ -157,16 +167,16 @@ impl PullJob {
     async fn stage_layer(
         &self,
         plan: &Arc<PullPlan>,
-        scope: RowScope,
+        wanted: RowScope,
     ) -> Result<StagedChange, Fault> {
-        let (way, scope) = plan.way(scope);
-        let mut staged = match (self.stage(plan, way.clone()).await, way) {
+        let (way, scope) = plan.way(wanted);
+        let mut staged = match (self.stage(plan, way.clone(), wanted).await, way) {
             // A sweep deletes the sets before the base, which the region does not need.
             (Err(fault), Way::Changes(sets))
                 if fault.kind != FaultKind::Unavailable
                     && sets.len() > plan.table.since_base().len() =>
             {
-                self.stage(plan, Way::Digests).await?
+                self.stage(plan, Way::Digests, wanted).await?
             }
             (staged, _) => staged?,
         };
@@ -178,19 +188,26 @@ impl PullJob {
     }
 
     /// Downloads, verifies and clips the rows that the table needs.
-    async fn stage(&self, plan: &Arc<PullPlan>, way: Way) -> Result<StagedChange, Fault> {
+    async fn stage(
+        &self,
+        plan: &Arc<PullPlan>,
+        way: Way,
+        scope: RowScope,
+    ) -> Result<StagedChange, Fault> {
         let destination = match plan.place {
             TablePlace::GeoPackage(_) => Destination::GeoPackage,
             TablePlace::Postgis(_) => Destination::Postgres,
         };
         let shape = &plan.table.schema;
-        let staging = Arc::new(Mutex::new((
-            RowSort::new(by_number, &self.settings.spool),
-            Losses::default(),
-        )));
+        let staging = Arc::new(Mutex::new(ChangeStaging {
+            sorter: RowSort::new(by_number, &self.settings.spool),
+            losses: Losses::default(),
+            departures: 0,
+        }));
+        let held = plan.held_geometries(&way, scope);
         let mut body_bytes = 0;
         if !matches!(&way, Way::Changes(sets) if sets.is_empty()) {
-            staging.lock().1 = shape.losses(&plan.shape, destination, plan.note.clips());
+            staging.lock().losses = shape.losses(&plan.shape, destination, plan.note.clips());
             let straight = plan.is_straight.then(|| shape.clone());
             let shared = Arc::clone(&staging);
             let take = move |rows: Rows| {
@@ -200,10 +217,15 @@ impl PullJob {
                 };
                 let losses = Losses::of(&rows, destination);
                 let mut staging = shared.lock();
-                staging.1.merge(losses);
-                staging.0.push(rows)
+                staging.losses.merge(losses);
+                staging.departures += (0..rows.len())
+                    .filter(|row| rows.digest(*row).is_none())
+                    .count() as u64;
+                staging.sorter.push(rows)
             };
-            body_bytes = self.download(plan, way, take).await?;
+            let mut origin = RowOrigin::of(&plan.table);
+            origin.held.clone_from(&held);
+            body_bytes = self.download(plan, way, origin, take).await?;
         }
         let plan = Arc::clone(plan);
         let finish = move |_: &Worker| {
@@ -211,9 +233,13 @@ impl PullJob {
             Ok(StagedChange {
                 plan,
                 scope: RowScope::Changes,
-                rows: staging.0.finish()?,
+                rows: staging.sorter.finish()?,
+                departures: staging.departures,
+                marks: held
+                    .map(|held| held.after.lock().clone())
+                    .unwrap_or_default(),
                 body_bytes,
-                losses: std::mem::take(&mut staging.1),
+                losses: std::mem::take(&mut staging.losses),
                 description: None,
             })
         };
@@ -225,6 +251,7 @@ impl PullJob {
         &self,
         plan: &Arc<PullPlan>,
         way: Way,
+        origin: RowOrigin,
         take: impl Fn(Rows) -> Result<(), Fault> + Send + Sync + 'static,
     ) -> Result<u64, Fault> {
         let mut reading = RowReading {
@@ -240,10 +267,10 @@ impl PullJob {
         // A body of a release is stored before the release is.
         reading.settings.retry.fresh_window = Duration::ZERO;
         reading.settings.topic.clone_from(&plan.note.topic);
-        let origin = plan.origin(&way);
+        let memory_bytes = self.settings.budget_bytes / 4;
         let plan = Arc::clone(plan);
         let produce = move |taker: &mut dyn BatchTaker, worker: &Worker| {
-            plan.each_needed(&way, plan.areas.as_ref(), worker, taker)
+            plan.each_needed(&way, memory_bytes, worker, taker)
         };
         let report = reading.run_table(origin, Arc::new(take), produce).await?;
         if let Some(first) = report.first_unreadable {
@@ -258,6 +285,13 @@ impl PullJob {
 }
 
 impl StagedChange {
+    /// Returns the note that the layer gets.
+    fn note(&self) -> String {
+        let mut note = self.plan.note.clone();
+        note.geometry_marks.clone_from(&self.marks);
+        note.text()
+    }
+
     /// Returns the rows. They are read several times, and the count begins anew each time.
     fn counted<'a>(&'a self, worker: &'a Worker) -> TableRows<'a> {
         worker.begin(match self.scope {
@@ -341,11 +375,7 @@ fn write(
         }
         worker.count_many(0)
     };
-    let parts = Vec::from_iter(
-        staged
-            .iter()
-            .map(|it| (it.plan.note.text(), || it.counted(worker))),
-    );
+    let parts = Vec::from_iter(staged.iter().map(|it| (it.note(), || it.counted(worker))));
     let changes = Vec::from_iter(staged.iter().zip(&parts).map(|(staged, (note, rows))| {
         let plan = &*staged.plan;
         let change = TableChange {
@@ -357,7 +387,8 @@ fn write(
             lineage: &plan.lineage,
             scope: staged.scope,
             rows,
-            has_rows: staged.rows.rows > 0,
+            row_count: staged.rows.rows,
+            departure_count: staged.departures,
             description: LayerDescription {
                 stamp: &group.stamp,
                 content: staged.description.as_ref(),

@@ -1,7 +1,7 @@
 //! Finds the layers of a copy that a job means.
 
 use geoclaim_common::{Fault, FaultKind, Setting, store::open_source};
-use geoclaim_copies::{TablePlace, TableStatus};
+use geoclaim_copies::{PostgisServer, TablePlace, TableStatus};
 
 use super::{PullJob, note::CopyNote};
 use crate::{
@@ -18,9 +18,12 @@ impl PullJob {
     }
 
     pub(super) fn place(&self) -> Result<TablePlace, Fault> {
+        if let Some(place) = &self.shared_place {
+            return Ok(place.clone());
+        }
         match &self.copy {
             SinkUrl::GeoPackage(file) => Ok(TablePlace::GeoPackage(file.into())),
-            SinkUrl::Postgis(url) => Ok(TablePlace::Postgis(url.clone())),
+            SinkUrl::Postgis(url) => Ok(TablePlace::Postgis(PostgisServer::new(url.clone()))),
             _ => Err(Fault::configuration(
                 "cannot pull into this kind of copy: it has no tables; give FILE.gpkg or postgres://USER@HOST/DATABASE",
             )),

@@ -8,6 +8,7 @@
 #[warn(clippy::too_many_lines, clippy::match_bool)]
 mod apply;
 mod aside;
+mod digests;
 #[warn(clippy::too_many_lines, clippy::match_bool)]
 mod group;
 mod layers;
@@ -30,7 +31,7 @@ use geoclaim_common::{
     store::Store,
     telemetry::{JobGauges, metrics::COPY_INCOMPLETE},
 };
-use geoclaim_copies::RowScope;
+use geoclaim_copies::{RowScope, TablePlace};
 use serde::Serialize;
 
 use crate::{
@@ -55,6 +56,8 @@ pub use status::LayerStatus;
 #[must_use = "a job does nothing until it is awaited"]
 pub struct PullJob {
     copy: SinkUrl,
+    /// During a run, that copy with the connection that all steps share.
+    shared_place: Option<TablePlace>,
     layer: Option<String>,
     /// Whether the caller has named that layer. Otherwise, it has the name of the dataset.
     is_layer_named: bool,
@@ -166,6 +169,7 @@ impl PullJob {
             copy: copy.into(),
             layer: None,
             is_layer_named: false,
+            shared_place: None,
             group: None,
             store: None,
             memory: None,

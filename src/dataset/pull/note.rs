@@ -16,6 +16,7 @@ use serde::{Deserialize, Serialize};
 use crate::{
     base::number::number_of,
     base::rings::{PolygonRings, polygon_of, rings_of},
+    read::GeometryMarks,
     release::ReleasedTable,
 };
 
@@ -81,6 +82,9 @@ pub(super) struct CopyNote {
     /// Number that stands for the columns to which the filter was bound. Earlier versions have not bound it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     filter_types: Option<i64>,
+    /// What the layer has made of the large geometries that it does not have as they are.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) geometry_marks: GeometryMarks,
     #[serde(flatten)]
     pub(super) choice: crate::base::selection::TableChoice,
 }
@@ -122,6 +126,7 @@ impl CopyNote {
             has_positions: own.has_positions,
             keeps_geometry_column: own.keeps_geometry_column,
             filter_types: own.filter_types,
+            geometry_marks: own.geometry_marks,
             choice: own.choice,
             ..self.clone()
         }
@@ -298,6 +303,14 @@ impl CopyNote {
             && self.clips() == other.clips()
             && self.choice.filter == other.choice.filter
             && self.choice.columns == other.choice.columns
+    }
+
+    /// Returns a number that changes with what the layer makes of a geometry of a table. Its rows
+    /// have the system with the code `epsg`.
+    pub(super) fn geometry_recipe(&self, table: &TableShape, epsg: Option<u16>) -> i64 {
+        let selection = (&self.areas, &self.written, self.clips());
+        let all = (selection, &table.system, &table.edges, epsg);
+        number_of(&serde_json::to_vec(&all).unwrap_or_default())
     }
 
     /// Returns the number that enters the digest of each row. A row that is not clipped is the same in all areas.

@@ -3,23 +3,16 @@
 use std::sync::Arc;
 
 use geoclaim_common::Fault;
-use geoclaim_copies::{IdOrigin, LayerLineage, RowScope, TablePlace, TableRow, TableStatus};
-use geoclaim_table::{
-    BatchCursor, HeadBuilder, RowHead, RowSort, SortedBatches, TableShape, by_id,
-};
+use geoclaim_copies::{IdOrigin, LayerLineage, RowScope, TablePlace, TableStatus};
+use geoclaim_table::TableShape;
 
-use super::{group::HeldLayer, note::CopyNote};
+use super::{digests::HeldDigests, group::HeldLayer, note::CopyNote};
 use crate::{
     AreaSet,
     base::worker::Worker,
-    read::{FindHeld, RowOrigin},
-    release::{
-        BatchTaker, ChangeSet, ReadAhead, ReleaseFiles, ReleasedTable, TableNeeds, digest_of_number,
-    },
+    read::{FindHeld, GeometryMarks, HeldGeometries},
+    release::{BatchTaker, ChangeSet, ReadAhead, ReleaseFiles, ReleasedTable, TableNeeds},
 };
-
-/// Number of the digests of a table that are sorted at once.
-const BATCH_ROWS: usize = 8_192;
 
 /// Where the rows that a table needs are found.
 #[derive(Clone)]
@@ -117,125 +110,75 @@ impl PullPlan {
         }
     }
 
-    /// Returns where the rows of a way come from.
-    pub(super) fn origin(self: &Arc<Self>, way: &Way) -> RowOrigin {
-        let mut origin = RowOrigin::of(&self.table);
-        if let (Way::Changes(_), Some(status)) =
-            (way, self.held.as_ref().map(|it| it.status.clone()))
-        {
-            let plan = Arc::clone(self);
-            let find: Box<FindHeld> =
-                Box::new(move |id| plan.place.geometry(&plan.layer, &status, id));
-            origin.held = Some(find);
+    /// Returns what the layer has of the large geometries, unless the table has none. A check and a
+    /// repair rely on nothing.
+    pub(super) fn held_geometries(
+        self: &Arc<Self>,
+        way: &Way,
+        scope: RowScope,
+    ) -> Option<Arc<HeldGeometries>> {
+        if self.table.body_bytes == 0 || self.table.is_format_1 || scope == RowScope::Check {
+            return None;
         }
-        origin
+        let held = self.held.as_ref().filter(|held| {
+            scope == RowScope::Changes
+                && held.status.is_intact
+                && !held.is_renamed
+                && !held.status.shape.lacks_geometry
+        });
+        let plan = Arc::clone(self);
+        let find: Box<FindHeld> = match held.map(|held| held.status.clone()) {
+            Some(status) => Box::new(move |id| plan.place.geometry(&plan.layer, &status, id)),
+            None => Box::new(|_| Ok(None)),
+        };
+        let before = held.map_or_else(GeometryMarks::new, |held| held.note.geometry_marks.clone());
+        let after = match way {
+            Way::All => GeometryMarks::new(),
+            _ => before.clone(),
+        };
+        Some(Arc::new(HeldGeometries {
+            find,
+            recipe: self
+                .note
+                .geometry_recipe(&self.table.schema, self.choice.epsg),
+            before,
+            after: after.into(),
+        }))
     }
 
     /// Passes each row that the table may lack to `taker`, and one without a digest for each that it must lose.
     pub(super) fn each_needed(
         &self,
         way: &Way,
-        areas: Option<&Arc<AreaSet>>,
+        memory_bytes: u64,
         worker: &Worker,
         taker: &mut dyn BatchTaker,
     ) -> Result<(), Fault> {
         let table = &self.table;
+        let areas = self.areas.as_ref();
         match way {
             Way::All => self.files.each_in_region(table, areas, worker, taker),
             Way::Changes(sets) => self
                 .files
                 .changes(table, sets, areas, worker)?
                 .try_for_each(|rows| taker.take(rows?)),
-            Way::Digests => self.each_differing(areas, worker, taker),
+            Way::Digests => self.digests(memory_bytes).each_differing(worker, taker),
         }
     }
 
-    fn each_differing(
-        &self,
-        areas: Option<&Arc<AreaSet>>,
-        worker: &Worker,
-        taker: &mut dyn BatchTaker,
-    ) -> Result<(), Fault> {
-        let region = self.files.region(&self.table, areas, worker)?;
-        worker.begin("features read");
-        let mut held = HeldRows {
-            cursor: BatchCursor::new(self.held(worker)?.all())?,
-            lost: HeadBuilder::default(),
-        };
-        // With another selection, a feature that is unchanged can have left although its box still meets the areas.
-        let is_selected = self
-            .held
-            .as_ref()
-            .is_some_and(|it| it.note.has_selection_of(&self.note))
-            || (areas.is_none() && self.choice.filter.is_none());
-        for rows in region {
-            let rows = rows?()?;
-            worker.count_many(rows.len() as u64)?;
-            let mut needed = Vec::new();
-            for row in 0..rows.len() {
-                let old = held.take(Some(rows.id(row)), taker)?;
-                if !is_selected || old != rows.digest(row).map(TableRow::short_digest) {
-                    needed.push(row as u32);
-                }
-            }
-            taker.take(Box::new(move || rows.take(&needed)))?;
+    fn digests(&self, memory_bytes: u64) -> HeldDigests<'_> {
+        let has_selection = |held: &HeldLayer| held.note.has_selection_of(&self.note);
+        HeldDigests {
+            place: &self.place,
+            layer: &self.layer,
+            salt: self.note.salt(),
+            files: &self.files,
+            table: &self.table,
+            areas: self.areas.as_ref(),
+            // With another selection, a feature that is unchanged can have left although its box still meets the areas.
+            keeps_equal_rows: self.held.as_ref().is_some_and(has_selection)
+                || (self.areas.is_none() && self.choice.filter.is_none()),
+            memory_bytes,
         }
-        held.take(None, taker)?;
-        held.flush(taker)
-    }
-
-    /// Returns the ids and the digests that the table has.
-    fn held(&self, worker: &Worker) -> Result<SortedBatches, Fault> {
-        let mut sorter = RowSort::new(by_id, worker.spool());
-        let mut heads = HeadBuilder::default();
-        let salt = self.note.salt();
-        self.place.each_digest(&self.layer, &mut |id, digest| {
-            let digest = Some(digest_of_number(digest ^ salt));
-            heads.push(RowHead {
-                id,
-                digest,
-                ..RowHead::default()
-            });
-            if heads.len() < BATCH_ROWS {
-                return Ok(());
-            }
-            sorter.push(std::mem::take(&mut heads).with_nulls(&Arc::default()))
-        })?;
-        sorter.push(heads.with_nulls(&Arc::default()))?;
-        sorter.finish()
-    }
-}
-
-/// The digests that a table has, by their ids.
-struct HeldRows {
-    cursor: BatchCursor<'static>,
-    /// The next batch of the rows that it must lose.
-    lost: HeadBuilder,
-}
-
-impl HeldRows {
-    /// Returns the digest for an id. The rows before it are lost; without an id, all that remain.
-    fn take(&mut self, id: Option<&str>, taker: &mut dyn BatchTaker) -> Result<Option<i64>, Fault> {
-        while let Some(head) = self
-            .cursor
-            .head()
-            .filter(|it| id.is_none_or(|id| it.id <= id))
-        {
-            if Some(head.id) == id {
-                let digest = head.digest.map(TableRow::short_digest);
-                return self.cursor.advance().map(|()| digest);
-            }
-            self.lost.push(head.departure());
-            if self.lost.len() >= BATCH_ROWS {
-                self.flush(taker)?;
-            }
-            self.cursor.advance()?;
-        }
-        Ok(None)
-    }
-
-    fn flush(&mut self, taker: &mut dyn BatchTaker) -> Result<(), Fault> {
-        let rows = std::mem::take(&mut self.lost).with_nulls(&Arc::default());
-        taker.take(Box::new(|| Ok(rows)))
     }
 }

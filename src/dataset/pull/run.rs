@@ -98,8 +98,12 @@ impl PullJob {
             };
             crate::topics::blocking(discard).await?;
         }
+        let job = Box::new(Self {
+            shared_place: Some(self.place()?),
+            ..self.clone()
+        });
         for _ in 0..ATTEMPTS {
-            if let Some(mut outcome) = Box::pin(self.attempt(scope, &mut traffic)).await? {
+            if let Some(mut outcome) = Box::pin(job.attempt(scope, &mut traffic)).await? {
                 #[cfg(feature = "gpkg")]
                 if scope != RowScope::Check
                     && let Some(notice) = self.copy.remaining_log().await

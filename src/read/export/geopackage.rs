@@ -143,7 +143,8 @@ fn add_layer(
         lineage: &LayerLineage::default(),
         scope: RowScope::Whole,
         rows: &|| TableRow::all(table.rows.all().map(batch), 0),
-        has_rows: !table.is_empty(),
+        row_count: table.len(),
+        departure_count: 0,
         description: LayerDescription {
             stamp,
             content: Some(&table.schema.description),

@@ -1,0 +1,237 @@
+//! Finds the rows that a layer needs without change sets, by the digests that it has.
+//!
+//! These are looked up in memory, so the region is read in any order. Only for a layer with too
+//! many, both are sorted by their ids.
+
+use std::{
+    hash::BuildHasher as _,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+};
+
+use foldhash::quality::RandomState;
+use geoclaim_common::Fault;
+use geoclaim_copies::{TablePlace, TableRow};
+use geoclaim_table::{BatchCursor, HeadBuilder, RowHead, RowSort, Rows, by_id};
+
+use crate::{
+    AreaSet,
+    base::worker::Worker,
+    release::{BatchTaker, LazyBatch, ReleaseFiles, ReleasedTable, digest_of_number},
+};
+
+/// Number of the digests, or of the lost rows, that are passed on at once.
+const BATCH_ROWS: usize = 8_192;
+
+/// A layer, and the region of the release that it should have.
+pub(super) struct HeldDigests<'a> {
+    pub(super) place: &'a TablePlace,
+    pub(super) layer: &'a str,
+    pub(super) salt: i64,
+    pub(super) files: &'a ReleaseFiles,
+    pub(super) table: &'a ReleasedTable,
+    pub(super) areas: Option<&'a Arc<AreaSet>>,
+    /// Whether a row with the digest of the release is right.
+    pub(super) keeps_equal_rows: bool,
+    /// Most memory for the digests.
+    pub(super) memory_bytes: u64,
+}
+
+/// A row of the layer.
+struct DigestEntry {
+    /// Two independent hashes of its id.
+    id: [u64; 2],
+    digest: i64,
+}
+
+/// The rows of a layer, in the order of their hashes.
+#[derive(Default)]
+struct DigestTable {
+    hashers: [RandomState; 2],
+    entries: Vec<DigestEntry>,
+    /// For each entry, whether the region has its id.
+    found: Vec<AtomicBool>,
+}
+
+impl DigestTable {
+    fn hash(&self, id: &str) -> [u64; 2] {
+        self.hashers.each_ref().map(|hasher| hasher.hash_one(id))
+    }
+
+    fn position(&self, id: &str) -> Option<usize> {
+        let hash = self.hash(id);
+        self.entries
+            .binary_search_by_key(&hash, |entry| entry.id)
+            .ok()
+    }
+
+    /// Notes that the region has a row. Returns whether the layer has it with the same digest.
+    fn meet(&self, rows: &Rows, row: usize) -> bool {
+        self.position(rows.id(row)).is_some_and(|at| {
+            self.found[at].store(true, Relaxed);
+            rows.digest(row).map(TableRow::short_digest) == Some(self.entries[at].digest)
+        })
+    }
+}
+
+/// Passes on only the rows that differ from those of a layer.
+struct DigestFilter<'a> {
+    held: Arc<DigestTable>,
+    keeps_equal_rows: bool,
+    taker: &'a mut dyn BatchTaker,
+}
+
+impl BatchTaker for DigestFilter<'_> {
+    fn take(&mut self, rows: LazyBatch) -> Result<(), Fault> {
+        let held = Arc::clone(&self.held);
+        let keeps_equal_rows = self.keeps_equal_rows;
+        self.taker.take(Box::new(move || {
+            let rows = rows()?;
+            rows.retained(|row| !(held.meet(&rows, row) && keeps_equal_rows))
+        }))
+    }
+
+    fn flush(&mut self) -> Result<(), Fault> {
+        self.taker.flush()
+    }
+}
+
+/// The next batch of the rows that a layer must lose.
+#[derive(Default)]
+struct LostRows(HeadBuilder);
+
+impl LostRows {
+    fn add(&mut self, id: &str, taker: &mut dyn BatchTaker) -> Result<(), Fault> {
+        self.0.push(RowHead {
+            id,
+            ..RowHead::default()
+        });
+        if self.0.len() < BATCH_ROWS {
+            return Ok(());
+        }
+        self.flush(taker)
+    }
+
+    fn flush(&mut self, taker: &mut dyn BatchTaker) -> Result<(), Fault> {
+        let rows = std::mem::take(&mut self.0).with_nulls(&Arc::default());
+        taker.take(Box::new(|| Ok(rows)))
+    }
+}
+
+impl HeldDigests<'_> {
+    /// Passes each row that the layer may lack to `taker`, and one without a digest for each that it must lose.
+    pub(super) fn each_differing(
+        &self,
+        worker: &Worker,
+        taker: &mut dyn BatchTaker,
+    ) -> Result<(), Fault> {
+        let Some(held) = self.in_memory(worker)?.map(Arc::new) else {
+            return self.merge(worker, taker);
+        };
+        let mut filter = DigestFilter {
+            held: Arc::clone(&held),
+            keeps_equal_rows: self.keeps_equal_rows,
+            taker,
+        };
+        self.files
+            .each_in_region(self.table, self.areas, worker, &mut filter)?;
+        taker.flush()?;
+        if held.found.iter().all(|is_found| is_found.load(Relaxed)) {
+            return Ok(());
+        }
+        // `taker` cannot wait within a query.
+        let mut lost = RowSort::new(by_id, worker.spool());
+        let is_lost = |id: &str| {
+            held.position(id)
+                .is_some_and(|at| !held.found[at].load(Relaxed))
+        };
+        self.collect(is_lost, &mut lost)?;
+        lost.finish()?
+            .all()
+            .try_for_each(|rows| taker.take(Box::new(|| rows.map(Rows::without_digests))))
+    }
+
+    /// Returns the digests of the layer, unless they need too much memory.
+    fn in_memory(&self, worker: &Worker) -> Result<Option<DigestTable>, Fault> {
+        let most = self.memory_bytes / size_of::<DigestEntry>() as u64;
+        let mut held = DigestTable::default();
+        let mut is_full = false;
+        worker.begin("rows of the copy read");
+        let read = self.place.each_digest(self.layer, &mut |id, digest| {
+            is_full = held.entries.len() as u64 >= most;
+            if is_full {
+                // The error only ends the reading.
+                return Err(Fault::unavailable("the layer has too many rows"));
+            }
+            held.entries.push(DigestEntry {
+                id: held.hash(id),
+                digest: digest ^ self.salt,
+            });
+            worker.count()
+        });
+        if is_full {
+            return Ok(None);
+        }
+        read?;
+        held.entries.sort_unstable_by_key(|entry| entry.id);
+        held.found
+            .resize_with(held.entries.len(), AtomicBool::default);
+        Ok(Some(held))
+    }
+
+    /// Adds the ids and the digests of some rows of the layer to a sorter.
+    fn collect(&self, is_wanted: impl Fn(&str) -> bool, sorter: &mut RowSort) -> Result<(), Fault> {
+        let mut heads = HeadBuilder::default();
+        self.place.each_digest(self.layer, &mut |id, digest| {
+            if is_wanted(id) {
+                heads.push(RowHead {
+                    id,
+                    digest: Some(digest_of_number(digest ^ self.salt)),
+                    ..RowHead::default()
+                });
+            }
+            if heads.len() < BATCH_ROWS {
+                return Ok(());
+            }
+            sorter.push(std::mem::take(&mut heads).with_nulls(&Arc::default()))
+        })?;
+        sorter.push(heads.with_nulls(&Arc::default()))
+    }
+
+    /// Walks through the layer and the region in the order of the ids.
+    fn merge(&self, worker: &Worker, taker: &mut dyn BatchTaker) -> Result<(), Fault> {
+        let region = self.files.region(self.table, self.areas, worker)?;
+        worker.begin("features read");
+        let mut sorter = RowSort::new(by_id, worker.spool());
+        self.collect(|_| true, &mut sorter)?;
+        let mut held = BatchCursor::new(sorter.finish()?.all())?;
+        let mut lost = LostRows::default();
+        for rows in region {
+            let rows = rows?()?;
+            worker.count_many(rows.len() as u64)?;
+            let mut needed = Vec::new();
+            for row in 0..rows.len() {
+                let mut old = None;
+                while let Some(head) = held.head().filter(|head| head.id <= rows.id(row)) {
+                    if head.id == rows.id(row) {
+                        old = head.digest.map(TableRow::short_digest);
+                    } else {
+                        lost.add(head.id, taker)?;
+                    }
+                    held.advance()?;
+                }
+                if !self.keeps_equal_rows || old != rows.digest(row).map(TableRow::short_digest) {
+                    needed.push(row as u32);
+                }
+            }
+            taker.take(Box::new(move || rows.take(&needed)))?;
+        }
+        while let Some(id) = held.id() {
+            lost.add(id, taker)?;
+            held.advance()?;
+        }
+        lost.flush(taker)
+    }
+}

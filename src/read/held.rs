@@ -1,0 +1,110 @@
+//! Lets a copy keep the large geometries that have not changed, without trusting their bytes.
+//!
+//! The claim of a geometry has the SHA-256 of its WKB. That cannot verify one which the copy has
+//! transformed or clipped, or has found outside its areas. For these, the copy keeps *marks*.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use geoclaim_common::{Fault, digest::Digester};
+use geoclaim_geometry::wkb::{GeometryKind, WkbType};
+use geoclaim_table::{RowHead, Rows};
+use parking_lot::Mutex;
+
+use super::geometry::{GeometryJudge, Verdict};
+use crate::{
+    base::number::{number_of, shortened},
+    release::GeometryClaim,
+};
+
+/// Length of the WKB of a multi geometry before its first part.
+const MULTI_BYTES: usize = 9;
+
+/// Function that returns the WKB that a copy has for a feature.
+pub(crate) type FindHeld = dyn Fn(&str) -> Result<Option<Vec<u8>>, Fault> + Send + Sync;
+
+/// For the digest of an id, the digest of its claim and of what a copy has made of that.
+pub(crate) type GeometryMarks = BTreeMap<i64, i64>;
+
+/// What a copy has of the large geometries of a table.
+pub(crate) struct HeldGeometries {
+    pub(crate) find: Box<FindHeld>,
+    /// Number that stands for all that decides what the copy makes of a geometry.
+    pub(crate) recipe: i64,
+    pub(crate) before: GeometryMarks,
+    /// The marks that the copy has once it gets the rows so far.
+    pub(crate) after: Mutex<GeometryMarks>,
+}
+
+/// Returns the only part of a multi geometry. A table with a multi type wraps single geometries.
+fn only_part(wkb: &Bytes) -> Option<Bytes> {
+    let base = GeometryKind::of(wkb)?.base;
+    let part = GeometryKind::of(wkb.get(MULTI_BYTES..)?)?.base;
+    let is_wrapped =
+        WkbType::multi(part) == Some(base) && wkb[5..MULTI_BYTES] == 1_u32.to_le_bytes();
+    is_wrapped.then(|| wkb.slice(MULTI_BYTES..))
+}
+
+fn key_of(id: &str) -> i64 {
+    number_of(id.as_bytes())
+}
+
+impl HeldGeometries {
+    /// Returns the verdict for a row with a claim, if that needs no download.
+    pub(super) fn verdict(
+        &self,
+        head: RowHead<'_>,
+        claim: &GeometryClaim,
+        judge: &GeometryJudge,
+    ) -> Result<Option<Verdict>, Fault> {
+        let mark = self.before.get(&key_of(head.id)).copied();
+        if mark == Some(self.mark(head, &[])) {
+            return Ok(Some(Verdict::Absent));
+        }
+        let is_reshaped = judge.may_reshape(head);
+        if is_reshaped && mark.is_none() {
+            return Ok(None);
+        }
+        let Some(held) = (self.find)(head.id)?.map(Bytes::from) else {
+            return Ok(None);
+        };
+        let mut forms = only_part(&held).into_iter().chain([held]);
+        if is_reshaped {
+            let right = forms.find(|wkb| mark == Some(self.mark(head, wkb)));
+            return Ok(right.map(|wkb| Verdict::Reshaped(Some(wkb), head.bbox)));
+        }
+        let right = forms.find(|wkb| claim.has_digest_of(wkb));
+        right.map(|wkb| judge.judge_body(head, wkb)).transpose()
+    }
+
+    /// Removes the marks of rows that the copy gets anew, or loses.
+    pub(super) fn forget(&self, rows: &Rows) {
+        if self.before.is_empty() {
+            return;
+        }
+        let keys = Vec::from_iter((0..rows.len()).map(|row| key_of(rows.id(row))));
+        let mut marks = self.after.lock();
+        for key in keys {
+            marks.remove(&key);
+        }
+    }
+
+    /// Notes what has become of a row with a claim, unless the claim itself can verify that.
+    pub(super) fn note(&self, head: RowHead<'_>, verdict: &Verdict, judge: &GeometryJudge) {
+        let mark = match verdict {
+            Verdict::Absent => self.mark(head, &[]),
+            Verdict::Reshaped(Some(wkb), _) if judge.may_reshape(head) => self.mark(head, wkb),
+            _ => return,
+        };
+        self.after.lock().insert(key_of(head.id), mark);
+    }
+
+    /// `result` is empty for a geometry outside the areas.
+    fn mark(&self, head: RowHead<'_>, result: &[u8]) -> i64 {
+        let mut digester = Digester::default();
+        digester.update(&self.recipe.to_le_bytes());
+        digester.update(head.claim.unwrap_or_default().as_bytes());
+        digester.update(result);
+        i64::from_le_bytes(shortened(digester.finish()))
+    }
+}
