@@ -29,6 +29,8 @@ mod choice;
 mod claims;
 mod compare;
 mod damage;
+#[cfg(feature = "parquet")]
+mod differing;
 mod files;
 mod format_1;
 mod from_geojson;
@@ -49,6 +51,7 @@ mod rows;
 mod rules;
 mod settings;
 mod settings_file;
+mod sought;
 mod staged;
 mod to_geojson;
 mod write;
@@ -84,8 +87,10 @@ pub(crate) use to_geojson::EnvelopeMaker;
 pub(crate) use write::TableWriter;
 #[cfg(feature = "parquet")]
 pub(crate) use {
+    differing::TableState,
     from_geojson::as_format_1,
     lazy::{LazyBatches, lazy},
     part::free_name,
     place::ordering_box,
+    rows::FoldedBatches,
 };

@@ -14,6 +14,7 @@ use super::{
     manifest::{ChangeSet, ReleaseTally, ReleasedTable},
     part,
     place::edges_of,
+    sought::SoughtFeatures,
 };
 use crate::{
     base::worker::Worker,
@@ -25,7 +26,7 @@ use crate::{
 };
 
 /// Most rows of change sets whose ids are kept in memory. They need about 100 bytes each.
-const IDS_IN_MEMORY: u64 = 1_000_000;
+pub(super) const IDS_IN_MEMORY: u64 = 1_000_000;
 
 /// How the parts of a table are read.
 #[derive(Clone)]
@@ -34,6 +35,8 @@ struct PartReading {
     /// Whether only the heads of the rows are wanted, without their geometries.
     is_bare: bool,
     areas: Option<Arc<AreaSet>>,
+    /// The only features that are read, from a base and its change sets.
+    sought: Option<Arc<SoughtFeatures>>,
 }
 
 impl PartReading {
@@ -42,7 +45,18 @@ impl PartReading {
             columns: table.columns(),
             is_bare: false,
             areas: areas.cloned(),
+            sought: None,
         }
+    }
+
+    /// Returns whether a part in the list with a rank can have a sought feature. A change set can
+    /// remove one anywhere.
+    fn seeks_in(&self, part: &PartFile, rank: u8) -> bool {
+        rank > 0
+            || self
+                .sought
+                .as_ref()
+                .is_none_or(|sought| sought.may_be_in(part))
     }
 
     /// Returns the rows whose boxes meet the areas, and that pass a test.
@@ -55,6 +69,13 @@ impl PartReading {
         let rows = part.decoded(|file| part::decode(file, &self.columns, wanted))?;
         let areas = self.areas.as_deref();
         rows.retained(|row| {
+            if self
+                .sought
+                .as_ref()
+                .is_some_and(|sought| !sought.has(rows.id(row)))
+            {
+                return false;
+            }
             let edges = edges_of(&rows, row);
             (edges.is_some() || areas.is_none()) && is_near(edges, areas) && is_kept(&rows, row)
         })
@@ -63,7 +84,7 @@ impl PartReading {
 
 /// Rows of a base and of change sets, by their ids.
 #[derive(Clone, Debug)]
-struct FoldedBatches {
+pub(crate) struct FoldedBatches {
     /// The rank of a row is the number of its set, from 1 on.
     sorted: SortedBatches,
     /// What the present rows must add up to, if they are a whole release.
@@ -92,13 +113,19 @@ fn last_rows(rows: &Rows) -> Result<Rows, Fault> {
 }
 
 impl FoldedBatches {
+    /// Returns all rows, also those that a later one replaces.
+    #[cfg(feature = "parquet")]
+    pub(super) fn unfolded(&self) -> impl Iterator<Item = Result<Rows, Fault>> + use<> {
+        self.sorted.all()
+    }
+
     /// Returns the last row of each feature, in the order of the ids. One without a digest is absent.
     fn all(&self) -> impl Iterator<Item = Result<Rows, Fault>> + use<> {
         self.sorted.all().map(|rows| last_rows(&rows?))
     }
 
     /// Returns only the features that are present. Ends with an error unless they add up to their release.
-    fn present(&self) -> impl Iterator<Item = Result<Rows, Fault>> + use<> {
+    pub(crate) fn present(&self) -> impl Iterator<Item = Result<Rows, Fault>> + use<> {
         let mut batches = self.all();
         let mut expected = self.tally;
         let mut tally = ReleaseTally::default();
@@ -125,7 +152,7 @@ impl ReleaseFiles {
         let mut parts = Vec::new();
         let mut ranks = Vec::new();
         for (mut list, rank) in worker.wait(self.lists(lists))?.into_iter().zip(0..=u8::MAX) {
-            list.retain(|part| is_part_near(part, areas));
+            list.retain(|part| is_part_near(part, areas) && reading.seeks_in(part, rank));
             parts.append(&mut list);
             ranks.resize(parts.len(), rank);
         }
@@ -151,14 +178,27 @@ impl ReleaseFiles {
             let rows = self.envelopes_of_region(table, areas.map(Arc::as_ref), worker)?;
             return Ok(batches_of(rows.present()?, table));
         }
+        Ok(lazy(self.folded(table, areas, None, worker)?.present()))
+    }
+
+    /// Reads all features of a region, or some of them. The table is not of format 1.
+    pub(super) fn folded(
+        &self,
+        table: &ReleasedTable,
+        areas: Option<&Arc<AreaSet>>,
+        sought: Option<Arc<SoughtFeatures>>,
+        worker: &Worker,
+    ) -> Result<FoldedBatches, Fault> {
         let lists = [&table.base.parts]
             .into_iter()
             .chain(table.since_base().iter().map(|it| &it.parts));
-        let folded = FoldedBatches {
-            sorted: self.sorted(lists, &PartReading::of(table, areas), worker)?,
-            tally: areas.is_none().then_some(table.tally),
+        let tally = (areas.is_none() && sought.is_none()).then_some(table.tally);
+        let reading = PartReading {
+            sought,
+            ..PartReading::of(table, areas)
         };
-        Ok(lazy(folded.present()))
+        let sorted = self.sorted(lists, &reading, worker)?;
+        Ok(FoldedBatches { sorted, tally })
     }
 
     /// Reads what some change sets of a table do to that region. A row without a digest is absent.
@@ -173,18 +213,22 @@ impl ReleaseFiles {
             let rows = self.changed_envelopes(sets, areas.map(Arc::as_ref), worker)?;
             return Ok(batches_of(rows.all()?, table));
         }
-        let sorted = self.sorted(
-            sets.iter().map(|it| &it.parts),
-            &PartReading::of(table, areas),
-            worker,
-        )?;
-        Ok(lazy(
-            FoldedBatches {
-                sorted,
-                tally: None,
-            }
-            .all(),
-        ))
+        Ok(lazy(self.folded_changes(table, sets, areas, worker)?.all()))
+    }
+
+    /// Does the same for a table that is not of format 1.
+    pub(super) fn folded_changes(
+        &self,
+        table: &ReleasedTable,
+        sets: &[ChangeSet],
+        areas: Option<&Arc<AreaSet>>,
+        worker: &Worker,
+    ) -> Result<FoldedBatches, Fault> {
+        let lists = sets.iter().map(|set| &set.parts);
+        Ok(FoldedBatches {
+            sorted: self.sorted(lists, &PartReading::of(table, areas), worker)?,
+            tally: None,
+        })
     }
 
     /// Passes the rows of a [region](Self::region) to `taker` in any order, which mostly saves sorting them.

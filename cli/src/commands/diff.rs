@@ -137,10 +137,13 @@ async fn compare_releases(
     }
     let job = super::export::read_job(&args.connection)?;
     let job = args.selection.applied_to(job)?.settings(settings);
-    let job = match args.since.clone() {
+    let mut job = match args.since.clone() {
         Some(cursor) => job.diff_after(cursor),
         None => job.diff_between(from, args.to),
     };
+    if args.output.is_none() {
+        job = job.counts_only();
+    }
     show(&ProgressLine::of_state(job.progress(), job).await?, args)
 }
 
@@ -183,7 +186,14 @@ async fn compare_copy(
     let mut failures = LayerFailures::default();
     for job in jobs {
         let layer = job.layer_name().map(str::to_owned);
-        match ProgressLine::of_state(job.progress(), job.diff()).await {
+        let progress = job.progress();
+        let compare = async {
+            match args.output {
+                Some(_) => job.diff().await,
+                None => job.diff_counts().await,
+            }
+        };
+        match ProgressLine::of_state(progress, compare).await {
             Ok(diff) => show(&diff, args)?,
             Err(fault) => failures.add(layer.as_deref(), fault.into(), args.report.is_json())?,
         }

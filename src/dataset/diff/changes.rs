@@ -15,10 +15,11 @@ use geoclaim_geometry::{
     wkb::{self, ArcEdges, GeometryKind},
 };
 use geoclaim_table::{
-    ColumnBuilder, Destination, Rows, SortedBatches, TableShape, cell_bytes, common_type,
+    ColumnBuilder, Destination, RowHead, Rows, SortedBatches, TableShape, arrow_array::BinaryArray,
+    cell_bytes, common_type,
 };
 
-use super::TableDiff;
+use super::{TableDiff, schemas::schema_changes};
 use crate::{
     RowOrder,
     base::worker::Worker,
@@ -37,6 +38,14 @@ const LABELS: [(&str, CellType); 3] = [
 /// Values of the label `side`, by the rank of the row.
 const SIDES: [&str; 2] = ["old", "new"];
 
+/// What a caller needs of a diff.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum DiffDetail {
+    Features,
+    /// Its [table](TableDiff::table) stays empty.
+    Counts,
+}
+
 /// The selected rows of a side that the other one may lack: in WGS 84, unless its system cannot be transformed.
 pub(super) struct ReadSide {
     pub(super) number: Option<u64>,
@@ -54,7 +63,8 @@ struct SideWalk<'a> {
     /// The columns of both sides, and those of the result.
     values: &'a Arc<[Column]>,
     result: &'a Arc<[Column]>,
-    sorter: &'a TableSorter,
+    /// `None` if only the counts are needed.
+    sorter: Option<&'a TableSorter>,
     /// `None` for a side without a table.
     shape: Option<&'a TableShape>,
     /// The batch, the same in those terms, and the index of the row.
@@ -85,6 +95,15 @@ impl SideWalk<'_> {
         self.place
             .as_ref()
             .and_then(|(rows, _, row)| rows.geometry(*row))
+    }
+
+    /// Returns whether the other side has the large geometry of this row.
+    fn has_same_geometry(&self) -> bool {
+        let flags = self
+            .place
+            .as_ref()
+            .map_or(0, |(rows, _, row)| rows.flags.value(*row));
+        flags & RowHead::SAME_GEOMETRY != 0
     }
 
     /// Returns whether this row, of format 1, has all that this format could record of the geometry of the other.
@@ -135,23 +154,46 @@ impl SideWalk<'_> {
         Ok(())
     }
 
-    /// Moves to the next row. This one enters the result if it has a change.
-    fn advance(&mut self, change: Option<&str>, differing: &[String]) -> Result<(), Fault> {
-        let Some((rows, _, row)) = &mut self.place else {
+    /// Moves to the next row. This one enters the result if it has a change, with a `borrowed` geometry if it has left out its own.
+    fn advance(
+        &mut self,
+        change: Option<&str>,
+        differing: &[String],
+        borrowed: Option<&[u8]>,
+    ) -> Result<(), Fault> {
+        let Some((count, row)) = self.place.as_ref().map(|(rows, _, row)| (rows.len(), *row))
+        else {
             return Ok(());
         };
         if let Some(change) = change {
-            self.labelled.push(*row as u32);
+            if borrowed.is_some() {
+                self.pass_labelled(None)?;
+            }
+            self.labelled.push(row as u32);
             self.labels[0].push(Cell::Text(change.into()));
             self.labels[1].push(Cell::Text(SIDES[usize::from(self.rank)].into()));
             self.labels[2].push(Cell::Json(
                 serde_json::Value::from(differing).to_string().into(),
             ));
+            if borrowed.is_some() {
+                self.pass_labelled(borrowed)?;
+            }
         }
-        *row += 1;
-        if *row < rows.len() {
+        if let Some((_, _, next)) = &mut self.place
+            && row + 1 < count
+        {
+            *next += 1;
             return Ok(());
         }
+        self.pass_labelled(None)?;
+        self.next_batch()
+    }
+
+    /// Adds the labelled rows to the result. A single one can get a geometry.
+    fn pass_labelled(&mut self, geometry: Option<&[u8]>) -> Result<(), Fault> {
+        let Some((rows, ..)) = &self.place else {
+            return Ok(());
+        };
         let mut rows = widened(
             &rows.take(&std::mem::take(&mut self.labelled))?,
             self.values,
@@ -159,11 +201,16 @@ impl SideWalk<'_> {
         rows.cells
             .splice(0..0, self.labels.iter_mut().map(ColumnBuilder::finish));
         rows.columns = Arc::clone(self.result);
+        let Some(sorter) = self.sorter else {
+            return Ok(());
+        };
+        if let Some(geometry) = geometry {
+            rows.geometries = BinaryArray::from_iter_values([geometry]);
+        }
         if let Some(shape) = self.shape {
             rows = straight_rows(rows, shape)?;
         }
-        self.sorter.push(rows.with_rank(self.rank))?;
-        self.next_batch()
+        sorter.push(rows.with_rank(self.rank))
     }
 }
 
@@ -208,8 +255,10 @@ fn differing(old: &SideWalk<'_>, new: &SideWalk<'_>) -> (Vec<String>, bool) {
         names.extend((before != after).then(|| column.name.clone()));
     }
     names.sort_unstable();
-    let is_same =
-        old.geometry() == new.geometry() || old.has_recorded(new) || new.has_recorded(old);
+    let is_same = old.has_same_geometry()
+        || old.geometry() == new.geometry()
+        || old.has_recorded(new)
+        || new.has_recorded(old);
     (names, !is_same)
 }
 
@@ -252,14 +301,15 @@ impl DiffCounts {
             if order.is_eq() {
                 let all = counts.add(differing(&old, &new));
                 let change = (!all.is_empty()).then_some("changed");
-                old.advance(change, &all)?;
-                new.advance(change, &all)?;
+                let is_omitted = old.has_same_geometry() && old.geometry().is_none();
+                old.advance(change, &all, is_omitted.then(|| new.geometry()).flatten())?;
+                new.advance(change, &all, None)?;
             } else if order.is_lt() {
                 counts.deleted += 1;
-                old.advance(Some("deleted"), &[])?;
+                old.advance(Some("deleted"), &[], None)?;
             } else {
                 counts.added += 1;
-                new.advance(Some("added"), &[])?;
+                new.advance(Some("added"), &[], None)?;
             }
         }
         Ok(counts)
@@ -281,6 +331,7 @@ impl DiffCounts {
 pub(super) fn between<'s>(
     old: Option<&'s ReadSide>,
     new: &'s ReadSide,
+    detail: DiffDetail,
     worker: &Worker,
 ) -> Result<TableDiff, Fault> {
     worker.begin("changes compared");
@@ -302,7 +353,7 @@ pub(super) fn between<'s>(
             .filter(|_| side.is_some_and(|it| !it.table.is_format_1)),
         values: &values,
         result: &result,
-        sorter: &sorter,
+        sorter: (detail == DiffDetail::Features).then_some(&sorter),
         shape: side.map(|it| &it.table.schema),
         place: None,
         places: Vec::new(),
@@ -342,57 +393,4 @@ pub(super) fn between<'s>(
             .unwrap_or_default(),
         table,
     })
-}
-
-fn schema_changes(old: &ReleasedTable, new: &ReleasedTable) -> Vec<String> {
-    let is_exact = !old.has_values_of_format_1() && !new.has_values_of_format_1();
-    let of_descriptions =
-        (old.description != new.description).then(|| "the descriptions differ".to_owned());
-    let old = &old.schema;
-    let new = &new.schema;
-    let kind_in = |shape: &TableShape, name: &str| {
-        shape.columns.iter().find(|it| it.name == name).map(|it| {
-            if is_exact {
-                it.type_name()
-            } else {
-                it.kind.to_string()
-            }
-        })
-    };
-    let added = new
-        .columns
-        .iter()
-        .filter(|it| kind_in(old, &it.name).is_none());
-    let of_columns = old.columns.iter().chain(added).filter_map(|column| {
-        let name = &column.name;
-        match (kind_in(old, name), kind_in(new, name)) {
-            (Some(was), Some(is)) => {
-                (was != is).then(|| format!("the column {name:?} was {was}, and is {is}"))
-            }
-            (Some(_), None) => Some(format!("the column {name:?} is gone")),
-            (None, _) => Some(format!("the column {name:?} is new")),
-        }
-    });
-    let is_other =
-        old.system.epsg != new.system.epsg || (is_exact && !old.system.is_same(&new.system));
-    let of_system = is_other.then(|| {
-        format!(
-            "the coordinates were in {}, and are in {}",
-            old.system, new.system
-        )
-    });
-    let edges = |shape: &TableShape| {
-        if shape.edges.is_some() {
-            "geodesic"
-        } else {
-            "straight"
-        }
-    };
-    let of_edges = (is_exact && edges(old) != edges(new))
-        .then(|| format!("the edges were {}, and are {}", edges(old), edges(new)));
-    of_columns
-        .chain(of_system)
-        .chain(of_edges)
-        .chain(of_descriptions)
-        .collect()
 }

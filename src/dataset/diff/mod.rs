@@ -1,9 +1,11 @@
 //! Job that compares two releases.
 //!
-//! The digests of their rows say which features can differ. `sides.rs` reads only those, by the code of an export,
-//! and `changes.rs` compares their values.
+//! The change sets or the indexes say which features can differ, and `candidates.rs` keeps those with other digests.
+//! `sides.rs` reads only these, by the code of an export, and `changes.rs` compares their values.
 
+mod candidates;
 mod changes;
+mod schemas;
 mod sides;
 
 use std::{collections::BTreeMap, path::Path};
@@ -21,6 +23,7 @@ use crate::{
     },
     release::{Release, ReleaseChoice, ReleaseFiles, ReleasedTable, awaiting_mirror},
 };
+pub(crate) use changes::DiffDetail;
 pub(crate) use sides::{TableSide, compare};
 
 /// Job that compares two kept releases of a dataset. Made by [`ReadJob::diff`].
@@ -30,6 +33,7 @@ pub struct DiffJob {
     read: ReadJob,
     from: DiffStart,
     to: ReleaseChoice,
+    detail: DiffDetail,
 }
 
 /// Release with the old values of a diff.
@@ -115,6 +119,7 @@ impl ReadJob {
             read: self,
             from: from.map_or(DiffStart::Parent, DiffStart::Chosen),
             to: to.unwrap_or(ReleaseChoice::Latest),
+            detail: DiffDetail::Features,
         }
     }
 
@@ -133,6 +138,7 @@ impl ReadJob {
             read: self,
             from: DiffStart::Held(cursor),
             to: ReleaseChoice::Latest,
+            detail: DiffDetail::Features,
         }
     }
 }
@@ -141,6 +147,13 @@ impl DiffJob {
     /// Returns a handle for the progress, which other tasks can read.
     pub fn progress(&self) -> StateProgress {
         self.read.progress()
+    }
+
+    /// Leaves [`TableDiff::table`] empty, so that no large geometry is fetched unless it has changed.
+    #[doc(hidden)]
+    pub fn counts_only(mut self) -> Self {
+        self.detail = DiffDetail::Counts;
+        self
     }
 
     async fn run(self) -> Result<TableDiff, Fault> {
@@ -162,7 +175,14 @@ impl DiffJob {
                     ..reading.again()
                 };
                 let before = (old.as_ref(), old.as_ref().and_then(|it| it.table(&name)));
-                let diff = compare_table(&files, before, (&new, new.table(&name)), reading).await;
+                let diff = compare_table(
+                    &files,
+                    before,
+                    (&new, new.table(&name)),
+                    reading,
+                    self.detail,
+                )
+                .await;
                 diffs.extend(diff.map_err(|it| in_table(&name, it))?);
             }
             TableDiff::of_tables(old.as_ref().map(|it| it.number), Some(new.number), diffs)
@@ -238,40 +258,34 @@ pub(crate) async fn compare_table(
     (old, before): (Option<&Release>, Option<&ReleasedTable>),
     (new, now): (&Release, Option<&ReleasedTable>),
     reading: RowReading,
+    detail: DiffDetail,
 ) -> Result<Option<TableDiff>, Fault> {
-    let is_same_release = old.is_some_and(|it| it.digest == new.digest);
-    let before = old.map(|it| it.number).zip(before);
-    let side = |it| TableSide::of(files, it, &reading);
-    let (sides, news) = match (before, now) {
-        (Some((number, before)), Some(now))
+    let mut news = None;
+    let (old_side, new_side) = match (old.zip(before), now) {
+        (Some((old, before)), Some(now))
             if before.version() == now.version()
-                && (now.version().is_some() || is_same_release) =>
+                && (now.version().is_some() || old.digest == new.digest) =>
         {
-            (
-                (
-                    Some(TableSide::empty(Some(number), before)),
-                    TableSide::empty(Some(new.number), now),
-                ),
-                None,
-            )
+            let old_side = TableSide::empty(Some(old.number), before);
+            (Some(old_side), TableSide::empty(Some(new.number), now))
         }
-        (before, Some(now)) => {
-            let news = (old.is_some() && before.is_none()).then_some("the table is new");
-            (
-                (before.map(side).transpose()?, side((new.number, now))?),
-                news,
-            )
+        (Some(before), Some(now)) => {
+            let [old_side, new_side] =
+                TableSide::pair(files, [before, (new, now)], &reading).await?;
+            (Some(old_side), new_side)
         }
-        (Some(before), None) => (
-            (
-                Some(side(before)?),
-                TableSide::empty(Some(new.number), before.1),
-            ),
-            Some("the table is gone"),
-        ),
+        (None, Some(now)) => {
+            news = old.and(Some("the table is new"));
+            (None, TableSide::of(files, (new.number, now), &reading)?)
+        }
+        (Some((old, before)), None) => {
+            news = Some("the table is gone");
+            let old_side = TableSide::of(files, (old.number, before), &reading)?;
+            (Some(old_side), TableSide::empty(Some(new.number), before))
+        }
         (None, None) => return Ok(None),
     };
-    let mut diff = Box::pin(compare(sides.0, sides.1, reading)).await?;
+    let mut diff = Box::pin(sides::compare_for(detail, old_side, new_side, reading)).await?;
     diff.from = old.map(|it| it.number);
     diff.schema_changes.extend(news.map(str::to_owned));
     Ok(Some(diff))

@@ -4,17 +4,21 @@
 use std::sync::Arc;
 
 use geoclaim_common::{Fault, FaultKind};
-use geoclaim_table::{BatchCursor, RowSort, Rows, SortedBatches, TableShape, by_id};
+use geoclaim_table::{RowSort, Rows, TableShape, by_id};
 use parking_lot::Mutex;
 
 use super::{
     TableDiff,
-    changes::{self, ReadSide},
+    candidates::{CandidateWalk, candidates},
+    changes::{self, DiffDetail, ReadSide},
 };
 use crate::{
     base::{selection::TableChoice, worker::Worker},
     read::{RowOrigin, RowReading},
-    release::{BatchTaker, LazyBatches, ReleaseFiles, ReleasedTable, lazy},
+    release::{
+        BatchTaker, FoldedBatches, LazyBatches, Release, ReleaseFiles, ReleasedTable, TableState,
+        lazy,
+    },
 };
 
 /// Function that returns the rows of a table in the order of the ids.
@@ -53,30 +57,40 @@ impl TableSide {
         }
     }
 
-    /// Returns the rows whose digests the other side lacks.
-    fn candidates(&self, other: Option<&Self>, worker: &Worker) -> Result<SortedBatches, Fault> {
-        // Each format has its own digests.
-        let other = other.filter(|it| it.table.is_format_1 == self.table.is_format_1);
-        let others = other.map(|it| (it.rows)(worker)).transpose()?;
-        let mut others = BatchCursor::new(others.into_iter().flatten().map(|rows| rows?()))?;
-        let own = (self.rows)(worker)?;
-        worker.begin("features compared");
-        let mut differing = RowSort::new(by_id, worker.spool());
-        for rows in own {
-            let rows = rows?()?;
-            worker.count_many(rows.len() as u64)?;
-            let mut picks = Vec::new();
-            for row in 0..rows.len() {
-                let found = others.seek(rows.id(row))?;
-                picks.extend(
-                    found
-                        .is_none_or(|it| it.digest != rows.digest(row))
-                        .then_some(row as u32),
-                );
-            }
-            differing.push(rows.take(&picks)?)?;
+    /// Returns the sides of a table that two releases have, if possible with only the rows that can differ.
+    pub(super) async fn pair(
+        files: &ReleaseFiles,
+        sides: [(&Release, &ReleasedTable); 2],
+        reading: &RowReading,
+    ) -> Result<[Self; 2], Fault> {
+        let [old, new] =
+            sides.map(|(release, table)| Self::of(files, (release.number, table), reading));
+        let [old_state, new_state] = sides.map(|(release, table)| {
+            table
+                .areas_for(reading.areas.as_ref())
+                .map(|areas| TableState {
+                    table: table.clone(),
+                    name: release.parent(table).1,
+                    areas,
+                })
+        });
+        let files = files.clone();
+        let find = move |worker: &Worker| files.differing(&old_state?, &new_state?, worker);
+        Ok(match Worker::run(&reading.progress, find).await? {
+            Some(rows) => [old?.with_rows(rows.old), new?.with_rows(rows.new)],
+            None => [old?, new?],
+        })
+    }
+
+    fn with_rows(self, rows: FoldedBatches) -> Self {
+        Self {
+            rows: Box::new(move |_| Ok(lazy(rows.present()))),
+            ..self
         }
-        differing.finish()
+    }
+
+    fn walk(&self, worker: &Worker) -> Result<CandidateWalk<'_>, Fault> {
+        CandidateWalk::new(&self.table, (self.rows)(worker)?, worker)
     }
 }
 
@@ -86,34 +100,43 @@ pub(crate) async fn compare(
     new: TableSide,
     reading: RowReading,
 ) -> Result<TableDiff, Fault> {
+    compare_for(DiffDetail::Features, old, new, reading).await
+}
+
+/// Does the same for a caller that may need only the counts.
+pub(super) async fn compare_for(
+    detail: DiffDetail,
+    old: Option<TableSide>,
+    new: TableSide,
+    reading: RowReading,
+) -> Result<TableDiff, Fault> {
     let progress = reading.progress.clone();
     let find = move |worker: &Worker| {
-        let of_new = new.candidates(old.as_ref(), worker)?;
-        let of_old = old
-            .as_ref()
-            .map(|it| it.candidates(Some(&new), worker))
-            .transpose()?;
-        let side = |it: TableSide, rows| ReadSide {
-            number: it.number,
-            table: it.table,
+        let nothing = TableSide::empty(None, &new.table);
+        let before = old.as_ref().unwrap_or(&nothing).walk(worker)?;
+        let [of_old, of_new] = candidates(before, new.walk(worker)?, worker)?;
+        let read = |side: TableSide, rows| ReadSide {
+            number: side.number,
+            table: side.table,
             rows,
         };
-        Ok((
-            old.zip(of_old).map(|(it, rows)| side(it, rows)),
-            side(new, of_new),
-        ))
+        Ok((old.map(|side| read(side, of_old)), read(new, of_new)))
     };
     let (old, new) = Worker::run(&progress, find).await?;
+    let is_counting = detail == DiffDetail::Counts;
     let old_shape = old.as_ref().map(|it| it.table.upgraded().schema);
     let old = match old {
         Some(old) => {
-            Some(Box::pin(old.read(Some(&new.table.upgraded().schema), reading.again())).await?)
+            // An old row takes the geometry of the new one, unless a filter can drop that.
+            let omits = is_counting || reading.choice.filter.is_none();
+            let new_shape = new.table.upgraded().schema;
+            Some(Box::pin(old.read(Some(&new_shape), omits, reading.again())).await?)
         }
         None => None,
     };
-    let new = Box::pin(new.read(old_shape.as_ref(), reading)).await?;
+    let new = Box::pin(new.read(old_shape.as_ref(), is_counting, reading)).await?;
     Worker::run(&progress, move |worker| {
-        changes::between(old.as_ref(), &new, worker)
+        changes::between(old.as_ref(), &new, detail, worker)
     })
     .await
 }
@@ -123,9 +146,11 @@ impl ReadSide {
     async fn read(
         mut self,
         other: Option<&TableShape>,
+        omits_same_geometries: bool,
         mut reading: RowReading,
     ) -> Result<Self, Fault> {
         let mut origin = RowOrigin::of(&self.table);
+        origin.omits_same_geometries = omits_same_geometries;
         let own = &self.table.schema.columns;
         let others = other.iter().flat_map(|it| &it.columns);
         origin.shape.columns.extend(

@@ -11,7 +11,7 @@ use crate::{
         address::check_name,
         selection::{TableChoice, TableSelection, in_table},
     },
-    dataset::diff::{TableSide, compare, compare_table},
+    dataset::diff::{DiffDetail, TableSide, compare, compare_table},
     read::RowReading,
     release::{
         InputRules, Release, ReleaseFiles, ReleasePointer, ReleasedTable, awaiting_mirror,
@@ -38,10 +38,20 @@ impl PullJob {
     /// Returns the errors of a pull. Also fails if the release of the copy is no longer kept, or the job has
     /// another selection than the copy.
     pub async fn diff(self) -> Result<TableDiff, Fault> {
-        Box::pin(self.previewed()).await.map_err(awaiting_mirror)
+        Box::pin(self.previewed(DiffDetail::Features))
+            .await
+            .map_err(awaiting_mirror)
     }
 
-    async fn previewed(mut self) -> Result<TableDiff, Fault> {
+    /// Does the same, but leaves [`TableDiff::table`] empty.
+    #[doc(hidden)]
+    pub async fn diff_counts(self) -> Result<TableDiff, Fault> {
+        Box::pin(self.previewed(DiffDetail::Counts))
+            .await
+            .map_err(awaiting_mirror)
+    }
+
+    async fn previewed(mut self, detail: DiffDetail) -> Result<TableDiff, Fault> {
         self.settings.validate()?;
         let shown = TableSelection {
             names: self.tables.take().flatten(),
@@ -59,7 +69,7 @@ impl PullJob {
         let offered = offered.and_then(|it| it.ok_or_else(|| no_dataset(&url, Some(&topic))));
         let offered = offered.map_err(|fault| note.advise(&url, fault))?;
         let mut diff = tokio::select! {
-            diff = job.compare_layers(&held, note, (&files, &offered), &shown) => diff?,
+            diff = job.compare_layers(&held, note, (&files, &offered), &shown, detail) => diff?,
             outage = traffic.outage() => return Err(outage),
         };
         diff.topic = Some(topic);
@@ -72,6 +82,7 @@ impl PullJob {
         mut note: CopyNote,
         (files, offered): (&ReleaseFiles, &ReleasePointer),
         shown: &TableSelection,
+        detail: DiffDetail,
     ) -> Result<TableDiff, Fault> {
         let target = self.target(files, offered, leading(held)).await?;
         let old = match leading(held) {
@@ -108,7 +119,7 @@ impl PullJob {
             .iter()
             .filter(|step| chosen.iter().any(|it| it.0 == step.table()))
         {
-            let diff = Box::pin(self.compare_layer(step, files, &new)).await;
+            let diff = Box::pin(self.compare_layer(step, files, &new, detail)).await;
             diffs.extend(diff.map_err(|it| in_table(step.table(), it))?);
         }
         let from = leading(held).map(|it| it.number);
@@ -123,6 +134,7 @@ impl PullJob {
         step: &LayerStep<'_>,
         files: &ReleaseFiles,
         new: &Release,
+        detail: DiffDetail,
     ) -> Result<Option<TableDiff>, Fault> {
         let old = step.old_release(files).await?;
         let before = old.as_ref().zip(step.held);
@@ -142,7 +154,8 @@ impl PullJob {
             );
             reading.choice.columns = Some(names);
         }
-        let mut diff = compare_table(files, (old.as_ref(), before), (new, now), reading).await?;
+        let mut diff =
+            compare_table(files, (old.as_ref(), before), (new, now), reading, detail).await?;
         if let Some(diff) = &mut diff {
             let sentences = gone
                 .iter()

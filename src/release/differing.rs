@@ -1,0 +1,169 @@
+//! Reads the features in which two releases of a table can differ, and no others.
+//!
+//! The change sets between the releases name them, or else the two indexes do.
+
+use std::sync::Arc;
+
+use geoclaim_common::{Fault, FaultKind};
+use geoclaim_consumer::areas::AreaSet;
+use geoclaim_table::{BatchCursor, EncodedRows, HeadBuilder, RowFile, RowHead};
+
+use super::{
+    files::ReleaseFiles,
+    manifest::{ChangeSet, ReleasedTable},
+    rows::{FoldedBatches, IDS_IN_MEMORY},
+    sought::SoughtBuilder,
+};
+use crate::base::worker::Worker;
+
+/// Number of the rows of an index that are written to a temporary file at once.
+const BATCH_ROWS: usize = 8_192;
+
+/// A table of a release.
+pub(crate) struct TableState {
+    pub(crate) table: ReleasedTable,
+    /// What a [change set](ChangeSet::parent) calls it.
+    pub(crate) name: String,
+    /// The areas that are read, in their form for this table.
+    pub(crate) areas: Option<Arc<AreaSet>>,
+}
+
+/// Rows of two tables. Each feature that they lack is equal in both.
+pub(crate) struct DifferingRows {
+    pub(crate) old: FoldedBatches,
+    pub(crate) new: FoldedBatches,
+}
+
+impl ReleaseFiles {
+    /// Returns `None` if reading both regions whole is the shorter way.
+    pub(crate) fn differing(
+        &self,
+        old: &TableState,
+        new: &TableState,
+        worker: &Worker,
+    ) -> Result<Option<DifferingRows>, Fault> {
+        if old.table.is_format_1 || new.table.is_format_1 {
+            return Ok(None);
+        }
+        if let Some(rows) = self.by_sets(old, new, worker)? {
+            return Ok(Some(rows));
+        }
+        if let Some(backwards) = self.by_sets(new, old, worker)? {
+            return Ok(Some(DifferingRows {
+                old: backwards.new,
+                new: backwards.old,
+            }));
+        }
+        // An index has all features, and so can be larger than a region.
+        let is_whole = old.areas.is_none() && new.areas.is_none();
+        let is_mostly_new = 2 * new.table.counts.sum() > new.table.tally.features;
+        if !is_whole || is_mostly_new {
+            return Ok(None);
+        }
+        self.by_indexes(&old.table, &new.table, worker)
+    }
+
+    fn by_sets(
+        &self,
+        old: &TableState,
+        new: &TableState,
+        worker: &Worker,
+    ) -> Result<Option<DifferingRows>, Fault> {
+        let are_few =
+            |sets: &&[ChangeSet]| sets.iter().map(|set| set.rows).sum::<u64>() <= IDS_IN_MEMORY;
+        let Some(sets) = new.table.since(&old.name, &new.name).filter(are_few) else {
+            return Ok(None);
+        };
+        let changes = match self.folded_changes(&new.table, sets, new.areas.as_ref(), worker) {
+            // A sweep deletes the sets before the base.
+            Err(fault)
+                if fault.kind != FaultKind::Unavailable
+                    && sets.len() > new.table.since_base().len() =>
+            {
+                return Ok(None);
+            }
+            changes => changes?,
+        };
+        // A set has the old place of each row that has moved or is deleted.
+        let mut sought = SoughtBuilder::default();
+        for rows in changes.unfolded() {
+            let rows = rows?;
+            (0..rows.len()).for_each(|row| sought.add(rows.head(row)));
+        }
+        let sought = Some(Arc::new(sought.finish()));
+        Ok(Some(DifferingRows {
+            old: self.folded(&old.table, old.areas.as_ref(), sought, worker)?,
+            new: changes,
+        }))
+    }
+
+    fn by_indexes(
+        &self,
+        old: &ReleasedTable,
+        new: &ReleasedTable,
+        worker: &Worker,
+    ) -> Result<Option<DifferingRows>, Fault> {
+        let mut before = self.index_of(old, worker)?;
+        let mut sought = SoughtBuilder::default();
+        let mut seek = |head: RowHead<'_>| {
+            if sought.count() <= IDS_IN_MEMORY {
+                sought.add(head);
+            }
+        };
+        self.each_known(new, worker, |head| {
+            let mut is_equal = false;
+            while let Some(old) = before.head().filter(|old| old.id <= head.id) {
+                is_equal = old.id == head.id && old.digest == head.digest;
+                if !is_equal {
+                    seek(old);
+                }
+                before.advance()?;
+            }
+            if !is_equal {
+                seek(head);
+            }
+            Ok(())
+        })?;
+        while let Some(old) = before.head() {
+            seek(old);
+            before.advance()?;
+        }
+        if sought.count() > IDS_IN_MEMORY {
+            return Ok(None);
+        }
+        let sought = Some(Arc::new(sought.finish()));
+        Ok(Some(DifferingRows {
+            old: self.folded(old, None, sought.clone(), worker)?,
+            new: self.folded(new, None, sought, worker)?,
+        }))
+    }
+
+    /// Downloads the ids, the digests and the boxes of a table, which have the order of the ids.
+    fn index_of(
+        &self,
+        table: &ReleasedTable,
+        worker: &Worker,
+    ) -> Result<BatchCursor<'static>, Fault> {
+        let mut file = RowFile::new(worker.spool());
+        let mut batches = Vec::new();
+        let mut store = |heads: HeadBuilder| {
+            batches.push(file.append(EncodedRows::of(&heads.with_nulls(&Arc::default()))?)?);
+            Ok::<_, Fault>(())
+        };
+        let mut heads = HeadBuilder::default();
+        self.each_known(table, worker, |head| {
+            heads.push(RowHead {
+                claim: None,
+                ..head
+            });
+            if heads.len() < BATCH_ROWS {
+                return Ok(());
+            }
+            store(std::mem::take(&mut heads))
+        })?;
+        if !heads.is_empty() {
+            store(heads)?;
+        }
+        BatchCursor::new(batches.into_iter().map(move |stored| file.read(&stored)))
+    }
+}
