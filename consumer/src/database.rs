@@ -17,7 +17,7 @@ pub mod gpkg {
     }
 
     pub mod check {
-        pub use crate::sink::gpkg::check::index_flaw;
+        pub use crate::sink::gpkg::check::{index_flaw, other_srs};
     }
 
     pub mod connection {

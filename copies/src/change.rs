@@ -68,6 +68,9 @@ pub struct TableStatus {
     /// Name that the user has given to that table, without its schema.
     #[serde(skip)]
     pub given_name: Option<String>,
+    /// The CRS that someone has declared for the layer instead of that of its shape.
+    #[serde(skip)]
+    pub(crate) other_system: Option<String>,
 }
 
 /// A feature, or its absence.
@@ -249,12 +252,28 @@ impl TableChange<'_> {
             has_own_columns: false,
             is_missing: false,
             given_name: None,
+            other_system: None,
         };
         serde_json::to_string(&status).ok()
     }
 }
 
 impl TableStatus {
+    /// Returns how its geometry column differs, if someone has declared another CRS for it.
+    pub(crate) fn system_flaw(&self, geometry: &str) -> Option<ColumnDifference> {
+        let has = format!("geometry in {}", self.other_system.as_ref()?);
+        let needs = format!("geometry in {}", self.shape.system);
+        Some((geometry.to_owned(), Some(has), Some(needs)))
+    }
+
+    /// Returns what to tell when a write has taken such a CRS back.
+    pub(crate) fn system_remark(&self) -> Option<String> {
+        let other = self.other_system.as_ref()?;
+        Some(format!(
+            "its CRS was changed to {other}, which this pull undoes; to get other coordinates, choose their CRS in a pull"
+        ))
+    }
+
     /// Reads the text in the table with this name.
     pub(crate) fn parse(table: &str, text: Option<&str>) -> Result<Self, Fault> {
         serde_json::from_str(text.unwrap_or_default()).map_err(|why| {

@@ -9,7 +9,10 @@ use geoclaim_consumer::database::{
 use geoclaim_table::TableShape;
 use rusqlite::{Connection, Result, params};
 
-use super::rows::{RowFailure, srs_id};
+use super::{
+    rows::{RowFailure, srs_id},
+    system,
+};
 use crate::{ColumnList, Dialect, TableColumns, TableLayout};
 
 /// What follows the type of the key.
@@ -169,7 +172,7 @@ pub(super) fn describe(
     connection: LayerConnection<'_>,
     layout: &TableLayout,
     shape: &TableShape,
-) -> Result<()> {
+) -> Result<(), RowFailure> {
     const TYPE: &str = "INSERT INTO gpkg_extensions VALUES ({features_name}, ?1, ?2, 'http://www.geopackage.org/spec120/#extension_geometry_types', 'read-write')";
     const CONTENTS: &str = "INSERT INTO gpkg_contents (table_name, data_type, identifier, srs_id)
       VALUES ({features_name}, ?2, (SELECT {features_name} EXCEPT SELECT identifier FROM gpkg_contents), ?1)
@@ -183,6 +186,7 @@ pub(super) fn describe(
     let file = connection.file;
     let srs_id = srs_id(shape);
     if layout.has_geometry {
+        system::remove_wrong_definition(connection, shape)?;
         add_system(file, shape)?;
         connection.execute(CONTENTS, params![srs_id, "features"])?;
         connection.execute(

@@ -11,6 +11,7 @@ mod removal;
 mod rename;
 mod reshape;
 mod rows;
+mod system;
 mod update;
 mod upkeep;
 
@@ -141,7 +142,10 @@ fn status(connection: LayerConnection<'_>) -> Result<Option<TableStatus>, RowFai
     {
         return Err(tables.taken().into());
     }
-    status.is_intact = is_same_table && flaws.is_empty();
+    if !status.is_missing {
+        status.other_system = system::other_than(connection, &status.shape)?;
+    }
+    status.is_intact = is_same_table && flaws.is_empty() && status.other_system.is_none();
     Ok(Some(status))
 }
 
@@ -327,7 +331,10 @@ fn compare_in(
         }
     }
     Ok(Some(TableDifferences {
-        columns: flaws,
+        columns: flaws
+            .into_iter()
+            .chain(status.system_flaw(&layout.geometry))
+            .collect(),
         own_columns: columns.own(),
         ..differences
     }))
@@ -440,6 +447,9 @@ fn write(
     let is_new = !connection.has_table("features")?;
     if change.scope == RowScope::Whole {
         create::complete_file(connection)?;
+        merge
+            .remarks
+            .extend(status.as_ref().and_then(TableStatus::system_remark));
     }
     let differences = match status.filter(|_| !is_new) {
         Some(status) if change.is_idle(&status) => TableDifferences::default(),

@@ -115,8 +115,9 @@ fn wanted_styles(
     styles.values_mut().for_each(|it| it.add_columns(&columns));
     let mut plain = LayerStyle::plain();
     plain.add_columns(&columns);
-    if plain != LayerStyle::plain() && !styles.values().any(|it| it.is_default) {
-        styles.entry(plain.name.clone()).or_insert(plain);
+    // QGIS loads a style also if none is the default, and this one would hide it.
+    if plain != LayerStyle::plain() && styles.is_empty() {
+        styles.insert(plain.name.clone(), plain);
     }
     styles
 }

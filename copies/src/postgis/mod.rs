@@ -10,6 +10,7 @@ mod rename;
 mod reshape;
 mod rows;
 mod session;
+mod system;
 mod update;
 mod values;
 
@@ -123,7 +124,8 @@ async fn status(session: &Session, tables: &LayerTables) -> Result<Option<TableS
     {
         return Err(tables.taken());
     }
-    status.is_intact = is_same_table && flaws.is_empty();
+    status.other_system = system::other_than(session, tables, &status.shape).await?;
+    status.is_intact = is_same_table && flaws.is_empty() && status.other_system.is_none();
     Ok(Some(status))
 }
 
@@ -186,8 +188,15 @@ async fn write(
         status.as_ref().map_or(change.shape, |it| &it.shape),
         Dialect::Postgres,
     );
-    let has_system =
-        |it: &TableStatus| it.shape.system == change.shape.system && !it.shape.lacks_geometry;
+    let has_system = |it: &TableStatus| {
+        it.shape.system == change.shape.system
+            && !it.shape.lacks_geometry
+            && it.other_system.is_none()
+    };
+    if let Some(remark) = status.as_ref().and_then(TableStatus::system_remark) {
+        system::restore(session, tables, change).await?;
+        merge.remarks.push(remark);
+    }
     if layout.has_geometry && !(has_table && status.as_ref().is_some_and(has_system)) {
         create::system(session, change.shape).await?;
     }
@@ -263,6 +272,9 @@ pub(crate) async fn compare(
         }
     }
     differences.columns = flaws;
+    differences
+        .columns
+        .extend(status.system_flaw(&layout.geometry));
     differences.own_columns = columns.own();
     session.end(Some(differences)).await
 }

@@ -139,6 +139,22 @@ impl LayerStyle {
         Some((style, has_code))
     }
 
+    /// Makes the style that QGIS loads for a layer its only default. `styles` have the times of their last change.
+    ///
+    /// QGIS takes a default, or else the newest style. All styles of a copy have the time of its pull.
+    pub fn with_one_default(styles: Vec<(Self, Option<i128>)>) -> Vec<Self> {
+        let rank = |at: &usize| (styles[*at].0.is_default, styles[*at].1);
+        // Of equal ones, `max_by_key` returns the last, and QGIS the first.
+        let loaded = (0..styles.len()).rev().max_by_key(rank);
+        let mut styles = Vec::from_iter(styles.into_iter().map(|(style, _)| style));
+        if styles.len() > 1 {
+            for (at, style) in styles.iter_mut().enumerate() {
+                style.is_default = Some(at) == loaded;
+            }
+        }
+        styles
+    }
+
     /// Returns a default style that changes nothing.
     pub fn plain() -> Self {
         Self {

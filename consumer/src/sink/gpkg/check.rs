@@ -2,7 +2,8 @@
 
 use async_trait::async_trait;
 use geoclaim_common::{Fault, Spool, sort::Sorter, sqlite::is_busy};
-use rusqlite::{Error, ErrorCode, Result};
+use geoclaim_geometry::system::WGS_84;
+use rusqlite::{Error, ErrorCode, OptionalExtension as _, Result};
 
 use super::{
     GeoPackageSink,
@@ -26,6 +27,26 @@ const TRIGGERS: [&str; 2] = [
 
 /// Largest difference between an edge and its float in the index, as a part of the edge.
 const ROUNDING: f64 = 1e-6;
+
+const DECLARE_WGS_84: &str =
+    "UPDATE gpkg_contents SET srs_id = 4326 WHERE table_name = {features_name} COLLATE NOCASE;
+  UPDATE gpkg_geometry_columns SET srs_id = 4326 WHERE table_name = {features_name} COLLATE NOCASE";
+
+/// Describes the SRS that the tables of the standard name for the layer, unless it has this number.
+pub fn other_srs(connection: LayerConnection<'_>, srs_id: i32) -> Result<Option<String>> {
+    const OTHER: &str = "SELECT 'SRS ' || coalesce(srs_id, 'null')
+      FROM (SELECT table_name, srs_id FROM gpkg_geometry_columns UNION ALL SELECT table_name, srs_id FROM gpkg_contents)
+      WHERE table_name = {features_name} COLLATE NOCASE AND srs_id IS NOT ?1";
+    if !connection
+        .file
+        .table_exists(None, "gpkg_geometry_columns")?
+    {
+        return Ok(None);
+    }
+    connection
+        .query_row(OTHER, [srs_id], |row| row.get(0))
+        .optional()
+}
 
 #[async_trait]
 impl LayerCheck for GeoPackageSink {
@@ -55,6 +76,15 @@ impl LayerCheck for GeoPackageSink {
                 false => connection.file.unchecked_transaction()?,
             };
             let mut flaws = Vec::new();
+            if let Some(other) = other_srs(connection, WGS_84.into())? {
+                if repairs {
+                    connection.execute_batch(DECLARE_WGS_84)?;
+                } else {
+                    let [has, needs] =
+                        [&*other, "EPSG:4326"].map(|crs| Some(format!("geometry in {crs}")));
+                    flaws.push(ColumnFlaw::of_table("geom".to_owned(), has, needs));
+                }
+            }
             for due in due_repairs(connection)? {
                 if !repairs {
                     flaws.push(due.flaw(None));

@@ -1,6 +1,6 @@
 //! Reads what explains a table of PostgreSQL: its comments, the labels of its enums, and what QGIS has stored.
 
-use geoclaim_common::{Fault, postgres::fault_of};
+use geoclaim_common::{Fault, postgres::fault_of, values::parse_time};
 use geoclaim_table::description::{
     About, ColumnDescription, DomainRule, LayerStyle, MetadataDocument, TableDescription,
     ValueDomain,
@@ -103,15 +103,19 @@ pub(super) async fn of(
             description.columns.insert(row.get(0), column);
         }
     }
+    let mut styles = Vec::new();
     for row in rows_of_qgis(client, "layer_styles", names, &mut description.unreadable).await? {
-        description.styles.push(LayerStyle {
+        let style = LayerStyle {
             name: text(&row, "stylename"),
             description: text(&row, "description"),
             is_default: row["useasdefault"] == true,
             qml: text(&row, "styleqml"),
             sld: text(&row, "stylesld"),
-        });
+        };
+        let time = parse_time(&text(&row, "update_time"));
+        styles.push((style, time.and_then(|time| time.instant())));
     }
+    description.styles = LayerStyle::with_one_default(styles);
     let metadata = rows_of_qgis(
         client,
         "qgis_layer_metadata",

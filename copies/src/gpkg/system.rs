@@ -1,0 +1,81 @@
+//! The CRS that a file declares for a layer. Another program can change it without touching a row.
+
+use geoclaim_common::{Fault, FaultKind};
+use geoclaim_consumer::database::gpkg::{check, connection::LayerConnection};
+use geoclaim_geometry::system::ReferenceSystem;
+use geoclaim_table::TableShape;
+use rusqlite::{Connection, OptionalExtension as _, Result};
+
+use super::rows::{RowFailure, srs_id};
+
+/// Describes the CRS that the layer declares, unless it is that of the shape.
+pub(super) fn other_than(
+    connection: LayerConnection<'_>,
+    shape: &TableShape,
+) -> Result<Option<String>> {
+    if shape.lacks_geometry {
+        return Ok(None);
+    }
+    match check::other_srs(connection, srs_id(shape))? {
+        Some(other) => Ok(Some(other)),
+        None => other_definition(connection.file, shape),
+    }
+}
+
+/// Describes what the file has under the number of the shape's CRS, unless it is that CRS.
+fn other_definition(file: &Connection, shape: &TableShape) -> Result<Option<String>> {
+    const DEFINITION: &str = "SELECT CAST(organization AS TEXT), CAST(organization_coordsys_id AS INTEGER), CAST(definition AS TEXT)
+      FROM gpkg_spatial_ref_sys WHERE srs_id = ?1";
+    let number = srs_id(shape);
+    if number <= 0 {
+        return Ok(None);
+    }
+    let found = file.query_row(DEFINITION, [number], |row| row.try_into());
+    let Some((authority, code, wkt)): Option<(String, i64, String)> = found.optional()? else {
+        return Ok(Some(format!(
+            "SRS {number}, which the file does not define"
+        )));
+    };
+    let wanted = &shape.system;
+    let declared = ReferenceSystem::of_record(&authority, code, &wkt);
+    let defined = ReferenceSystem::parse(&wkt);
+    let is_our_text = wanted.wkt().is_some_and(|own| own == wkt);
+    // Programs spell the definition of a registered CRS in many ways.
+    let is_right = match wanted.authority() {
+        Some((_, own)) => {
+            let names_other = defined.authority().is_some_and(|(_, named)| named != own);
+            i64::from(own) == code && (is_our_text || (declared.srid() == own && !names_other))
+        }
+        None => is_our_text || declared.is_same(wanted),
+    };
+    Ok((!is_right).then(|| format!("another definition of SRS {number}")))
+}
+
+/// Removes a wrong definition of the shape's CRS, so that the right one can be added.
+pub(super) fn remove_wrong_definition(
+    connection: LayerConnection<'_>,
+    shape: &TableShape,
+) -> Result<(), RowFailure> {
+    const FOREIGN_LAYER: &str = "SELECT table_name FROM gpkg_geometry_columns WHERE srs_id = ?1 AND table_name <> {features_name} COLLATE NOCASE
+      AND NOT EXISTS (SELECT 1 FROM sqlite_schema WHERE tbl_name = table_name COLLATE NOCASE AND name GLOB '*geoclaim_*mark')";
+    let file = connection.file;
+    let number = srs_id(shape);
+    let is_defined = "SELECT 1 FROM gpkg_spatial_ref_sys WHERE srs_id = ?1";
+    if !file.prepare(is_defined)?.exists([number])? || other_definition(file, shape)?.is_none() {
+        return Ok(());
+    }
+    let foreign = connection.query_row(FOREIGN_LAYER, [number], |row| row.get::<_, String>(0));
+    if let Some(foreign) = foreign.optional()? {
+        let detail = format!(
+            "cannot pull into the layer {:?}: it needs SRS {number} for {}, but the layer {foreign:?} uses another definition under that number; pull into another file",
+            connection.tables.name(),
+            shape.system
+        );
+        return Err(Fault::new(FaultKind::Rejected, detail).into());
+    }
+    file.execute(
+        "DELETE FROM gpkg_spatial_ref_sys WHERE srs_id = ?1",
+        [number],
+    )?;
+    Ok(())
+}
