@@ -34,6 +34,10 @@ pub struct SchemaColumn {
     /// The exact type, if `kind` does not say all.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     exact: Option<CellType>,
+    /// Whether spaces at the end of a text only fill it up, as in `char(n)` of PostgreSQL.
+    #[doc(hidden)]
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_padded: bool,
 }
 
 impl SchemaColumn {
@@ -44,6 +48,7 @@ impl SchemaColumn {
             name,
             kind,
             exact: None,
+            is_padded: false,
         }
     }
 
@@ -52,7 +57,12 @@ impl SchemaColumn {
     pub fn of(Column { name, kind: exact }: Column) -> Self {
         let kind = ColumnType::of(&exact);
         let exact = Some(exact).filter(|it| *it != kind.usual());
-        Self { name, kind, exact }
+        Self {
+            name,
+            kind,
+            exact,
+            is_padded: false,
+        }
     }
 
     /// Returns the column with its exact type.

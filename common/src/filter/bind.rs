@@ -150,6 +150,7 @@ impl Operand {
                 parse_time(&text[..offset.unwrap_or(text.len())])
             }
             (Cell::Text(text), _, Family::Instant | Family::TimeOfDay) => parse_time(text),
+            (Cell::Text(_), CellType::Text, _) => Some(other.unpadded(value.clone())),
             (Cell::Text(_), CellType::Uuid, _) | (Cell::Text(_), _, Family::Bytes) => {
                 value.clone().converted(kind)
             }
@@ -240,6 +241,7 @@ impl Binder<'_> {
                 index,
                 path,
                 binary: self.binary,
+                is_padded: self.columns[index].is_padded,
             }));
         }
         match self.ids.iter().find(|it| it.name == name) {

@@ -100,6 +100,8 @@ struct BoundColumn {
     path: Vec<String>,
     kind: CellType,
     binary: BinaryText,
+    /// Whether a comparison ignores the spaces at the end of its texts. A pattern does not, as in PostgreSQL.
+    is_padded: bool,
 }
 
 /// Names that stand for the geometry, unless a column has them.
@@ -160,14 +162,26 @@ impl Condition {
     }
 }
 
+impl Operand {
+    /// Returns a value without the spaces that fill it up to the width of this column.
+    fn unpadded<'a>(&self, value: Cell<'a>) -> Cell<'a> {
+        match (&self.source, value) {
+            (OperandSource::Column(column), Cell::Text(text)) if column.is_padded => {
+                Cell::Text(text.trim_end_matches(' ').to_owned().into())
+            }
+            (_, value) => value,
+        }
+    }
+}
+
 impl OperandComparison {
     fn truth(&self, row: &FilterRow<'_>) -> Option<bool> {
-        let first = row.value(&self.first);
+        let first = self.first.unpadded(row.value(&self.first));
         let compare = if self.is_typed { order } else { loose_order };
         let holds = |other: &Operand| {
             let found = match &other.source {
                 OperandSource::Literal(value) => compare(&first, value),
-                _ => compare(&first, &row.value(other)),
+                _ => compare(&first, &other.unpadded(row.value(other))),
             };
             found.map(|it| self.orders.contains(&it))
         };

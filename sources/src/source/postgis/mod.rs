@@ -211,6 +211,9 @@ fn open(
             access.run(async |client| query.typed_columns(client, |it| request.wants(it)).await);
         columns = found.map_err(|fault| io::Error::other(fault.detail))?;
         table.schema.columns = columns.iter().cloned().map(SchemaColumn::of).collect();
+        for column in &mut table.schema.columns {
+            column.is_padded = query.is_padded(&column.name);
+        }
         builder = Some(BatchBuilder::new(request, columns.clone()));
     }
     let place = |name: &String| {

@@ -257,6 +257,12 @@ impl TableQuery {
         self.geometry.map_or("", |at| &self.shape[at].0)
     }
 
+    /// Returns whether a column has the type `char(n)`.
+    pub(super) fn is_padded(&self, name: &str) -> bool {
+        let mut columns = self.shape.iter();
+        columns.any(|(own, kind, ..)| own == name && *kind == Type::BPCHAR.oid())
+    }
+
     /// Returns the most characters in the columns that declare a limit.
     pub(super) fn widths(&self) -> std::collections::BTreeMap<String, u32> {
         // The modifier counts the header of a value.
