@@ -14,7 +14,7 @@ use geoclaim_common::{
 use geoclaim_geometry::system::{NO_CODE, WGS_84};
 
 /// Members of a feature that repeat what its row says.
-const IGNORED: [&str; 3] = ["id", "bbox", "crs"];
+pub(super) const IGNORED: [&str; 3] = ["id", "bbox", "crs"];
 
 /// Computes the digests of a batch.
 #[derive(Debug)]

@@ -3,9 +3,12 @@
 use std::collections::BTreeSet;
 
 use arrow_array::{Array, MapArray, cast::AsArray as _};
-use geoclaim_common::values::{Cell, CellType, Precision, is_double, not_finite};
+use geoclaim_common::values::{Cell, CellType, Precision, is_double, members, not_finite};
 
-use super::{digest::cell_bytes, rows::Rows};
+use super::{
+    digest::{IGNORED, cell_bytes},
+    rows::Rows,
+};
 
 /// Where rows are written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -36,6 +39,18 @@ impl Losses {
             find(array, &column.kind, format, &mut found);
             all.0
                 .extend(found.into_iter().map(|it| (column.name.clone(), it)));
+        }
+        all
+    }
+
+    /// Returns the members that the GeoJSON features of some rows have had beside their properties.
+    pub fn of_members(rows: &Rows) -> Self {
+        let mut all = Self::default();
+        let objects = (0..rows.len()).filter_map(|row| members(rows.members(row)?));
+        for (name, _) in objects.flatten() {
+            if !IGNORED.contains(&&*name) {
+                all.add(&name, "the values are left out, because the GeoJSON source has them beside its properties");
+            }
         }
         all
     }

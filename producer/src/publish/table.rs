@@ -199,10 +199,11 @@ impl TableReader {
         let mut body = body.map_err(|it| problem(it, false))?;
         let accepted = body.accept(&self.notes, |raw, crs| {
             let (members, scanned) = scan(raw, crs)?;
-            let id = self
-                .settings
-                .id_rule
-                .feature_id(&raw.bytes, &members, raw.place.index);
+            let id = source.key.rule_for(&self.settings.id_rule).feature_id(
+                &raw.bytes,
+                &members,
+                raw.place.index,
+            );
             Ok((
                 id.map_err(|it| ReadProblem::new(raw.place, it))?,
                 members,

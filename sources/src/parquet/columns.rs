@@ -18,6 +18,7 @@ use serde_json::{Map, Value};
 
 use super::{
     decoding::{Decoding, Leaves},
+    exported::Restoration,
     pandas::PandasMetadata,
 };
 
@@ -26,6 +27,7 @@ use super::{
 pub(super) struct FileColumn {
     pub(super) column: Column,
     pub(super) origin: ColumnOrigin,
+    pub(super) restoration: Option<Restoration>,
 }
 
 #[derive(Debug)]
@@ -70,6 +72,7 @@ pub(super) fn of_fields(
         columns.push(FileColumn {
             column: Column::new(name, decoding.kind.clone()),
             origin: ColumnOrigin::Field(at, decoding),
+            restoration: None,
         });
     }
     Ok(columns)
@@ -102,7 +105,11 @@ pub(super) fn add_others(
     for (name, kind, origin) in index.into_iter().chain(keys) {
         if columns.iter().all(|it| it.column.name != name) {
             let column = Column::new(name, kind);
-            columns.push(FileColumn { column, origin });
+            columns.push(FileColumn {
+                column,
+                origin,
+                restoration: None,
+            });
         }
     }
 }
@@ -123,7 +130,11 @@ impl FileColumn {
         read: impl Fn(usize) -> ArrayRef,
     ) -> Result<ArrayRef> {
         if let ColumnOrigin::Field(at, decoding) = &self.origin {
-            return Ok(decoding.decode(&read(*at))?);
+            let array = decoding.decode(&read(*at))?;
+            return match &self.restoration {
+                Some(restoration) => restoration.apply(&array, &self.column),
+                None => Ok(array),
+            };
         }
         let mut builder = ColumnBuilder::new(&self.column.kind);
         for row in rows {

@@ -35,7 +35,7 @@ struct LineWriter<'a> {
     rows: &'a DecodedRows,
     /// Each name in JSON with a colon, and the index of its column, in the order of the names.
     members: Vec<(String, usize)>,
-    /// Index of the column `id`.
+    /// Index of the column with the member `id`.
     id: Option<usize>,
     /// Whether the lines are all that is kept of the values.
     notes_values: bool,
@@ -69,8 +69,8 @@ impl FileContext {
         let mut heads = BatchHeads::default();
         let mut kept = Vec::with_capacity(rows.geometries.len());
         for row in 0..rows.geometries.len() {
-            let [member, property] =
-                [writer.id, id_column].map(|at| at.map_or(Cell::Null, |at| writer.cell(at, row)));
+            let member = writer.member(row);
+            let property = id_column.map_or(Cell::Null, |at| writer.cell(at, row));
             let stored = writer.geometry(row);
             let converted = self.wkb(&stored);
             let plain = converted.as_deref().and_then(|it| request.plain(it));
@@ -108,7 +108,7 @@ impl FileContext {
             .columns
             .iter()
             .zip(&rows.cells)
-            .filter(|it| request.wants(&it.0.name));
+            .filter(|it| self.is_property(&it.0.name) && request.wants(&it.0.name));
         let cells = wanted
             .clone()
             .map(|it| chosen(it.1))
@@ -152,9 +152,13 @@ impl<'a> LineWriter<'a> {
         let mut names = Vec::from_iter(rows.columns.iter().map(|it| &*it.name).zip(0..));
         names.sort_unstable();
         Self {
-            id: names.iter().find(|it| it.0 == "id").map(|it| it.1),
+            id: names
+                .iter()
+                .find(|it| it.0 == file.id_column())
+                .map(|it| it.1),
             members: names
                 .iter()
+                .filter(|(name, _)| file.is_property(name))
                 .map(|(name, at)| (format!("{}:", Value::from(*name)), *at))
                 .collect(),
             file,
@@ -169,6 +173,20 @@ impl<'a> LineWriter<'a> {
             &self.rows.columns[column].kind,
             row,
         )
+    }
+
+    /// Returns the member `id` of a row. An export has written all ids as text.
+    fn member(&self, row: usize) -> Cell<'a> {
+        let value = self.id.map_or(Cell::Null, |at| self.cell(at, row));
+        let export = self.file.export.as_ref();
+        if export.is_some_and(|note| note.has_number_ids)
+            && let Cell::Text(text) = &value
+            && let Ok(number) = text.parse::<i64>()
+            && number.to_string() == *text
+        {
+            return Cell::Whole(number.into());
+        }
+        value
     }
 
     fn geometry(&self, row: usize) -> Cell<'a> {
@@ -216,10 +234,8 @@ impl<'a> LineWriter<'a> {
             file.note_once(NoteKind::Measures, &file.path);
         }
         text.extend(br#"{"type":"Feature""#);
-        let id = self
-            .id
-            .map(|at| JsonWriter::new(Spelling::Parquet).text(&self.cell(at, row)));
-        if let Some(id) = id.filter(|it| matches!(it.as_bytes(), [b'"' | b'-' | b'0'..=b'9', ..])) {
+        let id = JsonWriter::new(Spelling::Parquet).text(&self.member(row));
+        if matches!(id.as_bytes(), [b'"' | b'-' | b'0'..=b'9', ..]) {
             text.extend(br#","id":"#);
             text.extend(id.as_bytes());
         }

@@ -10,7 +10,10 @@ use std::{
 
 use geoclaim_common::values::Column;
 use geoclaim_geometry::Bbox;
-use geoclaim_table::arrow_array::{ArrayRef, NullArray};
+use geoclaim_table::{
+    ExportNote,
+    arrow_array::{ArrayRef, NullArray},
+};
 use parking_lot::Mutex;
 use parquet::{
     arrow::{
@@ -49,6 +52,8 @@ pub(super) struct FileContext {
     pub(super) within: Option<Bbox>,
     /// Columns that the user has named for the ids.
     pub(super) id_columns: Vec<String>,
+    /// The note of a file that is read as an export of geoclaim.
+    pub(super) export: Option<ExportNote>,
     pub(super) path: String,
     pub(super) notes: InputNotes,
     /// Kinds of notes that count files, and have counted this one.
@@ -103,6 +108,21 @@ impl<T: Send + 'static> GroupOutput<T> {
 }
 
 impl FileContext {
+    /// Returns the name of the column that gives the features their member `id`.
+    pub(super) fn id_column(&self) -> &str {
+        match &self.export {
+            Some(note) => note.key_column.as_ref().unwrap_or(&note.id_column),
+            None => "id",
+        }
+    }
+
+    /// Returns whether a column is more than the ids that an export has added.
+    pub(super) fn is_property(&self, name: &str) -> bool {
+        self.export
+            .as_ref()
+            .is_none_or(|note| note.id_column != name)
+    }
+
     /// Passes the rows of a group to `visit`, while that returns `true`.
     fn read(
         &self,

@@ -8,6 +8,7 @@
 
 mod columns;
 mod decoding;
+mod exported;
 mod features;
 mod geoarrow;
 mod geometry_column;
@@ -20,14 +21,14 @@ mod remote;
 mod variant;
 
 use std::{
-    collections::VecDeque,
+    collections::{BTreeMap, VecDeque},
     io::{self, Read},
     sync::Arc,
 };
 
 use geoclaim_common::schema::{Schema, SchemaColumn};
 use geoclaim_geometry::Bbox;
-use geoclaim_table::description::TableDescription;
+use geoclaim_table::{ExportNote, description::TableDescription};
 use parquet::{
     arrow::arrow_reader::{ArrowReaderMetadata, ArrowReaderOptions},
     errors::{ParquetError, Result},
@@ -38,6 +39,7 @@ use parquet::{
 };
 
 use columns::FileColumn;
+use exported::Restoration;
 use geometry_column::GeometryColumn;
 use group::{DecodedRows, FileContext, GroupOutput, RowConversion};
 use group_bytes::SharedFile;
@@ -46,7 +48,7 @@ pub use remote::{RemoteFile, RemoteReader, remote_files};
 
 use crate::{
     read::{InputNotes, NO_FEATURES, NoteKind},
-    table::{BatchRequest, GeometryFacts, TypedBatches, geometry_type},
+    table::{BatchRequest, GeometryFacts, SourceKey, TypedBatches, geometry_type},
 };
 
 /// First bytes of a Parquet file.
@@ -72,6 +74,8 @@ pub(crate) struct ParquetReading<'a> {
     pub(crate) needs_geometry: bool,
     /// Columns that the user has named for the ids.
     pub(crate) id_columns: &'a [String],
+    /// Returns whether a file with this note is read as the table that was exported.
+    pub(crate) takes_export: &'a dyn Fn(&ExportNote) -> bool,
     /// Keys of the path that are text in other files of the dataset.
     pub(crate) path_columns: &'a crate::path_columns::PathColumns,
     pub(crate) notes: &'a InputNotes,
@@ -134,6 +138,7 @@ impl ParquetFeatures {
             wraps_longitudes: false,
             needs_geometry: true,
             id_columns: &[],
+            takes_export: &|_| false,
             path_columns: &Default::default(),
             notes: &InputNotes::default(),
         };
@@ -153,8 +158,12 @@ impl ParquetFeatures {
         let metadata = ParquetMetaDataReader::new()
             .parse_and_finish(&file)
             .map_err(damaged)?;
+        let export = exported::note_of(&metadata).filter(reading.takes_export);
         let mut column =
             GeometryColumn::find(&metadata, reading.needs_geometry || within.is_some())?;
+        if column.is_guessed() && export.as_ref().is_some_and(|note| note.lacks_geometry) {
+            column = GeometryColumn::default();
+        }
         column
             .edges
             .iter_mut()
@@ -218,6 +227,11 @@ impl ParquetFeatures {
                 pandas::is_unnamed_index(&it.name) && !reading.id_columns.contains(&it.name);
             !is_index && Some(&*it.name) != column.covering_root()
         });
+        if let Some(note) = &export {
+            for own in &mut columns {
+                own.restoration = Restoration::of(&mut own.column, note);
+            }
+        }
         columns::add_others(
             &mut columns,
             &pandas,
@@ -238,6 +252,7 @@ impl ParquetFeatures {
             geometry,
             column,
             within,
+            export,
         };
         Ok(Self {
             groups: RowGroups {
@@ -285,21 +300,39 @@ impl ParquetFeatures {
 
     /// Returns the schema: the columns of the file, then its index and the keys of its path.
     pub(crate) fn schema(&self) -> Schema {
+        let context = &*self.groups.context;
         let FileContext {
             columns, column, ..
-        } = &*self.groups.context;
+        } = context;
         let mut schema = Schema::default();
         schema.columns = columns
             .iter()
+            .filter(|own| context.is_property(&own.column.name))
             .map(|it| SchemaColumn::of(it.column.clone()))
             .collect();
-        schema.id_column = columns
-            .iter()
-            .any(|it| it.column.name == "id")
-            .then(|| "id".to_owned());
+        let mut names = schema.columns.iter().map(|own| &own.name);
+        schema.id_column = names.find(|name| *name == context.id_column()).cloned();
         schema.geometry_type = geometry_type(column.kind());
         schema.crs = Some(column.crs().unwrap_or("EPSG:4326").to_owned());
         schema
+    }
+
+    /// Returns the columns that its ids are made from.
+    pub(crate) fn key(&self) -> SourceKey {
+        let mut key = SourceKey::of(self.schema().id_column);
+        if let Some(note) = &self.groups.context.export {
+            key.is_exported = true;
+            if key.columns.is_empty() {
+                key.columns.clone_from(&note.source_key);
+            }
+        }
+        key
+    }
+
+    /// Returns the most characters in the columns that have a limit. Only an export has any.
+    pub(crate) fn widths(&self) -> BTreeMap<String, u32> {
+        let export = self.groups.context.export.as_ref();
+        export.map(|note| note.widths.clone()).unwrap_or_default()
     }
 
     /// Returns the rows as batches instead of lines.
@@ -307,10 +340,10 @@ impl ParquetFeatures {
         let RowGroups {
             context, waiting, ..
         } = self.groups;
-        // The column `id` gives the ids, also if it is no property.
+        // The column with the ids is needed also if it is no property.
         let is_read = |at: &usize| {
             let name = &context.columns[*at].column.name;
-            name == "id" || request.wants(name)
+            name == context.id_column() || request.wants(name)
         };
         let wanted = (0..context.columns.len()).filter(is_read).collect();
         let convert = move |file: &FileContext, rows: DecodedRows, send: &dyn Fn(_) -> bool| {

@@ -292,7 +292,7 @@ impl SourceBodies {
     ) -> Option<(Rows, Vec<Result<InputBody, ReadProblem>>)> {
         let TypedBatch { rows, lines } = batch;
         let table = self.table.clone()?;
-        let counts = self.run.id_rule == IdRule::Index;
+        let counts = *table.key.rule_for(&self.run.id_rule) == IdRule::Index;
         let (mut lines, mut bodies, mut heads) =
             (lines.into_iter(), Vec::new(), HeadBuilder::default());
         for (row, index) in (0..rows.len()).zip(first..) {

@@ -1,6 +1,7 @@
 //! Decides what identifies the rows of a layer.
 
 use geoclaim_common::Setting;
+use geoclaim_table::TableKey;
 
 use super::{
     EarlierKey, FileOptions, Opening,
@@ -16,6 +17,9 @@ pub(super) fn identify(
 ) -> Result<SourceKey, String> {
     if options.as_areas {
         return Ok(SourceKey::default());
+    }
+    if let Some(key) = identify_own(rows, opening)? {
+        return Ok(key);
     }
     let rule = &opening.run.id_rule;
     let own_key = rows.table.key_name.clone();
@@ -62,6 +66,60 @@ pub(super) fn identify(
         key.unused = better;
     }
     Ok(key)
+}
+
+/// Gives a layer that was pulled or exported from the table of a push its ids back. Returns `None` for another layer.
+fn identify_own(rows: &mut LayerRows, opening: &Opening) -> Result<Option<SourceKey>, String> {
+    let earlier = &opening.run.earlier;
+    let table = &mut rows.table;
+    let Some(own) = &earlier.own_layer else {
+        return Ok(None);
+    };
+    if !rows.has_stored_keys || !table.is_copy_of(&own.dataset)? {
+        return Ok(None);
+    }
+    rows.ids = match &own.key {
+        TableKey::Whole(_) if opening.run.id_rule.columns().is_empty() => {
+            RowIds::Key(String::new())
+        }
+        TableKey::Whole(_) => return Ok(None),
+        TableKey::Column(name) => {
+            if *name == table.key_name {
+                table.add_key_as_column();
+            }
+            let Some(at) = table.column(name) else {
+                return Ok(None);
+            };
+            RowIds::Column(at)
+        }
+        TableKey::Text => {
+            let Some(at) = table.column(&added_name(&own.columns)) else {
+                return Ok(None);
+            };
+            table.added_ids = Some(table.columns.remove(at).0);
+            RowIds::Added
+        }
+    };
+    let mut key = SourceKey {
+        is_exported: true,
+        ..SourceKey::default()
+    };
+    if let EarlierKey::Columns(names) = &earlier.key {
+        key.columns.clone_from(names);
+    }
+    Ok(Some(key))
+}
+
+/// Returns the name that a copy gives to its column for ids that are texts.
+fn added_name(columns: &[String]) -> String {
+    let numbered = (2..).map(|number| format!("id_{number}"));
+    let mut names = std::iter::once("id".to_owned()).chain(numbered);
+    let is_free = |name: &String| {
+        !columns
+            .iter()
+            .any(|column| column.eq_ignore_ascii_case(name))
+    };
+    names.find(is_free).unwrap_or_default()
 }
 
 fn places(table: &GpkgTable, names: &[String]) -> Option<Vec<usize>> {

@@ -149,11 +149,12 @@ impl FileLayer {
         let mut schema = rows.table.schema();
         schema.id_column = match &rows.ids {
             RowIds::Column(at) => Some(rows.table.columns[*at].1.name.clone()),
-            RowIds::Joined(_) => None,
+            RowIds::Joined(_) | RowIds::Added => None,
             _ => rows.has_stored_keys.then(|| rows.table.key_name.clone()),
         };
         let (mut builder, mut guessed_columns) = (None, Vec::new());
-        if let Some(request) = opening.batch_request(crs, &geometries) {
+        if let Some(mut request) = opening.batch_request(crs, &geometries) {
+            request.id_rule = key.rule_for(&request.id_rule).clone();
             let columns;
             (columns, guessed_columns) = rows
                 .table

@@ -4,10 +4,12 @@ use std::{io, path::Path};
 
 use geoclaim_common::Fault;
 use geoclaim_geometry::{Bbox, geojson::BodyCrs, system::WGS_84};
+use geoclaim_table::ExportNote;
 use parquet::file::reader::ChunkReader;
 
-use super::{FileOptions, OpenedText, Source};
+use super::{EarlierKey, FileOptions, OpenedText, Opening, Source};
 use crate::{
+    identity::IdRule,
     parquet::{ParquetFeatures, ParquetReading, RemoteFile, cause_of, files_in_bucket},
     read::{NoteKind, with_conversion},
     table::{TableFacts, TableOutput},
@@ -24,6 +26,27 @@ pub(super) fn rows_of(file: &Path) -> Option<u64> {
     // The reader can panic in a damaged file.
     let metadata = std::panic::catch_unwind(read).ok()?.ok()?;
     metadata.file_metadata().num_rows().try_into().ok()
+}
+
+impl Opening {
+    /// Returns whether a push reads an export as the table that it was made from. It is a file like any other if the
+    /// options or the dataset have a use for its added column, or want other ids.
+    fn takes_export(&self, note: &ExportNote) -> bool {
+        let earlier = &self.run.earlier;
+        let mut named = Vec::from_iter(self.run.id_rule.columns());
+        named.extend(&earlier.former_texts);
+        if let Some(choice) = &self.choice {
+            named.extend(choice.kept.iter().flatten().chain(&choice.dropped));
+        }
+        let wants_other_ids = match &earlier.key {
+            EarlierKey::Open => self.run.id_rule == IdRule::Index,
+            EarlierKey::Columns(names) => {
+                *names == ["id"] && !note.source_key.is_empty() && note.source_key != *names
+            }
+            _ => false,
+        };
+        self.run.wants_batches && !named.contains(&&note.id_column) && !wants_other_ids
+    }
 }
 
 impl Source {
@@ -83,6 +106,7 @@ impl Source {
                 carries_system: rule.takes_any,
                 needs_geometry: !opening.run.wants_batches,
                 id_columns: opening.run.id_rule.columns(),
+                takes_export: &|note| opening.takes_export(note),
                 path_columns: &opening.path_columns,
                 notes: &opening.notes,
             };
@@ -90,7 +114,8 @@ impl Source {
             let features = features.map_err(|error| io::Error::other(cause_of(error)))?;
             opening.note_epoch(features.epoch());
             let mut geometries = features.geometries();
-            if geometries.is_absent && opening.run.earlier.is_new {
+            let key = features.key();
+            if geometries.is_absent && opening.run.earlier.is_new && !key.is_exported {
                 let choice = format!(
                     "{} has neither GeoParquet metadata nor a column of the type GEOMETRY, so it is a table without geometry",
                     opening.name
@@ -116,16 +141,19 @@ impl Source {
                 schema: features.schema(),
                 has_types: true,
                 is_numbered: false,
-                key: crate::table::SourceKey::of(features.schema().id_column),
+                key,
                 text_columns: Vec::new(),
                 other_columns: vec![features.geometry_column().to_owned()],
                 unreadable_columns: Vec::new(),
                 guessed_columns: Vec::new(),
-                widths: Default::default(),
+                widths: features.widths(),
                 description: opening.described(|| Ok(features.description()))?,
             };
             let rows = match opening.batch_request(table.crs, &table.geometries) {
-                Some(request) => TableOutput::Batches(features.batches(request)),
+                Some(mut request) => {
+                    request.id_rule = table.key.rule_for(&request.id_rule).clone();
+                    TableOutput::Batches(features.batches(request))
+                }
                 None => TableOutput::Lines(Box::new(features)),
             };
             Ok(OpenedText::of_table(rows, table))

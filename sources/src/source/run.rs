@@ -61,6 +61,19 @@ pub struct EarlierData {
     pub key: EarlierKey,
     /// Whether ids from the content replace a key that is withheld.
     pub hides_key: bool,
+    /// `None` if the table is new, or gets other ids.
+    pub own_layer: Option<OwnLayer>,
+}
+
+/// What tells a layer that was pulled or exported from the table, and where that has the ids.
+#[derive(Clone, Debug)]
+pub struct OwnLayer {
+    /// Name of the dataset.
+    pub dataset: String,
+    /// Place of the ids in the table.
+    pub key: geoclaim_table::TableKey,
+    /// Names of its columns.
+    pub columns: Vec<String>,
 }
 
 /// What has identified the rows of a table. A source keeps to that if it can.

@@ -4,7 +4,10 @@ use std::sync::Arc;
 
 use geoclaim_common::schema::{ColumnType, Schema};
 
-use crate::read::{ColumnChoice, ObjectIds, SourceLocation};
+use crate::{
+    identity::IdRule,
+    read::{ColumnChoice, ObjectIds, SourceLocation},
+};
 
 /// Usual names of a key that says nothing about its row.
 const SURROGATES: &str = "fid gid globalid guid id objectid ogc_fid oid uuid";
@@ -22,6 +25,8 @@ pub struct SourceKey {
     pub withheld: Vec<String>,
     /// What names the rows of a service in messages, whatever their ids are.
     pub(crate) object_ids: Option<Arc<ObjectIds>>,
+    /// Whether the table is an export of geoclaim, whose rows bring their ids.
+    pub is_exported: bool,
 }
 
 impl SourceKey {
@@ -35,6 +40,14 @@ impl SourceKey {
     /// Returns the problem of a row with its object id and advice, if the table is a layer of a service.
     pub fn explain(&self, place: SourceLocation, problem: &str) -> Option<String> {
         self.object_ids.as_ref()?.explain(place, problem)
+    }
+
+    /// Returns the rule for its rows. Those of an export keep the numbers that they have got from their first input.
+    pub fn rule_for<'r>(&self, rule: &'r IdRule) -> &'r IdRule {
+        match rule {
+            IdRule::Index if self.is_exported => &IdRule::Member,
+            other => other,
+        }
     }
 
     /// Returns whether a name is a usual one of a key that says nothing about its row. Any other number can be private.

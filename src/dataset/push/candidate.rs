@@ -2,13 +2,14 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use geoclaim_common::Fault;
+use geoclaim_common::{Fault, values::Spelling};
 
 use super::{
     PushJob, Pushed, credentials,
     describe::SourceDescription,
     draft::{ColumnRequest, ReleaseDraft},
     examine::{ExaminedTable, Predecessor},
+    exported::complete_description,
     guards::Guards,
     ids::check_successor,
     recall::recall,
@@ -102,6 +103,7 @@ impl PushJob {
         let (inputs, set) = self.input_tables(release, &mut rules, notices)?;
         let mut candidate = ReleaseDraft::default();
         let mut sources = Vec::new();
+        let mut are_exports = true;
         let mut renamings =
             Renamings::new(before, &Vec::from_iter(inputs.iter().map(|it| &it.name)));
         let needs = inputs.iter().map(|input| {
@@ -134,7 +136,17 @@ impl PushJob {
             if has_default_ids && !is_unasked {
                 key = key.and_then(|()| check_successor(&staged.table, &renamings.lost));
             }
-            sources.push(SourceDescription::of(&staged.facts, &staged.table.rules));
+            let mut source = SourceDescription::of(&staged.facts, &staged.table.rules);
+            are_exports &= staged.facts.is_export();
+            if let Some(earlier) = before.table(&name)
+                && staged.facts.is_export()
+                // A GeoPackage has all descriptions.
+                && staged.facts.sources[0].spelling != Spelling::Layer
+                && release.is_some_and(|latest| latest.rules.describes)
+            {
+                complete_description(&mut source.description, earlier, &before.files, worker)?;
+            }
+            sources.push(source);
             candidate.notes.append(&mut staged.notes);
             // A push in which no table has changed reads no index.
             if before
@@ -161,6 +173,9 @@ impl PushJob {
             notices.give(Notice::OtherTables { names });
         }
         set.check_unchanged()?;
+        if are_exports {
+            rules.schema = release.and_then(|latest| latest.rules.schema.clone());
+        }
         candidate.rules = rules;
         candidate.describe(&sources, notices)?;
         let offered = BTreeSet::from_iter(sources.iter().flat_map(|it| it.description.kinds()));

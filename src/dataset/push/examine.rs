@@ -10,6 +10,7 @@ use geoclaim_table::RowHead;
 use super::{
     PushJob,
     announce::features_of_topic,
+    exported::own_layer,
     guards::Objection,
     ids::IdPlan,
     input::{Input, InputFacts},
@@ -237,19 +238,18 @@ impl PushJob {
             .filter(|it| it.kind == ColumnType::Text)
             .map(|it| it.name.clone());
         let has_topic = !self.connection.place().is_nowhere();
+        let continued = earlier.filter(|table| {
+            !ids.is_requested && sources.len() == 1 && !table.has_values_of_format_1()
+        });
         let so_far = EarlierData {
             text_columns: texts.clone().filter(|_| !infers_anew).collect(),
             former_texts: texts.collect(),
             declared_texts: rules.text_columns.clone(),
-            geometry_columns: rules
-                .geometry_columns
-                .iter()
-                .filter(|_| rules.names_geometry)
-                .cloned()
-                .collect(),
+            geometry_columns: named_geometry_columns(&rules),
             geometry_name: geometry_name(&rules, earlier),
             key: ids.key.clone(),
             hides_key: ids.hides_key,
+            own_layer: continued.map(|table| own_layer(self.connection.topic_name(), table)),
             has_geojson: !matches!(basis, Basis::Rows)
                 && before.topic.as_ref().is_none_or(|it| !it.is_empty()),
             assumes_wgs84: has_topic
@@ -275,13 +275,17 @@ impl PushJob {
             .iter()
             .for_each(|note| notices.give(Notice::Input(note.clone())));
         let (rows, facts) = read?;
-        facts.record_in(&mut rules);
+        let is_export = facts.is_export() && earlier.is_some();
+        if !is_export {
+            facts.record_in(&mut rules);
+        }
         rules.id_source = Some(ids.source_in(&facts));
         let shape = ShapeFacts {
             sources: &facts.sources,
             survey: &facts.survey,
             before: earlier.map(|it| &it.schema),
             infers_anew,
+            is_export: is_export && !ids.is_requested,
         };
         let mut table = ReleasedTable::new(shape.shape()?, rules);
         table.name = name;
@@ -359,6 +363,15 @@ impl PushJob {
             rules.bbox = first.map(Bbox::to_array);
         }
         Ok(sources)
+    }
+}
+
+/// Returns the columns that the publisher has named for the geometry.
+fn named_geometry_columns(rules: &InputRules) -> Vec<String> {
+    if rules.names_geometry {
+        rules.geometry_columns.clone()
+    } else {
+        Vec::new()
     }
 }
 

@@ -11,6 +11,15 @@ use geoclaim_table::TableHeights;
 
 use super::shape::{ShapeFacts, only};
 
+/// Returns whether an export of a table in one system is read as another one.
+fn is_written_as(own: &ReferenceSystem, read: &ReferenceSystem) -> bool {
+    let written = own
+        .projjson()
+        .map(|json| ReferenceSystem::parse(&json.to_string()));
+    written.is_some_and(|written| written.is_same(read))
+        || (read.is_plain() && read.epsg == own.epsg)
+}
+
 impl ShapeFacts<'_> {
     /// Returns the type that all sources declare.
     fn declared(&self) -> Option<GeometryKind> {
@@ -28,6 +37,16 @@ impl ShapeFacts<'_> {
                 .iter()
                 .all(|own| own == base || own.multi() == Some(*base))
         };
+        if let Some(before) = self.before
+            && self.is_export
+            && before
+                .geometry_type
+                .as_deref()
+                .and_then(GeometryKind::named)
+                .is_none_or(|kind| holds(&kind.base))
+        {
+            return before.geometry_type.clone();
+        }
         let base = match (self.declared(), self.before) {
             // A Shapefile calls its multipolygons polygons, and a layer for curves need not have any.
             (Some(kind), _) => {
@@ -52,6 +71,16 @@ impl ShapeFacts<'_> {
         has: fn(&GeometryKind) -> bool,
         before: Option<TableHeights>,
     ) -> TableHeights {
+        let holds = |ordinate: &TableHeights| match ordinate {
+            TableHeights::None => !self.survey.kinds.iter().any(has),
+            TableHeights::All => self.survey.kinds.iter().all(has),
+            TableHeights::Some => true,
+        };
+        if let Some(before) = before.filter(holds)
+            && self.is_export
+        {
+            return before;
+        }
         let declared = self.declared();
         let empty = self
             .survey
@@ -139,6 +168,9 @@ impl ShapeFacts<'_> {
         // Another spelling of the same system is no change.
         Ok(match (found.into_iter().next(), before) {
             (Some(system), Some(before)) if before.is_same(&system) && before.wkt().is_some() => {
+                before.clone()
+            }
+            (Some(system), Some(before)) if self.is_export && is_written_as(before, &system) => {
                 before.clone()
             }
             (Some(system), _) => system,

@@ -177,6 +177,12 @@ impl IdPlan {
 
     /// Returns where the rule has found the ids.
     pub(super) fn source_in(&self, facts: &InputFacts) -> IdSource {
+        let standing = self.standing.as_ref().and_then(|old| old.id_source.clone());
+        if let Some(source) = standing
+            && facts.is_export()
+        {
+            return source;
+        }
         let of = |source: &SourceFacts| match (&self.rule, &source.key) {
             (IdRule::Index, _) => IdSource::Positions,
             (rule, _) if !rule.columns().is_empty() => IdSource::Key(rule.columns().to_vec()),

@@ -49,6 +49,13 @@ pub(super) struct InputFacts {
     pub(super) gone_columns: Vec<String>,
 }
 
+impl InputFacts {
+    /// Returns whether all its sources are exports of geoclaim.
+    pub(super) fn is_export(&self) -> bool {
+        !self.sources.is_empty() && self.sources.iter().all(|source| source.key.is_exported)
+    }
+}
+
 /// An input that is being read.
 pub(super) struct Input<'a> {
     rows: InputRows,

@@ -19,6 +19,7 @@ mod describe;
 mod draft;
 #[warn(clippy::too_many_lines, clippy::match_bool)]
 mod examine;
+mod exported;
 #[warn(clippy::too_many_lines, clippy::match_bool)]
 mod geometries;
 #[warn(clippy::too_many_lines, clippy::match_bool)]

@@ -14,7 +14,7 @@ use geoclaim_geometry::wkb::GeometryKind;
 use geoclaim_producer::publish::table::SourceFacts;
 use geoclaim_table::{TableKey, TableShape, common_type_of, keeps};
 
-use super::survey::RowSurvey;
+use super::{exported::continue_shape, survey::RowSurvey};
 
 /// An input, and the shape before it.
 pub(super) struct ShapeFacts<'a> {
@@ -23,6 +23,8 @@ pub(super) struct ShapeFacts<'a> {
     pub(super) before: Option<&'a TableShape>,
     /// Whether inferred types are taken as they are, and not from the shape before.
     pub(super) infers_anew: bool,
+    /// Whether the input is an export of that table, which does not declare all that its first source has.
+    pub(super) is_export: bool,
 }
 
 pub(super) fn only<T: Ord>(all: impl IntoIterator<Item = T>) -> Option<T> {
@@ -41,7 +43,8 @@ impl ShapeFacts<'_> {
             let detail = "cannot push the input: it has more than 1,000 properties, or one with an empty or overlong name; choose the columns";
             return Err(Fault::malformed(detail).about(Setting::Columns));
         }
-        let columns = self.columns();
+        let mut columns = self.columns();
+        self.mark_padded(&mut columns);
         let absent = self.sources.iter().filter(|it| it.geometries.is_absent);
         let lacks_geometry = absent.clone().count() == self.sources.len();
         if let Some(source) = absent.clone().next().filter(|_| !lacks_geometry) {
@@ -58,7 +61,7 @@ impl ShapeFacts<'_> {
         let of_geometries = ShapeFacts { before, ..*self };
         let system = of_geometries.system()?;
         let name = only(self.sources.iter().map(|it| it.geometries.column.clone())).flatten();
-        Ok(TableShape {
+        let mut shape = TableShape {
             key: self.key(&columns),
             binary: self.binary(&columns),
             widths: self.widths(&columns),
@@ -71,7 +74,25 @@ impl ShapeFacts<'_> {
             extended_types: of_geometries.extended_types(),
             edges: self.edges(&system)?,
             system,
-        })
+        };
+        if let Some(before) = self.before
+            && self.is_export
+        {
+            continue_shape(&mut shape, before, self.survey);
+        }
+        Ok(shape)
+    }
+
+    /// Marks the texts that a source fills up with spaces.
+    fn mark_padded(&self, columns: &mut [SchemaColumn]) {
+        let schemas = self.sources.iter().flat_map(|source| &source.schema);
+        let declared = schemas.flat_map(|schema| &schema.columns);
+        for column in columns {
+            column.is_padded = column.kind == ColumnType::Text
+                && declared
+                    .clone()
+                    .any(|own| own.is_padded && own.name == column.name);
+        }
     }
 
     /// Returns the widths that all sources declare, and that their values keep to.

@@ -31,6 +31,8 @@ pub(super) struct RowSurvey {
     pub(super) has_text_ids: bool,
     /// Columns with a text that is longer than they declare.
     pub(super) overlong: BTreeSet<String>,
+    /// Columns of an export that have a value.
+    pub(super) filled: BTreeSet<String>,
 }
 
 /// Adds the rows of one source to a survey.
@@ -120,6 +122,15 @@ impl<'a> Surveyor<'a> {
         }
     }
 
+    /// Notes the columns of an export that have a value.
+    pub(super) fn add_filled(&mut self, rows: &Rows) {
+        for (column, values) in rows.columns.iter().zip(&rows.cells) {
+            if self.source.key.is_exported && values.null_count() < values.len() {
+                self.survey.filled.insert(column.name.clone());
+            }
+        }
+    }
+
     /// Adds the ids of typed rows.
     pub(super) fn add_ids(&mut self, rows: &Rows) {
         let column = rows.columns.iter().position(|it| it.name == self.id_column);
@@ -171,5 +182,6 @@ impl RowSurvey {
         self.id_columns.extend(other.id_columns);
         self.has_text_ids |= other.has_text_ids;
         self.overlong.extend(other.overlong);
+        self.filled.extend(other.filled);
     }
 }

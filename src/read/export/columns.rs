@@ -12,7 +12,7 @@ use geoclaim_geometry::{
     wkb::{self, GeometryKind},
 };
 use geoclaim_table::{
-    Losses, Rows,
+    ExportNote, Losses, Rows,
     arrow_array::{ArrayRef, cast::AsArray as _},
     cast,
     description::TableDescription,
@@ -22,6 +22,9 @@ use crate::read::PropertyForm;
 
 /// Most digits of a decimal that all readers of Parquet take, and that the format has.
 const DIGITS: (i64, i64) = (38, 76);
+
+const ONE_SCALE: &str =
+    "all numbers have the same number of decimals, because a column of Parquet has one scale";
 
 /// Columns of a table.
 #[derive(Clone, Debug)]
@@ -36,12 +39,14 @@ pub(super) struct TableSchema {
     pub(super) has_others: bool,
     pub(super) geometry_types: BTreeSet<GeometryKind>,
     pub(super) system: ReferenceSystem,
-    /// What the geometries have lost before they were sorted.
+    /// What no format gets: what the geometries have lost before they were sorted, and the members of features.
     pub(super) geometry_losses: Losses,
     pub(super) bounds: Option<[f64; 4]>,
     /// Whether the table has no geometry column.
     pub(super) lacks_geometry: bool,
     pub(super) description: Arc<TableDescription>,
+    /// What a push needs to read the table back. It lacks the name of the column with the ids.
+    pub(super) note: ExportNote,
 }
 
 /// What the values need in a column that Arrow has as text, although they are numbers or times.
@@ -51,6 +56,11 @@ struct ValueNeeds {
     digits: (i64, i64),
     /// Whether one does not fit the narrow type, and the wide one: microseconds and nanoseconds for a time.
     exceeds: (bool, bool),
+    /// Fewest digits after the point.
+    least_scale: Option<i64>,
+    /// Whether a number has zeros at the end of its decimals, and whether one has an exponent.
+    has_final_zeros: bool,
+    has_exponent: bool,
 }
 
 /// What the rows so far need.
@@ -62,6 +72,8 @@ pub(super) struct ColumnSurvey {
     needs: BTreeMap<usize, ValueNeeds>,
     geometry_types: BTreeSet<GeometryKind>,
     bounds: Option<[f64; 4]>,
+    /// Members of GeoJSON features that are no properties.
+    lost_members: Losses,
 }
 
 fn time_type(kind: TimeKind, unit: Precision) -> CellType {
@@ -101,6 +113,9 @@ impl ValueNeeds {
         self.merge(Self {
             digits: (whole.len() as i64 + shift, fraction.len() as i64 - shift),
             exceeds: (exponent.is_none(), exponent.is_none()),
+            least_scale: Some(fraction.len() as i64),
+            has_final_zeros: fraction.ends_with('0'),
+            has_exponent: digits.len() < number.len(),
         });
     }
 
@@ -113,6 +128,14 @@ impl ValueNeeds {
             self.exceeds.0 | other.exceeds.0,
             self.exceeds.1 | other.exceeds.1,
         );
+        self.least_scale = self.least_scale.into_iter().chain(other.least_scale).min();
+        self.has_final_zeros |= other.has_final_zeros;
+        self.has_exponent |= other.has_exponent;
+    }
+
+    /// Returns whether a decimal of Parquet writes some numbers with other digits.
+    fn is_rescaled(self) -> bool {
+        self.has_exponent || self.least_scale.is_some_and(|least| least < self.digits.1)
     }
 
     /// Returns the type for a column in Parquet, or what it loses as text.
@@ -147,6 +170,7 @@ impl ColumnSurvey {
             survey.geometry_types.extend(GeometryKind::of(geometry));
             survey.enlarge(wkb::bounds(geometry).flatten());
         }
+        survey.lost_members = Losses::of_members(rows);
         if matches!(form, PropertyForm::Text) {
             let texts = rows.cells[0].as_string::<i32>().iter();
             texts.for_each(|it| survey.properties.add(it.unwrap_or("{}")));
@@ -162,6 +186,7 @@ impl ColumnSurvey {
     pub(super) fn merge(&mut self, other: Self) {
         self.geometry_types.extend(other.geometry_types);
         self.enlarge(other.bounds);
+        self.lost_members.merge(other.lost_members);
         self.properties.merge(other.properties);
         for (at, needs) in other.needs {
             self.needs.entry(at).or_default().merge(needs);
@@ -180,13 +205,21 @@ impl ColumnSurvey {
             PropertyForm::Cells(_) => columns.to_vec(),
         };
         let mut losses = Losses::default();
+        let mut note = ExportNote::default();
         for (at, column) in columns.iter_mut().enumerate() {
-            let closest = self
-                .needs
-                .get(&at)
-                .copied()
-                .unwrap_or_default()
-                .closest(&column.kind);
+            let needs = self.needs.get(&at).copied().unwrap_or_default();
+            let closest = needs.closest(&column.kind);
+            let is_own =
+                |kind: &CellType| matches!(kind, CellType::Numeric | CellType::TimeText(_));
+            if column.kind.contains(&is_own) {
+                note.types.insert(column.name.clone(), column.kind.clone());
+            }
+            if closest.is_ok() && needs.is_rescaled() {
+                note.rescaled.push(column.name.clone());
+                if needs.has_final_zeros || needs.has_exponent {
+                    losses.add(&column.name, ONE_SCALE);
+                }
+            }
             column.kind = closest.unwrap_or_else(|loss| {
                 losses.add(&column.name, loss);
                 CellType::Text
@@ -202,7 +235,8 @@ impl ColumnSurvey {
             has_others,
             geometry_types: self.geometry_types,
             system: ReferenceSystem::of_code(WGS_84),
-            geometry_losses: Losses::default(),
+            geometry_losses: self.lost_members,
+            note,
             bounds: self.bounds,
         }
     }

@@ -13,7 +13,7 @@ use geoclaim_common::{
 };
 use geoclaim_geometry::{system::WGS_84, wkb};
 use geoclaim_table::{
-    Gather, Rows, SortedBatches,
+    ExportNote, Gather, Rows, SortedBatches,
     arrow_array::{
         Array as _, ArrayRef, Float64Array, StringArray, StructArray, cast::AsArray as _,
     },
@@ -167,6 +167,14 @@ impl<'a> FileLayout<'a> {
         let mut all =
             Vec::from_iter((!self.table.lacks_geometry).then(|| ("geo".to_owned(), self.geo())));
         all.extend(self.table.description.parquet_metadata());
+        if !self.table.has_changes {
+            let note = ExportNote {
+                id_column: self.id.clone(),
+                lacks_geometry: self.table.lacks_geometry,
+                ..self.table.note.clone()
+            };
+            all.push((ExportNote::KEY.to_owned(), json!(note).to_string()));
+        }
         all
     }
 

@@ -136,6 +136,7 @@ impl OpenedRead {
             .map(|it| it.columns())
             .unwrap_or_default();
         let description = self.description().await?;
+        let released = self.table.clone();
         let shape = self.table.as_ref().map(|it| it.schema.clone());
         let sorter = Arc::new(TableSorter::new(order, form, columns, progress.spool()));
         let shared = Arc::clone(&sorter);
@@ -153,6 +154,9 @@ impl OpenedRead {
             losses,
         );
         table.describe_shape(shape.is_some_and(|it| it.lacks_geometry), description);
+        if let Some(released) = &released {
+            table.describe_ids(released);
+        }
         Ok((table, report))
     }
 }

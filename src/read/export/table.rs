@@ -9,7 +9,8 @@ use geoclaim_common::{
 };
 use geoclaim_geometry::{hilbert, system::ReferenceSystem};
 use geoclaim_table::{
-    Losses, RowKey, RowSort, Rows, SortedBatches, by_number, description::TableDescription,
+    Losses, RowKey, RowSort, Rows, SortedBatches, TableKey, by_number,
+    description::TableDescription,
 };
 use parking_lot::Mutex;
 
@@ -17,7 +18,7 @@ use super::columns::{ColumnSurvey, TableSchema};
 use crate::{
     RegionFeature,
     read::PropertyForm,
-    release::{ordering_box, typed},
+    release::{IdSource, ReleasedTable, ordering_box, typed},
 };
 
 /// Most features that wait for the others of their batch, and their size in bytes.
@@ -194,13 +195,26 @@ impl ExportTable {
     /// Describes the geometries of a dataset: their system, and what they have lost.
     pub(crate) fn describe(&mut self, system: ReferenceSystem, losses: Losses) {
         self.schema.system = system;
-        self.schema.geometry_losses = losses;
+        self.schema.geometry_losses.merge(losses);
     }
 
     /// Says whether the table has no geometry column, and what explains it.
     pub(crate) fn describe_shape(&mut self, lacks_geometry: bool, description: TableDescription) {
         self.schema.lacks_geometry = lacks_geometry;
         self.schema.description = Arc::new(description);
+    }
+
+    /// Notes where the ids of a dataset come from, for a push of the export.
+    pub(super) fn describe_ids(&mut self, table: &ReleasedTable) {
+        let note = &mut self.schema.note;
+        if let TableKey::Column(name) = &table.schema.key {
+            note.key_column = Some(name.clone());
+        }
+        if let Some(IdSource::Key(names)) = table.id_source() {
+            note.source_key = names;
+        }
+        note.has_number_ids = matches!(table.schema.key, TableKey::Whole(_));
+        note.widths.clone_from(&table.schema.widths);
     }
 
     /// Returns the features in their order. An error is one of a temporary file.

@@ -226,6 +226,11 @@ pub fn without_stamp(text: &str) -> &str {
     if is_stamp { before } else { text }
 }
 
+/// Returns whether a description ends with the [`stamp`] of a dataset.
+pub fn has_stamp_of(text: &str, dataset: &str) -> bool {
+    text[without_stamp(text).len()..].contains(&format!(" of {dataset}, "))
+}
+
 impl ValueDomain {
     /// Returns the name of the constraint in which GDAL keeps the description of a domain.
     pub fn name_of_description(domain: &str) -> String {

@@ -1,8 +1,9 @@
 //! Reads what explains a table of a GeoPackage.
 
+use geoclaim_common::values::parse_time;
 use geoclaim_table::description::{
     ColumnDescription, DomainRule, LayerStyle, MetadataDocument, TableDescription, ValueDomain,
-    without_stamp,
+    has_stamp_of, without_stamp,
 };
 use rusqlite::{Result, Row, types::ValueRef};
 
@@ -29,6 +30,14 @@ fn flag(row: &Row<'_>, column: &str) -> Option<bool> {
 impl GpkgTable {
     pub(in crate::source) fn description(&self) -> Result<TableDescription, String> {
         self.read_description().map_err(damaged)
+    }
+
+    /// Returns whether its description names a release of a dataset, as that of a pulled or exported layer does.
+    pub(in crate::source) fn is_copy_of(&self, dataset: &str) -> Result<bool, String> {
+        let own = ("WHERE table_name = ?1 COLLATE NOCASE", &*self.name);
+        let texts = self.rows_of("gpkg_contents", own, |row| text(row, "description"));
+        let texts = texts.map_err(damaged)?;
+        Ok(texts.iter().any(|text| has_stamp_of(text, dataset)))
     }
 
     /// Reads rows of a table that a file need not have. `rest` follows its name in the query, and has one parameter.
@@ -134,12 +143,19 @@ impl GpkgTable {
             "WHERE f_table_name = ?1 COLLATE NOCASE ORDER BY rowid",
             &*self.name,
         );
-        self.rows_of("layer_styles", own, |row| LayerStyle {
+        let style = |row: &Row<'_>| LayerStyle {
             name: text(row, "styleName"),
             description: text(row, "description"),
             is_default: flag(row, "useAsDefault").unwrap_or(false),
             qml: text(row, "styleQML"),
             sld: text(row, "styleSLD"),
-        })
+        };
+        // Of several defaults, QGIS takes the first one of a GeoPackage.
+        let time = |row: &Row<'_>| match flag(row, "useAsDefault") {
+            Some(true) => None,
+            _ => parse_time(&text(row, "update_time"))?.instant(),
+        };
+        let styles = self.rows_of("layer_styles", own, |row| (style(row), time(row)))?;
+        Ok(LayerStyle::with_one_default(styles))
     }
 }

@@ -42,6 +42,8 @@ pub(in crate::source) enum RowIds {
     Column(usize),
     /// The joined values of the columns with these indices.
     Joined(Vec<usize>),
+    /// The column that a copy has added for them.
+    Added,
 }
 
 /// Rows of a layer.
@@ -166,6 +168,10 @@ impl LayerRows {
                     Cell::Whole(key.into())
                 }
                 RowIds::Key(prefix) => Cell::Text(format!("{prefix}{key}").into()),
+                RowIds::Added => {
+                    let text = row.get::<_, String>(table.columns.len() + 2);
+                    text.map_or(Cell::Null, |text| Cell::Text(text.into()))
+                }
                 RowIds::Joined(columns) => {
                     id_in(row, table, columns).map_or(Cell::Null, |it| Cell::Text(it.into()))
                 }

@@ -23,6 +23,8 @@ pub(in crate::source) struct GpkgTable {
     key_column: String,
     /// Name that this column has in the source.
     pub(in crate::source) key_name: String,
+    /// Column that a copy has added for ids that are texts. It is no property.
+    pub(in crate::source) added_ids: Option<String>,
     /// A primary key of another type, in a table without geometry.
     pub(in crate::source) natural_key: Option<String>,
     /// Columns of a primary key that is not one whole number, in its order.
@@ -83,6 +85,7 @@ impl GpkgTable {
             key_name: key_column.clone(),
             key_column,
             natural_key,
+            added_ids: None,
             geometry,
         };
         for (column, declared, _) in all {
@@ -201,13 +204,14 @@ impl GpkgTable {
         Ok(found.transpose().map_err(damaged)?.is_some())
     }
 
-    /// Returns the query for the key, the geometry and the columns of all rows.
+    /// Returns the query for the key, the geometry, the columns and any added ids of all rows.
     pub(super) fn all_rows(&self) -> String {
         let geometry = match &*self.geometry {
             "" => "NULL".to_owned(),
             name => quoted(name),
         };
-        let columns = self.columns.iter().map(|(name, _)| quoted(name));
+        let columns = self.columns.iter().map(|(name, _)| name);
+        let columns = columns.chain(&self.added_ids).map(|name| quoted(name));
         let names = Vec::from_iter([self.key.clone(), geometry].into_iter().chain(columns));
         format!(
             "SELECT {} FROM {} ORDER BY 1",

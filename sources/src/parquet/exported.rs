@@ -1,0 +1,108 @@
+//! Reads an export of geoclaim as the table that it was made from: without the added column, and with its own types.
+
+use std::sync::Arc;
+
+use geoclaim_common::{
+    schema::ColumnType,
+    values::{CellType, Column},
+};
+use geoclaim_table::{
+    ExportNote,
+    arrow_array::{Array as _, ArrayRef, ListArray, StringArray, cast::AsArray as _},
+    cast,
+};
+use parquet::{
+    errors::{ParquetError, Result},
+    file::metadata::ParquetMetaData,
+};
+
+use super::geometry_column::value_of;
+
+/// How a column gets back a type that Parquet lacks.
+#[derive(Debug)]
+pub(super) struct Restoration {
+    /// Its type in the file.
+    stored: CellType,
+    /// Whether its numbers lose the zeros at the end of their decimals.
+    is_rescaled: bool,
+}
+
+/// Returns the note of an export that still has its column of ids.
+pub(super) fn note_of(metadata: &ParquetMetaData) -> Option<ExportNote> {
+    let mut note: ExportNote = serde_json::from_str(value_of(metadata, ExportNote::KEY)?).ok()?;
+    let fields = metadata.file_metadata().schema().get_fields();
+    let has = |name: &str| fields.iter().any(|field| field.name() == name);
+    note.key_column.take_if(|name| !has(name));
+    has(&note.id_column).then_some(note)
+}
+
+/// Returns whether an export can have written a column of the `original` type as `stored`.
+fn stands_for(stored: &CellType, original: &CellType) -> bool {
+    match (stored, original) {
+        (CellType::List(stored), CellType::List(original)) => stands_for(stored, original),
+        (_, CellType::Numeric | CellType::TimeText(_)) => {
+            *stored == CellType::Text || ColumnType::of(stored) == ColumnType::of(original)
+        }
+        _ => false,
+    }
+}
+
+impl Restoration {
+    /// Gives a column the type of the note, unless someone has converted it since the export.
+    pub(super) fn of(column: &mut Column, note: &ExportNote) -> Option<Self> {
+        let original = note.types.get(&column.name)?;
+        stands_for(&column.kind, original).then(|| Self {
+            stored: std::mem::replace(&mut column.kind, original.clone()),
+            is_rescaled: *original == CellType::Numeric && note.rescaled.contains(&column.name),
+        })
+    }
+
+    /// Returns the stored values of a column with its own type.
+    pub(super) fn apply(&self, array: &ArrayRef, column: &Column) -> Result<ArrayRef> {
+        let restored = converted(array, &self.stored, &column.kind).ok_or_else(|| {
+            ParquetError::General(format!(
+                "a value of the column {:?} is no {}",
+                column.name, column.kind
+            ))
+        })?;
+        if !self.is_rescaled {
+            return Ok(restored);
+        }
+        let numbers = restored.as_string::<i32>().iter();
+        let shortened = numbers.map(|number| number.map(without_final_zeros));
+        Ok(Arc::new(shortened.collect::<StringArray>()))
+    }
+}
+
+fn converted(array: &ArrayRef, from: &CellType, to: &CellType) -> Option<ArrayRef> {
+    let (CellType::List(from), CellType::List(to)) = (from, to) else {
+        return cast(array, from, to).ok();
+    };
+    let list = array.as_list::<i32>();
+    let list = ListArray::try_new(
+        to.field("element").into(),
+        list.offsets().clone(),
+        converted(list.values(), from, to)?,
+        array.nulls().cloned(),
+    );
+    Some(Arc::new(list.ok()?))
+}
+
+fn without_final_zeros(number: &str) -> &str {
+    if !number.contains('.') || number.contains(['e', 'E']) {
+        return number;
+    }
+    number.trim_end_matches('0').trim_end_matches('.')
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_zeros_after_the_point_are_removed() {
+        let numbers = ["100", "100.00", "0.000", "-1.250", "1.5e10"];
+        let expected = ["100", "100", "0", "-1.25", "1.5e10"];
+        assert_eq!(numbers.map(without_final_zeros), expected);
+    }
+}
