@@ -12,7 +12,7 @@ from __future__ import annotations
 import math
 from typing import Any
 
-from ._features import require
+from ._packages import require
 
 numpy, shapely = require("numpy"), require("shapely")
 

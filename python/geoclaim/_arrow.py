@@ -10,8 +10,8 @@ import ctypes
 from typing import Any
 
 from ._errors import InputError
-from ._features import require
 from ._json import interval_text
+from ._packages import require
 
 
 class _ArrowSchema(ctypes.Structure):

@@ -10,8 +10,8 @@ import uuid
 from typing import Any
 
 from ._errors import InputError
-from ._features import require
 from ._json import JSON_ERRORS, JsonWriter, is_missing, is_of
+from ._packages import require
 
 JSON_FIELD = {"ARROW:extension:name": "arrow.json", "ARROW:extension:metadata": ""}
 

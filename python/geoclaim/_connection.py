@@ -16,7 +16,7 @@ from ._changes import Changes
 from ._errors import ConfigurationError, Error, IncompleteError, InputError
 from ._events import metadata_of
 from ._features import Features, Rows
-from ._inputs import Area, Data, FilePath, area_of, data_of, is_database, path_of
+from ._inputs import Area, Data, FilePath, area_of, crs_name_of, data_of, is_database, path_of, returning_data_of
 from ._json import is_of
 from ._releases import Release, optional_text_of, sides_of, text_of
 from ._reports import Consumed, Published, Pulled, Pushed, R, ReadReport, Verified
@@ -30,6 +30,8 @@ T = TypeVar("T")
 Key = Union[str, list[str], tuple[str, ...]]
 # Names of columns; for several tables, the names for each table.
 Columns = Union[Iterable[str], Mapping[str, Iterable[str]]]
+# Source of the ids that is no column.
+IdRule = Literal["member", "index", "content"]
 
 
 def connect(
@@ -103,9 +105,22 @@ def _names_of(names: Columns) -> list[str]:
     return [names] if isinstance(names, str) else [str(name) for name in names]
 
 
+def _names_of_key(key: Key | None) -> list[str]:
+    return [] if key is None else _names_of(key if isinstance(key, (list, tuple)) else str(key))
+
+
+def _pushed(data: object, key: Key | None, *, keeps_system: bool, has_rule: bool) -> tuple[object, list[str]]:
+    """Returns the data of a push for the native library, and the columns with the ids. A rule replaces a frame's index."""
+    returning = returning_data_of(data, keeps_system=keeps_system)
+    if returning is not None:
+        return returning, _names_of_key(key)
+    source, names = _keyed(data, key, is_whole=False, keeps_system=keeps_system)
+    return source, [] if has_rule and key is None else names
+
+
 def _keyed(data: object, key: Key | None, *, is_whole: bool, keeps_system: bool = False) -> tuple[object, list[str]]:
     """Returns the data for the native library, and the columns with the ids."""
-    names = [] if key is None else _names_of(key if isinstance(key, (list, tuple)) else str(key))
+    names = _names_of_key(key)
     # One column of several need not be unique.
     is_whole = is_whole and len(names) < 2
     source, first = data_of(data, names[0] if names else None, is_whole=is_whole, keeps_system=keeps_system)
@@ -135,6 +150,46 @@ def _input_options(
         "input_encoding": input_encoding,
         "decimal_mark": decimal_mark,
         "text_columns": _names_of(text_columns),
+    }
+
+
+def _reading_options(
+    *,
+    bbox: Iterable[float] | None,
+    crs: str | int | None,
+    ignore_crs: bool,
+    id_rule: IdRule | None,
+    table_id: Mapping[str, IdRule] | None = None,
+    unit: str = "feature",
+    strict: bool = False,
+    long_edges: str = "suspect",
+    max_body: int | None = None,
+    inline_limit: int | None = None,
+    envelope: str = "geoclaim",
+    input_region: str | None = None,
+    input_endpoint: str | None = None,
+) -> dict[str, object]:
+    for name, size in {"max_body": max_body, "inline_limit": inline_limit}.items():
+        if size is not None and not (isinstance(size, int) and 0 <= size < 2**63):
+            raise ConfigurationError(f"cannot use {name}={size!r}: it is no size; give a number of bytes")
+    try:
+        sides = None if bbox is None else [float(side) for side in bbox]
+    except (TypeError, ValueError) as error:
+        raise ConfigurationError(f"cannot use bbox={bbox!r}: it is no box; give west, south, east and north") from error
+    return {
+        "bbox": sides,
+        "crs": None if crs is None else str(crs_name_of(crs)),
+        "ignore_crs": ignore_crs,
+        "id_rule": id_rule,
+        "table_id": list((table_id or {}).items()),
+        "unit": unit,
+        "strict": strict,
+        "long_edges": long_edges,
+        "max_body": max_body,
+        "inline_limit": inline_limit,
+        "envelope": envelope,
+        "input_region": input_region,
+        "input_endpoint": input_endpoint,
     }
 
 
@@ -204,19 +259,28 @@ class Connection:
             return True
 
     def _tables_of(
-        self, data: Data | Mapping[str, Data], id: Key | Mapping[str, Key] | None, *, may_change: bool
+        self,
+        data: Data | Mapping[str, Data],
+        id: Key | Mapping[str, Key] | None,
+        id_rule: IdRule | None,
+        table_id: Mapping[str, IdRule] | None = None,
+        *,
+        may_change: bool,
     ) -> tuple[list[tuple[str | None, object]], list[list[str]]]:
         """Returns the inputs of a push, each with its table if it names one, and the columns of each key."""
         ids = [_names_of({table: key}) for table, key in id.items()] if isinstance(id, Mapping) else []
         general = None if isinstance(id, Mapping) else id
+        if general is not None and id_rule is not None:
+            raise ConfigurationError("cannot use two sources of the ids for one table; give id= or id_rule=")
         if not (isinstance(data, Mapping) and is_database(data)):
             keeps_system = self._keeps_system(data, may_change=may_change)
-            source, names = _keyed(data, general, is_whole=False, keeps_system=keeps_system)
+            source, names = _pushed(data, general, keeps_system=keeps_system, has_rule=id_rule is not None)
             return [(None, source)], ids + ([names] if names else [])
         inputs: list[tuple[str | None, object]] = []
         for table, own in data.items():
             given = id.get(table) if isinstance(id, Mapping) else general
-            source, names = _keyed(own, given, is_whole=False, keeps_system=not self._has_topic)
+            has_rule = id_rule is not None or table in (table_id or {})
+            source, names = _pushed(own, given, keeps_system=not self._has_topic, has_rule=has_rule)
             inputs.append((str(table), source))
             ids += [_names_of({table: names})] if names else []
         return inputs, ids
@@ -259,6 +323,19 @@ class Connection:
         pages: bool | None = None,
         download: Literal["parquet", "gpkg", "none"] | None = None,
         keep_releases: int | str | None = None,
+        id_rule: IdRule | None = None,
+        table_id: Mapping[str, IdRule] | None = None,
+        bbox: Iterable[float] | None = None,
+        crs: str | int | None = None,
+        ignore_crs: bool = False,
+        unit: Literal["feature", "body"] = "feature",
+        strict: bool = False,
+        long_edges: Literal["suspect", "cross"] = "suspect",
+        max_body: int | None = None,
+        inline_limit: int | None = None,
+        envelope: Literal["geoclaim", "cloudevents"] = "geoclaim",
+        input_region: str | None = None,
+        input_endpoint: str | None = None,
     ) -> Pushed:
         """Makes a whole table, or several, the next release of the dataset: all of it, or nothing.
 
@@ -268,6 +345,7 @@ class Connection:
 
         Args:
             data: As for `publish`, also without geometry; or a mapping from the names of tables to such data.
+                What `read` has returned keeps its ids and its types, also as Arrow or as a frame.
             tables: Release these tables of a file or a database.
             all_tables: Release all its tables. Later, this takes only renamed ones, and only with `allow_schema_change`.
             add_tables: Release these tables beside those that the dataset has.
@@ -288,14 +366,29 @@ class Connection:
             allow_schema_change: Accept a release that loses a column, gives one another type, or has another reference system.
             resend: Make a release in any case, and write all its files anew.
             all_columns: Forget the `columns` and `drop_columns` of the release before.
-            no_bbox: Forget the box to which the command's `--bbox` has limited the release before.
+            id_rule: Instead of `id`: the member `id`, the number of the row, or a digest of its content.
+            table_id: The same for some tables, such as `{"trees": "content"}`. It replaces what they remember.
+            bbox: Read only the features in `(west, south, east, north)`, from GeoParquet or Arrow. Later pushes remember it.
+            no_bbox: Forget the box of the release before.
+            crs: CRS of the coordinates, such as `2056`. Default: the one that the data names, or else WGS 84.
+            ignore_crs: Ignore the CRS that the data names.
+            unit: With `"body"`, a whole GeoJSON document is one feature.
+            strict: Reject rings that are open or too short, and lines with one position.
+            long_edges: With `"cross"`, an edge of more than 180 degrees of longitude crosses the antimeridian.
+            max_body: Size of the largest feature, in bytes.
+            inline_limit: Size of the largest record of a topic that contains its body, in bytes.
+            envelope: Form of the envelopes in a topic.
+            input_region: Region of a bucket with input files.
+            input_endpoint: URL of the S3 server of a public bucket with input files.
 
         Raises:
             InputError: If a row is faulty, or the release exceeds a limit. Nothing is sent then.
         """
         if not 0 < partitions < 2**31:
             raise ConfigurationError(f"cannot create a topic with partitions={partitions}: give a number from 1 on")
-        source, ids = self._tables_of(data, id, may_change=allow_schema_change)
+        if bbox is not None and no_bbox:
+            raise ConfigurationError("cannot use bbox= with no_bbox=; give one of them")
+        source, ids = self._tables_of(data, id, id_rule, table_id, may_change=allow_schema_change)
         arguments = {
             "id": None,
             "delete_missing": True,
@@ -330,6 +423,21 @@ class Connection:
             "pages": pages,
             "download": download,
             "keep_releases": None if keep_releases is None else str(keep_releases),
+            "reading": _reading_options(
+                bbox=bbox,
+                crs=crs,
+                ignore_crs=ignore_crs,
+                id_rule=id_rule,
+                table_id=table_id,
+                unit=unit,
+                strict=strict,
+                long_edges=long_edges,
+                max_body=max_body,
+                inline_limit=inline_limit,
+                envelope=envelope,
+                input_region=input_region,
+                input_endpoint=input_endpoint,
+            ),
         }
         return self._run(self._topic.push(source, arguments, release), Pushed)
 
@@ -424,12 +532,16 @@ class Connection:
         sql: str | None = None,
         no_bbox: bool = False,
         table: str | None = None,
+        id_rule: IdRule | None = None,
+        bbox: Iterable[float] | None = None,
+        crs: str | int | None = None,
+        ignore_crs: bool = False,
     ) -> geopandas.GeoDataFrame:
         """Returns what a `push` of this table would change, as `diff` does. Writes nothing, and applies no guards.
 
         Of several tables, `table` chooses one.
         """
-        source, ids = self._tables_of(data, id, may_change=False)
+        source, ids = self._tables_of(data, id, id_rule, may_change=False)
         arguments = {
             "id": None,
             "delete_missing": True,
@@ -453,6 +565,7 @@ class Connection:
             "tables": _chosen(table),
             "all_tables": False,
             "add_tables": [],
+            "reading": _reading_options(bbox=bbox, crs=crs, ignore_crs=ignore_crs, id_rule=id_rule),
             **dict.fromkeys(["input_schema", "describe", "title", "description", "licence", "attribution"]),
             **dict.fromkeys(["pages", "download", "keep_releases"]),
         }

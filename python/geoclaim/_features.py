@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import importlib
 import json
 import os
 from collections.abc import Iterator
@@ -10,20 +9,41 @@ from typing import TYPE_CHECKING, Any
 
 from . import _display, _native
 from ._errors import Error
+from ._packages import require
 from ._reports import ReadReport
+from ._returning import is_json, remember
 
 if TYPE_CHECKING:
     import geopandas
     import pyarrow
 
 
-def require(name: str) -> Any:
-    """Imports an optional package."""
-    try:
-        return importlib.import_module(name)
-    except ModuleNotFoundError as error:
-        message = f"cannot convert the features: {name} is missing; install it, or geoclaim[geopandas]"
-        raise ModuleNotFoundError(message, name=name) from error
+def _series_of(field: Any, column: Any) -> Any:
+    """Returns a column for pandas. NumPy alone would round integers beside nulls, and mistake NaN for null."""
+    pandas, pyarrow, compute = map(require, ("pandas", "pyarrow", "pyarrow.compute"))
+    types = pyarrow.types
+    if is_json(field):
+        return pandas.Series([text and json.loads(text) for text in column.to_pylist()], dtype=object)
+    if types.is_floating(field.type) and compute.any(compute.is_nan(column)).as_py():
+        return column.to_pandas(types_mapper=pandas.ArrowDtype)
+    if types.is_nested(field.type) and _has_inner_nulls(column.combine_chunks()):
+        return pandas.Series(column.to_pylist(), dtype=object)
+    if column.null_count and types.is_boolean(field.type):
+        return column.to_pandas(types_mapper=lambda _: pandas.BooleanDtype())
+    if column.null_count and types.is_integer(field.type):
+        name = f"{'UInt' if types.is_unsigned_integer(field.type) else 'Int'}{field.type.bit_width}"
+        return column.to_pandas(types_mapper=lambda _: pandas.api.types.pandas_dtype(name))
+    return column.to_pandas()
+
+
+def _has_inner_nulls(array: Any) -> bool:
+    """Returns whether an array has a null among numbers, at any depth."""
+    types = require("pyarrow").types
+    if types.is_struct(array.type):
+        return any(map(_has_inner_nulls, array.flatten()))
+    if types.is_nested(array.type):
+        return _has_inner_nulls(array.values)
+    return array.null_count > 0 and bool(types.is_integer(array.type) or types.is_floating(array.type))
 
 
 class Rows:
@@ -69,27 +89,17 @@ class Rows:
 
     def to_geopandas(self) -> geopandas.GeoDataFrame:
         """Returns a GeoDataFrame with the ids as its index. That of a table without geometry has no active geometry."""
-        geopandas, pandas, pyarrow = map(require, ("geopandas", "pandas", "pyarrow"))
-        # With nulls, NumPy would turn these into floats or objects.
-        nullable = {
-            pyarrow.int64(): pandas.Int64Dtype(),
-            pyarrow.uint64(): pandas.UInt64Dtype(),
-            pyarrow.bool_(): pandas.BooleanDtype(),
-        }
+        geopandas, pyarrow = map(require, ("geopandas", "pyarrow"))
         table = self.to_arrow()
         ids = table.column_names[0]
         geometry = table.column_names[-1] if self._table.has_geometry() else None
         columns = {}
         for field, column in zip(table.schema, table.columns):
-            extension = getattr(field.type, "extension_name", "").encode()
             if field.name == geometry:
                 wkb = column.cast(pyarrow.binary()).to_numpy(zero_copy_only=False)
                 columns[field.name] = geopandas.GeoSeries.from_wkb(wkb, crs=self._table.crs(), on_invalid="warn")
-            elif b"arrow.json" in (extension, *(field.metadata or {}).values()):
-                values = [text and json.loads(text) for text in column.to_pylist()]
-                columns[field.name] = pandas.Series(values, dtype=object)
             else:
-                columns[field.name] = column.to_pandas(types_mapper=nullable.get if column.null_count else None)
+                columns[field.name] = _series_of(field, column)
         return geopandas.GeoDataFrame(columns, geometry=geometry).set_index(ids)
 
 
@@ -99,6 +109,13 @@ class Features(Rows):
     def __init__(self, table: _native.Table, report: ReadReport) -> None:
         super().__init__(table)
         self.report = report
+
+    def to_geopandas(self) -> geopandas.GeoDataFrame:
+        """Returns a GeoDataFrame with the ids as its index. Its `attrs` keep the Arrow types for a later `push`."""
+        frame = super().to_geopandas()
+        if self.report.release is not None:
+            remember(frame, require("pyarrow").RecordBatchReader.from_stream(self).schema)
+        return frame
 
 
 class Batch(Rows):

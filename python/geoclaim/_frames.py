@@ -9,7 +9,8 @@ from typing import Any
 from ._arrow import stream_of
 from ._columns import JSON_FIELD, column_of, is_mixed, json_texts
 from ._errors import InputError
-from ._features import require
+from ._packages import require
+from ._returning import NOTE, FrameOrigin
 from ._systems import DegreesError, check_degrees, in_wgs_84
 
 ID = "feature_id"
@@ -46,6 +47,54 @@ def _description_of(crs: Any) -> dict[str, object]:
     return {"crs": crs.to_json_dict(), "crs_wkt": wkt or crs.to_wkt()}
 
 
+def _shapes_of(frame: Any, *, keeps_system: bool) -> tuple[Any, dict[str, str]]:
+    """Returns the active geometry as Arrow, and the metadata of its field."""
+    pyarrow = require("pyarrow")
+    try:
+        check_degrees(frame.geometry)
+        shapes = frame.geometry if keeps_system else in_wgs_84(frame.geometry)
+    except DegreesError as error:
+        raise InputError(f"cannot publish the frame: {error}", error.row) from error
+    except RuntimeError as error:
+        raise InputError(f"cannot convert the frame to WGS 84: {error}; correct its system with set_crs") from error
+    metadata = {"ARROW:extension:name": "geoarrow.wkb"}
+    if keeps_system:
+        metadata["ARROW:extension:metadata"] = json.dumps(_description_of(frame.crs))
+    return pyarrow.array(shapes.to_wkb(flavor="iso"), pyarrow.large_binary()), metadata
+
+
+def _check_names(frame: Any) -> None:
+    if not frame.columns.is_unique:
+        raise InputError("cannot publish the frame: several columns have the same name; rename them")
+
+
+def was_read(frame: Any) -> bool:
+    """Returns whether a frame still has the ids that `to_geopandas` has given it, as its index or as a column."""
+    return _is_read_index(frame.index.name) or FrameOrigin(frame).note.get("id_column", ()) in list(frame.columns)
+
+
+def returning_table_of(frame: Any, *, keeps_system: bool) -> object:
+    """Returns a frame that was read as the Arrow table that it was made from, with the changes since."""
+    pyarrow = require("pyarrow")
+    origin = FrameOrigin(frame)
+    note = origin.note
+    geometry = getattr(frame, "active_geometry_name", None)
+    if geometry is None and note and not note.get("lacks_geometry"):
+        raise InputError("cannot publish the frame: it has no active geometry; call set_geometry")
+    if _is_read_index(frame.index.name):
+        ids = str(frame.index.name)
+        key = _default_id(frame)
+        note = {**note, "id_column": ids, "key_column": note.get("key_column") or (None if key == ids else key)}
+        frame = frame.reset_index(drop=ids in frame.columns)
+    _check_names(frame)
+    fields, columns = [], []
+    for name, values in frame.items():
+        column, metadata = _shapes_of(frame, keeps_system=keeps_system) if name == geometry else origin.column_of(name, values)
+        fields.append(pyarrow.field(str(name), column.type, metadata=metadata))
+        columns.append(column)
+    return pyarrow.table(columns, schema=pyarrow.schema(fields, {NOTE: json.dumps(note)}))
+
+
 def table_of(frame: Any, id_name: str | None, *, is_whole: bool, keeps_system: bool = False) -> tuple[object, str | None]:
     """Returns a GeoDataFrame as Arrow: in WGS 84, or with `keeps_system` in its own system."""
     pyarrow = require("pyarrow")
@@ -57,29 +106,15 @@ def table_of(frame: Any, id_name: str | None, *, is_whole: bool, keeps_system: b
     levels = [name for name in frame.index.names if name is not None and name not in frame.columns]
     levels = [name for name in levels if not _is_read_index(name) or name == id_name]
     frame = frame.reset_index(levels) if levels else frame
-    if not frame.columns.is_unique:
-        raise InputError("cannot publish the frame: several columns have the same name; rename them")
-    try:
-        check_degrees(frame.geometry)
-        shapes = frame.geometry if keeps_system else in_wgs_84(frame.geometry)
-    except DegreesError as error:
-        raise InputError(f"cannot publish the frame: {error}", error.row) from error
-    except RuntimeError as error:
-        raise InputError(f"cannot convert the frame to WGS 84: {error}; correct its system with set_crs") from error
+    _check_names(frame)
+    shapes = _shapes_of(frame, keeps_system=keeps_system)
     if id_name is not None and id_name not in map(str, frame.columns):
         raise InputError(f"cannot publish the frame: it has no column {id_name!r}; give one of {list(frame.columns)}")
     if is_whole and (id_name or "id") in frame.columns:
         _check_unique(frame[id_name or "id"])
     fields, columns = [], []
     for name, values in frame.items():
-        metadata: dict[str, str] | None
-        if name == frame.active_geometry_name:
-            column = pyarrow.array(shapes.to_wkb(flavor="iso"), pyarrow.large_binary())
-            metadata = {"ARROW:extension:name": "geoarrow.wkb"}
-            if keeps_system:
-                metadata["ARROW:extension:metadata"] = json.dumps(_description_of(frame.crs))
-        else:
-            column, metadata = column_of(name, values)
+        column, metadata = shapes if name == frame.active_geometry_name else column_of(name, values)
         fields.append(pyarrow.field(str(name), column.type, metadata=metadata))
         columns.append(column)
     return pyarrow.table(columns, schema=pyarrow.schema(fields)), id_name

@@ -7,8 +7,8 @@ from typing import Any, Iterable, Mapping, Protocol, Union
 
 from ._arrow import stream_of
 from ._errors import ConfigurationError, InputError
-from ._features import Batch, Rows
-from ._frames import plain_table_of, table_of
+from ._features import Batch, Features, Rows
+from ._frames import plain_table_of, returning_table_of, table_of, was_read
 from ._json import JSON_ERRORS, JsonWriter, is_of
 from ._systems import DegreesError, check_degrees, in_wgs_84
 
@@ -68,11 +68,14 @@ def area_of(
         raise ConfigurationError(f"cannot read aoi: {error}") from error
     except Exception as error:  # pyproj and shapely have exceptions of their own.
         raise ConfigurationError(f"cannot read aoi: {error}; give a box, a path or a geometry") from error
-    crs = f"EPSG:{to_crs}" if isinstance(to_crs, int) else to_crs
     areas = {"text": text, "written": written, "path": path, "aoi_where": aoi_where}
     general, of_tables = (None, dict(where)) if isinstance(where, Mapping) else (where, {})
     chosen = {"where": general, "table_filters": of_tables, "tables": tables, "columns": columns}
-    return {**areas, **chosen, "clip": clip, "to_crs": crs}
+    return {**areas, **chosen, "clip": clip, "to_crs": crs_name_of(to_crs)}
+
+
+def crs_name_of(crs: str | int | None) -> str | None:
+    return f"EPSG:{crs}" if isinstance(crs, int) else crs
 
 
 def _written_areas(frame: Any) -> str | None:
@@ -108,6 +111,15 @@ def is_database(data: object) -> bool:
         return False
     is_geojson = isinstance(data.get("type"), str) or isinstance(data.get("features"), list) or "geometry" in data
     return not is_geojson
+
+
+def returning_data_of(data: Any, *, keeps_system: bool) -> object | None:
+    """Returns what was read from a dataset as an Arrow stream for a push; None for other data."""
+    if isinstance(data, Features) and data.report.release is not None:
+        return stream_of(data)
+    if is_of(data, "pandas", "DataFrame") and was_read(data):
+        return stream_of(returning_table_of(data, keeps_system=keeps_system))
+    return None
 
 
 def data_of(data: Any, id_name: str | None, *, is_whole: bool, keeps_system: bool = False) -> tuple[object, str | None]:

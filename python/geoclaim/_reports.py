@@ -66,6 +66,7 @@ class ReadReport(Report):
 
     features: int
     snapshot_time: str | None
+    release: int | None = None
     snapshot_bytes: int
     bytes_fetched: int
 

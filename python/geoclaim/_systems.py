@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Any
 
-from ._features import require
 from ._jobs import logger
+from ._packages import require
 
 # Distance around the area of use within which the origin counts as a part of it, in degrees, as in the library's table.
 _MARGIN = 0.5

@@ -14,7 +14,14 @@ import_exception!(geoclaim._errors, UnavailableError);
 pub(crate) fn with_arguments(text: &str) -> String {
     let (sentence, settings) = Setting::split(text);
     let argument = |setting: Setting| match setting {
-        Setting::IdRule | Setting::IdColumns => Some("id="),
+        Setting::IdRule => Some("id=, or id_rule= of push"),
+        Setting::IdColumns => Some("id="),
+        Setting::TableIdRule => Some("table_id="),
+        Setting::Crs => Some("crs= of push"),
+        Setting::IgnoreCrs => Some("ignore_crs= of push"),
+        Setting::Within => Some("bbox="),
+        Setting::BodyBytes => Some("max_body= of push"),
+        Setting::InlineLimit => Some("inline_limit= of push"),
         Setting::Brokers => Some("brokers="),
         Setting::Topic => Some("topic="),
         Setting::Store => Some("store="),

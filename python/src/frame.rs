@@ -10,6 +10,7 @@ use arrow_array::{
     },
 };
 use arrow_schema::{DataType, Field, Schema, TimeUnit};
+use geoclaim::table::ExportNote;
 use parquet::{
     arrow::{ArrowWriter, arrow_writer::ArrowWriterOptions},
     file::{
@@ -41,12 +42,14 @@ pub(crate) fn write(
         let name = field.name();
         return Err(format!("{name:?} is a union; give it one type, or WKB for geometries").into());
     }
-    let geo = geo_metadata(&source).map(|geo| vec![KeyValue::new("geo".to_owned(), geo)]);
+    let geo = geo_metadata(&source).map(|geo| KeyValue::new("geo".to_owned(), geo));
+    let note = source.metadata().get(ExportNote::KEY).cloned();
+    let note = note.map(|note| KeyValue::new(ExportNote::KEY.to_owned(), note));
     let properties = WriterProperties::builder()
         .set_dictionary_enabled(false)
         .set_statistics_enabled(EnabledStatistics::None)
         .set_coerce_types(true)
-        .set_key_value_metadata(geo);
+        .set_key_value_metadata(Some(geo.into_iter().chain(note).collect()));
     let options = ArrowWriterOptions::new().with_properties(properties.build());
     let empty = RecordBatch::new_empty(Arc::clone(&source));
     let fields = source.fields().iter().zip(empty.columns());

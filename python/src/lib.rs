@@ -11,6 +11,7 @@ mod frame;
 mod job;
 mod log;
 mod publish;
+mod reading;
 mod release;
 mod table;
 mod topic;

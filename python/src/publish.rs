@@ -103,13 +103,17 @@ impl PythonInput {
     ) -> Result<(Vec<Source>, Option<NamedTempFile>), Fault> {
         let paths = match self {
             Self::Paths(paths) => paths,
+            Self::GeoJson(_) if options.within.is_some() => {
+                let detail = "cannot use bbox: a box selects only from GeoParquet files and Arrow data; leave it out";
+                return Err(Fault::configuration(detail));
+            }
             Self::GeoJson(text) => {
                 return Ok((vec![Source::bytes("the data", text).of_file()], None));
             }
             Self::Arrow(batches) => {
                 let control = control.clone();
                 let file = blocking(move || spooled(batches, directory, &control)).await?;
-                return Ok((vec![Source::parquet(&file, None)], Some(file)));
+                return Ok((vec![Source::parquet(&file, options.within)], Some(file)));
             }
         };
         options.download_directory = Some(directory);

@@ -15,6 +15,7 @@ use crate::{
     error::{bad_row, exception, with_arguments},
     job::{PythonJob, outcome},
     publish::{PathOpener, PublishArguments, PythonInput, limit_of, settings},
+    reading::ReadingArguments,
 };
 
 /// Options that `push` has beyond those of `publish`.
@@ -44,6 +45,7 @@ pub(crate) struct ReleaseArguments {
     pages: Option<bool>,
     download: Option<String>,
     keep_releases: Option<String>,
+    reading: ReadingArguments,
 }
 
 /// Options of `pull`.
@@ -95,6 +97,12 @@ pub(crate) fn push(
     let inputs = inputs.collect::<PyResult<Vec<_>>>()?;
     let mut options = arguments.file_options().map_err(exception)?;
     options.schema.clone_from(&release.input_schema);
+    let reading = release.reading;
+    let mut settings = settings(spool.clone());
+    reading.complete_options(&mut options).map_err(exception)?;
+    reading
+        .complete_settings(&mut settings)
+        .map_err(exception)?;
     let max_delete = limit_of("max_delete", arguments.max_delete.as_deref())?;
     let max_change = limit_of("max_change", release.max_change.as_deref())?;
     let table_max_delete = table_limits("table_max_delete", &release.table_max_delete)?;
@@ -119,11 +127,12 @@ pub(crate) fn push(
         }
         let sources = sources
             .into_iter()
-            .map(|it| arguments.with_chosen_columns(it));
+            .map(|source| reading.with_system(arguments.with_chosen_columns(source)));
         let mut job = connection
             .push(sources)
-            .settings(settings(spool))
+            .settings(settings)
             .message(release.message);
+        job = reading.with_id_rules(job).map_err(exception)?;
         job = release.ids.into_iter().fold(job, PushJob::id_columns);
         job = release
             .tables

@@ -4,7 +4,7 @@ use std::{collections::HashMap, sync::Arc};
 
 use arrow_array::{RecordBatch, RecordBatchIterator, ffi_stream::FFI_ArrowArrayStream};
 use arrow_schema::{ArrowError, Field, Schema};
-use geoclaim::{ExportFormat, ExportTable, Fault, RegionFeature, bytes::Bytes};
+use geoclaim::{ExportFormat, ExportTable, Fault, RegionFeature, bytes::Bytes, table::ExportNote};
 use parking_lot::Mutex;
 use parquet::{
     arrow::{ProjectionMask, arrow_reader::ParquetRecordBatchReaderBuilder},
@@ -84,7 +84,9 @@ impl PythonTable {
                 marks.map(|(key, value)| (key.to_owned(), value.to_owned())),
             ));
         }
-        let schema = Arc::new(Schema::new(fields));
+        let mut metadata = file.schema().metadata().clone();
+        metadata.retain(|key, _| key == ExportNote::KEY);
+        let schema = Arc::new(Schema::new_with_metadata(fields, metadata));
         let wanted = ProjectionMask::roots(file.parquet_schema(), 0..count);
         // The values of a column in one batch must stay below 2 GiB.
         let groups = file.metadata().row_groups().iter();

@@ -12,7 +12,7 @@ use geoclaim::{
         extent::{LongEdges, MeasureOptions},
         geojson::{BodyCrs, ScanOptions, Validity},
         reproject,
-        system::ReferenceSystem,
+        system::declared_crs,
     },
     producer::{
         IdRule, Source,
@@ -119,13 +119,7 @@ pub(crate) fn parse_crs(text: &str) -> Result<BodyCrs, String> {
 
 /// Also takes a registered system that cannot be transformed. Only `push` can use that.
 fn parse_any_crs(text: &str) -> Result<BodyCrs, String> {
-    parse_crs(text).or_else(|cause| {
-        let registered = reproject::code(text)
-            .ok()
-            .flatten()
-            .filter(|it| ReferenceSystem::of_code(it.0).wkt().is_some());
-        registered.map(BodyCrs::Epsg).ok_or(cause)
-    })
+    declared_crs(text).or_else(|_| parse_crs(text))
 }
 
 impl InputArgs {

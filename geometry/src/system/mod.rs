@@ -466,6 +466,19 @@ impl ReferenceSystem {
     }
 }
 
+/// Parses the CRS that a user declares for the input of a dataset. A registered one need not be transformable.
+///
+/// # Errors
+/// Returns why the CRS is unknown.
+#[doc(hidden)]
+pub fn declared_crs(name: &str) -> Result<BodyCrs, String> {
+    let epsg = match crate::reproject::code(name)? {
+        Some(epsg) if ReferenceSystem::of_code(epsg.0).wkt().is_some() => Some(epsg),
+        _ => crate::reproject::named(name)?,
+    };
+    Ok(epsg.map_or(BodyCrs::Wgs84, BodyCrs::Epsg))
+}
+
 /// Writes its code, such as `EPSG:2056` or `EPSG:25832+7837`, or else its name.
 impl fmt::Display for ReferenceSystem {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -1,0 +1,118 @@
+//! Arguments of `push` that say how its features are read, identified and sent.
+
+use geoclaim::{
+    EnvelopeForm, Fault, FileOptions, IdRule, PublishSettings, PushJob, Source,
+    geometry::{
+        Bbox,
+        extent::LongEdges,
+        geojson::{BodyCrs, Validity},
+        system::declared_crs,
+    },
+    producer::read::EventUnit,
+};
+use pyo3::prelude::*;
+
+/// The arguments as Python has them.
+#[derive(FromPyObject)]
+#[pyo3(from_item_all)]
+pub(crate) struct ReadingArguments {
+    bbox: Option<Vec<f64>>,
+    crs: Option<String>,
+    ignore_crs: bool,
+    id_rule: Option<String>,
+    table_id: Vec<(String, String)>,
+    unit: String,
+    strict: bool,
+    long_edges: String,
+    max_body: Option<u64>,
+    inline_limit: Option<usize>,
+    envelope: String,
+    input_region: Option<String>,
+    input_endpoint: Option<String>,
+}
+
+fn wrong(argument: &str, cause: impl std::fmt::Display) -> Fault {
+    Fault::configuration(format!("cannot use {argument}: {cause}"))
+}
+
+/// Returns the value with a name.
+fn chosen<T: Clone>(argument: &str, name: &str, all: &[(&str, T)]) -> Result<T, Fault> {
+    let found = all.iter().find(|(own, _)| *own == name);
+    found.map(|(_, value)| value.clone()).ok_or_else(|| {
+        let names = Vec::from_iter(all.iter().map(|(own, _)| format!("{own:?}")));
+        let cause = format!("it is unknown; give {}", names.join(" or "));
+        wrong(&format!("{argument}={name:?}"), cause)
+    })
+}
+
+fn id_rule(argument: &str, name: &str) -> Result<IdRule, Fault> {
+    let all = [
+        ("member", IdRule::Member),
+        ("index", IdRule::Index),
+        ("content", IdRule::Content),
+    ];
+    chosen(argument, name, &all)
+}
+
+impl ReadingArguments {
+    fn crs(&self) -> Result<Option<BodyCrs>, Fault> {
+        let crs = self.crs.as_deref().map(declared_crs).transpose();
+        crs.map_err(|cause| wrong("crs", cause))
+    }
+
+    pub(crate) fn complete_options(&self, options: &mut FileOptions) -> Result<(), Fault> {
+        options.bucket.region.clone_from(&self.input_region);
+        options.bucket.endpoint.clone_from(&self.input_endpoint);
+        options.within = match self.bbox.as_deref() {
+            None => None,
+            Some(&[west, south, east, north]) => {
+                Some(Bbox::new(west, south, east, north).map_err(|cause| wrong("bbox", cause))?)
+            }
+            Some(_) => {
+                let cause = "it has not four numbers; give west, south, east and north";
+                return Err(wrong("bbox", cause));
+            }
+        };
+        Ok(())
+    }
+
+    pub(crate) fn complete_settings(&self, settings: &mut PublishSettings) -> Result<(), Fault> {
+        let edges = [("suspect", LongEdges::Suspect), ("cross", LongEdges::Cross)];
+        let forms = [
+            ("geoclaim", EnvelopeForm::Geoclaim),
+            ("cloudevents", EnvelopeForm::CloudEvents),
+        ];
+        let units = [("feature", EventUnit::Feature), ("body", EventUnit::Body)];
+        settings.event_unit = chosen("unit", &self.unit, &units)?;
+        let ignored = self.ignore_crs.then_some(BodyCrs::IgnoredMember);
+        settings.measure.scan.crs = self.crs()?.or(ignored).unwrap_or_default();
+        if self.strict {
+            settings.measure.scan.validity = Validity::Strict;
+        }
+        settings.measure.long_edges = chosen("long_edges", &self.long_edges, &edges)?;
+        settings.form = chosen("envelope", &self.envelope, &forms)?;
+        settings.body_bytes = self.max_body.unwrap_or(settings.body_bytes);
+        settings.inline_limit_bytes = self.inline_limit.unwrap_or(settings.inline_limit_bytes);
+        Ok(())
+    }
+
+    pub(crate) fn with_system(&self, mut source: Source) -> Source {
+        if self.ignore_crs {
+            source = source.ignoring_crs();
+        }
+        if matches!(self.crs(), Ok(Some(BodyCrs::Wgs84))) {
+            source = source.in_wgs84();
+        }
+        source
+    }
+
+    pub(crate) fn with_id_rules(&self, mut job: PushJob) -> Result<PushJob, Fault> {
+        if let Some(name) = &self.id_rule {
+            job = job.id_rule(id_rule("id_rule", name)?);
+        }
+        for (table, name) in &self.table_id {
+            job = job.table_id_rule(table, id_rule("table_id", name)?);
+        }
+        Ok(job)
+    }
+}
