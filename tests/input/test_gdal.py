@@ -79,7 +79,7 @@ def test_a_lost_shape_keeps_its_last_state_and_a_null_one_leaves(program, crs):
     cut("t.shp", 9)
     report = program.publish("t.shp", "--delete-missing", code=1)
     assert (report["read"], report["rejected"], report["changed"]) == (3, 1, 1)
-    assert "row 3: its shape cannot be read" in program.said
+    assert "row 3: id 3: its shape cannot be read" in program.said
     assert list(program.copy().index) == ["2", "3"]
 
 
@@ -154,7 +154,7 @@ def test_an_empty_point_and_a_stray_one_do_not_end_a_projected_file(program, fil
     towns([shapely.Point(), shapely.Point(9e9, 9e9), right], 25832).to_file(file)
     report = program.publish(file, code=1)
     assert (report["published"], report["rejected"]) == (2, 1)
-    assert f"row 2: {'id 2: ' if file == 't.gpkg' else ''}GDAL cannot transform" in program.said
+    assert "row 2: id 2: GDAL cannot transform" in program.said
     copy = program.copy()
     assert list(copy.index) == ["3"] and copy.geometry["3"].equals_exact(POINTS[0], 1e-7)
 

@@ -1,5 +1,6 @@
 """Files as other programs write them lose nothing without a word, and a message lets their reader find the row."""
 
+import hashlib
 import json
 import sqlite3
 import struct
@@ -173,6 +174,25 @@ def test_an_edited_parameter_makes_a_custom_system(program, file, version, old, 
     program.pull(file, *STORE)
     expected, found = [pyproj.Proj(system)(9, 50) for system in [wkt.replace(old, new), system_in(file)]]
     assert found == pytest.approx(expected)
+
+
+def test_a_dataset_of_an_earlier_version_gets_its_edited_system_without_an_option(program, file):
+    write_csv(points(x=5e5, y=5e5), 25832)
+    program.push("source.csv", *STORE)
+    # Version 0.1.0 has written this release also for the edited file, apart from one member.
+    folder = Path("store/releases/source")
+    manifest = (folder / "1.json").read_text().replace('"is_cumulative":true', '"is_cumulative":false')
+    digest = hashlib.sha256(manifest.encode()).hexdigest()
+    for name in ["1.json", f"files/{digest}.json"]:
+        (folder / name).write_text(manifest)
+    (folder / "latest.json").write_text(json.dumps(json.loads((folder / "latest.json").read_text()) | {"sha256": digest}))
+    program.pull(file, *STORE)
+    wkt = pyproj.CRS(25832).to_wkt("WKT1_GDAL").replace('"false_northing",0', '"false_northing",-5000000')
+    Path("source.prj").write_text(wkt)
+    program.run("push", "source.csv", *STORE).says("other parameters")
+    assert not program.push("source.csv", *STORE)["is_new"]
+    program.pull(file, *STORE)
+    assert pyproj.Proj(system_in(file))(9, 50) == pytest.approx(pyproj.Proj(wkt)(9, 50))
 
 
 def test_a_page_with_a_wrong_checksum_is_refused(program):
