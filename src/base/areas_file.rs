@@ -161,7 +161,17 @@ fn is_typed(start: &[u8]) -> bool {
     let start = start.trim_start_matches('\u{feff}').trim();
     let word = start.split(['(', '=']).next().unwrap_or_default();
     let is_word = word.len() < 25 && word.chars().all(|it| it.is_ascii_alphabetic() || it == ' ');
-    is_word && word.len() < start.len() || geoclaim_consumer::areas::parse_box(start).is_some()
+    // The hint `sep=;` of Excel, or a title such as `Districts (2024)`, begins a CSV file.
+    let is_title = start[word.len()..].starts_with('(')
+        && word.ends_with(' ')
+        && start.lines().nth(1).is_some()
+        && ![
+            "POINT", "LINE", "POLY", "GEOM", "CURVE", "SURFACE", "CIRC", "TRIANGLE", "TIN ", "BOX",
+        ]
+        .iter()
+        .any(|part| word.contains(part));
+    let is_wkt = is_word && word.len() < start.len() && word.trim() != "SEP" && !is_title;
+    is_wkt || geoclaim_consumer::areas::parse_box(start).is_some()
 }
 
 /// Replaces `areas` by those of [`read_areas`] whenever the file changes, and passes each result to

@@ -28,6 +28,7 @@ mod chain;
 mod choice;
 mod claims;
 mod compare;
+mod conform;
 mod damage;
 #[cfg(feature = "parquet")]
 mod differing;

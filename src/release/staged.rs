@@ -55,8 +55,8 @@ pub(crate) struct StagedRows {
 pub(crate) struct StagedBatch {
     stored: StoredRows,
     /// Its source, and the index of its first row there.
-    source: Arc<SourceFacts>,
-    first: u64,
+    pub(super) source: Arc<SourceFacts>,
+    pub(super) first: u64,
     /// Numbers of its rows in the table.
     pub(crate) numbers: std::ops::Range<u64>,
 }

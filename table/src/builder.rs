@@ -1,8 +1,8 @@
 //! Makes arrays of single values, and of the properties of features.
 
-use std::{collections::HashMap, sync::Arc};
+use std::collections::HashMap;
 
-use arrow_array::{Array, ArrayRef, make_array, new_null_array, types::*};
+use arrow_array::{ArrayRef, make_array, new_null_array, types::*};
 use arrow_buffer::{BooleanBufferBuilder, Buffer, MutableBuffer, NullBufferBuilder, ToByteSlice};
 use arrow_data::ArrayData;
 use geoclaim_common::values::{
@@ -207,21 +207,6 @@ fn count(nanos: i128, unit: Precision) -> Option<i64> {
     }
     let unit = i128::from(unit.nanos());
     (nanos % unit == 0).then(|| (nanos / unit).try_into().ok())?
-}
-
-/// Returns the same values in another type.
-///
-/// # Errors
-/// Returns the first row whose value the type cannot hold.
-pub fn cast(array: &ArrayRef, from: &CellType, to: &CellType) -> Result<ArrayRef, usize> {
-    if from == to {
-        return Ok(Arc::clone(array));
-    }
-    let mut builder = ColumnBuilder::new(to);
-    match (0..array.len()).find(|row| !builder.push(Cell::at(array, from, *row))) {
-        Some(row) => Err(row),
-        None => Ok(builder.finish()),
-    }
 }
 
 /// Converts the properties of features to the columns of a table. Other properties are left out.

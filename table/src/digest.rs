@@ -9,7 +9,7 @@ use super::rows::{RowDigest, Rows};
 use geoclaim_common::{
     Digest,
     digest::Digester,
-    values::{Cell, JsonWriter, Spelling, TimeStyle, is_double, members, short},
+    values::{Cell, CellType, JsonWriter, Spelling, TimeStyle, is_double, members, short},
 };
 use geoclaim_geometry::system::{NO_CODE, WGS_84};
 
@@ -62,6 +62,16 @@ impl<'r> RowDigester<'r> {
         digester.update(to);
         digester.update(geometry.unwrap_or_default());
         start(digester.finish())
+    }
+}
+
+/// Returns whether a value can get another digest when its column is united with those of other files.
+pub fn changes_digests(from: &CellType, to: &CellType) -> bool {
+    match (from, to) {
+        _ if from == to => false,
+        (CellType::Null, _) | (_, CellType::Json) => false,
+        (CellType::Date, _) | (_, CellType::Decimal { .. } | CellType::Text) => true,
+        _ => from.is_nested(),
     }
 }
 
@@ -156,7 +166,7 @@ fn written(kind: u8, to: &mut Vec<u8>, write: impl FnOnce(&mut Vec<u8>)) {
 mod tests {
     use arrow_array::ArrayRef;
     use fastrand::Rng;
-    use geoclaim_common::values::{CellType, Column};
+    use geoclaim_common::values::Column;
 
     use super::*;
     use crate::{HeadBuilder, RowHead, common_type, keeps, samples};
@@ -269,6 +279,11 @@ mod tests {
             for other in &types {
                 let wider = common_type(own, other);
                 let is_single = matches!(own, CellType::Float16 | CellType::Float32);
+                let is_rescaled = matches!(wider, CellType::Decimal { .. });
+                if is_rescaled && wider != *own && *own != CellType::Null {
+                    assert!(changes_digests(own, &wider));
+                    continue;
+                }
                 if wider == *own || !keeps(own, &wider) || (is_single && wider == CellType::Numeric)
                 {
                     continue;

@@ -12,12 +12,14 @@
 #![warn(clippy::too_many_lines, clippy::match_bool)]
 
 mod builder;
+mod cast;
 mod cursor;
 pub mod description;
 mod digest;
 mod export_note;
 mod file;
 mod gather;
+mod inference;
 mod losses;
 mod rows;
 #[cfg(test)]
@@ -27,14 +29,16 @@ mod sort;
 mod weights;
 mod widening;
 
-pub use builder::{ColumnBuilder, JsonColumns, Unfit, cast};
+pub use builder::{ColumnBuilder, JsonColumns, Unfit};
+pub use cast::cast;
 pub use cursor::BatchCursor;
-pub use digest::{RowDigester, cell_bytes};
+pub use digest::{RowDigester, cell_bytes, changes_digests};
 pub use export_note::ExportNote;
 pub use file::{EncodedRows, RowFile, StoredRows};
+pub use inference::inferred_type;
 pub use losses::{Destination, Losses};
 pub use rows::{HeadBuilder, RowDigest, RowHead, Rows};
 pub use shape::{TableHeights, TableKey, TableShape};
 pub use sort::{Gather, RowKey, RowMerger, RowSort, SortedBatches, by_id, by_number};
-pub use widening::{common_type, common_type_of, keeps, widens};
+pub use widening::{common_type, common_type_of, keeps, widens, with_known_types};
 pub use {arrow_array, arrow_buffer, arrow_schema, arrow_select};

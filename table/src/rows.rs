@@ -14,11 +14,7 @@ use geoclaim_common::{
     values::{Cell, CellType, Column, JsonWriter},
 };
 
-use super::{
-    builder::{Unfit, cast},
-    gather::gathered,
-    weights,
-};
+use super::{builder::Unfit, cast::cast, gather::gathered, weights};
 
 /// Start of the SHA-256 of a row.
 pub type RowDigest = [u8; 12];

@@ -2,7 +2,7 @@
 
 use geoclaim_common::{
     schema::{ColumnType, SchemaColumn},
-    values::{CellType, Precision},
+    values::{CellType, Column, Precision},
 };
 
 /// Returns whether a column can go from one type to another without a loss.
@@ -19,6 +19,7 @@ pub fn widens(from: ColumnType, to: ColumnType) -> bool {
 }
 
 /// Returns whether a query of a column still works with another type: also each of its members stays, and widens.
+/// JSON is no wider type, although it holds any value.
 pub fn keeps(from: &CellType, to: &CellType) -> bool {
     match (from, to) {
         (CellType::List(from), CellType::List(to)) => keeps(from, to),
@@ -29,7 +30,7 @@ pub fn keeps(from: &CellType, to: &CellType) -> bool {
             to.iter()
                 .any(|new| new.name == old.name && keeps(&old.kind, &new.kind))
         }),
-        _ if from.is_nested() && to.is_nested() => false,
+        _ if from.is_nested() => false,
         _ => widens(ColumnType::of(from), ColumnType::of(to)),
     }
 }
@@ -43,6 +44,20 @@ pub fn common_type(one: &CellType, other: &CellType) -> CellType {
     }
     if *one == CellType::Null {
         return other.clone();
+    }
+    if one.is_nested() || other.is_nested() {
+        return common_nested(&[one, other]).unwrap_or(CellType::Json);
+    }
+    if let Some(exact) = common_decimal(one, other) {
+        return exact;
+    }
+    if let (CellType::Date, time) | (time, CellType::Date) = (one, other)
+        && matches!(
+            ColumnType::of(time),
+            ColumnType::Timestamp | ColumnType::LocalTimestamp
+        )
+    {
+        return time.clone();
     }
     let kinds = [one, other].map(ColumnType::of);
     let is_number = |kind: &ColumnType| *kind == Float64 || widens(*kind, Decimal);
@@ -64,10 +79,103 @@ pub fn common_type(one: &CellType, other: &CellType) -> CellType {
 
 /// Returns the type for a column that has values of all these types, in whichever order they come.
 pub fn common_type_of<'a>(kinds: impl IntoIterator<Item = &'a CellType>) -> CellType {
+    let kinds = Vec::from_iter(kinds.into_iter().filter(|kind| **kind != CellType::Null));
+    if kinds.iter().any(|kind| kind.is_nested()) {
+        return common_nested(&kinds).unwrap_or(CellType::Json);
+    }
     // Signed and unsigned numbers together need a decimal. After a float, each would become a double.
     let (floats, others): (Vec<_>, Vec<_>) = kinds.into_iter().partition(|kind| is_float(kind));
     let kinds = others.into_iter().chain(floats);
     kinds.fold(CellType::Null, |common, kind| common_type(&common, kind))
+}
+
+/// Unites the types inside some nested types; `None` unless all are lists, structs or maps.
+fn common_nested(kinds: &[&CellType]) -> Option<CellType> {
+    let first = *kinds.first()?;
+    if kinds.iter().all(|kind| *kind == first) {
+        return Some(first.clone());
+    }
+    let mut elements = Vec::new();
+    let mut structs = Vec::new();
+    let mut maps = Vec::new();
+    for kind in kinds {
+        match kind {
+            CellType::List(element) => elements.push(&**element),
+            CellType::Struct(members) => structs.push(&members[..]),
+            CellType::Map(both) => maps.push(both),
+            _ => return None,
+        }
+    }
+    if elements.len() == kinds.len() {
+        Some(CellType::List(common_type_of(elements).into()))
+    } else if structs.len() == kinds.len() {
+        common_members(&structs).map(CellType::Struct)
+    } else if maps.len() == kinds.len() {
+        let both = [0, 1].map(|side| common_type_of(maps.iter().map(|both| &both[side])));
+        (both[0] != CellType::Json).then(|| CellType::Map(both.into()))
+    } else {
+        None
+    }
+}
+
+/// Returns the members of all structs in the order in which they first appear; `None` if a struct
+/// has a name twice.
+fn common_members(structs: &[&[Column]]) -> Option<Vec<Column>> {
+    let all = || structs.iter().copied().flatten();
+    let mut members = Vec::<Column>::new();
+    for Column { name, .. } in all() {
+        if members.iter().any(|known| known.name == *name) {
+            continue;
+        }
+        let is_it = |member: &&Column| member.name == *name;
+        if structs
+            .iter()
+            .any(|own| own.iter().filter(is_it).count() > 1)
+        {
+            return None;
+        }
+        let kinds = all().filter(is_it).map(|member| &member.kind);
+        members.push(Column::new(name, common_type_of(kinds)));
+    }
+    Some(members)
+}
+
+/// Returns the decimal type with the digits of two such types, if there is one.
+fn common_decimal(one: &CellType, other: &CellType) -> Option<CellType> {
+    let mut whole_digits = 0;
+    let mut decimals = 0;
+    for kind in [one, other] {
+        let CellType::Decimal { precision, scale } = *kind else {
+            return None;
+        };
+        whole_digits = whole_digits.max(i64::from(precision) - i64::from(scale));
+        decimals = decimals.max(i64::from(scale));
+    }
+    CellType::decimal(whole_digits + decimals, decimals)
+}
+
+/// Returns a type in which each part without values has the type that it has in a known one.
+pub fn with_known_types(kind: &CellType, known: &CellType) -> CellType {
+    match (kind, known) {
+        (CellType::Null, _) => known.clone(),
+        (CellType::List(element), CellType::List(known)) => {
+            CellType::List(with_known_types(element, known).into())
+        }
+        (CellType::Map(both), CellType::Map(known)) => CellType::Map(
+            [0, 1]
+                .map(|side| with_known_types(&both[side], &known[side]))
+                .into(),
+        ),
+        (CellType::Struct(members), CellType::Struct(known)) => {
+            let completed = |member: &Column| {
+                let known = known.iter().find(|known| known.name == member.name);
+                let known = known.map_or(&member.kind, |known| &known.kind);
+                Column::new(&member.name, with_known_types(&member.kind, known))
+            };
+            CellType::Struct(members.iter().map(completed).collect())
+        }
+        _ => kind.clone(),
+    }
 }
 
 fn is_float(kind: &CellType) -> bool {
@@ -143,6 +251,39 @@ mod tests {
         assert_eq!(common_type_of(&mixed), CellType::Numeric);
     }
 
+    #[test]
+    fn nested_types_are_united_part_by_part() {
+        use CellType::{Float64, Int32, Json, List, Map, Null, Struct, Text};
+        let list = |element: CellType| List(element.into());
+        let map = |value| Map([Text, value].into());
+        let of = |members: &[(&str, CellType)]| {
+            let member = |(name, kind): &(&str, CellType)| Column::new(*name, kind.clone());
+            Struct(members.iter().map(member).collect())
+        };
+        for [one, other, expected] in [
+            [list(Null), list(Text), list(Text)],
+            [map(Int32), map(Float64), map(Float64)],
+            [list(Int32), list(Text), list(Json)],
+            [list(Text), Text, Json],
+            [list(Text), map(Text), Json],
+            [
+                list(of(&[("a", Null), ("b", Int32)])),
+                list(of(&[("c", Text), ("a", list(Text))])),
+                list(of(&[("a", list(Text)), ("b", Int32), ("c", Text)])),
+            ],
+        ] {
+            assert_eq!(common_type(&one, &other), expected);
+        }
+    }
+
+    #[test]
+    fn json_is_no_wider_type() {
+        for kind in samples::types() {
+            let is_kept = matches!(kind, CellType::Null | CellType::Json);
+            assert_eq!(keeps(&kind, &CellType::Json), is_kept, "{kind}");
+        }
+    }
+
     /// Checks that the wider type holds the one value of an array, or refuses it for a known reason.
     fn check_holds(value: &ArrayRef, own: &CellType, wider: &CellType) {
         let cell = Cell::at(value, own, 0);
@@ -160,6 +301,8 @@ mod tests {
                 cell.is_null(),
                 "{cell:?}"
             );
+        } else if *own == CellType::Date {
+            assert_eq!(Cell::at(&widened, wider, 0).instant(), cell.instant());
         } else if *own != CellType::Null {
             assert_eq!(
                 cast(&widened, wider, own).as_ref(),

@@ -158,3 +158,25 @@ def test_geojson_in_utf_16_is_read(program, encoding):
     }
     program.publish(write(("\ufeff" + json.dumps(feature, ensure_ascii=False, indent=2)).encode(encoding), "t.geojson"))
     assert program.properties() == {"1": feature["properties"]}
+
+
+def test_spaces_around_quotes_are_no_part_of_a_value(program):
+    text = 'id,name,nick,wkt\n1, "Bonn, ""Beuel""" , "Big" Joe, "LINESTRING (8 47, 9 48)"\n'
+    program.publish(write(text))
+    assert program.properties() == {"1": {"id": 1, "name": 'Bonn, "Beuel"', "nick": ' "Big" Joe'}}
+    assert list(program.copy().geometry) == [shapely.LineString([(8, 47), (9, 48)])]
+
+
+def test_the_chosen_pair_of_coordinates_is_named(program):
+    write("id,X,Y,Longitude,Latitude\n1,2600000,1200000,8,47\n")
+    [note] = program.publish("t.csv")["input_notes"]
+    assert '["Longitude", "Latitude"], and ["X", "Y"] are properties' in note["detail"]
+    assert list(program.copy().geometry) == [shapely.Point(8, 47)]
+    assert "input_notes" not in program.publish("t.csv", "--geometry-columns=Longitude,Latitude")
+
+
+@pytest.mark.parametrize("first", ["sep=;", "Districts (2024)"])
+def test_a_file_of_areas_can_begin_with_a_hint_or_a_title(program, first):
+    program.publish(write(PLAIN))
+    areas = write(f"{first}\nname;wkt\nSwiss;POLYGON ((8 47, 9 47, 9 48, 8 48, 8 47))\n", "areas.csv")
+    assert list(program.copy(f"--aoi={areas}").index) == ["7"]

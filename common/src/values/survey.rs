@@ -1,6 +1,6 @@
 //! Infers the columns of features from their properties.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
 
 use foldhash::fast::RandomState;
 
@@ -13,13 +13,64 @@ use crate::values::{CellType, Column, whole};
 /// Maximum number of properties with a column of their own.
 const MAX_COLUMNS: usize = 1_000;
 
+/// What the values of one column so far show.
+#[derive(Clone, Debug, Default)]
+pub struct ValueSurvey {
+    types: FittingTypes,
+    /// Whether a decimal number is not whole.
+    has_fractions: bool,
+    /// Whether a value is neither a list nor an object.
+    has_scalars: bool,
+}
+
+impl ValueSurvey {
+    /// Adds a value as JSON.
+    pub fn add(&mut self, json: &str) {
+        if json == "null" {
+            return;
+        }
+        self.types.add(json);
+        self.has_scalars |= !json.starts_with(['[', '{']);
+        if self.types.best() == Some(ValueType::Real) && !self.has_fractions {
+            self.has_fractions = whole(json).is_none_or(|number| i64::try_from(number).is_err());
+        }
+    }
+
+    /// Adds what another survey has found.
+    pub fn merge(&mut self, other: Self) {
+        self.types.merge(other.types);
+        self.has_fractions |= other.has_fractions;
+        self.has_scalars |= other.has_scalars;
+    }
+
+    /// Returns the narrowest type that changes no value.
+    pub fn best(&self) -> CellType {
+        self.types
+            .best()
+            .map_or(CellType::Null, ValueType::cell_type)
+    }
+
+    /// Returns whether a type holds all values.
+    pub fn fit(&self, kind: &CellType) -> bool {
+        self.types.fit(kind)
+    }
+
+    /// Returns whether all numbers that need doubles are whole, such as `1.0`.
+    pub fn are_whole(&self) -> bool {
+        !self.has_fractions
+    }
+
+    /// Returns whether only JSON holds the values, although they are not all lists or objects.
+    pub fn are_mixed(&self) -> bool {
+        self.has_scalars && self.types.best() == Some(ValueType::Json)
+    }
+}
+
 /// Columns that the features so far need.
 #[derive(Clone, Debug, Default)]
 pub struct PropertySurvey {
-    /// For each property, its latest place in a feature, which orders the columns, and its types.
-    properties: HashMap<String, (usize, FittingTypes), RandomState>,
-    /// Properties with a decimal number that is not whole.
-    not_whole: HashSet<String, RandomState>,
+    /// For each property, its latest place in a feature, which orders the columns, and its values.
+    properties: HashMap<String, (usize, ValueSurvey), RandomState>,
     has_others: bool,
 }
 
@@ -47,23 +98,13 @@ impl PropertySurvey {
                 }
             };
             *latest = rank.max(*latest);
-            if value.get() != "null" {
-                types.add(value.get());
-                let is_whole = || whole(value.get()).is_some_and(|it| i64::try_from(it).is_ok());
-                if types.best() == Some(ValueType::Real)
-                    && !self.not_whole.contains(&*name)
-                    && !is_whole()
-                {
-                    self.not_whole.insert(name.into_owned());
-                }
-            }
+            types.add(value.get());
         }
     }
 
     /// Adds what another survey has found.
     pub fn merge(&mut self, other: Self) {
         self.has_others |= other.has_others;
-        self.not_whole.extend(other.not_whole);
         for (name, (rank, types)) in other.properties {
             if self.properties.len() >= MAX_COLUMNS && !self.properties.contains_key(&name) {
                 self.has_others = true;
@@ -75,16 +116,9 @@ impl PropertySurvey {
         }
     }
 
-    /// Returns whether a type holds all values of a property.
-    pub fn fits(&self, name: &str, kind: &CellType) -> bool {
-        self.properties
-            .get(name)
-            .is_none_or(|(_, types)| types.fit(kind))
-    }
-
-    /// Returns whether all numbers of a property that needs doubles are whole, such as `1.0`.
-    pub fn is_whole(&self, name: &str) -> bool {
-        !self.not_whole.contains(name)
+    /// Returns what the values of a property show.
+    pub fn values(&self, name: &str) -> Option<&ValueSurvey> {
+        self.properties.get(name).map(|(_, values)| values)
     }
 
     /// Returns whether some properties have no column.
@@ -96,12 +130,7 @@ impl PropertySurvey {
     pub fn columns(self) -> Vec<Column> {
         let mut sorted = Vec::from_iter(self.properties);
         sorted.sort_by(|a, b| (a.1.0, &a.0).cmp(&(b.1.0, &b.0)));
-        let column = |(name, (_, types)): (_, (_, FittingTypes))| {
-            Column::new(
-                name,
-                types.best().map_or(CellType::Null, ValueType::cell_type),
-            )
-        };
+        let column = |(name, (_, values)): (_, (_, ValueSurvey))| Column::new(name, values.best());
         sorted.into_iter().map(column).collect()
     }
 }

@@ -31,7 +31,7 @@ pub struct SourceFacts {
     pub name: String,
     /// `None` for GeoJSON.
     pub schema: Option<Schema>,
-    /// Whether the source declares all types of that schema. Otherwise those of the type `null` are open.
+    /// Whether the source declares the types of that schema. Otherwise, its values have shown them.
     pub has_types: bool,
     /// Columns whose types earlier versions have guessed in another way, or that depend on their values.
     pub guessed_columns: Vec<String>,
@@ -88,7 +88,7 @@ pub struct InputBatch {
     pub bytes: usize,
     /// Index of the first row in its source.
     pub first: u64,
-    /// The rows of a table that declares its types. Each one with an empty id also has a body, with its id
+    /// The rows of a table. Each one with an empty id also has a body, with its id
     /// and its geometry.
     pub rows: Option<Rows>,
     /// The bodies, and the problems of the source.

@@ -78,6 +78,8 @@ pub enum NoteKind {
     SubtypeDomain,
     /// ArcGIS layers whose reference system has a code without a known definition.
     UndefinedCode,
+    /// Tables with columns whose values or files differ in their types.
+    MixedTypes,
 }
 
 impl From<Flaw> for NoteKind {
@@ -141,6 +143,7 @@ impl fmt::Display for InputNote {
             NoteKind::RetypedField | NoteKind::NulledValues => first,
             NoteKind::SubtypeDomain => format!("the coded values or the range of the field {first} are left out, because they depend on the subtype of a row; the cells keep their codes"),
             NoteKind::UndefinedCode => format!("geoclaim has no definition of the CRS {first}, so other programs may show a copy without a CRS; install GDAL, or ask for another CRS with outSR=4326 in the address"),
+            NoteKind::MixedTypes => first,
             NoteKind::Converter => format!("GDAL warns: {first}"),
         })
     }

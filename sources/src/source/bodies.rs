@@ -61,8 +61,6 @@ pub struct SourceBodies {
     unseen_earlier: Option<UnseenColumns>,
     #[doc(hidden)]
     pub id_copies: IdCopies,
-    /// Number of items so far.
-    count: u64,
     /// Number of items since the last one that can be GeoJSON.
     strangers: u64,
     /// System in which a feature had coordinates that are no degrees.
@@ -96,7 +94,6 @@ impl Source {
             unseen: None,
             unseen_earlier: None,
             id_copies: IdCopies::default(),
-            count: 0,
             strangers: 0,
             plausible: None,
         };
@@ -176,21 +173,11 @@ impl Iterator for SourceBodies {
             });
             return None;
         };
-        let mut wkb = None;
         match &self.table {
-            Some(table) => {
-                item = in_table(item, table);
-                wkb = table
-                    .geometries
-                    .kept
-                    .lock()
-                    .remove(&self.count)
-                    .map(Bytes::from);
-            }
+            Some(table) => item = in_table(item, table),
             None => self.count_strangers(&item),
         }
-        self.count += 1;
-        Some(item.and_then(|raw| self.body_of(raw, crs, wkb)))
+        Some(item.and_then(|raw| self.body_of(raw, crs, None)))
     }
 }
 
@@ -349,13 +336,9 @@ impl SourceBodies {
             return;
         };
         table.key.apply(choice, &table.schema);
-        let drops_id = match self.run.id_rule {
-            IdRule::Member => false,
-            IdRule::Content => self.run.earlier.hides_key && !table.key.withheld.is_empty(),
-            // Typed rows keep no members.
-            _ => opened.batches.is_none() && table.key.columns.iter().any(|it| !choice.has(it)),
-        };
-        if drops_id {
+        // With any other rule, typed rows keep no member `id`.
+        let hides_key = self.run.id_rule == IdRule::Content && self.run.earlier.hides_key;
+        if hides_key && !table.key.withheld.is_empty() {
             Arc::make_mut(choice).drops_id = true;
             table.key = SourceKey {
                 object_ids: table.key.object_ids.take(),

@@ -9,7 +9,7 @@ use std::{
 use geoclaim_common::{Fault, Setting, limits};
 
 use super::{
-    Source,
+    Opening, Source,
     csv::CsvLayout,
     database::{DatabaseName, is_database},
     layers,
@@ -220,6 +220,24 @@ pub(super) fn tables_in(path: &Path) -> io::Result<Vec<PathBuf>> {
     }
     found.sort();
     Ok(found)
+}
+
+/// Returns the source of one file that a run is opening.
+pub(super) fn in_run(
+    path: &Path,
+    mut options: FileOptions,
+    opening: &Opening,
+) -> io::Result<Source> {
+    let source = single(path, &options).or_else(|cause| {
+        // A CSV file with several geometries is ambiguous without the columns that its dataset remembers.
+        let earlier = &opening.run.earlier.geometry_columns;
+        if earlier.is_empty() || !options.geometry_columns.is_empty() {
+            return Err(cause);
+        }
+        options.geometry_columns.clone_from(earlier);
+        single(path, &options)
+    });
+    source.map_err(io::Error::other)
 }
 
 /// Returns the source of one file, or why it has none.

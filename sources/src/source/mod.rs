@@ -38,7 +38,7 @@ pub use crate::read::is_compressed;
 use crate::{
     identity::IdRule,
     path_columns::PathColumns,
-    read::{ColumnChoice, CrsRule, InputNotes, Reopen},
+    read::{ColumnChoice, CrsRule, InputNotes, Remedy, Reopen},
     table::{BatchRequest, GeometryFacts, TableFacts, TableOutput, TypedBatches},
 };
 pub use bodies::SourceBodies;
@@ -88,6 +88,10 @@ pub struct Source {
     origin: Option<Arc<tables::InputOrigin>>,
     /// Table of a push that it belongs to.
     table: Option<String>,
+    /// Lets the other sources of its table read it, if it is CSV.
+    probe: Option<csv::CsvProbe>,
+    /// `None` if it is the only source of its table.
+    part: Option<csv::TablePart>,
 }
 
 type Opener = dyn FnOnce(&Opening) -> io::Result<OpenedText> + Send;
@@ -122,6 +126,7 @@ struct Opening {
     /// Properties that are wanted.
     choice: Option<Arc<ColumnChoice>>,
     run: InputRun,
+    part: Option<csv::TablePart>,
 }
 
 impl Opening {
@@ -214,25 +219,30 @@ impl Source {
             Some(address) => web::shown(address),
             None => files::shown(&path),
         };
+        let origin = Arc::new(origin);
+        let of_probe = Arc::clone(&origin);
+        let probe = move |opening: &Opening| {
+            let tables::InputOrigin { path, options, .. } = &*of_probe;
+            // To look at another format can start GDAL.
+            let file = split_layer(path).0;
+            let remedy = files::format_of(file).map(|format| format.remedy);
+            if !file.is_file() || !matches!(remedy, None | Some(Remedy::Csv | Remedy::Zip)) {
+                return Ok(None);
+            }
+            let source = files::in_run(path, options.clone(), opening)?;
+            source.probe.map_or(Ok(None), |probe| probe(opening))
+        };
         let source = Self::opened_by(name, move |opening| {
             options.is_for_push = opening.run.wants_batches;
             options.download_directory = Some(opening.spool.directory.clone());
             if let Some(request) = WebRequest::of(&path, &options) {
                 return (Self::of_address(request).map_err(io::Error::other)?.open)(opening);
             }
-            let source = files::single(&path, &options).or_else(|cause| {
-                // A CSV file with several geometries is ambiguous without the columns that its dataset remembers.
-                let earlier = &opening.run.earlier.geometry_columns;
-                if earlier.is_empty() || !options.geometry_columns.is_empty() {
-                    return Err(cause);
-                }
-                options.geometry_columns.clone_from(earlier);
-                files::single(&path, &options)
-            });
-            (source.map_err(io::Error::other)?.open)(opening)
+            (files::in_run(&path, options, opening)?.open)(opening)
         });
         Self {
-            origin: Some(Arc::new(origin)),
+            origin: Some(origin),
+            probe: Some(Arc::new(probe)),
             ..source.of_file()
         }
     }
@@ -255,8 +265,8 @@ impl Source {
         files::all(path.as_ref(), options).map(Self::of_one_dataset)
     }
 
-    /// Tells sources that they are one dataset. Each key in their paths then has one type, and row numbers
-    /// of one are kept apart from the ids of another.
+    /// Tells sources that they are one dataset. Each key in their paths and each column of their CSV
+    /// files then has one type, and row numbers of one are kept apart from the ids of another.
     #[doc(hidden)]
     pub fn of_one_dataset(mut sources: Vec<Self>) -> Vec<Self> {
         Self::name_addresses_apart(&mut sources);
@@ -270,7 +280,15 @@ impl Source {
             ..found
         };
         let has_layers = sources.len() > 1 && sources.iter().any(|it| it.is_layer);
+        let candidate = |source: &Self| csv::CsvCandidate {
+            name: source.name.clone(),
+            probe: source.probe.clone(),
+            is_pipe: source.is_pipe,
+        };
+        let has_several = sources.len() > 1;
+        let mut parts = csv::TablePart::of_all(sources.iter().map(candidate).collect());
         let with_keys = |source: Self| Self {
+            part: if has_several { parts.next() } else { None },
             is_beside_layers: has_layers,
             path_columns: PathColumns {
                 shared: keys.shared.take(),
@@ -341,6 +359,8 @@ impl Source {
             run: InputRun::default(),
             origin: None,
             table: None,
+            probe: None,
+            part: None,
         }
     }
 
@@ -548,6 +568,7 @@ impl Source {
             needs_all_rows: self.needs_all_rows,
             choice: self.choice.as_deref().cloned().map(Arc::new),
             run: self.run.clone(),
+            part: self.part.clone(),
         }
     }
 }

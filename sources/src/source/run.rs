@@ -5,6 +5,7 @@ use std::{
     sync::Arc,
 };
 
+use geoclaim_common::schema::SchemaColumn;
 use parking_lot::{Mutex, MutexGuard};
 
 use crate::{identity::IdRule, metadata::EventProperties};
@@ -16,7 +17,7 @@ pub struct InputRun {
     pub(super) version_property: Option<String>,
     #[doc(hidden)]
     pub event_properties: EventProperties,
-    /// Whether a table that declares its types gives batches instead of lines.
+    /// Whether a table gives batches instead of lines.
     #[doc(hidden)]
     pub wants_batches: bool,
     /// Whether a table keeps its reference system, also if geoclaim cannot transform that.
@@ -33,8 +34,8 @@ pub struct InputRun {
 /// What a dataset has had before a push, as far as that decides how its sources are read.
 #[derive(Clone, Debug, Default)]
 pub struct EarlierData {
-    /// Columns that stay text in a CSV file.
-    pub text_columns: Vec<String>,
+    /// Columns whose types stay in a CSV file, if they hold its values.
+    pub columns: Vec<SchemaColumn>,
     /// Whether its geometries have passed through GeoJSON. Each row then also gets its geometry in that way.
     pub has_geojson: bool,
     /// Whether a source without a reference system counts as WGS 84, whatever its coordinates are.

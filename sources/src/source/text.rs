@@ -5,8 +5,13 @@ use std::{
     sync::Arc,
 };
 
+use parking_lot::Mutex;
+
 use super::{
-    FileOptions, OpenedText, Opening, Source, csv, decode::decoded, decompress::decompressed,
+    FileOptions, OpenedText, Opening, Source,
+    csv::{self, CsvText},
+    decode::decoded,
+    decompress::decompressed,
 };
 use crate::read::{OtherFormat, Remedy, Reopen, START_BYTES};
 
@@ -42,6 +47,53 @@ fn is_csv(mut text: PlainText) -> io::Result<(bool, PlainText)> {
     Ok((is_csv, Box::new(io::Cursor::new(start).chain(text))))
 }
 
+/// What a source of text has.
+enum TextContent {
+    Csv(Box<CsvText>),
+    GeoJson(Box<OpenedText>),
+}
+
+impl TextContent {
+    fn csv(&self) -> Option<CsvText> {
+        match self {
+            Self::Csv(text) => Some(CsvText::clone(text)),
+            Self::GeoJson(_) => None,
+        }
+    }
+
+    fn open(self, opening: &Opening) -> io::Result<OpenedText> {
+        match self {
+            Self::Csv(text) => csv::open(&text, opening),
+            Self::GeoJson(opened) => Ok(*opened),
+        }
+    }
+}
+
+type PipeOpener = dyn FnOnce(&Opening) -> io::Result<TextContent> + Send;
+
+/// Text that can be read only once. Another source of its table may look at it first.
+struct Pipe {
+    open: Option<Box<PipeOpener>>,
+    /// `None` until it is opened, and after anything but CSV was taken.
+    content: Option<io::Result<TextContent>>,
+}
+
+impl Pipe {
+    fn csv(&mut self, opening: &Opening) -> Option<CsvText> {
+        if let Some(open) = self.open.take() {
+            self.content = Some(open(opening));
+        }
+        self.content.as_ref()?.as_ref().ok()?.csv()
+    }
+
+    fn take(&mut self, opening: &Opening) -> io::Result<TextContent> {
+        match self.csv(opening) {
+            Some(text) => Ok(TextContent::Csv(text.into())),
+            None => self.content.take().ok_or(io::ErrorKind::BrokenPipe)?,
+        }
+    }
+}
+
 impl Source {
     /// Creates a source from text that can be read only once.
     pub(super) fn of_pipe<R: Read + Send + 'static>(
@@ -50,22 +102,32 @@ impl Source {
         open: impl FnOnce() -> io::Result<R> + Send + 'static,
     ) -> Self {
         let options = options.clone();
-        let source = Self::opened_by(name, move |opening| {
+        let open = move |opening: &Opening| {
             let (is_csv, mut text) = is_csv(plain(open()?, &options, opening.max_bytes)?)?;
             if !is_csv {
-                return Ok(OpenedText::once(text));
+                return Ok(TextContent::GeoJson(OpenedText::once(text).into()));
             }
             // The types of its columns depend on all rows.
             let mut file = tempfile::tempfile_in(&opening.spool.directory)?;
             io::copy(&mut text, &mut file)?;
-            let reopen = move || {
+            let reopen = Arc::new(move || {
                 let mut again = file.try_clone()?;
                 again.rewind().map(|()| Box::new(again) as PlainText)
-            };
-            csv::open(Arc::new(reopen), &options, opening)
+            });
+            Ok(TextContent::Csv(Box::new(CsvText { reopen, options })))
+        };
+        let pipe = Arc::new(Mutex::new(Pipe {
+            open: Some(Box::new(open)),
+            content: None,
+        }));
+        let of_probe = Arc::clone(&pipe);
+        let source = Self::opened_by(name, move |opening| {
+            let content = pipe.lock().take(opening)?;
+            content.open(opening)
         });
         Self {
             is_pipe: true,
+            probe: Some(Arc::new(move |opening| Ok(of_probe.lock().csv(opening)))),
             ..source
         }
     }
@@ -83,20 +145,28 @@ impl Source {
         open: impl Fn(u64) -> io::Result<R> + Send + Sync + 'static,
     ) -> Self {
         let (options, open) = (options.clone(), Arc::new(open));
-        Self::opened_by(name, move |opening: &Opening| {
+        let content = Arc::new(move |opening: &Opening| -> io::Result<TextContent> {
             let reopen = |max_bytes| -> Reopen {
                 let (open, options) = (Arc::clone(&open), options.clone());
                 Arc::new(move || plain(open(max_bytes)?, &options, max_bytes))
             };
             let (is_csv, text) = is_csv(reopen(opening.max_bytes)()?)?;
-            match is_csv {
-                // Its reader limits the size of a row itself.
-                true => csv::open(reopen(u64::MAX), &options, opening),
-                false => Ok(OpenedText {
-                    reopen: Some(reopen(opening.max_bytes)),
-                    ..OpenedText::once(text)
-                }),
+            if is_csv {
+                return Ok(TextContent::Csv(Box::new(CsvText {
+                    // Its reader limits the size of a row itself.
+                    reopen: reopen(u64::MAX),
+                    options: options.clone(),
+                })));
             }
-        })
+            Ok(TextContent::GeoJson(Box::new(OpenedText {
+                reopen: Some(reopen(opening.max_bytes)),
+                ..OpenedText::once(text)
+            })))
+        });
+        let of_probe = Arc::clone(&content);
+        Self {
+            probe: Some(Arc::new(move |opening| Ok(of_probe(opening)?.csv()))),
+            ..Self::opened_by(name, move |opening| content(opening)?.open(opening))
+        }
     }
 }

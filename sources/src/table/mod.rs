@@ -12,7 +12,7 @@ pub use typed::unfit_problem;
 #[cfg(feature = "parquet")]
 pub(crate) use typed::{BATCH, BatchHeads};
 pub(crate) use typed::{BatchBuilder, BatchRequest, TypedBatches};
-pub(crate) use writer::{FeatureWriter, KeptGeometries, TableOutput};
+pub(crate) use writer::{FeatureWriter, TableOutput};
 
 use std::collections::BTreeMap;
 
@@ -67,8 +67,6 @@ pub struct GeometryFacts {
     pub chosen_columns: Vec<String>,
     /// Whether the options name these.
     pub are_named: bool,
-    /// The exact geometries of a table that gives only lines.
-    pub(crate) kept: KeptGeometries,
 }
 
 impl TableFacts {

@@ -1,15 +1,9 @@
 //! Writes the rows of a table as lines of GeoJSON features, or for a push as batches.
 
-use std::{
-    collections::BTreeMap,
-    fmt::Display,
-    io,
-    sync::{Arc, mpsc},
-};
+use std::{fmt::Display, io, sync::mpsc};
 
 use geoclaim_common::values::Cell;
 use geoclaim_geometry::wkb::{ConvertedGeometry, SoundGeometry};
-use parking_lot::Mutex;
 
 use super::{
     batches::{BatchSender, Batches},
@@ -19,9 +13,6 @@ use crate::read::{DAMAGED, InputNotes, NO_FEATURES, NoteKind, UNREADABLE_ROW};
 
 /// Number of batches by which the thread can be ahead of its reader.
 const AHEAD: usize = 2;
-
-/// Geometries that their lines cannot hold, by the indices of these. Clones share them.
-pub(crate) type KeptGeometries = Arc<Mutex<BTreeMap<u64, Vec<u8>>>>;
 
 /// The rows of a table.
 pub(crate) enum TableOutput {
@@ -58,8 +49,6 @@ pub(crate) struct FeatureWriter<'a> {
     pub(crate) count: u64,
     /// The exact geometry of this row, if a push gets that beside its line.
     kept: Option<Vec<u8>>,
-    /// Takes these if there are no batches.
-    pub(crate) all_kept: KeptGeometries,
 }
 
 impl<'a> FeatureWriter<'a> {
@@ -114,7 +103,6 @@ impl<'a> FeatureWriter<'a> {
             noted: Vec::new(),
             count: 0,
             kept: None,
-            all_kept: KeptGeometries::default(),
         }
     }
 
@@ -203,8 +191,6 @@ impl<'a> FeatureWriter<'a> {
         let kept = self.kept.take();
         match &mut self.to {
             RowTarget::Lines(to) => {
-                kept.into_iter()
-                    .for_each(|it| drop(self.all_kept.lock().insert(self.count, it)));
                 write(&mut to.text);
                 to.text.extend(b"}\n");
             }

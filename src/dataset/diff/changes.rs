@@ -238,7 +238,12 @@ fn columns_of(old: Option<&ReadSide>, new: &ReadSide) -> Arc<[Column]> {
 
 fn lossless_type(one: &CellType, other: &CellType) -> CellType {
     let is_long = |it: &CellType| matches!(it, CellType::Int64 | CellType::Uint64);
+    let differs = one != other && *one != CellType::Null && *other != CellType::Null;
+    // A date differs from its midnight, and a missing member from one that is null.
+    let needs_json = |kind: &CellType| kind.is_nested() || *kind == CellType::Date;
     match common_type(one, other) {
+        _ if differs && (needs_json(one) || needs_json(other)) => CellType::Json,
+        CellType::Decimal { .. } if differs => CellType::Numeric,
         CellType::Float64 if is_long(one) || is_long(other) => CellType::Numeric,
         common => common,
     }

@@ -4,7 +4,11 @@ use std::sync::Arc;
 
 use geoclaim_common::{Fault, FaultKind, Setting, schema::ColumnType};
 use geoclaim_geometry::{Bbox, system::WGS_84};
-use geoclaim_producer::{publish::table::TableReader, read::InputNote, source::EarlierData};
+use geoclaim_producer::{
+    publish::table::TableReader,
+    read::{InputNote, InputNotes},
+    source::EarlierData,
+};
 use geoclaim_table::RowHead;
 
 use super::{
@@ -237,12 +241,13 @@ impl PushJob {
         let texts = columns
             .filter(|it| it.kind == ColumnType::Text)
             .map(|it| it.name.clone());
+        let standing = if infers_anew { None } else { earlier };
         let has_topic = !self.connection.place().is_nowhere();
         let continued = earlier.filter(|table| {
             !ids.is_requested && sources.len() == 1 && !table.has_values_of_format_1()
         });
         let so_far = EarlierData {
-            text_columns: texts.clone().filter(|_| !infers_anew).collect(),
+            columns: standing.map_or_else(Vec::new, |table| table.schema.columns.clone()),
             former_texts: texts.collect(),
             declared_texts: rules.text_columns.clone(),
             geometry_columns: named_geometry_columns(&rules),
@@ -270,7 +275,7 @@ impl PushJob {
         };
         let read =
             Input::new(basis, self.on_problem.as_ref(), worker).read(&reader, sources, so_far);
-        let notes = reader.input_notes();
+        let mut notes = reader.input_notes();
         notes
             .iter()
             .for_each(|note| notices.give(Notice::Input(note.clone())));
@@ -287,7 +292,12 @@ impl PushJob {
             infers_anew,
             is_export: is_export && !ids.is_requested,
         };
-        let mut table = ReleasedTable::new(shape.shape()?, rules);
+        let of_types = InputNotes::default();
+        let mut table = ReleasedTable::new(shape.shape(&of_types)?, rules);
+        for note in of_types.all() {
+            notices.give(Notice::Input(note.clone()));
+            notes.push(note);
+        }
         table.name = name;
         if let Err(cause) = table.schema.system.check_transformable()
             && has_topic

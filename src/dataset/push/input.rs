@@ -198,7 +198,7 @@ impl InputRows {
             self.untyped_file,
             table.columns(),
             table.schema.clone(),
-            self.basis,
+            Arc::clone(&self.basis),
         ));
         let mut typing = OrderedWork::new(worker);
         let count = self.untyped.len();
@@ -230,7 +230,7 @@ impl InputRows {
                 self.staging.add(rows?)?;
             }
         }
-        Ok(self.staging.finish()?)
+        self.staging.finish()?.conformed(table, &self.basis, worker)
     }
 }
 

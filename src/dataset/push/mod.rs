@@ -12,6 +12,7 @@ mod accept;
 mod announce;
 #[warn(clippy::too_many_lines, clippy::match_bool)]
 mod candidate;
+mod column_types;
 mod credentials;
 #[warn(clippy::too_many_lines, clippy::match_bool)]
 mod describe;

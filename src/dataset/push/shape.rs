@@ -8,13 +8,20 @@ use std::{
 use geoclaim_common::{
     Fault, Setting,
     schema::{ColumnType, SchemaColumn},
-    values::{BinaryText, CellType, Column, Spelling},
+    values::{BinaryText, Spelling},
 };
 use geoclaim_geometry::wkb::GeometryKind;
-use geoclaim_producer::publish::table::SourceFacts;
-use geoclaim_table::{TableKey, TableShape, common_type_of, keeps};
+use geoclaim_producer::{
+    publish::table::SourceFacts,
+    read::{InputNotes, NoteKind},
+};
+use geoclaim_table::{TableKey, TableShape, keeps};
 
-use super::{exported::continue_shape, survey::RowSurvey};
+use super::{
+    column_types::{ColumnFacts, InputColumns, differ_in_case},
+    exported::continue_shape,
+    survey::RowSurvey,
+};
 
 /// An input, and the shape before it.
 pub(super) struct ShapeFacts<'a> {
@@ -32,19 +39,31 @@ pub(super) fn only<T: Ord>(all: impl IntoIterator<Item = T>) -> Option<T> {
     all.pop_first().filter(|_| all.is_empty())
 }
 
-impl ShapeFacts<'_> {
-    /// Returns whether no source has a list of its columns, so that only values show them.
-    fn is_all_geojson(&self) -> bool {
-        self.sources.iter().all(|it| it.schema.is_none())
-    }
+/// Joins some warnings. The settings that they name go to the end.
+fn joined(warnings: &[String]) -> String {
+    let (sentences, settings): (Vec<_>, Vec<_>) = warnings
+        .iter()
+        .map(|warning| Setting::split(warning))
+        .unzip();
+    let settings = settings.into_iter().flatten();
+    settings.fold(sentences.join("; "), |text, setting| setting.after(text))
+}
 
-    pub(super) fn shape(&self) -> Result<TableShape, Fault> {
+impl ShapeFacts<'_> {
+    /// Returns the shape, and adds what the publisher must know about its types to `notes`.
+    pub(super) fn shape(&self, notes: &InputNotes) -> Result<TableShape, Fault> {
         if self.survey.properties.has_others() {
             let detail = "cannot push the input: it has more than 1,000 properties, or one with an empty or overlong name; choose the columns";
             return Err(Fault::malformed(detail).about(Setting::Columns));
         }
-        let mut columns = self.columns();
+        let InputColumns {
+            mut columns,
+            warnings,
+        } = self.columns();
         self.mark_padded(&mut columns);
+        if !warnings.is_empty() {
+            notes.add(NoteKind::MixedTypes, joined(&warnings));
+        }
         let absent = self.sources.iter().filter(|it| it.geometries.is_absent);
         let lacks_geometry = absent.clone().count() == self.sources.len();
         if let Some(source) = absent.clone().next().filter(|_| !lacks_geometry) {
@@ -122,70 +141,14 @@ impl ShapeFacts<'_> {
         }
     }
 
-    fn columns(&self) -> Vec<SchemaColumn> {
-        let declared = self
-            .sources
-            .iter()
-            .flat_map(|it| &it.schema)
-            .flat_map(|it| &it.columns);
-        let inferred = self.survey.properties.clone().columns().into_iter();
-        let all: Vec<Column> = declared
-            .map(SchemaColumn::typed)
-            .chain(inferred.map(|it| self.as_known(it)))
-            .collect();
-        let mut columns = Vec::<Column>::new();
-        for Column { name, .. } in &all {
-            if columns.iter().all(|known| known.name != *name) {
-                let same = all.iter().filter(|column| column.name == *name);
-                let kind = common_type_of(same.map(|column| &column.kind));
-                columns.push(Column::new(name, kind));
-            }
-        }
-        let before = self.before.map_or(&[][..], |it| &it.columns);
-        let place = |name: &str| before.iter().position(|it| it.name == name);
-        for column in columns.iter_mut().filter(|it| it.kind == CellType::Null) {
-            column.kind = place(&column.name).map_or(CellType::Null, |at| before[at].typed().kind);
-        }
-        // Neither the order of members nor null against absent is a change.
-        if self.is_all_geojson() {
-            let is_empty = self.survey.id_columns.is_empty();
-            let absent = before.iter().filter(|it| {
-                (is_empty || it.kind == ColumnType::Null)
-                    && columns.iter().all(|now| now.name != it.name)
-            });
-            columns.extend(Vec::from_iter(absent.map(SchemaColumn::typed)));
-            columns.sort_by_key(|it| place(&it.name).unwrap_or(usize::MAX));
-        }
-        columns.into_iter().map(SchemaColumn::of).collect()
-    }
-
-    /// Returns a column with its declared or its earlier type, if its values only happen to fit a narrower one.
-    fn as_known(&self, inferred: Column) -> Column {
-        let Column { name, kind } = inferred;
-        let properties = &self.survey.properties;
-        let untyped = self.sources.iter().filter(|it| !it.has_types);
-        let declared = untyped.flat_map(|it| &it.schema).flat_map(|it| &it.columns);
-        let before = self
-            .before
-            .filter(|_| !self.infers_anew)
-            .into_iter()
-            .flat_map(|it| &it.columns);
-        let holding = |known: &SchemaColumn| match known.kind {
-            ColumnType::Decimal => properties
-                .fits(&name, &CellType::Float64)
-                .then_some(CellType::Numeric),
-            ColumnType::Int64 if kind == CellType::Float64 => {
-                properties.is_whole(&name).then_some(CellType::Int64)
-            }
-            ColumnType::Json if known.typed().kind != CellType::Json => None,
-            _ => Some(known.kind.usual()).filter(|it| properties.fits(&name, it)),
+    fn columns(&self) -> InputColumns {
+        let facts = ColumnFacts {
+            sources: self.sources.iter().map(Arc::as_ref).collect(),
+            survey: self.survey,
+            before: self.before.map_or(&[][..], |shape| &shape.columns),
+            infers_anew: self.infers_anew,
         };
-        let mut known = declared
-            .chain(before)
-            .filter(|it| it.name == name && kind != CellType::Null);
-        let kind = known.find_map(holding).unwrap_or(kind);
-        // As text, a time keeps its offset for a topic.
-        SchemaColumn::of(Column { name, kind }).loosely_typed()
+        facts.columns()
     }
 
     fn key(&self, columns: &[SchemaColumn]) -> TableKey {
@@ -224,7 +187,10 @@ impl ShapeFacts<'_> {
 pub(super) fn breaks(before: &TableShape, now: &TableShape, excused: &[String]) -> Vec<String> {
     let mut found = Vec::new();
     for old @ SchemaColumn { name, .. } in &before.columns {
+        let is_respelled =
+            |new: &SchemaColumn| differ_in_case(&new.name, name) && !before.columns.contains(new);
         match now.columns.iter().find(|it| it.name == *name) {
+            None if old.kind == ColumnType::Null && now.columns.iter().any(is_respelled) => {}
             None => found.push(format!("the column {name:?} is missing")),
             Some(now)
                 if !keeps(&old.typed().kind, &now.typed().kind) && !excused.contains(name) =>

@@ -14,7 +14,7 @@ use geoclaim_table::{Rows, arrow_array::cast::AsArray as _};
 /// Findings about some rows.
 #[derive(Debug, Default)]
 pub(super) struct RowSurvey {
-    /// Properties of the sources that declare no types.
+    /// Properties of the sources that are GeoJSON.
     pub(super) properties: PropertySurvey,
     /// Types of the geometries that have a position, and of the others.
     pub(super) kinds: BTreeSet<GeometryKind>,
@@ -157,9 +157,7 @@ impl<'a> Surveyor<'a> {
             .and_then(|it| scalar_text(it.1.get().as_bytes()))
             .is_some_and(|it| it == id);
         self.add_id(number_of(id), is_in_column);
-        if !self.source.has_types {
-            self.survey.properties.add_members(members);
-        }
+        self.survey.properties.add_members(members);
         Ok(())
     }
 }

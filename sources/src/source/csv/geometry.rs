@@ -99,9 +99,10 @@ impl GeometryPlace {
             all(&|at, _| rests[axis][at].is_some() && rests[1 - axis].contains(&rests[axis][at]))
         });
         let pairs = [exact(NAMES[0]), partly, exact(NAMES[1])];
-        let pair = pairs
+        let mut pairs = pairs
             .iter()
-            .find(|[x, y]| !x.is_empty() && !y.is_empty() && x != y);
+            .filter(|[x, y]| !x.is_empty() && !y.is_empty() && x != y);
+        let pair = pairs.next();
         let names = |columns: &[usize]| Vec::from_iter(columns.iter().map(|at| header[*at].trim()));
         let several = match (&texts[..], pair.map(|[x, y]| (&x[..], &y[..]))) {
             // Beside other geometries, GeoJSON is a property.
@@ -113,7 +114,18 @@ impl GeometryPlace {
                 [only] => return Ok(Some((Self::Text(only), None))),
                 ref several => names(several),
             },
-            ([], Some((&[x], &[y]))) => return Ok(Some((Self::Point([x, y]), None))),
+            ([], Some((&[x], &[y]))) => {
+                let mut others = Vec::from_iter(pairs.flatten().flatten().copied());
+                others.retain(|at| ![x, y].contains(at));
+                let choice = (!others.is_empty()).then(|| {
+                    format!(
+                        "has its points in the columns {:?}, and {:?} are properties",
+                        names(&[x, y]),
+                        names(&others)
+                    )
+                });
+                return Ok(Some((Self::Point([x, y]), choice)));
+            }
             ([], Some((x, y))) => names(&[x, y].concat()),
             (&[text], pair) => {
                 let choice = |(x, y): (&[usize], &[usize])| {
@@ -151,7 +163,7 @@ impl GeometryPlace {
         self.columns().iter().all(|at| is_word(cells[*at]))
     }
 
-    fn columns(&self) -> &[usize] {
+    pub(super) fn columns(&self) -> &[usize] {
         match self {
             Self::Point(columns) => columns,
             Self::Text(column) => std::slice::from_ref(column),
@@ -179,30 +191,38 @@ impl GeometryPlace {
         own.all(|cell| cell.is_some_and(|it| fits(it.as_ref())))
     }
 
-    /// Returns the WKB and the GeoJSON of a row; `None` if its cells are [missing](is_missing). `mark` is that of the coordinates.
-    pub(super) fn geometry(
+    /// Returns the WKB of a row; `None` if its cells are [missing](is_missing). `mark` is that of the coordinates.
+    pub(super) fn wkb(
         &self,
         cells: &[&str],
         mark: Option<DecimalMark>,
-    ) -> Result<Option<(Vec<u8>, ConvertedGeometry)>, String> {
+    ) -> Result<Option<Vec<u8>>, String> {
         if self.columns().iter().all(|at| is_missing(cells[*at])) {
             return Ok(None);
         }
-        let bytes = match *self {
-            Self::Absent => return Ok(None),
-            Self::Text(at) => wkb::of_text(cells[at].trim()),
+        match *self {
+            Self::Absent => Ok(None),
+            Self::Text(at) => wkb::of_text(cells[at].trim())
+                .map(Some)
+                .map_err(with_advice),
             Self::Point([x, y]) => {
                 let [x, y] = [coordinate(cells[x], mark)?, coordinate(cells[y], mark)?];
                 let header = GeometryKind::flat(WkbType::Point).header();
-                Ok([&header[..], &x.to_le_bytes(), &y.to_le_bytes()].concat())
+                Ok(Some(
+                    [&header[..], &x.to_le_bytes(), &y.to_le_bytes()].concat(),
+                ))
             }
-        };
-        let converted = bytes.and_then(|bytes| {
-            let converted = to_straight_geojson(&bytes, None, to_geojson_as_gdal)?;
-            Ok(Some((bytes, converted)))
-        });
-        converted.map_err(|problem| problem + "; correct this geometry")
+        }
     }
+
+    /// Returns the GeoJSON of such WKB.
+    pub(super) fn geojson(wkb: &[u8]) -> Result<ConvertedGeometry, String> {
+        to_straight_geojson(wkb, None, to_geojson_as_gdal).map_err(with_advice)
+    }
+}
+
+fn with_advice(problem: impl std::fmt::Display) -> String {
+    format!("{problem}; correct this geometry")
 }
 
 /// Returns the words of a name in lower case, without a unit in brackets.

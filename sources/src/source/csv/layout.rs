@@ -4,7 +4,11 @@ use std::io::Read;
 
 use geoclaim_common::Setting;
 
-use super::geometry::GeometryPlace;
+use super::{
+    geometry::GeometryPlace,
+    numbers::is_coordinate,
+    padding::{Spaces, Unpadded},
+};
 use crate::source::FileOptions;
 
 /// Size of the start that is looked at, in bytes.
@@ -34,8 +38,9 @@ pub(in crate::source) struct CsvLayout {
     pub(super) place: GeometryPlace,
     /// What had to be chosen.
     pub(super) choice: Option<String>,
-    /// First cells of a row above the header that is as wide as the table, and so can be a part of it.
-    pub(super) wide_title: Option<String>,
+    /// First cells of a row above the header that can be a part of the table: it is as wide, or no
+    /// geometry confirms the header.
+    pub(super) doubtful_title: Option<String>,
 }
 
 /// Rows at the start of a file, if it had this separator.
@@ -57,16 +62,13 @@ impl CsvLayout {
             let line = memchr::memchr_iter(b'\n', &start[..error.valid_up_to()]).count();
             return Err(not_utf8(line as u64 + 1));
         }
-        let samples = [b'|', b'\t', b';', b','].map(|it| CsvSample::of(&start, it));
+        let samples = CsvSample::all_of(&start);
         let find = |sample: &CsvSample| sample.layout(&options.geometry_columns).transpose();
         let columns = |it: &Result<Self, String>| it.as_ref().map_or(0, |it| it.names.len());
         // A wrong separator splits the header into fewer names. Of equals, the last counts.
         let found = samples.iter().filter_map(find).max_by_key(columns);
         let takes_plain = options.is_for_push && options.geometry_columns.is_empty();
-        let plain = || {
-            let all = samples.iter().filter_map(CsvSample::plain_layout);
-            all.max_by_key(|it| it.names.len()).filter(|_| takes_plain)
-        };
+        let plain = || takes_plain.then(|| Self::without_geometry(&samples))?;
         found.or_else(|| plain().map(Ok)).unwrap_or_else(|| {
             let headers = samples.iter().filter_map(CsvSample::widest);
             let names = headers.max_by_key(|names| names.len()).unwrap_or_default();
@@ -80,11 +82,64 @@ impl CsvLayout {
             )))
         })
     }
+
+    fn without_geometry(samples: &[CsvSample]) -> Option<Self> {
+        let width = |layout: &Self| layout.names.len();
+        let even = samples
+            .iter()
+            .filter_map(CsvSample::plain_layout)
+            .max_by_key(width);
+        if even.as_ref().is_some_and(|layout| width(layout) > 1) {
+            return even;
+        }
+        // Under a wrong separator, any table is an even one with a single column.
+        let uneven = samples.iter().filter_map(CsvSample::uneven_layout);
+        uneven.max_by_key(width).or(even)
+    }
+}
+
+/// Returns the separator that a first line such as `sep=;` names for Excel.
+fn named_separator(start: &[u8]) -> Option<u8> {
+    let text = start
+        .strip_prefix(b"\xef\xbb\xbf")
+        .unwrap_or(start)
+        .trim_ascii_start();
+    let line = text.split(|byte| matches!(byte, b'\n' | b'\r')).next()?;
+    let (word, rest) = line
+        .strip_prefix(b"\"")
+        .unwrap_or(line)
+        .split_at_checked(4)?;
+    let (separator, rest) = rest.split_first()?;
+    let is_sign = separator.is_ascii_punctuation() || matches!(separator, b'\t' | b' ');
+    let is_filler = |byte: &u8| byte == separator || b"\" ,;\t".contains(byte);
+    let is_hint = word.eq_ignore_ascii_case(b"sep=") && is_sign && rest.iter().all(is_filler);
+    (is_hint && *separator != b'"').then_some(*separator)
 }
 
 impl CsvSample {
+    /// Returns the rows for each separator that the file can have.
+    fn all_of(start: &[u8]) -> Vec<Self> {
+        let usual = [b'|', b'\t', b';', b','];
+        let Some(named) = named_separator(start) else {
+            return usual.map(|separator| Self::of(start, separator)).into();
+        };
+        let below_hint = |separator| {
+            let mut sample = Self::of(start, separator);
+            sample.rows.drain(..sample.rows.len().min(1));
+            sample
+        };
+        let sample = below_hint(named);
+        if sample.rows.iter().any(|(_, cells)| cells.len() > 1) {
+            return vec![sample];
+        }
+        // A program that saves the file with another separator can keep the hint.
+        let mut all = Vec::from(usual.map(below_hint));
+        all.push(sample);
+        all
+    }
+
     fn of(start: &[u8], separator: u8) -> Self {
-        let mut reader = reader(start, separator);
+        let mut reader = reader(Unpadded::new(start, separator, Spaces::Quoted), separator);
         let row = |record: csv::ByteRecord| {
             let at = record.position().map(|at| (at.byte(), at.line()))?;
             let cells = Vec::from_iter(
@@ -104,12 +159,62 @@ impl CsvSample {
         }
     }
 
-    /// Returns the layout of a table without geometry. Its header is the first row, because no value can confirm another.
+    fn below(&self, index: usize) -> Vec<&[String]> {
+        Vec::from_iter(
+            self.rows
+                .iter()
+                .skip(index + 1)
+                .map(|(_, cells)| &cells[..]),
+        )
+    }
+
+    /// Returns the layout of a table without geometry whose rows are as wide as its header. That is
+    /// the first row, unless a row of names follows narrower ones.
     fn plain_layout(&self) -> Option<CsvLayout> {
-        let ((start, header), below) = self.rows.split_first()?;
-        let below = Vec::from_iter(below.iter().map(|it| &it.1[..]));
+        let is_even = |index: usize| {
+            mostly(&self.below(index), |cells| {
+                cells.len() == self.rows[index].1.len()
+            })
+        };
+        let index = (0..self.rows.len())
+            .rfind(|index| (*index == 0 || self.follows_titles(*index)) && is_even(*index))?;
+        Some(self.plain_layout_from(index))
+    }
+
+    /// Returns the layout of such a table whose rows leave out their last cells, or have too many.
+    fn uneven_layout(&self) -> Option<CsvLayout> {
+        let (_, header) = self.rows.first()?;
+        let is_split = header.len() > 1 && mostly(&self.below(0), |cells| cells.len() > 1);
+        is_split.then(|| self.plain_layout_from(0))
+    }
+
+    /// Returns whether a row has names, and all rows above it look like titles.
+    fn follows_titles(&self, index: usize) -> bool {
+        let (_, header) = &self.rows[index];
+        let below = self.below(index);
+        let is_number = |cell: &String| is_coordinate(cell);
+        let is_year = |cell: &String| matches!(cell.trim().parse(), Ok(1_800..2_200_u16));
+        let has_names = header.iter().all(|cell| !is_number(cell) || is_year(cell))
+            && header.iter().any(|cell| cell.contains(char::is_alphabetic));
+        // A spreadsheet fills a title with empty cells. A header can end with such cells too.
+        let is_title = |above: &[String]| {
+            filled(above) < filled(header)
+                && (filled(above) == 1
+                    || above.len() < header.len()
+                    || mostly(&below, |cells| cells.iter().any(is_number)))
+        };
+        has_names
+            && !below.is_empty()
+            && self.rows[..index].iter().all(|(_, above)| is_title(above))
+    }
+
+    fn plain_layout_from(&self, index: usize) -> CsvLayout {
+        let (start, header) = &self.rows[index];
         let (names, unnamed) = names_of(header);
-        mostly(&below, |cells| cells.len() == header.len()).then(|| CsvLayout {
+        let title = self.rows[..index]
+            .first()
+            .map(|(_, cells)| &cells[..filled(cells)]);
+        CsvLayout {
             separator: self.separator,
             start: *start,
             is_padded: is_padded(header),
@@ -117,8 +222,8 @@ impl CsvSample {
             unnamed,
             place: GeometryPlace::Absent,
             choice: None,
-            wide_title: None,
-        })
+            doubtful_title: title.map(|cells| format!("{:.60}", cells.join(", "))),
+        }
     }
 
     /// Returns the names in the row that looks most like a header.
@@ -135,7 +240,7 @@ impl CsvSample {
     fn layout(&self, named: &[String]) -> Result<Option<CsvLayout>, String> {
         let mut unconfirmed = None;
         for (index, (_, header)) in self.rows.iter().enumerate() {
-            let below = Vec::from_iter(self.rows[index + 1..].iter().map(|(_, cells)| &cells[..]));
+            let below = self.below(index);
             let found = GeometryPlace::find(header, &below, named);
             // A title can mention longitude and latitude, but is narrower than the rows below it.
             let is_header = mostly(&below, |cells| filled(cells) <= header.len());
@@ -153,7 +258,7 @@ impl CsvSample {
                 let by_name = wide.iter().find(|at| place.is_named_in(&self.rows[**at].1));
                 index = by_name.or(wide.last()).copied().unwrap_or(index);
             }
-            let wide_title = (0..index).find(is_wide).filter(|_| filled(header) > 1);
+            let doubtful_title = (0..index).find(is_wide).filter(|_| filled(header) > 1);
             let (start, header) = &self.rows[index];
             let (names, unnamed) = names_of(header);
             let layout = CsvLayout {
@@ -164,7 +269,8 @@ impl CsvSample {
                 unnamed,
                 place,
                 choice,
-                wide_title: wide_title.map(|at| format!("{:.60}", self.rows[at].1.join(", "))),
+                doubtful_title: doubtful_title
+                    .map(|at| format!("{:.60}", self.rows[at].1.join(", "))),
             };
             if is_header && is_confirmed {
                 return Ok(Some(layout));

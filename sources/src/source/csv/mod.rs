@@ -1,189 +1,72 @@
 //! Reads CSV with longitude and latitude, or with WKT, as spreadsheets save it.
 //!
-//! The start of the file shows its [layout]. All rows then show which columns have [numbers], so the
-//! file is read twice.
+//! The start of a file shows its [layout]. The rows of all files of its [table] then show the types
+//! of the [columns], so each file is read twice.
 
+mod columns;
 mod declared;
+mod file;
 mod geometry;
 mod layout;
 mod numbers;
+mod padding;
 mod quotes;
 mod records;
+mod rows;
+mod table;
 mod types;
+
+use std::io;
 
 use geoclaim_common::{
     Setting,
-    schema::{ColumnType, Schema, SchemaColumn},
-    values::Cell,
+    schema::{Schema, SchemaColumn},
+    values::Column,
 };
-use std::io;
+use geoclaim_geometry::{geojson::BodyCrs, system::ReferenceSystem};
 
-use super::{FileOptions, OpenedText, Opening, Purpose};
+use super::{OpenedText, Opening, Purpose};
 use crate::{
-    read::{NoteKind, Reopen},
-    table::{FeatureWriter, GeometryFacts, SourceKey, TableFacts},
+    read::NoteKind,
+    table::{BatchBuilder, BatchRequest, FeatureWriter, GeometryFacts, SourceKey, TableFacts},
 };
-use declared::DeclaredType;
+use columns::{FileColumn, TableTypes};
+pub(super) use file::CsvText;
+use file::SurveyedFile;
 use geometry::GeometryPlace;
 pub(super) use layout::CsvLayout;
 use records::CsvRecords;
-use types::{CsvType, TypeSurvey};
+use rows::RowReading;
+pub(super) use table::{CsvCandidate, CsvProbe, TablePart};
 
-/// Returns what is known about the type of each column, and the names of the columns that a `.csvt` file describes.
-fn declared_types(
-    layout: &CsvLayout,
-    survey: &TypeSurvey,
-    options: &FileOptions,
-    opening: &Opening,
-) -> io::Result<(Vec<Option<DeclaredType>>, Vec<String>)> {
-    let names = &layout.names;
-    if let Some(name) = options
-        .text_columns
-        .iter()
-        .find(|it| !it.is_empty() && !names.contains(it))
-    {
-        let problem = format!(
-            "it has no column {name:?}, but {:?}; correct the name",
-            &names[..names.len().min(40)]
-        );
-        return Err(io::Error::other(Setting::TextColumns.after(problem)));
-    }
-    // Ids from content must stay those that were made without that file.
-    let has_content_ids = opening.run.id_rule == crate::identity::IdRule::Content;
-    let mut types = declared::beside(&opening.name);
-    if types.len() != names.len() || has_content_ids {
-        types = vec![None; names.len()];
-    }
-    let described = names.iter().zip(&types).filter(|it| it.1.is_some());
-    let described = described.map(|it| it.0.clone()).collect();
-    let earlier = &opening.run.earlier;
-    for (at, (name, kind)) in names.iter().zip(&mut types).enumerate() {
-        let was_text = kind.is_none() && earlier.text_columns.contains(name);
-        let has_codes =
-            kind.is_none() && earlier.former_texts.contains(name) && survey.code_in(at).is_some();
-        let stays_text =
-            options.text_columns.is_empty() && (has_codes || earlier.declared_texts.contains(name));
-        if was_text || stays_text || options.text_columns.contains(name) {
-            *kind = Some(DeclaredType::Text);
-        }
-    }
-    Ok((types, described))
-}
+/// Most columns of a file that a push takes, and most bytes of their names.
+const PUSHED_COLUMNS: usize = 1_000;
+const NAME_BYTES: usize = 1_024;
 
-/// Opens a text in UTF-8.
-pub(super) fn open(
-    reopen: Reopen,
-    options: &FileOptions,
-    opening: &Opening,
-) -> io::Result<OpenedText> {
-    let are_named = !options.geometry_columns.is_empty();
-    let options = &FileOptions {
-        geometry_columns: if are_named {
-            options.geometry_columns.clone()
-        } else {
-            opening.run.earlier.geometry_columns.clone()
-        },
-        is_for_push: opening.run.wants_batches,
-        ..options.clone()
+/// Opens a text.
+pub(super) fn open(text: &CsvText, opening: &Opening) -> io::Result<OpenedText> {
+    let (file, types) = table::surveyed(text, opening)?;
+    let SurveyedFile {
+        layout, options, ..
+    } = &*file;
+    check_text_columns(&file, &types)?;
+    note_layout(&file, opening);
+    let columns = types.columns_of(&file, opening);
+    let named = |is_id: fn(&str) -> bool| columns.iter().position(|column| is_id(&column.name));
+    let id = if options.as_areas {
+        None
+    } else {
+        named(|name| name == "id").or(named(|name| name.eq_ignore_ascii_case("id")))
     };
-    let layout = CsvLayout::of(reopen()?, options).map_err(io::Error::other)?;
-    let (name, notes, max_bytes) = (&opening.name, &opening.notes, opening.max_bytes);
-    let mut survey = TypeSurvey::new(&layout);
-    let mut records = CsvRecords::new(reopen()?, &layout, max_bytes)?;
-    if let Some(cells) = &layout.wide_title {
-        let detail = format!(
-            "a row above the header of {name} is skipped as a title: {cells:?}; if it has data, move it below the header"
-        );
-        notes.add(NoteKind::SkippedRows, detail);
-    }
-    if let Some(line) = records.tags {
-        notes.add(
-            NoteKind::SkippedRows,
-            format!("line {line} of {name} has tags instead of values, and is skipped"),
-        );
-    }
-    while let Some(row) = records.next()? {
-        // A row that is rejected must not change the type of a column.
-        if let Some(cells) = row.ok().filter(|cells| layout.place.is_plausible(cells)) {
-            survey.add(&cells);
-        }
-    }
-    let types = survey.types(options.decimal_mark);
-    let mark = survey.coordinates.mark(options.decimal_mark);
-    let mut columns = Vec::new();
-    let (declared, guessed_columns) = declared_types(&layout, &survey, options, opening)?;
-    for (at, (column, kind)) in layout.names.iter().zip(types).enumerate() {
-        let kind = match declared[at] {
-            Some(DeclaredType::Text) => CsvType::Text,
-            Some(DeclaredType::Time) => CsvType::Time,
-            Some(DeclaredType::Boolean) => CsvType::Flag,
-            Some(DeclaredType::Real) | None => kind,
-        };
-        if let (CsvType::Number(_), None, Some(code)) = (&kind, declared[at], survey.code_in(at)) {
-            let detail = format!(
-                "column {column:?} of {name} is read as numbers, so {code:?} loses its last zero"
-            );
-            notes.add(NoteKind::CodesAsNumbers, detail);
-        }
-        if let CsvType::Ambiguous(example) = &kind {
-            let detail = format!("column {column:?} of {name} has values such as {example:?}");
-            notes.add(NoteKind::NumbersAsText, detail);
-        }
-        if let CsvType::Marked(marker) = &kind {
-            let detail = format!(
-                "column {column:?} of {name} has numbers, but stays text because of the value {marker:?}"
-            );
-            notes.add(NoteKind::MissingValueMarks, detail);
-        }
-        let is_filler = layout.unnamed.contains(&at) && kind == CsvType::Empty;
-        if !is_filler && !layout.place.has(at) {
-            columns.push((at, column.clone(), kind));
-        }
-    }
-    if layout.place == GeometryPlace::Absent && opening.run.earlier.is_new {
-        let choice = format!(
-            "{name} has no columns for longitude and latitude, or with WKT, so it is a table without geometry; if it has some, name them"
-        );
-        notes.add(NoteKind::Choice, Setting::GeometryColumns.after(choice));
-    }
-    if let Some(choice) = &layout.choice {
-        notes.add(
-            NoteKind::Choice,
-            Setting::GeometryColumns.after(format!("{name} {choice}")),
-        );
-    }
-    let id = |is_id: fn(&str) -> bool| columns.iter().position(|(_, name, _)| is_id(name));
-    let id = id(|name| name == "id").or(id(|name| name.eq_ignore_ascii_case("id")));
-    let id = id.filter(|_| !options.as_areas);
     let mut schema = Schema::default();
-    let column = |(at, name, kind): &(usize, String, CsvType)| {
-        let kind = match (declared[*at], kind) {
-            (Some(DeclaredType::Text), _) => ColumnType::Text,
-            (Some(DeclaredType::Real), CsvType::Number(_) | CsvType::Empty) => ColumnType::Float64,
-            _ => ColumnType::Null,
-        };
-        SchemaColumn::new(name, kind)
-    };
-    schema.columns = columns.iter().map(column).collect();
-    schema.id_column = id.map(|at| columns[at].1.clone());
-    let mut records = CsvRecords::new(reopen()?, &layout, max_bytes)?;
-    let beside = declared::system_beside(name, notes);
-    let is_declared = (opening.rule.is_declared || beside.is_some()) && !opening.rule.ignores_names;
-    let is_overruled = opening.rule.is_declared || opening.rule.ignores_names;
-    schema.crs = beside
-        .as_ref()
-        .filter(|_| !is_overruled)
-        .and_then(|it| it.description());
-    let chosen = match beside {
-        // The types of the columns are known only after all rows, which must be valid in their system.
-        Some(system) if opening.purpose == Purpose::Schema && !is_overruled => {
-            Ok((system.body_crs(), Some(system)))
-        }
-        Some(system) => opening.system_of(system),
-        None => Ok((opening.rule.declared, None)),
-    };
-    let (crs, system) =
-        chosen.map_err(|cause| io::Error::other(format!("by its .prj file, {cause}")))?;
+    schema.id_column = id.map(|at| columns[at].name.clone());
+    let beside = declared::system_beside(&opening.name, &opening.notes);
+    let rule = opening.rule;
+    let has_declared_system = (rule.is_declared || beside.is_some()) && !rule.ignores_names;
+    if !rule.is_declared && !rule.ignores_names {
+        schema.crs = beside.as_ref().and_then(ReferenceSystem::description);
+    }
+    let (crs, system) = chosen_system(beside, opening)?;
     let geometries = GeometryFacts {
         system,
         is_absent: layout.place == GeometryPlace::Absent,
@@ -191,65 +74,40 @@ pub(super) fn open(
             GeometryPlace::Text(at) => Some(layout.names[at].clone()),
             _ => None,
         },
-        chosen_columns: match layout.place {
-            GeometryPlace::Point(pair) => pair.map(|at| layout.names[at].clone()).into(),
-            GeometryPlace::Text(at) => vec![layout.names[at].clone()],
-            GeometryPlace::Absent => Vec::new(),
-        },
-        are_named,
+        chosen_columns: file.geometry_columns(),
+        are_named: !text.options.geometry_columns.is_empty(),
         ..GeometryFacts::default()
     };
-    let request = opening.batch_request(crs, &geometries);
-    let kept = geometries.kept.clone();
-    let of_geometry = layout
-        .names
-        .iter()
-        .zip(0..)
-        .filter(|(_, at)| layout.place.has(*at));
-    let other_columns = of_geometry.map(|(name, _)| name.clone()).collect();
-    let write = move |to: &mut FeatureWriter<'_>| {
-        to.all_kept = kept;
-        let mut is_first = true;
-        while let Some(row) = records.next()? {
-            let is_below_header = std::mem::take(&mut is_first);
-            let written = row.and_then(|cells| {
-                let geometry = match layout.place.geometry(&cells, mark) {
-                    Err(problem) if is_below_header && layout.place.has_words(&cells) => {
-                        Err(problem + ", or remove this row if it has units or descriptions")
-                    }
-                    geometry => geometry,
-                }?;
-                let (wkb, geometry) = geometry.unzip();
-                let exact = request
-                    .as_ref()
-                    .zip(wkb.as_ref())
-                    .and_then(|(request, wkb)| request.kept(wkb));
-                to.keep(exact.filter(|it| !it.is_plain));
-                let geometry = geometry.map(|it| it.with_own_system(is_declared));
-                let mut member = Cell::Null;
-                for (index, (at, _, kind)) in columns.iter().enumerate() {
-                    let cell = kind.cell(cells[*at]);
-                    to.value(index, &cell);
-                    if id == Some(index) {
-                        member = cell;
-                    }
-                }
-                Ok(to.end(&member, geometry.as_ref()))
-            });
-            match written {
-                Ok(ended) => ended?,
-                Err(problem) => to.reject(&format!("line {}: {problem}", records.line()))?,
-            }
-        }
-        Ok(())
+    let mut builder = None;
+    let mut kinds = Vec::new();
+    if let Some(request) = opening.batch_request(crs, &geometries) {
+        check_names(&columns, &request)?;
+        let typed =
+            |column: &FileColumn| Column::new(&column.name, types.cell_type(&column.name, opening));
+        let typed = Vec::from_iter(columns.iter().map(typed));
+        kinds.extend(typed.iter().map(|column| column.kind.clone()));
+        schema.columns = typed.iter().cloned().map(SchemaColumn::of).collect();
+        builder = Some(BatchBuilder::new(request, typed));
+    } else {
+        let declared =
+            |column: &FileColumn| SchemaColumn::new(&column.name, column.declared_type());
+        schema.columns = columns.iter().map(declared).collect();
+    }
+    let reading = RowReading {
+        columns,
+        kinds,
+        id,
+        place: layout.place,
+        mark: file.survey.coordinates.mark(options.decimal_mark),
+        has_declared_system,
     };
-    let lines = FeatureWriter::start(
-        name,
-        schema.columns.iter().map(|it| &*it.name),
-        notes,
-        None,
-        write,
-    )?;
+    let records = CsvRecords::new((text.reopen)()?, layout, opening.max_bytes)?;
+    let names = schema.columns.iter().map(|column| &*column.name);
+    let rows = FeatureWriter::start(&opening.name, names, &opening.notes, builder, move |to| {
+        reading.write(records, to)
+    })?;
+    let described = layout.names.iter().zip(&file.described);
+    let described = described.filter_map(|(name, kind)| kind.and(Some(name.clone())));
     let table = TableFacts {
         crs,
         geometries,
@@ -260,11 +118,93 @@ pub(super) fn open(
         schema,
         has_types: false,
         is_numbered: false,
-        other_columns,
+        other_columns: file.geometry_columns(),
         unreadable_columns: Vec::new(),
-        guessed_columns,
+        guessed_columns: described.collect(),
         widths: Default::default(),
         description: Default::default(),
     };
-    Ok(OpenedText::of_table(lines, table))
+    Ok(OpenedText::of_table(rows, table))
+}
+
+/// Checks that a file of the table has each column that the options declare as text.
+fn check_text_columns(file: &SurveyedFile, types: &TableTypes) -> io::Result<()> {
+    let names = &file.layout.names;
+    let is_known = |name: &&String| {
+        name.is_empty()
+            || names
+                .iter()
+                .chain(types.names())
+                .any(|known| known == *name)
+    };
+    let Some(name) = file
+        .options
+        .text_columns
+        .iter()
+        .find(|name| !is_known(name))
+    else {
+        return Ok(());
+    };
+    let problem = format!(
+        "it has no column {name:?}, but {:?}; correct the name",
+        &names[..names.len().min(40)]
+    );
+    Err(io::Error::other(Setting::TextColumns.after(problem)))
+}
+
+/// Checks that a copy can have the columns that a push wants.
+fn check_names(columns: &[FileColumn], request: &BatchRequest) -> io::Result<()> {
+    let names = columns.iter().map(|column| &column.name);
+    let mut wanted = names.filter(|name| request.wants(name));
+    if wanted.clone().count() > PUSHED_COLUMNS
+        || wanted.any(|name| name.len() > NAME_BYTES || name.contains('\0'))
+    {
+        let problem =
+            "it has more than 1,000 columns, or one with an overlong name; choose the columns";
+        return Err(io::Error::other(Setting::Columns.after(problem)));
+    }
+    Ok(())
+}
+
+/// Notes the rows that are skipped, and what had to be chosen.
+fn note_layout(file: &SurveyedFile, opening: &Opening) {
+    let Opening { name, notes, .. } = opening;
+    let layout = &file.layout;
+    if let Some(cells) = &layout.doubtful_title {
+        let detail = format!(
+            "a row above the header of {name} is skipped as a title: {cells:?}; if it has data, move it below the header"
+        );
+        notes.add(NoteKind::SkippedRows, detail);
+    }
+    if let Some(line) = file.tags {
+        let detail = format!("line {line} of {name} has tags instead of values, and is skipped");
+        notes.add(NoteKind::SkippedRows, detail);
+    }
+    if layout.place == GeometryPlace::Absent && opening.run.earlier.is_new {
+        let choice = format!(
+            "{name} has no columns for longitude and latitude, or with WKT, so it is a table without geometry; if it has some, name them"
+        );
+        notes.add(NoteKind::Choice, Setting::GeometryColumns.after(choice));
+    }
+    if let Some(choice) = &layout.choice {
+        let choice = format!("{name} {choice}");
+        notes.add(NoteKind::Choice, Setting::GeometryColumns.after(choice));
+    }
+}
+
+/// Returns the reference system of the rows. `beside` is that of a `.prj` file.
+fn chosen_system(
+    beside: Option<ReferenceSystem>,
+    opening: &Opening,
+) -> io::Result<(BodyCrs, Option<ReferenceSystem>)> {
+    let is_overruled = opening.rule.is_declared || opening.rule.ignores_names;
+    let chosen = match beside {
+        // The types of the columns are known only after all rows, which must be valid in their system.
+        Some(system) if opening.purpose == Purpose::Schema && !is_overruled => {
+            Ok((system.body_crs(), Some(system)))
+        }
+        Some(system) => opening.system_of(system),
+        None => Ok((opening.rule.declared, None)),
+    };
+    chosen.map_err(|cause| io::Error::other(format!("by its .prj file, {cause}")))
 }

@@ -7,12 +7,23 @@ use geoclaim_common::limits::CSV_CELLS;
 
 /// Place in the text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum QuoteState {
+pub(super) enum QuoteState {
     StartOfValue,
     Unquoted,
     Quoted,
     /// After a quote that closes the value, unless another one follows.
     AfterQuote,
+}
+
+impl QuoteState {
+    pub(super) fn after(self, byte: u8, separator: u8) -> Self {
+        match (self, byte) {
+            (Self::Quoted, b'"') => Self::AfterQuote,
+            (Self::Quoted, _) | (Self::AfterQuote | Self::StartOfValue, b'"') => Self::Quoted,
+            _ if [separator, b'\n', b'\r'].contains(&byte) => Self::StartOfValue,
+            _ => Self::Unquoted,
+        }
+    }
 }
 
 /// Checks that each value in quotes ends, and that one of several lines ends with its closing quote.
@@ -50,19 +61,15 @@ impl QuoteCheck {
             if self.state != Quoted {
                 self.count_cells(*byte)?;
             }
-            self.state = match (self.state, *byte) {
-                (Quoted, b'"') => AfterQuote,
-                (Quoted, _) | (AfterQuote, b'"') => Quoted,
-                (StartOfValue, b'"') => {
-                    self.opened = self.line;
-                    Quoted
-                }
-                (_, byte) if [self.separator, b'\n', b'\r'].contains(&byte) => StartOfValue,
-                (AfterQuote, byte) if byte != b' ' && self.line > self.opened => {
+            let next = self.state.after(*byte, self.separator);
+            match (self.state, next) {
+                (StartOfValue, Quoted) => self.opened = self.line,
+                (AfterQuote, Unquoted) if *byte != b' ' && self.line > self.opened => {
                     return Err(self.problem());
                 }
-                _ => Unquoted,
-            };
+                _ => {}
+            }
+            self.state = next;
             self.line += u64::from(*byte == b'\r' || (*byte == b'\n' && self.last != b'\r'));
             self.last = *byte;
         }

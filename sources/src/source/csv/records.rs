@@ -7,6 +7,7 @@ use geoclaim_common::Setting;
 use super::{
     CsvLayout,
     layout::{BUFFER_BYTES, filled, not_utf8, reader},
+    padding::{Spaces, Unpadded},
     quotes::QuoteCheck,
 };
 
@@ -26,7 +27,7 @@ pub(super) struct CsvRecords {
 
 /// Text that fails at a stray quote, and after some more bytes.
 struct CheckedText {
-    text: Box<dyn Read + Send>,
+    text: Unpadded<Box<dyn Read + Send>>,
     quotes: QuoteCheck,
     allowed: u64,
     /// Whether the last byte so far ends a line.
@@ -59,7 +60,7 @@ impl CsvRecords {
     ) -> io::Result<Self> {
         io::copy(&mut text.by_ref().take(layout.start.0), &mut io::sink())?;
         let text = CheckedText {
-            text,
+            text: Unpadded::new(text, layout.separator, Spaces::Removed),
             quotes: QuoteCheck::new(layout.separator, layout.start.1),
             allowed: 0,
             has_whole_line: true,

@@ -2,12 +2,12 @@
 
 use super::{
     CsvLayout,
-    declared::usual_time,
+    declared::{DeclaredType, usual_time},
     geometry::GeometryPlace,
     numbers::{CoordinateMarks, MARKS, is_missing, number},
 };
 use crate::source::DecimalMark;
-use geoclaim_common::values::Cell;
+use geoclaim_common::values::{Cell, CellType, JsonWriter, ValueSurvey};
 
 /// How the cells of a column are read.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -26,7 +26,81 @@ pub(super) enum CsvType {
     Flag,
 }
 
+/// What the values of a column in one file are. Files that differ in that need text.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum ValueClass {
+    Boolean,
+    Number,
+    Text,
+}
+
+impl ValueClass {
+    pub(super) const fn name(self) -> &'static str {
+        match self {
+            Self::Boolean => "truth values",
+            Self::Number => "numbers",
+            Self::Text => "text",
+        }
+    }
+}
+
+/// The decimals of the numbers in a column.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Decimals {
+    /// First number with decimals that end in a needless zero, such as `1.10`.
+    pub(super) padded: Option<String>,
+    /// Least and most decimals of the numbers that have some.
+    counts: Option<[usize; 2]>,
+}
+
+impl Decimals {
+    fn add_count(&mut self, count: usize) {
+        let [least, most] = self.counts.unwrap_or([count; 2]);
+        self.counts = Some([least.min(count), most.max(count)]);
+    }
+
+    pub(super) fn merge(&mut self, other: &Self) {
+        for count in other.counts.into_iter().flatten() {
+            self.add_count(count);
+        }
+        self.padded = self.padded.take().or_else(|| other.padded.clone());
+    }
+
+    pub(super) const fn are_present(&self) -> bool {
+        self.counts.is_some()
+    }
+
+    /// Returns a number that is probably a code. Prices end in zeros too, but all have the same decimals.
+    pub(super) fn code(&self) -> Option<&str> {
+        match self.counts {
+            Some([least, most]) if least < most => self.padded.as_deref(),
+            _ => None,
+        }
+    }
+}
+
 impl CsvType {
+    /// Returns how a column with a declared type is read, unless its values decide that.
+    pub(super) const fn declared(kind: DeclaredType) -> Option<Self> {
+        match kind {
+            DeclaredType::Text => Some(Self::Text),
+            DeclaredType::Time => Some(Self::Time),
+            DeclaredType::Boolean => Some(Self::Flag),
+            DeclaredType::Real => None,
+        }
+    }
+
+    pub(super) const fn class(&self) -> Option<ValueClass> {
+        match self {
+            Self::Empty => None,
+            Self::Boolean | Self::Flag => Some(ValueClass::Boolean),
+            Self::Number(_) => Some(ValueClass::Number),
+            Self::Text | Self::Ambiguous(_) | Self::Marked(_) | Self::Time => {
+                Some(ValueClass::Text)
+            }
+        }
+    }
+
     pub(super) fn cell<'a>(&self, text: &'a str) -> Cell<'a> {
         let typed = match self {
             _ if text.trim().is_empty() && *self != Self::Text => Some(Cell::Null),
@@ -63,10 +137,28 @@ struct ColumnReadings {
     example: Option<String>,
     /// First value that stands for a missing one. It counts for nothing else.
     marker: Option<String>,
-    /// First number with decimals that end in a needless zero, such as `1.10`.
-    padded: Option<String>,
-    /// Least and most decimals of the numbers that have some.
-    decimals: (usize, usize),
+    decimals: Decimals,
+    /// Only a push needs these.
+    values: Option<ColumnValues>,
+}
+
+/// The exact types that the values of a column have in each way to read them.
+#[derive(Clone, Debug)]
+struct ColumnValues {
+    numbers: [ValueSurvey; 2],
+    /// The way of a `.csvt` file, or else as text.
+    other_reading: CsvType,
+    others: ValueSurvey,
+}
+
+impl ColumnValues {
+    fn add_other(&mut self, text: &str) {
+        // Most columns show by their first value that they have no times.
+        if self.other_reading == CsvType::Flag || self.others.best() != CellType::Text {
+            let cell = self.other_reading.cell(text);
+            self.others.add(&JsonWriter::default().text(&cell));
+        }
+    }
 }
 
 /// What the rows so far show.
@@ -78,19 +170,30 @@ pub(super) struct TypeSurvey {
 }
 
 impl TypeSurvey {
-    pub(super) fn new(layout: &CsvLayout) -> Self {
-        let anything = ColumnReadings {
+    /// `described` has the types of a `.csvt` file.
+    pub(super) fn new(
+        layout: &CsvLayout,
+        described: &[Option<DeclaredType>],
+        needs_exact_types: bool,
+    ) -> Self {
+        let anything = |described: &Option<DeclaredType>| ColumnReadings {
             has_values: false,
             is_boolean: true,
             is_number: [true; 2],
             is_grouped: [false; 2],
             example: None,
             marker: None,
-            padded: None,
-            decimals: (usize::MAX, 0),
+            decimals: Decimals::default(),
+            values: needs_exact_types.then(|| ColumnValues {
+                numbers: Default::default(),
+                other_reading: described
+                    .and_then(CsvType::declared)
+                    .unwrap_or(CsvType::Text),
+                others: ValueSurvey::default(),
+            }),
         };
         Self {
-            columns: vec![anything; layout.names.len()],
+            columns: described.iter().map(anything).collect(),
             place: layout.place,
             separator: layout.separator,
             coordinates: CoordinateMarks::default(),
@@ -99,38 +202,66 @@ impl TypeSurvey {
 
     pub(super) fn add(&mut self, cells: &[&str]) {
         for (at, (column, text)) in self.columns.iter_mut().zip(cells).enumerate() {
-            let text = text.trim();
             if self.place.has(at) {
                 if matches!(self.place, GeometryPlace::Point(_)) {
-                    self.coordinates.add(text);
+                    self.coordinates.add(text.trim());
                 }
-            } else if !text.is_empty() {
-                column.add(text);
+                continue;
+            }
+            if let Some(values) = &mut column.values {
+                values.add_other(text);
+            }
+            if !text.trim().is_empty() {
+                column.add(text.trim());
             }
         }
     }
 
-    /// Returns a number of a column that is probably a code. Prices end in zeros too, but all have the same decimals.
-    pub(super) fn code_in(&self, column: usize) -> Option<&str> {
-        let ColumnReadings {
-            padded, decimals, ..
-        } = &self.columns[column];
-        padded.as_deref().filter(|_| decimals.0 < decimals.1)
+    pub(super) fn decimals(&self, column: usize) -> &Decimals {
+        &self.columns[column].decimals
     }
 
-    /// Returns the type of each column. `declared` is the decimal mark that the user has named; only then
-    /// are separators of thousands read.
-    pub(super) fn types(&self, declared: Option<DecimalMark>) -> Vec<CsvType> {
+    /// Returns the mark for a missing value in a column that has nothing else.
+    pub(super) fn only_marker(&self, column: usize) -> Option<&str> {
+        match &self.columns[column] {
+            readings if readings.has_values => None,
+            readings => readings.marker.as_deref(),
+        }
+    }
+
+    /// Returns what the values of a column show if they are read in some way.
+    pub(super) fn values(&self, column: usize, reading: &CsvType) -> ValueSurvey {
+        let mut found = ValueSurvey::default();
+        match (&self.columns[column].values, reading) {
+            (None, _) | (_, CsvType::Empty) => {}
+            (Some(_), CsvType::Boolean) => found.add("true"),
+            (Some(values), CsvType::Number(mark)) => {
+                found.clone_from(&values.numbers[*mark as usize])
+            }
+            (Some(values), _) => found.clone_from(&values.others),
+        }
+        found
+    }
+
+    /// Returns the decimal mark that the file shows.
+    pub(super) fn mark(&self) -> Option<DecimalMark> {
         let shows = |at: usize| {
             let is_only = |it: &ColumnReadings| it.is_number[at] && !it.is_number[1 - at];
             self.columns.iter().any(is_only)
         };
         let of_values = (shows(0) != shows(1)).then(|| MARKS[usize::from(shows(1))]);
         let usual = (self.separator == b',').then_some(DecimalMark::Point);
-        let mark = declared
-            .or(self.coordinates.mark(None))
-            .or(usual)
-            .or(of_values);
+        self.coordinates.mark(None).or(usual).or(of_values)
+    }
+
+    /// Returns the type of each column. `declared` is the decimal mark that the user has named; only then
+    /// are separators of thousands read. `of_table` is the one that the other files show.
+    pub(super) fn types(
+        &self,
+        declared: Option<DecimalMark>,
+        of_table: Option<DecimalMark>,
+    ) -> Vec<CsvType> {
+        let mark = declared.or(self.mark()).or(of_table);
         let type_of = |it: &ColumnReadings| {
             let fits = |mark: &DecimalMark| {
                 it.is_number[*mark as usize]
@@ -167,17 +298,17 @@ impl ColumnReadings {
             self.is_number[at] = found.is_some();
             if let Some(found) = found {
                 self.is_grouped[at] |= found.is_grouped;
+                if let Some(values) = &mut self.values {
+                    values.numbers[at].add(&found.json);
+                }
                 if let Some((_, decimals)) = found
                     .json
                     .split_once('.')
                     .filter(|it| !it.1.contains(['e', 'E']))
                 {
-                    self.decimals = (
-                        self.decimals.0.min(decimals.len()),
-                        self.decimals.1.max(decimals.len()),
-                    );
-                    if self.padded.is_none() && decimals.len() > 1 && decimals.ends_with('0') {
-                        self.padded = Some(text.to_owned());
+                    self.decimals.add_count(decimals.len());
+                    if decimals.len() > 1 && decimals.ends_with('0') {
+                        self.decimals.padded.get_or_insert_with(|| text.to_owned());
                     }
                 }
                 if self.example.is_none() && (found.is_grouped || found.json.contains('.')) {

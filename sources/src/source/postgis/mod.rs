@@ -173,7 +173,6 @@ fn open(
         column: Some(query.geometry_column().to_owned()),
         chosen_columns: Vec::from_iter((!is_absent).then(|| query.geometry_column().to_owned())),
         are_named: query.is_named,
-        ..GeometryFacts::default()
     };
     let description = opening.described(|| {
         let Some((oid, _)) = query.relation else {

@@ -1,0 +1,81 @@
+//! The first pass over one file: its layout, and what its values show.
+
+use std::io;
+
+use super::{
+    CsvLayout,
+    declared::{self, DeclaredType},
+    records::CsvRecords,
+    types::TypeSurvey,
+};
+use crate::{
+    identity::IdRule,
+    read::Reopen,
+    source::{FileOptions, Opening},
+};
+
+/// A CSV file in UTF-8.
+#[derive(Clone)]
+pub(in crate::source) struct CsvText {
+    pub(in crate::source) reopen: Reopen,
+    pub(in crate::source) options: FileOptions,
+}
+
+/// A file that was read once.
+pub(super) struct SurveyedFile {
+    pub(super) name: String,
+    pub(super) options: FileOptions,
+    pub(super) layout: CsvLayout,
+    pub(super) survey: TypeSurvey,
+    /// The type of each column in a `.csvt` file.
+    pub(super) described: Vec<Option<DeclaredType>>,
+    /// Line of a row of tags below the header.
+    pub(super) tags: Option<u64>,
+}
+
+impl SurveyedFile {
+    pub(super) fn of(name: &str, text: &CsvText, opening: &Opening) -> io::Result<Self> {
+        let run = &opening.run;
+        let mut options = text.options.clone();
+        options.is_for_push = run.wants_batches;
+        if options.geometry_columns.is_empty() {
+            options
+                .geometry_columns
+                .clone_from(&run.earlier.geometry_columns);
+        }
+        let layout = CsvLayout::of((text.reopen)()?, &options).map_err(io::Error::other)?;
+        let mut described = declared::beside(name);
+        // Ids from content must stay those that were made without that file.
+        if described.len() != layout.names.len() || run.id_rule == IdRule::Content {
+            described = vec![None; layout.names.len()];
+        }
+        let mut survey = TypeSurvey::new(&layout, &described, run.wants_batches);
+        let mut records = CsvRecords::new((text.reopen)()?, &layout, opening.max_bytes)?;
+        while let Some(row) = records.next()? {
+            // A row that is rejected must not change the type of a column.
+            if let Some(cells) = row.ok().filter(|cells| layout.place.is_plausible(cells)) {
+                survey.add(&cells);
+            }
+        }
+        Ok(Self {
+            name: name.to_owned(),
+            options,
+            layout,
+            survey,
+            described,
+            tags: records.tags,
+        })
+    }
+
+    /// Returns the index and the name of each column that is no part of the geometry.
+    pub(super) fn properties(&self) -> impl Iterator<Item = (usize, &String)> {
+        let names = self.layout.names.iter().enumerate();
+        names.filter(|(at, _)| !self.layout.place.has(*at))
+    }
+
+    /// Returns the names of the columns with the geometry.
+    pub(super) fn geometry_columns(&self) -> Vec<String> {
+        let columns = self.layout.place.columns().iter();
+        columns.map(|at| self.layout.names[*at].clone()).collect()
+    }
+}

@@ -1,0 +1,99 @@
+//! The second pass over a file: its rows become lines of GeoJSON, or for a push batches.
+
+use std::io;
+
+use geoclaim_common::values::{BinaryText, Cell, CellType};
+
+use super::{columns::FileColumn, geometry::GeometryPlace, records::CsvRecords};
+use crate::{
+    source::DecimalMark,
+    table::{BatchBuilder, FeatureWriter},
+};
+
+/// How the rows of a file are read.
+pub(super) struct RowReading {
+    pub(super) columns: Vec<FileColumn>,
+    /// The type of each in a batch; empty for lines.
+    pub(super) kinds: Vec<CellType>,
+    /// Index of the one with the member `id`.
+    pub(super) id: Option<usize>,
+    pub(super) place: GeometryPlace,
+    /// Decimal mark of the coordinates.
+    pub(super) mark: Option<DecimalMark>,
+    /// Whether the settings or a `.prj` file name the reference system.
+    pub(super) has_declared_system: bool,
+}
+
+impl RowReading {
+    pub(super) fn write(
+        &self,
+        mut records: CsvRecords,
+        to: &mut FeatureWriter<'_>,
+    ) -> io::Result<()> {
+        while let Some(row) = records.next()? {
+            if let Some(builder) = to.builder() {
+                self.add_values(row.as_deref().ok(), builder);
+            }
+            match row.and_then(|cells| self.end_row(&cells, to)) {
+                Ok(ended) => ended?,
+                Err(problem) => to.reject(&format!("line {}: {problem}", records.line()))?,
+            }
+        }
+        Ok(())
+    }
+
+    /// Adds the values of a row to a batch; without cells, nulls.
+    fn add_values(&self, cells: Option<&[&str]>, builder: &mut BatchBuilder) {
+        for (index, kind) in self.kinds.iter().enumerate() {
+            if !builder.wants(index) {
+                continue;
+            }
+            let cell = cells.map_or(Cell::Null, |cells| self.cell(Some(index), cells));
+            builder.add(index, || match &cell {
+                Cell::Json(number) => {
+                    Cell::of_json(number, kind, BinaryText::Base64).unwrap_or_else(|| cell.clone())
+                }
+                other => other.clone(),
+            });
+        }
+    }
+
+    fn cell<'c>(&self, index: Option<usize>, cells: &[&'c str]) -> Cell<'c> {
+        index.map_or(Cell::Null, |index| {
+            let column = &self.columns[index];
+            column.reading.cell(cells[column.at])
+        })
+    }
+
+    /// Ends a row, or returns why it must be rejected.
+    fn end_row(
+        &self,
+        cells: &[&str],
+        to: &mut FeatureWriter<'_>,
+    ) -> Result<io::Result<()>, String> {
+        let unfit = to.builder().and_then(BatchBuilder::take_problem);
+        let wkb = self.place.wkb(cells, self.mark).map_err(|problem| {
+            if to.count == 0 && self.place.has_words(cells) {
+                return problem + ", or remove this row if it has units or descriptions";
+            }
+            problem
+        })?;
+        unfit.map_or(Ok(()), Err)?;
+        let member = self.cell(self.id, cells);
+        let mut exact = None;
+        if let Some(builder) = to.builder() {
+            let property = self.cell(builder.id_column, cells);
+            if builder.end_plain(&member, &property, wkb.as_deref()) {
+                return Ok(to.after_row());
+            }
+            exact = wkb.as_deref().and_then(|wkb| builder.request.kept(wkb));
+        }
+        let geometry = wkb.as_deref().map(GeometryPlace::geojson).transpose()?;
+        let geometry = geometry.map(|geometry| geometry.with_own_system(self.has_declared_system));
+        to.keep(exact.filter(|exact| !exact.is_plain));
+        for index in 0..self.columns.len() {
+            to.value(index, &self.cell(Some(index), cells));
+        }
+        Ok(to.end(&member, geometry.as_ref()))
+    }
+}

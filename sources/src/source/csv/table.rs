@@ -1,0 +1,118 @@
+//! The CSV files among the sources of one table. All are read once before the first gives a row.
+
+use std::{
+    io,
+    sync::{Arc, OnceLock},
+};
+
+use super::{
+    columns::TableTypes,
+    file::{CsvText, SurveyedFile},
+};
+use crate::source::Opening;
+
+/// Returns the text of a source if that is CSV. The source can still be opened afterwards.
+pub(in crate::source) type CsvProbe =
+    Arc<dyn Fn(&Opening) -> io::Result<Option<CsvText>> + Send + Sync>;
+
+/// A source that may be a CSV file.
+pub(in crate::source) struct CsvCandidate {
+    pub(in crate::source) name: String,
+    pub(in crate::source) probe: Option<CsvProbe>,
+    pub(in crate::source) is_pipe: bool,
+}
+
+struct CsvTable {
+    sources: Vec<CsvCandidate>,
+    surveyed: OnceLock<Arc<SurveyedTable>>,
+}
+
+/// The place of a source among those of its table.
+#[derive(Clone)]
+pub(in crate::source) struct TablePart {
+    table: Arc<CsvTable>,
+    index: usize,
+}
+
+struct SurveyedTable {
+    /// `None` for a source that is no CSV file, or cannot be read.
+    files: Vec<Option<Arc<SurveyedFile>>>,
+    types: Arc<TableTypes>,
+}
+
+impl TablePart {
+    /// Returns the place of each source of a table.
+    pub(in crate::source) fn of_all(sources: Vec<CsvCandidate>) -> impl Iterator<Item = Self> {
+        let count = sources.len();
+        let table = Arc::new(CsvTable {
+            sources,
+            surveyed: OnceLock::new(),
+        });
+        (0..count).map(move |index| Self {
+            table: Arc::clone(&table),
+            index,
+        })
+    }
+}
+
+/// Returns what the source that is being opened shows, and the types of its table.
+pub(super) fn surveyed(
+    text: &CsvText,
+    opening: &Opening,
+) -> io::Result<(Arc<SurveyedFile>, Arc<TableTypes>)> {
+    if let Some(TablePart { table, index }) = &opening.part {
+        let all = table.surveyed.get_or_init(|| table.survey(opening).into());
+        if let Some(file) = &all.files[*index] {
+            return Ok((Arc::clone(file), Arc::clone(&all.types)));
+        }
+    }
+    let file = SurveyedFile::of(&opening.name, text, opening)?;
+    let types = TableTypes::of(&[&file], opening);
+    Ok((file.into(), types.into()))
+}
+
+impl CsvTable {
+    /// A source with a problem is left out, and reports that when its turn comes.
+    fn survey(&self, opening: &Opening) -> SurveyedTable {
+        let texts = self.texts(opening);
+        let read = |at: usize, text: &CsvText| {
+            SurveyedFile::of(&self.sources[at].name, text, opening).ok()
+        };
+        let all = texts.iter().enumerate();
+        let mut files = Vec::from_iter(all.map(|(at, text)| read(at, text.as_ref()?)));
+        // Without values, a column of WKT shows only by its name in another file.
+        let mut geometries = files.iter().flatten().map(SurveyedFile::geometry_columns);
+        if let Some(names) = geometries.find(|names| !names.is_empty()) {
+            for (at, file) in files.iter_mut().enumerate() {
+                let lacks_geometry = |file: &SurveyedFile| file.geometry_columns().is_empty();
+                if file.as_ref().is_some_and(lacks_geometry)
+                    && let Some(mut text) = texts[at].clone()
+                {
+                    text.options.geometry_columns.clone_from(&names);
+                    *file = read(at, &text).or(file.take());
+                }
+            }
+        }
+        let types = TableTypes::of(&Vec::from_iter(files.iter().flatten()), opening);
+        SurveyedTable {
+            files: files.into_iter().map(|file| file.map(Arc::new)).collect(),
+            types: types.into(),
+        }
+    }
+
+    fn texts(&self, opening: &Opening) -> Vec<Option<CsvText>> {
+        // The pipe of a stream can be a feed, for which the files before it must not wait.
+        let mut opens_pipes = !opening.run.is_stream;
+        let mut texts = Vec::new();
+        for source in &self.sources {
+            let text = match &source.probe {
+                Some(probe) if opens_pipes || !source.is_pipe => probe(opening).ok().flatten(),
+                _ => None,
+            };
+            // The writer of the next pipe can wait until this one is read.
+            opens_pipes &= !source.is_pipe || text.is_some();
+            texts.push(text);
+        }
+        texts
+    }
+}

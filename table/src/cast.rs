@@ -1,0 +1,129 @@
+//! Gives an array another type, without a change of its values.
+
+use std::sync::Arc;
+
+use arrow_array::{
+    Array, ArrayRef, ListArray, MapArray, StructArray, cast::AsArray as _, new_null_array,
+};
+use arrow_schema::DataType;
+use geoclaim_common::values::{Cell, CellType, Column, TimeStyle};
+
+use super::builder::ColumnBuilder;
+
+/// Returns the same values in another type. The members of a struct are found by their names, and
+/// new ones are null.
+///
+/// # Errors
+/// Returns the first row whose value the type cannot hold.
+pub fn cast(array: &ArrayRef, from: &CellType, to: &CellType) -> Result<ArrayRef, usize> {
+    match (from, to, to.arrow()) {
+        _ if from == to => Ok(Arc::clone(array)),
+        (CellType::Null, _, arrow) => Ok(new_null_array(&arrow, array.len())),
+        (CellType::TimeText(_), CellType::Text, _) => Ok(Arc::clone(array)),
+        (CellType::List(from), CellType::List(to), DataType::List(field)) => {
+            let list = array.as_list::<i32>();
+            let elements = cast(list.values(), from, to);
+            let elements = elements.map_err(|at| row_of(list.value_offsets(), at))?;
+            let nulls = list.nulls().cloned();
+            let list = ListArray::new(field, list.offsets().clone(), elements, nulls);
+            Ok(Arc::new(list))
+        }
+        (CellType::Struct(from), CellType::Struct(to), DataType::Struct(fields))
+            if from.iter().all(|old| place_of(old, to).is_some()) =>
+        {
+            let own = array.as_struct();
+            let member = |wanted: &Column| match place_of(wanted, from) {
+                Some(at) => cast(own.column(at), &from[at].kind, &wanted.kind),
+                None => Ok(new_null_array(&wanted.kind.arrow(), own.len())),
+            };
+            let members = to.iter().map(member).collect::<Result<_, _>>()?;
+            let nulls = own.nulls().cloned();
+            Ok(Arc::new(StructArray::new(fields, members, nulls)))
+        }
+        (CellType::Map(from), CellType::Map(to), DataType::Map(field, is_sorted)) => {
+            let map = array.as_map();
+            let row = |at| row_of(map.value_offsets(), at);
+            let keys = cast(map.keys(), &from[0], &to[0]).map_err(row)?;
+            let values = cast(map.values(), &from[1], &to[1]).map_err(row)?;
+            let DataType::Struct(both) = field.data_type() else {
+                return Err(0);
+            };
+            let entries = StructArray::try_new(both.clone(), vec![keys, values], None);
+            let entries = entries.or(Err(0_usize))?;
+            let nulls = map.nulls().cloned();
+            let map = MapArray::new(field, map.offsets().clone(), entries, nulls, is_sorted);
+            Ok(Arc::new(map))
+        }
+        _ => cast_values(array, from, to),
+    }
+}
+
+fn cast_values(array: &ArrayRef, from: &CellType, to: &CellType) -> Result<ArrayRef, usize> {
+    let value = |row| match Cell::at(array, from, row) {
+        date @ Cell::Date(_) if *to == CellType::Text => {
+            let mut text = Vec::new();
+            date.write_time(TimeStyle::Plain, &mut text);
+            Cell::Text(String::from_utf8_lossy(&text).into_owned().into())
+        }
+        other => other,
+    };
+    let mut builder = ColumnBuilder::new(to);
+    match (0..array.len()).find(|row| !builder.push(value(*row))) {
+        Some(row) => Err(row),
+        None => Ok(builder.finish()),
+    }
+}
+
+fn place_of(member: &Column, members: &[Column]) -> Option<usize> {
+    members.iter().position(|other| other.name == member.name)
+}
+
+/// Returns the row of a list that has the element with an index.
+fn row_of(offsets: &[i32], element: usize) -> usize {
+    let ends = &offsets[1..];
+    let row = ends.partition_point(|end| *end as usize <= element);
+    row.min(ends.len().saturating_sub(1))
+}
+
+#[cfg(test)]
+mod tests {
+    use arrow_array::{Int32Array, StringArray};
+    use geoclaim_common::values::{JsonWriter, Spelling};
+
+    use super::*;
+
+    #[test]
+    fn the_members_of_a_struct_are_found_by_their_names() {
+        let own = [
+            Column::new("name", CellType::Text),
+            Column::new("count", CellType::Int32),
+        ];
+        let members: Vec<ArrayRef> = vec![
+            Arc::new(StringArray::from(vec!["a"])),
+            Arc::new(Int32Array::from(vec![7])),
+        ];
+        let fields = own.iter().map(Column::field).collect();
+        let array: ArrayRef = Arc::new(StructArray::new(fields, members, None));
+        let from = CellType::Struct(own.to_vec());
+        let to = CellType::Struct(vec![
+            Column::new("count", CellType::Float64),
+            Column::new("note", CellType::Text),
+            Column::new("name", CellType::Text),
+        ]);
+        let wider = cast(&array, &from, &to).unwrap();
+        let json = JsonWriter::new(Spelling::Copy).text(&Cell::at(&wider, &to, 0));
+        assert_eq!(json, r#"{"count":7,"name":"a","note":null}"#);
+        assert_eq!(cast(&wider, &to, &from).err(), Some(0));
+    }
+
+    #[test]
+    fn an_element_that_does_not_fit_names_its_row() {
+        let from = CellType::List(CellType::Int64.into());
+        let mut builder = ColumnBuilder::new(&from);
+        for json in ["[1,2]", "[]", "[9007199254740993]", "[3]"] {
+            assert!(builder.push(Cell::Json(json.into())));
+        }
+        let to = CellType::List(CellType::Float64.into());
+        assert_eq!(cast(&builder.finish(), &from, &to).err(), Some(2));
+    }
+}
