@@ -99,8 +99,13 @@ impl BatchSelection<'_> {
 
 impl BatchTaker for BatchSelection<'_> {
     fn take(&mut self, rows: LazyBatch) -> Result<(), Fault> {
+        self.take_sized(0, rows)
+    }
+
+    fn take_sized(&mut self, bytes: usize, rows: LazyBatch) -> Result<(), Fault> {
         let selector = Arc::clone(&self.selector);
-        self.selecting.push(move || selector.select(&rows()?));
+        self.selecting
+            .push_sized(bytes, move || selector.select(&rows()?));
         self.send_large(false)
     }
 

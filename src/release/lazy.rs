@@ -16,6 +16,11 @@ pub(crate) fn lazy(batches: impl Iterator<Item = Result<Rows, Fault>> + 'static)
 pub(crate) trait BatchTaker {
     fn take(&mut self, rows: LazyBatch) -> Result<(), Fault>;
 
+    /// Takes rows that need about `bytes` once they are decoded.
+    fn take_sized(&mut self, _bytes: usize, rows: LazyBatch) -> Result<(), Fault> {
+        self.take(rows)
+    }
+
     /// Waits until all rows so far are decoded.
     fn flush(&mut self) -> Result<(), Fault>;
 }

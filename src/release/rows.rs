@@ -28,6 +28,9 @@ use crate::{
 /// Most rows of change sets whose ids are kept in memory. They need about 100 bytes each.
 pub(super) const IDS_IN_MEMORY: u64 = 1_000_000;
 
+/// Usual size of the rows of a part, as a multiple of that of its file.
+const EXPANSION: usize = 2;
+
 /// How the parts of a table are read.
 #[derive(Clone)]
 struct PartReading {
@@ -261,14 +264,17 @@ impl ReleaseFiles {
             let part = part?;
             let shared = Arc::clone(&shared);
             worker.count_many(about.rows)?;
-            taker.take(Box::new(move || {
-                let (reading, replaced, tally) = &*shared;
-                let rows = reading.rows(part, |rows, row| {
-                    rows.digest(row).is_some() && !replaced.contains(rows.id(row))
-                })?;
-                tally.lock().merge(ReleaseTally::of(&rows));
-                Ok(rows)
-            }))?;
+            taker.take_sized(
+                EXPANSION.saturating_mul(about.bytes as usize),
+                Box::new(move || {
+                    let (reading, replaced, tally) = &*shared;
+                    let rows = reading.rows(part, |rows, row| {
+                        rows.digest(row).is_some() && !replaced.contains(rows.id(row))
+                    })?;
+                    tally.lock().merge(ReleaseTally::of(&rows));
+                    Ok(rows)
+                }),
+            )?;
         }
         taker.flush()?;
         areas.map_or_else(|| shared.2.lock().check(table.tally), |_| Ok(()))
