@@ -77,6 +77,7 @@ fn option(setting: Setting) -> &'static str {
         Setting::TableIdRule => "--table-id TABLE=RULE",
         Setting::TextColumns => "--text-columns",
         Setting::DownloadBytes => "--max-download",
+        Setting::AcceptPage => "--accept-page",
         Setting::Columns => "--columns",
         Setting::DropColumns => "--drop-columns",
         Setting::MaxChange => "--max-change",

@@ -166,6 +166,8 @@ settings! {
     TableIdRule = "table_id_rule",
     /// Maximum size of the download of a web address.
     DownloadBytes = "FileOptions::download_bytes",
+    /// Whether one page of the answer of a web address counts as the whole table.
+    AcceptPage = "FileOptions::accepts_page",
 }
 
 /// Text before the first name.

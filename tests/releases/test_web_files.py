@@ -72,6 +72,7 @@ FORMATS = {
 
 @pytest.fixture
 def server(program):
+    program.env["GEOCLAIM_TEST_SPEED"] = "1000"
     with FileServer(collection()) as server:
         server.address = f"{server.origin}/trees.geojson?token={SECRET}"
         yield server

@@ -104,6 +104,9 @@ pub(crate) struct InputArgs {
     /// [default: 10GB]
     #[arg(long, value_name = "BYTES")]
     max_download: Option<ByteSize>,
+    /// Take the answer of a web address as the whole table, although it shows a sign of further pages
+    #[arg(long)]
+    accept_page: bool,
     #[command(flatten)]
     pub(crate) spool: SpoolArgs,
 }
@@ -174,6 +177,7 @@ impl InputArgs {
         options.bucket.endpoint.clone_from(&self.input_endpoint);
         options.download_directory = Some(self.spool.spool()?.directory);
         options.download_bytes = self.max_download.map(|size| size.as_u64());
+        options.accepts_page = self.accept_page;
         options.sql.clone_from(&self.sql);
         options.geometry_columns.clone_from(&self.geometry_columns);
         options.encoding.clone_from(&self.input_encoding);

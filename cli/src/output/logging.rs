@@ -3,7 +3,9 @@
 use std::{io::IsTerminal, sync::OnceLock};
 
 use clap::{Args, ValueEnum};
-use geoclaim::common::{Clock as _, clock::SystemClock, telemetry::trace};
+use geoclaim::common::{
+    Clock as _, clock::SystemClock, store::DOWNLOAD_PROGRESS, telemetry::trace,
+};
 use serde_json::json;
 use tracing_subscriber::{
     EnvFilter, Layer,
@@ -14,7 +16,7 @@ use tracing_subscriber::{
     util::SubscriberInitExt as _,
 };
 
-use super::traces;
+use super::{download::DownloadDisplay, traces};
 use crate::failure::Failure;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
@@ -88,9 +90,10 @@ pub(super) fn shows_colour() -> bool {
 pub(crate) fn subscribe(args: &LogArgs) -> Result<impl Sized + use<>, Failure> {
     let filter =
         EnvFilter::try_from_env("GEOCLAIM_LOG").unwrap_or_else(|_| EnvFilter::new(args.level()));
-    // The spans of traces would only make the lines longer.
-    let is_no_trace = filter_fn(|about| about.target() != trace::TARGET);
-    let filter = filter.and(is_no_trace.with_max_level_hint(LevelFilter::TRACE));
+    // The spans of traces would only make the lines longer, and downloads have their own display.
+    let is_logged =
+        filter_fn(|about| ![trace::TARGET, DOWNLOAD_PROGRESS].contains(&about.target()));
+    let filter = filter.and(is_logged.with_max_level_hint(LevelFilter::TRACE));
     let has_colour = shows_colour();
     let _ = FORMAT.set(args.log_format);
     let lines = fmt::layer().with_writer(std::io::stderr);
@@ -99,7 +102,10 @@ pub(crate) fn subscribe(args: &LogArgs) -> Result<impl Sized + use<>, Failure> {
         LogFormat::Json => lines.json().boxed(),
     };
     let (traces, export) = traces::layer()?;
-    let log = registry().with(lines.with_filter(filter));
+    let is_download = filter_fn(|about| about.target() == DOWNLOAD_PROGRESS);
+    let downloads =
+        DownloadDisplay::default().with_filter(is_download.with_max_level_hint(LevelFilter::INFO));
+    let log = registry().with(lines.with_filter(filter)).with(downloads);
     // Even an absent layer would make the registry keep a span for each event.
     let subscribed = match traces {
         Some(traces) => log.with(traces).try_init(),

@@ -1,5 +1,6 @@
 //! Output for people: styled lines on standard error, results on standard output.
 
+mod download;
 pub(crate) mod escape;
 pub(crate) mod failures;
 pub(crate) mod logging;

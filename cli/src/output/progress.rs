@@ -14,10 +14,39 @@ fn shown() -> MutexGuard<'static, Option<ProgressBar>> {
     SHOWN.lock()
 }
 
+/// The progress of a download. It takes the place of the message of the line.
+struct ShownDownload {
+    message: String,
+    /// Its own line, if the command has none yet.
+    bar: Option<ProgressBar>,
+}
+
+static DOWNLOAD: Mutex<Option<ShownDownload>> = Mutex::new(None);
+
+/// Shows the progress of a download, or that it has ended.
+pub(super) fn show_download(message: Option<String>) {
+    let mut download = DOWNLOAD.lock();
+    let mut bar = download.take().and_then(|download| download.bar);
+    let Some(message) = message else {
+        bar.inspect(ProgressBar::finish_and_clear);
+        return;
+    };
+    if shown().is_none() {
+        let bar = bar.get_or_insert_with(|| ProgressLine::of_work().bar);
+        bar.set_message(message.clone());
+        bar.tick();
+    }
+    *download = Some(ShownDownload { message, bar });
+}
+
 /// Calls `print` while the progress line is hidden, so that the output does not overwrite the line.
 pub(super) fn above(print: impl FnOnce()) {
     // Not while the lock is held: `print` may print more.
-    let bar = shown().clone();
+    let of_download = DOWNLOAD
+        .lock()
+        .as_ref()
+        .and_then(|download| download.bar.clone());
+    let bar = of_download.or_else(|| shown().clone());
     match bar {
         Some(bar) => bar.suspend(print),
         None => print(),
@@ -163,7 +192,11 @@ impl ProgressLine {
             tokio::select! {
                 done = &mut work => break done,
                 _ = ticks.tick() => {
-                    look(&self.bar);
+                    let download = DOWNLOAD.lock().as_ref().map(|download| download.message.clone());
+                    match download {
+                        Some(message) => self.message(&message),
+                        None => look(&self.bar),
+                    }
                     self.bar.tick();
                 }
             }

@@ -122,24 +122,38 @@ impl WebInput {
         if meter.bytes > meter.max_bytes {
             return Err(self.excess(meter.max_bytes));
         }
-        if before / LOOK_BYTES != meter.bytes / LOOK_BYTES
-            && let Some(disk) = &meter.disk
-            && let Some(free_bytes) = platform::free_bytes(&disk.folder)
-            && free_bytes < disk.reserve_bytes + bytes as u64
-        {
-            let cause = format!(
-                "after {}, the disk for temporary files has only {} left; make room, or choose another directory",
-                size_text(before),
-                size_text(free_bytes)
-            );
-            let fault = self.fault(FaultKind::Unavailable, cause);
-            return Err(fault.about(Setting::SpoolDirectory));
+        if before / LOOK_BYTES != meter.bytes / LOOK_BYTES {
+            self.check_disk(&meter, bytes as u64)?;
         }
         if meter.last_report.elapsed() >= REPORTS {
             meter.last_report = Stopwatch::start();
             meter.has_reported = true;
             let progress = meter.progress();
             tracing::info!(target: DOWNLOAD_PROGRESS, "downloaded {progress} from {}", self.shown());
+        }
+        Ok(())
+    }
+
+    /// Checks that the disk can take further bytes.
+    ///
+    /// # Errors
+    /// Returns an error if they would nearly fill it.
+    pub fn check_room(&self, bytes: u64) -> Result<(), Fault> {
+        self.check_disk(&self.meter.lock(), bytes)
+    }
+
+    fn check_disk(&self, meter: &DownloadMeter, bytes: u64) -> Result<(), Fault> {
+        if let Some(disk) = &meter.disk
+            && let Some(free_bytes) = platform::free_bytes(&disk.folder)
+            && free_bytes < disk.reserve_bytes.saturating_add(bytes)
+        {
+            let cause = format!(
+                "it has {} or more, and the disk for temporary files has only {} left; make room, or choose another directory",
+                size_text(meter.bytes),
+                size_text(free_bytes)
+            );
+            let fault = self.fault(FaultKind::Unavailable, cause);
+            return Err(fault.about(Setting::SpoolDirectory));
         }
         Ok(())
     }

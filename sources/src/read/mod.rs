@@ -14,6 +14,7 @@
 //!   unknown.
 
 mod accept;
+mod answers;
 mod brackets;
 mod buffer;
 mod collection;
@@ -46,6 +47,7 @@ pub(crate) use object_ids::RowExclusion;
 pub use other_formats::{file_start, is_compressed, other_format};
 pub use reader::Reader;
 pub(crate) use {
+    answers::AnswerPage,
     columns::ColumnChoice,
     context::{ReadContext, Reopen},
     object_ids::ObjectIds,

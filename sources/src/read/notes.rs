@@ -7,7 +7,10 @@ use geoclaim_geometry::geojson::Flaw;
 use parking_lot::Mutex;
 use serde::Serialize;
 
-use super::pages::{PageFacts, PageTally};
+use super::{
+    answers::{AnswerPage, AnswerTally},
+    pages::{PageFacts, PageTally},
+};
 
 /// Kind of an [`InputNote`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -157,6 +160,8 @@ pub struct InputNotes(Arc<Mutex<Noted>>);
 struct Noted {
     notes: BTreeMap<NoteKind, InputNote>,
     pages: PageTally,
+    answers: AnswerTally,
+    accepts_pages: bool,
 }
 
 impl InputNotes {
@@ -168,7 +173,29 @@ impl InputNotes {
     /// Returns why the input so far is only a part of a server's answer, if it says so.
     /// `repeated_ids` is the number of its features that had the id of an earlier one.
     pub fn missing_pages(&self, repeated_ids: u64) -> Option<String> {
-        self.0.lock().pages.gap(repeated_ids)
+        let noted = self.0.lock();
+        if noted.accepts_pages {
+            return noted.pages.broken();
+        }
+        let of_headers = noted.answers.gap().map(|gap| gap.cause);
+        of_headers.or_else(|| noted.pages.gap(repeated_ids))
+    }
+
+    /// Returns how to get the missing pages, if the address or the headers of a download show them.
+    #[doc(hidden)]
+    pub fn advice_for_pages(&self) -> Option<String> {
+        let advice = self.0.lock().answers.gap()?.advice;
+        Some(Setting::AcceptPage.after(format!(
+            "{advice}; if you want only these rows, accept the page"
+        )))
+    }
+
+    pub(crate) fn add_answer(&self, page: AnswerPage) {
+        self.0.lock().answers.add(page);
+    }
+
+    pub(crate) fn accept_pages(&self) {
+        self.0.lock().accepts_pages = true;
     }
 
     /// Counts a case. Only the first one keeps its details.

@@ -17,6 +17,34 @@ const MAX_BYTES: usize = 1 << 20;
 /// Sign of a further page in the answers of ArcGIS.
 const EXCEEDED: &str = "exceededTransferLimit";
 
+/// Members with the number of features on all pages.
+const TOTALS: [&str; 9] = [
+    "@iot.count",
+    "@odata.count",
+    "nhits",
+    "numberMatched",
+    "totalCount",
+    "totalFeatures",
+    "totalResults",
+    "total_count",
+    "total_results",
+];
+
+/// Members with the address or the token of the next page.
+const NEXT_PAGES: [&str; 11] = [
+    "@iot.nextLink",
+    "@odata.nextLink",
+    "next",
+    "nextCursor",
+    "nextLink",
+    "nextPage",
+    "nextPageToken",
+    "next_cursor",
+    "next_page",
+    "next_page_token",
+    "odata.nextLink",
+];
+
 /// What the members of a collection say about its completeness.
 #[derive(Debug, Default)]
 pub(super) struct PageFacts {
@@ -51,15 +79,17 @@ impl PageFacts {
         let parsed = || serde_json::from_slice::<Value>(value).unwrap_or_default();
         match name {
             _ if value.len() > MAX_BYTES => {}
-            "properties" | "context" | "meta" | "metadata" | "pagination" => {
+            "properties" | "context" | "meta" | "metadata" | "pagination" | "paging" => {
                 let group = parsed();
                 for (inner, value) in group.as_object().into_iter().flatten() {
                     // Other members of `properties` are data.
                     match &**inner {
                         "matched" if name == "context" => self.take_one("numberMatched", value),
                         "exceededTransferLimit" | "numberMatched" => self.take_one(inner, value),
-                        "next" if name == "pagination" => self.take_one(inner, value),
-                        _ => {}
+                        _ if matches!(name, "properties" | "context") => {}
+                        "total" if name != "metadata" => self.take_one("numberMatched", value),
+                        "links" | "error" | "errors" | "exceptions" => {}
+                        _ => self.take_one(inner, value),
                     }
                 }
             }
@@ -75,14 +105,15 @@ impl PageFacts {
             .map(|number| number as u64);
         let is_link = value.as_str().is_some_and(|link| !link.is_empty());
         match name {
-            "numberMatched" | "totalFeatures" => self.total = self.total.max(number),
+            _ if TOTALS.contains(&name) => self.total = self.total.max(number),
             "numberReturned" => self.returned = number,
             "exceededTransferLimit" if *value == true || *value == "true" => {
                 self.next = Some(EXCEEDED);
             }
-            "next" | "@odata.nextLink" | "@iot.nextLink" if is_link => self.link("next"),
+            "hasMore" | "has_more" if *value == true => self.link("next"),
+            _ if is_link && NEXT_PAGES.contains(&name) => self.link("next"),
             "previous" if is_link => self.link("prev"),
-            "links" => {
+            "links" | "_links" => {
                 let listed = value.as_array().into_iter().flatten();
                 listed.for_each(|link| self.link(link["rel"].as_str().unwrap_or_default()));
                 let named = value.as_object().into_iter().flatten();
@@ -171,6 +202,11 @@ impl PageTally {
         }
     }
 
+    /// Returns why a collection is not even a whole page.
+    pub(super) fn broken(&self) -> Option<String> {
+        self.broken.clone()
+    }
+
     /// Returns why the collections are not a whole answer.
     pub(super) fn gap(&self, repeated_ids: u64) -> Option<String> {
         let found: u64 = self.counted.values().map(|(_, found)| found).sum();
@@ -203,7 +239,7 @@ impl PageTally {
         let later = later.map(|source| {
             format!("{source} is one page of an answer: it has a link to the previous page")
         });
-        self.broken.clone().or(short).or(open).or(later)
+        self.broken().or(short).or(open).or(later)
     }
 }
 
@@ -243,6 +279,11 @@ mod tests {
             r#""totalFeatures":"3""#,
             r#""context":{"matched":3}"#,
             r#""next":"https://example.org/?page=2""#,
+            r#""total_count":3"#,
+            r#""meta":{"total":3}"#,
+            r#""paging":{"next_cursor":"x"}"#,
+            r#""hasMore":true"#,
+            r#""_links":{"next":{"href":"x"}}"#,
             r#""numberReturned":3"#,
             r#""error":{"code":500,"message":"timeout"}"#,
         ] {
@@ -251,6 +292,7 @@ mod tests {
         for members in [
             "",
             r#""numberMatched":2,"numberReturned":2"#,
+            r#""properties":{"total_count":3,"next":"x"},"metadata":{"total":3}"#,
             r#""totalFeatures":"unknown","next":null,"error":null,"errors":[]"#,
             r#""exceededTransferLimit":false,"links":[{"rel":"self"}]"#,
         ] {

@@ -45,19 +45,9 @@ enum ZippedLayer {
 /// Returns the source for the chosen layer of an archive.
 pub(super) fn source(name: String, file: &Path, options: &FileOptions) -> Result<Source, String> {
     let listing = ZipListing::of(file).map_err(damaged)?;
-    let layers = listing.layers(options.layer.as_deref())?;
+    let layers = listing.layers(options.layer.as_deref(), options)?;
     if layers.is_empty() {
-        let (word, is_sheet) = (shell_word(file), |it: &String| {
-            OF_SPREADSHEETS.contains(&&**it)
-        });
-        return Err(match listing.names.iter().any(is_sheet) {
-            true => format!(
-                "it is a spreadsheet; save it as CSV, or convert it first:\n  ogr2ogr -f CSV {word}.csv {word}"
-            ),
-            false => format!(
-                "it is a ZIP archive without GeoJSON, CSV, a Shapefile or a GeoPackage; unpack it first:\n  unzip {word}"
-            ),
-        });
+        return Err(listing.lack_of_data(&shell_word(file)));
     }
     let layer = chosen(layers, |it| &it.0, |it| it.1.rank(), file, options)?.1;
     Ok(source_of(name, layer, listing, options))
@@ -69,7 +59,7 @@ pub(super) fn sources(
     options: &FileOptions,
 ) -> Result<Vec<(String, bool, Source)>, String> {
     let listing = ZipListing::of(file).map_err(damaged)?;
-    let mut layers = listing.layers(None)?;
+    let mut layers = listing.layers(None, options)?;
     for (index, member) in listing.names.iter().enumerate() {
         let is_table = extension(member.as_ref()) == "csv" && member.split('/').all(is_data);
         if is_table && layers.iter().all(|it| it.0 != *member) {
@@ -94,6 +84,57 @@ pub(super) fn sources(
         )
     };
     Ok(layers.into_iter().map(table).collect())
+}
+
+/// What an archive has, by the names of its files.
+#[cfg(feature = "http")]
+pub(super) enum ZipContent {
+    Data,
+    /// No data, but one archive or compressed file.
+    Packed {
+        index: usize,
+        name: String,
+    },
+    /// The refusal calls the archive `FILE`.
+    Other {
+        refusal: String,
+    },
+}
+
+/// Returns whether a member is read without being unpacked into a file.
+#[cfg(feature = "http")]
+pub(super) fn is_text(member: &str) -> bool {
+    let end = extension(member.as_ref());
+    end == "csv" || GEOJSON.contains(&&*end)
+}
+
+#[cfg(feature = "http")]
+pub(super) fn content_of(file: &Path) -> io::Result<ZipContent> {
+    let listing = ZipListing::of(file)?;
+    let mut packed = Vec::new();
+    let mut has_json = false;
+    for (index, member) in listing.names.iter().enumerate() {
+        let dataset = dataset_of(member);
+        match &*extension(dataset.as_ref()) {
+            _ if !dataset.split('/').all(is_data) => {}
+            "zip" | "gz" | "zst" => packed.push(index),
+            "json" if !listing.has_geojson(index)? => has_json = true,
+            end if end == "shp" || is_text(dataset) || WITH_LAYERS.contains(&end) => {
+                return Ok(ZipContent::Data);
+            }
+            _ => {}
+        }
+    }
+    Ok(match packed[..] {
+        [] if has_json => ZipContent::Data,
+        [index] => ZipContent::Packed {
+            index,
+            name: listing.names[index].clone(),
+        },
+        _ => ZipContent::Other {
+            refusal: listing.lack_of_data("FILE"),
+        },
+    })
 }
 
 impl ZippedLayer {
@@ -140,7 +181,7 @@ fn damaged(error: io::Error) -> String {
     format!("it is a damaged ZIP archive ({error}); download it again")
 }
 
-fn open(file: &Path) -> io::Result<ZipArchive<io::BufReader<File>>> {
+pub(super) fn open(file: &Path) -> io::Result<ZipArchive<io::BufReader<File>>> {
     Ok(ZipArchive::new(io::BufReader::new(File::open(file)?))?)
 }
 
@@ -167,8 +208,28 @@ impl ZipListing {
         })
     }
 
+    /// Returns why an archive without layers is refused. `word` is its name for a shell.
+    fn lack_of_data(&self, word: &str) -> String {
+        if self
+            .names
+            .iter()
+            .any(|name| OF_SPREADSHEETS.contains(&&**name))
+        {
+            return format!(
+                "it is a spreadsheet; save it as CSV, or convert it first:\n  ogr2ogr -f CSV {word}.csv {word}"
+            );
+        }
+        format!(
+            "it is a ZIP archive without GeoJSON, CSV, a Shapefile or a GeoPackage; unpack it first:\n  unzip {word}"
+        )
+    }
+
     /// Returns the layers, each with the name by which a user selects it. `wanted` is the selected one.
-    fn layers(&self, wanted: Option<&str>) -> Result<Vec<(String, ZippedLayer)>, String> {
+    fn layers(
+        &self,
+        wanted: Option<&str>,
+        options: &FileOptions,
+    ) -> Result<Vec<(String, ZippedLayer)>, String> {
         let datasets = self.names.iter().map(|name| dataset_of(name)).zip(0..);
         let datasets = datasets.filter(|(name, _)| name.split('/').all(is_data));
         // These count only if there is nothing else, or by their names.
@@ -188,7 +249,8 @@ impl ZipListing {
                     ZippedLayer::Shapefile(member.to_owned()),
                 ));
             } else if WITH_LAYERS.contains(&&*end) {
-                let unpacked = self.unpack(member, &std::env::temp_dir());
+                let directory = options.download_directory.clone();
+                let unpacked = self.unpack(member, &directory.unwrap_or_else(std::env::temp_dir));
                 let (file, folder) = unpacked.map_err(|error| error.to_string())?;
                 for layer in layers::of(&file, "ZIP archive")? {
                     let name = layer.name().clone();

@@ -168,10 +168,11 @@ impl<'a> Input<'a> {
             return Err(refusal(reader, first, *faulty, self.valid + faulty));
         }
         if let Some(cause) = reader.notes.missing_pages(0) {
-            let advice = match &self.facts.sources[..] {
+            let advice = reader.notes.advice_for_pages();
+            let advice = advice.unwrap_or_else(|| match &self.facts.sources[..] {
                 [only] if is_address(&only.name) => advice_for_pages(&only.name),
                 _ => "name all pages in one command".to_owned(),
-            };
+            });
             return Err(Fault::malformed(format!(
                 "cannot push the input: {cause}; {advice}"
             )));

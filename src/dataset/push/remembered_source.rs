@@ -67,8 +67,8 @@ impl PushJob {
             self.accepts_row_security,
             self.connection.place().is_nowhere(),
         ];
-        // Another version can read the same file in another way.
-        let version = env!("CARGO_PKG_VERSION");
+        // Another build can read the same file in another way.
+        let version = concat!(env!("CARGO_PKG_VERSION"), " ", env!("READING_CODE"));
         Some(format!(
             "{version} {sources:?} {reading:?} {limits:?} {tables:?} {flags:?} {:?}",
             self.descriptions

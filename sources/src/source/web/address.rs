@@ -26,7 +26,7 @@ pub fn is_address(text: &str) -> bool {
     is_start("https://") || is_start("http://")
 }
 
-fn without_secrets(url: &Url) -> String {
+pub(super) fn without_secrets(url: &Url) -> String {
     format!("{}{}", url.origin().ascii_serialization(), url.path())
 }
 
@@ -40,8 +40,8 @@ pub(in crate::source) fn shown(text: &str) -> String {
     url_of(text).map_or_else(|_| "the web address".to_owned(), |it| without_secrets(&it))
 }
 
-/// Returns the address that an input names.
-pub(super) fn parsed(text: &str) -> Result<Url, Fault> {
+/// Returns the address that an input names. `accepts_page` allows that of a service with pages.
+pub(super) fn parsed(text: &str, accepts_page: bool) -> Result<Url, Fault> {
     let cannot = |why: &str| Fault::configuration(format!("cannot read {}: {why}", shown(text)));
     let mut url = url_of(text).map_err(|error| cannot(&format!("{error}; correct it")))?;
     if !url.username().is_empty() || url.password().is_some() {
@@ -51,6 +51,9 @@ pub(super) fn parsed(text: &str) -> Result<Url, Fault> {
     }
     url.set_fragment(None);
     let (driver, _) = split_driver(text);
+    if accepts_page && driver.is_empty() {
+        return Ok(url);
+    }
     let is_wfs = parameter(&url, &["service"]).is_some_and(|it| it.eq_ignore_ascii_case("wfs"));
     if driver == "WFS:" || is_wfs {
         let layer = parameter(&url, &["typename", "typenames"]);
@@ -67,7 +70,7 @@ pub(super) fn parsed(text: &str) -> Result<Url, Fault> {
     Ok(url)
 }
 
-fn parameter(url: &Url, names: &[&str]) -> Option<String> {
+pub(super) fn parameter(url: &Url, names: &[&str]) -> Option<String> {
     let mut pairs = url.query_pairs();
     let found = pairs.find(|(name, _)| names.contains(&&*name.to_lowercase()));
     found.map(|(_, value)| value.into_owned())

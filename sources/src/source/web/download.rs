@@ -10,8 +10,11 @@ use geoclaim_common::{Fault, Setting, store::Validators};
 use tempfile::TempDir;
 use url::Url;
 
-use super::{FetchedFile, address};
-use crate::source::{FileOptions, OpenedText, Opening, Source, names::split_layer};
+use super::{Fetched, FetchedFile, address};
+use crate::{
+    read::AnswerPage,
+    source::{FileOptions, OpenedText, Opening, Source, names::split_layer},
+};
 
 /// An address that is not yet downloaded.
 #[derive(Clone)]
@@ -22,10 +25,10 @@ pub struct WebRequest {
 }
 
 /// The whole content of an address. It is deleted after its last source has been read.
-#[derive(Debug)]
 pub struct WebDownload {
     _folder: TempDir,
     file: FetchedFile,
+    page: Option<AnswerPage>,
     /// The address for messages.
     shown: String,
     /// The options for the file.
@@ -101,8 +104,8 @@ impl WebRequest {
         folder: &Path,
         known: Option<&Validators>,
         stop: impl Future + Send,
-    ) -> Result<Option<FetchedFile>, Fault> {
-        let url = address::parsed(&self.text)?;
+    ) -> Result<Option<Fetched>, Fault> {
+        let url = address::parsed(&self.text, self.options.accepts_page)?;
         let work = || {
             let mut builder = tokio::runtime::Builder::new_current_thread();
             let runtime = builder.enable_all().build();
@@ -125,8 +128,11 @@ impl WebRequest {
         Fault::unavailable(format!("cannot read {shown}: {cause}; try again"))
     }
 
-    fn downloaded(self, folder: TempDir, file: FetchedFile) -> WebDownload {
+    fn downloaded(self, folder: TempDir, fetched: Fetched) -> WebDownload {
+        let Fetched { file, answer } = fetched;
         let mut options = self.options;
+        options.encoding = options.encoding.or(answer.encoding);
+        options.download_directory = Some(folder.path().to_owned());
         if let Some(layer) = &file.service {
             layer.adjust(&mut options);
         }
@@ -134,6 +140,7 @@ impl WebRequest {
             _folder: folder,
             shown: address::shown(&self.text),
             file,
+            page: answer.page,
             options,
         }
     }
@@ -145,15 +152,16 @@ async fn fetch(
     options: &FileOptions,
     folder: &Path,
     known: Option<&Validators>,
-) -> Result<Option<FetchedFile>, Fault> {
+) -> Result<Option<Fetched>, Fault> {
     use geoclaim_common::{limits, store::WebInput};
 
     let max_bytes = options.download_bytes.unwrap_or(limits::DOWNLOAD_BYTES);
     let input = WebInput::new(url)?.limited(max_bytes, folder);
     match super::esri_service::EsriService::at(&input)? {
-        Some(service) => super::arcgis::fetch(service, options, folder)
-            .await
-            .map(Some),
+        Some(service) => Ok(Some(Fetched {
+            file: super::arcgis::fetch(service, options, folder).await?,
+            answer: super::AnswerFacts::default(),
+        })),
         None => super::file::fetch(&input, folder, known).await,
     }
 }
@@ -164,7 +172,7 @@ async fn fetch(
     _: &FileOptions,
     _: &Path,
     _: Option<&Validators>,
-) -> Result<Option<FetchedFile>, Fault> {
+) -> Result<Option<Fetched>, Fault> {
     let detail = format!(
         "cannot read {}: it is a web address; build geoclaim with the feature http",
         address::shown(url.as_str())
@@ -175,6 +183,12 @@ async fn fetch(
 impl fmt::Debug for WebRequest {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "WebRequest({})", address::shown(&self.text))
+    }
+}
+
+impl fmt::Debug for WebDownload {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "WebDownload({})", self.shown)
     }
 }
 
@@ -218,6 +232,11 @@ impl WebDownload {
         let download = Arc::clone(self);
         let open = source.open;
         let open = move |opening: &Opening| {
+            if download.options.accepts_page {
+                opening.notes.accept_pages();
+            } else if let Some(page) = &download.page {
+                opening.notes.add_answer(page.clone());
+            }
             let service = download.file.service.as_ref();
             if let Some(layer) = service {
                 let opened = layer.open(&download.options, opening);

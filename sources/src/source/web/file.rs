@@ -3,16 +3,19 @@
 use std::path::Path;
 
 use geoclaim_common::{
-    Fault, FaultKind,
+    Fault, FaultKind, platform,
     store::{SavedFile, Validators, WebInput},
 };
 use percent_encoding::percent_decode_str;
 use url::Url;
 
-use super::FetchedFile;
+use super::{
+    AnswerFacts, Fetched, FetchedFile, address::without_secrets, downloaded_text::encoding_of,
+    page_signs::page_of, unpack::unpacked,
+};
 use crate::{
     read::{Remedy, file_start},
-    source::files::format_of,
+    source::{files::format_of, names::shell_word},
 };
 
 /// Maximum length of the name of a file, in characters. File systems allow 255 bytes.
@@ -23,24 +26,23 @@ pub(super) async fn fetch(
     input: &WebInput,
     folder: &Path,
     known: Option<&Validators>,
-) -> Result<Option<FetchedFile>, Fault> {
+) -> Result<Option<Fetched>, Fault> {
     let unnamed = folder.join(".download");
     let Some(saved) = input.save(&unnamed, known).await? else {
         return Ok(None);
     };
     let start = file_start(&unnamed).unwrap_or_default();
     let path = folder.join(with_ending(name_of(input.address(), &saved), &start));
-    std::fs::rename(&unnamed, &path)
+    platform::replace(&unnamed, &path)
         .map_err(|error| input.fault(FaultKind::Unavailable, format_args!("{error}; try again")))?;
+    let path = unpacked(input, path).await?;
+    let start = file_start(&path).unwrap_or_default();
     let refusal = format_of(&path).and_then(|format| match (format.remedy, format.name) {
         (Remedy::Download, _) => Some(format!(
             "{}, and use the address of the data itself; a login page needs a token in the address, or a password in ~/.netrc",
             format.refusal(&start, "FILE")
         )),
-        (Remedy::Command(_), _) => Some(format!(
-            "{}\nwhere FILE is a download of it",
-            format.refusal(&start, "FILE")
-        )),
+        (Remedy::Command(_), _) => Some(by_hand(input, &format.refusal(&start, "FILE"))),
         (_, name @ ("Shapefile" | "MapInfo file")) => Some(format!(
             "it is one of the several files of a {name}; use the address of a ZIP archive that has them all"
         )),
@@ -49,11 +51,27 @@ pub(super) async fn fetch(
     if let Some(refusal) = refusal {
         return Err(input.fault(FaultKind::Configuration, refusal));
     }
-    Ok(Some(FetchedFile {
+    let content_type = saved.header("Content-Type").unwrap_or_default();
+    let answer = AnswerFacts {
+        encoding: encoding_of(&path, &content_type),
+        page: Some(page_of(input.address(), &saved, &path)),
+    };
+    let file = FetchedFile {
         path,
         validators: saved.validators,
         service: None,
-    }))
+    };
+    Ok(Some(Fetched { file, answer }))
+}
+
+/// Adds the download to a refusal whose command works on `FILE`.
+pub(super) fn by_hand(input: &WebInput, refusal: &str) -> String {
+    let address = match input.address().query() {
+        // It can be a token.
+        Some(_) => "ADDRESS".to_owned(),
+        None => shell_word(without_secrets(input.address()).as_ref()),
+    };
+    format!("{refusal}\nwhere FILE is a download of it:\n  curl -fL -o FILE {address}")
 }
 
 /// Returns the first name that has an ending. That in the address comes first, because a table is named after its file,
@@ -84,7 +102,7 @@ fn name_in_disposition(header: &str) -> Option<String> {
 }
 
 /// Returns a name that is no path, no pattern and no hidden file.
-fn harmless(name: &str) -> String {
+pub(super) fn harmless(name: &str) -> String {
     let name = percent_decode_str(name).decode_utf8_lossy();
     let name = name.rsplit(['/', '\\']).next().unwrap_or_default();
     let is_plain = |letter: char| letter.is_alphanumeric() || ".-".contains(letter);
@@ -95,7 +113,7 @@ fn harmless(name: &str) -> String {
 }
 
 /// Adds the ending without which GDAL does not open a format.
-fn with_ending(name: String, start: &[u8]) -> String {
+pub(super) fn with_ending(name: String, start: &[u8]) -> String {
     let endings = [(&b"fgb\x03"[..], ".fgb"), (b"SQLite format 3\0", ".gpkg")];
     match endings.iter().find(|(magic, _)| start.starts_with(magic)) {
         Some((_, ending)) if !name.contains('.') => name + ending,

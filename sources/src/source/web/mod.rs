@@ -1,12 +1,15 @@
 //! Inputs at a web address. Each becomes a whole file in a temporary folder, which the readers of files then take.
 //!
-//! `file.rs` downloads a file. `arcgis.rs` fetches the rows of a layer, and `staging.rs` writes them into a GeoPackage.
+//! `file.rs` downloads a file, `unpack.rs` unpacks it, and `page_signs.rs` sees whether it is only a page.
+//! `arcgis.rs` fetches the rows of a layer, and `staging.rs` writes them into a GeoPackage.
 #![warn(clippy::too_many_lines, clippy::match_bool)]
 
 mod address;
 #[cfg(feature = "http")]
 mod arcgis;
 mod download;
+#[cfg(feature = "http")]
+mod downloaded_text;
 #[cfg(feature = "http")]
 mod esri_geometry;
 #[cfg(feature = "http")]
@@ -28,12 +31,16 @@ mod file;
 #[cfg(feature = "http")]
 mod markup;
 #[cfg(feature = "http")]
+mod page_signs;
+#[cfg(feature = "http")]
 mod page_size;
 mod service_layer;
 #[cfg(feature = "http")]
 mod staged_metadata;
 #[cfg(feature = "http")]
 mod staging;
+#[cfg(feature = "http")]
+mod unpack;
 
 use std::path::PathBuf;
 
@@ -42,6 +49,21 @@ use geoclaim_common::store::Validators;
 pub(super) use address::shown;
 pub use address::{advice_for_pages, is_address};
 pub use download::{WebDownload, WebRequest};
+
+/// What the address and the headers of a download say about its file.
+#[derive(Default)]
+struct AnswerFacts {
+    /// Encoding of a text that is not UTF-8.
+    encoding: Option<String>,
+    /// `None` for a service.
+    page: Option<crate::read::AnswerPage>,
+}
+
+/// A download that is ready to be read.
+struct Fetched {
+    file: FetchedFile,
+    answer: AnswerFacts,
+}
 
 /// The file that an address has become.
 #[derive(Debug)]

@@ -1,0 +1,71 @@
+//! Shows the progress that the library logs for a download: as a line on a terminal, and else as occasional notes.
+
+use std::{fmt, io::IsTerminal as _, time::Duration};
+
+use geoclaim::common::clock::Stopwatch;
+use parking_lot::Mutex;
+use tracing::{
+    Event, Subscriber,
+    field::{Field, Visit},
+};
+use tracing_subscriber::{Layer, layer::Context};
+
+use super::{logging, progress};
+
+/// Time before the first note of a download.
+const FIRST_NOTE: Duration = Duration::from_secs(5);
+
+/// Time between two notes.
+const NOTES: Duration = Duration::from_secs(30);
+
+/// Layer for the events with the target `DOWNLOAD_PROGRESS`.
+#[derive(Default)]
+pub(super) struct DownloadDisplay(Mutex<Option<NextNote>>);
+
+struct NextNote {
+    since: Stopwatch,
+    after: Duration,
+}
+
+impl NextNote {
+    fn after(after: Duration) -> Self {
+        let since = Stopwatch::start();
+        Self { since, after }
+    }
+}
+
+#[derive(Default)]
+struct DownloadReport {
+    message: String,
+    has_ended: bool,
+}
+
+impl Visit for DownloadReport {
+    fn record_bool(&mut self, _: &Field, has_ended: bool) {
+        self.has_ended = has_ended;
+    }
+
+    fn record_debug(&mut self, _: &Field, message: &dyn fmt::Debug) {
+        self.message = format!("{message:?}");
+    }
+}
+
+impl<S: Subscriber> Layer<S> for DownloadDisplay {
+    fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
+        let mut report = DownloadReport::default();
+        event.record(&mut report);
+        let mut next = self.0.lock();
+        if report.has_ended {
+            *next = None;
+            progress::show_download(None);
+        } else if std::io::stderr().is_terminal() && !logging::is_json() {
+            progress::show_download(Some(report.message));
+        } else {
+            let next = next.get_or_insert_with(|| NextNote::after(FIRST_NOTE));
+            if next.since.elapsed() >= next.after {
+                *next = NextNote::after(NOTES);
+                super::note(&report.message);
+            }
+        }
+    }
+}

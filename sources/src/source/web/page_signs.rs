@@ -1,0 +1,269 @@
+//! Finds the signs of further pages in the address and the headers of a download.
+
+use std::path::Path;
+
+use geoclaim_common::store::SavedFile;
+use url::Url;
+
+use super::{
+    address::{parameter, without_secrets},
+    downloaded_text::rows_of,
+};
+use crate::read::AnswerPage;
+
+/// Parameters with the maximum number of rows.
+const LIMITS: [&str; 13] = [
+    "$limit",
+    "$top",
+    "_size",
+    "count",
+    "limit",
+    "maxfeatures",
+    "page[size]",
+    "page_size",
+    "pagesize",
+    "per_page",
+    "perpage",
+    "resultrecordcount",
+    "rows",
+];
+
+/// Parameters with the number of rows that are left out at the start.
+const OFFSETS: [&str; 4] = ["$offset", "$skip", "offset", "resultoffset"];
+
+/// Parameters with the number of a page, from 1.
+const PAGE_NUMBERS: [&str; 3] = ["page", "page[number]", "pagenumber"];
+
+/// Headers with the number of rows on all pages.
+const TOTALS: [&str; 10] = [
+    "OGC-NumberMatched",
+    "Total-Count",
+    "X-Pagination-Total",
+    "X-Pagination-Total-Count",
+    "X-Total",
+    "X-Total-Count",
+    "X-Total-Items",
+    "X-Total-Records",
+    "X-Total-Results",
+    "X-WP-Total",
+];
+
+/// Headers with the number of pages.
+const PAGE_COUNTS: [&str; 3] = [
+    "X-Pagination-Page-Count",
+    "X-Total-Pages",
+    "X-WP-TotalPages",
+];
+
+/// Headers that have a value only if rows are missing.
+const CUTS: [&str; 7] = [
+    "X-Continuation-Token",
+    "X-Has-More",
+    "X-Ms-Continuation",
+    "X-Next-Cursor",
+    "X-Next-Page",
+    "X-SODA2-Truncated",
+    "X-Truncated",
+];
+
+/// Number of rows that Socrata sends by default.
+const SOCRATA_ROWS: u64 = 1_000;
+
+/// Maximum number of rows that version 2.0 of its API sends.
+const SOCRATA_MAX_ROWS: u64 = 50_000;
+
+/// Number of rows that the search of Opendatasoft sends by default.
+const OPENDATASOFT_ROWS: u64 = 10;
+
+/// Returns what a download shows of the pages around it. Blocks.
+pub(super) fn page_of(address: &Url, saved: &SavedFile, file: &Path) -> AnswerPage {
+    let number_in = |names: &[&str]| {
+        let text = parameter(&saved.url, names).or_else(|| parameter(address, names));
+        text?.trim().parse::<u64>().ok()
+    };
+    let header_number = |name: &str| saved.header(name)?.trim().parse::<u64>().ok();
+    let links = saved.header("Link").unwrap_or_default();
+    let range = saved.header("Content-Range");
+    let range = range.and_then(|text| RowRange::of(&text));
+    let next = link(&links, "next").map(|target| match saved.url.join(target) {
+        Ok(next) => with_sorted_query(&next, &[]),
+        Err(_) => target.to_owned(),
+    });
+    let total = TOTALS.into_iter().find_map(header_number);
+    let page_number = number_in(&PAGE_NUMBERS).unwrap_or(1);
+    let mut page = AnswerPage {
+        source: without_secrets(address),
+        addresses: vec![
+            with_sorted_query(address, &[]),
+            with_sorted_query(&saved.url, &[]),
+        ],
+        table: with_sorted_query(address, &[&LIMITS[..], &OFFSETS, &PAGE_NUMBERS].concat()),
+        rows: None,
+        offset: number_in(&OFFSETS).unwrap_or(0),
+        limit: number_in(&LIMITS),
+        total: total.or(range.and_then(|range| range.total)),
+        has_previous: link(&links, "prev").or(link(&links, "previous")).is_some(),
+        cut_by: None,
+        next,
+        advice: "use the address of the full export, or name all pages in one command".to_owned(),
+    };
+    // Without a limit, the number can be that of a page of a web site.
+    if page_number > 1
+        && let Some(limit) = page.limit
+    {
+        page.offset = limit.saturating_mul(page_number - 1);
+    }
+    // With a link or a total, the other pages can prove that nothing is missing.
+    if page.next.is_none() && page.total.is_none() {
+        let is_set = |name: &&str| {
+            let value = saved.header(name).unwrap_or_default().to_lowercase();
+            !["", "0", "false", "null"].contains(&value.trim())
+        };
+        let has_more = |name: &&str| header_number(name).is_some_and(|pages| pages > page_number);
+        let cut_by = CUTS.into_iter().find(is_set);
+        page.cut_by = cut_by.or(PAGE_COUNTS.into_iter().find(has_more));
+    }
+    if let Some(range) = range {
+        page.offset = range.first;
+        // PostgREST names neither its limit nor the total. Such limits are round numbers.
+        if range.total.is_none() && range.rows.is_multiple_of(100) {
+            page.limit = Some(range.rows);
+        }
+    }
+    let is_socrata = add_socrata(&mut page, saved);
+    add_opendatasoft(&mut page, &saved.url);
+    if page.limit.or(page.total).is_some() || page.next.is_some() || page.offset > 0 {
+        let announced = header_number("OGC-NumberReturned").or(range.map(|range| range.rows));
+        page.rows = rows_of(file).or(announced);
+    }
+    if is_socrata && page.rows == Some(SOCRATA_MAX_ROWS) {
+        page.limit = page.rows;
+    }
+    page
+}
+
+/// Returns an address in a form that can be compared, without some parameters.
+fn with_sorted_query(url: &Url, left_out: &[&str]) -> String {
+    let mut pairs = Vec::from_iter(url.query_pairs());
+    pairs.retain(|(name, _)| !left_out.contains(&&*name.to_lowercase()));
+    pairs.sort();
+    format!("{} {pairs:?}", without_secrets(url))
+}
+
+/// Returns the target of the link with a relation, in a header `Link`.
+fn link<'a>(header: &'a str, relation: &str) -> Option<&'a str> {
+    header.split('<').find_map(|entry| {
+        let (target, attributes) = entry.split_once('>')?;
+        let mut attributes = attributes.split([';', ',']);
+        let relations = attributes.find_map(|attribute| {
+            let (name, value) = attribute.split_once('=')?;
+            name.trim().eq_ignore_ascii_case("rel").then_some(value)
+        })?;
+        let mut relations = relations.split([' ', '"', '\'']);
+        let is_it = relations.any(|name| name.eq_ignore_ascii_case(relation));
+        is_it.then_some(target)
+    })
+}
+
+/// A header `Content-Range` that counts rows, such as `items 0-99/250` or `0-99/*`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct RowRange {
+    first: u64,
+    rows: u64,
+    total: Option<u64>,
+}
+
+impl RowRange {
+    fn of(header: &str) -> Option<Self> {
+        if header.to_lowercase().starts_with("bytes") {
+            return None;
+        }
+        let (range, total) = header.rsplit([' ', '=']).next()?.split_once('/')?;
+        let (first, last) = range.split_once('-')?;
+        let first = first.parse().ok()?;
+        let after_first = last.parse::<u64>().ok()?.checked_sub(first)?;
+        Some(Self {
+            first,
+            rows: after_first.saturating_add(1),
+            total: total.parse().ok(),
+        })
+    }
+}
+
+/// Adds the default limit and the export of Socrata. Returns whether the answer is from its API.
+fn add_socrata(page: &mut AnswerPage, saved: &SavedFile) -> bool {
+    let url = &saved.url;
+    let (folder, name) = url.path().rsplit_once('/').unwrap_or_default();
+    let (id, ending) = name.split_once('.').unwrap_or((name, ""));
+    let is_id = id.len() == 9 && id.find('-') == Some(4);
+    let has_path = is_id && (folder.ends_with("/resource") || folder.ends_with("/api/id"));
+    let is_export = folder.contains("/views/") || folder.contains("/geospatial");
+    let has_header = ["X-SODA2-Fields", "X-SODA2-Types"]
+        .iter()
+        .any(|name| saved.header(name).is_some());
+    if is_export || !(has_path || has_header) {
+        return false;
+    }
+    let query = parameter(url, &["$query"]).unwrap_or_default();
+    let words = Vec::from_iter(query.split_whitespace());
+    let after = |keyword: &str| {
+        let at = words
+            .iter()
+            .rposition(|word| word.eq_ignore_ascii_case(keyword))?;
+        words.get(at + 1)?.parse::<u64>().ok()
+    };
+    let limit = parameter(url, &["$limit"]).and_then(|text| text.parse().ok());
+    page.limit = limit.or(after("limit")).or(Some(SOCRATA_ROWS));
+    page.offset = after("offset").unwrap_or(page.offset);
+    let origin = url.origin().ascii_serialization();
+    let id = if is_id { id } else { "ID" };
+    let format = if ending == "geojson" { ending } else { "csv" };
+    page.advice = format!(
+        "use the full export {origin}/api/views/{id}/rows.{format}?accessType=DOWNLOAD, or give a $limit above the number of rows"
+    );
+    true
+}
+
+/// Adds the default limit and the export of the search of Opendatasoft.
+fn add_opendatasoft(page: &mut AnswerPage, url: &Url) {
+    if !url.path().contains("/api/records/1.0/search") {
+        return;
+    }
+    page.limit = page.limit.or(Some(OPENDATASOFT_ROWS));
+    let start = parameter(url, &["start"]).and_then(|text| text.parse().ok());
+    page.offset = start.unwrap_or(0);
+    let origin = url.origin().ascii_serialization();
+    let dataset = parameter(url, &["dataset"]).unwrap_or_else(|| "DATASET".to_owned());
+    page.advice = format!(
+        "use the full export {origin}/api/explore/v2.1/catalog/datasets/{dataset}/exports/geojson"
+    );
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_link_is_found_among_others_in_each_spelling() {
+        for header in [
+            r#"</b?x=1,2>; rel="next""#,
+            r#"</a>; rel=self, </b?x=1,2>;title="Next page";REL=Next"#,
+            r#"</b?x=1,2>; rel="last next", </a>; rel="prev""#,
+        ] {
+            assert_eq!(link(header, "next"), Some("/b?x=1,2"), "{header}");
+        }
+        assert_eq!(
+            link(r#"</next>; rel="license"; title="next""#, "next"),
+            None
+        );
+    }
+
+    #[test]
+    fn a_range_of_bytes_counts_no_rows() {
+        let rows = |header| RowRange::of(header).map(|range| (range.rows, range.total));
+        assert_eq!(rows("items 10-19/25"), Some((10, Some(25))));
+        assert_eq!(rows("0-999/*"), Some((1_000, None)));
+        assert_eq!(rows("bytes 0-9/10"), None);
+        assert_eq!(rows("*/0"), None);
+    }
+}

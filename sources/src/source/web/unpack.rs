@@ -1,0 +1,166 @@
+//! Unpacks a download as far as the readers need it, and checks that its content meets the limit of a download.
+
+use std::{
+    fs::File,
+    io::{self, Read, Write},
+    path::{Path, PathBuf},
+};
+
+use geoclaim_common::{Fault, FaultKind, store::WebInput};
+
+use super::file::{by_hand, harmless, with_ending};
+use crate::{
+    read::{OtherFormat, Remedy, START_BYTES, file_start, is_compressed},
+    source::{
+        decompress::decompressed,
+        names::extension,
+        zip::{self, ZipContent},
+    },
+};
+
+/// Maximum number of archives or compressions around the data. An archive can contain itself.
+const DEPTH: usize = 4;
+
+/// Number of bytes that are unpacked before the job can be stopped.
+const PIECE_BYTES: usize = 256 << 10;
+
+/// Returns the file that the readers take. Text stays compressed, because they unpack it as they read.
+pub(super) async fn unpacked(input: &WebInput, mut file: PathBuf) -> Result<PathBuf, Fault> {
+    for _ in 0..=DEPTH {
+        let start = file_start(&file).unwrap_or_default();
+        let inner = if is_compressed(&start) {
+            input.restart_count();
+            inside_compression(input, &file).await?
+        } else if OtherFormat::of(&start).is_some_and(|format| format.remedy == Remedy::Zip) {
+            input.restart_count();
+            inside_archive(input, &file).await?
+        } else {
+            None
+        };
+        let Some(inner) = inner else {
+            return Ok(file);
+        };
+        // The folder is deleted in the end.
+        let _ = std::fs::remove_file(&file);
+        file = inner;
+    }
+    let cause = format!("it is packed more than {DEPTH} times; download and unpack it yourself");
+    Err(input.fault(FaultKind::Malformed, cause))
+}
+
+async fn inside_compression(input: &WebInput, file: &Path) -> Result<Option<PathBuf>, Fault> {
+    let plain = File::open(file).and_then(|packed| decompressed(packed, u64::MAX));
+    let mut plain = plain.map_err(|error| damaged(input, &error))?;
+    let start = start_of(input, &mut plain)?;
+    let is_text = match OtherFormat::of(&start) {
+        // The readers of text take UTF-16.
+        Some(format) => format.remedy == Remedy::Csv || format.name == "text in UTF-16",
+        None => !is_compressed(&start),
+    };
+    if is_text {
+        copy(input, start.chain(plain), io::sink()).await?;
+        return Ok(None);
+    }
+    let name = match &*extension(file) {
+        "gz" | "zst" => file.file_stem(),
+        _ => file.file_name(),
+    };
+    let name = name.unwrap_or_default().to_string_lossy();
+    save(input, start.chain(plain), file, &name).await.map(Some)
+}
+
+async fn inside_archive(input: &WebInput, file: &Path) -> Result<Option<PathBuf>, Fault> {
+    // The reader of archives says what is wrong with it.
+    let (Ok(content), Ok(mut archive)) = (zip::content_of(file), zip::open(file)) else {
+        return Ok(None);
+    };
+    match content {
+        ZipContent::Data => {}
+        ZipContent::Packed { index, name } => {
+            let member = archive.by_index(index);
+            let member = member.map_err(|error| damaged(input, &error.into()))?;
+            return save(input, member, file, &harmless(&name)).await.map(Some);
+        }
+        ZipContent::Other { refusal } => {
+            return Err(input.fault(FaultKind::Configuration, by_hand(input, &refusal)));
+        }
+    }
+    // The sizes in the directory of an archive can be false.
+    let mut extracted_bytes = 0;
+    for index in 0..archive.len() {
+        let Ok(mut member) = archive.by_index(index) else {
+            continue;
+        };
+        let is_text = member.name().is_ok_and(|name| zip::is_text(&name));
+        let counted = count_member(input, &mut member).await;
+        match counted {
+            Ok(bytes) if !is_text => extracted_bytes += bytes,
+            // A damaged member matters only if it is read.
+            Err(fault) if fault.kind != FaultKind::Malformed => return Err(fault),
+            _ => {}
+        }
+    }
+    input.check_room(extracted_bytes).map(|()| None)
+}
+
+/// Returns the size of a member. The readers also unpack one that is compressed itself.
+async fn count_member(input: &WebInput, mut member: impl Read) -> Result<u64, Fault> {
+    let start = start_of(input, &mut member)?;
+    let whole = start.chain(member);
+    if start.starts_with(crate::read::GZIP) {
+        copy(input, flate2::read::MultiGzDecoder::new(whole), io::sink()).await
+    } else if is_compressed(&start) {
+        let plain = zstd::Decoder::new(whole).map_err(|error| damaged(input, &error))?;
+        copy(input, plain, io::sink()).await
+    } else {
+        copy(input, whole, io::sink()).await
+    }
+}
+
+fn start_of(input: &WebInput, from: impl Read) -> Result<Vec<u8>, Fault> {
+    let mut start = Vec::new();
+    let read = from.take(START_BYTES as u64).read_to_end(&mut start);
+    read.map_err(|error| damaged(input, &error))?;
+    Ok(start)
+}
+
+/// Writes the content of a `packed` file into a new folder beside it.
+async fn save(
+    input: &WebInput,
+    mut from: impl Read,
+    packed: &Path,
+    name: &str,
+) -> Result<PathBuf, Fault> {
+    let start = start_of(input, &mut from)?;
+    let folder = packed.with_file_name(".unpacked");
+    let path = folder.join(with_ending(name.to_owned(), &start));
+    let created = std::fs::create_dir(&folder).and_then(|()| File::create(&path));
+    let file = created.map_err(|error| input.unsaved(&error))?;
+    copy(input, start.chain(from), file).await?;
+    Ok(path)
+}
+
+async fn copy(input: &WebInput, mut from: impl Read, mut to: impl Write) -> Result<u64, Fault> {
+    let mut piece = Vec::new();
+    let mut bytes = 0;
+    loop {
+        piece.clear();
+        let read = from
+            .by_ref()
+            .take(PIECE_BYTES as u64)
+            .read_to_end(&mut piece);
+        if read.map_err(|error| damaged(input, &error))? == 0 {
+            return Ok(bytes);
+        }
+        input.count_bytes(piece.len())?;
+        to.write_all(&piece)
+            .map_err(|error| input.unsaved(&error))?;
+        bytes += piece.len() as u64;
+        tokio::task::yield_now().await;
+    }
+}
+
+fn damaged(input: &WebInput, error: &io::Error) -> Fault {
+    let cause = format!("it cannot be unpacked ({error}); try again later, or tell its owner");
+    input.fault(FaultKind::Malformed, cause)
+}

@@ -1,0 +1,93 @@
+"""One page of an API is never taken for the table. The signs are in the address or in the headers."""
+
+import gzip
+import json
+from pathlib import Path
+from urllib.parse import parse_qsl
+
+import pytest
+
+from portal import FileServer
+from web import Answer
+
+STORE = "--store=store", "--dataset=trees"
+NEXT = {"Link": '</trees>; rel="self", </trees?cursor=b>; rel="next"'}
+SODA = {"X-SODA2-Fields": '["id","note","lon","lat"]'}
+
+
+def as_csv(ids):
+    return "".join(["id,note,lon,lat\n", *(f'{at},"two\nlines",8,47\n' for at in ids)]).encode()
+
+
+def as_geojson(ids):
+    point = {"type": "Point", "coordinates": [8, 47]}
+    features = [{"type": "Feature", "id": at, "properties": {}, "geometry": point} for at in ids]
+    return json.dumps({"type": "FeatureCollection", "features": features}).encode()
+
+
+@pytest.fixture
+def server():
+    with FileServer() as server:
+        yield server
+
+
+@pytest.mark.parametrize(
+    ("path", "headers", "body", "words"),
+    [
+        ("/trees", NEXT, as_csv(range(10)), "Link names a next page"),
+        ("/trees", NEXT, as_geojson(range(10)), "Link names a next page"),
+        ("/trees", {"Link": "</first>; rel=prev"}, as_csv(range(10)), "other rows come before it"),
+        ("/trees", {"X-Total-Count": "14"}, gzip.compress(as_csv(range(10))), "10 of its 14 rows"),
+        ("/trees", {"Content-Range": "items 0-9/14"}, as_geojson(range(10)), "10 of its 14 rows"),
+        ("/trees", {"Content-Range": "0-999/*"}, as_csv(range(1000)), "1000 rows, which is its limit"),
+        ("/trees", {"X-Next-Page": "2"}, as_csv(range(10)), "the header X-Next-Page"),
+        ("/datastore/dump/a?limit=10", {}, as_csv(range(10)), "10 rows, which is its limit"),
+        ("/datastore/dump/a?offset=10", {}, as_csv(range(4)), "other rows come before it"),
+        ("/resource/abcd-1234.csv", {}, as_csv(range(1000)), "/api/views/abcd-1234/rows.csv?accessType=DOWNLOAD"),
+        ("/resource/abcd-1234.geojson?$limit=20", SODA, as_geojson(range(20)), "/abcd-1234/rows.geojson"),
+        ("/resource/trees.csv", SODA, as_csv(range(1000)), "give a $limit above the number of rows"),
+        ("/api/records/1.0/search/?dataset=trees", {}, as_geojson(range(10)), "/datasets/trees/exports/geojson"),
+    ],
+    ids=lambda value: value[-24:] if isinstance(value, str) else "",
+)
+def test_a_page_is_refused(program, server, path, headers, body, words):
+    server.body, server.headers = body, headers
+    program.run("push", server.origin + path, *STORE, code=1).says("is one page", words, "--accept-page")
+    assert not list(Path().glob("store/releases/*/latest.json"))
+
+
+@pytest.mark.parametrize(
+    ("path", "headers", "rows"),
+    [
+        ("/resource/abcd-1234.csv", SODA, 999),
+        ("/resource/abcd-1234.csv?$limit=5000", SODA, 1000),
+        ("/api/views/abcd-1234/rows.csv?accessType=DOWNLOAD", SODA, 1000),
+        ("/index.php?page=7", {"X-Total-Count": "10", "X-Next-Page": "", "Link": "</next>; rel=license"}, 10),
+    ],
+    ids=["short", "limit", "export", "total"],
+)
+def test_a_whole_answer_of_an_api_is_released(program, server, path, headers, rows):
+    server.body, server.headers = as_csv(range(rows)), headers
+    assert program.push(server.origin + path, *STORE)["features"] == rows
+
+
+def test_all_pages_together_are_the_table(program, server):
+    def page(request):
+        start = int(dict(parse_qsl(request.query)).get("from", 0))
+        link = {"Link": f"<?from={start + 10}>; rel=next"} if start < 20 else {}
+        return Answer(200, as_csv(range(start, min(start + 10, 24))), link | {"X-Total-Count": "24"})
+
+    server.intercept = page
+    first, second, last = (f"{server.origin}/trees{query}" for query in ["", "?from=10", "?from=20"])
+    for pages in [(first, last), (second, last)]:
+        program.run("push", *pages, *STORE, code=1).says("is one page")
+    assert program.push(last, first, second, *STORE)["features"] == 24
+
+
+def test_a_page_counts_as_the_table_only_on_request(program, server):
+    server.body, server.headers = as_csv(range(10)), NEXT
+    address = f"{server.origin}/trees"
+    assert program.push(address, *STORE, "--accept-page")["features"] == 10
+    program.run("push", address, *STORE, code=1).says("is one page")
+    program.run("publish", address, "--local=data").says("warning", "is one page")
+    program.run("publish", address, "--local=data", "--delete-missing", code=1).says("is one page")
