@@ -140,11 +140,18 @@ def _input_options(
     input_encoding: str | None,
     decimal_mark: str | None,
     text_columns: Iterable[str],
+    *,
+    max_download: int | None = None,
+    accept_page: bool = False,
 ) -> dict[str, object]:
+    if max_download is not None and not (isinstance(max_download, int) and 0 <= max_download < 2**63):
+        raise ConfigurationError(f"cannot use max_download={max_download!r}: it is no size; give a number of bytes")
     return {
         "columns": _chosen(columns),
         "drop_columns": _names_of(drop_columns),
         "input_layer": input_layer,
+        "max_download": max_download,
+        "accept_page": accept_page,
         "sql": sql,
         "geometry_columns": _names_of(geometry_columns),
         "input_encoding": input_encoding,
@@ -311,6 +318,8 @@ class Connection:
         decimal_mark: Literal["point", "comma"] | None = None,
         text_columns: Iterable[str] = (),
         accept_row_security: bool = False,
+        max_download: int | None = None,
+        accept_page: bool = False,
         tables: Iterable[str] | None = None,
         all_tables: bool = False,
         add_tables: Iterable[str] = (),
@@ -398,7 +407,16 @@ class Connection:
             "dry_run": dry_run,
             "accept_row_security": accept_row_security,
             **_input_options(
-                columns, drop_columns, input_layer, sql, geometry_columns, input_encoding, decimal_mark, text_columns
+                columns,
+                drop_columns,
+                input_layer,
+                sql,
+                geometry_columns,
+                input_encoding,
+                decimal_mark,
+                text_columns,
+                max_download=max_download,
+                accept_page=accept_page,
             ),
         }
         release = {
@@ -623,6 +641,8 @@ class Connection:
         decimal_mark: Literal["point", "comma"] | None = None,
         text_columns: Iterable[str] = (),
         accept_row_security: bool = False,
+        max_download: int | None = None,
+        accept_page: bool = False,
         order: Literal["input", "feature"] = "input",
         event_id_property: str | None = None,
         version_property: str | None = None,
@@ -652,6 +672,8 @@ class Connection:
             decimal_mark: Decimal mark of the numbers in a CSV file. With it, separators of thousands are read too.
             text_columns: Columns of a CSV file that stay text although they look like numbers.
             accept_row_security: Take the rows that row-level security shows to the role as the whole table.
+            max_download: Size of the largest download from a web address, in bytes without its compression. Default: 10 GB.
+            accept_page: Take the answer of a web address as the whole table, although it shows a sign of further pages.
             order: Order of the events. With `"feature"`, an event does not wait for the uploads of other features.
             event_id_property: Column or property with the id of each event. A retry with the same id changes nothing.
             version_property: Column or property with the version of each feature, an integer that grows with each change.
@@ -672,7 +694,16 @@ class Connection:
             "dry_run": dry_run,
             "accept_row_security": accept_row_security,
             **_input_options(
-                columns, drop_columns, input_layer, sql, geometry_columns, input_encoding, decimal_mark, text_columns
+                columns,
+                drop_columns,
+                input_layer,
+                sql,
+                geometry_columns,
+                input_encoding,
+                decimal_mark,
+                text_columns,
+                max_download=max_download,
+                accept_page=accept_page,
             ),
         }
         names = {"event_id": event_id_property, "version": version_property, "time": time_property}

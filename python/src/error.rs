@@ -48,6 +48,8 @@ pub(crate) fn with_arguments(text: &str) -> String {
         Setting::InputEncoding => Some("input_encoding="),
         Setting::DecimalMark => Some("decimal_mark="),
         Setting::TextColumns => Some("text_columns="),
+        Setting::DownloadBytes => Some("max_download="),
+        Setting::AcceptPage => Some("accept_page="),
         Setting::Tables => Some("table= or tables="),
         Setting::AllTables => Some("all_tables="),
         Setting::AddTables => Some("add_tables="),

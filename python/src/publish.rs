@@ -42,6 +42,8 @@ pub(crate) struct PublishArguments {
     input_encoding: Option<String>,
     decimal_mark: Option<String>,
     text_columns: Vec<String>,
+    max_download: Option<u64>,
+    accept_page: bool,
 }
 
 impl PublishArguments {
@@ -50,6 +52,8 @@ impl PublishArguments {
         (options.layer, options.sql) = (self.input_layer.clone(), self.sql.clone());
         options.geometry_columns.clone_from(&self.geometry_columns);
         options.text_columns.clone_from(&self.text_columns);
+        options.download_bytes = self.max_download;
+        options.accepts_page = self.accept_page;
         options.encoding.clone_from(&self.input_encoding);
         options.decimal_mark = match self.decimal_mark.as_deref() {
             None => None,

@@ -160,6 +160,11 @@ def test_a_web_address_is_an_input(parcels: GeoDataFrame, monkeypatch: pytest.Mo
             address = f"http://127.0.0.1:{server.server_port}/served.gpkg"
             assert geoclaim.connect(store="store", dataset="parcels").push(address, id="parcel_id").added == 12
             assert geoclaim.connect(local="stream").publish(address, id="parcel_id").published == 12
+            with pytest.raises(geoclaim.InputError, match=r"more than 100 bytes.*max_download="):
+                geoclaim.connect(store="store", dataset="small").push(address, max_download=100)
+            with pytest.raises(geoclaim.InputError, match=r"is one page.*accept_page="):
+                geoclaim.connect(store="store", dataset="part").push(f"{address}?offset=5")
+            assert geoclaim.connect(store="store", dataset="part").push(f"{address}?offset=5", accept_page=True).added == 12
             with pytest.raises(geoclaim.ConfigurationError, match=r"read http://127.*it contains credentials"):
                 geoclaim.connect(store="store", dataset="parcels").push(address.replace("//", "//ann:two@"))
         finally:
