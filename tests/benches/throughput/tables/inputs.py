@@ -1,7 +1,8 @@
-"""Writes buildings as GeoParquet: inputs.py FILE COUNT CHANGED [wide].
+"""Writes buildings as GeoParquet: inputs.py FILE COUNT CHANGED [wide | numbers | large].
 
 They are polygons of 4 to 12 corners with five properties and random ids, in random spatial order. `CHANGED` of each
-hundred have another height. `wide` adds nested columns like those of Overture's buildings.
+hundred have another height. `wide` adds nested columns like those of Overture's buildings, and `numbers` adds
+300 columns of numbers. With `large`, the polygons have 5 to 200 kB of WKB.
 """
 
 import json
@@ -24,6 +25,16 @@ def polygons(random: np.random.Generator, count: int) -> np.ndarray:
     radius = 5e-5 + 2e-4 * random.random((count, 1))
     positions = centre[owner] + radius[owner] * np.column_stack([np.cos(angle), np.sin(angle)])
     return shapely.to_wkb(shapely.polygons(shapely.linearrings(positions.round(7), indices=owner)))
+
+
+def large_polygons(random: np.random.Generator, count: int) -> list[bytes]:
+    found = []
+    for corners in (random.integers(5_000, 200_000, count) // 16).tolist():
+        angle = np.linspace(0, 2 * np.pi, corners, endpoint=False)
+        radius = 0.02 * (1 + 0.2 * np.sin(7 * angle) + 0.01 * random.random(corners))
+        positions = random.random(2) * 10 + [0, 40] + radius[:, None] * np.column_stack([np.cos(angle), np.sin(angle)])
+        found.append(shapely.Polygon(positions.round(7)).wkb)
+    return found
 
 
 def nested(random: np.random.Generator, names: list[str]) -> dict[str, pa.Array]:
@@ -74,7 +85,7 @@ def nested(random: np.random.Generator, names: list[str]) -> dict[str, pa.Array]
     return columns
 
 
-def group(first: int, count: int, changed: int, is_wide: bool) -> pa.Table:
+def group(first: int, count: int, changed: int, flags: tuple[str, ...]) -> pa.Table:
     random, numbers = np.random.default_rng(first), np.arange(first, first + count)
     digits = random.bytes(16 * count).hex()
     names = [f"Building {number}" for number in numbers.tolist()]
@@ -85,19 +96,20 @@ def group(first: int, count: int, changed: int, is_wide: bool) -> pa.Table:
         "floors": random.integers(1, 10, count, dtype=np.int32),
         "class": CLASSES[random.integers(0, 6, count)],
         "listed": random.random(count) < 1 / 7,
-        "geometry": polygons(random, count),
+        "geometry": large_polygons(random, count) if "large" in flags else polygons(random, count),
     }
+    if "wide" in flags:
+        columns |= nested(random, names)
+    if "numbers" in flags:
+        columns |= {f"value_{at}": (1000 * random.random(count)).round(2) for at in range(300)}
     geo = {"version": "1.1.0", "primary_column": "geometry"}
     geo_columns = {"columns": {"geometry": {"encoding": "WKB", "geometry_types": ["Polygon"]}}}
-    return pa.table(
-        columns | (nested(random, names) if is_wide else {}),
-        metadata={"geo": json.dumps(geo | geo_columns)},
-    )
+    return pa.table(columns, metadata={"geo": json.dumps(geo | geo_columns)})
 
 
 def main(path: str, count: str, changed: str, *flags: str) -> None:
     def at(first: int) -> pa.Table:
-        return group(first, min(GROUP_ROWS, int(count) - first), int(changed), "wide" in flags)
+        return group(first, min(GROUP_ROWS, int(count) - first), int(changed), flags)
 
     with pq.ParquetWriter(path, at(0).schema) as file:
         for first in range(0, int(count), GROUP_ROWS):

@@ -20,10 +20,12 @@ use crate::{
 
 const FEATURES: u64 = 1_000_000;
 const WIDE_FEATURES: u64 = 250_000;
+const NUMBERS_FEATURES: u64 = 30_000;
+const LARGE_FEATURES: u64 = 1_000;
 const ROUNDS: usize = 3;
 
 /// Each task with the steps of geoclaim, and the name and the step of its peer.
-const TASKS: [(&str, &[&str], &str, &str); 13] = [
+const TASKS: [(&str, &[&str], &str, &str); 15] = [
     ("`push` of GeoParquet", &["push"], "ogr2ogr", "load"),
     (
         "`push` of a GeoPackage",
@@ -81,6 +83,18 @@ const TASKS: [(&str, &[&str], &str, &str); 13] = [
         "wide load",
     ),
     (
+        "300 columns of numbers, `push` and `pull`",
+        &["push of numbers", "pull of numbers"],
+        "ogr2ogr",
+        "load of numbers",
+    ),
+    (
+        "polygons of 5 to 200 kB, `push` and `pull`",
+        &["push of polygons", "pull of polygons"],
+        "ogr2ogr",
+        "load of polygons",
+    ),
+    (
         "`export` as GeoParquet",
         &["export"],
         "ogr2ogr",
@@ -107,6 +121,8 @@ pub(crate) fn print() {
         ("all", FEATURES, "100"),
         ("wide", WIDE_FEATURES, "0 wide"),
         ("wide-night", WIDE_FEATURES, "1 wide"),
+        ("numbers", NUMBERS_FEATURES, "0 numbers"),
+        ("large", LARGE_FEATURES, "0 large"),
     ] {
         bench.python(&format!("inputs.py {file}.parquet {count} {changed}"));
     }
@@ -243,6 +259,20 @@ impl Rounds<'_> {
             "wide-night.parquet",
             "wide",
             ("changed", WIDE_FEATURES / 100),
+        );
+        self.ogr2ogr("load of numbers", "out/ogr-numbers.gpkg numbers.parquet");
+        self.release(
+            ["push of numbers", "pull of numbers"],
+            "numbers.parquet",
+            "numbers",
+            ("added", NUMBERS_FEATURES),
+        );
+        self.ogr2ogr("load of polygons", "out/ogr-large.gpkg large.parquet");
+        self.release(
+            ["push of polygons", "pull of polygons"],
+            "large.parquet",
+            "large",
+            ("added", LARGE_FEATURES),
         );
         let load =
             format!("--config OGR_GEOJSON_MAX_OBJ_SIZE 0 out/ogr-countries.gpkg {countries}");

@@ -1,4 +1,4 @@
-//! A dataset of one and of ten million buildings, in one run each: the peak of anonymous memory of each
+//! A dataset of one, of ten and of 30 million buildings, in one run each: the peak of anonymous memory of each
 //! command, and the growth of their times.
 
 use std::fs;
@@ -10,51 +10,55 @@ use crate::{
 };
 
 pub(crate) fn print() {
-    let [few, many] =
-        [("a million", 1_000_000), ("ten million", 10_000_000)].map(|(name, count)| {
-            let folder = tempfile::tempdir().unwrap();
-            let mut bench = Rounds::new(folder.path());
-            fs::create_dir(folder.path().join("out")).unwrap();
-            bench.python(&format!("inputs.py in.parquet {count} 0"));
-            let first = bench.release(["push", "pull"], "in.parquet", "table", ("added", count));
-            let region = format!("pull out/region.gpkg {REGION} --store out/table --topic table");
-            let downloaded = |bench: &mut Rounds<'_>| {
-                let report = bench.time("region", &region).report();
-                report["bytes_downloaded"].as_f64().unwrap() / 1e3
-            };
-            let of_new_region = downloaded(&mut bench);
-            bench.python(&format!("inputs.py in.parquet {count} 1"));
-            let names = ["night's push", "night's pull"];
-            let night = bench.release(names, "in.parquet", "table", ("changed", count / 100));
-            let of_night = downloaded(&mut bench);
-            let verify = bench.counted("verify", "verify --sink out/table.gpkg", ("equal", count));
-            let export = "export out/table.parquet --store out/table --topic table";
-            let export = bench.counted("export", export, ("features", count));
-            for (command, memory) in [
-                ("push", first[0].max(night[0])),
-                ("pull", first[1].max(night[1])),
-                ("verify", verify),
-                ("export", export),
-            ] {
-                add(
-                    format!("memory of `{command}` for {name} buildings, MiB"),
-                    memory,
-                );
-            }
+    let [few, many, _] = [
+        ("a million", 1_000_000),
+        ("ten million", 10_000_000),
+        ("30 million", 30_000_000),
+    ]
+    .map(|(name, count)| {
+        let folder = tempfile::tempdir().unwrap();
+        let mut bench = Rounds::new(folder.path());
+        fs::create_dir(folder.path().join("out")).unwrap();
+        bench.python(&format!("inputs.py in.parquet {count} 0"));
+        let first = bench.release(["push", "pull"], "in.parquet", "table", ("added", count));
+        let region = format!("pull out/region.gpkg {REGION} --store out/table --topic table");
+        let downloaded = |bench: &mut Rounds<'_>| {
+            let report = bench.time("region", &region).report();
+            report["bytes_downloaded"].as_f64().unwrap() / 1e3
+        };
+        let of_new_region = downloaded(&mut bench);
+        bench.python(&format!("inputs.py in.parquet {count} 1"));
+        let names = ["night's push", "night's pull"];
+        let night = bench.release(names, "in.parquet", "table", ("changed", count / 100));
+        let of_night = downloaded(&mut bench);
+        let verify = bench.counted("verify", "verify --sink out/table.gpkg", ("equal", count));
+        let export = "export out/table.parquet --store out/table --topic table";
+        let export = bench.counted("export", export, ("features", count));
+        for (command, memory) in [
+            ("push", first[0].max(night[0])),
+            ("pull", first[1].max(night[1])),
+            ("verify", verify),
+            ("export", export),
+        ] {
             add(
-                format!("download of a new region with 1 % of {name} buildings, kB"),
-                of_new_region,
+                format!("memory of `{command}` for {name} buildings, MiB"),
+                memory,
             );
-            add(
-                format!("download of that region after a night, for {name} buildings, kB"),
-                of_night,
-            );
-            add(
-                format!("size of the store for {name} buildings, MB"),
-                size_of(&folder.path().join("out/table")) / 1e6,
-            );
-            [&["push", "pull"], &names].map(|steps| bench.median(steps) / count as f64)
-        });
+        }
+        add(
+            format!("download of a new region with 1 % of {name} buildings, kB"),
+            of_new_region,
+        );
+        add(
+            format!("download of that region after a night, for {name} buildings, kB"),
+            of_night,
+        );
+        add(
+            format!("size of the store for {name} buildings, MB"),
+            size_of(&folder.path().join("out/table")) / 1e6,
+        );
+        [&["push", "pull"], &names].map(|steps| bench.median(steps) / count as f64)
+    });
     for (at, task) in ["a first `push` and `pull`", "a night"]
         .into_iter()
         .enumerate()
