@@ -151,6 +151,20 @@ impl Worker {
         self.count_to(0);
     }
 
+    /// Runs other steps in the middle of one, which then goes on.
+    pub(crate) fn aside<T>(&self, work: impl FnOnce() -> T) -> T {
+        let counters = &self.progress.0;
+        let step = *counters.step.lock();
+        let numbers = [&counters.count, &counters.total, &counters.input_bytes];
+        let values = numbers.map(|number| number.load(Ordering::Relaxed));
+        let result = work();
+        *counters.step.lock() = step;
+        for (number, value) in numbers.into_iter().zip(values) {
+            number.store(value, Ordering::Relaxed);
+        }
+        result
+    }
+
     /// Lets the step count from 0 to about `total`.
     pub(crate) fn count_to(&self, total: u64) {
         self.progress.0.count.store(0, Ordering::Relaxed);

@@ -30,6 +30,14 @@ impl ChainLimit {
         needs_base: true,
     };
 
+    /// Returns whether the table after `parent` can keep its base, if it has so many changes and features.
+    pub(super) fn keeps_base(self, parent: &ReleasedTable, changes: u64, features: u64) -> bool {
+        let sets = parent.since_base();
+        !self.needs_base
+            && sets.len() < self.sets
+            && 4 * (changes + sets.iter().map(|set| set.rows).sum::<u64>()) <= features
+    }
+
     /// Returns the limit for a base and the change sets after it, from the sizes of their parts.
     fn of(base_bytes: u64, changes_bytes: u64) -> Self {
         // A chain of n sets has cost n² / 2 times `SET_BYTES`. It ends when that is the price of a base.

@@ -33,6 +33,9 @@ const WKB_DIGEST: &str = "wkb_sha256";
 /// Member of the envelope of a body that is WKB. It has the name of the edges, or `planar`.
 const WKB_EDGES: &str = "wkb_edges";
 
+/// Default level of zstd for these bodies. On coordinates, higher ones take longer and save nothing.
+pub(crate) const GEOMETRY_LEVEL: i32 = 1;
+
 /// The envelope in a row. Its ids are placeholders.
 #[derive(Debug)]
 pub(crate) struct GeometryClaim {
@@ -157,9 +160,7 @@ impl GeometryClaim {
         table: &ReleasedTable,
         settings: &PublishSettings,
     ) -> Result<(Envelope, Body), String> {
-        let level = settings
-            .zstd_level
-            .unwrap_or(geoclaim_common::encoding::LEVEL);
+        let level = settings.zstd_level.unwrap_or(GEOMETRY_LEVEL);
         let body = Body::new(bytes::Bytes::copy_from_slice(wkb)).compressed(level, &settings.spool);
         let body = body.map_err(|error| error.to_string())?;
         let mut envelope = Envelope::deleted("0", "0");

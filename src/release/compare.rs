@@ -6,11 +6,13 @@ use geoclaim_common::{Fault, Setting};
 use geoclaim_table::{BatchCursor, HeadBuilder, RowDigest, RowHead, RowSort, Rows, SortedBatches};
 
 use super::{
+    basis::is_same_entry,
     claims::GeometryClaim,
     files::ReleaseFiles,
     manifest::{ReleaseCounts, ReleasedTable},
+    numbers::{number_of, numbered},
     place::joined,
-    staged::{StagedTable, is_same_entry, number_of, numbered},
+    staged::StagedTable,
 };
 use crate::base::worker::Worker;
 
@@ -79,7 +81,7 @@ impl Comparer<'_> {
             existing: 0,
             changed: RowSet::default(),
             unchanged: (None, 0),
-            earlier: RowSort::new(|rows, row| number_of(rows, row).into(), worker.spool()),
+            earlier: RowSort::of_heads(|rows, row| number_of(rows, row).into(), worker.spool()),
             waiting: Default::default(),
             repeated: None,
         })
@@ -145,15 +147,34 @@ impl Comparer<'_> {
             self.counts.changed += 1;
             self.changed.add(number);
         } else {
-            self.unchanged.0 = joined(self.unchanged.0, old.bbox.map(|it| it.map(f64::from)));
-            self.unchanged.1 += old.claim.map_or(Ok(0), |it| {
-                GeometryClaim::parse(it).map(|it| it.check.length)
-            })?;
+            self.keep(old)?;
         }
         if old.claim.is_some() || (is_changed && old.digest.is_some()) {
             self.note(old, number)?;
         }
         self.advance()
+    }
+
+    /// Takes the next feature before, for which a sieve has left out a row.
+    fn meet_left_out(&mut self, old: RowHead<'_>) -> Result<(), Fault> {
+        self.add_until(Some(old.id))?;
+        self.existing += 1;
+        if self.keys.id() == Some(old.id) {
+            self.repeated
+                .get_or_insert_with(|| (0, old.id.to_owned()))
+                .0 += 1;
+            self.advance()?;
+        }
+        self.keep(old)
+    }
+
+    /// Notes a feature that is unchanged.
+    fn keep(&mut self, old: RowHead<'_>) -> Result<(), Fault> {
+        self.unchanged.0 = joined(self.unchanged.0, old.bbox.map(|it| it.map(f64::from)));
+        self.unchanged.1 += old.claim.map_or(Ok(0), |it| {
+            GeometryClaim::parse(it).map(|it| it.check.length)
+        })?;
+        Ok(())
     }
 
     fn note(&mut self, old: RowHead<'_>, number: u64) -> Result<(), Fault> {
@@ -203,7 +224,16 @@ impl StagedTable {
         worker: &Worker,
     ) -> Result<TableComparison, Fault> {
         let mut comparer = Comparer::new(self, worker)?;
-        files.each_known(table, worker, |old| comparer.meet(old))?;
+        match &self.known {
+            Some(known) => known.each(worker, |old, is_left_out| {
+                if is_left_out {
+                    comparer.meet_left_out(old)
+                } else {
+                    comparer.meet(old)
+                }
+            })?,
+            None => files.each_known(table, worker, |old| comparer.meet(old))?,
+        }
         comparer.finish()
     }
 

@@ -5,6 +5,7 @@
 //! describes the files.
 //!
 //! - `staged.rs` keeps a whole table in temporary files, and `compare.rs` finds how it differs from another.
+//! - `sieve.rs` and `placed.rs` spare most rows these files, and `unstaged.rs` finds such rows for a base.
 //! - `write.rs` and `claims.rs` store rows, and `rows.rs` reads them.
 //! - `chain.rs` decides when a new base pays, and `read_ahead.rs` fetches the files of several tables at once.
 //! - `from_geojson.rs` and `to_geojson.rs` are the only ways between rows and features.
@@ -24,6 +25,7 @@
 #![warn(clippy::too_many_lines, clippy::match_bool)]
 
 mod announced;
+mod basis;
 mod chain;
 mod choice;
 mod claims;
@@ -33,17 +35,21 @@ mod damage;
 #[cfg(feature = "parquet")]
 mod differing;
 mod files;
+mod fit;
 mod format_1;
 mod from_geojson;
 mod inventory;
+mod large;
 mod lazy;
 mod lineage;
 mod listing;
 mod manifest;
 mod memory;
 mod mirror;
+mod numbers;
 mod part;
 mod place;
+mod placed;
 mod read_ahead;
 mod removal;
 mod restage;
@@ -52,15 +58,20 @@ mod rows;
 mod rules;
 mod settings;
 mod settings_file;
+mod shelf;
+mod sieve;
 mod sought;
 mod staged;
+mod stager;
 mod to_geojson;
+mod unstaged;
 mod write;
 
 pub(crate) use announced::{Announced, ReleaseAhead};
+pub(crate) use basis::{Basis, digest_of_entry, digest_of_number};
 pub(crate) use chain::ChainLimit;
 pub use choice::ReleaseChoice;
-pub(crate) use claims::{BodyStorage, GeometryClaim, fetch_body};
+pub(crate) use claims::{BodyStorage, GEOMETRY_LEVEL, GeometryClaim, fetch_body};
 pub(crate) use compare::{Comparer, TableComparison};
 pub(crate) use damage::{AcceptedDamage, FileSizes};
 pub use damage::{DamagedFile, FileFlaw, FileRemedy};
@@ -77,13 +88,13 @@ pub(crate) use manifest::{ChangeSet, Release, ReleaseTally, ReleasedTable, spell
 pub(crate) use mirror::{MISSING_BODY, awaiting_mirror};
 pub(crate) use place::{feature_of_geometry, straight_rows, widened};
 pub(crate) use read_ahead::{ReadAhead, TableNeeds};
-pub(crate) use rewrite::{LARGE_BYTES, Rewrite, RowProblem};
+pub(crate) use rewrite::{LARGE_BYTES, Rewrite};
 pub(crate) use rules::{DatasetRules, IdSource, InputRules, add_names, has_name, token_of};
 pub(crate) use settings::DatasetSettings;
 pub use settings::{DownloadFormat, KeepReleases};
-pub(crate) use staged::{
-    Basis, StagedRows, StagedTable, Staging, digest_of_entry, digest_of_number,
-};
+pub(crate) use shelf::shelved_bytes;
+pub(crate) use staged::{RowProblem, StagedTable, Staging};
+pub(crate) use stager::{StagedRows, Stager};
 pub(crate) use to_geojson::EnvelopeMaker;
 pub(crate) use write::TableWriter;
 #[cfg(feature = "parquet")]

@@ -18,6 +18,12 @@ use crate::parts::place::key_of_box;
 /// Number of metres that count as a degree in the order of rows whose boxes are in their own system.
 const DEGREE: f64 = 131_072.0;
 
+/// Width and height up to which the box of any geometry is precise enough, in degrees.
+const SMALL_DEGREES: f32 = 0.1;
+
+/// The same for a geometry that fills half of its box.
+const FILLED_DEGREES: f32 = 3.0;
+
 /// Returns rows for an output, with their geometries as GeoJSON can hold them.
 pub(crate) fn straight_rows(rows: Rows, shape: &geoclaim_table::TableShape) -> Result<Rows, Fault> {
     if shape.is_straight() {
@@ -126,6 +132,17 @@ pub(super) fn by_place(rows: &Rows, row: usize) -> u128 {
 /// Returns the planar box around two boxes.
 pub(super) fn joined(all: Option<[f64; 4]>, new: Option<[f64; 4]>) -> Option<[f64; 4]> {
     crate::parts::place::enlarged(all, 0, new).or(all)
+}
+
+/// Returns whether the box of a geometry says nearly as much as a cover would, which is slow to make and to check.
+pub(super) fn is_compact(geometry: &[u8], [west, south, east, north]: [f32; 4]) -> bool {
+    let size = (east - west).max(north - south);
+    let fills_half = || {
+        let [west, south, east, north] = wkb::bounds(geometry).flatten()?;
+        Some(2.0 * wkb::area(geometry)? >= (east - west) * (north - south))
+    };
+    west <= east
+        && (size <= SMALL_DEGREES || (size <= FILLED_DEGREES && fills_half() == Some(true)))
 }
 
 /// Returns the settings that give a geometry this box again. Only a push is told that long edges cross the antimeridian.

@@ -8,13 +8,15 @@ use geoclaim_table::{HeadBuilder, RowDigest, RowDigester, RowHead, Rows};
 use tokio::runtime::Handle;
 
 use super::{
+    basis::Basis,
     claims::{GeometryClaim, fetch_body},
     files::ReleaseFiles,
     format_1::FeatureBatch,
     from_geojson::scan_feature,
     lazy::{BatchTaker, LazyBatch},
     manifest::ReleasedTable,
-    staged::{Basis, StagedRows, StagedTable, Staging},
+    staged::{StagedTable, Staging},
+    stager::{StagedRows, Stager},
 };
 use crate::base::worker::{OrderedWork, Worker};
 
@@ -29,6 +31,7 @@ struct Restaging {
     files: ReleaseFiles,
     table: ReleasedTable,
     source: Arc<SourceFacts>,
+    stager: Stager,
     spool: Spool,
     /// Columns that the rows lose.
     left_out: Vec<String>,
@@ -50,12 +53,11 @@ impl BatchTaker for Restager<'_> {
         let shared = Arc::clone(&self.shared);
         self.working.push(move || {
             let stage = |rows| {
-                StagedRows::of(
+                shared.stager.stage(
                     shared.narrowed(rows)?,
                     None,
                     shared.table.schema.system.epsg,
                     (Arc::clone(&shared.source), 0),
-                    &Basis::Rows,
                 )
             };
             shared.as_input(rows()?)?.into_iter().map(stage).collect()
@@ -104,20 +106,9 @@ impl Restaging {
     /// Returns the digest of one row whose geometry is in the store.
     fn digest_of_large(&self, row: &Rows, claim: &str) -> Result<RowDigest, Fault> {
         let system = &self.table.schema.system;
-        let claim = GeometryClaim::parse(claim)?;
-        let is_wkb = claim.is_wkb();
-        let mut body = Handle::current().block_on(fetch_body(
-            &self.files.0.store,
-            claim.check,
-            &self.spool,
-        ))?;
-        if !is_wkb {
-            let scanned = scan_feature(&body, Default::default(), system.body_crs());
-            body = scanned.ok().and_then(|it| it.1).ok_or_else(|| {
-                let detail = format!("cannot read the feature {:?}: its body has no geometry; choose another release", row.id(0));
-                Fault::new(FaultKind::Corrupt, detail)
-            })?;
-        }
+        let body = self
+            .files
+            .large_geometry(&self.table, row.id(0), claim, &self.spool)?;
         let mut heads = HeadBuilder::default();
         heads.push(RowHead {
             geometry: Some(&body),
@@ -150,6 +141,29 @@ impl Restaging {
 }
 
 impl ReleaseFiles {
+    /// Downloads the geometry with a claim in a table, and returns its WKB. Blocks.
+    pub(super) fn large_geometry(
+        &self,
+        table: &ReleasedTable,
+        id: &str,
+        claim: &str,
+        spool: &Spool,
+    ) -> Result<bytes::Bytes, Fault> {
+        let claim = GeometryClaim::parse(claim)?;
+        let is_wkb = claim.is_wkb();
+        let body = Handle::current().block_on(fetch_body(&self.0.store, claim.check, spool))?;
+        if is_wkb {
+            return Ok(body);
+        }
+        let scanned = scan_feature(&body, Default::default(), table.schema.system.body_crs());
+        scanned.ok().and_then(|it| it.1).ok_or_else(|| {
+            let detail = format!(
+                "cannot read the feature {id:?}: its body has no geometry; choose another release"
+            );
+            Fault::new(FaultKind::Corrupt, detail)
+        })
+    }
+
     /// Stages all features of a table in the release with a number.
     pub(crate) fn staged(
         &self,
@@ -172,17 +186,19 @@ impl ReleaseFiles {
             name: format!("release {number}"),
             ..SourceFacts::default()
         };
+        let mut staging = Staging::new(Basis::Rows, worker);
         let shared = Restaging {
             files: self.clone(),
             table: table.clone(),
             source: Arc::new(source),
+            stager: staging.stager(0, worker)?,
             spool: worker.spool().clone(),
             left_out: left_out.to_vec(),
         };
         let mut restager = Restager {
             shared: Arc::new(shared),
             working: OrderedWork::new(worker),
-            staging: Staging::new(worker),
+            staging,
         };
         self.each_in_region(table, None, worker, &mut restager)?;
         restager.flush()?;

@@ -2,18 +2,19 @@
 
 use std::sync::Arc;
 
-use geoclaim_common::{Fault, values::Column};
-use geoclaim_geometry::extent::MeasureOptions;
-use geoclaim_producer::{Problem, PublishSettings, publish::table::unfit_problem};
+use geoclaim_common::Fault;
+use geoclaim_producer::PublishSettings;
 use geoclaim_table::{BatchCursor, HeadBuilder, RowHead, Rows};
 
 use super::{
-    claims::{BodyStorage, GeometryClaim, large_bytes},
+    claims::{BodyStorage, GEOMETRY_LEVEL, GeometryClaim},
     compare::{DELETED, TableComparison},
     files::ReleaseFiles,
+    fit::RowFitter,
     manifest::{Release, ReleasedTable},
-    place::box_of,
-    staged::{StagedBatch, StagedTable, number_of},
+    numbers::number_of,
+    staged::{RowProblem, StagedBatch, StagedTable},
+    unstaged::{LargeForm, each_left_out, each_placed},
     write::{RowRole, TableWriter},
 };
 use crate::{
@@ -23,30 +24,6 @@ use crate::{
 
 /// Size from which a batch is in memory alone, in bytes.
 pub(crate) const LARGE_BYTES: usize = 16 << 20;
-
-/// Why rows cannot become part of a release.
-#[derive(Debug)]
-pub(crate) enum RowProblem {
-    Row(Box<Problem>),
-    Other(Fault),
-}
-
-impl From<Fault> for RowProblem {
-    fn from(fault: Fault) -> Self {
-        Self::Other(fault)
-    }
-}
-
-impl From<RowProblem> for Fault {
-    fn from(problem: RowProblem) -> Self {
-        match problem {
-            RowProblem::Row(problem) => Self::malformed(format!(
-                "cannot push the input: a feature is faulty: {problem}"
-            )),
-            RowProblem::Other(fault) => fault,
-        }
-    }
-}
 
 /// What the row of a feature has had before.
 struct EarlierRow {
@@ -59,10 +36,7 @@ struct EarlierRow {
 pub(crate) struct Rewrite {
     table: StagedTable,
     comparison: TableComparison,
-    columns: Arc<[Column]>,
-    next: ReleasedTable,
-    options: MeasureOptions,
-    large_bytes: usize,
+    fitter: Arc<RowFitter>,
     /// Whether the bodies of the release before are taken for sound.
     trusts_bodies: bool,
 }
@@ -76,16 +50,10 @@ impl Rewrite {
         settings: &PublishSettings,
         trusts_bodies: bool,
     ) -> Self {
-        let mut options = settings.measure;
-        options.scan.crs = next.schema.system.body_crs();
-        options.cover_bytes = 0;
         Self {
             table,
             comparison,
-            columns: next.columns(),
-            next: next.clone(),
-            options,
-            large_bytes: large_bytes(settings),
+            fitter: Arc::new(RowFitter::new(next, settings)),
             trusts_bodies,
         }
     }
@@ -97,7 +65,8 @@ impl Rewrite {
             writer.add_unchanged(self.comparison.unchanged);
         }
         worker.begin("features prepared");
-        worker.count_to(self.table.tally.features);
+        worker.count_to(self.table.keys.rows);
+        writer.use_shelf(&self.table.shelf);
         let this = Arc::new(self);
         let mut earlier = BatchCursor::new(this.comparison.earlier.all())?;
         let mut working = OrderedWork::<Result<[Rows; 2], RowProblem>>::new(worker);
@@ -139,7 +108,26 @@ impl Rewrite {
                     ..rows.head(row)
                 });
             }
-            writer.add(heads.with_nulls(&this.columns))?;
+            writer.add(heads.with_nulls(&this.fitter.columns))?;
+        }
+        if let Some(placed) = &this.table.placed {
+            if placed.fitter.is_like(&this.fitter)
+                && writer.adopt(&placed.parts, &placed.index, placed.extent)
+            {
+                worker.count_many(placed.parts.rows)?;
+            } else {
+                each_placed(placed, &this.fitter, worker, &mut |rows| writer.add(rows))?;
+            }
+        }
+        if takes_all {
+            let mut add = |rows| writer.add(rows);
+            each_left_out(
+                &this.table,
+                &this.fitter,
+                LargeForm::Claim,
+                worker,
+                &mut add,
+            )?;
         }
         Ok(())
     }
@@ -157,13 +145,12 @@ impl Rewrite {
             .clone()
             .filter(|it| takes_all || self.comparison.changed.has(*it));
         let places = Vec::from_iter(numbers.map(|it| (it - start) as u32));
-        let rows = self.table.read(batch)?.take(&places)?;
+        let rows = self.table.read_light(batch)?.take(&places)?;
         let problem = |row: usize, why: &str| {
             RowProblem::Row(batch.problem(places[row] as usize, rows.id(row), why))
         };
-        let typed = rows.conformed(&self.columns);
-        let typed =
-            typed.map_err(|(row, unfit)| problem(row, &unfit_problem(&self.columns, &unfit)))?;
+        let typed = self.fitter.typed(&rows);
+        let typed = typed.map_err(|unfit| problem(unfit.row, &unfit.why))?;
         // Only a row with an earlier claim can lose its geometry. Otherwise, the geometries need no copy.
         let has_claims = known.iter().any(|it| it.claim.is_some());
         let mut heads = HeadBuilder::with_capacity(rows.len(), 0);
@@ -181,7 +168,10 @@ impl Rewrite {
             } else {
                 RowRole::Unchanged
             } as u8;
-            if let Some(old) = old.filter(|it| self.has_geometry_of(it, head)) {
+            let wkb = head.geometry.map(|value| self.table.shelf.wkb(value));
+            let wkb = wkb.transpose()?;
+            if let Some(old) = old.filter(|it| self.has_geometry_of(it, wkb.as_deref(), head.claim))
+            {
                 head.geometry = None;
                 head.claim = old.claim.as_deref();
                 head.bbox = old.bbox;
@@ -190,9 +180,8 @@ impl Rewrite {
                 } else {
                     0
                 };
-            } else if let (Some(geometry), None) = (head.geometry, head.bbox) {
-                head.bbox = box_of(geometry, &self.next, &self.options)
-                    .map_err(|why| problem(row, &why))?;
+            } else if let (Some(wkb), None) = (&wkb, head.bbox) {
+                head.bbox = self.fitter.box_of(wkb).map_err(|why| problem(row, &why))?;
             }
             if let Some(old) = old.filter(|it| is_changed && it.bbox != head.bbox) {
                 departures.push(RowHead {
@@ -208,17 +197,24 @@ impl Rewrite {
         if !has_claims {
             prepared.geometries = rows.geometries;
         }
-        Ok([prepared, departures.with_nulls(&self.columns)])
+        Ok([prepared, departures.with_nulls(&self.fitter.columns)])
     }
 
     /// Returns whether the large geometry of a row is the one that it has had.
-    fn has_geometry_of(&self, old: &EarlierRow, head: RowHead<'_>) -> bool {
+    fn has_geometry_of(
+        &self,
+        old: &EarlierRow,
+        wkb: Option<&[u8]>,
+        own_claim: Option<&str>,
+    ) -> bool {
         let Some(claim) = old.claim.as_deref().filter(|_| self.trusts_bodies) else {
             return false;
         };
-        match head.geometry.filter(|it| it.len() >= self.large_bytes) {
-            Some(wkb) => GeometryClaim::parse(claim).is_ok_and(|it| it.is_of(wkb, &self.next)),
-            None => head.claim == Some(claim),
+        match wkb.filter(|it| it.len() >= self.fitter.large_bytes) {
+            Some(wkb) => {
+                GeometryClaim::parse(claim).is_ok_and(|it| it.is_of(wkb, &self.fitter.table))
+            }
+            None => own_claim == Some(claim),
         }
     }
 }
@@ -265,7 +261,7 @@ impl ReleaseFiles {
         worker: &Worker,
     ) -> Result<ReleasedTable, Fault> {
         let settings = PublishSettings {
-            zstd_level: Some(geoclaim_common::encoding::LEVEL),
+            zstd_level: Some(GEOMETRY_LEVEL),
             body_bytes: u64::MAX,
             spool: worker.spool().clone(),
             ..PublishSettings::default()

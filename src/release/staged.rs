@@ -1,247 +1,254 @@
-//! A whole table in temporary files: its batches as they came, and the digests of its rows by their ids.
+//! A table in temporary files: its batches as they came, and the digests of its rows by their ids.
+//!
+//! Two kinds of rows need no such batch: those that a [sieve](super::sieve) finds unchanged, and those of a new table
+//! that are [placed](super::placed) at once.
 
-use std::sync::{Arc, LazyLock};
+use std::sync::Arc;
 
-use geoclaim_common::{
-    Fault,
-    values::{CellType, Column},
-};
-use geoclaim_geometry::system::ReferenceSystem;
-use geoclaim_producer::{
-    PublishSettings,
-    publish::table::{SourceFacts, prepare_feature},
-};
+use geoclaim_common::{Fault, FaultKind, Spool};
+use geoclaim_producer::{Problem, PublishSettings, publish::table::SourceFacts};
 use geoclaim_table::{
-    EncodedRows, HeadBuilder, RowDigest, RowDigester, RowFile, RowHead, RowSort, Rows,
-    SortedBatches, StoredRows, TableShape,
-    arrow_array::{BinaryArray, UInt64Array, cast::AsArray as _, types::UInt64Type},
-    by_id,
+    RowFile, RowSort, Rows, SortedBatches, StoredRows, arrow_array::UInt64Array, by_id,
 };
 
 use super::{
-    from_geojson::as_format_1,
-    manifest::ReleaseTally,
-    to_geojson::{feature_of, geometry_of},
+    basis::Basis,
+    files::ReleaseFiles,
+    fit::RowFitter,
+    manifest::{ReleaseTally, ReleasedTable},
+    numbers::numbered,
+    placed::{BatchOrigin, PlacedRows, Placement},
+    shelf::GeometryShelf,
+    sieve::{KnownRows, RowSieve},
+    stager::{BatchContent, StagedRows, Stager},
 };
-use crate::{
-    base::worker::Worker,
-    parts::{content_of, values_of},
-};
+use crate::base::worker::Worker;
 
-const HALF: usize = size_of::<RowDigest>() / 2;
+/// Size of an input from which it gets a sieve, in bytes. A smaller one stays in memory anyway, and
+/// if it is unchanged, it needs no index.
+const SIFTED_BYTES: usize = 4 << 20;
 
-/// The terms in which rows are compared with those before them. What these could not record is no change.
+/// Why rows cannot become part of a release.
 #[derive(Debug)]
-pub(crate) enum Basis {
-    Rows,
-    /// A release of format 1 with this shape.
-    Format1(TableShape),
-    /// The state of a topic, which was published with these settings.
-    Topic(Box<PublishSettings>),
+pub(crate) enum RowProblem {
+    Row(Box<Problem>),
+    Other(Fault),
 }
 
-/// A batch on its way into a [`Staging`]. Any thread can make it.
-pub(crate) struct StagedRows {
-    encoded: EncodedRows,
-    /// Ids, and the digests to compare.
-    keys: Rows,
-    tally: ReleaseTally,
-    source: Arc<SourceFacts>,
-    first: u64,
+impl From<Fault> for RowProblem {
+    fn from(fault: Fault) -> Self {
+        Self::Other(fault)
+    }
+}
+
+impl From<RowProblem> for Fault {
+    fn from(problem: RowProblem) -> Self {
+        match problem {
+            RowProblem::Row(problem) => Self::malformed(format!(
+                "cannot push the input: a feature is faulty: {problem}"
+            )),
+            RowProblem::Other(fault) => fault,
+        }
+    }
 }
 
 /// A batch of a staged table.
 #[derive(Clone, Debug)]
 pub(crate) struct StagedBatch {
     stored: StoredRows,
+    shelved_bytes: usize,
     /// Its source, and the index of its first row there.
     pub(super) source: Arc<SourceFacts>,
     pub(super) first: u64,
+    /// The indices that its rows have had, if a sieve has left out others.
+    indices: Option<Arc<[u32]>>,
     /// Numbers of its rows in the table.
     pub(crate) numbers: std::ops::Range<u64>,
 }
 
+/// A table of the release before, which is going to give a sieve.
+struct PendingSieve {
+    files: ReleaseFiles,
+    table: ReleasedTable,
+    /// Size of the input so far.
+    bytes: usize,
+}
+
 /// Collects the batches of a table.
 pub(crate) struct Staging {
+    stager: Stager,
+    pending: Option<PendingSieve>,
+    placement: Option<Placement>,
     file: RowFile,
     batches: Vec<StagedBatch>,
     keys: RowSort,
+    /// Number of rows that have a number.
+    count: u64,
     tally: ReleaseTally,
+    left_out: ReleaseTally,
+    spool: Spool,
 }
 
 /// A whole table. Its batches can differ in their columns.
 #[derive(Clone, Debug)]
 pub(crate) struct StagedTable {
     file: Arc<RowFile>,
+    pub(super) basis: Arc<Basis>,
+    pub(super) shelf: GeometryShelf,
+    /// All rows, unless its staging has had a sieve or a placement.
     pub(crate) batches: Arc<[StagedBatch]>,
-    /// The id, the digest to compare and the [number](number_of) of each row, by the ids.
+    pub(super) known: Option<Arc<KnownRows>>,
+    pub(super) placed: Option<Arc<PlacedRows>>,
+    /// The id, the digest to compare and the number of each row that no sieve has left out, by the ids.
     pub(super) keys: SortedBatches,
     pub(crate) tally: ReleaseTally,
-}
-
-/// Returns rows whose only column has these numbers.
-pub(super) fn numbered(rows: Rows, numbers: UInt64Array) -> Rows {
-    static COLUMNS: LazyLock<Arc<[Column]>> =
-        LazyLock::new(|| [Column::new("number", CellType::Uint64)].into());
-    Rows {
-        columns: Arc::clone(&COLUMNS),
-        cells: vec![Arc::new(numbers)],
-        ..rows
-    }
-}
-
-pub(super) fn number_of(rows: &Rows, row: usize) -> u64 {
-    rows.cells[0].as_primitive::<UInt64Type>().value(row)
-}
-
-/// Returns the digest that a number of 64 bits stands for.
-pub(crate) fn digest_of_number(number: i64) -> RowDigest {
-    let bytes = number.to_le_bytes();
-    std::array::from_fn(|at| bytes.get(at).copied().unwrap_or(0))
-}
-
-/// Returns the digest of a feature in a topic. One half stands for its bytes, and the other for its values.
-pub(crate) fn digest_of_entry(content: Option<i64>, values: Option<i64>) -> RowDigest {
-    let halves = [content, values].map(|it| it.unwrap_or(0).to_le_bytes());
-    std::array::from_fn(|at| halves[at / HALF][at % HALF])
-}
-
-/// Returns whether two such digests agree in one of their halves.
-pub(super) fn is_same_entry(one: RowDigest, other: RowDigest) -> bool {
-    one.chunks(HALF)
-        .zip(other.chunks(HALF))
-        .any(|(one, other)| one == other && one != [0; HALF])
-}
-
-fn digests(rows: &Rows, epsg: u16) -> Vec<RowDigest> {
-    let mut digester = RowDigester::new(rows);
-    (0..rows.len())
-        .map(|row| digester.digest(row, epsg))
-        .collect()
-}
-
-impl Basis {
-    /// Returns the digests to compare; `None` for those of the rows.
-    fn digests(&self, rows: &Rows, epsg: u16, source: &SourceFacts) -> Option<Vec<RowDigest>> {
-        let settings = match self {
-            Self::Rows => return None,
-            Self::Format1(shape) => {
-                return Some(digests(
-                    &as_format_1(rows, shape, &source.guessed_columns),
-                    epsg,
-                ));
-            }
-            Self::Topic(settings) => settings,
-        };
-        let crs = ReferenceSystem::of_code(epsg).body_crs();
-        let digest = |row: usize| {
-            let geometry = geometry_of(rows, row, None).ok()?;
-            let text = feature_of(rows, row, geometry.as_bytes(), source.spelling);
-            let (envelope, _) = prepare_feature(rows.id(row), text.into(), crs, settings).ok()?;
-            Some(digest_of_entry(content_of(&envelope), values_of(&envelope)))
-        };
-        Some(
-            (0..rows.len())
-                .map(|row| digest(row).unwrap_or_default())
-                .collect(),
-        )
-    }
-}
-
-impl StagedRows {
-    /// Prepares rows with coordinates in a system. They get their digests, unless they have them. `first` is the
-    /// index of the first one in its source. `spelled` has the geometries that GeoJSON gives them, if these differ.
-    pub(crate) fn of(
-        mut rows: Rows,
-        spelled: Option<BinaryArray>,
-        epsg: u16,
-        (source, first): (Arc<SourceFacts>, u64),
-        basis: &Basis,
-    ) -> Result<Self, Fault> {
-        if !rows.is_empty() && rows.digest(0).is_none() {
-            let all = digests(&rows, epsg);
-            rows = rows.with_digests(all.into_iter());
-        }
-        let spelled = spelled.map(|geometries| Rows {
-            geometries,
-            ..rows.clone()
-        });
-        let compared = basis.digests(spelled.as_ref().unwrap_or(&rows), epsg, &source);
-        let mut keys = HeadBuilder::with_capacity(rows.len(), 0);
-        for row in 0..rows.len() {
-            keys.push(RowHead {
-                id: rows.id(row),
-                digest: compared.as_ref().map(|it| it[row]).or(rows.digest(row)),
-                ..RowHead::default()
-            });
-        }
-        Ok(Self {
-            encoded: EncodedRows::of(&rows)?,
-            keys: keys.with_nulls(&Arc::default()),
-            tally: ReleaseTally::of(&rows),
-            source,
-            first,
-        })
-    }
+    /// The share of that which a sieve has left out.
+    pub(super) left_out: ReleaseTally,
 }
 
 impl Staging {
-    pub(crate) fn new(worker: &Worker) -> Self {
+    pub(crate) fn new(basis: impl Into<Arc<Basis>>, worker: &Worker) -> Self {
+        let spool = worker.spool();
         Self {
-            file: RowFile::new(worker.spool()),
+            stager: Stager {
+                basis: basis.into(),
+                shelf: GeometryShelf::new(spool),
+                sieve: None,
+                expected: None,
+            },
+            pending: None,
+            placement: None,
+            file: RowFile::new(spool),
             batches: Vec::new(),
-            keys: RowSort::new(by_id, worker.spool()),
+            keys: RowSort::of_heads(by_id, spool),
+            count: 0,
             tally: ReleaseTally::default(),
+            left_out: ReleaseTally::default(),
+            spool: spool.clone(),
         }
+    }
+
+    /// Leaves out the rows that a table has, where that pays. The result can be compared only with that table.
+    pub(crate) fn leave_out_known(&mut self, files: &ReleaseFiles, table: &ReleasedTable) {
+        if matches!(*self.stager.basis, Basis::Rows) {
+            self.pending = Some(PendingSieve {
+                files: files.clone(),
+                table: table.clone(),
+                bytes: 0,
+            });
+        }
+    }
+
+    /// Sorts the next rows by their places at once, as those of a new table that is probably like `expected`.
+    pub(crate) fn place_as(&mut self, expected: &ReleasedTable, settings: &PublishSettings) {
+        if matches!(*self.stager.basis, Basis::Rows) && self.placement.is_none() {
+            let placement = Placement::new(RowFitter::new(expected, settings), &self.spool);
+            self.stager.expected = Some(Arc::clone(&placement.fitter));
+            self.placement = Some(placement);
+        }
+    }
+
+    /// Returns the stager for the next batch, which has about so many bytes.
+    pub(crate) fn stager(&mut self, bytes: usize, worker: &Worker) -> Result<Stager, Fault> {
+        let is_due = |pending: &mut PendingSieve| {
+            pending.bytes += bytes;
+            pending.bytes >= SIFTED_BYTES
+        };
+        if let Some(PendingSieve { files, table, .. }) = self.pending.take_if(is_due) {
+            match worker.aside(|| KnownRows::read(files, table, worker)) {
+                // The comparison meets the damage again, unless the table is unchanged.
+                Err(fault) if fault.kind == FaultKind::Corrupt => {}
+                Err(fault) => return Err(fault),
+                Ok(None) => {}
+                Ok(Some(known)) => {
+                    self.stager.sieve = Some(Arc::new(RowSieve::new(Arc::new(known))?))
+                }
+            }
+        }
+        Ok(self.stager.clone())
     }
 
     pub(crate) fn add(&mut self, rows: StagedRows) -> Result<(), Fault> {
-        let numbers = self.tally.features..self.tally.features + rows.tally.features;
+        self.tally.merge(rows.tally);
+        self.left_out.merge(rows.left_out);
+        let (BatchContent::Encoded { keys: heads, .. } | BatchContent::Placed(heads)) =
+            &rows.content;
+        let numbers = self.count..self.count + heads.len() as u64;
         if numbers.is_empty() {
             return Ok(());
         }
-        self.tally.merge(rows.tally);
-        self.keys.push(numbered(
-            rows.keys,
-            UInt64Array::from_iter_values(numbers.clone()),
-        ))?;
-        self.batches.push(StagedBatch {
-            stored: self.file.append(rows.encoded)?,
-            source: rows.source,
-            first: rows.first,
-            numbers,
-        });
-        Ok(())
+        self.count = numbers.end;
+        match rows.content {
+            BatchContent::Encoded {
+                encoded,
+                keys,
+                shelved_bytes,
+                indices,
+            } => {
+                let all = UInt64Array::from_iter_values(numbers.clone());
+                self.keys.push(numbered(keys, all))?;
+                self.batches.push(StagedBatch {
+                    stored: self.file.append(encoded)?,
+                    shelved_bytes,
+                    source: rows.source,
+                    first: rows.first,
+                    indices,
+                    numbers,
+                });
+                Ok(())
+            }
+            BatchContent::Placed(placed) => {
+                let origin = BatchOrigin {
+                    source: rows.source,
+                    first: rows.first,
+                    numbers,
+                };
+                // Only the stager of a placement places rows.
+                let placement = self.placement.as_mut();
+                placement.map_or(Ok(()), |placement| placement.add(placed, origin))
+            }
+        }
     }
 
     pub(crate) fn finish(mut self) -> Result<StagedTable, Fault> {
+        let placed = self.placement.map(Placement::finish).transpose()?;
+        if let Some(placed) = &placed {
+            self.keys.adopt(placed.index.clone());
+        }
         Ok(StagedTable {
             file: Arc::new(self.file),
+            basis: self.stager.basis,
+            shelf: self.stager.shelf,
             batches: self.batches.into(),
+            known: self.stager.sieve.map(|sieve| Arc::clone(&sieve.known)),
+            placed: placed.map(Arc::new),
             keys: self.keys.finish()?,
             tally: self.tally,
+            left_out: self.left_out,
         })
     }
 }
 
 impl StagedBatch {
     /// Returns the problem of its row with an index and an id.
-    pub(crate) fn problem(
-        &self,
-        row: usize,
-        id: &str,
-        why: &str,
-    ) -> Box<geoclaim_producer::Problem> {
-        Box::new(self.source.problem_of_row(self.first + row as u64, id, why))
+    pub(crate) fn problem(&self, row: usize, id: &str, why: &str) -> Box<Problem> {
+        let indices = self.indices.as_ref();
+        let index = indices.map_or(row as u64, |indices| indices[row].into());
+        Box::new(self.source.problem_of_row(self.first + index, id, why))
     }
 
     pub(crate) fn bytes(&self) -> usize {
-        self.stored.bytes
+        self.stored.bytes + self.shelved_bytes
     }
 }
 
 impl StagedTable {
     pub(crate) fn read(&self, batch: &StagedBatch) -> Result<Rows, Fault> {
+        self.shelf.restored(self.read_light(batch)?)
+    }
+
+    /// Returns a batch whose large geometries stay on the shelf.
+    pub(super) fn read_light(&self, batch: &StagedBatch) -> Result<Rows, Fault> {
         self.file.read(&batch.stored)
     }
 }

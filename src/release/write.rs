@@ -7,20 +7,22 @@ use std::sync::Arc;
 use geoclaim_common::{Digest, Fault, Setting};
 use geoclaim_producer::PublishSettings;
 use geoclaim_table::{
-    EncodedRows, HeadBuilder, RowFile, RowHead, RowKey, RowSort, Rows, SortedBatches, StoredRows,
-    TableShape, by_id,
+    EncodedRows, RowFile, RowHead, RowKey, RowSort, Rows, SortedBatches, StoredRows, TableShape,
+    by_id,
 };
 
 use super::{
     chain::ChainLimit,
     claims::{BodyStorage, GeometryClaim, large_bytes},
     files::ReleaseFiles,
+    large::LargeRows,
     manifest::{Base, ChangeSet, ReleasedTable},
     part,
-    place::{by_place, edges_of, for_box, joined},
+    place::{by_place, edges_of, joined},
+    shelf::GeometryShelf,
 };
 use crate::{
-    base::worker::{OrderedWork, Worker},
+    base::worker::Worker,
     parts::{
         UploadQueue,
         manifest::PartFile,
@@ -30,7 +32,7 @@ use crate::{
 };
 
 /// Size from which the values of a row are a part of their own, in bytes. Only a copy near it then downloads them.
-const LONG_ROW_BYTES: usize = 1 << 20;
+pub(super) const LONG_ROW_BYTES: usize = 1 << 20;
 
 /// What a row is to a release. It is the rank of the row.
 #[derive(Clone, Copy)]
@@ -67,8 +69,7 @@ pub(crate) struct TableWriter {
     base: Option<(PartList, RowSort)>,
     set: Option<PartList>,
     events: Option<RowSort>,
-    /// Rows whose large geometries are not stored yet.
-    large: (RowFile, Vec<StoredRows>),
+    large: LargeRows,
 }
 
 /// A table whose files are stored once the uploads have finished.
@@ -112,12 +113,7 @@ impl TableWriter {
         let (parent, state) = parent
             .filter(|it| 2 * changes <= features && extends(it.0, &table))
             .unzip();
-        let keeps_base = parent.is_some_and(|parent| {
-            let sets = parent.since_base();
-            !limit.needs_base
-                && sets.len() < limit.sets
-                && 4 * (changes + sets.iter().map(|it| it.rows).sum::<u64>()) <= features
-        });
+        let keeps_base = parent.is_some_and(|parent| limit.keeps_base(parent, changes, features));
         let earlier = parent.map_or(&[][..], |it| &it.changes);
         table.changes = earlier[earlier.len().saturating_sub(limit.sets - 1)..].to_vec();
         table.base = parent.map(|it| it.base.clone()).unwrap_or_default();
@@ -131,12 +127,12 @@ impl TableWriter {
             base: (!keeps_base).then(|| {
                 (
                     PartList::new(by_place, worker),
-                    RowSort::new(by_id, worker.spool()),
+                    RowSort::of_heads(by_id, worker.spool()),
                 )
             }),
             set: parent.map(|_| PartList::new(by_place, worker)),
             events: None,
-            large: (RowFile::new(worker.spool()), Vec::new()),
+            large: LargeRows::new(worker.spool()),
         }
     }
 
@@ -189,18 +185,30 @@ impl TableWriter {
 
     /// Adds rows with the columns of the table, their boxes and their roles.
     pub(super) fn add(&mut self, rows: Rows) -> Result<(), Fault> {
-        let least = large_bytes(&self.settings);
-        let is_large = |row: usize| {
-            rows.geometry(row).is_some_and(|it| it.len() >= least) && rows.bbox(row).is_some()
+        let small = self.large.take_from(&rows, large_bytes(&self.settings))?;
+        self.distribute(&small)
+    }
+
+    /// Says where the large geometries of the next rows are.
+    pub(super) fn use_shelf(&mut self, shelf: &GeometryShelf) {
+        self.large.shelf = shelf.clone();
+    }
+
+    /// Adds small rows that are sorted by their places, with their heads by their ids. Returns `false` and adds
+    /// nothing unless it makes only a base.
+    pub(super) fn adopt(
+        &mut self,
+        rows: &SortedBatches,
+        heads: &SortedBatches,
+        extent: Option<[f64; 4]>,
+    ) -> bool {
+        let (Some((parts, index)), None, None) = (&mut self.base, &self.set, &self.events) else {
+            return false;
         };
-        for row in (0..rows.len()).filter(|row| is_large(*row)) {
-            let stored = self
-                .large
-                .0
-                .append(EncodedRows::of(&rows.take(&[row as u32])?)?)?;
-            self.large.1.push(stored);
-        }
-        self.distribute(&rows.retained(|row| !is_large(row))?)
+        parts.sorter.adopt(rows.clone());
+        index.adopt(heads.clone().bare());
+        self.table.extent = joined(self.table.extent, extent);
+        true
     }
 
     fn distribute(&mut self, rows: &Rows) -> Result<(), Fault> {
@@ -235,43 +243,12 @@ impl TableWriter {
         uploads: &mut UploadQueue<'_>,
     ) -> Result<(), Fault> {
         let worker = uploads.worker;
-        let (file, list) =
-            std::mem::replace(&mut self.large, (RowFile::new(worker.spool()), Vec::new()));
-        worker.begin("large geometries written to the store");
-        worker.count_to(list.len() as u64);
-        let shared = Arc::new((file, self.settings.clone(), self.table.clone()));
-        let mut working = OrderedWork::new(worker);
-        let count = list.len();
-        for (at, stored) in list.into_iter().enumerate() {
-            let is_alone = stored.bytes as u64 >= self.settings.spool.from_bytes / 4;
-            let shared = Arc::clone(&shared);
-            working.push(move || {
-                let (file, settings, table) = &*shared;
-                let rows = file.read(&stored)?;
-                let head = rows.head(0);
-                let (body, claim) = GeometryClaim::make(
-                    head.id,
-                    head.geometry.unwrap_or_default(),
-                    table,
-                    &for_box(settings, head.bbox),
-                )?;
-                let mut heads = HeadBuilder::default();
-                heads.push(RowHead {
-                    geometry: None,
-                    claim: Some(&claim),
-                    ..head
-                });
-                // A copy, because the arrays of the row share their memory with its geometry.
-                Ok::<_, Fault>((rows.with_heads(heads).one(0)?, body))
-            });
-            while let Some(stored) = working.take(is_alone || at + 1 == count)? {
-                let (rows, body) = stored?;
-                worker.count()?;
-                bodies.queue(body, uploads)?;
-                self.distribute(&rows)?;
-            }
-        }
-        Ok(())
+        let large = std::mem::replace(&mut self.large, LargeRows::new(worker.spool()));
+        let table = self.table.clone();
+        large.each_body(table, self.settings.clone(), worker, |row, body| {
+            bodies.queue(body, uploads)?;
+            self.distribute(&row)
+        })
     }
 
     /// Adds all files to the uploads.

@@ -10,6 +10,7 @@
 #![warn(clippy::too_many_lines, clippy::match_bool)]
 
 mod arcs;
+mod area;
 mod check;
 mod error;
 mod geodesic;
@@ -22,6 +23,7 @@ mod tree;
 pub(crate) mod walk;
 
 pub use arcs::ArcEdges;
+pub use area::area;
 pub(crate) use check::NOWHERE;
 pub use check::{SoundGeometry, bounds, is_empty, joined, plain, sound};
 pub use error::WkbError;

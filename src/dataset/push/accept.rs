@@ -19,13 +19,14 @@ use geoclaim_table::{
 };
 
 use super::survey::{RowSurvey, Surveyor};
-use crate::release::{Basis, StagedRows, feature_head, scan_feature, untyped, with_spelled};
+use crate::release::{
+    Basis, StagedRows, Stager, feature_head, scan_feature, shelved_bytes, untyped, with_spelled,
+};
 
-/// What the batches of an input share.
-#[derive(Clone)]
+/// What a batch of an input is checked with.
 pub(super) struct BatchAcceptor {
     pub(super) reader: Arc<TableReader>,
-    pub(super) basis: Arc<Basis>,
+    pub(super) stager: Stager,
 }
 
 /// The rows of a batch without a fault.
@@ -33,6 +34,8 @@ pub(super) enum AcceptedRows {
     Typed(Box<StagedRows>),
     Untyped {
         encoded: EncodedRows,
+        /// Length of the geometries that are on the shelf instead.
+        shelved_bytes: usize,
         source: Arc<SourceFacts>,
         /// Index of the first row in its source.
         first: u64,
@@ -77,7 +80,7 @@ impl BatchAcceptor {
             problems: Vec::new(),
             valid: 0,
             placeless: 0,
-            spelled: (!matches!(*self.basis, Basis::Rows)).then(BinaryBuilder::new),
+            spelled: (!matches!(*self.stager.basis, Basis::Rows)).then(BinaryBuilder::new),
         };
         let is_typed = rows.is_some();
         let rows = match rows {
@@ -99,12 +102,15 @@ impl BatchAcceptor {
         } else if is_typed {
             // A table with several systems is refused later.
             let epsg = survey.systems.first().copied().unwrap_or_default();
-            let staged = StagedRows::of(rows, spelled, epsg, (source, first), &self.basis)?;
+            let staged = self.stager.stage(rows, spelled, epsg, (source, first))?;
             Some(AcceptedRows::Typed(Box::new(staged)))
         } else {
+            let rows = self.stager.shelf.put(rows)?;
+            let shelved_bytes = shelved_bytes(&rows);
             let encoded = EncodedRows::of(&spelled.into_iter().fold(rows, with_spelled))?;
             Some(AcceptedRows::Untyped {
                 encoded,
+                shelved_bytes,
                 source,
                 first,
             })

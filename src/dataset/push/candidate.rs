@@ -24,6 +24,9 @@ use crate::{
     state::CurrentState,
 };
 
+/// Number of rows from which a table probably needs its index while it is read, to leave out the unchanged ones.
+const SIFTED_ROWS: u64 = 10_000;
+
 impl PushJob {
     /// Reads the input, compares it, and applies the guards.
     pub(super) async fn examine(
@@ -119,6 +122,12 @@ impl PushJob {
                 && input.general_id_rule.is_none()
                 && release.is_some_and(|it| it.rules_of(&name).is_none());
             let is_piped = input.sources.iter().any(Source::is_pipe);
+            let earlier_rows = before
+                .table(&name)
+                .map_or(0, |earlier| earlier.tally.features);
+            if earlier_rows >= SIFTED_ROWS {
+                worker.wait(ahead.reach(at))?;
+            }
             let read = self.read(input, &rules, before, notices, worker);
             let (mut staged, ids) = match read.map_err(|it| in_table(&name, it)) {
                 Err(fault) if is_unasked => {
@@ -148,7 +157,7 @@ impl PushJob {
             }
             sources.push(source);
             candidate.notes.append(&mut staged.notes);
-            // A push in which no table has changed reads no index.
+            // A small table that has not changed needs no index.
             if before
                 .table(&name)
                 .is_some_and(|earlier| earlier.tally != staged.rows.tally)

@@ -27,7 +27,7 @@ use crate::{
     notice::NoticeList,
     release::{
         Basis, Comparer, DatasetRules, InputRules, Release, ReleaseFiles, ReleasedTable,
-        RowProblem, StagedTable, TableComparison, digest_of_entry, token_of,
+        RowProblem, StagedTable, Staging, TableComparison, digest_of_entry, token_of,
     },
     state::CurrentState,
 };
@@ -237,10 +237,6 @@ impl PushJob {
             _ => Basis::Rows,
         };
         let infers_anew = self.guards.allows_schema_change;
-        let columns = earlier.iter().flat_map(|it| &it.schema.columns);
-        let texts = columns
-            .filter(|it| it.kind == ColumnType::Text)
-            .map(|it| it.name.clone());
         let standing = if infers_anew { None } else { earlier };
         let has_topic = !self.connection.place().is_nowhere();
         let continued = earlier.filter(|table| {
@@ -248,7 +244,7 @@ impl PushJob {
         });
         let so_far = EarlierData {
             columns: standing.map_or_else(Vec::new, |table| table.schema.columns.clone()),
-            former_texts: texts.collect(),
+            former_texts: columns_of_type(earlier, ColumnType::Text),
             declared_texts: rules.text_columns.clone(),
             geometry_columns: named_geometry_columns(&rules),
             geometry_name: geometry_name(&rules, earlier),
@@ -264,17 +260,13 @@ impl PushJob {
                 .filter(|table| !table.schema.lacks_geometry)
                 .map(|table| table.schema.system.clone()),
             allows_other_system: infers_anew,
-            double_columns: earlier
-                .iter()
-                .flat_map(|table| &table.schema.columns)
-                .filter(|column| column.kind == ColumnType::Float64)
-                .map(|column| column.name.clone())
-                .collect(),
+            double_columns: columns_of_type(earlier, ColumnType::Float64),
             is_new: earlier.is_none(),
             descriptions: self.descriptions.need(of_dataset, before.release.is_none()),
         };
-        let read =
-            Input::new(basis, self.on_problem.as_ref(), worker).read(&reader, sources, so_far);
+        let read = self
+            .input(basis, earlier, before, worker)
+            .read(&reader, sources, so_far);
         let mut notes = reader.input_notes();
         notes
             .iter()
@@ -299,14 +291,13 @@ impl PushJob {
             notes.push(note);
         }
         table.name = name;
-        if let Err(cause) = table.schema.system.check_transformable()
-            && has_topic
-        {
-            return Err(Fault::malformed(format!(
-                "cannot push the input to a topic, whose envelopes need WGS 84: {cause}; push it to a store without a topic, or transform it: a file with ogr2ogr -t_srs EPSG:4326 FILE.gpkg FILE, and a table with --sql and ST_Transform"
-            )));
+        if has_topic {
+            check_for_topic(&table)?;
         }
-        let rows = rows.staged(&table, worker).map_err(|it| self.told(it))?;
+        let rows = rows
+            .staged(&table, worker)
+            .and_then(|rows| rows.conformed(&facts.sources, &table, &self.settings, worker))
+            .map_err(|it| self.told(it))?;
         let staged = StagedInput {
             table,
             rows,
@@ -315,6 +306,27 @@ impl PushJob {
             has_chosen_ids: ids.is_requested,
         };
         Ok((staged, ids))
+    }
+
+    /// Returns the input of a table, which stages only the rows that it must.
+    fn input<'a>(
+        &'a self,
+        basis: Basis,
+        earlier: Option<&ReleasedTable>,
+        before: &Predecessor,
+        worker: &'a Worker,
+    ) -> Input<'a> {
+        let mut staging = Staging::new(basis, worker);
+        if let Some(table) = earlier
+            && !self.stages_all
+            && !self.resends
+        {
+            staging.leave_out_known(&before.files, table);
+        }
+        let has_topic = !self.connection.place().is_nowhere();
+        let is_placed = earlier.is_none() && !has_topic && !self.stages_all;
+        let placing = is_placed.then(|| self.settings.clone());
+        Input::new(staging, placing, self.on_problem.as_ref(), worker)
     }
 
     /// Returns the error for a problem that shows after the input was read.
@@ -383,6 +395,25 @@ fn named_geometry_columns(rules: &InputRules) -> Vec<String> {
     } else {
         Vec::new()
     }
+}
+
+/// Refuses a table whose features cannot become envelopes.
+fn check_for_topic(table: &ReleasedTable) -> Result<(), Fault> {
+    let Err(cause) = table.schema.system.check_transformable() else {
+        return Ok(());
+    };
+    Err(Fault::malformed(format!(
+        "cannot push the input to a topic, whose envelopes need WGS 84: {cause}; push it to a store without a topic, or transform it: a file with ogr2ogr -t_srs EPSG:4326 FILE.gpkg FILE, and a table with --sql and ST_Transform"
+    )))
+}
+
+/// Returns the names of the columns that have had a type.
+fn columns_of_type(earlier: Option<&ReleasedTable>, kind: ColumnType) -> Vec<String> {
+    let columns = earlier.iter().flat_map(|table| &table.schema.columns);
+    columns
+        .filter(|column| column.kind == kind)
+        .map(|column| column.name.clone())
+        .collect()
 }
 
 /// Returns the name that the geometry column of a table has had in its source.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use geoclaim_common::{Fault, FaultKind, Setting};
 use geoclaim_producer::{
-    Problem, ProblemKind, Source,
+    Problem, ProblemKind, PublishSettings, Source,
     publish::table::{SourceFacts, TableReader, unfit_problem},
     source::{EarlierData, advice_for_pages, is_address},
 };
@@ -12,6 +12,7 @@ use geoclaim_table::{RowFile, StoredRows};
 
 use super::{
     accept::{AcceptedBatch, AcceptedRows, BatchAcceptor},
+    shape::expected_table,
     survey::RowSurvey,
 };
 use crate::{
@@ -19,15 +20,13 @@ use crate::{
         ProblemHandler,
         worker::{OrderedWork, Worker},
     },
-    release::{
-        Basis, LARGE_BYTES, ReleasedTable, RowProblem, StagedRows, StagedTable, Staging, spelled,
-        typed,
-    },
+    release::{LARGE_BYTES, ReleasedTable, RowProblem, StagedTable, Staging, spelled, typed},
 };
 
 /// Rows whose types are known only at the end of the input.
 struct UntypedBatch {
     stored: StoredRows,
+    shelved_bytes: usize,
     source: Arc<SourceFacts>,
     first: u64,
 }
@@ -37,7 +36,8 @@ pub(super) struct InputRows {
     staging: Staging,
     untyped_file: RowFile,
     untyped: Vec<UntypedBatch>,
-    basis: Arc<Basis>,
+    /// The settings of a new table whose rows may be placed, until its columns are known.
+    placing: Option<PublishSettings>,
 }
 
 /// What an input shows about its table.
@@ -68,16 +68,18 @@ pub(super) struct Input<'a> {
 }
 
 impl<'a> Input<'a> {
+    /// With `placing`, the input is a new table with these settings, of which only a base is wanted.
     pub(super) fn new(
-        basis: Basis,
+        staging: Staging,
+        placing: Option<PublishSettings>,
         on_problem: Option<&'a ProblemHandler>,
         worker: &'a Worker,
     ) -> Self {
         let rows = InputRows {
-            staging: Staging::new(worker),
+            staging,
             untyped_file: RowFile::new(worker.spool()),
             untyped: Vec::new(),
-            basis: Arc::new(basis),
+            placing,
         };
         Self {
             rows,
@@ -101,10 +103,6 @@ impl<'a> Input<'a> {
     ) -> Result<(InputRows, InputFacts), Fault> {
         let worker = self.worker;
         worker.begin("features read");
-        let acceptor = BatchAcceptor {
-            reader: Arc::clone(reader),
-            basis: Arc::clone(&self.rows.basis),
-        };
         let mut accepting = OrderedWork::<Result<AcceptedBatch, Fault>>::new(worker);
         // The size of the files says nothing about the features in a box.
         let is_whole = sources.iter().all(|it| it.chosen_box().is_none());
@@ -119,9 +117,18 @@ impl<'a> Input<'a> {
             {
                 sources.push(Arc::clone(&batch.source));
             }
-            let is_large =
-                batch.bytes + batch.rows.as_ref().map_or(0, |it| it.memory()) >= LARGE_BYTES;
-            let acceptor = acceptor.clone();
+            if batch.rows.is_some()
+                && let Some(settings) = self.rows.placing.take()
+                && let Some(expected) = expected_table(&batch.source)
+            {
+                self.rows.staging.place_as(&expected, &settings);
+            }
+            let typed_bytes = batch.rows.as_ref().map_or(0, |it| it.memory());
+            let is_large = batch.bytes + typed_bytes >= LARGE_BYTES;
+            let acceptor = BatchAcceptor {
+                reader: Arc::clone(reader),
+                stager: self.rows.staging.stager(typed_bytes, worker)?,
+            };
             accepting.push(move || acceptor.accept(batch));
             while let Some(batch) = accepting.take(is_large)? {
                 self.add(batch?)?;
@@ -148,12 +155,14 @@ impl<'a> Input<'a> {
             Some(AcceptedRows::Typed(rows)) => self.rows.staging.add(*rows),
             Some(AcceptedRows::Untyped {
                 encoded,
+                shelved_bytes,
                 source,
                 first,
             }) => {
                 let stored = self.rows.untyped_file.append(encoded)?;
                 self.rows.untyped.push(UntypedBatch {
                     stored,
+                    shelved_bytes,
                     source,
                     first,
                 });
@@ -195,20 +204,20 @@ impl InputRows {
     ) -> Result<StagedTable, RowProblem> {
         worker.begin("features typed");
         worker.count_to(self.untyped.iter().map(|it| it.stored.rows as u64).sum());
-        let shared = Arc::new((
-            self.untyped_file,
-            table.columns(),
-            table.schema.clone(),
-            Arc::clone(&self.basis),
-        ));
+        if let Some(settings) = &self.placing {
+            self.staging.place_as(table, settings);
+        }
+        let shared = Arc::new((self.untyped_file, table.columns(), table.schema.clone()));
         let mut typing = OrderedWork::new(worker);
         let count = self.untyped.len();
         for (at, batch) in self.untyped.into_iter().enumerate() {
             worker.count_many(batch.stored.rows as u64)?;
-            let waits = batch.stored.bytes >= LARGE_BYTES || at + 1 == count;
+            let bytes = batch.stored.bytes + batch.shelved_bytes;
+            let waits = bytes >= LARGE_BYTES || at + 1 == count;
+            let stager = self.staging.stager(bytes, worker)?;
             let shared = Arc::clone(&shared);
             typing.push(move || {
-                let (file, columns, shape, basis) = &*shared;
+                let (file, columns, shape) = &*shared;
                 let untyped = file.read(&batch.stored)?;
                 let (rows, unfit) = typed(&untyped, columns, shape.binary);
                 if let Some((row, unfit)) = unfit {
@@ -219,19 +228,18 @@ impl InputRows {
                             .problem_of_row(batch.first + row as u64, rows.id(row), &why);
                     return Err(RowProblem::Row(Box::new(problem)));
                 }
-                Ok(StagedRows::of(
+                Ok(stager.stage(
                     rows,
                     spelled(&untyped),
                     shape.system.epsg,
                     (batch.source, batch.first),
-                    basis,
                 )?)
             });
             while let Some(rows) = typing.take(waits)? {
                 self.staging.add(rows?)?;
             }
         }
-        self.staging.finish()?.conformed(table, &self.basis, worker)
+        Ok(self.staging.finish()?)
     }
 }
 

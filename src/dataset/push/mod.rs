@@ -60,7 +60,7 @@ use crate::{
     Connection, DeleteLimit, Fault, IdRule, InputNote, JobFuture, Notice, Problem, PublishSettings,
     Source, StateProgress,
     base::ProblemHandler,
-    release::{DatasetDownload, DatasetSettings, DownloadFormat, KeepReleases},
+    release::{DatasetDownload, DatasetSettings, DownloadFormat, GEOMETRY_LEVEL, KeepReleases},
 };
 
 #[cfg(feature = "parquet")]
@@ -110,6 +110,10 @@ pub struct PushJob {
     accepts_row_security: bool,
     resends: bool,
     is_dry_run: bool,
+    /// Whether each row of the input must be in a staged batch.
+    stages_all: bool,
+    /// Level of zstd for large geometries. The bodies of a topic have another default.
+    geometry_level: i32,
     /// Number of the release that takes the place of the sources.
     restored: Option<u64>,
     new_partitions: Option<usize>,
@@ -207,6 +211,8 @@ impl Connection {
             accepts_row_security: false,
             resends: false,
             is_dry_run: false,
+            stages_all: false,
+            geometry_level: GEOMETRY_LEVEL,
             restored: None,
             new_partitions: None,
             on_problem: None,

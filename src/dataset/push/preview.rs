@@ -38,6 +38,7 @@ impl PushJob {
             NoticeList::new(self.connection.notice_handler()),
         );
         self.prepare().await?;
+        self.stages_all = true;
         if self.restored.is_some() {
             return Err(Fault::configuration(
                 "cannot preview a rollback: it has no sources; compare the two releases instead",

@@ -89,6 +89,7 @@ impl PushJob {
         }
         self.check_input().await?;
         self.settings.version_property = None;
+        self.geometry_level = self.settings.zstd_level.unwrap_or(self.geometry_level);
         self.settings.zstd_level.get_or_insert(LEVEL);
         #[cfg(feature = "kafka")]
         if let Some(kafka) = self.connection.place().kafka() {

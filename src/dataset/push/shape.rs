@@ -10,7 +10,7 @@ use geoclaim_common::{
     schema::{ColumnType, SchemaColumn},
     values::{BinaryText, Spelling},
 };
-use geoclaim_geometry::wkb::GeometryKind;
+use geoclaim_geometry::{system::ReferenceSystem, wkb::GeometryKind};
 use geoclaim_producer::{
     publish::table::SourceFacts,
     read::{InputNotes, NoteKind},
@@ -22,6 +22,7 @@ use super::{
     exported::continue_shape,
     survey::RowSurvey,
 };
+use crate::release::{InputRules, ReleasedTable};
 
 /// An input, and the shape before it.
 pub(super) struct ShapeFacts<'a> {
@@ -47,6 +48,27 @@ fn joined(warnings: &[String]) -> String {
         .unzip();
     let settings = settings.into_iter().flatten();
     settings.fold(sentences.join("; "), |text, setting| setting.after(text))
+}
+
+/// Returns the columns and the system that a new table has unless its rows or further sources say otherwise.
+pub(super) fn expected_table(source: &Arc<SourceFacts>) -> Option<ReleasedTable> {
+    let mut survey = RowSurvey::default();
+    if !source.geometries.is_absent {
+        survey
+            .systems
+            .insert(ReferenceSystem::of_body(source.crs).epsg);
+    }
+    let facts = ShapeFacts {
+        sources: std::slice::from_ref(source),
+        survey: &survey,
+        before: None,
+        infers_anew: false,
+        is_export: false,
+    };
+    Some(ReleasedTable::new(
+        facts.shape(&InputNotes::default()).ok()?,
+        InputRules::default(),
+    ))
 }
 
 impl ShapeFacts<'_> {

@@ -47,6 +47,8 @@ impl PushJob {
         worker: &Worker,
     ) -> Result<Vec<PreparedTable>, Fault> {
         let mut all = Vec::<PreparedTable>::new();
+        let mut settings = self.settings.clone();
+        settings.zstd_level = Some(self.geometry_level);
         for ExaminedTable {
             table,
             rows,
@@ -73,8 +75,7 @@ impl PushJob {
                     Some(parent) if !self.resends => worker.wait(files.chain_limit(parent))?,
                     _ => ChainLimit::NEW_BASE,
                 };
-                let mut writer =
-                    TableWriter::new(table.clone(), place, limit, &self.settings, worker);
+                let mut writer = TableWriter::new(table.clone(), place, limit, &settings, worker);
                 if has_topic {
                     writer.collect_events(worker);
                 }
