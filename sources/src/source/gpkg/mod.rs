@@ -2,6 +2,7 @@
 
 mod cells;
 mod description;
+mod geometries;
 mod moment;
 mod rows;
 mod table;
