@@ -3,7 +3,10 @@
 use std::sync::Arc;
 
 use geoclaim_common::{Fault, FaultKind, Setting, schema::ColumnType};
-use geoclaim_geometry::{Bbox, system::WGS_84};
+use geoclaim_geometry::{
+    Bbox,
+    system::{ReferenceSystem, WGS_84},
+};
 use geoclaim_producer::{
     publish::table::TableReader,
     read::{InputNote, InputNotes},
@@ -242,6 +245,7 @@ impl PushJob {
         let continued = earlier.filter(|table| {
             !ids.is_requested && sources.len() == 1 && !table.has_values_of_format_1()
         });
+        let system = earlier.and_then(system_of);
         let so_far = EarlierData {
             columns: standing.map_or_else(Vec::new, |table| table.schema.columns.clone()),
             former_texts: columns_of_type(earlier, ColumnType::Text),
@@ -253,12 +257,8 @@ impl PushJob {
             own_layer: continued.map(|table| own_layer(self.connection.topic_name(), table)),
             has_geojson: !matches!(basis, Basis::Rows)
                 && before.topic.as_ref().is_none_or(|it| !it.is_empty()),
-            assumes_wgs84: has_topic
-                || earlier
-                    .is_some_and(|it| it.schema.system.epsg == WGS_84 && !it.schema.lacks_geometry),
-            system: earlier
-                .filter(|table| !table.schema.lacks_geometry)
-                .map(|table| table.schema.system.clone()),
+            assumes_wgs84: has_topic || system.is_some_and(|system| system.epsg == WGS_84),
+            system: system.cloned(),
             allows_other_system: infers_anew,
             double_columns: columns_of_type(earlier, ColumnType::Float64),
             is_new: earlier.is_none(),
@@ -405,6 +405,11 @@ fn check_for_topic(table: &ReleasedTable) -> Result<(), Fault> {
     Err(Fault::malformed(format!(
         "cannot push the input to a topic, whose envelopes need WGS 84: {cause}; push it to a store without a topic, or transform it: a file with ogr2ogr -t_srs EPSG:4326 FILE.gpkg FILE, and a table with --sql and ST_Transform"
     )))
+}
+
+/// Returns the reference system of a table that has geometries.
+fn system_of(table: &ReleasedTable) -> Option<&ReferenceSystem> {
+    (!table.schema.lacks_geometry).then_some(&table.schema.system)
 }
 
 /// Returns the names of the columns that have had a type.
