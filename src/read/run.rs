@@ -33,7 +33,7 @@ use crate::{
 };
 
 /// Rows of the state, ready to be read.
-enum StateRows {
+pub(super) enum StateRows {
     Region(Box<Region>),
     Snapshot(Snapshots, Box<Manifest>),
     Table(ReleaseFiles, Box<ReleasedTable>, Arc<Traffic>),
@@ -51,8 +51,8 @@ pub(crate) struct OpenedRead {
     pub(crate) table: Option<ReleasedTable>,
     /// For a dataset, the shape of its release.
     source: Option<TableShape>,
-    rows: StateRows,
-    reading: RowReading,
+    pub(super) rows: StateRows,
+    pub(super) reading: RowReading,
     /// For a dataset, the line that names its release in a description.
     #[cfg_attr(not(all(feature = "parquet", feature = "gpkg")), allow(dead_code))]
     pub(crate) stamp: String,

@@ -11,8 +11,10 @@ use std::{
     },
 };
 
+use bytes::Bytes;
+use futures_util::future::try_join_all;
 use geoclaim_common::{
-    Fault, FeatureFilter, Spool, schema::SchemaColumn, store::Store, values::Column,
+    ClaimCheck, Fault, FeatureFilter, Spool, schema::SchemaColumn, store::Store, values::Column,
 };
 use geoclaim_geometry::wkb;
 use geoclaim_table::{HeadBuilder, RowHead, Rows, TableShape};
@@ -30,6 +32,16 @@ use crate::{
     parts::{FeatureRow, StateEntry},
     release::{BatchTaker, GeometryClaim, LazyBatch, ReleasedTable, fetch_body, typed},
 };
+
+/// Most bodies in WKB that one batch downloads at the same time, and the size from which it adds no more.
+const WKB_BODIES: usize = 8;
+const WKB_BYTES: u64 = 2 << 20;
+
+/// A single row whose geometry is a body in WKB.
+struct WkbRow {
+    rows: Rows,
+    check: ClaimCheck,
+}
 
 /// Function that takes the next rows. It may block.
 pub(crate) type TakeRows = dyn Fn(Rows) -> Result<(), Fault> + Send + Sync;
@@ -202,26 +214,38 @@ impl RowSelector {
             held.forget(&rows);
         }
         let mut large = Vec::new();
+        let mut wanted = Vec::<WkbRow>::new();
         for row in (0..rows.len()).filter(|row| matches!(verdicts[*row], Verdict::Large)) {
-            large.extend(self.select_large(rows.one(row)?)?);
+            large.extend(self.select_large(rows.one(row)?, &mut wanted)?);
+            let lengths = wanted.iter().map(|wanted_row| wanted_row.check.length);
+            if wanted.len() >= WKB_BODIES || lengths.fold(0, u64::saturating_add) >= WKB_BYTES {
+                self.pass_wkb(&std::mem::take(&mut wanted))?;
+            }
         }
+        self.pass_wkb(&wanted)?;
         self.pass(&rows, &verdicts)?;
         Ok(large)
     }
 
-    /// Passes on a single row with a claim, or returns its envelope for the engine.
-    fn select_large(&self, rows: Rows) -> Result<Option<FeatureRow>, Fault> {
+    /// Passes on a single row with a claim, adds it to the `wanted` ones, or returns its envelope for the engine.
+    fn select_large(
+        &self,
+        rows: Rows,
+        wanted: &mut Vec<WkbRow>,
+    ) -> Result<Option<FeatureRow>, Fault> {
         let head = rows.head(0);
         let mut claim = GeometryClaim::parse(head.claim.unwrap_or_default())?;
-        let mut verdict = match &self.origin.held {
+        let verdict = match &self.origin.held {
             Some(held) => held.verdict(head, &claim, &self.geometries)?,
             None => None,
         };
-        if verdict.is_none() && claim.is_wkb() {
-            verdict = Some(self.judge_wkb(head, &claim)?);
-        }
         if let Some(verdict) = verdict {
             return self.pass_large(&rows, verdict).map(|()| None);
+        }
+        if claim.is_wkb() {
+            let check = claim.check;
+            wanted.push(WkbRow { rows, check });
+            return Ok(None);
         }
         // The engine would check them against the body, to protect other consumers of a topic.
         if !self.geometries.needs_cells(head, &claim.envelope) {
@@ -252,11 +276,22 @@ impl RowSelector {
         })
     }
 
-    /// Downloads the WKB of a row, and judges that.
-    fn judge_wkb(&self, head: RowHead<'_>, claim: &GeometryClaim) -> Result<Verdict, Fault> {
-        let body = Handle::current().block_on(fetch_body(&self.store, claim.check, &self.spool))?;
-        self.fetched
-            .fetch_add(claim.check.stored_length(), Ordering::Relaxed);
+    /// Downloads the WKB of some rows at the same time, and passes them on.
+    fn pass_wkb(&self, wanted: &[WkbRow]) -> Result<(), Fault> {
+        if wanted.is_empty() {
+            return Ok(());
+        }
+        let fetch = |row: &WkbRow| fetch_body(&self.store, row.check, &self.spool);
+        let bodies = Handle::current().block_on(try_join_all(wanted.iter().map(fetch)))?;
+        for (row, body) in wanted.iter().zip(bodies) {
+            self.fetched
+                .fetch_add(row.check.stored_length(), Ordering::Relaxed);
+            self.pass_large(&row.rows, self.judge_wkb(row.rows.head(0), body)?)?;
+        }
+        Ok(())
+    }
+
+    fn judge_wkb(&self, head: RowHead<'_>, body: Bytes) -> Result<Verdict, Fault> {
         if wkb::bounds(&body).is_none() {
             return Err(Fault::malformed(format!(
                 "cannot read the feature {:?}: its body is no valid WKB; let the publisher push all features again",

@@ -19,6 +19,9 @@ use crate::parts::{TRANSFERS, manifest::PartFile, near::is_part_near};
 /// Most bytes of parts that are kept for later.
 const AHEAD_BYTES: u64 = 8 << 20;
 
+/// Most lists, and most parts, that are fetched at once for a job that is sure to read them.
+const AHEAD_FILES: usize = 8 * TRANSFERS;
+
 /// The files that a job is going to read of one table.
 #[derive(Debug, Default)]
 pub(crate) struct TableNeeds {
@@ -66,6 +69,8 @@ impl TableNeeds {
 pub(crate) struct ReadAhead {
     files: ReleaseFiles,
     tables: Vec<TableNeeds>,
+    /// Most lists, and most parts, that it fetches at once for several tables.
+    most_files: usize,
     /// Index of the first table that it has not prepared.
     next: usize,
     /// Digests of the parts that it has fetched last.
@@ -78,9 +83,17 @@ impl ReadAhead {
         Self {
             files: files.clone(),
             tables,
+            most_files: AHEAD_FILES,
             next: 0,
             parts: BTreeSet::new(),
         }
+    }
+
+    /// Does the same for a job that can skip tables. It adds only as many files as cost no round trip.
+    pub(crate) fn of_possible(files: &ReleaseFiles, tables: Vec<TableNeeds>) -> Self {
+        let mut ahead = Self::new(files, tables);
+        ahead.most_files = TRANSFERS;
+        ahead
     }
 
     /// Prepares the reading of the table with an index. The job is done with those before it.
@@ -89,10 +102,15 @@ impl ReadAhead {
             return Ok(());
         }
         self.forget_parts();
-        let end = self.tables.len().min(table + TRANSFERS);
         let mut texts = BTreeSet::new();
-        for needs in &self.tables[table..end] {
+        let mut end = table;
+        for needs in self.tables[table..].iter().take(TRANSFERS) {
+            let count = texts.len() + needs.lists.len() + needs.texts.len();
+            if end > table && count > self.most_files {
+                break;
+            }
             texts.extend(needs.lists.iter().chain(&needs.texts).cloned());
+            end += 1;
         }
         let downloads = Vec::from_iter(texts.into_iter().map(|digest| {
             let files = self.files.clone();
@@ -111,7 +129,7 @@ impl ReadAhead {
             bytes = near
                 .iter()
                 .fold(bytes, |sum, part| sum.saturating_add(part.bytes));
-            if bytes > AHEAD_BYTES {
+            if bytes > AHEAD_BYTES || parts.len() + near.len() > self.most_files {
                 break;
             }
             parts.extend(near.into_iter().map(|part| (part.sha256.clone(), part)));

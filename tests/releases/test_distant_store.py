@@ -94,6 +94,11 @@ def test_small_tables_travel_together(distant):
         for name, sizes in tables.items() if update == 0 else ():
             sizes[0] += 1
             write_table("tables.gpkg", {"size": sizes}, layer=name)
+    assert len(distant("export", "export.gpkg")) <= 10
+    assert {name: values_in("export.gpkg", name, "size") for name in tables} == tables
+    # A push that changes one table fetches no more of the others than costs no round trip.
+    write_table("tables.gpkg", {"size": [7] * 10}, layer="table_0")
+    assert requests_in(distant("push", "tables.gpkg"), "GET", ".parquet") <= 32
 
 
 @pytest.mark.s3
@@ -110,6 +115,19 @@ def test_bodies_travel_together_and_before_the_commit(program, bucket, distant, 
     assert all(at < commit for at, path in writes if path.endswith(".parquet"))
     dataset.pull(file)
     dataset.assert_in(file)
+
+
+@pytest.mark.s3
+def test_bodies_in_wkb_are_downloaded_together(program, bucket, distant):
+    # Geometries in a local CRS are stored as WKB.
+    crs = 'LOCAL_CS["site",UNIT["metre",1]]'
+    lakes = [lake(200 + number)["geom"] for number in range(32)]
+    geopandas.GeoDataFrame({"id": range(32)}, geometry=lakes, crs=crs).to_file("site.gpkg")
+    program.push("site.gpkg", *bucket.writing, "--inline-limit=2048")
+    pulled = distant("pull", "copy.gpkg")
+    assert requests_in(pulled, "GET", ".zst") == 32
+    assert len(pulled) <= 10
+    assert list(geopandas.read_file("copy.gpkg").sort_values("id").geometry) == lakes
 
 
 @pytest.mark.parametrize(("columns", "count", "least_rows"), [(4, 9_000, 2_000), (150, 1_500, 500)])

@@ -113,7 +113,7 @@ impl PushJob {
             let earlier = before.table(&input.name);
             earlier.map(TableNeeds::of_comparison).unwrap_or_default()
         });
-        let mut ahead = ReadAhead::new(&before.files, needs.collect());
+        let mut ahead = ReadAhead::of_possible(&before.files, needs.collect());
         for (at, input) in inputs.into_iter().enumerate() {
             let name = input.name.clone();
             let mut request = ColumnRequest::of(&input);

@@ -9,7 +9,7 @@ use geoclaim_copies::{
 };
 use geoclaim_table::{Destination, Rows, TableHeights, TableKey, TableShape};
 
-use super::{ExportTable, RowOrder, columns::TableSchema};
+use super::{ExportTable, RowOrder, ahead::TablesAhead, columns::TableSchema};
 use crate::{ReadJob, ReadReport, TargetCrs, base::worker::Worker, release::ReleasedTable};
 
 /// Returns the shape that the features of a stream show.
@@ -82,7 +82,12 @@ impl ReadJob {
             .into_owned();
         let crs = self.crs.or(Some(TargetCrs::Source));
         let mut tables = Vec::new();
-        for opened in self.opened_tables(crs).await? {
+        let all = self.opened_tables(crs).await?;
+        let mut ahead = TablesAhead::of(&all);
+        for (at, opened) in all.into_iter().enumerate() {
+            if let Some(ahead) = &mut ahead {
+                ahead.reach(at).await?;
+            }
             let (released, stamp) = (opened.table.clone(), opened.stamp.clone());
             let (table, mut report) = opened
                 .sorted(RowOrder::Id, Destination::GeoPackage, crs, &progress)

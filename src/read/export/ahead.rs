@@ -1,0 +1,48 @@
+//! Fetches the files of the small tables of an export together.
+
+use std::sync::Arc;
+
+use geoclaim_common::{Fault, store::Traffic};
+
+use crate::{
+    read::run::{OpenedRead, StateRows},
+    release::{ReadAhead, TableNeeds},
+};
+
+/// A [`ReadAhead`] that gives up with its source.
+pub(super) struct TablesAhead {
+    ahead: ReadAhead,
+    traffic: Arc<Traffic>,
+}
+
+impl TablesAhead {
+    /// Returns `None` unless these are several tables of a dataset.
+    pub(super) fn of(all: &[OpenedRead]) -> Option<Self> {
+        let [first, _, ..] = all else {
+            return None;
+        };
+        let StateRows::Table(files, _, traffic) = &first.rows else {
+            return None;
+        };
+        let needs = all.iter().map(|opened| match &opened.rows {
+            StateRows::Table(_, table, _) => {
+                let mut needs = TableNeeds::of_region(table, opened.reading.areas.clone());
+                needs.add_description(table);
+                needs
+            }
+            _ => TableNeeds::default(),
+        });
+        Some(Self {
+            ahead: ReadAhead::new(files, needs.collect()),
+            traffic: Arc::clone(traffic),
+        })
+    }
+
+    /// Prepares the reading of the table with an index.
+    pub(super) async fn reach(&mut self, table: usize) -> Result<(), Fault> {
+        tokio::select! {
+            reached = self.ahead.reach(table) => reached,
+            outage = self.traffic.outage() => Err(outage),
+        }
+    }
+}
