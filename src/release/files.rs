@@ -3,20 +3,17 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use geoclaim_common::{
     Digest, Fault, FaultKind, Setting,
     store::{self, Store, layout::RELEASES},
 };
-use geoclaim_table::description::TableDescription;
 use object_store::{ObjectStore as _, path::Path};
 use serde::{Deserialize, Serialize};
 
-use super::manifest::{self, Release, ReleasedTable};
+use super::manifest::{self, Release};
 use crate::parts::{
-    Snapshots, TRANSFERS, UploadQueue,
+    Snapshots,
     fetched::FetchedFiles,
-    manifest::PartFile,
     snapshots::{MANIFEST_BYTES, damaged, missing},
 };
 
@@ -165,7 +162,7 @@ impl ReleaseFiles {
     }
 
     /// Reads and verifies a manifest or a list. The text is `None` if the file is missing.
-    async fn verified(&self, digest: &str) -> Result<(Path, Option<Bytes>), Fault> {
+    pub(super) async fn verified(&self, digest: &str) -> Result<(Path, Option<Bytes>), Fault> {
         let key = self.0.by_digest(digest, "json")?;
         let is_whole = |text: &[u8]| Digest::of(text).to_string() == digest;
         match store::read_whole(&self.0.store, &key, MANIFEST_BYTES, is_whole).await {
@@ -238,62 +235,6 @@ impl ReleaseFiles {
             // A sweep has deleted the releases between them, and so all their ancestors.
             None => Ok(self.release_if_kept(&pointer.sha256).await?.is_none()),
         }
-    }
-
-    /// Returns the verified text of a list or of descriptions.
-    pub(super) async fn text(&self, digest: &str) -> Result<Bytes, Fault> {
-        if let Some(text) = self.0.fetched.get(digest) {
-            return Ok(text);
-        }
-        let (key, text) = self.verified(digest).await?;
-        text.ok_or_else(|| missing(&key))
-    }
-
-    /// Returns the parts of each of some lists, which it fetches at the same time.
-    pub(super) async fn lists<'l>(
-        &self,
-        lists: impl Iterator<Item = &'l String>,
-    ) -> Result<Vec<Vec<PartFile>>, Fault> {
-        let each = Vec::from_iter(lists.map(|list| self.parts(list)));
-        stream::iter(each).buffered(TRANSFERS).try_collect().await
-    }
-
-    pub(crate) async fn parts(&self, list: &str) -> Result<Vec<PartFile>, Fault> {
-        let key = self.0.by_digest(list, "json")?;
-        let text = self.text(list).await?;
-        let parts: Vec<PartFile> =
-            serde_json::from_slice(&text).map_err(|why| damaged(&key, &why))?;
-        Ok(parts
-            .into_iter()
-            .map(|part| PartFile {
-                key: String::new(),
-                ..part
-            })
-            .collect())
-    }
-
-    /// Returns the descriptions of a table, which can be empty.
-    pub(crate) async fn description(
-        &self,
-        table: &ReleasedTable,
-    ) -> Result<TableDescription, Fault> {
-        let Some(digest) = &table.description else {
-            return Ok(TableDescription::default());
-        };
-        let key = self.0.by_digest(digest, "json")?;
-        let text = self.text(digest).await?;
-        serde_json::from_slice(&text).map_err(|why| damaged(&key, &why))
-    }
-
-    /// Adds a list or descriptions to the uploads. Returns the digest.
-    pub(crate) fn queue(
-        &self,
-        text: Vec<u8>,
-        uploads: &mut UploadQueue<'_>,
-    ) -> Result<String, Fault> {
-        let digest = Digest::of(&text).to_string();
-        uploads.put(&self.0, self.0.by_digest(&digest, "json")?, text.into())?;
-        Ok(digest)
     }
 
     /// Stores a manifest. Returns the digest.

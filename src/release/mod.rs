@@ -43,6 +43,7 @@ mod large;
 mod lazy;
 mod lineage;
 mod listing;
+mod lists;
 mod manifest;
 mod memory;
 mod mirror;

@@ -3,6 +3,8 @@
 //! The rows are first sorted in temporary files, and the resulting [`ExportTable`] writes them. Those of a dataset
 //! have their types. Those of a stream get them then, because these are known only after the last feature.
 
+#[cfg(feature = "gpkg")]
+mod ahead;
 mod columns;
 #[cfg(feature = "gpkg")]
 mod geopackage;
