@@ -158,7 +158,7 @@ def test_loose_json_is_read(program, portal, file):
         return Answer(200, body.replace(rb"\u0001", b"\x01").replace(rb"\t", b"\t"))
 
     with_geometries(portal, "Point", [{"x": 8, "y": 47}, {"x": math.nan, "y": math.nan}, {"x": 9, "y": 47}])
-    add_field(portal, "String", ["a\tb\x01", 'NaN "NaN"', None])
+    add_field(portal, "String", ["a\tb\x01", 'NaN "NaN"', "Infinity"])
     wanted = answer_read_by_gdal(portal)
     for feature in portal.features:
         feature["attributes"]["OBJECTID"] += 64_579_816.0
@@ -194,7 +194,18 @@ def test_the_ends_of_the_calendar_arrive_and_other_times_become_null(program, po
     program.pull(file, *STORE)
     times = ["1970-01-01T00:00:00.000Z", "10000-01-01T04:59:59.000Z", "0000-12-31T23:00:00.000Z", None, None]
     assert file.query("SELECT v FROM trees ORDER BY name") == [(it,) for it in times]
-    assert read_by_gdal(file)["Tree 1"]["properties"]["v"] == "1970-01-01T00:00:00Z"
+    read = tool("ogrinfo", "-q", file, "trees")
+    assert "= 10000/01/01 04:59:59+00" in read and "= 0000/12/31 23:00:00+00" in read
+
+
+@pytest.mark.parametrize(
+    ("kind", "values"), [("Date", ["12/23/2005 12:00:00 AM", "1/2/2006 1:00:00 PM"]), ("Double", [0.1 + 0.2, "n/a", "NaN"])]
+)
+def test_values_that_only_a_text_can_hold_stay_as_they_are(program, portal, file, kind, values):
+    add_field(portal, kind, values)
+    program.run("push", portal.layer_url, *STORE).says("has the type Text")
+    program.pull(file, *STORE)
+    assert file.query("SELECT v FROM trees ORDER BY name") == [(str(it),) for it in values]
 
 
 def test_a_server_that_cannot_count_is_read_by_its_ids(program, portal, file):
@@ -258,11 +269,13 @@ def test_a_code_of_esri_without_a_definition_gets_a_warning(program, portal):
 
 @pytest.mark.parametrize(("wkid", "epsg"), [(102718, 2263), (102039, 5070)])
 def test_a_code_of_esri_becomes_its_epsg_code(program, portal, file, wkid, epsg):
+    with_geometries(portal, "Point", [{"x": 987_000, "y": 1_210_000}])
     portal.system = {"wkid": wkid}
     program.push(portal.layer_url, *STORE)
     program.pull(file, *STORE)
     assert tool("gdalsrsinfo", "-o", "epsg", file).strip() == f"EPSG:{epsg}"
-    assert tool("gdalsrsinfo", "-o", "proj4", file) == tool("gdalsrsinfo", "-o", "proj4", f"ESRI:{wkid}")
+    moved = json.loads(tool("ogr2ogr", "-f", "GeoJSON", "-t_srs", f"ESRI:{wkid}", "/vsistdout/", file))
+    assert moved["features"][0]["geometry"]["coordinates"] == pytest.approx([987_000, 1_210_000], abs=0.001)
     portal.system["latestWkid"] = epsg
     assert not program.push(portal.layer_url, *STORE)["is_new"]
 

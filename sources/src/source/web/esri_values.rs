@@ -83,6 +83,9 @@ pub(super) struct FieldValues {
     is_declared_integer: bool,
     /// Whether it is declared so, and a double would round one of its values.
     has_long_integers: bool,
+    has_times: bool,
+    /// Whether a text may be a time in a local form, as old servers write it. Its day and month cannot be told apart.
+    has_local_forms: bool,
 }
 
 impl FieldValues {
@@ -92,11 +95,14 @@ impl FieldValues {
             is_utc,
             is_declared_integer: kind <= EsriType::BigInteger,
             has_long_integers: false,
+            has_times: false,
+            has_local_forms: false,
         }
     }
 
     pub(super) fn kind(&self) -> EsriType {
-        if self.kind == EsriType::Double && self.has_long_integers {
+        let would_round = self.kind == EsriType::Double && self.has_long_integers;
+        if would_round || (self.has_local_forms && !self.has_times) {
             return EsriType::Text;
         }
         self.kind
@@ -107,13 +113,19 @@ impl FieldValues {
         self.kind = self.kind.united(other);
     }
 
-    /// Converts a value, and widens the type if it must. Returns `None` for a value that only null can stand for.
+    /// Converts a value, and widens the type if it must. Returns `None` for one that is null unless the type ends as text.
     pub(super) fn add(&mut self, value: &Value) -> Option<SqlValue> {
         match (value, self.kind) {
             (Value::Null, _) => Some(SqlValue::Null),
-            (_, EsriType::Text) => Some(text_of(value)),
+            (_, EsriType::Text) => Some(SqlValue::Text(text_of(value))),
             (Value::String(text), _) if text.trim().is_empty() => None,
-            (_, EsriType::Timestamp | EsriType::Date) => self.time(value),
+            (_, EsriType::Timestamp | EsriType::Date) => {
+                let time = self.time(value);
+                let text = value.as_str().unwrap_or_default();
+                self.has_times |= time.is_some();
+                self.has_local_forms |= text.contains(|digit: char| matches!(digit, '1'..='9'));
+                time
+            }
             _ => self.number(value),
         }
     }
@@ -129,7 +141,7 @@ impl FieldValues {
         let of_text = || value.as_str()?.trim().parse::<f64>().ok();
         let Some(real) = value.as_f64().or_else(of_text) else {
             self.kind = EsriType::Text;
-            return Some(text_of(value));
+            return Some(SqlValue::Text(text_of(value)));
         };
         // SQLite has no NaN.
         if real.is_nan() {
@@ -186,9 +198,9 @@ fn type_of_integer(number: i64) -> EsriType {
     }
 }
 
-fn text_of(value: &Value) -> SqlValue {
+pub(super) fn text_of(value: &Value) -> String {
     let text = value.as_str();
-    SqlValue::Text(text.map_or_else(|| value.to_string(), str::to_owned))
+    text.map_or_else(|| value.to_string(), str::to_owned)
 }
 
 #[cfg(test)]

@@ -13,7 +13,7 @@ use serde_json::{Map, Value};
 use super::{
     esri_layer::{EsriField, EsriLayer, EsriSystem},
     esri_query::LayerQuery,
-    esri_values::{EsriType, FieldValues},
+    esri_values::{EsriType, FieldValues, text_of},
     service_layer::{ServiceLayer, ServiceNote},
     staged_metadata::{StagedMetadata, TABLES, number_of},
 };
@@ -102,8 +102,32 @@ impl StagedColumn<'_> {
                 self.first_nulled = format!("{:.80} for the object id {id}", value.to_string());
             }
             self.nulled += 1;
-            SqlValue::Null
+            SqlValue::Blob(text_of(value).into_bytes())
         })
+    }
+
+    /// Returns the SQL for its final value. One that only a text can hold has arrived as a blob.
+    fn final_value(&self) -> String {
+        let arrival = &self.arrival;
+        match self.values.kind() {
+            EsriType::Text => format!("CAST({arrival} AS TEXT)"),
+            _ => format!("iif(typeof({arrival}) = 'blob', NULL, {arrival})"),
+        }
+    }
+
+    /// Writes its doubles as texts, because SQLite would round them.
+    fn spell_doubles(&self, connection: &Connection) -> Result<()> {
+        let arrival = &self.arrival;
+        let query = format!(
+            "SELECT rowid, {arrival} FROM geoclaim_arrived WHERE typeof({arrival}) = 'real'"
+        );
+        let mut query = connection.prepare(&query)?;
+        let doubles = query.query_map([], |row| <(i64, f64)>::try_from(row))?;
+        let update = format!("UPDATE geoclaim_arrived SET {arrival} = ?2 WHERE rowid = ?1");
+        for (row, double) in doubles.collect::<Result<Vec<_>>>()? {
+            connection.execute(&update, (row, double.to_string()))?;
+        }
+        Ok(())
     }
 
     fn definition(&self) -> String {
@@ -125,7 +149,7 @@ impl StagedColumn<'_> {
             );
             ServiceNote::new(NoteKind::RetypedField, &self.field.name, rest)
         });
-        let nulled = (self.nulled > 0).then(|| {
+        let nulled = (self.nulled > 0 && kind != EsriType::Text).then(|| {
             let wanted = if kind.is_time() {
                 "no time of the years 0 to 10000"
             } else {
@@ -295,7 +319,13 @@ impl<'a> StagedLayer<'a> {
             values.push("geometry");
         }
         definitions.extend(self.columns.iter().map(StagedColumn::definition));
-        values.extend(self.columns.iter().map(|column| &*column.arrival));
+        for column in &self.columns {
+            if column.values.kind() == EsriType::Text && column.declared != EsriType::Text {
+                column.spell_doubles(&self.connection)?;
+            }
+        }
+        let finals = Vec::from_iter(self.columns.iter().map(StagedColumn::final_value));
+        values.extend(finals.iter().map(String::as_str));
         let table = quoted(&self.table);
         let create = format!("CREATE TABLE {table} ({})", definitions.join(", "));
         self.connection.execute(&create, [])?;
