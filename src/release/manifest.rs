@@ -312,6 +312,9 @@ impl ReleasedTable {
             .cloned()
             .map(SchemaColumn::of)
             .collect();
+        for (column, own) in table.schema.columns.iter_mut().zip(&self.schema.columns) {
+            column.is_padded = own.is_padded;
+        }
         table.name.clone_from(&self.name);
         table.description.clone_from(&self.description);
         table.has_own_boxes = self.has_own_boxes;
