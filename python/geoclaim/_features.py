@@ -26,7 +26,7 @@ def _series_of(field: Any, column: Any) -> Any:
         return pandas.Series([text and json.loads(text) for text in column.to_pylist()], dtype=object)
     if types.is_floating(field.type) and compute.any(compute.is_nan(column)).as_py():
         return column.to_pandas(types_mapper=pandas.ArrowDtype)
-    if types.is_nested(field.type) and _has_inner_nulls(column.combine_chunks()):
+    if types.is_nested(field.type) and _needs_objects(column.combine_chunks()):
         return pandas.Series(column.to_pylist(), dtype=object)
     if column.null_count and types.is_boolean(field.type):
         return column.to_pandas(types_mapper=lambda _: pandas.BooleanDtype())
@@ -36,13 +36,15 @@ def _series_of(field: Any, column: Any) -> Any:
     return column.to_pandas()
 
 
-def _has_inner_nulls(array: Any) -> bool:
-    """Returns whether an array has a null among numbers, at any depth."""
+def _needs_objects(array: Any) -> bool:
+    """Returns whether an array has what NumPy lacks, at any depth: a null among numbers, or a time zone."""
     types = require("pyarrow").types
     if types.is_struct(array.type):
-        return any(map(_has_inner_nulls, array.flatten()))
+        return any(map(_needs_objects, array.flatten()))
     if types.is_nested(array.type):
-        return _has_inner_nulls(array.values)
+        return _needs_objects(array.values)
+    if types.is_timestamp(array.type):
+        return array.type.tz is not None
     return array.null_count > 0 and bool(types.is_integer(array.type) or types.is_floating(array.type))
 
 

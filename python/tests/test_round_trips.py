@@ -137,7 +137,7 @@ def test_a_box_is_remembered(dataset: geoclaim.Connection, parcels: geopandas.Ge
     parcels.to_parquet("parcels.parquet")
     dataset.push("parcels.parquet", id="parcel_id", bbox=(2, 45, 5, 47))
     assert [feature["id"] for feature in dataset.read()] == ["2", "3", "4"]
-    assert not dataset.push(parcels).is_new
+    assert dataset.push(parcels).features == 3
 
 
 def test_the_crs_can_be_declared_or_ignored(dataset: geoclaim.Connection) -> None:

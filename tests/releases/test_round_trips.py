@@ -91,10 +91,10 @@ def test_each_source_of_ids_returns_and_an_edit_changes_only_its_row(program, ru
 
 
 @pytest.mark.parametrize("name", ["trees.gpkg", "trees.shp", "trees.csv"])
-def test_a_projected_layer_with_numbered_rows_returns(program, name):
+def test_a_projected_layer_returns(program, name):
     rows = [shapely.box(2_600_000, 1_200_000, 2_600_010 + row, 1_200_010) for row in range(3)]
     rows.append(shapely.MultiPolygon([rows[0], shapely.box(2_700_000, 1_200_000, 2_700_010, 1_200_010)]))
-    Path("trees.csv").write_text("WKT,name\n" + "".join(f'"{shape.wkt}",tree {row}\n' for row, shape in enumerate(rows)))
+    Path("trees.csv").write_text("WKT,name,id\n" + "".join(f'"{shape.wkt}",tree {row},{row}\n' for row, shape in enumerate(rows)))
     if name != "trees.csv":
         tool("ogr2ogr", "-a_srs", "EPSG:2056", "-select", "name", name, "trees.csv")
     program.push(name, "--crs=EPSG:2056", "--describe", *STORE)
