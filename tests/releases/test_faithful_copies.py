@@ -54,15 +54,19 @@ def test_verify_finds_another_crs_in_a_geopackage_and_a_pull_undoes_it(dataset, 
     dataset.program.run("verify", file)
 
 
-def test_verify_finds_another_crs_in_the_geopackage_of_a_stream(dataset, file):
-    program, place = dataset.program, ["--local=feed", "--sink", file]
+def test_verify_finds_another_crs_in_the_copy_of_a_stream(dataset, copy):
+    program, place = dataset.program, ["--local=feed", "--aoi=7,46,10,48", "--sink", copy]
     program.run("publish", dataset.write(), "--local=feed")
     program.run("consume", *place, "--until-end")
-    right = crs_in(file)
-    edit(file, "UPDATE gpkg_geometry_columns SET srs_id = 0")
-    program.run("verify", *place, code=1).says("EPSG:4326")
+    if isinstance(copy, GeoPackage):
+        change, declared = "UPDATE gpkg_geometry_columns SET srs_id = 0", "SELECT srs_id FROM gpkg_geometry_columns"
+    else:
+        change, declared = "SELECT UpdateGeometrySRID('features', 'geom', 4258)", "SELECT Find_SRID('public', 'features', 'geom')"
+    edit(copy, change)
+    program.run("verify", *place, code=1)
     program.run("verify", *place, "--repair")
-    assert crs_in(file) == right
+    assert copy.query(declared) == [(4326,)]
+    program.run("verify", *place)
 
 
 @pytest.mark.postgis

@@ -13,6 +13,11 @@ pub trait LayerCheck: Send + Sync {
     /// Builds the spatial index anew.
     async fn rebuild_index(&self) -> Result<(), Fault>;
 
+    /// Takes back another CRS of the layer, if that keeps a repair from writing its rows.
+    async fn restore_system(&self) -> Result<(), Fault> {
+        Ok(())
+    }
+
     /// Returns the columns that a new copy would have with another type or name. With `repairs`,
     /// changes them, and returns only those that the database refuses.
     ///

@@ -123,6 +123,9 @@ async fn verify(
     {
         check.rebuild_index().await?;
     }
+    if repairs && let Some(check) = check {
+        check.restore_system().await?;
+    }
     let mut is_repaired = !repairs;
     while !is_repaired {
         copy.wait_for_load(&context.notices).await?;

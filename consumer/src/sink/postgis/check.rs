@@ -54,6 +54,17 @@ impl LayerCheck for PostgisSink {
         rebuilt.map_err(|error| cannot("build the spatial index", &error))
     }
 
+    async fn restore_system(&self) -> Result<(), Fault> {
+        const RESTORE: &str = "SELECT UpdateGeometrySRID(nspname::varchar, relname::varchar, 'geom', 4326)
+          FROM pg_attribute JOIN pg_class ON pg_class.oid = attrelid JOIN pg_namespace ON pg_namespace.oid = relnamespace
+          WHERE attrelid = {features_name}::regclass AND attname = 'geom' AND postgis_typmod_srid(atttypmod) NOT IN (0, 4326)";
+        let mut slot = self.connection.lock().await;
+        let client = &self.connected(&mut slot).await?.client;
+        let statements = format!("{PATIENCE}; {}", self.tables.sql(RESTORE));
+        let restored = client.batch_execute(&statements).await;
+        restored.map_err(|error| cannot("restore the SRID of the layer", &error))
+    }
+
     async fn column_flaws(&self, repairs: bool) -> Result<Vec<ColumnFlaw>, Fault> {
         let mut slot = self.connection.lock().await;
         let client = &mut self.connected(&mut slot).await?.client;
