@@ -7,6 +7,7 @@ mod chart;
 pub(crate) mod distant;
 pub(crate) mod scale;
 pub(crate) mod stream;
+mod updates;
 
 use std::{fs, process::Command};
 
@@ -127,16 +128,20 @@ pub(crate) fn print() {
         bench.python(&format!("inputs.py {file}.parquet {count} {changed}"));
     }
     input::write(&folder.path().join("first.geojsonl"), FEATURES, 0);
+    bench.python("updates.py all.parquet");
     for _ in 0..ROUNDS {
         let results = folder.path().join("out");
         fs::create_dir(&results).unwrap();
         bench.of_geoparquet();
         bench.with_postgis(postgres);
         bench.later_releases();
+        bench.diff_and_move();
+        bench.along_a_border();
         bench.of_other_inputs(countries.to_str().unwrap());
         fs::remove_dir_all(results).unwrap();
     }
     bench.report_tables();
+    bench.report_updates();
 }
 
 impl Rounds<'_> {
