@@ -94,25 +94,17 @@ pub(crate) struct FoldedBatches {
     tally: Option<ReleaseTally>,
 }
 
-/// Returns the last row of each id. It has the same geometry as before only if all rows of that id say so.
+/// Returns the last row of each id.
 fn last_rows(rows: &Rows) -> Result<Rows, Fault> {
     let mut last = Vec::with_capacity(rows.len());
-    let mut flags = Vec::with_capacity(rows.len());
     let all = Vec::from_iter(0..rows.len());
     for same in all.chunk_by(|a, b| rows.id(*a) == rows.id(*b)) {
         // In one set, the row at the new place wins over that at the old one.
         let rank = |row: &usize| (rows.ranks.value(*row), rows.digest(*row).is_some());
         let row = same.iter().copied().max_by_key(rank).unwrap_or(0);
-        let shared = same
-            .iter()
-            .fold(u8::MAX, |all, row| all & rows.flags.value(*row));
         last.push(row as u32);
-        flags.push(rows.flags.value(row) & (shared | !RowHead::SAME_GEOMETRY));
     }
-    Ok(Rows {
-        flags: flags.into(),
-        ..rows.take(&last)?.with_rank(0)
-    })
+    Ok(rows.take(&last)?.with_rank(0))
 }
 
 impl FoldedBatches {

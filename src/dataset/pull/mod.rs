@@ -13,6 +13,7 @@ mod digests;
 mod group;
 mod layers;
 mod note;
+mod outcome;
 mod plan;
 #[cfg(feature = "parquet")]
 #[warn(clippy::too_many_lines, clippy::match_bool)]

@@ -10,7 +10,7 @@ use geoclaim_common::{
 use geoclaim_consumer::sink::ColumnFlaw;
 use geoclaim_copies::{RowScope, TableDifferences, TablePlace};
 
-use super::{PullJob, Pulled, apply::LayerOutcome, group::HeldLayer, note::CopyNote};
+use super::{PullJob, Pulled, group::HeldLayer, note::CopyNote, outcome::LayerOutcome};
 use crate::{
     Verified,
     base::address::check_name,

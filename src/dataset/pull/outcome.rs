@@ -1,0 +1,77 @@
+//! What a run has done to a layer.
+
+use geoclaim_common::Fault;
+use geoclaim_copies::{TableDifferences, TablePlace, TableStatus};
+
+use super::{Pulled, note::CopyNote};
+use crate::Notice;
+
+/// What a run has done to one layer. The report has only what concerns this layer.
+#[derive(Default)]
+pub(super) struct LayerOutcome {
+    pub(super) pulled: Pulled,
+    pub(super) differences: TableDifferences,
+}
+
+impl LayerOutcome {
+    pub(super) fn of(layer: &str, note: &CopyNote, differences: TableDifferences) -> Self {
+        let pulled = Pulled {
+            layer: layer.to_owned(),
+            table: note.table.clone(),
+            added: differences.missing,
+            changed: differences.different,
+            deleted: differences.extra,
+            own_values_set_aside: differences.own.set_aside,
+            own_values_restored: differences.own.restored,
+            own_values_rejected: differences.own.rejected,
+            ..Pulled::default()
+        };
+        Self {
+            pulled,
+            differences,
+        }
+    }
+
+    pub(super) fn unchanged(layer: &str, note: &CopyNote) -> Self {
+        let mut outcome = Self::of(layer, note, TableDifferences::default());
+        outcome.pulled.release_before = Some(note.number);
+        outcome
+    }
+
+    /// Returns the notices about own values that the layer lacks now, or may have at other features.
+    pub(super) fn notices(&self) -> impl Iterator<Item = Notice> {
+        let counts = [
+            (self.pulled.own_values_set_aside, false),
+            (self.pulled.own_values_rejected, true),
+        ];
+        let exchanged = Some(self.differences.own.exchanged).filter(|it| *it > 0);
+        counts
+            .into_iter()
+            .filter(|it| it.0 > 0)
+            .map(|(count, are_rejected)| Notice::OwnValuesAside {
+                layer: self.pulled.layer.clone(),
+                count,
+                are_rejected,
+            })
+            .chain(exchanged.map(|count| Notice::RowsExchanged {
+                layer: self.pulled.layer.clone(),
+                count,
+            }))
+    }
+
+    /// Counts the rows of a layer that goes. Blocks.
+    pub(super) fn of_dropped(place: &TablePlace, status: &TableStatus) -> Result<Self, Fault> {
+        let mut differences = TableDifferences::default();
+        if status.is_intact {
+            place.each_digest(&status.layer, &mut |_, _| {
+                differences.extra += 1;
+                Ok(())
+            })?;
+        }
+        let note = CopyNote::of(status)?;
+        let mut outcome = Self::of(&status.layer, &note, differences);
+        outcome.pulled.release_before = Some(note.number);
+        outcome.pulled.is_dropped = true;
+        Ok(outcome)
+    }
+}
