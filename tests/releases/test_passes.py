@@ -3,6 +3,7 @@
 import json
 import os
 import sys
+from datetime import date, datetime, timedelta
 from pathlib import Path
 
 import numpy as np
@@ -19,6 +20,8 @@ STORE = ["--store=store", "--topic=rows"]
 # With this padding, they are twice what a temporary file keeps in memory.
 COUNT = 4_000
 PADDING = "x" * 2_000
+# Length of a cover that has only a bounding box.
+BOX_LENGTH = 44
 
 
 def circle(x, y, radius, corners):
@@ -93,7 +96,7 @@ def test_a_row_that_is_left_out_still_counts_for_repeated_ids_and_guards(program
     program.push(write(rows), *STORE)
     repeated = [*rows, rows[3_500], rows[3_500], rows[3_400] | {"size": 0}]
     program.run("push", write(repeated), *STORE, code=1).says('3 of its features have the id of another one, such as "r3400"')
-    program.run("push", write(rows[:-41]), *STORE, "--max-delete=1percent", code=(1, 2, 3, 4)).says("41")
+    program.run("push", write(rows[:-41]), *STORE, "--max-delete=1percent", code=1).says("41")
     assert changes(program.push(write(rows[:-40]), *STORE, "--max-delete=1percent")) == (0, 0, 40)
 
 
@@ -133,7 +136,7 @@ def test_such_a_base_is_refused_if_the_rows_before_are_damaged(program):
     parts = json.loads(Path(f"store/releases/rows/files/{table_of(1)['base']['parts']}.json").read_text())
     Path(f"store/releases/rows/files/{parts[0]['sha256']}.parquet").unlink()
     rows = with_changed_start(rows)
-    program.run("push", write(rows), *STORE, code=(1, 2, 3, 4)).says("--resend")
+    program.run("push", write(rows), *STORE, code=1).says("--resend")
     program.push("in.parquet", *STORE, "--resend")
     assert_released(program, rows)
 
@@ -160,6 +163,22 @@ def test_a_first_push_names_the_row_that_a_later_file_makes_unfit(program):
     program.run("push", "a.parquet", "b.parquet", "--store=other", "--topic=rows", code=1).says("a.parquet", "row 8")
 
 
+def test_rows_that_were_left_out_follow_the_type_of_a_later_file(program):
+    rows = [row | {"size": date(2000, 1, 1) + timedelta(row["size"])} for row in rows_of()]
+    rows[-1]["geometry"] = circle(8.5, 47.5, 0.1, 5_000)
+    program.push(write(rows, "a.parquet", pa.date32()), *STORE)
+    later = [rows[0] | {"id": "later", "size": datetime(2020, 1, 1, 12)}]
+    write(later, "b.parquet", pa.timestamp("us"))
+    assert changes(program.push("a.parquet", "b.parquet", *STORE, "--allow-schema-change")) == (1, COUNT, 0)
+    rows = [row | {"size": datetime.combine(row["size"], datetime.min.time())} for row in rows]
+    assert_released(program, rows + later)
+    # Now the file with the type of the release is the large one.
+    write(rows[1:] + later, "a.parquet", pa.timestamp("us"))
+    write([rows[0] | {"size": date(1999, 1, 1)}], "b.parquet", pa.date32())
+    assert changes(program.push("a.parquet", "b.parquet", *STORE)) == (0, 1, 0)
+    assert_released(program, [rows[0] | {"size": datetime(1999, 1, 1)}, *rows[1:], *later])
+
+
 @pytest.mark.parametrize("is_geojson", [False, True], ids=["parquet", "geojson"])
 def test_a_large_geometry_is_written_once(program, is_geojson):
     rows = [row | {"geometry": circle(row["size"], 47, 0.1, 20_000)} for row in rows_of(20)]
@@ -176,7 +195,7 @@ def test_a_large_geometry_is_written_once(program, is_geojson):
     assert_released(program, rows)
 
 
-def test_only_a_geometry_that_its_box_describes_badly_has_a_cover(program):
+def test_only_a_geometry_that_its_box_describes_badly_has_cells(program):
     steps = np.linspace(0, 1, 5_000)
     shapes = {
         "small": shapely.LineString(np.column_stack([steps, steps]) / 20).wkb,
@@ -188,5 +207,5 @@ def test_only_a_geometry_that_its_box_describes_badly_has_a_cover(program):
     has_cover = {}
     for part in Path("store/releases/rows/files").glob("*.parquet"):
         for row in pq.read_table(part).to_pylist():
-            has_cover[row["geoclaim_id"] or row["id"]] = "cover" in json.loads(row["geoclaim_claim"])
+            has_cover[row["geoclaim_id"] or row["id"]] = len(json.loads(row["geoclaim_claim"])["cover"]) > BOX_LENGTH
     assert has_cover == {"small": False, "round": False, "diagonal": True, "wide": True}
