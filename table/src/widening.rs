@@ -118,8 +118,8 @@ fn common_nested(kinds: &[&CellType]) -> Option<CellType> {
     }
 }
 
-/// Returns the members of all structs in the order in which they first appear; `None` if a struct
-/// has a name twice.
+/// Returns the members of all structs; `None` if one has a name twice. They are in the order in
+/// which they first appear, unless each struct is sorted, as those are that pyarrow infers.
 fn common_members(structs: &[&[Column]]) -> Option<Vec<Column>> {
     let all = || structs.iter().copied().flatten();
     let mut members = Vec::<Column>::new();
@@ -136,6 +136,11 @@ fn common_members(structs: &[&[Column]]) -> Option<Vec<Column>> {
         }
         let kinds = all().filter(is_it).map(|member| &member.kind);
         members.push(Column::new(name, common_type_of(kinds)));
+    }
+    let by_name = |one: &Column, other: &Column| one.name.cmp(&other.name);
+    let is_sorted = |own: &&[Column]| own.is_sorted_by(|one, next| by_name(one, next).is_le());
+    if structs.iter().all(is_sorted) {
+        members.sort_by(by_name);
     }
     Some(members)
 }
