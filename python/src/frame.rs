@@ -108,6 +108,10 @@ fn geo_metadata(schema: &Schema) -> Option<String> {
         let more = field.metadata().get(EXTENSION_METADATA);
         let more = more.and_then(|text| serde_json::from_str(text).ok());
         let mut column: Map<String, Value> = more.unwrap_or_default();
+        // Other data without a CRS counts as WGS 84, but a dataset can have an undefined one.
+        if schema.metadata().contains_key(ExportNote::KEY) {
+            column.entry("crs").or_insert(Value::Null);
+        }
         column.insert("encoding".to_owned(), encoding.into());
         Some((field.name().clone(), Value::from(column)))
     };

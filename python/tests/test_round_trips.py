@@ -115,6 +115,11 @@ def test_a_projected_table_returns(dataset: geoclaim.Connection, parcels: geopan
     assert not dataset.push(frame.iloc[::-1]).is_new
 
 
+def test_a_table_without_a_crs_returns(dataset: geoclaim.Connection) -> None:
+    dataset.push(geopandas.GeoDataFrame({"id": [1]}, geometry=[shapely.Point(5_000, 5_000)]))
+    assert_returns(dataset, to_crs="source")
+
+
 def test_several_tables_return(dataset: geoclaim.Connection, parcels: geopandas.GeoDataFrame) -> None:
     dataset.push(
         {"parcels": parcels, "uses": pandas.DataFrame({"code": ["R", "F"]})}, id={"parcels": "parcel_id", "uses": "code"}
