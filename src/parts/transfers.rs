@@ -3,11 +3,10 @@
 use std::{collections::HashSet, time::Duration};
 
 use bytes::Bytes;
-use geoclaim_common::{Fault, clock::Stopwatch};
-use object_store::path::Path;
+use geoclaim_common::{Fault, clock::Stopwatch, store::Store};
+use object_store::{ObjectStoreExt as _, path::Path};
 use tokio::task::{JoinError, JoinSet};
 
-use super::Snapshots;
 use crate::base::worker::Worker;
 
 /// Most requests in flight. A distant store answers these in the time of one.
@@ -70,11 +69,12 @@ impl<'w> UploadQueue<'w> {
     }
 
     /// Starts the upload of a file, and waits until there is room for another one.
-    pub(crate) fn put(&mut self, folder: &Snapshots, key: Path, file: Bytes) -> Result<(), Fault> {
-        let folder = folder.clone();
+    pub(crate) fn put(&mut self, store: &Store, key: Path, file: Bytes) -> Result<(), Fault> {
+        let store = Store::clone(store);
         let bytes = file.len() as u64;
         self.start(key.clone(), bytes, async move {
-            folder.put(&key, file).await.map(|()| bytes)
+            let written = store.put(&key, file.into()).await;
+            written.map(|_| bytes).map_err(Fault::from)
         })
     }
 

@@ -197,7 +197,7 @@ impl<'q, 'w> PartUploads<'q, 'w> {
                 about.key = format!("{prefix}-{:05}.parquet", self.queued.len());
             }
             let key = self.snapshots.key_of(&about)?;
-            self.uploads.put(&self.snapshots, key, file)?;
+            self.uploads.put(&self.snapshots.store, key, file)?;
             self.queued.push(about);
         }
         Ok(())

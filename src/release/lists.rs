@@ -65,7 +65,8 @@ impl ReleaseFiles {
         uploads: &mut UploadQueue<'_>,
     ) -> Result<String, Fault> {
         let digest = Digest::of(&text).to_string();
-        uploads.put(&self.0, self.0.by_digest(&digest, "json")?, text.into())?;
+        let key = self.0.by_digest(&digest, "json")?;
+        uploads.put(&self.0.store, key, text.into())?;
         Ok(digest)
     }
 }
