@@ -10,7 +10,7 @@ use tracing::{
 };
 use tracing_subscriber::{Layer, layer::Context};
 
-use super::{logging, progress};
+use super::progress;
 
 /// Time before the first note of a download.
 const FIRST_NOTE: Duration = Duration::from_secs(5);
@@ -19,8 +19,20 @@ const FIRST_NOTE: Duration = Duration::from_secs(5);
 const NOTES: Duration = Duration::from_secs(30);
 
 /// Layer for the events with the target `DOWNLOAD_PROGRESS`.
-#[derive(Default)]
-pub(super) struct DownloadDisplay(Mutex<Option<NextNote>>);
+pub(super) struct DownloadDisplay {
+    has_line: bool,
+    next_note: Mutex<Option<NextNote>>,
+}
+
+impl DownloadDisplay {
+    /// `is_text` says whether the log is text, beside which a terminal can have a line.
+    pub(super) fn new(is_text: bool) -> Self {
+        Self {
+            has_line: is_text && std::io::stderr().is_terminal(),
+            next_note: Mutex::new(None),
+        }
+    }
+}
 
 struct NextNote {
     since: Stopwatch,
@@ -54,11 +66,11 @@ impl<S: Subscriber> Layer<S> for DownloadDisplay {
     fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
         let mut report = DownloadReport::default();
         event.record(&mut report);
-        let mut next = self.0.lock();
+        let mut next = self.next_note.lock();
         if report.has_ended {
             *next = None;
             progress::show_download(None);
-        } else if std::io::stderr().is_terminal() && !logging::is_json() {
+        } else if self.has_line {
             progress::show_download(Some(report.message));
         } else {
             let next = next.get_or_insert_with(|| NextNote::after(FIRST_NOTE));

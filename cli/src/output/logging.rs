@@ -103,8 +103,8 @@ pub(crate) fn subscribe(args: &LogArgs) -> Result<impl Sized + use<>, Failure> {
     };
     let (traces, export) = traces::layer()?;
     let is_download = filter_fn(|about| about.target() == DOWNLOAD_PROGRESS);
-    let downloads =
-        DownloadDisplay::default().with_filter(is_download.with_max_level_hint(LevelFilter::INFO));
+    let downloads = DownloadDisplay::new(args.log_format == LogFormat::Text)
+        .with_filter(is_download.with_max_level_hint(LevelFilter::INFO));
     let log = registry().with(lines.with_filter(filter)).with(downloads);
     // Even an absent layer would make the registry keep a span for each event.
     let subscribed = match traces {

@@ -53,6 +53,8 @@ mod resume;
 mod roles;
 #[cfg(feature = "aws")]
 mod s3;
+#[cfg(feature = "cloud")]
+mod setback;
 mod source;
 mod staging;
 mod traffic;
@@ -64,6 +66,8 @@ mod validators;
 mod web;
 #[cfg(feature = "cloud")]
 mod web_input;
+#[cfg(feature = "cloud")]
+mod web_limits;
 #[cfg(feature = "cloud")]
 mod web_meter;
 #[cfg(feature = "cloud")]
@@ -104,7 +108,8 @@ pub use {
 #[cfg(feature = "cloud")]
 #[doc(hidden)]
 pub use {
-    patience::{Patience, Setback, WebFailure},
+    patience::Patience,
+    setback::{Setback, WebFailure},
     web_input::WebInput,
     web_transfer::SavedFile,
 };

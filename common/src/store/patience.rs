@@ -2,7 +2,10 @@
 
 use std::{pin::pin, sync::LazyLock, time::Duration};
 
-use super::web_input::WebInput;
+use super::{
+    setback::{Setback, WebFailure},
+    web_input::WebInput,
+};
 use crate::{
     Fault,
     clock::Stopwatch,
@@ -45,39 +48,6 @@ static SPEED: LazyLock<u32> = LazyLock::new(|| {
 /// Returns the real length of a timeout. Even in a test, a busy machine must not reach it.
 pub(super) fn real_timeout(timeout: Duration) -> Duration {
     (timeout / *SPEED).max(Duration::from_secs(5))
-}
-
-/// What a failed request says about the next attempt.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Setback {
-    /// It would fail too.
-    Final,
-    /// The server has a quota or a queue, and can name the time to wait.
-    Busy(Option<Duration>),
-    /// The server is down.
-    Outage,
-    /// The server has failed at this request. It can be down, or the request can be too heavy.
-    Failed,
-    /// The answer has not begun in time. Only a lighter request can succeed.
-    Silent,
-    /// The answer is too long for the memory. Only a lighter request can succeed.
-    TooLong,
-}
-
-/// Failure of one attempt.
-#[derive(Clone, Debug)]
-pub struct WebFailure {
-    /// The error if no further attempt is made.
-    pub fault: Fault,
-    /// Whether and when another attempt can succeed.
-    pub setback: Setback,
-}
-
-impl From<Fault> for WebFailure {
-    fn from(fault: Fault) -> Self {
-        let setback = Setback::Final;
-        Self { fault, setback }
-    }
 }
 
 /// The failures of one request so far.

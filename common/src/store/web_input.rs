@@ -16,7 +16,7 @@ use super::{
     Validators,
     asking::{RequestFailure, is_busy, login_for, unknown_login, wait_of},
     cookies::Cookies,
-    patience::{Setback, WebFailure},
+    setback::{Setback, WebFailure},
     web_meter::DownloadMeter,
 };
 use crate::{Digest, Fault, FaultKind};

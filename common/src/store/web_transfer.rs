@@ -17,7 +17,8 @@ use url::Url;
 use super::{
     Validators,
     asking::{encoding_of, header_of, time_of},
-    patience::{STALL, Setback, WebFailure, real_timeout},
+    patience::{STALL, real_timeout},
+    setback::{Setback, WebFailure},
     web_input::{RedirectChain, WebInput, WebQuestion, place_of},
 };
 use crate::{

@@ -29,6 +29,8 @@ mod esri_values;
 #[cfg(feature = "http")]
 mod file;
 #[cfg(feature = "http")]
+mod file_name;
+#[cfg(feature = "http")]
 mod markup;
 #[cfg(feature = "http")]
 mod page_signs;
@@ -52,6 +54,7 @@ pub use download::{WebDownload, WebRequest};
 
 /// What the address and the headers of a download say about its file.
 #[derive(Default)]
+#[cfg_attr(not(feature = "http"), allow(dead_code))]
 struct AnswerFacts {
     /// Encoding of a text that is not UTF-8.
     encoding: Option<String>,
@@ -60,6 +63,7 @@ struct AnswerFacts {
 }
 
 /// A download that is ready to be read.
+#[cfg_attr(not(feature = "http"), allow(dead_code))]
 struct Fetched {
     file: FetchedFile,
     answer: AnswerFacts,

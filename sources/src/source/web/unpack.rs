@@ -8,12 +8,15 @@ use std::{
 
 use geoclaim_common::{Fault, FaultKind, store::WebInput};
 
-use super::file::{by_hand, harmless, with_ending};
+use super::{
+    address::without_secrets,
+    file_name::{harmless, with_ending},
+};
 use crate::{
     read::{OtherFormat, Remedy, START_BYTES, file_start, is_compressed},
     source::{
         decompress::decompressed,
-        names::extension,
+        names::{extension, shell_word},
         zip::{self, ZipContent},
     },
 };
@@ -158,6 +161,16 @@ async fn copy(input: &WebInput, mut from: impl Read, mut to: impl Write) -> Resu
         bytes += piece.len() as u64;
         tokio::task::yield_now().await;
     }
+}
+
+/// Adds the download to a refusal whose command works on `FILE`.
+pub(super) fn by_hand(input: &WebInput, refusal: &str) -> String {
+    let address = match input.address().query() {
+        // It can be a token.
+        Some(_) => "ADDRESS".to_owned(),
+        None => shell_word(without_secrets(input.address()).as_ref()),
+    };
+    format!("{refusal}\nwhere FILE is a download of it:\n  curl -fL -o FILE {address}")
 }
 
 fn damaged(input: &WebInput, error: &io::Error) -> Fault {
