@@ -103,6 +103,7 @@ def test_harmless_parameters_are_no_obstacle(clients, server):
     clients.connect(url_of(server, f"{harmless}&tcp_user_timeout=9000&application_name=me@home&connect_timeout=0"))
     clients.connect(url_of(server, "ssl_max_protocol_version=TLSv1.2"))
     clients.connect(f"postgres://postgres@:{server.port}/postgres?hostaddr=127.0.0.1&ssl=true")
+    clients.connect(f"postgres://127.0.0.1:{server.port}/postgres?ssl=true&user=postgres&application_name=me@127.0.0.1")
     clients.fail(url_of(server, "currentSchema=a"), "currentSchema")
     clients.fail(url_of(server), "sslmode=yes from PGSSLMODE", PGSSLMODE="yes")
 
@@ -116,6 +117,12 @@ def test_several_servers_are_tried_with_their_own_passwords(clients, server):
         clients.connect(f"{url}&target_session_attrs={target}")
     for target in ["standby", "read-only"]:
         clients.fail(f"{url}&target_session_attrs={target}", "target_session_attrs", code=(1, 2))
+
+
+def test_an_authority_of_the_system_vouches_only_for_the_named_host(clients, server, certificates):
+    system = {"SSL_CERT_FILE": str(certificates.folder / "root.crt")}
+    clients.geoclaim(url_of(server, "sslmode=verify-ca"), 0, system)
+    clients.fail(url_of(server, "sslmode=verify-ca", host="other.example"), "host name", "sslrootcert", **system)
 
 
 def test_a_demand_for_security_is_obeyed_or_refused_by_name(clients, server, certificates):

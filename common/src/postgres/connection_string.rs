@@ -136,9 +136,9 @@ fn of_url(url: &str) -> Result<Vec<WrittenParameter>, Fault> {
 
 /// Returns whether the start of a URL reaches its parameters. An `@` after it is in a value.
 fn has_query(start: &str) -> bool {
-    let query = start.split_once('?').map(|(_, query)| query);
-    let first = query.and_then(|query| query.split_once('='));
-    first.is_some_and(|(name, _)| known_name(name).is_some())
+    let query = start.split_once('?').map_or("", |(_, query)| query);
+    let mut pairs = query.split('&').filter_map(|pair| pair.split_once('='));
+    pairs.any(|(name, _)| known_name(name).is_some())
 }
 
 fn host_and_port(server: &str) -> Option<(&str, &str)> {
@@ -202,6 +202,7 @@ mod tests {
             ("postgresql://", "||||"),
             ("postgres://u:a/b?c@h", "u|a/b?c|h||"),
             ("postgres://h/d?user=me@server&port=2", "me@server||h|2|d"),
+            ("postgres://h/d?ssl=true&password=a@b", "|a@b|h||d"),
             ("postgres://[::1]:1,b/d", "||::1,b|1,|d"),
             ("postgres://%2Frun%2Fpg/d", "||/run/pg||d"),
             ("postgres://:1/d?host=/run", "||/run|1|d"),

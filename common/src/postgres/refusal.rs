@@ -106,7 +106,7 @@ fn certificate_advice(error: &CertificateError) -> &'static str {
             "renew the certificate of the server, or that of its authority in sslrootcert"
         }
         Cause::NotValidForName | Cause::NotValidForNameContext { .. } => {
-            "use a host name of the certificate, or sslmode=verify-ca"
+            "use a host name of the certificate, or sslmode=verify-ca with its authority in sslrootcert"
         }
         Cause::Revoked => "sslcrl lists the certificate as revoked: the server needs a new one",
         Cause::UnknownRevocationStatus

@@ -46,7 +46,7 @@ impl DatabaseTls {
         let negotiation = negotiation_of(parameters, mode)?;
         config.ssl_mode(mode).ssl_negotiation(negotiation);
         if verification == Verification::Full && servers.iter().any(|server| server.lacks_name) {
-            let problem = "verify-full needs the name in the certificate; also set host";
+            let problem = "verify-full, or verify-ca without sslrootcert, needs the name in the certificate; also set host";
             return Err(parameters.cannot_use("hostaddr", problem));
         }
         let sends_certificate = sends_certificate(parameters)?;
@@ -134,6 +134,8 @@ fn mode_of(
         // For `allow`, libpq first tries without TLS. Here, TLS comes first.
         "allow" | "prefer" => (SslMode::Prefer, weakest),
         "require" => (SslMode::Require, weakest),
+        // Anybody gets a certificate from the authorities of the system, so the name must fit.
+        "verify-ca" if root.is_none() => (SslMode::Require, Verification::Full),
         "verify-ca" => (SslMode::Require, Verification::Chain),
         _ => (SslMode::Require, Verification::Full),
     })
@@ -229,7 +231,8 @@ mod tests {
             ("sslmode=require", (SslMode::Require, None)),
             ("ssl=true", (SslMode::Require, None)),
             ("sslmode=verify-full&ssl=true", (SslMode::Require, Full)),
-            ("sslmode=verify-ca", (SslMode::Require, Chain)),
+            ("sslmode=verify-ca", (SslMode::Require, Full)),
+            ("sslrootcert=a&sslmode=verify-ca", (SslMode::Require, Chain)),
             ("sslrootcert=system", (SslMode::Require, Full)),
             ("sslrootcert=a.pem", (SslMode::Prefer, Chain)),
             ("sslrootcert=a&sslmode=require", (SslMode::Require, Chain)),
