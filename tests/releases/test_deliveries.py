@@ -101,6 +101,28 @@ def test_an_unusual_date_is_its_time_or_null(program, file):
     assert column(file, "built")[1:3] == ["2023-02-28", None]
 
 
+@pytest.mark.parametrize(("rows", "local"), [(2, 2), (100, 11)])
+def test_a_column_does_not_lose_many_dates(program, file, rows, local):
+    write_gpkg(points(rows), 4326)
+    edit("ALTER TABLE source ADD built DATE; UPDATE source SET built = '0000-00-00'")
+    program.push("source.gpkg", *STORE)
+    edit(f"UPDATE source SET built = iif(id <= {local}, '31.12.2020', '2020-12-31')")
+    run = program.run("push", "source.gpkg", *STORE, code=(1, 2))
+    run.says(f'"built" would lose {local} of its {rows} dates', "31.12.2020", "(id 1)", "--drop-columns")
+    edit("ALTER TABLE source ADD built_text TEXT; UPDATE source SET built_text = built")
+    program.push("source.gpkg", *STORE, "--drop-columns=built")
+    program.pull(file, *STORE)
+    assert column(file, "built_text").count("31.12.2020") == local
+
+
+@pytest.mark.parametrize("command", [["push", *STORE], ["publish", "--local=data"]], ids=["push", "publish"])
+def test_a_message_about_a_row_of_a_csv_file_gives_its_id(program, command):
+    Path("points.csv").write_text("id,code,lon,lat\n4711,a,8,47\n4712,b,east,47\n")
+    program.run(*command, "points.csv", code=1).says("id 4712: line 3: ", "ask the owner of the data")
+    Path("shapes.csv").write_text("id,code,wkt\n4711,a,POINT (8 47)\n4712,b,POINT (8\n")
+    program.run(*command, "shapes.csv", "--id-property=code", code=1).says("id b: line 3: ", "ask the owner of the data")
+
+
 @pytest.mark.parametrize("command", [["push", *STORE], ["publish", "--local=data"]], ids=["push", "publish"])
 @pytest.mark.parametrize("form", ["gpkg", "parquet", pytest.param("postgis", marks=pytest.mark.postgis)])
 def test_a_message_about_a_row_gives_its_id(program, command, form):

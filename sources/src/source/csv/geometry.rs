@@ -6,7 +6,7 @@ use geoclaim_geometry::wkb::{
 };
 
 use super::numbers::{coordinate, is_coordinate, is_missing};
-use crate::{source::DecimalMark, wkb};
+use crate::{read::FOR_THE_OWNER, source::DecimalMark, wkb};
 
 /// Names of the columns with x and with y, in lower case and without signs. An earlier pair wins.
 const NAMES: [[&str; 2]; 2] = [
@@ -222,7 +222,7 @@ impl GeometryPlace {
 }
 
 fn with_advice(problem: impl std::fmt::Display) -> String {
-    format!("{problem}; correct this geometry")
+    format!("{problem}; {FOR_THE_OWNER}")
 }
 
 /// Returns the words of a name in lower case, without a unit in brackets.

@@ -94,6 +94,7 @@ pub(super) fn open(text: &CsvText, opening: &Opening) -> io::Result<OpenedText> 
         schema.columns = columns.iter().map(declared).collect();
     }
     let reading = RowReading {
+        id_columns: id_columns(&columns, id, opening),
         columns,
         kinds,
         id,
@@ -125,6 +126,15 @@ pub(super) fn open(text: &CsvText, opening: &Opening) -> io::Result<OpenedText> 
         description: Default::default(),
     };
     Ok(OpenedText::of_table(rows, table))
+}
+
+/// Returns the indices of the columns that the user has named for the ids, or else `usual`.
+fn id_columns(columns: &[FileColumn], usual: Option<usize>, opening: &Opening) -> Vec<usize> {
+    let index = |name: &String| columns.iter().position(|column| column.name == *name);
+    match opening.run.id_rule.columns() {
+        [] => Vec::from_iter(usual),
+        names => names.iter().filter_map(index).collect(),
+    }
 }
 
 /// Checks that a file of the table has each column that the options declare as text.

@@ -2,7 +2,7 @@
 
 use geoclaim_common::Setting;
 
-use crate::source::DecimalMark;
+use crate::{read::FOR_THE_OWNER, source::DecimalMark};
 
 pub(super) const MARKS: [DecimalMark; 2] = [DecimalMark::Point, DecimalMark::Comma];
 
@@ -103,7 +103,7 @@ pub(super) fn is_coordinate(text: &str) -> bool {
 pub(super) fn coordinate(text: &str, mark: Option<DecimalMark>) -> Result<f64, String> {
     let shown = || String::from_iter(text.chars().take(40));
     match (readings(text), mark) {
-        ([None, None], _) => Err(format!("the coordinate {:?} is no decimal number; correct this geometry", shown())),
+        ([None, None], _) => Err(format!("the coordinate {:?} is no decimal number; {FOR_THE_OWNER}", shown())),
         ([Some(only), None] | [None, Some(only)], _) => Ok(only),
         ([Some(point), Some(comma)], _) if point == comma => Ok(point),
         ([Some(number), _], Some(DecimalMark::Point)) | ([_, Some(number)], Some(DecimalMark::Comma)) => Ok(number),

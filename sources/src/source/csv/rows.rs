@@ -2,10 +2,12 @@
 
 use std::io;
 
-use geoclaim_common::values::{BinaryText, Cell, CellType};
+use geoclaim_common::values::{BinaryText, Cell, CellType, JsonWriter};
 
 use super::{columns::FileColumn, geometry::GeometryPlace, records::CsvRecords};
 use crate::{
+    identity::joined_id,
+    read::with_row_id,
     source::DecimalMark,
     table::{BatchBuilder, FeatureWriter},
 };
@@ -17,6 +19,8 @@ pub(super) struct RowReading {
     pub(super) kinds: Vec<CellType>,
     /// Index of the one with the member `id`.
     pub(super) id: Option<usize>,
+    /// Indices of those that give the ids in messages.
+    pub(super) id_columns: Vec<usize>,
     pub(super) place: GeometryPlace,
     /// Decimal mark of the coordinates.
     pub(super) mark: Option<DecimalMark>,
@@ -34,12 +38,29 @@ impl RowReading {
             if let Some(builder) = to.builder() {
                 self.add_values(row.as_deref().ok(), builder);
             }
-            match row.and_then(|cells| self.end_row(&cells, to)) {
+            let mut id = None;
+            let ended = row.and_then(|cells| {
+                self.end_row(&cells, to)
+                    .inspect_err(|_| id = self.shown_id(&cells))
+            });
+            match ended {
                 Ok(ended) => ended?,
-                Err(problem) => to.reject(&format!("line {}: {problem}", records.line()))?,
+                Err(problem) => {
+                    let problem = format!("line {}: {problem}", records.line());
+                    to.reject(&with_row_id(id, problem))?;
+                }
             }
         }
         Ok(())
+    }
+
+    /// Returns the id of a row for a message.
+    fn shown_id(&self, cells: &[&str]) -> Option<String> {
+        if self.id_columns.is_empty() {
+            return None;
+        }
+        let json = |index: &usize| JsonWriter::default().text(&self.cell(Some(*index), cells));
+        joined_id(&Vec::from_iter(self.id_columns.iter().map(json)))
     }
 
     /// Adds the values of a row to a batch; without cells, nulls.
@@ -74,7 +95,7 @@ impl RowReading {
         let unfit = to.builder().and_then(BatchBuilder::take_problem);
         let wkb = self.place.wkb(cells, self.mark).map_err(|problem| {
             if to.count == 0 && self.place.has_words(cells) {
-                return problem + ", or remove this row if it has units or descriptions";
+                return problem + "; remove this row if it has units or descriptions";
             }
             problem
         })?;

@@ -222,6 +222,9 @@ impl LayerRows {
                 Err(problem) => to.reject(&with_row_id(shown_id(), problem))?,
             }
         }
+        changed_times
+            .check_losses(table)
+            .map_err(io::Error::other)?;
         if let Some(note) = changed_times.note(source, &table.columns) {
             to.notes().add(NoteKind::ChangedDates, note);
         }

@@ -3,17 +3,25 @@
 use std::collections::BTreeMap;
 
 use geoclaim_common::{
+    Setting,
     schema::SchemaColumn,
     values::{Cell, CellType, JsonWriter, TimeKind, parse_time},
 };
 use rusqlite::types::ValueRef;
 
-use crate::table::BatchBuilder;
+use super::GpkgTable;
+use crate::table::{BatchBuilder, quoted};
 
 const DAY_MILLIS: i64 = 86_400_000;
 
 /// Julian day of the start of 1970.
 const JULIAN_1970: f64 = 2_440_587.5;
+
+/// A value with only these signs, such as `0000-00-00`, says that the time is unknown.
+const BLANK_SIGNS: &str = "0-/.:+TZ ";
+
+/// Number of values that a column may lose whatever its size, unless they are most of its values.
+const ODD_VALUES: u64 = 10;
 
 /// What has happened to a value that was not taken as it is.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -27,6 +35,8 @@ pub(super) enum TimeChange {
 #[derive(Debug)]
 struct ChangedValues {
     count: u64,
+    /// How many of them [are blank](is_blank).
+    blank: u64,
     /// The first one, with its row and what it has become.
     example: String,
 }
@@ -60,17 +70,41 @@ impl ChangedTimes {
             };
             ChangedValues {
                 count: 0,
+                blank: 0,
                 example: format!("{value}, which is read as {read} ({}", row()),
             }
         };
         let entry = self.0.entry((column, *change == TimeChange::Lost));
-        entry.or_insert_with(first).count += 1;
+        let values = entry.or_insert_with(first);
+        values.count += 1;
+        values.blank += u64::from(is_blank(stored));
+    }
+
+    /// Refuses a column that has lost more than some odd values, as one with another format does.
+    pub(super) fn check_losses(&self, table: &GpkgTable) -> Result<(), String> {
+        for ((column, is_lost), values) in &self.0 {
+            let lost = values.count - values.blank;
+            if !is_lost || lost == 0 {
+                continue;
+            }
+            let (stored, SchemaColumn { name, .. }) = &table.columns[*column];
+            let stored = quoted(stored);
+            let filled = format!("count(nullif(trim({stored}, '{BLANK_SIGNS}'), ''))");
+            let all = table.number(&filled)?.unsigned_abs();
+            if is_too_many(lost, all) {
+                let example = &values.example;
+                return Err(Setting::DropColumns.after(format!(
+                    "the column {name:?} would lose {lost} of its {all} dates, such as {example}); ask the owner of the data for dates such as 2024-05-01, or leave out the column"
+                )));
+            }
+        }
+        Ok(())
     }
 
     /// Returns the text of a warning that names each column, if a value has changed.
     pub(super) fn note(&self, source: &str, columns: &[(String, SchemaColumn)]) -> Option<String> {
         let mut parts = Vec::new();
-        for ((column, _), ChangedValues { count, example }) in &self.0 {
+        for ((column, _), ChangedValues { count, example, .. }) in &self.0 {
             let name = &columns[*column].1.name;
             let others = match count - 1 {
                 0 => String::new(),
@@ -82,6 +116,22 @@ impl ChangedTimes {
         }
         (!parts.is_empty()).then(|| parts.join("; "))
     }
+}
+
+fn is_blank(stored: ValueRef<'_>) -> bool {
+    match stored {
+        ValueRef::Integer(number) => number == 0,
+        ValueRef::Text(text) => text
+            .iter()
+            .all(|sign| BLANK_SIGNS.as_bytes().contains(sign)),
+        _ => false,
+    }
+}
+
+/// Returns whether some of the values of a column are too many to be odd ones.
+fn is_too_many(lost: u64, all: u64) -> bool {
+    let are_most = lost > 1 && 2 * lost > all;
+    are_most || (lost > ODD_VALUES && 100 * lost > all)
 }
 
 /// Adds a value to a column of dates or timestamps. One that is no time becomes null.
