@@ -124,14 +124,15 @@ def test_a_frame_that_was_read_keeps_its_ids(topic: geoclaim.Connection, parcels
 
 
 def test_each_connection_sorts_in_its_own_spool(topic: geoclaim.Connection, parcels: geopandas.GeoDataFrame) -> None:
-    # More than sorting keeps in memory.
-    topic.publish(parcels.assign(**{f"text_{n}": "x" * 250_000 for n in range(2)}), id="parcel_id")
+    # Their envelopes are more than sorting keeps in memory.
+    twice = parcels.iloc[[*range(12)] * 2]
+    topic.publish(twice.assign(parcel_id=range(24), text="x" * 250_000), id="parcel_id")
     with pytest.raises(geoclaim.ConfigurationError, match="scratch"):
         geoclaim.connect(local="data", spool="scratch")
     Path("scratch").mkdir()
     other = geoclaim.connect(local="data", spool="scratch")
-    assert len(other.read()) == 12
+    assert len(other.read()) == 24
     Path("scratch").rmdir()
     with pytest.raises(geoclaim.Error, match=r"temporary file in .*scratch"):
         other.read()
-    assert len(topic.read()) == 12
+    assert len(topic.read()) == 24

@@ -20,7 +20,7 @@ use super::{
     placed::{BatchOrigin, PlacedRows, Placement},
     shelf::GeometryShelf,
     sieve::{KnownRows, RowSieve},
-    stager::{BatchContent, StagedRows, Stager},
+    stager::{StagedContent, StagedRows, Stager},
 };
 use crate::base::worker::Worker;
 
@@ -171,7 +171,7 @@ impl Staging {
     pub(crate) fn add(&mut self, rows: StagedRows) -> Result<(), Fault> {
         self.tally.merge(rows.tally);
         self.left_out.merge(rows.left_out);
-        let (BatchContent::Encoded { keys: heads, .. } | BatchContent::Placed(heads)) =
+        let (StagedContent::Encoded { keys: heads, .. } | StagedContent::Placed(heads)) =
             &rows.content;
         let numbers = self.count..self.count + heads.len() as u64;
         if numbers.is_empty() {
@@ -179,7 +179,7 @@ impl Staging {
         }
         self.count = numbers.end;
         match rows.content {
-            BatchContent::Encoded {
+            StagedContent::Encoded {
                 encoded,
                 keys,
                 shelved_bytes,
@@ -197,7 +197,7 @@ impl Staging {
                 });
                 Ok(())
             }
-            BatchContent::Placed(placed) => {
+            StagedContent::Placed(placed) => {
                 let origin = BatchOrigin {
                     source: rows.source,
                     first: rows.first,

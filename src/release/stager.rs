@@ -28,7 +28,7 @@ pub(crate) struct Stager {
 
 /// A batch on its way into a staging.
 pub(crate) struct StagedRows {
-    pub(super) content: BatchContent,
+    pub(super) content: StagedContent,
     /// That of all its rows, and of those that a sieve has left out.
     pub(super) tally: ReleaseTally,
     pub(super) left_out: ReleaseTally,
@@ -36,7 +36,7 @@ pub(crate) struct StagedRows {
     pub(super) first: u64,
 }
 
-pub(super) enum BatchContent {
+pub(super) enum StagedContent {
     Encoded {
         encoded: EncodedRows,
         /// Ids, and the digests to compare.
@@ -82,7 +82,7 @@ impl Stager {
             .as_ref()
             .and_then(|table| table.placed(&whole));
         let content = match placed {
-            Some(rows) => BatchContent::Placed(rows),
+            Some(rows) => StagedContent::Placed(rows),
             None => {
                 let spelled = spelled.map(|geometries| Rows {
                     geometries,
@@ -117,7 +117,7 @@ impl Stager {
         mut rows: Rows,
         compared: Option<&[RowDigest]>,
         indices: Option<Vec<u32>>,
-    ) -> Result<BatchContent, Fault> {
+    ) -> Result<StagedContent, Fault> {
         if let Some(indices) = &indices {
             rows = rows.take(indices)?;
         }
@@ -130,7 +130,7 @@ impl Stager {
                 ..RowHead::default()
             });
         }
-        Ok(BatchContent::Encoded {
+        Ok(StagedContent::Encoded {
             encoded: EncodedRows::of(&rows)?,
             keys: keys.with_nulls(&Arc::default()),
             shelved_bytes: shelved_bytes(&rows),
