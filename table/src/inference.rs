@@ -2,13 +2,13 @@
 
 use geoclaim_common::{
     schema::{ColumnType, SchemaColumn},
-    values::{CellType, Column, ValueSurvey},
+    values::{CellType, Column, ValueTypes},
 };
 
 /// Returns the first of some known types that holds the values, which may only happen to fit a
 /// narrower one. Otherwise, returns the type that the values show.
 pub fn inferred_type<'a>(
-    values: &ValueSurvey,
+    values: &ValueTypes,
     known: impl IntoIterator<Item = &'a SchemaColumn>,
 ) -> CellType {
     let shown = values.best();

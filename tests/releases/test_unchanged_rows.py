@@ -144,7 +144,7 @@ def test_the_same_values_get_another_declared_type(table, file, before, after, d
         (99, {"geom": None}, {"notes": [("no_geometry", 1)]}),
         ("text", {}, {"id": "TEXT"}),
         (99, {"size": 0.5}, {"size": "REAL"}),
-        (99, {"size": "n/a", "owner": True}, {"size": "TEXT", "owner": "BOOLEAN"}),
+        (99, {"size": "n/a", "owner": True}, {"size": "TEXT", "owner": "BOOLEAN", "notes": [("mixed_types", 1)]}),
     ],
     ids=["line", "height", "no geometry", "text id", "decimal", "text and a further column"],
 )

@@ -26,5 +26,5 @@ pub use json::{JsonWriter, Spelling, decimal, gdal_digits};
 pub use members::{MemberList, members};
 pub use numbers::{is_double, not_finite, scaled, short, whole};
 pub use property::PropertyValue;
-pub use survey::{PropertySurvey, ValueSurvey};
+pub use survey::{PropertySurvey, ValueTypes};
 pub use times::{TimeStyle, parse_time};

@@ -15,7 +15,7 @@ const MAX_COLUMNS: usize = 1_000;
 
 /// What the values of one column so far show.
 #[derive(Clone, Debug, Default)]
-pub struct ValueSurvey {
+pub struct ValueTypes {
     types: FittingTypes,
     /// Whether a decimal number is not whole.
     has_fractions: bool,
@@ -23,7 +23,7 @@ pub struct ValueSurvey {
     has_scalars: bool,
 }
 
-impl ValueSurvey {
+impl ValueTypes {
     /// Adds a value as JSON.
     pub fn add(&mut self, json: &str) {
         if json == "null" {
@@ -70,7 +70,7 @@ impl ValueSurvey {
 #[derive(Clone, Debug, Default)]
 pub struct PropertySurvey {
     /// For each property, its latest place in a feature, which orders the columns, and its values.
-    properties: HashMap<String, (usize, ValueSurvey), RandomState>,
+    properties: HashMap<String, (usize, ValueTypes), RandomState>,
     has_others: bool,
 }
 
@@ -117,7 +117,7 @@ impl PropertySurvey {
     }
 
     /// Returns what the values of a property show.
-    pub fn values(&self, name: &str) -> Option<&ValueSurvey> {
+    pub fn values(&self, name: &str) -> Option<&ValueTypes> {
         self.properties.get(name).map(|(_, values)| values)
     }
 
@@ -130,7 +130,7 @@ impl PropertySurvey {
     pub fn columns(self) -> Vec<Column> {
         let mut sorted = Vec::from_iter(self.properties);
         sorted.sort_by(|a, b| (a.1.0, &a.0).cmp(&(b.1.0, &b.0)));
-        let column = |(name, (_, values)): (_, (_, ValueSurvey))| Column::new(name, values.best());
+        let column = |(name, (_, values)): (_, (_, ValueTypes))| Column::new(name, values.best());
         sorted.into_iter().map(column).collect()
     }
 }

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use geoclaim_common::{
     Setting,
     schema::{ColumnType, SchemaColumn},
-    values::{CellType, ValueSurvey},
+    values::{CellType, ValueTypes},
 };
 use geoclaim_table::inferred_type;
 
@@ -25,11 +25,11 @@ use crate::{
 
 /// What all files show about a column.
 #[derive(Default)]
-struct TableColumn {
+struct UnitedColumn {
     decimals: Decimals,
     /// The first file with each class of values.
     classes: BTreeMap<ValueClass, String>,
-    values: ValueSurvey,
+    values: ValueTypes,
     /// The types that the options or `.csvt` files give it.
     is_declared_text: bool,
     is_declared_real: bool,
@@ -39,7 +39,7 @@ struct TableColumn {
 
 /// The columns of all files.
 pub(super) struct TableTypes {
-    columns: BTreeMap<String, TableColumn>,
+    columns: BTreeMap<String, UnitedColumn>,
     /// The decimal mark for a file that shows none.
     mark: Option<DecimalMark>,
 }
@@ -196,7 +196,7 @@ impl TableTypes {
     }
 }
 
-impl TableColumn {
+impl UnitedColumn {
     fn add(&mut self, own: &FileColumn, file: &SurveyedFile) {
         if let Some(class) = own.reading.class() {
             self.classes
@@ -228,7 +228,7 @@ impl FileColumn {
         }
     }
 
-    fn note_doubts(&self, file: &SurveyedFile, of_table: &TableColumn, opening: &Opening) {
+    fn note_doubts(&self, file: &SurveyedFile, of_table: &UnitedColumn, opening: &Opening) {
         let column = format!("column {:?} of {}", self.name, file.name);
         match &self.reading {
             CsvType::Number(_) if self.declared.is_none() && of_table.decimals.code().is_some() => {

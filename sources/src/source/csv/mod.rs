@@ -36,7 +36,7 @@ use file::SurveyedFile;
 use geometry::GeometryPlace;
 pub(super) use layout::CsvLayout;
 use records::CsvRecords;
-use rows::RowReading;
+use rows::CsvRowReading;
 pub(super) use table::{CsvCandidate, CsvProbe, TablePart};
 
 /// Most columns of a file that a push takes, and most bytes of their names.
@@ -93,7 +93,7 @@ pub(super) fn open(text: &CsvText, opening: &Opening) -> io::Result<OpenedText> 
             |column: &FileColumn| SchemaColumn::new(&column.name, column.declared_type());
         schema.columns = columns.iter().map(declared).collect();
     }
-    let reading = RowReading {
+    let reading = CsvRowReading {
         id_columns: id_columns(&columns, id, opening),
         columns,
         kinds,

@@ -13,7 +13,7 @@ use crate::{
 };
 
 /// How the rows of a file are read.
-pub(super) struct RowReading {
+pub(super) struct CsvRowReading {
     pub(super) columns: Vec<FileColumn>,
     /// The type of each in a batch; empty for lines.
     pub(super) kinds: Vec<CellType>,
@@ -28,7 +28,7 @@ pub(super) struct RowReading {
     pub(super) has_declared_system: bool,
 }
 
-impl RowReading {
+impl CsvRowReading {
     pub(super) fn write(
         &self,
         mut records: CsvRecords,

@@ -7,7 +7,7 @@ use super::{
     numbers::{CoordinateMarks, MARKS, is_missing, number},
 };
 use crate::source::DecimalMark;
-use geoclaim_common::values::{Cell, CellType, JsonWriter, ValueSurvey};
+use geoclaim_common::values::{Cell, CellType, JsonWriter, ValueTypes};
 
 /// How the cells of a column are read.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -145,10 +145,10 @@ struct ColumnReadings {
 /// The exact types that the values of a column have in each way to read them.
 #[derive(Clone, Debug)]
 struct ColumnValues {
-    numbers: [ValueSurvey; 2],
+    numbers: [ValueTypes; 2],
     /// The way of a `.csvt` file, or else as text.
     other_reading: CsvType,
-    others: ValueSurvey,
+    others: ValueTypes,
 }
 
 impl ColumnValues {
@@ -189,7 +189,7 @@ impl TypeSurvey {
                 other_reading: described
                     .and_then(CsvType::declared)
                     .unwrap_or(CsvType::Text),
-                others: ValueSurvey::default(),
+                others: ValueTypes::default(),
             }),
         };
         Self {
@@ -230,8 +230,8 @@ impl TypeSurvey {
     }
 
     /// Returns what the values of a column show if they are read in some way.
-    pub(super) fn values(&self, column: usize, reading: &CsvType) -> ValueSurvey {
-        let mut found = ValueSurvey::default();
+    pub(super) fn values(&self, column: usize, reading: &CsvType) -> ValueTypes {
+        let mut found = ValueTypes::default();
         match (&self.columns[column].values, reading) {
             (None, _) | (_, CsvType::Empty) => {}
             (Some(_), CsvType::Boolean) => found.add("true"),
