@@ -45,7 +45,7 @@ pub(super) struct TableTypes {
 }
 
 /// A column of one file.
-pub(super) struct FileColumn {
+pub(super) struct CsvColumn {
     /// Its index in a row.
     pub(super) at: usize,
     pub(super) name: String,
@@ -87,7 +87,7 @@ impl TableTypes {
     }
 
     /// Returns the columns as the file shows them, and as the settings declare them.
-    fn own_columns(&self, file: &SurveyedFile, opening: &Opening) -> Vec<FileColumn> {
+    fn own_columns(&self, file: &SurveyedFile, opening: &Opening) -> Vec<CsvColumn> {
         let alone = file.survey.types(file.options.decimal_mark, None);
         let together = file.survey.types(file.options.decimal_mark, self.mark);
         let column = |(at, name): (usize, &String)| {
@@ -98,7 +98,7 @@ impl TableTypes {
                 None if column.is_read_apart => alone[at].clone(),
                 None => together[at].clone(),
             };
-            FileColumn {
+            CsvColumn {
                 at,
                 name: name.clone(),
                 reading,
@@ -109,7 +109,7 @@ impl TableTypes {
     }
 
     /// Returns how the columns of a file are read, and notes what is doubtful about that.
-    pub(super) fn columns_of(&self, file: &SurveyedFile, opening: &Opening) -> Vec<FileColumn> {
+    pub(super) fn columns_of(&self, file: &SurveyedFile, opening: &Opening) -> Vec<CsvColumn> {
         let mut all = self.own_columns(file, opening);
         all.retain(|own| own.reading != CsvType::Empty || !file.layout.unnamed.contains(&own.at));
         for own in &mut all {
@@ -197,7 +197,7 @@ impl TableTypes {
 }
 
 impl UnitedColumn {
-    fn add(&mut self, own: &FileColumn, file: &SurveyedFile) {
+    fn add(&mut self, own: &CsvColumn, file: &SurveyedFile) {
         if let Some(class) = own.reading.class() {
             self.classes
                 .entry(class)
@@ -218,7 +218,7 @@ impl UnitedColumn {
     }
 }
 
-impl FileColumn {
+impl CsvColumn {
     /// Returns the type that is known without the values; `Null` if there is none.
     pub(super) fn declared_type(&self) -> ColumnType {
         match (self.declared, &self.reading) {

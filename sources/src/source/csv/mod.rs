@@ -30,7 +30,7 @@ use crate::{
     read::NoteKind,
     table::{BatchBuilder, BatchRequest, FeatureWriter, GeometryFacts, SourceKey, TableFacts},
 };
-use columns::{FileColumn, TableTypes};
+use columns::{CsvColumn, TableTypes};
 pub(super) use file::CsvText;
 use file::SurveyedFile;
 use geometry::GeometryPlace;
@@ -83,14 +83,13 @@ pub(super) fn open(text: &CsvText, opening: &Opening) -> io::Result<OpenedText> 
     if let Some(request) = opening.batch_request(crs, &geometries) {
         check_names(&columns, &request)?;
         let typed =
-            |column: &FileColumn| Column::new(&column.name, types.cell_type(&column.name, opening));
+            |column: &CsvColumn| Column::new(&column.name, types.cell_type(&column.name, opening));
         let typed = Vec::from_iter(columns.iter().map(typed));
         kinds.extend(typed.iter().map(|column| column.kind.clone()));
         schema.columns = typed.iter().cloned().map(SchemaColumn::of).collect();
         builder = Some(BatchBuilder::new(request, typed));
     } else {
-        let declared =
-            |column: &FileColumn| SchemaColumn::new(&column.name, column.declared_type());
+        let declared = |column: &CsvColumn| SchemaColumn::new(&column.name, column.declared_type());
         schema.columns = columns.iter().map(declared).collect();
     }
     let reading = CsvRowReading {
@@ -129,7 +128,7 @@ pub(super) fn open(text: &CsvText, opening: &Opening) -> io::Result<OpenedText> 
 }
 
 /// Returns the indices of the columns that the user has named for the ids, or else `usual`.
-fn id_columns(columns: &[FileColumn], usual: Option<usize>, opening: &Opening) -> Vec<usize> {
+fn id_columns(columns: &[CsvColumn], usual: Option<usize>, opening: &Opening) -> Vec<usize> {
     let index = |name: &String| columns.iter().position(|column| column.name == *name);
     match opening.run.id_rule.columns() {
         [] => Vec::from_iter(usual),
@@ -163,7 +162,7 @@ fn check_text_columns(file: &SurveyedFile, types: &TableTypes) -> io::Result<()>
 }
 
 /// Checks that a copy can have the columns that a push wants.
-fn check_names(columns: &[FileColumn], request: &BatchRequest) -> io::Result<()> {
+fn check_names(columns: &[CsvColumn], request: &BatchRequest) -> io::Result<()> {
     let names = columns.iter().map(|column| &column.name);
     let mut wanted = names.filter(|name| request.wants(name));
     if wanted.clone().count() > PUSHED_COLUMNS

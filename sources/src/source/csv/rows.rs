@@ -4,7 +4,7 @@ use std::io;
 
 use geoclaim_common::values::{BinaryText, Cell, CellType, JsonWriter};
 
-use super::{columns::FileColumn, geometry::GeometryPlace, records::CsvRecords};
+use super::{columns::CsvColumn, geometry::GeometryPlace, records::CsvRecords};
 use crate::{
     identity::joined_id,
     read::with_row_id,
@@ -14,7 +14,7 @@ use crate::{
 
 /// How the rows of a file are read.
 pub(super) struct CsvRowReading {
-    pub(super) columns: Vec<FileColumn>,
+    pub(super) columns: Vec<CsvColumn>,
     /// The type of each in a batch; empty for lines.
     pub(super) kinds: Vec<CellType>,
     /// Index of the one with the member `id`.

@@ -139,19 +139,19 @@ struct ColumnReadings {
     marker: Option<String>,
     decimals: Decimals,
     /// Only a push needs these.
-    values: Option<ColumnValues>,
+    values: Option<ExactReadings>,
 }
 
 /// The exact types that the values of a column have in each way to read them.
 #[derive(Clone, Debug)]
-struct ColumnValues {
+struct ExactReadings {
     numbers: [ValueTypes; 2],
     /// The way of a `.csvt` file, or else as text.
     other_reading: CsvType,
     others: ValueTypes,
 }
 
-impl ColumnValues {
+impl ExactReadings {
     fn add_other(&mut self, text: &str) {
         // Most columns show by their first value that they have no times.
         if self.other_reading == CsvType::Flag || self.others.best() != CellType::Text {
@@ -184,7 +184,7 @@ impl TypeSurvey {
             example: None,
             marker: None,
             decimals: Decimals::default(),
-            values: needs_exact_types.then(|| ColumnValues {
+            values: needs_exact_types.then(|| ExactReadings {
                 numbers: Default::default(),
                 other_reading: described
                     .and_then(CsvType::declared)
