@@ -10,7 +10,7 @@ use crate::TableChange;
 
 /// What `spatial_ref_sys` has for the CRS of a layer.
 #[derive(PartialEq, Eq)]
-enum StoredDefinition {
+enum SridDefinition {
     Right,
     Missing,
     Other,
@@ -27,11 +27,9 @@ pub(super) async fn other_than(
     }
     let srid = shape.system.srid();
     Ok(match definition(session, shape).await? {
-        StoredDefinition::Right => None,
-        StoredDefinition::Missing => {
-            Some(format!("SRID {srid}, which the database does not define"))
-        }
-        StoredDefinition::Other => Some(format!("another definition of SRID {srid}")),
+        SridDefinition::Right => None,
+        SridDefinition::Missing => Some(format!("SRID {srid}, which the database does not define")),
+        SridDefinition::Other => Some(format!("another definition of SRID {srid}")),
     })
 }
 
@@ -52,21 +50,21 @@ async fn other_checked_srid(
 }
 
 /// Compares the definition of a custom CRS. That of a registered one comes with PostGIS.
-async fn definition(session: &Session, shape: &TableShape) -> Result<StoredDefinition, Fault> {
+async fn definition(session: &Session, shape: &TableShape) -> Result<SridDefinition, Fault> {
     const IS_READABLE: &str =
         "SELECT WHERE has_table_privilege(to_regclass('spatial_ref_sys'), 'SELECT')";
     const STORED: &str = "SELECT concat(srtext) FROM spatial_ref_sys WHERE srid = $1";
     let system = &shape.system;
     let is_custom = !shape.lacks_geometry && system.authority().is_none() && system.srid() != 0;
     if !is_custom || !session.has_row(IS_READABLE, &[]).await? {
-        return Ok(StoredDefinition::Right);
+        return Ok(SridDefinition::Right);
     }
     let srid = system.srid().cast_signed();
     Ok(match session.texts(STORED, &[&srid]).await?.pop() {
-        None => StoredDefinition::Missing,
-        Some(stored) if system.wkt().is_none_or(|own| own == stored) => StoredDefinition::Right,
-        Some(stored) if ReferenceSystem::parse(&stored).is_same(system) => StoredDefinition::Right,
-        Some(_) => StoredDefinition::Other,
+        None => SridDefinition::Missing,
+        Some(stored) if system.wkt().is_none_or(|own| own == stored) => SridDefinition::Right,
+        Some(stored) if ReferenceSystem::parse(&stored).is_same(system) => SridDefinition::Right,
+        Some(_) => SridDefinition::Other,
     })
 }
 
@@ -76,7 +74,7 @@ pub(super) async fn restore(
     tables: &LayerTables,
     change: &TableChange<'_>,
 ) -> Result<(), Fault> {
-    if definition(session, change.shape).await? == StoredDefinition::Other {
+    if definition(session, change.shape).await? == SridDefinition::Other {
         let srid = change.shape.system.srid();
         let detail = format!(
             "cannot pull into the layer {:?}: spatial_ref_sys has another definition for its SRID {srid}; delete that row, and pull again",

@@ -50,7 +50,7 @@ pub use names::{DecimalMark, FileOptions, LAYER_SEPARATOR, split_layer};
 #[doc(hidden)]
 pub use run::InputRun;
 #[doc(hidden)]
-pub use run::{DescriptionNeed, EarlierData, EarlierKey, OwnLayer};
+pub use run::{DescriptionNeed, EarlierData, EarlierKey, WrittenLayer};
 #[doc(hidden)]
 pub use size::InputSize;
 #[doc(hidden)]

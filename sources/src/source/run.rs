@@ -63,12 +63,12 @@ pub struct EarlierData {
     /// Whether ids from the content replace a key that is withheld.
     pub hides_key: bool,
     /// `None` if the table is new, or gets other ids.
-    pub own_layer: Option<OwnLayer>,
+    pub own_layer: Option<WrittenLayer>,
 }
 
 /// What tells a layer that was pulled or exported from the table, and where that has the ids.
 #[derive(Clone, Debug)]
-pub struct OwnLayer {
+pub struct WrittenLayer {
     /// Name of the dataset.
     pub dataset: String,
     /// Place of the ids in the table.

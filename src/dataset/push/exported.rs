@@ -1,7 +1,7 @@
 //! An export of a table that is pushed back keeps what its file cannot say about the table.
 
 use geoclaim_common::{Fault, schema::ColumnType};
-use geoclaim_producer::source::OwnLayer;
+use geoclaim_producer::source::WrittenLayer;
 use geoclaim_table::{TableKey, TableShape, description::TableDescription};
 
 use super::survey::RowSurvey;
@@ -11,8 +11,8 @@ use crate::{
 };
 
 /// Returns what a reader needs to know a layer that was pulled or exported from a table.
-pub(super) fn own_layer(dataset: &str, table: &ReleasedTable) -> OwnLayer {
-    OwnLayer {
+pub(super) fn own_layer(dataset: &str, table: &ReleasedTable) -> WrittenLayer {
+    WrittenLayer {
         dataset: dataset.to_owned(),
         key: table.schema.key.clone(),
         columns: table.column_names(),
