@@ -54,7 +54,7 @@ fn has_password(text: &str) -> bool {
     };
     // The password can contain a slash, and the value of a parameter an @.
     let place = match rest.split_once('?') {
-        Some((place, query)) if place.contains('/') && query.contains('=') => place,
+        Some((place, query)) if names_servers(place) && query.contains('=') => place,
         _ => rest,
     };
     let user = place.rsplit_once('@').map(|(user, _)| user);
@@ -65,6 +65,19 @@ fn has_password(text: &str) -> bool {
         || user
             .and_then(|user| user.split_once(':'))
             .is_some_and(|(_, password)| !password.is_empty())
+}
+
+/// Returns whether the start of a URL, without its scheme, has hosts and a path. What looks like a
+/// port but is no number is the start of a password.
+fn names_servers(place: &str) -> bool {
+    let Some((servers, _)) = place.split_once('/') else {
+        return false;
+    };
+    let has_valid_port = |server: &str| {
+        let port = server.rsplit_once(':').map_or("", |(_, port)| port);
+        port.ends_with(']') || port.bytes().all(|byte| byte.is_ascii_digit())
+    };
+    servers.split(',').all(has_valid_port)
 }
 
 #[cfg(test)]
@@ -85,6 +98,7 @@ mod tests {
             &["consume", "--sink", "postgres://a:b@c/d"],
             &["consume", "--sink=postgres://a:b@c/d"],
             &["consume", "--sink=postgres://a:b/c@d/e"],
+            &["consume", "--sink=postgres://a:b/c?d=e@f/g"],
             &["consume", "--sink=postgres://a@c/d?password=b"],
             &["publish", "PG:host=a password = b"],
             &["publish", "host=a password=b"],
