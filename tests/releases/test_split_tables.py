@@ -269,3 +269,14 @@ def test_a_csv_file_without_geometry_has_its_true_header(program, text, title):
     assert [title in detail for detail in skipped] == ([True] if title else [])
     found = exported(program).sort_by("id").select(["id", "label", "rate"]).to_pydict()
     assert found == {"id": [1, 2], "label": ["Farm", "Wood"], "rate": [2, 3]}
+
+
+@pytest.mark.parametrize(
+    ("title", "separator", "label"),
+    [("", ";", "Smith, John"), ("", ",", "oak|elm|ash"), ("Owners\n", "\t", "Main St, Salem, OR")],
+    ids=["comma", "bars", "title"],
+)
+def test_a_sign_in_the_values_does_not_make_the_header_a_title(program, title, separator, label):
+    text = title + "".join(f"{key}{separator}{value}\n" for key, value in [("id", "label"), (1, label), (2, label), (3, label)])
+    program.push(write("codes.csv", text), *STORE)
+    assert exported(program).sort_by("id").select(["id", "label"]).to_pydict() == {"id": [1, 2, 3], "label": [label] * 3}

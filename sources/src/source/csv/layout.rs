@@ -85,9 +85,12 @@ impl CsvLayout {
 
     fn without_geometry(samples: &[CsvSample]) -> Option<Self> {
         let width = |layout: &Self| layout.names.len();
+        // Under a sign that only the values have, the true header looks like a title.
+        let first_header = samples.iter().filter_map(CsvSample::confirmed_start).min();
         let even = samples
             .iter()
             .filter_map(CsvSample::plain_layout)
+            .filter(|layout| first_header.is_none_or(|start| layout.start <= start))
             .max_by_key(width);
         if even.as_ref().is_some_and(|layout| width(layout) > 1) {
             return even;
@@ -179,6 +182,13 @@ impl CsvSample {
         let index = (0..self.rows.len())
             .rfind(|index| (*index == 0 || self.follows_titles(*index)) && is_even(*index))?;
         Some(self.plain_layout_from(index))
+    }
+
+    /// Returns where the header of that layout is, if it has several names and the next row is as wide.
+    fn confirmed_start(&self) -> Option<(u64, u64)> {
+        let layout = self.plain_layout()?;
+        let (_, next) = self.rows.iter().find(|(start, _)| *start > layout.start)?;
+        (next.len() > 1 && next.len() == layout.names.len()).then_some(layout.start)
     }
 
     /// Returns the layout of such a table whose rows leave out their last cells, or have too many.
