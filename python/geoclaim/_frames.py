@@ -70,7 +70,11 @@ def _check_names(frame: Any) -> None:
 
 def was_read(frame: Any) -> bool:
     """Returns whether a frame still has the ids that `to_geopandas` has given it, as its index or as a column."""
-    return _is_read_index(frame.index.name) or FrameOrigin(frame).note.get("id_column", ()) in list(frame.columns)
+    note = FrameOrigin(frame).note
+    if _is_read_index(frame.index.name):
+        # Ids are read as text, so integers under that name are the user's own column.
+        return bool(note) or frame.index.dtype.kind not in "iu"
+    return note.get("id_column", ()) in list(frame.columns)
 
 
 def returning_table_of(frame: Any, *, keeps_system: bool) -> object:

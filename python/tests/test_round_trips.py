@@ -95,6 +95,12 @@ def test_nested_columns_return_and_an_edit_keeps_their_types(dataset: geoclaim.C
     assert found["tags"].to_pylist() == [[("a", "1")], [("b", "2")]]
 
 
+def test_an_own_index_with_the_name_of_the_ids_stays_a_column(dataset: geoclaim.Connection) -> None:
+    frame = geopandas.GeoDataFrame({"feature_id": [7], "name": ["oak"]}, geometry=[shapely.Point(8, 47)], crs=4326)
+    dataset.push(frame.set_index("feature_id"))
+    assert dataset.read().to_arrow()["feature_id"].to_pylist() == [7]
+
+
 def test_a_new_member_of_a_struct_is_not_dropped(dataset: geoclaim.Connection) -> None:
     dataset.push(nested_table())
     frame = dataset.read().to_geopandas()
