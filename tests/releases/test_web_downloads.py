@@ -78,6 +78,13 @@ def test_a_file_is_awaited_where_it_is_prepared(program, server):
     assert [request.path for request in server.requests] == ["/trees.csv", *["/job/7"] * 3]
 
 
+def test_an_outage_is_not_awaited_at_its_maintenance_page(program, server):
+    redirects = iter([Answer(302, headers={"Location": "/maintenance"})])
+    server.intercept = lambda request: Answer(503) if request.path == "/maintenance" else next(redirects, None)
+    assert program.push(server.address, *STORE)["added"] == 2
+    assert [request.path for request in server.requests] == ["/trees.csv", "/maintenance", "/trees.csv"]
+
+
 def test_a_slow_server_is_announced(program, server):
     server.intercept = lambda _: time.sleep(0.3)
     program.run("push", server.address, *STORE).says("has not answered for 30 s; waiting up to 10 minutes")
@@ -151,6 +158,13 @@ def test_a_sharing_link_keeps_its_cookie_and_its_letters(program, server):
 
     server.intercept = share
     assert program.push(server.address, *STORE)["added"] == 2
+
+
+def test_a_cookie_does_not_reach_another_port(program, server):
+    with FileServer(TABLE.encode()) as other:
+        server.intercept = lambda _: Answer(302, headers={"Location": f"{other.origin}/trees.csv", "Set-Cookie": "session=1"})
+        assert program.push(server.address, *STORE)["added"] == 2
+        assert [request.headers.get("Cookie") for request in other.requests] == [None]
 
 
 @pytest.mark.parametrize("encoding", ["latin-1", "utf-8"])

@@ -5,6 +5,8 @@ import json
 from pathlib import Path
 from urllib.parse import parse_qsl
 
+import pyarrow as pa
+import pyarrow.parquet
 import pytest
 
 from portal import FileServer
@@ -43,6 +45,7 @@ def server():
         ("/trees", {"X-Next-Page": "2"}, as_csv(range(10)), "the header X-Next-Page"),
         ("/datastore/dump/a?limit=10", {}, as_csv(range(10)), "10 rows, which is its limit"),
         ("/datastore/dump/a?offset=10", {}, as_csv(range(4)), "other rows come before it"),
+        ("/items?startIndex=10", {}, as_csv(range(4)), "other rows come before it"),
         ("/resource/abcd-1234.csv", {}, as_csv(range(1000)), "/api/views/abcd-1234/rows.csv?accessType=DOWNLOAD"),
         ("/resource/abcd-1234.geojson?$limit=20", SODA, as_geojson(range(20)), "/abcd-1234/rows.geojson"),
         ("/resource/trees.csv", SODA, as_csv(range(1000)), "give a $limit above the number of rows"),
@@ -69,6 +72,15 @@ def test_a_page_is_refused(program, server, path, headers, body, words):
 def test_a_whole_answer_of_an_api_is_released(program, server, path, headers, rows):
     server.body, server.headers = as_csv(range(rows)), headers
     assert program.push(server.origin + path, *STORE)["features"] == rows
+
+
+def test_the_rows_of_parquet_are_counted(program, server):
+    pyarrow.parquet.write_table(pa.table({"id": list(range(10))}), "trees.parquet")
+    server.body = Path("trees.parquet").read_bytes()
+    address = f"{server.origin}/exports/parquet"
+    program.run("push", f"{address}?limit=10", *STORE, code=1).says("10 rows, which is its limit")
+    server.headers = {"X-Total-Count": "10"}
+    assert program.push(address, *STORE)["features"] == 10
 
 
 def test_all_pages_together_are_the_table(program, server):

@@ -3,23 +3,27 @@
 use std::collections::BTreeMap;
 
 use reqwest::header::{self, HeaderMap, HeaderValue};
-use url::Url;
+use url::{Position, Url};
 
-/// The `NAME=VALUE` of each cookie, by host and name. Only the host that has set a cookie gets it.
+/// The `NAME=VALUE` of each cookie, by server and name. Only the server that has set a cookie gets it.
 #[derive(Default)]
 pub(super) struct Cookies(BTreeMap<String, BTreeMap<String, String>>);
+
+/// Returns the host, with its port unless that is the usual one. So a cookie follows a change from HTTP to HTTPS.
+fn server_of(url: &Url) -> &str {
+    &url[Position::BeforeHost..Position::AfterPort]
+}
 
 impl Cookies {
     /// Keeps the cookies that an answer sets.
     pub(super) fn keep(&mut self, url: &Url, headers: &HeaderMap) {
-        let host = url.host_str().unwrap_or_default();
         for line in headers.get_all(header::SET_COOKIE) {
             let line = String::from_utf8_lossy(line.as_bytes());
             let pair = line.split(';').next().unwrap_or_default().trim();
             let Some((name, value)) = pair.split_once('=') else {
                 continue;
             };
-            let of_host = self.0.entry(host.to_owned()).or_default();
+            let of_host = self.0.entry(server_of(url).to_owned()).or_default();
             if value.is_empty() {
                 of_host.remove(name);
             } else {
@@ -30,7 +34,7 @@ impl Cookies {
 
     /// Returns the header `Cookie` of a request.
     pub(super) fn header_for(&self, url: &Url) -> Option<HeaderValue> {
-        let of_host = self.0.get(url.host_str()?)?;
+        let of_host = self.0.get(server_of(url))?;
         let pairs = Vec::from_iter(of_host.values().map(String::as_str));
         let mut value = HeaderValue::from_bytes(pairs.join("; ").as_bytes()).ok()?;
         value.set_sensitive(true);

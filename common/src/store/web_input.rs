@@ -47,12 +47,14 @@ pub(super) struct WebQuestion<'a> {
     pub(super) accepts_gzip: bool,
 }
 
-/// The redirects of one request so far. A further attempt goes on at their end, where the server may prepare the file.
+/// The redirects of one request so far.
 pub(super) struct RedirectChain<'a> {
     url: Url,
     question: WebQuestion<'a>,
     redirects: usize,
     cookies: Cookies,
+    /// Whether a server on the way has said that it prepares the file.
+    pub(super) is_preparing: bool,
 }
 
 impl<'a> RedirectChain<'a> {
@@ -62,6 +64,7 @@ impl<'a> RedirectChain<'a> {
             question,
             redirects: 0,
             cookies: Cookies::default(),
+            is_preparing: false,
         }
     }
 }
@@ -262,6 +265,7 @@ impl WebInput {
             self.has_answered.store(true, Relaxed);
             chain.cookies.keep(&chain.url, answer.headers());
             let status = answer.status();
+            chain.is_preparing |= status == StatusCode::ACCEPTED;
             match (status.as_u16(), location_of(&answer)) {
                 (200, _) => return Ok(answer),
                 (304, _) if chain.question.known.is_some() => return Ok(answer),

@@ -177,6 +177,10 @@ impl WebInput {
                 Ok(answer) => return Ok(answer),
                 Err(failure) => patience.wait(failure).await?,
             }
+            // A redirect can lead to a maintenance page, or to a signed address that has expired by now.
+            if !chain.is_preparing {
+                chain = RedirectChain::new(self.address(), question);
+            }
         }
     }
 

@@ -59,8 +59,12 @@ fn is_utf8(mut bytes: impl Read) -> io::Result<bool> {
     }
 }
 
-/// Returns the number of rows of CSV, or of features of GeoJSON; `None` for other formats, and for a broken file.
+/// Returns the number of rows of CSV, GeoJSON or Parquet; `None` for other formats, and for a broken file.
 pub(super) fn rows_of(file: &Path) -> Option<u64> {
+    #[cfg(feature = "parquet")]
+    if format_of(file).is_some_and(|format| format.remedy == Remedy::Parquet) {
+        return crate::source::parquet::rows_of(file);
+    }
     let mut text = decoded(bytes_of(file)?, None).ok()?;
     let mut start = Vec::new();
     text.by_ref()

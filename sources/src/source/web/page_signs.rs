@@ -29,7 +29,14 @@ const LIMITS: [&str; 13] = [
 ];
 
 /// Parameters with the number of rows that are left out at the start.
-const OFFSETS: [&str; 4] = ["$offset", "$skip", "offset", "resultoffset"];
+const OFFSETS: [&str; 6] = [
+    "$offset",
+    "$skip",
+    "offset",
+    "resultoffset",
+    "skip",
+    "startindex",
+];
 
 /// Parameters with the number of a page, from 1.
 const PAGE_NUMBERS: [&str; 3] = ["page", "page[number]", "pagenumber"];
