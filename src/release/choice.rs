@@ -93,9 +93,11 @@ impl ReleaseFiles {
     }
 
     /// Returns a release from which few parents lead to the last one up to a time. It halves the range
-    /// of the numbers, in which a release that is not offered counts as old enough.
+    /// of the numbers, in which a release that is not offered counts as old enough. So does one that is
+    /// dated after a later release, because the clock of its publisher was ahead.
     async fn soon_after(&self, latest: Release, time: Timestamp) -> Result<Release, Fault> {
-        if latest.written_ms <= time.as_millis() {
+        let is_too_new = |release: &Release| release.written_ms > time.as_millis();
+        if !is_too_new(&latest) {
             return Ok(latest);
         }
         let mut before = 0;
@@ -103,11 +105,17 @@ impl ReleaseFiles {
         while after.number - before > WALKED_RELEASES {
             let middle = before.midpoint(after.number);
             match self.commit_of(&latest, middle).await? {
-                Some(commit) if commit.written_ms > time.as_millis() => after = commit,
+                Some(commit) if is_too_new(&commit) && commit.written_ms <= after.written_ms => {
+                    after = commit;
+                }
                 _ => before = middle,
             }
         }
-        if after.number < latest.number && self.has_twin(&after).await? {
+        if after.number == latest.number {
+            return Ok(latest);
+        }
+        let next = self.commit_of(&latest, after.number + 1).await?;
+        if next.as_ref().is_none_or(is_too_new) && self.has_twin(&after).await? {
             return Ok(after);
         }
         Ok(latest)
