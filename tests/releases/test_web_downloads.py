@@ -71,6 +71,15 @@ def test_a_queue_a_quota_and_an_outage_are_waited_out(program, server, file):
     assert_released(program, file)
 
 
+def test_errors_with_the_status_200_are_waited_out(program, server, file):
+    quota = b'{"error":{"code":429,"message":"Too many requests. Retry after 60 sec."}}'
+    answers = iter([Answer(200, quota), Answer(200, b'{"error":{"code":503,"message":"Down"}}')])
+    server.intercept = lambda _: next(answers, None)
+    program.run("push", server.address, *STORE).says("the error 429", "asking again in 60 s")
+    assert len(server.requests) == 3
+    assert_released(program, file)
+
+
 def test_a_file_is_awaited_where_it_is_prepared(program, server):
     answers = iter([Answer(302, headers={"Location": "/job/7"}), Answer(202), Answer(202)])
     server.intercept = lambda _: next(answers, None)

@@ -17,6 +17,12 @@ pub(crate) struct AnswerPage {
     pub(crate) offset: u64,
     /// Maximum number of rows that it can have.
     pub(crate) limit: Option<u64>,
+    /// The number that its URL gives it among the pages.
+    pub(crate) number: Option<u64>,
+    /// URL of the last page, with sorted parameters, if that is a later one.
+    pub(crate) last: Option<String>,
+    /// Whether a link names it as the last page.
+    pub(crate) is_last: bool,
     /// Number of rows on all pages.
     pub(crate) total: Option<u64>,
     /// Address of the next page, with sorted parameters.
@@ -37,15 +43,19 @@ pub(super) struct AnswerGap {
 
 /// The downloads of a run, by their addresses.
 #[derive(Default)]
-pub(super) struct AnswerTally(BTreeMap<Vec<String>, AnswerPage>);
+pub(super) struct AnswerTally {
+    pages: BTreeMap<Vec<String>, AnswerPage>,
+    /// Whether the members of their GeoJSON show where the pages end.
+    pub(super) has_end_in_body: bool,
+}
 
 impl AnswerTally {
     pub(super) fn add(&mut self, page: AnswerPage) {
-        self.0.insert(page.addresses.clone(), page);
+        self.pages.insert(page.addresses.clone(), page);
     }
 
     pub(super) fn gap(&self) -> Option<AnswerGap> {
-        self.0.values().find_map(|page| {
+        self.pages.values().find_map(|page| {
             let sign = self.open_sign(page)?;
             Some(AnswerGap {
                 cause: format!("{} is one page of an answer: {sign}", page.source),
@@ -56,7 +66,7 @@ impl AnswerTally {
 
     /// Returns a sign of further rows that the other downloads do not have.
     fn open_sign(&self, page: &AnswerPage) -> Option<String> {
-        let all = || self.0.values();
+        let all = || self.pages.values();
         let siblings = || all().filter(|other| other.table == page.table);
         let is_next = |other: &AnswerPage, of: &AnswerPage| {
             let next = of.next.as_ref();
@@ -81,6 +91,9 @@ impl AnswerTally {
         if (page.has_previous || page.offset > 0) && !all().any(is_before) {
             return Some("other rows come before it".to_owned());
         }
+        if let Some(sign) = self.open_position(page) {
+            return Some(sign.to_owned());
+        }
         if let Some(total) = page.total {
             let is_linked = |other: &AnswerPage| {
                 other.next.is_some() || all().any(|before| is_next(other, before))
@@ -99,11 +112,46 @@ impl AnswerTally {
         let is_continued = page.next.is_some() || siblings().any(is_after);
         (!is_continued).then(|| format!("it has {limit} rows, which is its limit"))
     }
+
+    /// Returns what the number of a page, or its link to the last one, shows to be missing.
+    fn open_position(&self, page: &AnswerPage) -> Option<&'static str> {
+        if page.total.is_some() {
+            return None;
+        }
+        let all = || self.pages.values();
+        let siblings = || all().filter(|other| other.table == page.table);
+        let number_of = |page: &AnswerPage| page.number.unwrap_or(1);
+        let is_later =
+            |other: &AnswerPage| number_of(other) > number_of(page) || other.offset > page.offset;
+        let is_continued = page.next.is_some() || siblings().any(is_later);
+        if let Some(last) = &page.last
+            && !is_continued
+            && !all().any(|other| other.addresses.contains(last))
+        {
+            return Some("its header Link names a later page as the last one");
+        }
+        // A limit makes an offset of the number. For an archive or a database, it is that of a page of a web site.
+        if page.limit.is_some() || page.rows.is_none() {
+            return None;
+        }
+        let number = page.number?;
+        let is_linked = all()
+            .filter_map(|other| other.next.as_ref())
+            .any(|next| page.addresses.contains(next));
+        if number > 1 && !is_linked && !siblings().any(|other| number_of(other) == number - 1) {
+            return Some("other rows come before it");
+        }
+        let is_short = page.rows == Some(0) || siblings().any(|other| other.rows > page.rows);
+        let is_last =
+            is_short || is_linked || page.is_last || page.has_previous || self.has_end_in_body;
+        (!is_continued && !is_last)
+            .then_some("its URL has the number of a page, and no shorter page shows the end")
+    }
 }
 
 impl std::fmt::Debug for AnswerTally {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "AnswerTally({})", self.0.len())
+        write!(f, "AnswerTally({})", self.pages.len())
     }
 }
 

@@ -190,6 +190,12 @@ impl InputNotes {
         )))
     }
 
+    /// Returns whether a collection is not even a whole page.
+    #[doc(hidden)]
+    pub fn has_broken_page(&self) -> bool {
+        self.0.lock().pages.broken().is_some()
+    }
+
     pub(crate) fn add_answer(&self, page: AnswerPage) {
         self.0.lock().answers.add(page);
     }
@@ -210,6 +216,8 @@ impl InputNotes {
     }
 
     pub(super) fn add_page(&self, source: &str, page: &PageFacts) {
-        self.0.lock().pages.add(source, page);
+        let mut noted = self.0.lock();
+        noted.answers.has_end_in_body |= page.shows_position();
+        noted.pages.add(source, page);
     }
 }

@@ -52,18 +52,32 @@ pub(super) struct PageFacts {
     pub(super) features: u64,
     /// Number of features on all pages.
     total: Option<u64>,
+    /// The member `count`. Some servers count all pages in it, and others only this one.
+    count: Option<u64>,
     /// Number of features that the server says it has sent.
     returned: Option<u64>,
     /// The member which says that another page follows.
     next: Option<&'static str>,
     has_previous: bool,
     has_links: bool,
+    /// Whether a member says that no page follows.
+    is_last: bool,
     error: Option<String>,
     /// Names of the properties of the first feature. The pages of one table have the same.
     columns: Vec<String>,
 }
 
 impl PageFacts {
+    /// Returns whether its members show if a page follows.
+    pub(super) fn shows_position(&self) -> bool {
+        self.total().is_some() || self.next.is_some() || self.has_previous || self.is_last
+    }
+
+    fn total(&self) -> Option<u64> {
+        self.total
+            .or(self.count.filter(|count| *count > self.features))
+    }
+
     /// Looks at the first feature.
     pub(super) fn take_first(&mut self, feature: &[u8]) {
         let properties =
@@ -88,6 +102,7 @@ impl PageFacts {
                         "exceededTransferLimit" | "numberMatched" => self.take_one(inner, value),
                         _ if matches!(name, "properties" | "context") => {}
                         "total" if name != "metadata" => self.take_one("numberMatched", value),
+                        "count" if name == "metadata" => {}
                         "links" | "error" | "errors" | "exceptions" => {}
                         _ => self.take_one(inner, value),
                     }
@@ -106,12 +121,20 @@ impl PageFacts {
         let is_link = value.as_str().is_some_and(|link| !link.is_empty());
         match name {
             _ if TOTALS.contains(&name) => self.total = self.total.max(number),
+            "count" => self.count = number,
             "numberReturned" => self.returned = number,
             "exceededTransferLimit" if *value == true || *value == "true" => {
                 self.next = Some(EXCEEDED);
             }
-            "hasMore" | "has_more" if *value == true => self.link("next"),
-            _ if is_link && NEXT_PAGES.contains(&name) => self.link("next"),
+            "hasMore" if *value == true => self.continue_by("hasMore"),
+            "has_more" if *value == true => self.continue_by("has_more"),
+            "hasMore" | "has_more" => self.is_last = true,
+            _ if NEXT_PAGES.contains(&name) => {
+                match NEXT_PAGES.into_iter().find(|member| *member == name) {
+                    Some(member) if is_link => self.continue_by(member),
+                    _ => self.is_last |= value.is_null(),
+                }
+            }
             "previous" if is_link => self.link("prev"),
             "links" | "_links" => {
                 let listed = value.as_array().into_iter().flatten();
@@ -129,6 +152,11 @@ impl PageFacts {
             }
             _ => {}
         }
+    }
+
+    fn continue_by(&mut self, member: &'static str) {
+        self.has_links = true;
+        self.next = Some(member);
     }
 
     fn link(&mut self, relation: &str) {
@@ -172,7 +200,7 @@ impl PageTally {
             _ => None,
         };
         self.broken = self.broken.take().or(broken);
-        if let Some(total) = page.total.filter(|total| *total > features) {
+        if let Some(total) = page.total().filter(|total| *total > features) {
             if self.counted.len() < MAX_TOTALS {
                 let first = || (source.to_owned(), 0);
                 self.counted.entry(total).or_insert_with(first).1 += features;
@@ -233,7 +261,13 @@ impl PageTally {
                 let has_end = self.last.get(columns).is_some_and(|last| last <= largest)
                     || self.has_empty_last
                     || self.has_linked_last && *sign != EXCEEDED;
-                (!has_end).then(|| format!("{source} is one page of an answer: it has {sign}"))
+                let kind = if NEXT_PAGES.contains(sign) {
+                    "the member "
+                } else {
+                    ""
+                };
+                (!has_end)
+                    .then(|| format!("{source} is one page of an answer: it has {kind}{sign}"))
             });
         let later = self.later.as_ref().filter(|_| !self.has_first);
         let later = later.map(|source| {

@@ -172,16 +172,30 @@ impl<'a> Input<'a> {
         }
     }
 
+    /// Returns what to do if the members of GeoJSON show that features are missing.
+    fn advice_for_collections(&self, reader: &TableReader) -> String {
+        const NAME_ALL: &str = "name all pages in one command";
+        const ACCEPT: &str = "if you want only these rows, accept the page";
+        match &self.facts.sources[..] {
+            sources if !sources.iter().any(|source| is_address(&source.name)) => {
+                NAME_ALL.to_owned()
+            }
+            _ if reader.notes.has_broken_page() => "try again later".to_owned(),
+            [only] => Setting::AcceptPage.after(format!(
+                "{NAME_ALL}; if it is an OGC API, {}\n{ACCEPT}",
+                advice_for_pages(&only.name)
+            )),
+            _ => Setting::AcceptPage.after(format!("{NAME_ALL}; {ACCEPT}")),
+        }
+    }
+
     fn check(&self, reader: &TableReader) -> Result<(), Fault> {
         if let Some((faulty, first)) = &self.faulty {
             return Err(refusal(reader, first, *faulty, self.valid + faulty));
         }
         if let Some(cause) = reader.notes.missing_pages(0) {
             let advice = reader.notes.advice_for_pages();
-            let advice = advice.unwrap_or_else(|| match &self.facts.sources[..] {
-                [only] if is_address(&only.name) => advice_for_pages(&only.name),
-                _ => "name all pages in one command".to_owned(),
-            });
+            let advice = advice.unwrap_or_else(|| self.advice_for_collections(reader));
             return Err(Fault::malformed(format!(
                 "cannot push the input: {cause}; {advice}"
             )));

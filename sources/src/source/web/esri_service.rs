@@ -1,16 +1,18 @@
 //! The address of an ArcGIS service, and the requests to it. An error can come with the status 200.
 
-use std::{cell::Cell, time::Duration};
+use std::cell::Cell;
 
 use geoclaim_common::{
     Fault, FaultKind, limits,
     store::{Setback, WebFailure, WebInput},
 };
 use serde::{Deserialize, de::DeserializeOwned};
-use serde_json::Value;
 use url::{Url, form_urlencoded};
 
-use super::esri_json::{integer, mended};
+use super::{
+    esri_json::mended,
+    reported_error::{ErrorMembers, ReportedError},
+};
 use crate::read::RowExclusion;
 
 /// Number of times that a question is repeated if the address is the more likely cause of its error.
@@ -40,55 +42,6 @@ enum AddressProof {
     Nothing,
     Service,
     Query,
-}
-
-/// The members of an answer that report an error.
-#[derive(Deserialize)]
-struct EsriFailure {
-    error: Option<Value>,
-    /// The Web Adaptor has these three instead.
-    #[serde(default)]
-    status: Value,
-    #[serde(default)]
-    messages: Value,
-    #[serde(default)]
-    code: Value,
-}
-
-/// An error that a service reports.
-struct EsriError {
-    code: Option<i64>,
-    words: String,
-    is_of_adaptor: bool,
-}
-
-impl EsriFailure {
-    fn error(&self) -> Option<EsriError> {
-        let is_of_adaptor = self.error.is_none() && self.status == "error";
-        let error = self.error.as_ref();
-        let error = error.or(is_of_adaptor.then_some(&self.messages))?;
-        let lists = [error, &error["details"]].into_iter();
-        let details = lists.filter_map(Value::as_array).flatten();
-        let texts = [error, &error["message"]].into_iter().chain(details);
-        let mut texts = Vec::from_iter(texts.filter_map(Value::as_str));
-        texts.dedup();
-        Some(EsriError {
-            code: integer(&error["code"]).or_else(|| integer(&self.code)),
-            words: texts.join(" "),
-            is_of_adaptor,
-        })
-    }
-}
-
-/// Returns the pause that words such as "Retry after 60 sec." ask for.
-fn named_wait(words: &str) -> Option<Duration> {
-    let words = words.to_lowercase();
-    let rest = words.split_once("retry after")?.1.trim_start();
-    let unit = rest.trim_start_matches(|letter: char| letter.is_ascii_digit());
-    let number: u64 = rest[..rest.len() - unit.len()].parse().ok()?;
-    let is_minutes = unit.trim_start().starts_with("min");
-    let seconds = number.saturating_mul(if is_minutes { 60 } else { 1 });
-    Some(Duration::from_secs(seconds))
 }
 
 impl<'a> EsriService<'a> {
@@ -214,7 +167,7 @@ impl<'a> EsriService<'a> {
         if json.trim_ascii_start().starts_with(b"<") {
             return Err(self.web_page());
         }
-        let mut failure = serde_json::from_slice::<EsriFailure>(&json);
+        let mut failure = serde_json::from_slice::<ErrorMembers>(&json);
         if failure.as_ref().is_err_and(serde_json::Error::is_syntax) {
             json = mended(&json);
             failure = serde_json::from_slice(&json);
@@ -262,18 +215,17 @@ impl<'a> EsriService<'a> {
         self.input.fault(FaultKind::Malformed, cause).into()
     }
 
-    fn refusal(&self, error: &EsriError) -> WebFailure {
-        let EsriError { code, words, .. } = error;
-        let shown_code = code.map(|code| format!(" {code}")).unwrap_or_default();
-        let cause = format!("the service reports the error{shown_code} {words:?}");
+    fn refusal(&self, error: &ReportedError) -> WebFailure {
+        let ReportedError { code, words, .. } = error;
+        let cause = format!("the service reports {}", error.shown());
+        if let Some(quota) = error.quota() {
+            return self.passing(quota, &cause);
+        }
         let lasting = |kind, advice| self.input.fault(kind, format!("{cause}; {advice}"));
         let proof = self.proof.get();
         let is_proven = proof == AddressProof::Query
             || (proof == AddressProof::Service && self.condition.is_none());
-        let wait = named_wait(words);
         let setback = match code {
-            _ if wait.is_some() => Setback::Busy(wait),
-            Some(429) => Setback::Busy(None),
             Some(401 | 403 | 498 | 499) => {
                 let advice = "add a valid ?token=TOKEN to the address";
                 return lasting(FaultKind::Configuration, advice).into();
@@ -307,18 +259,5 @@ impl<'a> EsriService<'a> {
             failure.fault = lasting(FaultKind::Unavailable, advice);
         }
         failure
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_quota_names_its_pause() {
-        let seconds = |words| named_wait(words).map(|wait| wait.as_secs());
-        assert_eq!(seconds("(6000) per Minute. Retry after 60 sec."), Some(60));
-        assert_eq!(seconds("retry after 2 minutes"), Some(120));
-        assert_eq!(seconds("Retry after a while"), None);
     }
 }

@@ -4,20 +4,24 @@ use std::path::Path;
 
 use geoclaim_common::{
     Fault, FaultKind, platform,
-    store::{Validators, WebInput},
+    store::{SavedFile, Setback, Validators, WebFailure, WebInput},
 };
 
 use super::{
     AnswerFacts, Fetched, FetchedFile,
     downloaded_text::encoding_of,
     file_name::{name_of, with_ending},
-    page_signs::page_of,
+    page_signs::{page_of, socrata_export},
+    reported_error::ErrorMembers,
     unpack::{by_hand, unpacked},
 };
 use crate::{
     read::{Remedy, file_start},
     source::files::format_of,
 };
+
+/// Maximum length of an answer that can be an error in place of the file, in bytes.
+const ERROR_BYTES: u64 = 16 << 10;
 
 /// Returns `None` if the server still has the `known` file.
 pub(super) async fn fetch(
@@ -26,7 +30,7 @@ pub(super) async fn fetch(
     known: Option<&Validators>,
 ) -> Result<Option<Fetched>, Fault> {
     let unnamed = folder.join(".download");
-    let Some(saved) = input.save(&unnamed, known).await? else {
+    let Some(saved) = save_data(input, &unnamed, known).await? else {
         return Ok(None);
     };
     let start = file_start(&unnamed).unwrap_or_default();
@@ -46,7 +50,7 @@ pub(super) async fn fetch(
         )),
         _ => None,
     });
-    if let Some(refusal) = refusal {
+    if let Some(refusal) = refusal.or_else(|| refusal_of_socrata(&saved, &start)) {
         return Err(input.fault(FaultKind::Configuration, refusal));
     }
     let content_type = saved.header("Content-Type").unwrap_or_default();
@@ -60,4 +64,52 @@ pub(super) async fn fetch(
         service: None,
     };
     Ok(Some(Fetched { file, answer }))
+}
+
+/// Downloads the file, and waits out the errors that the server sends in its place.
+async fn save_data(
+    input: &WebInput,
+    path: &Path,
+    known: Option<&Validators>,
+) -> Result<Option<SavedFile>, Fault> {
+    let mut patience = input.patience();
+    loop {
+        let Some(saved) = input.save(path, known).await? else {
+            return Ok(None);
+        };
+        match passing_error(input, path) {
+            Some(failure) => patience.wait(failure).await?,
+            None => return Ok(Some(saved)),
+        }
+    }
+}
+
+/// Returns the error in a download, if a later attempt can succeed. The readers refuse the others.
+fn passing_error(input: &WebInput, path: &Path) -> Option<WebFailure> {
+    if std::fs::metadata(path).ok()?.len() > ERROR_BYTES {
+        return None;
+    }
+    let json = std::fs::read(path).ok()?;
+    let error = serde_json::from_slice::<ErrorMembers>(&json)
+        .ok()?
+        .error()?;
+    let setback = error.quota().or(match error.code {
+        Some(502 | 503) => Some(Setback::Outage),
+        Some(408 | 500 | 504) => Some(Setback::Failed),
+        _ => None,
+    })?;
+    let cause = format!("the server reports {}; try again later", error.shown());
+    let fault = input.fault(FaultKind::Unavailable, cause);
+    Some(WebFailure { fault, setback })
+}
+
+/// Returns why the plain JSON of Socrata is not read.
+fn refusal_of_socrata(saved: &SavedFile, start: &[u8]) -> Option<String> {
+    let export = socrata_export(saved)?;
+    let has_features = memchr::memmem::find(start, b"\"Feature\"").is_some();
+    (start.trim_ascii_start().starts_with(b"[") && !has_features).then(|| {
+        format!(
+            "it is plain JSON from the API of Socrata, not GeoJSON; use the full export {export}"
+        )
+    })
 }

@@ -36,6 +36,8 @@ mod markup;
 mod page_signs;
 #[cfg(feature = "http")]
 mod page_size;
+#[cfg(feature = "http")]
+mod reported_error;
 mod service_layer;
 #[cfg(feature = "http")]
 mod staged_metadata;

@@ -1,4 +1,4 @@
-//! Finds the signs of further pages in the address and the headers of a download.
+//! Finds the signs of further pages in the URL and the headers of a download.
 
 use std::path::Path;
 
@@ -29,17 +29,31 @@ const LIMITS: [&str; 13] = [
 ];
 
 /// Parameters with the number of rows that are left out at the start.
-const OFFSETS: [&str; 6] = [
+const OFFSETS: [&str; 9] = [
     "$offset",
     "$skip",
+    "_offset",
     "offset",
+    "page[offset]",
     "resultoffset",
     "skip",
+    "start_index",
     "startindex",
 ];
 
 /// Parameters with the number of a page, from 1.
-const PAGE_NUMBERS: [&str; 3] = ["page", "page[number]", "pagenumber"];
+const PAGE_NUMBERS: [&str; 7] = [
+    "_page",
+    "page",
+    "page[number]",
+    "page_number",
+    "pageno",
+    "pagenum",
+    "pagenumber",
+];
+
+/// Parameters with a query, which can end in `LIMIT` and `OFFSET`.
+const QUERIES: [&str; 3] = ["$query", "q", "sql"];
 
 /// Headers with the number of rows on all pages.
 const TOTALS: [&str; 10] = [
@@ -84,10 +98,10 @@ const OPENDATASOFT_ROWS: u64 = 10;
 
 /// Returns what a download shows of the pages around it. Blocks.
 pub(super) fn page_of(address: &Url, saved: &SavedFile, file: &Path) -> AnswerPage {
-    let number_in = |names: &[&str]| {
-        let text = parameter(&saved.url, names).or_else(|| parameter(address, names));
-        text?.trim().parse::<u64>().ok()
-    };
+    let number_in = |names: &[&str]| number_of(&saved.url, names).or(number_of(address, names));
+    let query = parameter(&saved.url, &QUERIES).or(parameter(address, &QUERIES));
+    let query = PagedQuery::of(&query.unwrap_or_default());
+    let paging = [&LIMITS[..], &OFFSETS, &PAGE_NUMBERS, &QUERIES].concat();
     let header_number = |name: &str| saved.header(name)?.trim().parse::<u64>().ok();
     let links = saved.header("Link").unwrap_or_default();
     let range = saved.header("Content-Range");
@@ -104,17 +118,19 @@ pub(super) fn page_of(address: &Url, saved: &SavedFile, file: &Path) -> AnswerPa
             with_sorted_query(address, &[]),
             with_sorted_query(&saved.url, &[]),
         ],
-        table: with_sorted_query(address, &[&LIMITS[..], &OFFSETS, &PAGE_NUMBERS].concat()),
+        table: format!("{} {}", with_sorted_query(address, &paging), query.rest),
         rows: None,
-        offset: number_in(&OFFSETS).unwrap_or(0),
-        limit: number_in(&LIMITS),
+        offset: number_in(&OFFSETS).or(query.offset).unwrap_or(0),
+        limit: number_in(&LIMITS).or(query.limit),
+        number: number_in(&PAGE_NUMBERS),
+        last: None,
+        is_last: false,
         total: total.or(range.and_then(|range| range.total)),
         has_previous: link(&links, "prev").or(link(&links, "previous")).is_some(),
         cut_by: None,
         next,
-        advice: "use the address of the full export, or name all pages in one command".to_owned(),
+        advice: "use the URL of the full export, or name all pages in one command".to_owned(),
     };
-    // Without a limit, the number can be that of a page of a web site.
     if page_number > 1
         && let Some(limit) = page.limit
     {
@@ -137,19 +153,73 @@ pub(super) fn page_of(address: &Url, saved: &SavedFile, file: &Path) -> AnswerPa
             page.limit = Some(range.rows);
         }
     }
-    let is_socrata = add_socrata(&mut page, saved);
+    if let Some(last) = link(&links, "last").and_then(|target| saved.url.join(target).ok()) {
+        add_last(&mut page, &last);
+    }
+    let socrata = socrata_export(saved);
+    if let Some(export) = &socrata {
+        page.limit = number_in(&["$limit"])
+            .or(query.limit)
+            .or(Some(SOCRATA_ROWS));
+        page.advice =
+            format!("use the full export {export}, or give a $limit above the number of rows");
+    }
     add_opendatasoft(&mut page, &saved.url);
-    if page.limit.or(page.total).is_some() || page.next.is_some() || page.offset > 0 {
+    if page.limit.or(page.total).or(page.number).is_some() || page.next.is_some() || page.offset > 0
+    {
         let announced = header_number("OGC-NumberReturned").or(range.map(|range| range.rows));
         page.rows = rows_of(file).or(announced);
     }
-    if is_socrata && page.rows == Some(SOCRATA_MAX_ROWS) {
+    if socrata.is_some() && page.rows == Some(SOCRATA_MAX_ROWS) {
         page.limit = page.rows;
     }
     page
 }
 
-/// Returns an address in a form that can be compared, without some parameters.
+fn number_of(url: &Url, names: &[&str]) -> Option<u64> {
+    parameter(url, names)?.trim().parse().ok()
+}
+
+/// Adds a link to the last page. The only page has one too, often in another spelling.
+fn add_last(page: &mut AnswerPage, last: &Url) {
+    let target = with_sorted_query(last, &[]);
+    page.is_last = match (number_of(last, &PAGE_NUMBERS), number_of(last, &OFFSETS)) {
+        (Some(number), _) => number <= page.number.unwrap_or(1),
+        (None, Some(offset)) => offset <= page.offset,
+        (None, None) => page.addresses.contains(&target),
+    };
+    page.last = (!page.is_last).then_some(target);
+}
+
+/// A query in SQL, or in the language of Socrata.
+struct PagedQuery {
+    limit: Option<u64>,
+    offset: Option<u64>,
+    /// Its other words, which all its pages share.
+    rest: String,
+}
+
+impl PagedQuery {
+    fn of(text: &str) -> Self {
+        let text = text.trim_end().trim_end_matches(';');
+        let mut words = Vec::from_iter(text.split_whitespace());
+        let mut take = |keyword: &str| {
+            let at = words
+                .iter()
+                .rposition(|word| word.eq_ignore_ascii_case(keyword))?;
+            let number = words.get(at + 1)?.parse::<u64>().ok()?;
+            words.drain(at..at + 2);
+            Some(number)
+        };
+        Self {
+            limit: take("limit"),
+            offset: take("offset"),
+            rest: words.join(" "),
+        }
+    }
+}
+
+/// Returns a URL in a form that can be compared, without some parameters.
 fn with_sorted_query(url: &Url, left_out: &[&str]) -> String {
     let mut pairs = Vec::from_iter(url.query_pairs());
     pairs.retain(|(name, _)| !left_out.contains(&&*name.to_lowercase()));
@@ -167,8 +237,10 @@ fn link<'a>(header: &'a str, relation: &str) -> Option<&'a str> {
             name.trim().eq_ignore_ascii_case("rel").then_some(value)
         })?;
         let mut relations = relations.split([' ', '"', '\'']);
+        // A web archive links to the other versions of a whole file.
+        let is_version = relations.clone().any(|name| name == "memento");
         let is_it = relations.any(|name| name.eq_ignore_ascii_case(relation));
-        is_it.then_some(target)
+        (is_it && !is_version).then_some(target)
     })
 }
 
@@ -197,8 +269,8 @@ impl RowRange {
     }
 }
 
-/// Adds the default limit and the export of Socrata. Returns whether the answer is from its API.
-fn add_socrata(page: &mut AnswerPage, saved: &SavedFile) -> bool {
+/// Returns the URL of the full export, if the answer is from the API of Socrata.
+pub(super) fn socrata_export(saved: &SavedFile) -> Option<String> {
     let url = &saved.url;
     let (folder, name) = url.path().rsplit_once('/').unwrap_or_default();
     let (id, ending) = name.split_once('.').unwrap_or((name, ""));
@@ -209,26 +281,14 @@ fn add_socrata(page: &mut AnswerPage, saved: &SavedFile) -> bool {
         .iter()
         .any(|name| saved.header(name).is_some());
     if is_export || !(has_path || has_header) {
-        return false;
+        return None;
     }
-    let query = parameter(url, &["$query"]).unwrap_or_default();
-    let words = Vec::from_iter(query.split_whitespace());
-    let after = |keyword: &str| {
-        let at = words
-            .iter()
-            .rposition(|word| word.eq_ignore_ascii_case(keyword))?;
-        words.get(at + 1)?.parse::<u64>().ok()
-    };
-    let limit = parameter(url, &["$limit"]).and_then(|text| text.parse().ok());
-    page.limit = limit.or(after("limit")).or(Some(SOCRATA_ROWS));
-    page.offset = after("offset").unwrap_or(page.offset);
     let origin = url.origin().ascii_serialization();
     let id = if is_id { id } else { "ID" };
     let format = if ending == "geojson" { ending } else { "csv" };
-    page.advice = format!(
-        "use the full export {origin}/api/views/{id}/rows.{format}?accessType=DOWNLOAD, or give a $limit above the number of rows"
-    );
-    true
+    Some(format!(
+        "{origin}/api/views/{id}/rows.{format}?accessType=DOWNLOAD"
+    ))
 }
 
 /// Adds the default limit and the export of the search of Opendatasoft.
