@@ -28,6 +28,13 @@ fn no_snapshot() -> Fault {
     Fault::new(FaultKind::Missing, detail)
 }
 
+/// Returns the start of the error for a name that the store knows neither as a dataset nor as a topic.
+fn not_found(name: &str) -> String {
+    format!(
+        "cannot find the dataset {name}: the store has no release of it, and no snapshot of topic {name}"
+    )
+}
+
 /// Returns the name of the folder with the snapshots: `TOPIC`, or `TOPIC.ID` for a local topic.
 async fn folder(store: &Store, topic: Option<&str>) -> Result<String, Fault> {
     let listed = store.list_with_delimiter(Some(&Path::from(STATE))).await?;
@@ -44,11 +51,18 @@ async fn folder(store: &Store, topic: Option<&str>) -> Result<String, Fault> {
     let wanted: Vec<&&str> = all.iter().filter(is_wanted).collect();
     let why = match (&wanted[..], topic) {
         ([only], _) => return Ok((**only).to_owned()),
+        (_, Some(name)) if all.is_empty() => {
+            let detail = format!(
+                "{}; check the name and the store; if it is a stream, connect to its topic",
+                not_found(name)
+            );
+            return Err(Fault::new(FaultKind::Missing, detail));
+        }
         _ if all.is_empty() => return Err(no_snapshot()),
-        ([], Some(topic)) => format!("it has no snapshot of topic {topic}"),
-        _ => "it has snapshots of several topics".to_owned(),
+        ([], Some(name)) => not_found(name),
+        _ => "cannot read from the store alone: it has snapshots of several topics".to_owned(),
     };
     let names = all.join(", ");
-    let detail = format!("cannot read from the store alone: {why}; name one of {names}");
+    let detail = format!("{why}; name one of {names}");
     Err(Fault::configuration(detail).about(Setting::Topic))
 }

@@ -226,3 +226,32 @@ def test_a_page_with_a_wrong_checksum_is_refused(program):
     with pytest.raises(OSError, match="CRC"):
         pyarrow.parquet.read_table("source.parquet", page_checksum_verification=True)
     program.run("push", "source.parquet", *STORE, code=1).says("checksum")
+
+
+def test_a_column_of_short_integers_keeps_its_long_ones(program, file):
+    write_gpkg(points(), 4326)
+    edit("ALTER TABLE source ADD people MEDIUMINT; ALTER TABLE source ADD depth SMALLINT")
+    edit("UPDATE source SET people = iif(id = 1, 5000000000, 3), depth = iif(id = 1, -32769, NULL)")
+    program.run("push", "source.gpkg", *STORE).says('["people", "depth"]', "wider")
+    program.pull(file, *STORE)
+    assert file.query("SELECT people, depth FROM source ORDER BY id") == [(5000000000, -32769), (3, None)]
+    edit("UPDATE source SET people = 3, depth = NULL")
+    assert changes(program.push("source.gpkg", *STORE)) == (0, 1, 0)
+
+
+def test_a_boolean_that_is_neither_0_nor_1_is_named(program):
+    write_gpkg(points(), 4326)
+    edit("ALTER TABLE source ADD lit BOOLEAN; UPDATE source SET lit = id")
+    program.run("push", "source.gpkg", *STORE).says('"lit"', "2 (id 2)", "read as true")
+    program.run("publish", "source.gpkg", "--local=data").says('"lit"', "read as true")
+    assert '"lit"' not in program.run("push", "source.gpkg", "--drop-columns=lit", "--store=other", "--dataset=source").said
+
+
+def test_a_view_of_numbers_without_a_type_is_read_as_its_table(program):
+    write_gpkg(points(), 4326)
+    edit("CREATE TABLE extra (a, b); INSERT INTO extra VALUES (1, 2.5); CREATE VIEW seen AS SELECT * FROM extra")
+    for layer in ["extra", "seen"]:
+        store = ["--store=store", f"--dataset={layer}"]
+        program.push("source.gpkg", f"--input-layer={layer}", *store)
+        program.run("export", "export.parquet", *store)
+        assert pyarrow.parquet.read_table("export.parquet", columns=["a", "b"]).to_pylist() == [{"a": "1", "b": "2.5"}]

@@ -160,3 +160,16 @@ def test_the_ids_of_an_export_do_not_carry_a_dropped_column_on(program):
     export(program)
     run = program.run("push", "export.parquet", "--drop-columns=code", "--store=store", "--dataset=public", code=1)
     run.says("the ids are the values of", "code")
+
+
+@pytest.mark.parametrize("time", ["2024-01-02T03:04:05+02:00", "2024-01-02T03:04:05Z"])
+def test_the_times_of_csv_return_from_a_geopackage(program, time):
+    Path("trees.csv").write_text(f"id,seen,lon,lat\n1,{time},8,47\n")
+    program.push("trees.csv", *STORE)
+    assert_returns(program, name="export.gpkg")
+
+
+def test_the_export_of_an_unknown_dataset_says_so(program):
+    program.push(write_trees(has_ids=True), *STORE)
+    run = program.run("export", "store/releases/none/", "export.gpkg", code=1).says("cannot find the dataset none")
+    assert "geoclaim snapshot" not in run.said

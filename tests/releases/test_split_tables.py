@@ -181,6 +181,22 @@ def test_a_fallback_to_json_is_named_and_changes_the_schema(program, one, other)
     assert all(word in warning for word in ['"tags"', "a.parquet", "b.parquet", "JSON"])
 
 
+def test_floats_beside_an_integer_that_they_would_round_are_decimals(program):
+    for key, number in enumerate([2**53 + 1, 0.5]):
+        pyarrow.parquet.write_table(pa.table({"id": [key], "size": [number], "sizes": [[number]]}), f"{key}.parquet")
+    program.push("?.parquet", *STORE)
+    assert list(map(Decimal, values(program, "size"))) == [2**53 + 1, Decimal("0.5")]
+    assert [Decimal(size) for [size] in values(program, "sizes")] == [2**53 + 1, Decimal("0.5")]
+    assert not program.push("?.parquet", *STORE)["is_new"]
+
+
+def test_numbers_with_another_decimal_mark_than_the_given_one_are_named(program):
+    write("a.csv", "id;size;lon;lat\n1;1,5;8,1;47,1\n")
+    write("b.csv", 'id,size,lon,lat\n2,"1,234",8.1,47.1\n3,2.5,8.1,47.1\n')
+    program.run("push", "?.csv", *STORE, "--decimal-mark=comma").says('"size" of b.csv', '"2.5"', "stays text")
+    assert values(program, "size") == ["1,5", "1,234", "2.5"]
+
+
 def test_a_date_beside_an_instant_is_named(program):
     pyarrow.parquet.write_table(pa.table({"id": [1], "seen": [date(2024, 5, 1)]}), "a.parquet")
     pyarrow.parquet.write_table(pa.table({"id": [2], "seen": [datetime(2024, 5, 1, 12, tzinfo=UTC)]}), "b.parquet")

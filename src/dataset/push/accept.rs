@@ -230,6 +230,7 @@ impl Acceptance<'_> {
         self.surveyor.add_ids(&rows);
         self.surveyor.add_widths(&rows);
         self.surveyor.add_filled(&rows);
+        self.surveyor.survey.long_integers.add(&rows);
         let before = self.problems.len();
         for (row, why) in oversized(&rows, self.reader.settings().body_bytes) {
             if !rows.id(row).is_empty() {

@@ -124,6 +124,7 @@ impl<'a> ColumnFacts<'a> {
         }
         let kinds = Vec::from_iter(distinct.iter().map(|part| &part.column.kind));
         let common = common_type_of(kinds.iter().copied());
+        let common = self.survey.long_integers.held_by(name, &common);
         if kinds.len() < 2 {
             let values = self.survey.properties.values(name);
             if values.is_some_and(|values| values.are_mixed()) {
@@ -141,7 +142,9 @@ impl<'a> ColumnFacts<'a> {
         let standing = self.standing(name).map(|column| column.typed().kind);
         // Earlier versions have united fewer types, and their datasets continue as they are.
         match (standing, &common) {
-            (Some(CellType::Numeric), CellType::Decimal { .. }) => return CellType::Numeric,
+            (Some(CellType::Numeric), CellType::Decimal { .. } | CellType::Float64) => {
+                return CellType::Numeric;
+            }
             (Some(CellType::Json), wider)
                 if wider.is_nested() || (has_dates && *wider != CellType::Json) =>
             {

@@ -1,6 +1,6 @@
 //! An export of a table that is pushed back keeps what its file cannot say about the table.
 
-use geoclaim_common::{Fault, schema::ColumnType};
+use geoclaim_common::{Fault, schema::ColumnType, values::CellType};
 use geoclaim_producer::source::WrittenLayer;
 use geoclaim_table::{TableKey, TableShape, description::TableDescription};
 
@@ -28,6 +28,10 @@ pub(super) fn continue_shape(shape: &mut TableShape, before: &TableShape, survey
         // An export writes a column without a type as text.
         let is_still_empty = old.kind == ColumnType::Null && !survey.filled.contains(&old.name);
         if column.kind == ColumnType::Text && (is_still_empty || old.kind == ColumnType::Text) {
+            column.clone_from(old);
+        }
+        // An export writes times that were texts as timestamps.
+        if column.kind == old.kind && matches!(old.typed().kind, CellType::TimeText(_)) {
             column.clone_from(old);
         }
     }

@@ -29,6 +29,7 @@ mod guards;
 mod ids;
 #[warn(clippy::too_many_lines, clippy::match_bool)]
 mod input;
+mod long_integers;
 #[cfg(feature = "parquet")]
 mod opening;
 mod preview;

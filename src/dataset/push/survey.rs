@@ -11,6 +11,8 @@ use geoclaim_geometry::{
 use geoclaim_producer::{IdRule, publish::table::SourceFacts};
 use geoclaim_table::{Rows, arrow_array::cast::AsArray as _};
 
+use super::long_integers::LongIntegers;
+
 /// Findings about some rows.
 #[derive(Debug, Default)]
 pub(super) struct RowSurvey {
@@ -33,6 +35,7 @@ pub(super) struct RowSurvey {
     pub(super) overlong: BTreeSet<String>,
     /// Columns of an export that have a value.
     pub(super) filled: BTreeSet<String>,
+    pub(super) long_integers: LongIntegers,
 }
 
 /// Adds the rows of one source to a survey.
@@ -181,5 +184,6 @@ impl RowSurvey {
         self.has_text_ids |= other.has_text_ids;
         self.overlong.extend(other.overlong);
         self.filled.extend(other.filled);
+        self.long_integers.merge(other.long_integers);
     }
 }

@@ -242,6 +242,16 @@ impl CsvColumn {
                 let detail = format!("{column} has values such as {example:?}");
                 opening.notes.add(NoteKind::NumbersAsText, detail);
             }
+            CsvType::Text if self.declared.is_none() => {
+                if let Some(mark) = file.options.decimal_mark
+                    && let Some(example) = file.survey.with_other_mark(self.at, mark)
+                {
+                    let detail = format!(
+                        "{column} has values such as {example:?}, whose decimal mark is not the one that is given for all files"
+                    );
+                    opening.notes.add(NoteKind::NumbersAsText, detail);
+                }
+            }
             CsvType::Marked(marker) => {
                 let detail =
                     format!("{column} has numbers, but stays text because of the value {marker:?}");

@@ -135,6 +135,8 @@ struct ColumnReadings {
     is_grouped: [bool; 2],
     /// First value that is a number, but not a plain whole one.
     example: Option<String>,
+    /// First value that is no number.
+    misfits: [Option<String>; 2],
     /// First value that stands for a missing one. It counts for nothing else.
     marker: Option<String>,
     decimals: Decimals,
@@ -182,6 +184,7 @@ impl TypeSurvey {
             is_number: [true; 2],
             is_grouped: [false; 2],
             example: None,
+            misfits: Default::default(),
             marker: None,
             decimals: Decimals::default(),
             values: needs_exact_types.then(|| ExactReadings {
@@ -227,6 +230,13 @@ impl TypeSurvey {
             readings if readings.has_values => None,
             readings => readings.marker.as_deref(),
         }
+    }
+
+    /// Returns a value that is no number with a decimal mark, if all of its column are numbers with the other one.
+    pub(super) fn with_other_mark(&self, column: usize, mark: DecimalMark) -> Option<&str> {
+        let readings = &self.columns[column];
+        let misfit = readings.misfits[mark as usize].as_deref()?;
+        readings.is_number.contains(&true).then_some(misfit)
     }
 
     /// Returns what the values of a column show if they are read in some way.
@@ -296,6 +306,9 @@ impl ColumnReadings {
         for (at, mark) in MARKS.into_iter().enumerate() {
             let found = self.is_number[at].then(|| number(text, mark)).flatten();
             self.is_number[at] = found.is_some();
+            if found.is_none() {
+                self.misfits[at].get_or_insert_with(|| text.to_owned());
+            }
             if let Some(found) = found {
                 self.is_grouped[at] |= found.is_grouped;
                 if let Some(values) = &mut self.values {

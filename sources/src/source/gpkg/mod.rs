@@ -1,5 +1,6 @@
 //! Reads the features of a GeoPackage with SQLite.
 
+mod booleans;
 mod cells;
 mod description;
 mod geometries;

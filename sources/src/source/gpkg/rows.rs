@@ -12,6 +12,7 @@ use tempfile::TempDir;
 
 use super::{
     GpkgTable,
+    booleans::OddBooleans,
     cells::{cell_of, exceeds_float},
     damaged,
     geometries::LayerGeometries,
@@ -107,8 +108,9 @@ impl LayerRows {
     ) -> io::Result<TableOutput> {
         let names = Vec::from_iter(self.table.columns.iter().map(|(_, it)| it.name.clone()));
         let (rule, run, name) = (opening.rule, opening.run.clone(), opening.name.clone());
+        let booleans = OddBooleans::new(&self.table, opening);
         let write = move |to: &mut FeatureWriter<'_>| {
-            let written = self.write_all(&name, rule, &run, to);
+            let written = self.write_all(&name, rule, &run, booleans, to);
             if written.is_err() {
                 run.so_far().broken.get_or_insert(name);
             }
@@ -129,6 +131,7 @@ impl LayerRows {
         source: &str,
         rule: CrsRule,
         run: &InputRun,
+        mut booleans: OddBooleans,
         to: &mut FeatureWriter<'_>,
     ) -> io::Result<()> {
         let failed = |error| io::Error::other(damaged(error));
@@ -167,6 +170,7 @@ impl LayerRows {
             let number = to.count + 1;
             let row_name =
                 || shown_id().map_or(format!("row {number}"), |id| format!("id {id:.80}"));
+            booleans.add(row, row_name);
             if let Some(builder) = to.builder() {
                 let is_readable = add_values(row, &kinds, builder, &mut changed_times, row_name);
                 if let Some(problem) = builder.take_problem() {
@@ -227,6 +231,9 @@ impl LayerRows {
             .map_err(io::Error::other)?;
         if let Some(note) = changed_times.note(source, &table.columns) {
             to.notes().add(NoteKind::ChangedDates, note);
+        }
+        if let Some(note) = booleans.note(source, table) {
+            to.notes().add(NoteKind::RetypedField, note);
         }
         Ok(())
     }

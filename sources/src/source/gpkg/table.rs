@@ -132,8 +132,22 @@ impl GpkgTable {
                     _ => ColumnType::Timestamp,
                 }
             }
+            ColumnType::Binary if self.is_untyped_in_view(column)? => ColumnType::Text,
             kind => kind,
         })
+    }
+
+    /// Returns whether a column of a view has numbers. SQLite declares it as `BLOB` if its table declares no type.
+    fn is_untyped_in_view(&self, column: &str) -> Result<bool> {
+        const VIEW: &str =
+            "SELECT 1 FROM sqlite_schema WHERE type = 'view' AND name = ?1 COLLATE NOCASE";
+        let numbers = format!(
+            "SELECT 1 FROM {} WHERE typeof({}) IN ('integer', 'real')",
+            quoted(&self.name),
+            quoted(column)
+        );
+        Ok(self.connection.prepare(VIEW)?.exists([&self.name])?
+            && self.connection.prepare(&numbers)?.exists([])?)
     }
 
     pub(in crate::source) fn schema(&self) -> Schema {

@@ -2,6 +2,8 @@
 
 #![warn(clippy::too_many_lines, clippy::match_bool)]
 
+use std::collections::HashMap;
+
 use geoclaim_common::{
     schema::{ColumnType, SchemaColumn},
     values::{Cell, CellType, Column, Precision, TimeKind},
@@ -24,6 +26,8 @@ impl GpkgTable {
         let mut columns = Vec::new();
         let mut guessed = Vec::new();
         let mut widened = Vec::new();
+        let mut lengthened = Vec::new();
+        let integers = self.needed_integers().map_err(damaged)?;
         for (stored, SchemaColumn { name, kind, .. }) in &self.columns {
             let found = match kind {
                 ColumnType::Timestamp | ColumnType::LocalTimestamp => {
@@ -37,25 +41,79 @@ impl GpkgTable {
                     widened.push(name);
                     Some(CellType::Float64)
                 }
+                ColumnType::Int16 | ColumnType::Int32 => {
+                    let mut earlier = opening.run.earlier.columns.iter();
+                    let earlier = earlier.find(|column| column.name == *name);
+                    let standing = wider(*kind, earlier.map(|column| column.kind));
+                    let needed = wider(standing, integers.get(stored).copied());
+                    if needed != standing {
+                        lengthened.push(name);
+                    }
+                    (needed != *kind).then(|| needed.usual())
+                }
                 _ => self.affinities.get(stored).map(|it| it.usual()),
             };
             guessed.extend(found.is_some().then(|| name.clone()));
             columns.push(Column::new(name, found.unwrap_or_else(|| kind.usual())));
         }
-        widened.retain(|name| {
+        let is_chosen = |name: &&String| {
             opening
                 .choice
                 .as_ref()
                 .is_none_or(|choice| choice.has(name))
-        });
+        };
+        widened.retain(is_chosen);
+        lengthened.retain(is_chosen);
+        let source = &opening.name;
+        let mut details = Vec::new();
         if !widened.is_empty() {
-            let source = &opening.name;
-            let detail = format!(
+            details.push(format!(
                 "the FLOAT columns {widened:?} of {source} have more digits than 32 bits hold, so they become DOUBLE"
-            );
-            opening.notes.add(NoteKind::ExcessDigits, detail);
+            ));
+        }
+        if !lengthened.is_empty() {
+            details.push(format!(
+                "the columns {lengthened:?} of {source} have larger integers than their types hold, so they get wider ones"
+            ));
+        }
+        if !details.is_empty() {
+            opening
+                .notes
+                .add(NoteKind::ExcessDigits, details.join("; "));
         }
         Ok((columns, guessed))
+    }
+
+    /// Returns the types that the columns of short integers need. SQLite stores 64 bits in any column.
+    fn needed_integers(&self) -> rusqlite::Result<HashMap<&String, ColumnType>> {
+        let mut short = Vec::new();
+        let mut sizes = Vec::new();
+        for (stored, column) in &self.columns {
+            if matches!(column.kind, ColumnType::Int16 | ColumnType::Int32) {
+                let name = quoted(stored);
+                short.push(stored);
+                // The complement of a negative number needs as many bits, and cannot overflow.
+                sizes.push(format!(
+                    "max(iif(typeof({name}) = 'integer', max({name}, ~{name}), 0))"
+                ));
+            }
+        }
+        let mut needed = HashMap::new();
+        if short.is_empty() {
+            return Ok(needed);
+        }
+        let query = format!("SELECT {} FROM {}", sizes.join(", "), quoted(&self.name));
+        self.connection.query_row(&query, [], |row| {
+            for (at, stored) in short.into_iter().enumerate() {
+                let size = row.get::<_, Option<i64>>(at)?.unwrap_or(0);
+                if size > i64::from(i32::MAX) {
+                    needed.insert(stored, ColumnType::Int64);
+                } else if size > i64::from(i16::MAX) {
+                    needed.insert(stored, ColumnType::Int32);
+                }
+            }
+            Ok(needed)
+        })
     }
 
     /// SQLite stores a double in any column.
@@ -93,6 +151,15 @@ impl GpkgTable {
         } else {
             TimeKind::LocalTimestamp
         }))
+    }
+}
+
+/// Returns the other type if it is a wider integer.
+fn wider(kind: ColumnType, other: Option<ColumnType>) -> ColumnType {
+    match (kind, other) {
+        (_, Some(ColumnType::Int64)) => ColumnType::Int64,
+        (ColumnType::Int16, Some(ColumnType::Int32)) => ColumnType::Int32,
+        _ => kind,
     }
 }
 
