@@ -1,4 +1,4 @@
-//! Makes a digest of the code that turns an input into a release. A push reads an unchanged web address again if it
+//! Makes a digest of the code that turns an input into a release. A push reads an unchanged URL again if it
 //! differs, because builds from Git share one version. A package of a registry lacks the other crates, but has a version
 //! of its own.
 

@@ -33,7 +33,7 @@ pub const CRS_BYTES: usize = 64;
 /// Default maximum size of a body that is read, published or fetched, in bytes.
 pub const BODY_BYTES: u64 = 256 << 20;
 
-/// Default maximum size of the download of a web address, in bytes without its compression.
+/// Default maximum size of the download of a URL, in bytes without its compression.
 pub const DOWNLOAD_BYTES: u64 = 10_000_000_000;
 
 /// Least number of bytes that input may have without a feature, after its decompression. With a large

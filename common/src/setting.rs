@@ -164,9 +164,9 @@ settings! {
     IdColumns = "id_columns",
     /// Source of the ids of one table.
     TableIdRule = "table_id_rule",
-    /// Maximum size of the download of a web address.
+    /// Maximum size of the download of a URL.
     DownloadBytes = "FileOptions::download_bytes",
-    /// Whether one page of the answer of a web address counts as the whole table.
+    /// Whether one page of the answer of a URL counts as the whole table.
     AcceptPage = "FileOptions::accepts_page",
 }
 

@@ -672,8 +672,8 @@ class Connection:
             decimal_mark: Decimal mark of the numbers in a CSV file. With it, separators of thousands are read too.
             text_columns: Columns of a CSV file that stay text although they look like numbers.
             accept_row_security: Take the rows that row-level security shows to the role as the whole table.
-            max_download: Size of the largest download from a web address, in bytes without its compression. Default: 10 GB.
-            accept_page: Take the answer of a web address as the whole table, although it shows a sign of further pages.
+            max_download: Size of the largest download from a URL, in bytes without its compression. Default: 10 GB.
+            accept_page: Take the answer of a URL as the whole table, although it shows a sign of further pages.
             order: Order of the events. With `"feature"`, an event does not wait for the uploads of other features.
             event_id_property: Column or property with the id of each event. A retry with the same id changes nothing.
             version_property: Column or property with the version of each feature, an integer that grows with each change.

@@ -100,11 +100,11 @@ pub(crate) struct InputArgs {
     /// Size of the largest body. A larger one is rejected
     #[arg(long, value_name = "BYTES", default_value_t = ByteSize(limits::BODY_BYTES))]
     pub(crate) max_body: ByteSize,
-    /// Size of the largest download from a web address, without its compression
+    /// Size of the largest download from a URL, without its compression
     /// [default: 10GB]
     #[arg(long, value_name = "BYTES")]
     max_download: Option<ByteSize>,
-    /// Take the answer of a web address as the whole table, although it shows a sign of further pages
+    /// Take the answer of a URL as the whole table, although it shows a sign of further pages
     #[arg(long)]
     accept_page: bool,
     #[command(flatten)]

@@ -37,12 +37,12 @@ pub struct FileOptions {
     pub text_columns: Vec<String>,
     /// Schema of a database whose tables a push takes. Default: that of the release before, or the only one with tables.
     pub schema: Option<String>,
-    /// Directory for the download of a web address, and for unpacked files. Default: that of [`geoclaim_common::Spool`]. A push takes that of its settings.
+    /// Directory for the download of a URL, and for unpacked files. Default: that of [`geoclaim_common::Spool`]. A push takes that of its settings.
     pub download_directory: Option<PathBuf>,
-    /// Maximum size of the download of a web address, in bytes without its compression. Default:
+    /// Maximum size of the download of a URL, in bytes without its compression. Default:
     /// [`geoclaim_common::limits::DOWNLOAD_BYTES`].
     pub download_bytes: Option<u64>,
-    /// Whether the answer of a web address counts as the whole table although it shows a sign of further pages.
+    /// Whether the answer of a URL counts as the whole table although it shows a sign of further pages.
     pub accepts_page: bool,
     /// Column of a GeoPackage that identifies its rows, whose primary key then only counts them.
     pub(crate) id_column: Option<String>,
