@@ -190,6 +190,13 @@ def test_floats_beside_an_integer_that_they_would_round_are_decimals(program):
     assert not program.push("?.parquet", *STORE)["is_new"]
 
 
+def test_floats_beside_such_an_integer_in_geojson_are_decimals(program):
+    write("a.csv", "id,size,lon,lat\n1,0.5,8,47\n")
+    write_features("b.geojsonl", {"id": 2, "size": 2**53 + 1})
+    program.push("a.csv", "b.geojsonl", *STORE)
+    assert list(map(Decimal, values(program, "size"))) == [Decimal("0.5"), 2**53 + 1]
+
+
 def test_numbers_with_another_decimal_mark_than_the_given_one_are_named(program):
     write("a.csv", "id;size;lon;lat\n1;1,5;8,1;47,1\n")
     write("b.csv", 'id,size,lon,lat\n2,"1,234",8.1,47.1\n3,2.5,8.1,47.1\n')

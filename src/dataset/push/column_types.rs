@@ -124,9 +124,13 @@ impl<'a> ColumnFacts<'a> {
         }
         let kinds = Vec::from_iter(distinct.iter().map(|part| &part.column.kind));
         let common = common_type_of(kinds.iter().copied());
-        let common = self.survey.long_integers.held_by(name, &common);
+        let mut common = self.survey.long_integers.held_by(name, &common);
+        let values = self.survey.properties.values(name);
+        // GeoJSON can have such integers too.
+        if common == CellType::Float64 && values.is_some_and(|values| !values.fit(&common)) {
+            common = CellType::Numeric;
+        }
         if kinds.len() < 2 {
-            let values = self.survey.properties.values(name);
             if values.is_some_and(|values| values.are_mixed()) {
                 warnings.push(format!(
                     "no type holds all values of the property {name:?}, so it is JSON, in which a filter tells 1 from \"1\"; give its values one type"
