@@ -462,7 +462,7 @@ mod tests {
         ];
         for within in [None, Some(Bbox::new(0.0, 0.0, 5.0, 5.0).unwrap())] {
             let lines = lines("", &rows, within).unwrap();
-            let problem = r#"{"unreadable":"a coordinate is not a finite number"#;
+            let problem = r#"{"unreadable":"id 0: a coordinate is not a finite number"#;
             assert!(lines.len() == 2 && lines[0].contains(problem), "{lines:?}");
             assert!(lines[1].contains(r#""id":1,"geometry":{"type":"LineString""#));
         }
