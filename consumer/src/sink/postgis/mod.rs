@@ -38,6 +38,7 @@ mod loaded;
 mod lost_columns;
 mod notes;
 mod owners;
+mod pipeline;
 mod reading;
 mod refill;
 mod replica;

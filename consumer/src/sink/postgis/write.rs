@@ -16,6 +16,7 @@ use super::{
     columns, compare,
     decide::{BatchRows, CLAIMED, EventOfFeature, decide, overrule},
     fence, index, owners,
+    pipeline::pipelined,
     rows::{EncodedBatch, LastChanges},
     settings::BatchSettings,
     statements::{PreparedConnection, PreparedStatements, write_into},
@@ -95,8 +96,7 @@ pub(super) async fn apply(
             let enter = transaction.execute(&prepared.enter, &locking);
             let lock = transaction.query(&prepared.lock, &locking);
             let (has_passed, _, recorded, _, locked, foreign) =
-                futures_util::try_join!(pass, record_loaded, claim, enter, lock, foreign)
-                    .map_err(fault_of)?;
+                pipelined!(pass, record_loaded, claim, enter, lock, foreign).map_err(fault_of)?;
             let written = encode(has_passed)?;
             let last_changes = last_changes(&locked).map_err(fault_of)?;
             let flaw = |place| written.flaw(place);
@@ -109,8 +109,7 @@ pub(super) async fn apply(
             let hold = transaction.execute(&prepared.hold, &locking);
             let stored = compare::stored_rows(&transaction, prepared, consumer, batch);
             let (has_passed, _, recorded, _, mut stored, foreign) =
-                futures_util::try_join!(pass, record_loaded, claim, hold, stored, foreign)
-                    .map_err(fault_of)?;
+                pipelined!(pass, record_loaded, claim, hold, stored, foreign).map_err(fault_of)?;
             let written = encode(has_passed)?;
             compare::compare_values(&transaction, prepared, consumer, &written, &mut stored)
                 .await
@@ -343,17 +342,13 @@ async fn write(
     let mark: [&(dyn ToSql + Sync); 2] = [&consumer, &rows.marked];
     let areas: [&(dyn ToSql + Sync); 3] = [&consumer, &rows.renewed, &rows.renewed_areas];
     let outcome: [&(dyn ToSql + Sync); 4] = [&consumer, &events, &of, &outcomes];
-    futures_util::try_join!(
-        run(&prepared.keep, kept.features.len(), &keep),
-        run(&prepared.remove, rows.removed.len(), &remove),
-        run(
-            with_pieces.as_ref().unwrap_or(&prepared.write),
-            rows.features.len(),
-            &columns
-        ),
-        run(&prepared.mark, rows.marked.len(), &mark),
-        run(&prepared.areas, rows.renewed.len(), &areas),
-        run(&prepared.outcome, events.len(), &outcome),
-    )?;
+    let write = with_pieces.as_ref().unwrap_or(&prepared.write);
+    let keep = run(&prepared.keep, kept.features.len(), &keep);
+    let remove = run(&prepared.remove, rows.removed.len(), &remove);
+    let write = run(write, rows.features.len(), &columns);
+    let mark = run(&prepared.mark, rows.marked.len(), &mark);
+    let areas = run(&prepared.areas, rows.renewed.len(), &areas);
+    let outcome = run(&prepared.outcome, events.len(), &outcome);
+    pipelined!(keep, remove, write, mark, areas, outcome)?;
     Ok(())
 }
