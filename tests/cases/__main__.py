@@ -20,8 +20,8 @@ SERVERS = "postgis or s3 or kafka or nginx"
 QUICK_GROUPS = [("releases", f"not ({SERVERS})"), ("input", f"not ({SERVERS})")]
 SERVER_GROUPS = [("releases", SERVERS), ("input", SERVERS), ("python", "")]
 
-# The quick level has little else to run, so the cases of releases are divided among this many processes.
-QUICK_SHARES = 3
+# The cases of releases that need no server take longest, so each level divides them among this many processes.
+SHARES = {"quick": 3, "all": 2}
 
 
 def run(command: list[str | Path], variables: dict[str, str], folder: Path) -> subprocess.CompletedProcess[str]:
@@ -79,9 +79,9 @@ def main(level: str, *arguments: str) -> int:
     groups = QUICK_GROUPS + (SERVER_GROUPS if level == "all" else [])
     groups = [group for group in groups if group[0] != "python" or filters.may_choose_in("python")]
     runs = []
-    with ThreadPoolExecutor(len(groups) + QUICK_SHARES) as threads:
+    with ThreadPoolExecutor(len(groups) + SHARES[level]) as threads:
         for subject, marks in groups:
-            shares = QUICK_SHARES if level == "quick" and subject == "releases" else 1
+            shares = SHARES[level] if (subject, marks) == QUICK_GROUPS[0] else 1
             runs += [threads.submit(run_group, subject, marks, list(arguments), f"{it}/{shares}") for it in range(shares)]
     return 0 if all(it.result() for it in runs) else 1
 
