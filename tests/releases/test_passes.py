@@ -158,8 +158,10 @@ def test_a_first_push_names_the_row_that_a_later_file_makes_unfit(program):
     write(rows[:20], "a.parquet", pa.int64())
     program.push("a.parquet", "b.parquet", *STORE)
     assert_released(program, rows)
-    rows[7]["size"] = 2**53 + 1
-    write(rows[:20], "a.parquet", pa.int64())
+    # Nanoseconds reach only to the year 2262.
+    days = [row | {"size": date(9999 if at == 7 else 2000, 1, 1)} for at, row in enumerate(rows[:20])]
+    write(days, "a.parquet", pa.date32())
+    write([row | {"size": 1} for row in rows[20:]], "b.parquet", pa.timestamp("ns"))
     program.run("push", "a.parquet", "b.parquet", "--store=other", "--topic=rows", code=1).says("a.parquet", "row 8")
 
 

@@ -170,7 +170,8 @@ def test_a_new_base_has_the_unchanged_and_the_changed_rows(table, file, cause):
     if cause == "rows":
         table.rows |= {f"p{number}": parcel(number, size=0) for number in range(100, 160)}
     else:
-        for number in range(100, 131):
+        # So small a base is followed by at most eight change sets.
+        for number in range(100, 107):
             assert base_of(table, table.change(f"p{number}")) == 1
     del table.rows["p3"]
     report = table.change("p4")
