@@ -30,8 +30,8 @@ mod ids;
 #[warn(clippy::too_many_lines, clippy::match_bool)]
 mod input;
 mod long_integers;
-#[cfg(feature = "parquet")]
 mod opening;
+#[cfg(feature = "parquet")]
 mod preview;
 #[warn(clippy::too_many_lines, clippy::match_bool)]
 mod recall;
