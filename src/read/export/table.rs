@@ -167,6 +167,10 @@ pub struct ExportTable {
     pub(super) schema: TableSchema,
 }
 
+// Rows that stay in memory are arrays of Arrow, which lack these traits. They never change.
+impl std::panic::UnwindSafe for ExportTable {}
+impl std::panic::RefUnwindSafe for ExportTable {}
+
 impl ExportTable {
     /// Returns the number of features.
     pub fn len(&self) -> u64 {
