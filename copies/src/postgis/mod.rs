@@ -239,10 +239,8 @@ pub(crate) async fn compare(
     layer: &str,
     change: &TableChange<'_>,
 ) -> Result<Option<TableDifferences>, Fault> {
-    let (session, tables) = (
-        Session::begin(server).await?,
-        &LayerTables::of_postgis(layer)?,
-    );
+    let session = Session::begin(server).await?;
+    let tables = &LayerTables::of_postgis(layer)?;
     take_turn(&session, tables).await?;
     let status = status(&session, tables).await?;
     let Some(status) = status.filter(|it| change.fits(Some(it))) else {
