@@ -40,6 +40,8 @@ pub mod message;
 #[doc(hidden)]
 pub mod order;
 #[doc(hidden)]
+pub mod patch;
+#[doc(hidden)]
 pub mod platform;
 #[cfg(feature = "postgres")]
 #[doc(hidden)]

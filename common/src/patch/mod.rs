@@ -1,0 +1,101 @@
+//! Patches: a stored body, compressed with an earlier body of its feature, the *base*, as reference.
+//!
+//! A patch only saves bytes. The whole body is always stored too, and a reader that cannot use a
+//! patch, for whatever reason, fetches the body.
+//!
+//! An envelope with a claim check names a patch in three optional members. If one of them is
+//! missing or invalid, the envelope has no patch.
+//!
+//! | Member | Attribute in CloudEvents | Meaning |
+//! | --- | --- | --- |
+//! | `patch_base_sha256` | `patchbasesha256` | SHA-256 of the uncompressed base |
+//! | `patch_base_bytes` | `patchbasebytes` | length of the uncompressed base |
+//! | `patch_bytes` | `patchbytes` | length of the patch; read no more than this |
+//!
+//! The key is `geom/XX/BODY.BASE.patch`, with the digests of the body and of the base. `XX` are the
+//! first two digits of `BODY`. So a patch lies beside its body, under the same permissions and
+//! lifecycle rules, and members that were copied to the envelope of another body name no object.
+//!
+//! The object is one frame of Zstandard (RFC 8878) with the uncompressed base as a dictionary of
+//! raw content, as `zstd --patch-from` writes it. geoclaim writes a single segment: the header has
+//! the length of the body, which is also the window. A patch has no digest of its own. A reader
+//! verifies the length and the SHA-256 of the result, as for any body.
+
+use object_store::path::Path;
+
+use crate::{Digest, Envelope, envelope::Content, store::layout::BODIES};
+
+/// Member with the SHA-256 of the base.
+pub const BASE_SHA256: &str = "patch_base_sha256";
+
+/// Member with the length of the base.
+pub const BASE_BYTES: &str = "patch_base_bytes";
+
+/// Member with the length of the patch.
+pub const BYTES: &str = "patch_bytes";
+
+/// Ending of the key of a patch.
+const ENDING: &str = ".patch";
+
+/// What an envelope says about the patch that leads to its body. None of it is verified.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct PatchCheck {
+    /// SHA-256 of the uncompressed base.
+    pub base_digest: Digest,
+    /// Length of the uncompressed base, in bytes.
+    pub base_length: u64,
+    /// Length of the patch, in bytes.
+    pub length: u64,
+}
+
+impl PatchCheck {
+    /// Returns the patch of an envelope. Returns `None` if the envelope has no claim check, if a
+    /// member is missing or invalid, or if the base is the body itself.
+    pub fn of(envelope: &Envelope) -> Option<Self> {
+        let Content::Claim(claim) = &envelope.content else {
+            return None;
+        };
+        let length = |name: &str| envelope.others.get(name)?.parse().ok().filter(|it| *it > 0);
+        let base: String = serde_json::from_str(envelope.others.get(BASE_SHA256)?).ok()?;
+        Some(Self {
+            base_digest: base.parse().ok().filter(|it| *it != claim.digest)?,
+            base_length: length(BASE_BYTES)?,
+            length: length(BYTES)?,
+        })
+    }
+
+    /// Writes the members into an envelope.
+    pub fn write_to(&self, envelope: &mut Envelope) {
+        envelope.others.extend([
+            (BASE_SHA256.to_owned(), format!("\"{}\"", self.base_digest)),
+            (BASE_BYTES.to_owned(), self.base_length.to_string()),
+            (BYTES.to_owned(), self.length.to_string()),
+        ]);
+    }
+
+    /// Removes the members from an envelope, valid or not.
+    pub fn remove_from(envelope: &mut Envelope) {
+        for name in [BASE_SHA256, BASE_BYTES, BYTES] {
+            envelope.others.remove(name);
+        }
+    }
+
+    /// Returns the key of the patch that leads to the body with this digest.
+    pub fn key(&self, body: &Digest) -> Path {
+        key(body, &self.base_digest)
+    }
+}
+
+/// Returns the key of the patch from `base` to `body`, relative to the prefix of the store.
+pub fn key(body: &Digest, base: &Digest) -> Path {
+    Path::from_iter([BODIES, &body.shard(), &format!("{body}.{base}{ENDING}")])
+}
+
+/// Returns the digests of the body and of the base, or `None` if `text` is not exactly the key of a
+/// patch.
+pub fn parse_key(text: &str) -> Option<(Digest, Digest)> {
+    let name = text.rsplit('/').next()?;
+    let (body, base) = name.strip_suffix(ENDING)?.split_once('.')?;
+    let (body, base) = (body.parse().ok()?, base.parse().ok()?);
+    (key(&body, &base).as_ref() == text).then_some((body, base))
+}
