@@ -65,7 +65,7 @@ fn broker() -> Option<Arc<(Kafka, String)>> {
 /// Returns the commands and the rights of each row of the table in the docs.
 fn table() -> Vec<(String, String)> {
     let page = fs::read_to_string(workspace().join("docs/reference/connections.md")).unwrap();
-    let (_, table) = page.split_once("| Command | Rights in Kafka |").unwrap();
+    let (_, table) = page.split_once("| Command | ACLs in Kafka |").unwrap();
     let rows = table.lines().skip(2).take_while(|row| !row.is_empty());
     let cells = rows.filter_map(|row| row.trim_matches(['|', ' ']).split_once(" | "));
     cells
