@@ -198,7 +198,7 @@ pub use {
         diff::{DiffJob, TableDiff},
         push::PushPreview,
     },
-    read::export::{ExportFormat, ExportTable, RowOrder, TableBuilder},
+    read::export::{ExportFormat, ExportTable, RowOrder, TableBuilder, TablePartition},
 };
 #[cfg(feature = "kafka")]
 pub use {

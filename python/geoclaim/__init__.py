@@ -12,6 +12,7 @@ from ._connection import Connection, connect
 from ._errors import ConfigurationError, Error, IncompleteError, InputError, UnavailableError
 from ._features import Batch, Features
 from ._native import __version__
+from ._partitions import Partition
 from ._reports import Consumed, Published, Pulled, Pushed, ReadReport, Verified
 
 __all__ = [
@@ -24,6 +25,7 @@ __all__ = [
     "Features",
     "IncompleteError",
     "InputError",
+    "Partition",
     "Published",
     "Pulled",
     "Pushed",

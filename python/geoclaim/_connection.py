@@ -18,6 +18,8 @@ from ._events import metadata_of
 from ._features import Features, Rows
 from ._inputs import Area, Data, FilePath, area_of, crs_name_of, data_of, is_database, path_of, returning_data_of
 from ._json import is_of
+from ._packages import require
+from ._partitions import Partition, dask_frame_of
 from ._releases import Release, optional_text_of, sides_of, text_of
 from ._reports import Consumed, Published, Pulled, Pushed, R, ReadReport, Verified
 
@@ -758,6 +760,60 @@ class Connection:
         report, gap, rows = _jobs.run(self._topic.read(chosen, optional_text_of(release)), progress=self._progress)
         assert rows is not None
         return _complete(Features(rows, ReadReport._parse(report)), gap)
+
+    def partitions(
+        self,
+        aoi: Area | None = None,
+        *,
+        clip: bool = False,
+        where: str | None = None,
+        aoi_where: str | None = None,
+        columns: Iterable[str] | None = None,
+        release: Release | None = None,
+        to_crs: str | int | None = None,
+        table: str | None = None,
+        rows: int | None = None,
+    ) -> list[Partition]:
+        """Cuts what `read` would return from a dataset into partitions, which the workers of a cluster can read.
+
+        Together they have each row of one release once, and all have the Arrow schema of the whole. There is at least
+        one, and any can be empty.
+
+        Args:
+            rows: About how many stored rows a partition covers. Default: up to 250,000, and fewer if they are large.
+        """
+        if rows is not None and (isinstance(rows, bool) or not (isinstance(rows, numbers.Integral) and 0 < rows < 2**63)):
+            raise ConfigurationError(f"cannot use rows={rows!r}: it is no size of a partition; give an integer from 1 on")
+        chosen = area_of(
+            aoi, clip=clip, tables=_chosen(table), aoi_where=aoi_where, where=where, columns=_chosen(columns), to_crs=to_crs
+        )
+        job = self._topic.partitions(chosen, optional_text_of(release), None if rows is None else int(rows))
+        number, texts = json.loads(_jobs.run(job, progress=self._progress)[0])
+        return [Partition(text, number, (at, len(texts)), self._arguments) for at, text in enumerate(texts)]
+
+    def to_dask(
+        self,
+        aoi: Area | None = None,
+        *,
+        clip: bool = False,
+        where: str | None = None,
+        aoi_where: str | None = None,
+        columns: Iterable[str] | None = None,
+        release: Release | None = None,
+        to_crs: str | int | None = None,
+        table: str | None = None,
+        rows: int | None = None,
+    ) -> Any:
+        """Returns the `partitions` as a lazy frame of dask-geopandas, with the ids as its index. Needs `geoclaim[dask]`.
+
+        The release is chosen now. A table without geometry gives a plain frame of Dask.
+        """
+        require("dask_geopandas", "dask")
+        return dask_frame_of(
+            self.partitions(
+                aoi, clip=clip, where=where, aoi_where=aoi_where, columns=columns, release=release, to_crs=to_crs, table=table, rows=rows
+            )
+        )
 
     def export(
         self,

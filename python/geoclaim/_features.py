@@ -18,19 +18,22 @@ if TYPE_CHECKING:
     import pyarrow
 
 
-def _series_of(field: Any, column: Any) -> Any:
-    """Returns a column for pandas. NumPy alone would round integers beside nulls, and mistake NaN for null."""
+def _series_of(field: Any, column: Any, *, is_piece: bool) -> Any:
+    """Returns a column for pandas. NumPy alone would round integers beside nulls, and mistake NaN for null.
+
+    A piece of a table gets the type that holds any values, because the other pieces may need that.
+    """
     pandas, pyarrow, compute = map(require, ("pandas", "pyarrow", "pyarrow.compute"))
     types = pyarrow.types
     if is_json(field):
         return pandas.Series([text and json.loads(text) for text in column.to_pylist()], dtype=object)
-    if types.is_floating(field.type) and compute.any(compute.is_nan(column)).as_py():
+    if types.is_floating(field.type) and (is_piece or compute.any(compute.is_nan(column)).as_py()):
         return column.to_pandas(types_mapper=pandas.ArrowDtype)
-    if types.is_nested(field.type) and _needs_objects(column.combine_chunks()):
+    if types.is_nested(field.type) and (is_piece or _needs_objects(column.combine_chunks())):
         return pandas.Series(column.to_pylist(), dtype=object)
-    if column.null_count and types.is_boolean(field.type):
+    if (is_piece or column.null_count) and types.is_boolean(field.type):
         return column.to_pandas(types_mapper=lambda _: pandas.BooleanDtype())
-    if column.null_count and types.is_integer(field.type):
+    if (is_piece or column.null_count) and types.is_integer(field.type):
         name = f"{'UInt' if types.is_unsigned_integer(field.type) else 'Int'}{field.type.bit_width}"
         return column.to_pandas(types_mapper=lambda _: pandas.api.types.pandas_dtype(name))
     return column.to_pandas()
@@ -91,6 +94,9 @@ class Rows:
 
     def to_geopandas(self) -> geopandas.GeoDataFrame:
         """Returns a GeoDataFrame with the ids as its index. That of a table without geometry has no active geometry."""
+        return self._frame(is_piece=False)
+
+    def _frame(self, *, is_piece: bool) -> geopandas.GeoDataFrame:
         geopandas, pyarrow = map(require, ("geopandas", "pyarrow"))
         table = self.to_arrow()
         ids = table.column_names[0]
@@ -101,7 +107,7 @@ class Rows:
                 wkb = column.cast(pyarrow.binary()).to_numpy(zero_copy_only=False)
                 columns[field.name] = geopandas.GeoSeries.from_wkb(wkb, crs=self._table.crs(), on_invalid="warn")
             else:
-                columns[field.name] = _series_of(field, column)
+                columns[field.name] = _series_of(field, column, is_piece=is_piece)
         return geopandas.GeoDataFrame(columns, geometry=geometry).set_index(ids)
 
 
@@ -114,7 +120,10 @@ class Features(Rows):
 
     def to_geopandas(self) -> geopandas.GeoDataFrame:
         """Returns a GeoDataFrame with the ids as its index. Its `attrs` keep the Arrow types for a later `push`."""
-        frame = super().to_geopandas()
+        return self._frame(is_piece=False)
+
+    def _frame(self, *, is_piece: bool) -> geopandas.GeoDataFrame:
+        frame = super()._frame(is_piece=is_piece)
         if self.report.release is not None:
             remember(frame, require("pyarrow").RecordBatchReader.from_stream(self).schema)
         return frame

@@ -10,6 +10,7 @@ mod fork;
 mod frame;
 mod job;
 mod log;
+mod partition;
 mod publish;
 mod reading;
 mod release;
@@ -54,6 +55,7 @@ fn _native(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_class::<changes::PythonChanges>()?;
     module.add_class::<table::PythonTable>()?;
     module.add_function(wrap_pyfunction!(log::take_log, module)?)?;
+    module.add_function(wrap_pyfunction!(partition::read_partition, module)?)?;
     module.add_function(wrap_pyfunction!(release::split_address, module)?)?;
     module.add_function(wrap_pyfunction!(run_program, module)?)
 }

@@ -1,6 +1,6 @@
 //! A topic with its store, and the jobs that read it.
 
-use std::{collections::BTreeMap, path::PathBuf};
+use std::{collections::BTreeMap, num::NonZeroU64, path::PathBuf};
 
 use geoclaim::{
     AreaSet, Connection, ConsumeJob, ConsumeReport, ConsumeSettings, ConsumedLayer, ExportFormat,
@@ -14,6 +14,7 @@ use crate::{
     error::{exception, with_arguments},
     events::{DeleteArguments, EventArguments},
     job::{JobControl, JobOutcome, PythonJob, outcome},
+    partition::of_partitions,
     publish::{self, PublishArguments},
     release::{self, DiffArguments, PullArguments, ReleaseArguments},
     table::PythonTable,
@@ -423,6 +424,19 @@ impl PythonTopic {
             let (parquet, table, report) = control.run(written).await?;
             let (report, gap, _) = of_read(&report)?;
             Ok((report, gap, Some(PythonTable::new(table, parquet))))
+        })
+    }
+
+    fn partitions(
+        &self,
+        areas: AreaArguments,
+        release: Option<&str>,
+        rows: Option<NonZeroU64>,
+    ) -> PyResult<PythonJob> {
+        let job = self.release_job(release)?;
+        PythonJob::start(async move |control| {
+            let job = areas.of_read(job, control)?;
+            of_partitions(&control.run(job.partitions(rows)).await?)
         })
     }
 

@@ -16,6 +16,8 @@ pub(crate) mod rings;
 #[cfg(any(feature = "kafka", feature = "gpkg"))]
 pub(crate) mod selection;
 #[cfg(any(feature = "kafka", feature = "gpkg"))]
+pub(crate) mod stored_areas;
+#[cfg(any(feature = "kafka", feature = "gpkg"))]
 pub(crate) mod turn;
 #[cfg(any(feature = "kafka", feature = "gpkg"))]
 pub(crate) mod verified;

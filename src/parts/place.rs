@@ -7,6 +7,9 @@ use geoclaim_geometry::hilbert::{self, PLACE_BITS};
 /// the box of a part with small ones, so each class has its own parts.
 const CLASSES: [f64; 3] = [0.1, 3.0, 360.0];
 
+/// Number of these classes.
+pub(crate) const PLACED_CLASSES: i64 = CLASSES.len() as i64;
+
 /// Class of features whose place is unknown until their body is measured.
 const UNMEASURED: i64 = 3;
 

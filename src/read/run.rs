@@ -27,7 +27,8 @@ use crate::{
     },
     parts::{Manifest, Snapshots, near_rows},
     release::{
-        BatchTaker, Release, ReleaseFiles, ReleasedTable, awaiting_mirror, released, straight_rows,
+        BatchTaker, Release, ReleaseFiles, ReleasedTable, TableSlice, awaiting_mirror, released,
+        straight_rows,
     },
     state::{CurrentState, Region, span},
 };
@@ -40,7 +41,7 @@ pub(super) enum StateRows {
 }
 
 /// What a job has found.
-enum FoundState {
+pub(super) enum FoundState {
     Stream(StateRows),
     Dataset(ReleaseFiles, Box<Release>, Arc<Traffic>),
 }
@@ -52,6 +53,8 @@ pub(crate) struct OpenedRead {
     /// For a dataset, the shape of its release.
     source: Option<TableShape>,
     pub(super) rows: StateRows,
+    /// For a dataset, which of its rows are read.
+    pub(super) slice: TableSlice,
     pub(super) reading: RowReading,
     /// For a dataset, the line that names its release in a description.
     #[cfg_attr(not(all(feature = "parquet", feature = "gpkg")), allow(dead_code))]
@@ -62,6 +65,20 @@ pub(crate) struct OpenedRead {
 }
 
 impl OpenedRead {
+    /// Returns the table of a job that takes only one.
+    pub(super) fn only(all: Vec<Self>) -> Result<Self, Fault> {
+        match <[_; 1]>::try_from(all) {
+            Ok([only]) => Ok(only),
+            Err(all) => {
+                let names = all.iter().filter_map(|it| Some(&it.table.as_ref()?.name));
+                Err(needs_one_table(
+                    "read the dataset as one table",
+                    &Vec::from_iter(names),
+                ))
+            }
+        }
+    }
+
     /// Returns what the geometries of a dataset lose on their way to a destination.
     pub(crate) fn losses(&self, destination: Destination) -> Losses {
         let both = self.source.as_ref().zip(self.table.as_ref());
@@ -101,7 +118,12 @@ impl OpenedRead {
         of_stream: Arc<TakeFeatures>,
         of_dataset: Arc<TakeRows>,
     ) -> Result<ReadReport, Fault> {
-        let Self { reading, facts, .. } = self;
+        let Self {
+            reading,
+            facts,
+            slice,
+            ..
+        } = self;
         let progress = reading.progress.clone();
         let (areas, read_before) = (reading.areas.clone(), progress.bytes_read());
         let report = match self.rows {
@@ -121,7 +143,7 @@ impl OpenedRead {
             StateRows::Table(files, table, traffic) => {
                 let origin = RowOrigin::of(&table);
                 let produce = move |taker: &mut dyn BatchTaker, worker: &Worker| {
-                    files.each_in_region(&table, areas.as_ref(), worker, taker)
+                    files.each_in_slice(&table, &slice, areas.as_ref(), worker, taker)
                 };
                 tokio::select! {
                     report = Box::pin(reading.run_table(origin, of_dataset, produce)) => report?,
@@ -147,7 +169,7 @@ impl OpenedRead {
 
 impl StateOrigin {
     /// Returns the URL of the store, the name of the topic, and the store itself if the URL does not open it.
-    fn address(&self) -> (&str, Option<&str>, Option<Store>) {
+    pub(super) fn address(&self) -> (&str, Option<&str>, Option<Store>) {
         match self {
             Self::Topic(it) => (it.store_url(), Some(it.topic_name()), it.held_store()),
             Self::Store { url, topic } => (url, topic.as_deref(), None),
@@ -179,17 +201,7 @@ impl ReadJob {
 
     /// Finds the rows of one table, to read them in a reference system, by default WGS 84.
     pub(crate) async fn opened(self, crs: Option<crate::TargetCrs>) -> Result<OpenedRead, Fault> {
-        let all = self.opened_tables(crs).await?;
-        match <[_; 1]>::try_from(all) {
-            Ok([only]) => Ok(only),
-            Err(all) => {
-                let names = all.iter().filter_map(|it| Some(&it.table.as_ref()?.name));
-                Err(needs_one_table(
-                    "read the dataset as one table",
-                    &Vec::from_iter(names),
-                ))
-            }
-        }
+        OpenedRead::only(self.opened_tables(crs).await?)
     }
 
     /// Does the same for each chosen table of one release.
@@ -200,7 +212,18 @@ impl ReadJob {
         let started = Stopwatch::start();
         self.settings.validate()?;
         let mut facts = ReadReport::default();
-        let (store, found) = self.open(&mut facts).await.map_err(awaiting_mirror)?;
+        let found = self.open(&mut facts).await.map_err(awaiting_mirror)?;
+        self.tables_in(found, crs, facts, started)
+    }
+
+    /// Does the same in a state that is found. `facts` has what the report says about that.
+    pub(super) fn tables_in(
+        mut self,
+        (store, found): (Store, FoundState),
+        crs: Option<crate::TargetCrs>,
+        facts: ReadReport,
+        started: Stopwatch,
+    ) -> Result<Vec<OpenedRead>, Fault> {
         self.choice.epsg = crs.map_or(Some(4326), crate::TargetCrs::code);
         let selection = self.tables.clone();
         let mut reading = self.reading(store);
@@ -213,6 +236,7 @@ impl ReadJob {
                     source: None,
                     stamp: String::new(),
                     rows,
+                    slice: TableSlice::All,
                     reading,
                     facts,
                     started,
@@ -240,6 +264,7 @@ impl ReadJob {
                     Box::new(source.clone()),
                     Arc::clone(&traffic),
                 ),
+                slice: TableSlice::All,
                 reading,
                 facts: facts.clone(),
                 started,
@@ -279,7 +304,10 @@ impl ReadJob {
     }
 
     /// Opens the store and the state, and notes in the report what that lacks.
-    async fn open(&mut self, report: &mut ReadReport) -> Result<(Store, FoundState), Fault> {
+    pub(super) async fn open(
+        &mut self,
+        report: &mut ReadReport,
+    ) -> Result<(Store, FoundState), Fault> {
         let (url, topic, memory) = self.origin.address();
         let source = store::open_source(url, memory.clone());
         if let Ok((store, traffic)) = &source

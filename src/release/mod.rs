@@ -7,6 +7,7 @@
 //! - `staged.rs` keeps a whole table in temporary files, and `compare.rs` finds how it differs from another.
 //! - `sieve.rs` and `placed.rs` spare most rows these files, and `unstaged.rs` finds such rows for a base.
 //! - `write.rs` and `claims.rs` store rows, and `rows.rs` reads them.
+//! - `slice.rs` defines the rows of a partition, `slice_plan.rs` cuts a table into such, and `slice_rows.rs` reads one.
 //! - `chain.rs` decides when a new base pays, and `read_ahead.rs` fetches the files of several tables at once.
 //! - `from_geojson.rs` and `to_geojson.rs` are the only ways between rows and features.
 //! - `settings.rs` has what a dataset remembers beside its releases, and `listing.rs` what it tells a web server's clients.
@@ -21,6 +22,8 @@
 //! 3. A row whose digest differs from that in the release before is in the change set, and so is its old
 //!    place if it has moved. So a region can go from one release to the next by its own parts.
 //! 4. All parts that a manifest names have each of their columns in the type that the manifest gives it.
+//! 5. A list of parts is sorted by place and id, apart from the long rows at its end. The old place of a row is
+//!    exactly its old box.
 
 #![warn(clippy::too_many_lines, clippy::match_bool)]
 
@@ -61,9 +64,16 @@ mod settings;
 mod settings_file;
 mod shelf;
 mod sieve;
+mod slice;
+#[cfg(feature = "parquet")]
+mod slice_plan;
+mod slice_rows;
+mod slice_search;
 mod sought;
 mod staged;
 mod stager;
+#[cfg(feature = "parquet")]
+mod text_columns;
 mod to_geojson;
 mod unstaged;
 mod write;
@@ -94,6 +104,7 @@ pub(crate) use rules::{DatasetRules, IdSource, InputRules, add_names, has_name, 
 pub(crate) use settings::DatasetSettings;
 pub use settings::{DownloadFormat, KeepReleases};
 pub(crate) use shelf::shelved_bytes;
+pub(crate) use slice::TableSlice;
 pub(crate) use staged::{RowProblem, StagedTable, Staging};
 pub(crate) use stager::{StagedRows, Stager};
 pub(crate) use to_geojson::EnvelopeMaker;

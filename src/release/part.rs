@@ -228,7 +228,7 @@ fn unexpected() -> ParquetError {
 }
 
 /// Checks what a file declares, before Arrow allocates that. Returns the number of its rows.
-fn check_sizes(metadata: &ParquetMetaData) -> Result<usize> {
+pub(super) fn check_sizes(metadata: &ParquetMetaData) -> Result<usize> {
     let [group] = metadata.row_groups() else {
         return Err(unexpected());
     };

@@ -18,6 +18,9 @@ use crate::parts::place::key_of_box;
 /// Number of metres that count as a degree in the order of rows whose boxes are in their own system.
 const DEGREE: f64 = 131_072.0;
 
+/// Largest coordinate of a box that is taken for degrees in that order.
+pub(super) const LARGEST_DEGREES: f64 = 181.0;
+
 /// Width and height up to which the box of any geometry is precise enough, in degrees.
 const SMALL_DEGREES: f32 = 0.1;
 
@@ -114,14 +117,16 @@ pub(crate) fn edges_of(rows: &Rows, row: usize) -> Option<[f64; 4]> {
 
 /// Returns the box of a row for its order. One in other units than degrees is shrunk, and moved into their range.
 pub(crate) fn ordering_box(rows: &Rows, row: usize) -> Option<[f64; 4]> {
-    let edges = edges_of(rows, row)?;
-    if edges.iter().all(|it| it.abs() <= 181.0) {
-        return Some(edges);
+    edges_of(rows, row).map(ordering_edges)
+}
+
+/// Does the same for a box.
+pub(super) fn ordering_edges(edges: [f64; 4]) -> [f64; 4] {
+    if edges.iter().all(|it| it.abs() <= LARGEST_DEGREES) {
+        return edges;
     }
     let turns = [0, 1].map(|axis| (edges[axis] / DEGREE / 360.0).round());
-    Some(std::array::from_fn(|at| {
-        edges[at] / DEGREE - 360.0 * turns[at % 2]
-    }))
+    std::array::from_fn(|at| edges[at] / DEGREE - 360.0 * turns[at % 2])
 }
 
 /// Sorts by the class of the box, then along a Hilbert curve.

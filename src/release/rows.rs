@@ -33,7 +33,7 @@ const EXPANSION: usize = 2;
 
 /// How the parts of a table are read.
 #[derive(Clone)]
-struct PartReading {
+pub(super) struct PartReading {
     columns: Arc<[Column]>,
     /// Whether only the heads of the rows are wanted, without their geometries.
     is_bare: bool,
@@ -43,7 +43,7 @@ struct PartReading {
 }
 
 impl PartReading {
-    fn of(table: &ReleasedTable, areas: Option<&Arc<AreaSet>>) -> Self {
+    pub(super) fn of(table: &ReleasedTable, areas: Option<&Arc<AreaSet>>) -> Self {
         Self {
             columns: table.columns(),
             is_bare: false,
@@ -68,8 +68,21 @@ impl PartReading {
         part: VerifiedPart,
         is_kept: impl Fn(&Rows, usize) -> bool,
     ) -> Result<Rows, Fault> {
+        self.near(&self.decoded(part)?, is_kept)
+    }
+
+    /// Returns all rows of a part.
+    pub(super) fn decoded(&self, part: VerifiedPart) -> Result<Rows, Fault> {
         let wanted = (!self.is_bare).then_some(&self.columns);
-        let rows = part.decoded(|file| part::decode(file, &self.columns, wanted))?;
+        part.decoded(|file| part::decode(file, &self.columns, wanted))
+    }
+
+    /// Returns those of them whose boxes meet the areas, and that pass a test.
+    pub(super) fn near(
+        &self,
+        rows: &Rows,
+        is_kept: impl Fn(&Rows, usize) -> bool,
+    ) -> Result<Rows, Fault> {
         let areas = self.areas.as_deref();
         rows.retained(|row| {
             if self
@@ -79,8 +92,8 @@ impl PartReading {
             {
                 return false;
             }
-            let edges = edges_of(&rows, row);
-            (edges.is_some() || areas.is_none()) && is_near(edges, areas) && is_kept(&rows, row)
+            let edges = edges_of(rows, row);
+            (edges.is_some() || areas.is_none()) && is_near(edges, areas) && is_kept(rows, row)
         })
     }
 }
@@ -108,6 +121,12 @@ fn last_rows(rows: &Rows) -> Result<Rows, Fault> {
 }
 
 impl FoldedBatches {
+    /// Takes rows that are no whole release.
+    pub(super) fn unchecked(sorted: SortedBatches) -> Self {
+        let tally = None;
+        Self { sorted, tally }
+    }
+
     /// Returns all rows, also those that a later one replaces.
     #[cfg(feature = "parquet")]
     pub(super) fn unfolded(&self) -> impl Iterator<Item = Result<Rows, Fault>> + use<> {

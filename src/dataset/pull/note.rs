@@ -7,15 +7,15 @@ use geoclaim_common::{
     Fault, Setting,
     store::{has_token, lasting_url},
 };
-use geoclaim_consumer::areas::{Area, AreaError, AreaForms, AreaSet, WrittenAreas};
+use geoclaim_consumer::areas::AreaSet;
 use geoclaim_copies::{FeatureScope, IdOrigin, TableStatus};
-use geoclaim_geometry::{system::ReferenceSystem, wkb};
+use geoclaim_geometry::wkb;
 use geoclaim_table::{TableKey, TableShape};
 use serde::{Deserialize, Serialize};
 
 use crate::{
     base::number::number_of,
-    base::rings::{PolygonRings, polygon_of, rings_of},
+    base::stored_areas::{StoredArea, StoredWritten, restored_areas, stored_areas},
     read::GeometryMarks,
     release::ReleasedTable,
 };
@@ -25,9 +25,6 @@ const FORMAT: u32 = 1;
 
 /// Names that exports and imports give to the column in which they number the rows.
 const ROW_NUMBERS: [&str; 5] = ["fid", "gid", "oid", "ogc_fid", "objectid"];
-
-/// Id of an area, and the rings of each of its polygons.
-type StoredArea = (String, Vec<PolygonRings>);
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(super) struct CopyNote {
@@ -77,7 +74,7 @@ pub(super) struct CopyNote {
     areas: Option<Vec<StoredArea>>,
     /// The areas with the coordinates that they were given in, unless these are in WGS 84.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    written: Option<(ReferenceSystem, Vec<StoredArea>)>,
+    written: Option<StoredWritten>,
     pub(super) is_clipping: bool,
     /// Number that stands for the columns to which the filter was bound. Earlier versions have not bound it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -204,44 +201,14 @@ impl CopyNote {
     }
 
     pub(super) fn set_areas(&mut self, areas: Option<&AreaSet>) {
-        let stored = |area: &Area| {
-            (
-                area.id.to_string(),
-                area.polygons.iter().map(rings_of).collect(),
-            )
-        };
-        self.areas = areas.map(|set| set.all().areas().iter().map(stored).collect());
-        let written = areas.and_then(AreaSet::written);
-        self.written =
-            written.map(|it| (it.system().clone(), it.areas().iter().map(stored).collect()));
+        let (areas, written) = areas.map(stored_areas).unzip();
+        (self.areas, self.written) = (areas, written.flatten());
     }
 
     /// Returns the areas as they are stored, so that each later pull has exactly the same.
     pub(super) fn areas(&self) -> Option<Arc<AreaSet>> {
-        let polygon =
-            |rings: &PolygonRings| polygon_of(rings.iter().filter(|ring| ring.len() > 3).cloned());
-        let area = |(id, polygons): &StoredArea| Area {
-            id: id.as_str().into(),
-            polygons: polygons.iter().filter_map(polygon).collect(),
-        };
-        let areas = self.areas.as_ref()?;
-        let written = self.written.as_ref().map(|(system, areas)| {
-            Arc::new(WrittenAreas::new(
-                system.clone(),
-                areas.iter().map(area).collect(),
-            ))
-        });
-        let in_wgs84 = match &written {
-            Some(written) if areas.is_empty() => Err(AreaError {
-                area: "the areas".to_owned(),
-                problem: format!(
-                    "they are in {}, and the dataset is not; give areas in its system, or in WGS 84",
-                    written.system()
-                ),
-            }),
-            _ => Ok(areas.iter().map(area).collect()),
-        };
-        Some(Arc::new(AreaForms { in_wgs84, written }.into_set()))
+        let areas = restored_areas(self.areas.as_ref()?, self.written.as_ref());
+        Some(Arc::new(areas))
     }
 
     /// Returns the ids of the areas; `None` for all features.

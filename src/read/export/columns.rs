@@ -13,10 +13,12 @@ use geoclaim_geometry::{
 };
 use geoclaim_table::{
     ExportNote, Losses, Rows,
-    arrow_array::{ArrayRef, cast::AsArray as _},
+    arrow_array::{ArrayRef, RecordBatch, cast::AsArray as _},
+    arrow_schema::DataType,
     cast,
     description::TableDescription,
 };
+use serde::{Deserialize, Serialize};
 
 use crate::read::PropertyForm;
 
@@ -50,7 +52,7 @@ pub(super) struct TableSchema {
 }
 
 /// What the values need in a column that Arrow has as text, although they are numbers or times.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
 struct ValueNeeds {
     /// Most digits before the point, and after it.
     digits: (i64, i64),
@@ -63,13 +65,16 @@ struct ValueNeeds {
     has_exponent: bool,
 }
 
+/// The same for all such columns of a table, by their indices.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(super) struct ColumnNeeds(BTreeMap<usize, ValueNeeds>);
+
 /// What the rows so far need.
 #[derive(Debug, Default)]
 pub(super) struct ColumnSurvey {
     /// Properties of untyped rows.
     properties: PropertySurvey,
-    /// By the index of the column.
-    needs: BTreeMap<usize, ValueNeeds>,
+    needs: ColumnNeeds,
     geometry_types: BTreeSet<GeometryKind>,
     bounds: Option<[f64; 4]>,
     /// Members of GeoJSON features that are no properties.
@@ -163,51 +168,50 @@ impl ValueNeeds {
     }
 }
 
-impl ColumnSurvey {
-    pub(super) fn of(rows: &Rows, form: PropertyForm) -> Self {
-        let mut survey = Self::default();
-        for geometry in rows.geometries.iter().flatten() {
-            survey.geometry_types.extend(GeometryKind::of(geometry));
-            survey.enlarge(wkb::bounds(geometry).flatten());
-        }
-        survey.lost_members = Losses::of_members(rows);
-        if matches!(form, PropertyForm::Text) {
-            let texts = rows.cells[0].as_string::<i32>().iter();
-            texts.for_each(|it| survey.properties.add(it.unwrap_or("{}")));
-        }
-        for (at, (array, column)) in rows.cells.iter().zip(rows.columns.iter()).enumerate() {
-            survey
-                .needs
-                .extend(ValueNeeds::of(array, &column.kind).map(|it| (at, it)));
-        }
-        survey
+impl ColumnNeeds {
+    /// Returns whether the type of a column in Parquet depends on its values.
+    pub(super) fn concern(column: &Column) -> bool {
+        matches!(column.kind, CellType::Numeric | CellType::TimeText(_))
     }
 
-    pub(super) fn merge(&mut self, other: Self) {
-        self.geometry_types.extend(other.geometry_types);
-        self.enlarge(other.bounds);
-        self.lost_members.merge(other.lost_members);
-        self.properties.merge(other.properties);
-        for (at, needs) in other.needs {
-            self.needs.entry(at).or_default().merge(needs);
+    pub(super) fn of(rows: &Rows) -> Self {
+        let columns = rows.cells.iter().zip(rows.columns.iter()).enumerate();
+        let needs = columns
+            .filter_map(|(at, (array, column))| Some((at, ValueNeeds::of(array, &column.kind)?)));
+        Self(needs.collect())
+    }
+
+    /// Adds those columns of a table that a batch from a part has.
+    pub(super) fn add_named(&mut self, batch: &RecordBatch, columns: &[Column]) {
+        for (at, column) in columns.iter().enumerate() {
+            let array = batch.column_by_name(&column.name);
+            // An earlier part can lack the column, or have it without a type.
+            let texts = array.filter(|it| *it.data_type() == DataType::Utf8);
+            if let Some(needs) = texts.and_then(|it| ValueNeeds::of(it, &column.kind)) {
+                self.0.entry(at).or_default().merge(needs);
+            }
         }
     }
 
-    fn enlarge(&mut self, bounds: Option<[f64; 4]>) {
-        self.bounds = self.bounds.into_iter().chain(bounds).reduce(wkb::joined);
+    pub(super) fn merge(&mut self, other: &Self) {
+        for (at, needs) in &other.0 {
+            self.0.entry(*at).or_default().merge(*needs);
+        }
     }
 
-    /// Returns the schema for rows in WGS 84. Typed ones have these columns.
-    pub(super) fn finish(self, form: PropertyForm, columns: &[Column]) -> TableSchema {
-        let has_others = self.properties.has_others();
-        let mut columns = match form {
-            PropertyForm::Text => self.properties.columns(),
-            PropertyForm::Cells(_) => columns.to_vec(),
-        };
+    /// Returns whether both give some columns the same types and the same note.
+    pub(super) fn gives_types_of(&self, other: &Self, columns: &[Column]) -> bool {
+        let (own, other) = (self.typed(columns), other.typed(columns));
+        own.0 == other.0 && own.2 == other.2
+    }
+
+    /// Returns some columns with their types in Parquet, what they lose, and what a push needs to know about them.
+    fn typed(&self, columns: &[Column]) -> (Arc<[Column]>, Losses, ExportNote) {
+        let mut columns = columns.to_vec();
         let mut losses = Losses::default();
         let mut note = ExportNote::default();
         for (at, column) in columns.iter_mut().enumerate() {
-            let needs = self.needs.get(&at).copied().unwrap_or_default();
+            let needs = self.0.get(&at).copied().unwrap_or_default();
             let closest = needs.closest(&column.kind);
             let is_own =
                 |kind: &CellType| matches!(kind, CellType::Numeric | CellType::TimeText(_));
@@ -225,9 +229,59 @@ impl ColumnSurvey {
                 CellType::Text
             });
         }
+        (columns.into(), losses, note)
+    }
+}
+
+impl TableSchema {
+    /// Gives the typed rows of a partition, which have these columns, the types of the whole result.
+    pub(super) fn retype(&mut self, columns: &[Column], needs: &ColumnNeeds) {
+        let (columns, losses, note) = needs.typed(columns);
+        self.columns = columns;
+        self.losses = losses;
+        self.note.rescaled = note.rescaled;
+    }
+}
+
+impl ColumnSurvey {
+    pub(super) fn of(rows: &Rows, form: PropertyForm) -> Self {
+        let mut survey = Self::default();
+        for geometry in rows.geometries.iter().flatten() {
+            survey.geometry_types.extend(GeometryKind::of(geometry));
+            survey.enlarge(wkb::bounds(geometry).flatten());
+        }
+        survey.lost_members = Losses::of_members(rows);
+        if matches!(form, PropertyForm::Text) {
+            let texts = rows.cells[0].as_string::<i32>().iter();
+            texts.for_each(|it| survey.properties.add(it.unwrap_or("{}")));
+        }
+        survey.needs = ColumnNeeds::of(rows);
+        survey
+    }
+
+    pub(super) fn merge(&mut self, other: Self) {
+        self.geometry_types.extend(other.geometry_types);
+        self.enlarge(other.bounds);
+        self.lost_members.merge(other.lost_members);
+        self.properties.merge(other.properties);
+        self.needs.merge(&other.needs);
+    }
+
+    fn enlarge(&mut self, bounds: Option<[f64; 4]>) {
+        self.bounds = self.bounds.into_iter().chain(bounds).reduce(wkb::joined);
+    }
+
+    /// Returns the schema for rows in WGS 84. Typed ones have these columns.
+    pub(super) fn finish(self, form: PropertyForm, columns: &[Column]) -> TableSchema {
+        let has_others = self.properties.has_others();
+        let columns = match form {
+            PropertyForm::Text => self.properties.columns(),
+            PropertyForm::Cells(_) => columns.to_vec(),
+        };
+        let (columns, losses, note) = self.needs.typed(&columns);
         TableSchema {
             form,
-            columns: columns.into(),
+            columns,
             losses,
             has_changes: false,
             lacks_geometry: false,

@@ -9,6 +9,8 @@ mod columns;
 #[cfg(feature = "gpkg")]
 mod geopackage;
 mod geoparquet;
+mod partition;
+mod partitioning;
 mod table;
 
 use std::{
@@ -28,6 +30,7 @@ use crate::{
     release::straight_rows,
     topics::blocking,
 };
+pub use partition::TablePartition;
 pub(crate) use table::TableSorter;
 pub use table::{ExportTable, RowOrder, TableBuilder};
 

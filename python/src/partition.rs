@@ -1,0 +1,63 @@
+//! Partitions of a release. Python keeps each as JSON.
+
+use std::path::PathBuf;
+
+use geoclaim::{ConsumeSettings, Fault, TablePartition};
+use pyo3::prelude::*;
+
+use crate::{
+    error::{exception, with_arguments},
+    job::{JobOutcome, PythonJob, outcome},
+    table::PythonTable,
+};
+
+/// Options of reading a partition.
+#[derive(FromPyObject)]
+#[pyo3(from_item_all)]
+pub(crate) struct PartitionArguments {
+    has_rows: bool,
+    store: Option<String>,
+    /// URLs and addresses that may have the token of the store.
+    addresses: Vec<String>,
+    spool: Option<PathBuf>,
+}
+
+/// Returns the number of the release, and the text of each partition.
+pub(crate) fn of_partitions(all: &[TablePartition]) -> PyResult<JobOutcome> {
+    let texts = all.iter().map(|it| Ok(outcome(it, None)?.0));
+    let texts = texts.collect::<PyResult<Vec<_>>>()?;
+    outcome(&(all.first().map(TablePartition::release), texts), None)
+}
+
+/// Starts the job that reads a partition.
+#[pyfunction]
+pub(crate) fn read_partition(text: &str, arguments: PartitionArguments) -> PyResult<PythonJob> {
+    let mut partition: TablePartition = serde_json::from_str(text).map_err(|why| {
+        exception(Fault::configuration(format!(
+            "cannot read the partition: {why}; install one version of geoclaim on all machines"
+        )))
+    })?;
+    if !arguments.has_rows {
+        partition = partition.without_rows();
+    }
+    let mut addresses = arguments.addresses.iter();
+    let store = arguments
+        .store
+        .or_else(|| addresses.find_map(|it| partition.store_with_token(it)));
+    let mut settings = ConsumeSettings::default();
+    if let Some(directory) = arguments.spool {
+        settings.spool.directory = directory;
+        settings.spool.check().map_err(exception)?;
+    }
+    PythonJob::start(async move |control| {
+        let read = partition.read(store.as_deref(), settings);
+        let (table, report) = control.run(read).await?;
+        for notice in geoclaim::Notice::of_losses("the partition", report.losses.clone()) {
+            tracing::warn!("{notice}");
+        }
+        let gap = report.check().err();
+        let (report, gap, _) = outcome(&report, gap.map(|it| with_arguments(&it.detail)))?;
+        let table = PythonTable::of(table).map_err(exception)?;
+        Ok((report, gap, Some(table)))
+    })
+}

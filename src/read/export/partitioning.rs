@@ -1,0 +1,232 @@
+//! Makes the partitions of a release, and finds the types that all of them share.
+
+use std::{num::NonZeroU64, sync::Arc};
+
+use futures_util::StreamExt as _;
+use geoclaim_common::{
+    Fault, Setting,
+    store::{Store, Traffic, has_token, lasting_url},
+    values::Column,
+};
+use geoclaim_consumer::ConsumeSettings;
+use geoclaim_table::Rows;
+use parking_lot::Mutex;
+
+use super::{
+    columns::ColumnNeeds,
+    partition::{PartitionSelection, TablePartition},
+};
+use crate::{
+    ReadJob, ReadReport, StateProgress,
+    base::worker::Worker,
+    parts::{manifest::PartFile, near::is_part_near},
+    read::{
+        OpenedRead,
+        run::{FoundState, StateRows},
+    },
+    release::{Release, ReleaseFiles, ReleasedTable, TableSlice, awaiting_mirror},
+};
+
+/// A release, and what a job selects of it.
+struct PartitionPlanner {
+    store: Store,
+    files: ReleaseFiles,
+    release: Box<Release>,
+    traffic: Arc<Traffic>,
+    selection: PartitionSelection,
+    settings: ConsumeSettings,
+    progress: StateProgress,
+}
+
+/// What the values in some parts need, also those of rows that are replaced or not selected.
+#[derive(Default)]
+struct NeedsBound {
+    needs: ColumnNeeds,
+    /// Positions of the parts of the base that have widened a type.
+    widest: Vec<usize>,
+}
+
+fn no_releases() -> Fault {
+    Fault::configuration(
+        "cannot make partitions: this is a stream, which has no releases; push it as a dataset, or export it",
+    )
+}
+
+impl ReadJob {
+    /// Cuts the selected rows of a release into partitions, which other processes can read. Together they have each row
+    /// once, and all have the column types of the whole result. There is at least one, and any can be empty.
+    ///
+    /// A partition covers about `rows` stored rows, by default up to 250,000, and fewer if they are large. A release of
+    /// format 1 is one partition.
+    ///
+    /// This downloads about one part for each partition. Decimals without a scale and times without a unit get their
+    /// types from their values, so it also reads such columns.
+    ///
+    /// # Errors
+    /// Returns an error if the store cannot be read, has no such dataset, or has no URL that a worker could open.
+    pub async fn partitions(
+        mut self,
+        rows: Option<NonZeroU64>,
+    ) -> Result<Vec<TablePartition>, Fault> {
+        self.settings.validate()?;
+        let (url, _, held) = self.origin.address();
+        if held.is_some() {
+            let detail = "cannot make partitions: only this process can reach the store; name it by its URL or its directory";
+            return Err(Fault::configuration(detail).about(Setting::Store));
+        }
+        let (url, needs_token) = (lasting_url(url), has_token(url));
+        let found = self.open(&mut ReadReport::default()).await;
+        let (store, FoundState::Dataset(files, release, traffic)) =
+            found.map_err(awaiting_mirror)?
+        else {
+            return Err(no_releases());
+        };
+        let planner = PartitionPlanner {
+            selection: PartitionSelection::of(&self),
+            store,
+            files,
+            release,
+            traffic,
+            settings: self.settings,
+            progress: self.progress,
+        };
+        let (slices, needs) = tokio::select! {
+            plan = Box::pin(planner.plan(rows)) => plan.map_err(awaiting_mirror)?,
+            outage = planner.traffic.outage() => return Err(outage),
+        };
+        let dataset = planner.files.0.folder.filename().unwrap_or_default();
+        let partition = |slice| TablePartition {
+            version: env!("CARGO_PKG_VERSION").to_owned(),
+            store: url.clone(),
+            needs_token,
+            dataset: dataset.to_owned(),
+            release: planner.release.number,
+            manifest: planner.release.digest.clone(),
+            selection: planner.selection.clone(),
+            needs: needs.clone(),
+            slice,
+        };
+        Ok(slices.into_iter().map(partition).collect())
+    }
+}
+
+impl PartitionPlanner {
+    /// Opens the rows as a partition will.
+    fn opened(&self) -> Result<OpenedRead, Fault> {
+        let mut job = ReadJob::of_store("", None).settings(self.settings.clone());
+        job.progress = self.progress.clone();
+        let (files, traffic) = (self.files.clone(), Arc::clone(&self.traffic));
+        let found = FoundState::Dataset(files, self.release.clone(), traffic);
+        self.selection.opened(job, (Arc::clone(&self.store), found))
+    }
+
+    async fn plan(
+        &self,
+        rows: Option<NonZeroU64>,
+    ) -> Result<(Vec<TableSlice>, ColumnNeeds), Fault> {
+        let opened = self.opened()?;
+        let (StateRows::Table(_, table, _), Some(result)) = (opened.rows, opened.table) else {
+            return Err(no_releases());
+        };
+        let table: Arc<ReleasedTable> = table.into();
+        let lists = Arc::new(self.files.lists_of(&table).await?);
+        let areas = opened.reading.areas;
+        let shared = (Arc::clone(&table), Arc::clone(&lists), areas.clone());
+        let files = self.files.clone();
+        let slices = Worker::run(&self.progress, move |worker| {
+            let (table, lists, areas) = shared;
+            files.slices((&table, &lists), areas.as_deref(), rows, worker)
+        })
+        .await?;
+
+        let columns = result.columns();
+        if !columns.iter().any(ColumnNeeds::concern) {
+            return Ok((slices, ColumnNeeds::default()));
+        }
+        let near = lists.iter().enumerate().flat_map(|(rank, list)| {
+            let placed =
+                move |(at, part): (usize, &PartFile)| ((rank == 0).then_some(at), part.clone());
+            list.iter().enumerate().map(placed)
+        });
+        let near = near.filter(|(_, part)| is_part_near(part, areas.as_deref()));
+        let near: (Vec<_>, Vec<_>) = near.unzip();
+        let bound = if table.is_format_1 {
+            None
+        } else {
+            self.bound(near, &columns).await
+        };
+        let takes_all =
+            lists.len() == 1 && areas.is_none() && opened.reading.choice.filter.is_none();
+        let needs = match bound {
+            Some(bound) if takes_all => bound.needs,
+            bound => {
+                self.needs(bound, (&table, &lists), &slices, &columns)
+                    .await?
+            }
+        };
+        Ok((slices, needs))
+    }
+
+    /// Reads only the columns whose types depend on their values. `None` if that fails.
+    async fn bound(
+        &self,
+        (positions, parts): (Vec<Option<usize>>, Vec<PartFile>),
+        columns: &[Column],
+    ) -> Option<NeedsBound> {
+        let concerned = columns.iter().filter(|it| ColumnNeeds::concern(it));
+        let names = Vec::from_iter(concerned.map(|it| it.name.clone()));
+        let mut batches = Box::pin(self.files.columns_in(&parts, &names, &self.progress));
+        let mut bound = NeedsBound::default();
+        for position in positions {
+            let batch = batches.next().await??;
+            let before = bound.needs.clone();
+            bound.needs.add_named(&batch, columns);
+            if !bound.needs.gives_types_of(&before, columns) {
+                bound.widest.extend(position);
+            }
+        }
+        Some(bound)
+    }
+
+    /// Reads selected rows until they need the types of the bound, which no further row can widen; otherwise all.
+    async fn needs(
+        &self,
+        bound: Option<NeedsBound>,
+        (table, lists): (&Arc<ReleasedTable>, &Arc<Vec<Vec<PartFile>>>),
+        slices: &[TableSlice],
+        columns: &[Column],
+    ) -> Result<ColumnNeeds, Fault> {
+        let mut found = ColumnNeeds::default();
+        let is_known = |found: &ColumnNeeds| {
+            let bound = bound.as_ref();
+            bound.is_some_and(|it| it.needs.gives_types_of(found, columns))
+        };
+        let mut widest = bound.as_ref().map_or(Vec::new(), |it| it.widest.clone());
+        while let Some(at) = widest.pop().filter(|_| !is_known(&found)) {
+            let (files, table, lists) = (self.files.clone(), Arc::clone(table), Arc::clone(lists));
+            let of_part = move |worker: &Worker| files.slice_of_part(&table, &lists[0], at, worker);
+            let slice = Worker::run(&self.progress, of_part).await?;
+            found.merge(&self.needs_of(slice).await?);
+        }
+        for slice in slices {
+            if !is_known(&found) {
+                found.merge(&self.needs_of(slice.clone()).await?);
+            }
+        }
+        Ok(found)
+    }
+
+    async fn needs_of(&self, slice: TableSlice) -> Result<ColumnNeeds, Fault> {
+        let mut opened = self.opened()?;
+        opened.slice = slice;
+        let needs = Arc::new(Mutex::new(ColumnNeeds::default()));
+        let shared = Arc::clone(&needs);
+        let take = move |rows: Rows| {
+            let own = ColumnNeeds::of(&rows);
+            shared.lock().merge(&own);
+            Ok(())
+        };
+        Box::pin(opened.rows(Arc::new(take))).await?;
+        Ok(needs.lock().clone())
+    }
+}

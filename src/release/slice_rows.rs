@@ -1,0 +1,149 @@
+//! Reads the rows of a slice of a table.
+
+use std::sync::Arc;
+
+use geoclaim_common::{Fault, FaultKind, Setting};
+use geoclaim_consumer::areas::AreaSet;
+use geoclaim_table::{RowSort, Rows, by_id};
+
+use super::{
+    files::ReleaseFiles,
+    lazy::{BatchTaker, lazy},
+    manifest::ReleasedTable,
+    rows::{FoldedBatches, PartReading},
+    slice::{SliceBounds, SliceKey, TableSlice, place_of_row, place_of_single, sorted_count},
+    slice_search::PartSearch,
+};
+use crate::{
+    base::worker::Worker,
+    parts::{downloads::VerifiedPart, manifest::PartFile, near::is_part_near},
+};
+
+/// A part to download.
+struct WantedPart {
+    part: PartFile,
+    /// The rank of its list: 0 for the base, and the number of a change set after it.
+    rank: u8,
+    /// Its position in the search of that list, if one wants its keys.
+    position: Option<usize>,
+}
+
+/// Returns the rows of a part that are in a slice and near the areas, and the first and last key of all its rows.
+fn rows_between(
+    part: VerifiedPart,
+    reading: &PartReading,
+    bounds: &SliceBounds,
+) -> Result<(Rows, [SliceKey; 2]), Fault> {
+    let rows = reading.decoded(part)?;
+    let keys = Vec::from_iter((0..rows.len()).map(|row| (place_of_row(&rows, row), rows.id(row))));
+    // Another order would hide rows from the search.
+    if keys.is_empty() || !keys.is_sorted() {
+        let detail = "cannot read the partition: a part is not sorted by place; let the publisher push all features again";
+        return Err(Fault::new(FaultKind::Corrupt, detail).about(Setting::Resend));
+    }
+    let is_between = |key| !bounds.begins_after(key) && !bounds.ends_before(key);
+    let kept = reading.near(&rows, |_, row| is_between(keys[row]))?;
+    let ends = [0, rows.len() - 1].map(|row| SliceKey::of(&rows, row));
+    Ok((kept, ends))
+}
+
+/// Returns a search for each list of a table, and the parts that need none.
+fn searches_in(
+    lists: Vec<Vec<PartFile>>,
+    bounds: &SliceBounds,
+    areas: Option<&AreaSet>,
+) -> (Vec<PartSearch>, Vec<WantedPart>) {
+    let [first, last] = bounds.places();
+    let mut searches = Vec::new();
+    let mut wanted = Vec::new();
+    for (mut sorted, rank) in lists.into_iter().zip(0..=u8::MAX) {
+        let mut certain = sorted.split_off(sorted_count(&sorted));
+        certain.retain(|part| (first..=last).contains(&place_of_single(part)));
+        if rank == 0 {
+            sorted.truncate(bounds.base.end);
+            sorted.drain(..bounds.base.start.min(sorted.len()));
+            if bounds.is_aligned {
+                certain.append(&mut sorted);
+            }
+        }
+        for parts in [&mut sorted, &mut certain] {
+            parts.retain(|part| is_part_near(part, areas));
+        }
+        searches.push(PartSearch::new(sorted, bounds));
+        wanted.extend(certain.into_iter().map(|part| WantedPart {
+            part,
+            rank,
+            position: None,
+        }));
+    }
+    (searches, wanted)
+}
+
+impl ReleaseFiles {
+    /// Passes those rows of a [region](Self::region) that are in a slice to `taker`, in any order.
+    pub(crate) fn each_in_slice(
+        &self,
+        table: &ReleasedTable,
+        slice: &TableSlice,
+        areas: Option<&Arc<AreaSet>>,
+        worker: &Worker,
+        taker: &mut dyn BatchTaker,
+    ) -> Result<(), Fault> {
+        match slice {
+            TableSlice::All => self.each_in_region(table, areas, worker, taker),
+            TableSlice::Nothing => Ok(()),
+            TableSlice::Between(bounds) => {
+                let folded = self.folded_between(table, bounds, areas, worker)?;
+                lazy(folded.present()).try_for_each(|rows| taker.take(rows?))
+            }
+        }
+    }
+
+    /// Returns the parts of the base of a table, and then those of each change set after it.
+    pub(crate) async fn lists_of(
+        &self,
+        table: &ReleasedTable,
+    ) -> Result<Vec<Vec<PartFile>>, Fault> {
+        let mut lists = vec![&table.base.parts];
+        lists.extend(table.since_base().iter().map(|set| &set.parts));
+        self.lists(lists.into_iter()).await
+    }
+
+    /// Searches all lists at the same time, in rounds of downloads.
+    fn folded_between(
+        &self,
+        table: &ReleasedTable,
+        bounds: &SliceBounds,
+        areas: Option<&Arc<AreaSet>>,
+        worker: &Worker,
+    ) -> Result<FoldedBatches, Fault> {
+        let lists = worker.wait(self.lists_of(table))?;
+        let (mut searches, mut wanted) = searches_in(lists, bounds, areas.map(Arc::as_ref));
+        let shared = Arc::new((PartReading::of(table, areas), bounds.clone()));
+        let read = move |part| rows_between(part, &shared.0, &shared.1);
+        let mut sorter = RowSort::new(by_id, worker.spool());
+        worker.begin("features read from the store");
+        loop {
+            for (search, rank) in searches.iter().zip(0..=u8::MAX) {
+                wanted.extend(search.wanted().into_iter().map(|(at, part)| WantedPart {
+                    part,
+                    rank,
+                    position: Some(at),
+                }));
+            }
+            if wanted.is_empty() {
+                return Ok(FoldedBatches::unchecked(sorter.finish()?));
+            }
+            let parts = Vec::from_iter(wanted.iter().map(|it| it.part.clone()));
+            let downloads = self.0.read_parts(parts, worker, read.clone());
+            for (download, about) in downloads.zip(std::mem::take(&mut wanted)) {
+                let (rows, ends) = download?;
+                if let Some(at) = about.position {
+                    searches[usize::from(about.rank)].note(at, &ends, bounds);
+                }
+                worker.count_many(rows.len() as u64)?;
+                sorter.push(rows.with_rank(about.rank))?;
+            }
+        }
+    }
+}
