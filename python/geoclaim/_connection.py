@@ -811,7 +811,15 @@ class Connection:
         require("dask_geopandas", "dask")
         return dask_frame_of(
             self.partitions(
-                aoi, clip=clip, where=where, aoi_where=aoi_where, columns=columns, release=release, to_crs=to_crs, table=table, rows=rows
+                aoi,
+                clip=clip,
+                where=where,
+                aoi_where=aoi_where,
+                columns=columns,
+                release=release,
+                to_crs=to_crs,
+                table=table,
+                rows=rows,
             )
         )
 
