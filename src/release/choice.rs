@@ -4,9 +4,9 @@ use std::str::FromStr;
 
 use geoclaim_common::{Fault, FaultKind, Timestamp};
 
-use super::{files::ReleaseFiles, manifest::Release};
+use super::{ancestors::AncestorGoal, files::ReleaseFiles, manifest::Release};
 
-/// Most manifests that are read from parent to parent, where a search by the number is possible.
+/// Most releases of a dataset whose first one is found from parent to parent in any case.
 const WALKED_RELEASES: u64 = 4;
 
 /// A release of a dataset. Its text is `latest`, a number, a date such as `2026-03-01`, or a time in RFC 3339.
@@ -59,23 +59,22 @@ impl ReleaseFiles {
 
     /// Returns the kept release with a number.
     pub(crate) async fn numbered(&self, latest: Release, number: u64) -> Result<Release, Fault> {
-        if latest.number.saturating_sub(number) > WALKED_RELEASES
-            && let Some(commit) = self.commit_of(&latest, number).await?
-            && self.has_twin(&commit).await?
+        if number == 1
+            && latest.number > WALKED_RELEASES
+            && !latest.links_to_first()
+            && let Some(first) = self.first_release(&latest).await?
         {
-            return Ok(commit);
+            return Ok(first);
         }
         let newest = latest.number;
-        let mut history = self.history(latest, number).await?;
-        let oldest = history.last().map_or(newest, |release| release.number);
-        // A lost manifest hides the releases before it from their descendants.
-        if number < oldest
-            && let Some(commit) = self.commit_of(&history[0], number).await?
-        {
-            history.extend(self.release_if_kept(&commit.digest).await?);
+        let reached = self.towards(latest, AncestorGoal::Number(number)).await?;
+        if reached.number == number {
+            return Ok(reached);
         }
-        let found = history.pop().filter(|release| release.number == number);
-        found.ok_or_else(|| lacks_number(number, oldest, newest))
+        if number < reached.number && self.commit_of(&reached, number).await?.is_some() {
+            return Err(unproven(number, reached.number - 1));
+        }
+        Err(lacks_number(number, reached.number, newest))
     }
 
     /// Returns the release in `N.json`, if the source offers that file and it is of the same dataset.
@@ -84,51 +83,34 @@ impl ReleaseFiles {
         Ok(commit.filter(|commit| commit.dataset == later.dataset))
     }
 
-    /// Verifies the text of a commit: only that of a real manifest has a file with its digest.
-    async fn has_twin(&self, commit: &Release) -> Result<bool, Fault> {
+    /// Returns release 1. It has made the random id of the dataset, so no restore gives it a rival.
+    async fn first_release(&self, latest: &Release) -> Result<Option<Release>, Fault> {
+        let Some(commit) = self.commit_of(latest, 1).await? else {
+            return Ok(None);
+        };
+        // Only the text of a real manifest has a file with its digest.
         match self.release_if_kept(&commit.digest).await {
-            Err(fault) if fault.kind == FaultKind::Corrupt => Ok(false),
-            twin => Ok(twin?.is_some()),
+            Err(fault) if fault.kind == FaultKind::Corrupt => Ok(None),
+            twin => twin,
         }
-    }
-
-    /// Returns a release from which few parents lead to the last one up to a time. It halves the range
-    /// of the numbers, in which a release that is not offered counts as old enough. So does one that is
-    /// dated after a later release, because the clock of its publisher was ahead.
-    async fn soon_after(&self, latest: Release, time: Timestamp) -> Result<Release, Fault> {
-        let is_too_new = |release: &Release| release.written_ms > time.as_millis();
-        if !is_too_new(&latest) {
-            return Ok(latest);
-        }
-        let mut before = 0;
-        let mut after = latest.clone();
-        while after.number - before > WALKED_RELEASES {
-            let middle = before.midpoint(after.number);
-            match self.commit_of(&latest, middle).await? {
-                Some(commit) if is_too_new(&commit) && commit.written_ms <= after.written_ms => {
-                    after = commit;
-                }
-                _ => before = middle,
-            }
-        }
-        if after.number == latest.number {
-            return Ok(latest);
-        }
-        let next = self.commit_of(&latest, after.number + 1).await?;
-        if next.as_ref().is_none_or(is_too_new) && self.has_twin(&after).await? {
-            return Ok(after);
-        }
-        Ok(latest)
     }
 
     async fn latest_at(&self, latest: Release, time: Timestamp) -> Result<Release, Fault> {
-        let mut release = self.soon_after(latest, time).await?;
-        while release.written_ms > time.as_millis() {
-            let earlier = self.parent_of(&release).await?;
-            release = earlier.ok_or_else(|| none_so_old(&release, time))?;
+        let goal = AncestorGoal::Date(time);
+        let reached = self.towards(latest, goal).await?;
+        if goal.is_before(&reached) {
+            return Err(none_so_old(&reached, time));
         }
-        Ok(release)
+        Ok(reached)
     }
+}
+
+/// Returns the error for a number whose file no kept manifest leads to.
+fn unproven(number: u64, gone: u64) -> Fault {
+    let detail = format!(
+        "cannot find release {number}: the manifest of release {gone} is lost or no longer kept, so nothing shows that {number}.json belongs to the history of the latest release; restore that manifest, or choose a later release"
+    );
+    Fault::new(FaultKind::Missing, detail)
 }
 
 /// Returns the error for a number outside those that are kept.
@@ -146,7 +128,7 @@ fn lacks_number(number: u64, oldest: u64, newest: u64) -> Fault {
 
 /// Returns the error for a time before the oldest release that is kept.
 fn none_so_old(oldest: &Release, time: Timestamp) -> Fault {
-    let made = Timestamp::from_millis(oldest.written_ms).to_rfc3339();
+    let made = oldest.date().to_rfc3339();
     let cause = match oldest.parent {
         None => format!("none is that old, because the first one is of {made}"),
         Some(_) => format!(

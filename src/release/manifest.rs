@@ -15,7 +15,10 @@ use geoclaim_table::{
 };
 use serde::{Deserialize, Serialize};
 
-use super::rules::{DatasetRules, InputRules};
+use super::{
+    ancestors::Ancestors,
+    rules::{DatasetRules, InputRules},
+};
 use crate::parts::snapshots::MANIFEST_BYTES;
 
 /// Version of the manifest and its files.
@@ -37,6 +40,7 @@ pub(crate) struct Release {
     pub(crate) number: u64,
     /// Manifest of the release before.
     pub(crate) parent: Option<String>,
+    pub(crate) ancestors: Ancestors,
     /// Time of writing, in milliseconds since 1970.
     pub(crate) written_ms: i64,
     pub(crate) message: String,
@@ -53,6 +57,8 @@ struct StoredRelease {
     dataset: String,
     number: u64,
     parent: Option<String>,
+    #[serde(default, skip_serializing_if = "Ancestors::is_empty")]
+    ancestors: Ancestors,
     written_ms: i64,
     message: String,
     #[serde(default, skip_serializing_if = "About::is_empty")]
@@ -191,6 +197,7 @@ impl Release {
             dataset: self.dataset.clone(),
             number: self.number,
             parent: self.parent.clone(),
+            ancestors: self.ancestors.clone(),
             written_ms: self.written_ms,
             message: self.message.clone(),
             about: self.about.clone(),
@@ -232,12 +239,18 @@ impl Release {
             dataset: stored.dataset,
             number: stored.number,
             parent: stored.parent,
+            ancestors: stored.ancestors,
             written_ms: stored.written_ms,
             message: stored.message,
             about: stored.about,
             rules: stored.dataset_rules,
             tables: stored.tables,
         })
+    }
+
+    /// Returns the date that readers see and search by: the given one, or else the time of writing.
+    pub(crate) fn date(&self) -> Timestamp {
+        Timestamp::from_millis(self.written_ms)
     }
 
     /// Returns the table of a dataset that has only one, as each one with a topic has.

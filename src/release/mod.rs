@@ -12,6 +12,7 @@
 //! - `from_geojson.rs` and `to_geojson.rs` are the only ways between rows and features.
 //! - `settings.rs` has what a dataset remembers beside its releases, and `listing.rs` what it tells a web server's clients.
 //! - `lineage.rs` and `inventory.rs` find the files of the releases and their damage, and `removal.rs` deletes the others.
+//! - `choice.rs` finds an earlier release by the links of `ancestors.rs`.
 //! - `format_1.rs` reads the releases that have envelopes as their rows. Nothing writes these any more.
 //!
 //! Invariants:
@@ -27,6 +28,7 @@
 
 #![warn(clippy::too_many_lines, clippy::match_bool)]
 
+mod ancestors;
 mod announced;
 mod basis;
 mod chain;
@@ -78,6 +80,7 @@ mod to_geojson;
 mod unstaged;
 mod write;
 
+pub(crate) use ancestors::Ancestors;
 pub(crate) use announced::{Announced, ReleaseAhead};
 pub(crate) use basis::{Basis, digest_of_entry, digest_of_number};
 pub(crate) use chain::ChainLimit;

@@ -7,6 +7,7 @@ use geoclaim_producer::PublishSettings;
 use geoclaim_table::{BatchCursor, HeadBuilder, RowHead, Rows};
 
 use super::{
+    ancestors::Ancestors,
     claims::{BodyStorage, GEOMETRY_LEVEL, GeometryClaim},
     compare::{DELETED, TableComparison},
     files::ReleaseFiles,
@@ -245,6 +246,7 @@ impl ReleaseFiles {
         Ok(Release {
             number: release.number + 1,
             parent: Some(release.digest.clone()),
+            ancestors: Ancestors::after(release),
             message: format!(
                 "the features of release {}, without older data",
                 release.number

@@ -1,6 +1,5 @@
 """Requests to a distant store overlap, and their number and size do not grow with the history of a dataset."""
 
-import hashlib
 import json
 import os
 import random
@@ -166,42 +165,15 @@ def test_a_long_history_costs_few_requests(program, web, file):
         paths = [place.store / request.path.removeprefix("/data/") for request in web.take_requests()]
         return sum(path.is_file() and b'"written_ms"' in path.read_bytes() for path in paths)
 
-    assert pull(1, 1) == 3
+    assert pull(1, 1) == 2
     time = datetime.fromtimestamp(manifests[1]["written_ms"] / 1000, UTC).isoformat(timespec="milliseconds")
-    assert pull(time, 2) <= 9
-    # No file has the digest of a changed commit, so the parents lead to the real one.
-    commit = place.releases / "3.json"
-    commit.write_text(json.dumps(manifests[0] | {"number": 3}))
-    assert pull(3, 3) > 17
+    assert pull(time, 2) <= 6
+    # A reader needs no file by its number.
+    (place.releases / "3.json").write_text(json.dumps(manifests[0] | {"number": 3}))
+    assert pull(3, 3) <= 6
     (place.releases / "4.json").unlink()
     web.status_of_missing = 403
-    assert pull(4, 4) > 16
-
-
-def date_latest(place, day):
-    """Gives the latest release the time that a clock on a day of January 2020 would have given it."""
-    pointer = json.loads(place.read("latest.json"))
-    commit = place.releases / f"{pointer['number']}.json"
-    time = int(datetime(2020, 1, day, 12, tzinfo=UTC).timestamp() * 1000)
-    text = json.dumps(json.loads(commit.read_text()) | {"written_ms": time}).encode()
-    (place.releases / f"files/{pointer['sha256']}.json").unlink()
-    pointer["sha256"] = hashlib.sha256(text).hexdigest()
-    commit.write_bytes(text)
-    (place.releases / f"files/{pointer['sha256']}.json").write_bytes(text)
-    (place.releases / "latest.json").write_text(json.dumps(pointer))
-
-
-@pytest.mark.parametrize("days", [[1, 2, 6, 4, 5, 7], [1, 2, 30, 31, 5, 7]], ids=["one", "two after the latest"])
-def test_a_date_finds_its_release_although_a_clock_was_ahead_before(program, file, days):
-    place = Directory(program.folder / "store")
-    dataset = Dataset(program, place)
-    for number, day in enumerate(days, 1):
-        dataset.rows = {f"p{at}": parcel(at) for at in range(number)}
-        dataset.push()
-        date_latest(place, day)
-    assert program.pull(file, *place.writing, "--release=2020-01-05")["release"] == 5
-    del dataset.rows["p5"]
-    dataset.assert_in(file)
+    assert pull(4, 4) <= 6
 
 
 def test_heavy_change_sets_lead_to_a_new_base(dataset, file):

@@ -13,7 +13,8 @@ use crate::{
     base::{selection::in_table, worker::Worker},
     parts::UploadQueue,
     release::{
-        BodyStorage, ChainLimit, Release, ReleaseFiles, ReleasedTable, Rewrite, TableWriter,
+        Ancestors, BodyStorage, ChainLimit, Release, ReleaseFiles, ReleasedTable, Rewrite,
+        TableWriter,
     },
 };
 
@@ -133,6 +134,7 @@ impl PushJob {
                 .as_ref()
                 .map_or_else(new_run, |it| it.dataset.clone()),
             number: before.as_ref().map_or(1, |it| it.number + 1),
+            ancestors: before.as_ref().map(Ancestors::after).unwrap_or_default(),
             parent: before.map(|it| it.digest),
             written_ms: SystemClock.now().as_millis(),
             message: self.message.clone(),
