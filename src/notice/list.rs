@@ -47,6 +47,16 @@ impl NoticeList {
         }
     }
 
+    /// Returns a list that passes on to this one only what this one has not had so far.
+    pub(crate) fn without_repetitions(&self) -> Self {
+        let (list, earlier) = (self.clone(), self.all());
+        Self::new(Arc::new(move |notice: &Notice| {
+            if !earlier.contains(notice) {
+                list.give(notice.clone());
+            }
+        }))
+    }
+
     /// Returns the notices so far.
     pub(crate) fn all(&self) -> Vec<Notice> {
         self.given.lock().clone()

@@ -498,10 +498,10 @@ pub enum Notice {
         /// Name of the other dataset.
         dataset: String,
     },
-    /// A sweep has met damage that has not stopped it.
+    /// A sweep or a push has met damage that has not stopped it.
     #[non_exhaustive]
     StoreDamage {
-        /// What is damaged, and what the sweep has done about it.
+        /// What is damaged, and what the job has done about it.
         cause: String,
     },
     /// A release withholds tables or columns that older releases still have.

@@ -13,6 +13,7 @@ import pytest
 import shapely
 
 from program import changes
+from web import WebServer
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="counts bytes in /proc")
 
@@ -130,14 +131,47 @@ def test_a_base_that_falls_due_has_the_rows_that_were_left_out(program):
     assert table_of(3)["base"]["parts"] == table_of(4)["base"]["parts"]
 
 
-def test_such_a_base_is_refused_if_the_rows_before_are_damaged(program):
-    rows = rows_of()
-    program.push(write(rows), *STORE)
+def damage_a_part(content=None):
     parts = json.loads(Path(f"store/releases/rows/files/{table_of(1)['base']['parts']}.json").read_text())
-    Path(f"store/releases/rows/files/{parts[0]['sha256']}.parquet").unlink()
+    part = Path(f"store/releases/rows/files/{parts[0]['sha256']}.parquet")
+    part.write_bytes(content) if content else part.unlink()
+
+
+@pytest.mark.parametrize("way", ["file", "tables", "url"])
+def test_such_a_base_comes_from_a_second_reading_if_the_rows_before_are_damaged(program, way):
+    Path("site").mkdir()
+    with WebServer(program.folder / "site") as site:
+        path = "site/rows.parquet"
+        source = {"file": [path], "tables": [path, "--tables=rows"], "url": [f"{site.url}/rows.parquet"]}[way]
+        rows = rows_of()
+        write(rows, path)
+        program.push(*source, *STORE)
+        damage_a_part(b"wrong" if way == "file" else None)
+        rows = with_changed_start(rows)
+        write(rows, path)
+        for options in [["--dry-run"], []]:
+            site.take_requests()
+            run = program.run("push", *source, *STORE, *options, "--report=json")
+            assert run.said.count("reading the input again") == 1
+            assert changes(run.reports[-1]) == (0, 1_334, 0)
+            assert sum(request.sent > 0 for request in site.requests) == (way == "url")
+    assert_released(program, rows)
+
+
+def test_a_pipe_needs_no_rows_of_the_release_before(program):
+    def push(rows):
+        point = {"type": "Point", "coordinates": [8, 47]}
+        values = [{name: row[name] for name in ["id", "size", "padding"]} for row in rows]
+        features = [{"type": "Feature", "properties": own, "geometry": point} for own in values]
+        Path("in.geojsonl").write_text("".join(json.dumps(feature) + "\n" for feature in features))
+        with open("in.geojsonl") as text, program.start("push", "-", *STORE, "--id-property=id", stdin=text) as run:
+            return run.end()
+
+    rows = [row | {"geometry": shapely.Point(8, 47).wkb} for row in rows_of()]
+    push(rows)
+    damage_a_part()
     rows = with_changed_start(rows)
-    program.run("push", write(rows), *STORE, code=1).says("--resend")
-    program.push("in.parquet", *STORE, "--resend")
+    assert "again" not in push(rows).said
     assert_released(program, rows)
 
 

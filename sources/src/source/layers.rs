@@ -25,14 +25,14 @@ use super::{
 use crate::table::{BatchBuilder, GeometryFacts, TableFacts};
 
 /// Layer of a file.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) enum FileLayer {
     Table(GpkgLayer),
     Gdal(GdalLayer),
 }
 
 /// A table of a GeoPackage.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct GpkgLayer {
     file: PathBuf,
     name: String,
@@ -108,12 +108,13 @@ impl FileLayer {
 
     /// Opens the layer. `folder` has its file, if that was unpacked.
     pub(super) fn open(
-        self,
+        &self,
         options: &FileOptions,
         opening: &Opening,
         folder: Option<Arc<TempDir>>,
     ) -> io::Result<OpenedText> {
-        let mut rows = self.rows(options, opening).map_err(io::Error::other)?;
+        let rows = self.clone().rows(options, opening);
+        let mut rows = rows.map_err(io::Error::other)?;
         let is_transformed = is_transformed(&rows.table, opening);
         let declared = if is_transformed {
             ReferenceSystem::of_code(WGS_84)

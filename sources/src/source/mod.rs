@@ -1,6 +1,7 @@
 //! Inputs of a publisher: files in any supported format, web addresses, tables of a database, pipes and bytes.
 
 mod addresses;
+mod again;
 mod bodies;
 mod columns;
 mod csv;
@@ -33,6 +34,7 @@ use bytes::Bytes;
 use geoclaim_common::{Fault, Setting, Spool, limits};
 use geoclaim_geometry::{Bbox, geojson::BodyCrs, system::ReferenceSystem};
 use geoclaim_table::description::TableDescription;
+use parking_lot::Mutex;
 
 pub use crate::read::is_compressed;
 use crate::{
@@ -64,7 +66,9 @@ pub(crate) use {files::check_folder, names::is_data};
 /// zstd.
 pub struct Source {
     name: String,
-    open: Box<Opener>,
+    open: Arc<Opener>,
+    /// Whether `open` works a second time.
+    is_repeatable: bool,
     ignores_crs: bool,
     declares_wgs84: bool,
     /// Whether it is a whole file, and no part of a feed.
@@ -94,7 +98,7 @@ pub struct Source {
     part: Option<csv::TablePart>,
 }
 
-type Opener = dyn FnOnce(&Opening) -> io::Result<OpenedText> + Send;
+type Opener = dyn Fn(&Opening) -> io::Result<OpenedText> + Send + Sync;
 
 /// What is wanted of a source.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -233,6 +237,7 @@ impl Source {
             source.probe.map_or(Ok(None), |probe| probe(opening))
         };
         let source = Self::opened_by(name, move |opening| {
+            let mut options = options.clone();
             options.is_for_push = opening.run.wants_batches;
             options.download_directory = Some(opening.spool.directory.clone());
             if let Some(request) = WebRequest::of(&path, &options) {
@@ -316,7 +321,15 @@ impl Source {
         name: impl Into<String>,
         open: impl FnOnce() -> io::Result<R> + Send + 'static,
     ) -> Self {
-        Self::opened_by(name.into(), |_| Ok(OpenedText::once(Box::new(open()?))))
+        let open = Mutex::new(Some(open));
+        let source = Self::opened_by(name.into(), move |_| {
+            let open = open.lock().take().ok_or(io::ErrorKind::BrokenPipe)?;
+            Ok(OpenedText::once(Box::new(open()?)))
+        });
+        Self {
+            is_repeatable: false,
+            ..source
+        }
     }
 
     /// Creates a source from standard input.
@@ -339,11 +352,12 @@ impl Source {
 
     fn opened_by(
         name: String,
-        open: impl FnOnce(&Opening) -> io::Result<OpenedText> + Send + 'static,
+        open: impl Fn(&Opening) -> io::Result<OpenedText> + Send + Sync + 'static,
     ) -> Self {
         Self {
             name,
-            open: Box::new(open),
+            open: Arc::new(open),
+            is_repeatable: true,
             ignores_crs: false,
             declares_wgs84: false,
             is_file: false,
@@ -366,7 +380,7 @@ impl Source {
 
     fn of_layer(
         name: String,
-        open: impl FnOnce(&Opening) -> io::Result<OpenedText> + Send + 'static,
+        open: impl Fn(&Opening) -> io::Result<OpenedText> + Send + Sync + 'static,
     ) -> Self {
         Self {
             is_layer: true,
@@ -464,7 +478,7 @@ impl Source {
             }
         };
         Self {
-            open: Box::new(open),
+            open: Arc::new(open),
             within: Some(within),
             ..self
         }

@@ -73,7 +73,8 @@ impl Source {
         let files = files_in_bucket(pattern, &options.bucket).await?;
         let is_listed = pattern.contains('*') || pattern.ends_with('/');
         let source = |file: RemoteFile| {
-            let source = Self::of_parquet(file.name().to_owned(), move || Ok(file), options.within);
+            let name = file.name().to_owned();
+            let source = Self::of_parquet(name, move || Ok(file.clone()), options.within);
             if is_listed {
                 source.of_listing()
             } else {
@@ -87,12 +88,12 @@ impl Source {
 
     pub(super) fn of_parquet_file(path: &Path, within: Option<Bbox>) -> Self {
         let (name, path) = (path.display().to_string(), path.to_owned());
-        Self::of_parquet(name, move || std::fs::File::open(path), within)
+        Self::of_parquet(name, move || std::fs::File::open(&path), within)
     }
 
     fn of_parquet<F: ChunkReader + 'static>(
         name: String,
-        open: impl FnOnce() -> io::Result<F> + Send + 'static,
+        open: impl Fn() -> io::Result<F> + Send + Sync + 'static,
         within: Option<Bbox>,
     ) -> Self {
         let source = Self::opened_by(name, move |opening| {

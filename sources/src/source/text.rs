@@ -127,6 +127,7 @@ impl Source {
         });
         Self {
             is_pipe: true,
+            is_repeatable: false,
             probe: Some(Arc::new(move |opening| Ok(of_probe.lock().csv(opening)))),
             ..source
         }

@@ -172,7 +172,7 @@ fn source_of(
             layer.open(&options, opening, None)
         }),
         ZippedLayer::Unpacked(layer, folder) => Source::of_layer(name, move |opening| {
-            layer.open(&options, opening, Some(folder))
+            layer.open(&options, opening, Some(Arc::clone(&folder)))
         }),
     }
 }

@@ -36,6 +36,7 @@ impl PushJob {
         notices: &NoticeList,
     ) -> Result<ReleaseDraft, Fault> {
         self.download_addresses().await?;
+        self.keep_sources();
         let place = self.connection.place();
         let name = self.connection.topic_name();
         let mut topic = None;

@@ -318,8 +318,7 @@ impl PushJob {
     ) -> Input<'a> {
         let mut staging = Staging::new(basis, worker);
         if let Some(table) = earlier
-            && !self.stages_all
-            && !self.resends
+            && self.can_start_over()
         {
             staging.leave_out_known(&before.files, table);
         }
@@ -331,8 +330,9 @@ impl PushJob {
 
     /// Returns the error for a problem that shows after the input was read.
     pub(super) fn told(&self, problem: RowProblem) -> Fault {
-        if let (RowProblem::Row(problem), Some(tell)) = (&problem, &self.on_problem) {
-            tell(problem);
+        match &problem {
+            RowProblem::Row(problem) => self.on_problem.iter().for_each(|tell| tell(problem)),
+            RowProblem::Other(fault) => self.note_lost_rows(fault),
         }
         problem.into()
     }

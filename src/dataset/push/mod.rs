@@ -3,7 +3,8 @@
 //! `tables.rs` finds the tables of the input. For each, `input.rs` reads the rows into temporary files, `shape.rs` and
 //! `geometries.rs` find its shape, `describe.rs` its descriptions, and `examine.rs` counts its changes. `candidate.rs`
 //! takes all tables together, and `guards.rs` judges them. Only then does `write.rs` store anything. `announce.rs`
-//! brings the topic to the release, if there is one. `run.rs` takes these steps in the turn of the dataset.
+//! brings the topic to the release, if there is one. `run.rs` takes these steps in the turn of the dataset, and
+//! `second_reading.rs` lets it start over.
 //!
 //! A rollback takes its tables from `restore.rs`. Each draft passes `withhold.rs`, and the ids of each input `ids.rs`.
 
@@ -42,6 +43,8 @@ mod renamed;
 #[warn(clippy::too_many_lines, clippy::match_bool)]
 mod restore;
 mod run;
+#[warn(clippy::too_many_lines, clippy::match_bool)]
+mod second_reading;
 mod shape;
 mod survey;
 #[warn(clippy::too_many_lines, clippy::match_bool)]
@@ -96,6 +99,7 @@ pub struct PushJob {
     /// The mutex makes the job `Sync`, which its futures need to be `Send`.
     sources: Mutex<Vec<Source>>,
     addresses: Mutex<remembered_source::AddressFacts>,
+    second_reading: Mutex<second_reading::SecondReading>,
     settings: PublishSettings,
     /// Of two for one table, the later one counts.
     id_rules: Vec<IdRule>,
@@ -193,6 +197,7 @@ impl Connection {
             connection: self.clone(),
             sources: Mutex::new(Source::of_one_dataset(sources.into_iter().collect())),
             addresses: Mutex::default(),
+            second_reading: Mutex::default(),
             settings: PublishSettings::default(),
             id_rules: Vec::new(),
             table_id_rules: Vec::new(),

@@ -1,5 +1,7 @@
 //! What a push would change, feature by feature.
 
+use std::sync::Arc;
+
 use geoclaim_common::{Fault, clock::Stopwatch};
 use geoclaim_producer::publish::table::unfit_problem;
 use geoclaim_table::{RowSort, SortedBatches};
@@ -44,7 +46,7 @@ impl PushJob {
                 "cannot preview a rollback: it has no sources; compare the two releases instead",
             ));
         }
-        let (job, files, before, candidate) = Box::pin(self.try_out(&notices)).await?;
+        let (job, files, before, candidate) = Box::pin(Arc::new(self).try_out(&notices)).await?;
         let pushed = job.report(&candidate, before.as_ref());
         let mut settings = ConsumeSettings {
             body_bytes: job.settings.body_bytes,

@@ -41,18 +41,14 @@ impl PushJob {
         }
         let pushed = match self.is_dry_run {
             true => {
-                let (job, files, before, candidate) = self.try_out(&notices).await?;
-                candidate.refusal.clone().map_or(Ok(()), Err)?;
-                let pushed = job.report(&candidate, before.as_ref());
-                let progress = job.progress();
-                let prepare = move |worker: &Worker| {
-                    job.prepare_rows(candidate.tables, &files, before.as_ref(), false, worker)
-                        .map(drop)
-                };
-                if pushed.is_new {
-                    Worker::run(&progress, prepare).await?;
+                let job = Arc::new(self);
+                let mut tried = Box::pin(Arc::clone(&job).rehearse(&notices)).await;
+                if let Err(fault) = &tried
+                    && let Some(notices) = job.start_over(fault, &notices)
+                {
+                    tried = Box::pin(job.rehearse(&notices)).await;
                 }
-                pushed
+                tried?
             }
             false => self.push(&notices).await?,
         };
@@ -102,9 +98,25 @@ impl PushJob {
         }
     }
 
+    /// Does all that a push does before it stores anything.
+    async fn rehearse(self: Arc<Self>, notices: &NoticeList) -> Result<Pushed, Fault> {
+        let (job, files, before, candidate) = self.try_out(notices).await?;
+        candidate.refusal.clone().map_or(Ok(()), Err)?;
+        let pushed = job.report(&candidate, before.as_ref());
+        let progress = job.progress();
+        let prepare = move |worker: &Worker| {
+            job.prepare_rows(candidate.tables, &files, before.as_ref(), false, worker)
+                .map(drop)
+        };
+        if pushed.is_new {
+            Worker::run(&progress, prepare).await?;
+        }
+        Ok(pushed)
+    }
+
     /// Examines the input, and writes nothing. Also returns the dataset and its latest release.
     pub(super) async fn try_out(
-        self,
+        self: Arc<Self>,
         notices: &NoticeList,
     ) -> Result<(Arc<Self>, ReleaseFiles, Option<Release>, ReleaseDraft), Fault> {
         let store = match self.connection.open_store(store::open_existing) {
@@ -113,9 +125,8 @@ impl PushJob {
         };
         let files = ReleaseFiles::of(&store, self.connection.topic_name());
         let before = files.committed().await?;
-        let job = Arc::new(self);
-        let candidate = job.examine(&files, before.as_ref(), notices).await?;
-        Ok((job, files, before, candidate))
+        let candidate = self.examine(&files, before.as_ref(), notices).await?;
+        Ok((self, files, before, candidate))
     }
 
     async fn push(self, notices: &NoticeList) -> Result<Pushed, Fault> {
@@ -216,7 +227,7 @@ impl PushJob {
         announcer: Option<&Arc<Announcer>>,
         notices: &NoticeList,
     ) -> Result<Pushed, Fault> {
-        let (store, before, mut sent) = (&files.0.store, files.recovered().await?, 0);
+        let (before, mut sent) = (files.recovered().await?, 0);
         let mut unannounced = None;
         if let Some((announcer, before)) = announcer.zip(before.as_ref()) {
             if before.has_names() {
@@ -240,11 +251,32 @@ impl PushJob {
         if let Some(pushed) = self.report_of_known_files(before.as_ref()) {
             return unannounced.map_or(Ok(Pushed { sent, ..pushed }), Err);
         }
+        let first = self.release_input(files, before.clone(), announcer, notices);
+        let mut made = Box::pin(first).await;
+        if let Err(fault) = &made
+            && let Some(notices) = self.start_over(fault, notices)
+        {
+            made = Box::pin(self.release_input(files, before, announcer, &notices)).await;
+        }
+        let mut pushed = made?;
+        pushed.sent += sent;
+        let unannounced = unannounced.filter(|_| !pushed.is_new);
+        unannounced.map_or(Ok(pushed), Err)
+    }
+
+    /// Reads the input, and makes and announces a release if one is due.
+    async fn release_input(
+        self: &Arc<Self>,
+        files: &ReleaseFiles,
+        before: Option<Release>,
+        announcer: Option<&Arc<Announcer>>,
+        notices: &NoticeList,
+    ) -> Result<Pushed, Fault> {
         let candidate = self.examine(files, before.as_ref(), notices).await?;
         candidate.refusal.clone().map_or(Ok(()), Err)?;
         let mut pushed = self.report(&candidate, before.as_ref());
         if !pushed.is_new {
-            return unannounced.map_or(Ok(Pushed { sent, ..pushed }), Err);
+            return Ok(pushed);
         }
         let introduction = before.is_none().then(|| self.introduction(&candidate));
         for table in candidate
@@ -265,8 +297,8 @@ impl PushJob {
         let is_upgrade = before
             .as_ref()
             .is_some_and(|it| it.first_table().is_format_1);
-        let (job, own, has_topic) = (Arc::clone(&self), files.clone(), announcer.is_some());
-        let storage = BodyStorage::new(store, &self.settings, self.resends);
+        let (job, own, has_topic) = (Arc::clone(self), files.clone(), announcer.is_some());
+        let storage = BodyStorage::new(&files.0.store, &self.settings, self.resends);
         let shared = storage.clone();
         let write =
             move |worker: &Worker| job.write(candidate, (&own, before), &shared, has_topic, worker);
@@ -291,9 +323,9 @@ impl PushJob {
                 "release {} is in the store, and the next push announces it",
                 release.number
             );
-            sent += announced.map_err(|fault| fault.advising(&advice))?;
+            pushed.sent = announced.map_err(|fault| fault.advising(&advice))?;
         }
-        (pushed.sent, pushed.bytes_stored) = (sent, written.bytes);
+        pushed.bytes_stored = written.bytes;
         Ok(pushed)
     }
 

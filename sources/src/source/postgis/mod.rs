@@ -83,7 +83,9 @@ fn source_of(name: &DatabaseName, access: DatabaseAccess, query: TableQuery) -> 
         Some((_, table)) => format!("{} ({table})", name.shown),
         None => name.shown.clone(),
     };
-    Source::opened_by(shown, move |opening| open(access, query, opening))
+    Source::opened_by(shown, move |opening| {
+        open(access.clone(), query.clone(), opening)
+    })
 }
 
 /// Refuses to leave out rows or columns that are wanted.

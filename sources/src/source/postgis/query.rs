@@ -28,7 +28,7 @@ const PRIMARY_KEY: &str = "SELECT conkey FROM pg_constraint WHERE conrelid = $1 
 const SYSTEM: &str = "SELECT coalesce(auth_name, '')::text, coalesce(auth_srid, 0), coalesce(srtext, '')::text FROM spatial_ref_sys WHERE srid = $1";
 
 /// Query of a source.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct TableQuery {
     sql: String,
     /// Names and types of all its columns.

@@ -250,13 +250,13 @@ impl WebDownload {
             }
             let text = Box::new(DownloadedText {
                 text: opened.text,
-                _download: download,
+                _download: Arc::clone(&download),
             });
             Ok(OpenedText { text, ..opened })
         };
         Source {
             name,
-            open: Box::new(open),
+            open: Arc::new(open),
             ..source
         }
     }

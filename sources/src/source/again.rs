@@ -1,0 +1,33 @@
+//! Sources that a push can read a second time.
+
+use std::sync::Arc;
+
+use super::Source;
+
+impl Source {
+    /// Returns sources that read the same input again; `None` if a part of it can be read only once.
+    /// They keep the downloads of addresses.
+    #[doc(hidden)]
+    pub fn again(sources: &[Self]) -> Option<Vec<Self>> {
+        let copies = sources.iter().map(Self::copy).collect::<Option<_>>()?;
+        Some(Self::of_one_dataset(copies))
+    }
+
+    fn copy(&self) -> Option<Self> {
+        // `Source::file` has not looked at its path yet.
+        let file = self.origin.as_ref().and_then(|it| it.path.metadata().ok());
+        let is_special = file.is_some_and(|it| !it.is_file() && !it.is_dir());
+        (self.is_repeatable && !is_special).then(|| Self {
+            name: self.name.clone(),
+            open: Arc::clone(&self.open),
+            choice: self.choice.clone(),
+            path_columns: self.path_columns.clone(),
+            run: self.run.clone(),
+            origin: self.origin.clone(),
+            table: self.table.clone(),
+            probe: self.probe.clone(),
+            part: None,
+            ..*self
+        })
+    }
+}
