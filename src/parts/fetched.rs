@@ -19,6 +19,11 @@ impl FetchedFiles {
         self.0.lock().insert(digest, file);
     }
 
+    /// Returns the size of all files.
+    pub(crate) fn bytes(&self) -> u64 {
+        self.0.lock().values().map(|file| file.len() as u64).sum()
+    }
+
     /// Forgets the files whose digests do not pass a test.
     pub(crate) fn retain(&self, is_kept: impl Fn(&str) -> bool) {
         self.0.lock().retain(|digest, _| is_kept(digest));

@@ -20,6 +20,10 @@ use crate::{
 /// Length of the WKB of a multi geometry before its first part.
 const MULTI_BYTES: usize = 9;
 
+/// Most marks of a layer, which are in memory and in its note. A geometry without one is downloaded
+/// again when its row changes.
+const MOST_MARKS: usize = 100_000;
+
 /// Function that returns the WKB that a copy has for a feature.
 pub(crate) type FindHeld = dyn Fn(&str) -> Result<Option<Vec<u8>>, Fault> + Send + Sync;
 
@@ -47,6 +51,14 @@ fn only_part(wkb: &Bytes) -> Option<Bytes> {
 
 fn key_of(id: &str) -> i64 {
     number_of(id.as_bytes())
+}
+
+/// Adds a mark. Which ones stay does not depend on the order in which threads add them.
+fn add_mark(marks: &mut GeometryMarks, key: i64, mark: i64) {
+    marks.insert(key, mark);
+    if marks.len() > MOST_MARKS {
+        marks.pop_last();
+    }
 }
 
 impl HeldGeometries {
@@ -96,7 +108,7 @@ impl HeldGeometries {
             Verdict::Reshaped(Some(wkb), _) if judge.may_reshape(head) => self.mark(head, wkb),
             _ => return,
         };
-        self.after.lock().insert(key_of(head.id), mark);
+        add_mark(&mut self.after.lock(), key_of(head.id), mark);
     }
 
     /// `result` is empty for a geometry outside the areas.
@@ -106,5 +118,20 @@ impl HeldGeometries {
         digester.update(head.claim.unwrap_or_default().as_bytes());
         digester.update(result);
         i64::from_le_bytes(shortened(digester.finish()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_layer_keeps_the_marks_with_the_lowest_keys() {
+        let most = MOST_MARKS as i64;
+        let mut marks = GeometryMarks::new();
+        for key in (0..most + 10).rev().chain([most + 20, 5]) {
+            add_mark(&mut marks, key, -key);
+        }
+        assert!(marks.into_iter().eq((0..most).map(|key| (key, -key))));
     }
 }

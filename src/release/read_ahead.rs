@@ -19,6 +19,9 @@ use crate::parts::{TRANSFERS, manifest::PartFile, near::is_part_near};
 /// Most bytes of parts that are kept for later.
 const AHEAD_BYTES: u64 = 8 << 20;
 
+/// Most bytes of lists and descriptions that are kept for later.
+const TEXT_BYTES: u64 = 8 << 20;
+
 /// Most lists, and most parts, that are fetched at once for a job that is sure to read them.
 const AHEAD_FILES: usize = 8 * TRANSFERS;
 
@@ -112,6 +115,11 @@ impl ReadAhead {
             texts.extend(needs.lists.iter().chain(&needs.texts).cloned());
             end += 1;
         }
+        // A push reads the lists of the earlier tables once more, so they stay while there is room.
+        let fetched = &self.files.0.fetched;
+        if fetched.bytes() > TEXT_BYTES / 2 {
+            fetched.retain(|digest| texts.contains(digest));
+        }
         let downloads = Vec::from_iter(texts.into_iter().map(|digest| {
             let files = self.files.clone();
             async move {
@@ -119,7 +127,7 @@ impl ReadAhead {
                 (digest, text)
             }
         }));
-        self.keep(downloads).await?;
+        self.keep(downloads, TEXT_BYTES).await?;
 
         let mut parts = BTreeMap::new();
         let mut bytes = 0_u64;
@@ -144,7 +152,7 @@ impl ReadAhead {
             let files = self.files.clone();
             async move { (digest, files.0.verified_part(&part).await) }
         }));
-        self.keep(downloads).await
+        self.keep(downloads, TEXT_BYTES + AHEAD_BYTES).await
     }
 
     fn near_parts(&self, needs: &TableNeeds) -> Vec<PartFile> {
@@ -157,10 +165,12 @@ impl ReadAhead {
         near
     }
 
-    /// Runs downloads, each of which gives a digest and its verified file.
+    /// Runs downloads, each of which gives a digest and its verified file. Ends early if the fetched
+    /// files exceed `most_bytes`.
     async fn keep(
         &self,
         downloads: Vec<impl Future<Output = (String, Result<Bytes, Fault>)>>,
+        most_bytes: u64,
     ) -> Result<(), Fault> {
         let mut downloads = stream::iter(downloads).buffer_unordered(TRANSFERS);
         while let Some((digest, file)) = downloads.next().await {
@@ -169,6 +179,9 @@ impl ReadAhead {
                 // The reader would wait as long for the same failure.
                 Err(fault) if fault.kind == FaultKind::Unavailable => return Err(fault),
                 Err(_) => {}
+            }
+            if self.files.0.fetched.bytes() > most_bytes {
+                break;
             }
         }
         Ok(())

@@ -109,6 +109,29 @@ def test_a_pull_of_many_large_geometries_opens_at_most_three_connections(lakes, 
     lakes.program.run("verify", copy)
 
 
+@pytest.mark.postgis
+@pytest.mark.parametrize("copy", ["postgis"], indirect=True)
+@pytest.mark.parametrize("has_z", [False, True], ids=["xy", "xyz"])
+def test_postgis_keeps_a_large_geometry_whose_row_gets_new_values(dataset, copy, has_z):
+    def stored_values():
+        """PostgreSQL gives a long value a new id each time that it is written."""
+        [(toast,)] = copy.query("SELECT reltoastrelid::regclass FROM pg_class WHERE relname = 'parcels'")
+        return set(copy.query(f"SELECT DISTINCT chunk_id FROM {toast}"))
+
+    dataset.rows = {key: lake(2_000 + number) for number, key in enumerate(LAKES[:4])}
+    for row in dataset.rows.values() if has_z else ():
+        row["geom"] = shapely.force_3d(row["geom"], 400)
+    dataset.push("--max-delete=100percent", "--allow-schema-change")
+    dataset.pull(copy)
+    copy.execute("UPDATE parcels SET geom = ST_Translate(geom, 1, 0) WHERE id = 'lake1'")
+    before = stored_values()
+    dataset.rows["lake2"]["geom"] = shapely.reverse(dataset.rows["lake2"]["geom"])
+    grow(dataset, dataset.rows)
+    assert changes(dataset.pull(copy)) == (0, 4, 0)
+    dataset.assert_in(copy)
+    assert (len(before), len(before & stored_values())) == (4, 2)
+
+
 def scatter(dataset, count, seed, **values):
     """Makes a release whose rows lie at random places. Each seed also gives them other sizes."""
     places = random.Random(seed)

@@ -3,15 +3,16 @@
 //! A new table is filled with `COPY`. For an existing one, the rows are parameters of statements. A temporary
 //! table would need a further right, and a server that is no standby.
 
-use std::{io::Write as _, pin::pin};
+use std::{collections::BTreeMap, io::Write as _, pin::pin};
 
 use bytes::Bytes;
 use futures_util::SinkExt as _;
-use geoclaim_common::Fault;
+use geoclaim_common::{Digest, Fault};
 use geoclaim_consumer::{
     database::{LayerTables, quoted},
     sink::RowDifference,
 };
+use geoclaim_geometry::wkb::without_srid;
 use tokio_postgres::{Row, types::ToSql};
 
 use super::{
@@ -25,6 +26,9 @@ const PIECE_BYTES: usize = 256 << 10;
 
 /// Size from which rows are sent as one statement, in bytes.
 const BATCH_BYTES: usize = 4 << 20;
+
+/// Size from which a geometry is sent only if its row has another one, in bytes.
+const LARGE_BYTES: usize = 16 << 10;
 
 /// What a value needs in memory beside its text, in bytes.
 const VALUE_BYTES: usize = 8;
@@ -97,6 +101,7 @@ struct RowBatch {
     ids: Vec<String>,
     digests: Vec<i64>,
     columns: Vec<Vec<Option<String>>>,
+    /// An empty one stands for the geometry that the row has.
     geometries: Vec<Option<Vec<u8>>>,
     bytes: usize,
 }
@@ -123,6 +128,35 @@ impl RowBatch {
         Ok(())
     }
 
+    /// Empties the large geometries that the table has already, by a [query](held_geometries).
+    async fn omit_held(
+        &mut self,
+        session: &Session,
+        layout: &TableLayout,
+        query: &str,
+    ) -> Result<(), Fault> {
+        let (mut places, mut keys, mut digests) = (Vec::new(), Vec::new(), Vec::new());
+        for (at, geometry) in self.geometries.iter().enumerate() {
+            if let Some(ewkb) = geometry.as_ref().filter(|it| it.len() >= LARGE_BYTES) {
+                places.push(at as i64);
+                keys.push(self.columns[layout.key.1.unwrap_or(0)][at].as_deref());
+                digests.push(Digest::of(&without_srid(ewkb).1).as_bytes().to_vec());
+            }
+        }
+        if places.is_empty() {
+            return Ok(());
+        }
+        // A table that has lost its primary key can have a key twice.
+        let mut are_held = BTreeMap::<i64, bool>::new();
+        for row in session.query(query, &[&places, &keys, &digests]).await? {
+            *are_held.entry(row.get(0)).or_insert(true) &= row.get::<_, bool>(1);
+        }
+        for (at, _) in are_held.into_iter().filter(|(_, is_held)| *is_held) {
+            self.geometries[at as usize] = Some(Vec::new());
+        }
+        Ok(())
+    }
+
     async fn send(&self, session: &Session, statement: &str) -> Result<Vec<Row>, Fault> {
         let mut arrays: Vec<&(dyn ToSql + Sync)> = vec![&self.ids, &self.digests, &self.geometries];
         arrays.extend(self.columns.iter().map(|it| it as &(dyn ToSql + Sync)));
@@ -130,20 +164,38 @@ impl RowBatch {
     }
 }
 
+/// Returns the query that compares the geometries of some rows with digests. It locks these rows, so
+/// that its answer holds until they are written.
+fn held_geometries(table: &str, layout: &TableLayout, change: &TableChange<'_>) -> Option<String> {
+    let geometry = quoted(layout.geometry_name()?);
+    let key = &layout.columns[layout.key.1.unwrap_or(0)];
+    Some(format!(
+        "SELECT sent.place, coalesce(ST_SRID(held.{geometry}) = {} AND sha256(ST_AsBinary(held.{geometry}, 'NDR')) = sent.digest, false)
+           FROM unnest($1::bigint[], $2::text[], $3::bytea[]) AS sent (place, key, digest)
+           JOIN {table} AS held ON held.{} = sent.key::{} FOR NO KEY UPDATE OF held",
+        change.shape.system.srid(),
+        quoted(&key.name),
+        key.declared
+    ))
+}
+
 /// Runs a statement for each batch of the rows that have a digest. It finds them in `geoclaim_staged`, with the columns
-/// `id`, `digest`, and `c0` to the geometry. Returns the number of rows.
+/// `id`, `digest`, and `c0` to the geometry. That is null, and `is_held` is true, if the query `held` finds it in the
+/// table. Returns the number of rows.
 async fn in_batches(
     session: &Session,
     layout: &TableLayout,
     change: &TableChange<'_>,
     statement: &str,
+    held: Option<&str>,
     mut take: impl FnMut(Row),
 ) -> Result<u64, Fault> {
     let each =
         |item: &dyn Fn(usize) -> String| String::from_iter((0..layout.columns.len()).map(item));
-    let geometry = layout
-        .has_geometry
-        .then(|| format!(", shape::geometry AS c{}", layout.columns.len()));
+    let geometry = layout.has_geometry.then(|| {
+        let at = layout.columns.len();
+        format!(", nullif(shape, '')::geometry AS c{at}, shape = '' AS is_held")
+    });
     let statement = format!(
         "WITH geoclaim_staged AS MATERIALIZED (SELECT id, digest{}{}
            FROM ROWS FROM (unnest($1::text[]), unnest($2::bigint[]), unnest($3::bytea[]){}) AS sent (id, digest, shape{}))
@@ -167,12 +219,26 @@ async fn in_batches(
             return Ok(count);
         }
         count += batch.ids.len() as u64;
+        if let Some(query) = held {
+            batch.omit_held(session, layout, query).await?;
+        }
         batch
             .send(session, &statement)
             .await?
             .into_iter()
             .for_each(&mut take);
     }
+}
+
+/// Returns the values that a row `held` gets from a row `staged`, each with a `cast`.
+fn updated_values(layout: &TableLayout, cast: &str) -> Vec<String> {
+    let count = layout.columns.len();
+    let geometry = layout.geometry_name().map(|name| {
+        let name = quoted(name);
+        format!("CASE WHEN staged.is_held THEN held.{name}{cast} ELSE staged.c{count}{cast} END")
+    });
+    let columns = (0..count).map(|at| format!("staged.c{at}{cast}"));
+    columns.chain(geometry).collect()
 }
 
 /// Parts of a statement about a row `held` of the table, and a row `staged`.
@@ -186,13 +252,13 @@ impl RowConditions {
         let (names, key) = (names(layout), layout.key.1.unwrap_or(0));
         // As text, because the equality of some types ignores differences.
         let held = names.iter().map(|name| format!("held.{name}::text"));
-        let staged = (0..names.len()).map(|at| format!("staged.c{at}::text"));
+        let staged = updated_values(layout, "::text");
         Self {
             is_pair: format!("held.{} = staged.c{key}", names[key]),
             differs: format!(
                 "ROW({}) IS DISTINCT FROM ROW({})",
                 Vec::from_iter(held).join(", "),
-                Vec::from_iter(staged).join(", ")
+                staged.join(", ")
             ),
         }
     }
@@ -209,9 +275,9 @@ pub(super) async fn write(
     let RowConditions { is_pair, differs } = RowConditions::of(layout);
     let names = names(layout);
     let values = Vec::from_iter((0..names.len()).map(|at| format!("staged.c{at}"))).join(", ");
-    let names = names.join(", ");
+    let (names, updated) = (names.join(", "), updated_values(layout, "").join(", "));
     let statement = format!(
-        ", geoclaim_changed AS (UPDATE {table} AS held SET ({names}) = ROW({values}) FROM geoclaim_staged AS staged WHERE {is_pair} AND {differs} RETURNING 1),
+        ", geoclaim_changed AS (UPDATE {table} AS held SET ({names}) = ROW({updated}) FROM geoclaim_staged AS staged WHERE {is_pair} AND {differs} RETURNING 1),
          geoclaim_added AS (INSERT INTO {table} ({names}) SELECT {values} FROM geoclaim_staged AS staged
            WHERE NOT EXISTS (SELECT FROM {table} AS held WHERE {is_pair}) RETURNING 1),
          geoclaim_noted AS (INSERT INTO {notes} AS notes SELECT id, digest FROM geoclaim_staged AS staged
@@ -223,7 +289,8 @@ pub(super) async fn write(
         differences.different += row.get::<_, i64>(0).unsigned_abs();
         differences.missing += row.get::<_, i64>(1).unsigned_abs();
     };
-    let all = in_batches(session, layout, change, &statement, count).await?;
+    let held = held_geometries(&table, layout, change);
+    let all = in_batches(session, layout, change, &statement, held.as_deref(), count).await?;
     differences.equal = all.saturating_sub(differences.missing + differences.different);
     Ok(differences)
 }
@@ -245,7 +312,7 @@ pub(super) async fn compare(
         true => differences.add(row.get(0), RowDifference::Missing),
         false => differences.add(row.get(0), RowDifference::Different),
     };
-    let all = in_batches(session, layout, change, &statement, add).await?;
+    let all = in_batches(session, layout, change, &statement, None, add).await?;
     differences.equal = all.saturating_sub(differences.missing + differences.different);
     Ok(differences)
 }
