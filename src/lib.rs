@@ -227,8 +227,8 @@ pub use geoclaim_consumer::{
     resolve::{BodyBytes, BodyCache},
 };
 pub use geoclaim_producer::{
-    EventMetadata, EventOrder, IdRule, Problem, ProblemKind, PublishReport, PublishSettings,
-    Publisher, PublisherBuilder, RunHistory, Source,
+    EventMetadata, EventOrder, IdRule, PatchReport, Problem, ProblemKind, PublishReport,
+    PublishSettings, Publisher, PublisherBuilder, RunHistory, Source,
     read::{InputNote, NoteKind},
     source::{DecimalMark, FileOptions},
 };

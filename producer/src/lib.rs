@@ -44,8 +44,8 @@ pub use geoclaim_sources::{EventMetadata, EventProperties, identity, read, sourc
 pub use history::RunHistory;
 pub use identity::IdRule;
 pub use publish::{
-    EventOrder, Problem, ProblemKind, PublishCounters, PublishReport, PublishSettings, Publisher,
-    PublisherBuilder, Source,
+    EventOrder, PatchReport, Problem, ProblemKind, PublishCounters, PublishReport, PublishSettings,
+    Publisher, PublisherBuilder, Source,
 };
 #[cfg(feature = "kafka")]
 pub use sweep::{Sweep, SweepReport, SweepSettings};

@@ -649,6 +649,7 @@ class Connection:
         event_id_property: str | None = None,
         version_property: str | None = None,
         time_property: str | None = None,
+        patches: bool = False,
     ) -> Published:
         """Publishes features. With a local topic or `delete_missing`, only changes are sent.
 
@@ -680,6 +681,8 @@ class Connection:
             event_id_property: Column or property with the id of each event. A retry with the same id changes nothing.
             version_property: Column or property with the version of each feature, an integer that grows with each change.
             time_property: Column or property with the time of each event: a time with a zone, or milliseconds since 1970.
+            patches: Also store a patch from the previous version of a large feature. A consumer with a cache then downloads
+                only the patch.
 
         Raises:
             InputError: If a row cannot be published, or missing features may not be deleted.
@@ -710,7 +713,7 @@ class Connection:
         }
         names = {"event_id": event_id_property, "version": version_property, "time": time_property}
         events = {key: None if name is None else str(name) for key, name in names.items()}
-        return self._run(self._topic.publish(source, arguments, order, events), Published)
+        return self._run(self._topic.publish(source, arguments, order, {**events, "patches": bool(patches)}), Published)
 
     def delete(
         self,

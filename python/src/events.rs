@@ -1,19 +1,23 @@
-//! Arguments with which a source names its events.
+//! Arguments about the events of a job.
 
 use geoclaim::{EventMetadata, PublishJob, Timestamp};
 use pyo3::prelude::*;
 
-/// Options of `Connection.publish` that name properties.
+/// Options of `Connection.publish` that `push` does not have.
 #[derive(FromPyObject)]
 #[pyo3(from_item_all)]
 pub(crate) struct EventArguments {
     event_id: Option<String>,
     version: Option<String>,
     time: Option<String>,
+    patches: bool,
 }
 
 impl EventArguments {
     pub(crate) fn apply_to(self, mut job: PublishJob) -> PublishJob {
+        if self.patches {
+            job = job.patches();
+        }
         job = self
             .event_id
             .into_iter()

@@ -1,4 +1,4 @@
-//! Cleans a local directory: deletes the snapshots, records and bodies that its topic no longer needs.
+//! Cleans a local directory: deletes the snapshots, records, bodies and patches that its topic no longer needs.
 
 use std::{collections::HashSet, fs, future::ready, io, path::PathBuf, time::Duration};
 
@@ -9,6 +9,7 @@ use geoclaim_common::{
     envelope::Content,
     key,
     lock::FileLock,
+    patch,
     retention::{states, topics},
     store::{
         self, Store,
@@ -32,7 +33,8 @@ use crate::{
     topics::{LocalDirectory, blocking},
 };
 
-/// Time for which a record stays, unless the topic is large and all groups have read it.
+/// Time for which a record stays, unless the topic is large and all groups have read it. A patch
+/// stays as long, unless its body is deleted.
 const EVENTS_KEPT: Duration = DAY.saturating_mul(7);
 
 /// Size above which a topic is large, in bytes.
@@ -103,9 +105,9 @@ pub(crate) async fn clean_local(
         return Ok(());
     };
     let lock = PublisherLock::take(directory)?.filter(|_| directory.owns(connection.store_url()));
-    let mut unused = match lock {
+    let (mut unused, old_patches) = match lock {
         Some(_) => stored_bodies(&store).await?,
-        None => HashSet::new(),
+        None => Default::default(),
     };
     drop_claims(&kept, &mut unused).await?;
     if lock.is_some() {
@@ -119,6 +121,9 @@ pub(crate) async fn clean_local(
     kept.remove_others(connection, SystemClock.now()).await?;
     let trim = |(topic, before): &(FileTopic, i64)| topic.trim(*before).map(drop);
     blocking(move || trims.iter().try_for_each(trim)).await?;
+    for key in &old_patches {
+        store::found(store.delete(key).await)?;
+    }
     if !unused.is_empty()
         && let Some(_turns) = lock_other_datasets(directory, &store).await?
     {
@@ -219,14 +224,28 @@ fn expired(topic: &FileTopic, age: Duration) -> Result<i64, Fault> {
     topic.begin(&ReplayFrom::Time(time))
 }
 
-async fn stored_bodies(store: &Store) -> Result<HashSet<Digest>, Fault> {
-    let files = store.list(Some(&Path::from(BODIES)));
-    let bodies = files.try_filter_map(|file| ready(Ok(digest_of(&file.location))));
-    Ok(bodies.try_collect().await?)
+/// Returns the bodies that the store has, or has a patch to, and the keys of the expired patches.
+async fn stored_bodies(store: &Store) -> Result<(HashSet<Digest>, Vec<Path>), Fault> {
+    let (mut bodies, mut old_patches, now) = (HashSet::new(), Vec::new(), SystemClock.now());
+    let mut files = store.list(Some(&Path::from(BODIES)));
+    while let Some(file) = files.try_next().await? {
+        let age = now.since(Timestamp::from_millis(
+            file.last_modified.timestamp_millis(),
+        ));
+        if age > EVENTS_KEPT && patch::parse_key(file.location.as_ref()).is_some() {
+            old_patches.push(file.location);
+        } else {
+            bodies.extend(digest_of(&file.location));
+        }
+    }
+    Ok((bodies, old_patches))
 }
 
+/// Returns the digest of the body that an object is, or that a patch leads to.
 fn digest_of(key: &Path) -> Option<Digest> {
-    key::parse(key.as_ref()).map(|(digest, _)| digest)
+    let of_patch = || patch::parse_key(key.as_ref()).map(|(body, _)| body);
+    let of_body = key::parse(key.as_ref()).map(|(digest, _)| digest);
+    of_body.or_else(of_patch)
 }
 
 /// Verifies snapshots, and drops the bodies that they refer to from `unused`.

@@ -7,7 +7,7 @@ use std::{
 
 use futures_util::TryStreamExt as _;
 use geoclaim_common::{
-    Digest, Fault, FaultKind, Setting, key,
+    Digest, Fault, FaultKind, Setting, key, patch,
     retention::{states, topics},
     store::{
         self, Store,
@@ -190,7 +190,8 @@ impl ReleaseSweep {
             deleted += remove_staged(self.connection.store_url(), BODIES, self.deletes).await?;
             if swept.problems.is_empty() && of_others.is_empty() {
                 self.delete_bodies(store, &unused).await?;
-                swept.bodies_deleted = Some(unused.len() as u64);
+                let bodies = unused.keys().filter_map(|it| key::parse(it.as_ref()));
+                swept.bodies_deleted = Some(bodies.count() as u64);
                 deleted += FileCount::of(unused.values().copied());
             } else if !unused.is_empty()
                 && swept.datasets.iter().any(|it| it.keep_releases.erases())
@@ -304,9 +305,12 @@ async fn cleanable_files(connection: &Connection, store: &Store) -> Result<FileS
     .await
 }
 
+/// Returns the bodies that no release needs, and all patches, which only topics use.
 fn unused_bodies(stored: &FileSizes, needed: &HashSet<Digest>) -> FileSizes {
-    let is_unused =
-        |path: &Path| key::parse(path.as_ref()).is_some_and(|it| !needed.contains(&it.0));
+    let is_unused = |path: &Path| match key::parse(path.as_ref()) {
+        Some((digest, _)) => !needed.contains(&digest),
+        None => patch::parse_key(path.as_ref()).is_some(),
+    };
     let unused = stored.iter().filter(|it| is_unused(it.0));
     unused.map(|(key, bytes)| (key.clone(), *bytes)).collect()
 }

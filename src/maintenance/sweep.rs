@@ -13,7 +13,8 @@ use geoclaim_common::{
     store::{self, StoreClock},
 };
 use geoclaim_producer::sweep::{
-    ArchiveLog, ReferenceLog, Sweep, SweepCounters, SweepReport, SweepSettings, TopicLog,
+    ArchiveLog, ReferenceLog, Sweep, SweepCounters, SweepReport, SweepSettings, SweptPatches,
+    TopicLog,
 };
 use serde::Serialize;
 use tokio::runtime::Handle;
@@ -42,6 +43,9 @@ pub struct Swept {
     /// Numbers of bodies, and why the sweep ended early.
     #[serde(flatten)]
     pub report: SweepReport,
+    /// Numbers of patches.
+    #[serde(flatten)]
+    pub patches: SweptPatches,
     /// Number of snapshots that were due, and were written.
     pub snapshots_written: u64,
     /// Number of replaced snapshots that were deleted.
@@ -67,6 +71,7 @@ impl SweepStatus {
     pub fn now(&self) -> Swept {
         Swept {
             report: self.bodies.report(self.started.elapsed().as_secs_f64()),
+            patches: self.bodies.patches(),
             snapshots_written: self.states.snapshots_written.load(Relaxed),
             snapshots_deleted: self.states.snapshots_deleted.load(Relaxed),
             releases_deleted: self.states.releases_deleted.load(Relaxed),

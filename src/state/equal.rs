@@ -1,10 +1,11 @@
-//! Finds out whether an event has the values that the state has of its feature, in other bytes.
+//! Finds out whether an event has the values that the state has of its feature, in other bytes, and
+//! which stored body it replaces.
 
 use std::collections::{BTreeSet, HashMap};
 
 use bytes::Bytes;
 use geoclaim_common::{
-    Envelope, Fault, FaultKind,
+    ClaimCheck, Envelope, Fault, FaultKind,
     envelope::Content,
     fetch::{BodyDestination, fetch},
 };
@@ -55,7 +56,7 @@ impl PublishedValues {
         let known = match self.values_of(reader, before, worker)? {
             Some(known) if known & 1 == 0 => return Ok(known == of_body(envelope, body)),
             Some(known) if has_outline(known, envelope, body) => {
-                self.claim_of(reader, before, envelope, worker)?
+                self.claim_of(reader, before, |part| contains(part, envelope), worker)?
             }
             _ => None,
         };
@@ -102,12 +103,39 @@ impl PublishedValues {
             .and_then(|it| it.values))
     }
 
-    /// Returns the envelope of an entry with a stored body. It has the box of `like`.
+    /// Returns the stored body of an entry that an event replaces.
+    pub(super) fn stored_body(
+        &mut self,
+        reader: &StateReader,
+        entry: &StateEntry,
+        event: &Envelope,
+        worker: &Worker,
+    ) -> Result<Option<ClaimCheck>, Fault> {
+        let is_inline = entry.values.is_some_and(|it| it & 1 == 0);
+        if is_inline {
+            return Ok(None);
+        }
+        // Most edits stay within the box of their part, and few move a feature away from it.
+        let places: [&dyn Fn(PartBox) -> bool; 3] = [
+            &|part| contains(part, event),
+            &|part| intersects(part, event),
+            &|_| true,
+        ];
+        for may_have in places {
+            let found = self.claim_of(reader, entry, may_have, worker)?;
+            if let Some(Content::Claim(claim)) = found.map(|it| it.content) {
+                return Ok(Some(claim));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Returns the envelope of an entry with a stored body, if the tail has it, or a part that `may_have` it.
     fn claim_of(
         &mut self,
         reader: &StateReader,
         entry: &StateEntry,
-        like: &Envelope,
+        may_have: impl Fn(PartBox) -> bool,
         worker: &Worker,
     ) -> Result<Option<Envelope>, Fault> {
         let (id, state) = (&entry.feature_id, &reader.state);
@@ -116,13 +144,6 @@ impl PublishedValues {
         if let Some(row) = reader.tail.from(id)?.find(id, is_wanted)? {
             return Ok(Envelope::decode(&row.envelope).ok());
         }
-        let edges = like.bbox.map(|bbox| bbox.to_array());
-        let may_have = |part: Option<[f64; 4]>| match part.zip(edges) {
-            Some((part, it)) if it[0] <= it[2] => {
-                part[0] <= it[0] && part[1] <= it[1] && part[2] >= it[2] && part[3] >= it[3]
-            }
-            _ => part.is_some() == edges.is_some(),
-        };
         for (at, part) in state.manifest.parts.iter().enumerate() {
             if self.claims.contains_key(id) || !may_have(part.bbox) || !self.searched.insert(at) {
                 continue;
@@ -132,16 +153,36 @@ impl PublishedValues {
                 .rows::<FeatureRow>(vec![part.clone()], worker)
             {
                 let claims = rows?.into_iter().filter(FeatureRow::has_claim);
-                self.claims
-                    .extend(claims.map(|row| (row.entry.feature_id, row.envelope)));
+                // A copy, because the envelope of a row keeps its whole part in memory.
+                self.claims.extend(
+                    claims.map(|row| (row.entry.feature_id, Bytes::copy_from_slice(&row.envelope))),
+                );
             }
         }
-        let found = self
-            .claims
-            .remove(id)
-            .and_then(|it| Envelope::decode(&it).ok());
+        let found = self.claims.get(id).and_then(|it| Envelope::decode(it).ok());
         Ok(found.filter(|it| it.event_id == entry.event_id))
     }
+}
+
+/// Box around the features of a part; `None` if they have no place.
+type PartBox = Option<[f64; 4]>;
+
+/// Returns whether a part can have a feature with the box of an event.
+fn contains(part: PartBox, event: &Envelope) -> bool {
+    let edges = event.bbox.map(|bbox| bbox.to_array());
+    match part.zip(edges) {
+        Some((part, it)) if it[0] <= it[2] => {
+            part[0] <= it[0] && part[1] <= it[1] && part[2] >= it[2] && part[3] >= it[3]
+        }
+        _ => part.is_some() == edges.is_some(),
+    }
+}
+
+fn intersects(part: PartBox, event: &Envelope) -> bool {
+    let both = part.zip(event.bbox.map(|bbox| bbox.to_array()));
+    both.is_some_and(|(part, it)| {
+        part[0] <= it[2] && part[1] <= it[3] && part[2] >= it[0] && part[3] >= it[1]
+    })
 }
 
 impl StateReader {

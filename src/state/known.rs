@@ -6,7 +6,7 @@ use std::{
     ops::Range,
 };
 
-use geoclaim_common::{Envelope, Fault, Spool, envelope::Content, sort::ScratchFile};
+use geoclaim_common::{ClaimCheck, Envelope, Fault, Spool, envelope::Content, sort::ScratchFile};
 
 use super::{
     CurrentState, StateReader,
@@ -17,7 +17,7 @@ use super::{
 use crate::{
     base::worker::Worker,
     parts::{
-        StateEntry,
+        StateEntry, content_of,
         sorted::{damaged, failed},
     },
 };
@@ -301,6 +301,28 @@ impl KnownFeatures {
     ) -> Result<bool, Fault> {
         let compare = |reader| self.published.are_equal(reader, before, event, worker);
         self.reader.as_ref().map_or(Ok(false), compare)
+    }
+
+    /// Returns the stored body that the state has of the feature of an event, unless the event
+    /// changes nothing.
+    pub(crate) fn stored_body(
+        &mut self,
+        event: &Envelope,
+        worker: &Worker,
+    ) -> Result<Option<ClaimCheck>, Fault> {
+        let id = &event.feature_id;
+        if self.lacks(id) {
+            self.load(id, worker)?;
+        }
+        let known = self.list.table.update(id, |_| Ok(None)).map_err(failed)?;
+        let known = known.map(Encounter::of_value).unwrap_or_default();
+        let is_changed = known.content.is_some() && known.content != content_of(event);
+        match (self.entry(&known)?, &self.reader) {
+            (Some(entry), Some(reader)) if is_changed => {
+                self.published.stored_body(reader, &entry, event, worker)
+            }
+            _ => Ok(None),
+        }
     }
 
     /// Adds a feature that exists, unless something is known about it.

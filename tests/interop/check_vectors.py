@@ -12,6 +12,7 @@ from jsonschema import Draft202012Validator
 from reader.area import Area
 from reader.body import BodyError, fetch
 from reader.envelope import Members, decode, parse_object
+from reader.patch import apply, patch_of
 from reader.region import REDRIVEN_FROM, Record, Region
 
 HERE = Path(__file__).resolve().parent
@@ -49,6 +50,18 @@ def check_body(vector: Members, store: str) -> None:
         expect(vector["name"], error.reason, vector.get("error"))
 
 
+def check_patch(vector: Members, store: str) -> None:
+    name, value = vector["name"], vector["value"].encode()
+    claim = decode(value).claim
+    assert claim, name
+    patch = patch_of(value, claim)
+    expect(name, patch and asdict(patch), vector["patch"])
+    body = apply(store, claim, patch, vector["base"].encode()) if patch else None
+    expect(name, body is not None, vector["applies"])
+    expect(name, (body or fetch(store, claim, timestamp=0)).decode(), vector["body"])
+    expect(f"schema: {name}", fits_schema(vector["value"]), vector.get("fits_schema", True))
+
+
 def check_history(vector: Members, store: str) -> None:
     region = Region(store, Area(vector["area"]))
     held = None
@@ -63,7 +76,8 @@ def check_history(vector: Members, store: str) -> None:
 
 
 def main() -> None:
-    for name, check in [("envelopes", check_envelope), ("bodies", check_body), ("histories", check_history)]:
+    checks = {"envelopes": check_envelope, "bodies": check_body, "patches": check_patch, "histories": check_history}
+    for name, check in checks.items():
         vectors = json.loads((HERE / f"vectors/{name}.json").read_bytes())
         for vector in vectors:
             with tempfile.TemporaryDirectory() as store:

@@ -270,7 +270,10 @@ async fn sweep_with_kafka(args: SweepArgs) -> Result<ExitCode, Failure> {
         }
     }
     if let Some(refused) = &report.refused {
-        let trimmed = swept.snapshots_deleted + swept.records_deleted + swept.release_files_deleted;
+        let trimmed = swept.snapshots_deleted
+            + swept.records_deleted
+            + swept.release_files_deleted
+            + swept.patches.deleted;
         let deleted = match (report.deleted, trimmed) {
             (0, 0) => "nothing was deleted".to_owned(),
             (0, _) => "no body was deleted".to_owned(),
@@ -289,6 +292,7 @@ fn print_states(swept: &Swept) {
         ("old releases deleted", swept.releases_deleted),
         ("files of datasets deleted", swept.release_files_deleted),
         ("old records deleted", swept.records_deleted),
+        ("patches deleted", swept.patches.deleted),
     ];
     for (what, count) in counts.iter().filter(|(_, count)| *count > 0) {
         output::line(&format!("{what}: {count}"));

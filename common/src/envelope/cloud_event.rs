@@ -6,7 +6,12 @@
 use std::borrow::Cow;
 
 use super::{Content, Envelope, InlineMember, cover, encode::json, members::EnvelopeMembers};
-use crate::{Fault, body::StoredForm, chunk_table::ChunkTableCheck};
+use crate::{
+    Fault,
+    body::StoredForm,
+    chunk_table::ChunkTableCheck,
+    patch::{self, PatchCheck},
+};
 
 /// Form of the envelopes that a publisher writes. Consumers read all forms.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -28,7 +33,7 @@ const SOURCE: &str = "/geoclaim";
 const VERSION: &str = "specversion";
 
 /// Attributes that are members of an envelope under another name.
-const NAMES: [(&str, &str); 14] = [
+const NAMES: [(&str, &str); 17] = [
     ("subject", "feature_id"),
     ("id", "event_id"),
     ("sequence", "version"),
@@ -42,6 +47,9 @@ const NAMES: [(&str, &str); 14] = [
     ("encodedbytes", "body_encoded_bytes"),
     ("chunkssha256", "body_chunks_sha256"),
     ("chunksbytes", "body_chunks_bytes"),
+    ("patchbasesha256", patch::BASE_SHA256),
+    ("patchbasebytes", patch::BASE_BYTES),
+    ("patchbytes", patch::BYTES),
     ("data", "geojson"),
 ];
 
@@ -114,6 +122,12 @@ impl Envelope {
                         attributes.push(("chunksbytes", integer(length)));
                     }
                 }
+                if let Some(patch) = PatchCheck::of(self) {
+                    let base = patch.base_digest.to_string();
+                    attributes.push(("patchbasesha256", json(&base).into()));
+                    attributes.push(("patchbasebytes", integer(patch.base_length)));
+                    attributes.push(("patchbytes", integer(patch.length)));
+                }
                 attributes.push(("databytes", integer(claim.length)));
             }
         }
@@ -162,6 +176,10 @@ pub(super) fn rename(members: &mut EnvelopeMembers<'_>) -> Result<(), Fault> {
             "sequence" | "vertexcount" | "databytes" | "encodedbytes" | "chunksbytes" => {
                 members.insert(member, unquoted(raw));
             }
+            // These stay raw JSON in `others`, so a text that is no number keeps its quotes.
+            "patchbasebytes" | "patchbytes" if is_number(unquoted(raw)) => {
+                members.insert(member, unquoted(raw));
+            }
             _ => {
                 members.insert(member, raw);
             }
@@ -182,6 +200,10 @@ pub(super) fn rename(members: &mut EnvelopeMembers<'_>) -> Result<(), Fault> {
 fn unquoted(raw: &[u8]) -> &[u8] {
     let text = raw.strip_prefix(b"\"").unwrap_or(raw);
     text.strip_suffix(b"\"").unwrap_or(text)
+}
+
+fn is_number(raw: &[u8]) -> bool {
+    serde_json::from_slice::<u64>(raw).is_ok()
 }
 
 /// Returns the member of an envelope for inline data.

@@ -215,6 +215,30 @@ fn an_inline_body_is_only_read_when_the_caller_does_not_measure_it() {
 }
 
 #[test]
+fn both_forms_keep_a_patch_and_an_invalid_one_is_no_patch() {
+    use crate::patch::PatchCheck;
+    let patch = PatchCheck {
+        base_digest: crate::Digest::of(b"base"),
+        base_length: 5_000_000_000,
+        length: 3_124,
+    };
+    let mut envelope = claim_envelope();
+    patch.write_to(&mut envelope);
+    for form in [EnvelopeForm::Geoclaim, EnvelopeForm::CloudEvents] {
+        let value = String::from_utf8(envelope.encode_as(form)).unwrap();
+        let decoded = Envelope::decode(value.as_bytes()).unwrap();
+        assert_eq!(decoded, envelope);
+        assert_eq!(PatchCheck::of(&decoded), Some(patch));
+        for length in ["null", "0", "-1", "\"many\"", "\"007\"", "[]"] {
+            let other = value.replace(":3124,", &format!(":{length},"));
+            let decoded = Envelope::decode(other.as_bytes()).unwrap();
+            assert_eq!(PatchCheck::of(&decoded), None, "{other}");
+            assert_eq!(Envelope::decode(&decoded.encode()).unwrap(), decoded);
+        }
+    }
+}
+
+#[test]
 fn a_key_that_is_not_the_digests_is_hostile() {
     let value = text(&claim_envelope());
     for key in [

@@ -2,7 +2,7 @@
 //!
 //! | Folder | Content | Written by |
 //! | --- | --- | --- |
-//! | `geom/` | bodies, named by their SHA-256 | publishers |
+//! | `geom/` | bodies, named by their SHA-256, and patches to them | publishers |
 //! | `state/` | snapshots of topics | publishers, sweeps, `geoclaim snapshot` |
 //! | `releases/` | releases of datasets | `geoclaim push`, sweeps |
 //! | `runs/` | events of named runs | publishers |

@@ -13,7 +13,7 @@ use super::{
     },
     staging::staging_files,
 };
-use crate::{Timestamp, key};
+use crate::{Timestamp, key, patch};
 
 /// Files with fixed names in the folder of a dataset.
 const DATASET_NOTES: [&str; 8] = [
@@ -81,7 +81,7 @@ fn is_lease(name: &str) -> bool {
 /// Returns whether a key has exactly a form that geoclaim writes. The name of a listed topic is free, so it proves nothing.
 pub fn is_own_key(key: &str) -> bool {
     match Vec::from_iter(key.split('/'))[..] {
-        [BODIES, ..] => key::parse(key).is_some(),
+        [BODIES, ..] => key::parse(key).is_some() || patch::parse_key(key).is_some(),
         // The first snapshot of a new topic is empty, and has the number 0.
         [STATE, _, name] => name == "0.json" || is_manifest(name),
         [STATE, _, folder, name] => is_snapshot_part(folder, name),
@@ -146,6 +146,7 @@ mod tests {
         let digest = "ab".repeat(32);
         for key in [
             format!("geom/ab/{digest}.json.zst"),
+            format!("geom/ab/{digest}.{digest}.patch"),
             format!("releases/d/files/{digest}.parquet"),
             format!("leases/ab/{digest}/{:020}.claim", 1),
             format!("clock/{}", uuid::Uuid::now_v7()),

@@ -82,6 +82,10 @@ metrics! {
         "Events of a publisher: inline, stored, rejected or failed";
     STORED_BYTES = Counter "geoclaim_publisher_stored_bytes_total" []
         "Bytes of bodies that the publisher has written to the store";
+    PUBLISHED_PATCHES = Counter "geoclaim_publisher_patches_total" ["outcome"]
+        "Patches of a publisher: sent, too_large or failed";
+    PUBLISHED_PATCH_SAVED_BYTES = Counter "geoclaim_publisher_patch_saved_bytes_total" []
+        "Stored size of the bodies that were sent with a patch, less the size of the patches";
     PUT_DURATION = Durations "geoclaim_publisher_put_duration_seconds" []
         "Time to store a body, with its retries";
     DELIVERY_DURATION = Durations "geoclaim_publisher_delivery_duration_seconds" []

@@ -7,7 +7,10 @@ use geoclaim_common::{
 };
 use geoclaim_sources::EventProperties;
 
-use super::{EventGate, EventOrder, Problem, PublishCounters, PublishSettings, Publisher};
+use super::{
+    EventGate, EventOrder, PatchBases, Patcher, Problem, PublishCounters, PublishSettings,
+    Publisher,
+};
 use crate::history::RunHistory;
 
 /// Builder for a [`Publisher`]. Made by [`Publisher::builder`].
@@ -20,6 +23,8 @@ pub struct PublisherBuilder {
     event_properties: EventProperties,
     history: Option<RunHistory>,
     gate: Option<Arc<dyn EventGate>>,
+    makes_patches: bool,
+    patch_bases: Option<Arc<dyn PatchBases>>,
     registers_topic: bool,
     clock: Arc<dyn Clock>,
     counters: Arc<PublishCounters>,
@@ -36,6 +41,8 @@ impl PublisherBuilder {
             event_properties: EventProperties::default(),
             history: None,
             gate: None,
+            makes_patches: false,
+            patch_bases: None,
             registers_topic: true,
             clock: Arc::new(SystemClock),
             counters: Arc::default(),
@@ -79,6 +86,24 @@ impl PublisherBuilder {
         self
     }
 
+    /// Also stores a patch from the last stored body of a feature to its new one, if that is below a
+    /// quarter of the new stored size. A consumer with the earlier body in its cache then fetches
+    /// only the patch. A failure to make one fails no event. Default: no patches.
+    ///
+    /// This publisher knows only the bodies that it has sent itself. The jobs of the crate
+    /// `geoclaim` also find those in the topic.
+    pub fn patches(mut self) -> Self {
+        self.makes_patches = true;
+        self
+    }
+
+    /// Makes patches, and asks `bases` about the features that the publisher has not sent.
+    #[doc(hidden)]
+    pub fn patches_from(mut self, bases: Arc<dyn PatchBases>) -> Self {
+        self.patch_bases = Some(bases);
+        self.patches()
+    }
+
     /// Sets a function that is called for each feature that is not published. Default: problems are
     /// only counted.
     pub fn on_problem(mut self, on_problem: impl Fn(&Problem) + Send + Sync + 'static) -> Self {
@@ -113,7 +138,11 @@ impl PublisherBuilder {
         settings.delivery_timeout = settings.delivery_timeout.or(topic.delivery_timeout);
         settings.validate(topic.max_record_bytes)?;
         let name = topic.name.as_deref().filter(|_| self.registers_topic);
+        let patcher = self
+            .makes_patches
+            .then(|| Patcher::new(Arc::clone(&self.store), &settings, self.patch_bases));
         Ok(Publisher {
+            patcher: patcher.map(Arc::new),
             history: self.history,
             gate: self.gate,
             settings,

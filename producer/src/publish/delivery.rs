@@ -14,7 +14,7 @@ use geoclaim_common::{
 };
 use geoclaim_sources::read::SourceLocation;
 use tokio::{
-    sync::{mpsc, oneshot},
+    sync::{mpsc, oneshot, watch},
     task::JoinSet,
 };
 
@@ -24,6 +24,7 @@ use super::{
     feed::FeedInput,
     input::InputItem,
     lanes::{FeatureLanes, ReleasedEvent},
+    patch::with_patches,
     prepare::record_of,
     receipts::{FeedReply, HeldReceipts},
     report::{ProblemKind, add},
@@ -51,6 +52,8 @@ pub(super) struct PublishRun<'a> {
     /// Time since the last acknowledgement of a record.
     unacknowledged: Stopwatch,
     stopped: Option<Fault>,
+    /// Whether a shutdown leaves no more time for patches.
+    is_stopping: watch::Receiver<bool>,
 }
 
 /// Result of a delivery.
@@ -93,7 +96,11 @@ fn prepared<'a>(
 }
 
 impl<'a> PublishRun<'a> {
-    pub(super) fn new(publisher: &'a Publisher, history: RunHistory) -> Self {
+    pub(super) fn new(
+        publisher: &'a Publisher,
+        history: RunHistory,
+        is_stopping: watch::Receiver<bool>,
+    ) -> Self {
         let putter = Arc::new(Putter::new(
             Arc::clone(&publisher.store),
             publisher.settings.put(),
@@ -111,6 +118,7 @@ impl<'a> PublishRun<'a> {
             deliveries,
             unacknowledged,
             stopped: None,
+            is_stopping,
         }
     }
 
@@ -149,6 +157,7 @@ impl<'a> PublishRun<'a> {
     }
 
     async fn send_all(&mut self, ready: impl Stream<Item = ReleasedEvent>) {
+        let ready = with_patches(ready, self.publisher, self.is_stopping.clone());
         let mut ready = pin!(ready);
         while self.stopped.is_none() {
             tokio::select! {
@@ -188,6 +197,7 @@ impl<'a> PublishRun<'a> {
             is_named,
             text,
             mut stored,
+            draft: _,
             share,
             span,
         } = *event;
@@ -233,6 +243,9 @@ impl<'a> PublishRun<'a> {
                 .not_stored(&source, place, envelope.feature_id, fault, &self.putter)
                 .await;
             return self.fail(unready, reply);
+        }
+        if let Some(patcher) = &publisher.patcher {
+            patcher.finish(&mut envelope);
         }
         add(&publisher.counters.long_edges, u64::from(envelope.suspect));
         trace::identify(&span, &envelope);

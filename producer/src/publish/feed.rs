@@ -267,6 +267,7 @@ impl Publisher {
             }),
             text: None,
             stored: None,
+            draft: None,
             share,
             span: trace::publish(SOURCE),
         });

@@ -128,6 +128,7 @@ impl Publisher {
             is_named: origin.is_named(),
             text: record.body.as_ref().map(|body| body.bytes().clone()),
             stored: None,
+            draft: None,
             share,
             span,
         });

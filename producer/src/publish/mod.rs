@@ -24,6 +24,7 @@ mod missing_ids;
 mod order;
 mod origin;
 mod other_members;
+mod patch;
 mod prepare;
 mod receipts;
 mod report;
@@ -46,10 +47,13 @@ use geoclaim_common::{
 };
 use geoclaim_sources::{EventProperties, identity::is_named, read::InputNotes, source::InputRun};
 
+use tokio::sync::watch;
+
 use crate::history::RunHistory;
 use delivery::PublishRun;
 use input::read_all;
 use missing_ids::MissingIds;
+use patch::Patcher;
 use room::BodyRoom;
 
 pub use builder::PublisherBuilder;
@@ -57,6 +61,7 @@ pub use gate::{EventGate, GateDecision};
 pub use geoclaim_sources::read::at;
 pub use geoclaim_sources::source::{Source, is_compressed};
 pub use order::EventOrder;
+pub use patch::{PatchBases, PatchCounters, PatchReport};
 pub use prepare::{HashedBody, PreparedRecord, prepare, prepare_measured};
 pub use report::{Problem, ProblemKind, PublishCounters, PublishReport};
 pub use settings::PublishSettings;
@@ -64,6 +69,9 @@ pub use settings::PublishSettings;
 /// Maximum time to finish the events in flight after a shutdown, or after a fault that stops the
 /// run.
 pub const DRAIN: Duration = Duration::from_secs(20);
+
+/// Part of [`DRAIN`] after which events are sent without their patches.
+const PATCH_DRAIN: Duration = Duration::from_secs(3);
 
 /// Maximum time to write the history of a run that was stopped.
 const LAST_WRITE: Duration = Duration::from_secs(5);
@@ -90,6 +98,8 @@ pub struct Publisher {
     writer: Arc<dyn EnvelopeWriter>,
     history: Option<RunHistory>,
     gate: Option<Arc<dyn EventGate>>,
+    /// `None` if the publisher makes no patches.
+    patcher: Option<Arc<Patcher>>,
     clock: Arc<dyn Clock>,
     counters: Arc<PublishCounters>,
     on_problem: Arc<dyn Fn(&Problem) + Send + Sync>,
@@ -117,6 +127,11 @@ impl Publisher {
     /// Returns the counters, which can be read while the publisher runs.
     pub fn counters(&self) -> Arc<PublishCounters> {
         Arc::clone(&self.counters)
+    }
+
+    /// Returns the counters of its [patches](PublisherBuilder::patches); `None` if it makes none.
+    pub fn patch_counters(&self) -> Option<PatchCounters> {
+        self.patcher.as_ref().map(|it| it.counters.clone())
     }
 
     /// Returns what was changed or left out while the input was read. It can be read while the
@@ -198,11 +213,14 @@ impl Publisher {
             Some(history) => history,
             None => self.own_history(shutdown.clone()).await,
         };
+        let (stop_patches, is_stopping) = watch::channel(false);
         let drained = async {
             shutdown.clone().await;
-            tokio::time::sleep(DRAIN).await;
+            tokio::time::sleep(PATCH_DRAIN).await;
+            stop_patches.send_replace(true);
+            tokio::time::sleep(DRAIN.saturating_sub(PATCH_DRAIN)).await;
         };
-        let mut run = PublishRun::new(&self, history);
+        let mut run = PublishRun::new(&self, history, is_stopping);
         let publishing = async {
             match input {
                 RunInput::Sources(sources) => {

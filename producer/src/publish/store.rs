@@ -61,6 +61,9 @@ impl Publisher {
         body: Body,
         putter: &Putter,
     ) -> Prepared {
+        if let Some(patcher) = &self.patcher {
+            event.draft = patcher.draft(&event.envelope, &body).map(Box::new);
+        }
         let storing = trace::step(&event.span, "store body");
         match self.put(putter, &body).instrument(storing).await {
             Ok(seen) => {

@@ -20,6 +20,7 @@ use object_store::{Error, ObjectStoreExt as _};
 use super::{
     RateLimit, Sweep,
     external_sort::{BodySorter, ListedBody},
+    patches::ListedPatches,
 };
 
 /// Number of failed deletes after which no more are started.
@@ -33,6 +34,7 @@ const MAX_FAILURES: u64 = 100;
 pub(super) async fn delete(
     sweep: &Sweep,
     deletable: BodySorter,
+    patches: &ListedPatches,
     clock: &StoreClock,
     boundary: Duration,
     pace: &RateLimit,
@@ -44,7 +46,7 @@ pub(super) async fn delete(
     let mut ended = pin!(
         deletes
             .take_while(goes_on)
-            .map(|body| async move { one(sweep, &body?.0, clock, boundary, pace).await })
+            .map(|body| async move { one(sweep, &body?.0, patches, clock, boundary, pace).await })
             .buffer_unordered(sweep.settings.concurrency)
     );
     let mut first = None;
@@ -69,6 +71,7 @@ pub(super) async fn delete(
 async fn one(
     sweep: &Sweep,
     body: &ListedBody,
+    patches: &ListedPatches,
     clock: &StoreClock,
     boundary: Duration,
     pace: &RateLimit,
@@ -99,7 +102,10 @@ async fn one(
     }
     let deadline = settings.timing.delete_deadline;
     match within(deadline, seen, deleter.delete(&path)).await {
-        Some(Ok(()) | Err(Error::NotFound { .. })) => counters.deleted(body.size),
+        Some(Ok(()) | Err(Error::NotFound { .. })) => {
+            counters.deleted(body.size);
+            patches.add_deleted_body(&body.digest)?;
+        }
         Some(Err(error)) => return Err(fault_of(&error)),
         // Unknown result. The delete may still take effect, but not after the deadline.
         None => counters.unanswered(),

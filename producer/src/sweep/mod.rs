@@ -13,11 +13,12 @@
 //! 4. After the grace period, a later sweep deletes the candidate if it is still old, unreferenced
 //!    and unchanged. It checks the body with HEAD, then sends one delete request. The request has a
 //!    deadline and is never repeated.
+//! 5. Delete the patches that are older than the boundary, and those of the deleted bodies.
 //!
 //! The log of a topic with a state includes its snapshots. `Connection::sweep` of the crate
 //! `geoclaim` supplies such logs; a [`TopicLog`] reads no snapshots.
 //!
-//! Every run does steps 0 to 3, and step 4 for the candidates of earlier runs. A daily run
+//! Every run does steps 0 to 3, and steps 4 and 5 if it may delete. A daily run
 //! therefore plans and deletes. A lease allows only one sweep at a time.
 //!
 //! Anything unknown ends the run before it deletes: an unreadable partition, a record that cannot
@@ -32,6 +33,7 @@ mod delete;
 mod external_sort;
 mod janitor;
 mod log;
+mod patches;
 mod plan;
 mod references;
 mod report;
@@ -43,6 +45,7 @@ use geoclaim_common::{
     clock::Stopwatch,
     key,
     lease::{LeaseResult, Leases as _, StoreLeases, while_renewed},
+    patch,
     retention::{LogRetention, PublishedRetention, body_lifetime, boundary, states, topics},
     store::{Lifecycle, Store, StoreClock, layout::BODIES},
     task::blocking,
@@ -59,8 +62,9 @@ use object_store::{ObjectStore as _, path::Path};
 use external_sort::{BodySorter, ListedBody};
 pub use janitor::{Janitor, JanitorReport, Leftover};
 pub use log::{ArchiveLog, BodyReference, ReferenceLog, TopicLog};
+use patches::ListedPatches;
 use plan::Plan;
-pub use report::{SweepCounters, SweepReport};
+pub use report::{SweepCounters, SweepReport, SweptPatches};
 pub use settings::SweepSettings;
 pub(crate) use strays::ignored_values;
 
@@ -122,22 +126,36 @@ impl Sweep {
         let clock = StoreClock::new(self.store.clone());
         let pace = RateLimit::new(self.settings.requests_per_second);
         let stopped = || Fault::unavailable("the sweep was stopped; run it again to continue");
+        let patches = ListedPatches::new(&self.spool());
         let (boundary, deletable) = tokio::select! {
-            planned = self.plan(&clock, &pace) => planned?,
+            planned = self.plan(&clock, &pace, &patches) => planned?,
             () = shutdown.clone() => return Err(stopped()),
         };
         if self.settings.delete {
             self.counters.check_share(self.settings.max_share_percent)?;
             let logs = self.logs.clone();
             blocking(move || logs.iter().try_for_each(|log| log.trim())).await?;
-            let deleted =
-                delete::delete(self, deletable, &clock, boundary, &pace, shutdown.clone()).await;
+            let deleted = delete::delete(
+                self,
+                deletable,
+                &patches,
+                &clock,
+                boundary,
+                &pace,
+                shutdown.clone(),
+            )
+            .await;
             if deleted.is_err() {
                 // Other deletes may still be in flight. Keep the lease until their deadline has
                 // passed, so that no other sweep begins before.
                 tokio::time::sleep(self.settings.timing.delete_deadline).await;
             }
             deleted?;
+            if self.counters.patches().listed > 0 {
+                let now = clock.now().await?;
+                let is_old = move |modified| now.since(modified) > boundary;
+                Box::pin(patches.delete(self, is_old, &pace, shutdown.clone())).await?;
+            }
         }
         shutdown.peek().map_or(Ok(()), |()| Err(stopped()))
     }
@@ -148,6 +166,7 @@ impl Sweep {
         &self,
         clock: &StoreClock,
         pace: &RateLimit,
+        patches: &ListedPatches,
     ) -> Result<(Duration, BodySorter), Fault> {
         self.check_topics().await?;
         self.check_states().await?;
@@ -162,7 +181,7 @@ impl Sweep {
         let mut sorter = BodySorter::new(&self.spool());
         // List bodies before reading references. In the other order, a body published in between
         // would look unreferenced.
-        self.list(&mut sorter, pace).await?;
+        self.list(&mut sorter, patches, pace).await?;
         let sorter = references::read_references(self, sorter).await?;
         // A topic can have got its first snapshot meanwhile.
         self.check_states().await?;
@@ -263,7 +282,12 @@ impl Sweep {
         }
     }
 
-    async fn list(&self, sorter: &mut BodySorter, pace: &RateLimit) -> Result<(), Fault> {
+    async fn list(
+        &self,
+        sorter: &mut BodySorter,
+        patches: &ListedPatches,
+        pace: &RateLimit,
+    ) -> Result<(), Fault> {
         let mut listing = self.store.list(Some(&Path::from(BODIES)));
         let mut seen: u64 = 0;
         while let Some(meta) = listing.next().await {
@@ -273,18 +297,20 @@ impl Sweep {
                 pace.wait().await;
             }
             seen += 1;
-            match key::parse(meta.location.as_ref()) {
-                Some((digest, encoding)) => {
-                    let modified = Timestamp::from_millis(meta.last_modified.timestamp_millis());
-                    sorter.body(&ListedBody {
-                        digest,
-                        encoding,
-                        modified,
-                        size: meta.size,
-                    })?;
-                    self.counters.listed(meta.size);
-                }
-                None => self.counters.ignored(),
+            let modified = Timestamp::from_millis(meta.last_modified.timestamp_millis());
+            if let Some((digest, encoding)) = key::parse(meta.location.as_ref()) {
+                sorter.body(&ListedBody {
+                    digest,
+                    encoding,
+                    modified,
+                    size: meta.size,
+                })?;
+                self.counters.listed(meta.size);
+            } else if let Some(digests) = patch::parse_key(meta.location.as_ref()) {
+                patches.add(digests, modified, meta.size)?;
+                self.counters.patch_listed();
+            } else {
+                self.counters.ignored();
             }
         }
         Ok(())

@@ -25,6 +25,24 @@ pub struct SweepCounters {
     bytes_deleted: AtomicU64,
     spared: AtomicU64,
     unanswered: AtomicU64,
+    patches_listed: AtomicU64,
+    patches_deleted: AtomicU64,
+    patch_bytes_deleted: AtomicU64,
+}
+
+/// Numbers of the patches that a sweep has found and deleted. [`SweepReport`] does not count them.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct SweptPatches {
+    /// Number of patches in the store.
+    #[serde(rename = "patches_listed")]
+    pub listed: u64,
+    /// Number of patches that were deleted, by their age or with their bodies.
+    #[serde(rename = "patches_deleted")]
+    pub deleted: u64,
+    /// Size of the deleted patches, in bytes.
+    #[serde(rename = "patch_bytes_deleted")]
+    pub bytes_deleted: u64,
 }
 
 /// Result of a sweep. `listed` = `referenced` + `young` + `candidates`.
@@ -36,7 +54,7 @@ pub struct SweepReport {
     pub listed: u64,
     /// Size of all listed bodies, in bytes.
     pub bytes_listed: u64,
-    /// Objects in the folder of bodies that are not bodies. The sweep ignores them.
+    /// Objects in the folder of bodies that are neither bodies nor patches. The sweep ignores them.
     pub ignored: u64,
     /// Number of references in all logs.
     pub references: u64,
@@ -107,6 +125,24 @@ impl SweepCounters {
 
     pub(super) fn unanswered(&self) {
         self.unanswered.fetch_add(1, Relaxed);
+    }
+
+    pub(super) fn patch_listed(&self) {
+        self.patches_listed.fetch_add(1, Relaxed);
+    }
+
+    pub(super) fn patch_deleted(&self, bytes: u64) {
+        self.patches_deleted.fetch_add(1, Relaxed);
+        self.patch_bytes_deleted.fetch_add(bytes, Relaxed);
+    }
+
+    /// Returns the current counts of patches.
+    pub fn patches(&self) -> SweptPatches {
+        SweptPatches {
+            listed: self.patches_listed.load(Relaxed),
+            deleted: self.patches_deleted.load(Relaxed),
+            bytes_deleted: self.patch_bytes_deleted.load(Relaxed),
+        }
     }
 
     /// Returns an error if more than this share of all bodies would be deleted.

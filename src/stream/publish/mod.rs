@@ -1,5 +1,6 @@
 //! Jobs that publish and delete features.
 
+mod bases;
 mod changes;
 mod deletions;
 mod feed;
@@ -86,6 +87,7 @@ pub struct PublishJob {
     deletes_missing: bool,
     accepts_row_security: bool,
     delete_limit: Option<DeleteLimit>,
+    makes_patches: bool,
     resends: bool,
     is_dry_run: bool,
     on_problem: Option<ProblemHandler>,
@@ -139,6 +141,7 @@ impl PublishJob {
             deletes_missing: false,
             accepts_row_security: false,
             delete_limit: None,
+            makes_patches: false,
             resends: false,
             is_dry_run: false,
             on_problem: None,
@@ -265,6 +268,15 @@ impl PublishJob {
     /// Sets the compression of stored bodies. Default: [`Compression::Auto`].
     pub fn compression(mut self, compression: Compression) -> Self {
         self.compression = Some(compression);
+        self
+    }
+
+    /// Also stores a patch from the last stored body of a feature to its new one, if that is below a
+    /// quarter of the new stored size. A consumer with the earlier body in its cache then fetches only
+    /// the patch. The job reads the topic and the earlier bodies for this, but a failure to make a patch
+    /// fails no event. Default: no patches.
+    pub fn patches(mut self) -> Self {
+        self.makes_patches = true;
         self
     }
 

@@ -18,6 +18,7 @@ use geoclaim_producer::{
 
 use super::{
     Compression, JobInput, OpenPublish, PublishJob, SourceList,
+    bases::StateBases,
     changes::{ChangeGate, GateMode},
     deletions::Deletions,
     plain::{self, SentFeatures},
@@ -82,6 +83,12 @@ impl PublishJob {
         let progress = StateProgress::default().in_spool(&settings.spool);
         let gate = (uses_state && has_sources)
             .then(|| Arc::new(ChangeGate::new(mode, progress.clone(), notices.clone())));
+        let makes_patches =
+            self.makes_patches && !self.is_dry_run && !matches!(self.input, JobInput::Nothing);
+        let patched = state.clone().filter(|_| makes_patches);
+        let (bases, finder) = patched
+            .map(|state| StateBases::new(state, &settings.spool))
+            .unzip();
         let work = match self.input {
             JobInput::Sources(sources) if self.deletes_missing && !self.accepts_row_security => {
                 PublishWork::Sources(super::SourceList::new(
@@ -129,7 +136,12 @@ impl PublishJob {
             Some(gate) => publisher.gate(Arc::clone(gate) as _),
             None => publisher,
         };
+        let publisher = match bases {
+            Some(bases) => publisher.patches_from(Arc::new(bases)),
+            None => publisher,
+        };
         let parts = PublishParts {
+            finder,
             deletions,
             gate,
             state: state.filter(|_| uses_state),

@@ -11,13 +11,19 @@ use std::{
 use futures_util::{FutureExt as _, future::Shared};
 use geoclaim_common::{Fault, FaultKind, clock::Stopwatch};
 use geoclaim_producer::{
-    Problem, ProblemKind, PublishCounters, PublishReport, Publisher, PublisherBuilder,
-    publish::feed::{FeedEvent, FeedInput},
+    PatchReport, Problem, ProblemKind, PublishCounters, PublishReport, Publisher, PublisherBuilder,
+    publish::{
+        PatchCounters,
+        feed::{FeedEvent, FeedInput},
+    },
     read::{InputNote, InputNotes},
 };
 use serde::Serialize;
+use tokio::task::JoinSet;
 
-use super::{ChangeCounts, SourceList, changes::ChangeGate, deletions::Deletions};
+use super::{
+    ChangeCounts, SourceList, bases::BaseFinder, changes::ChangeGate, deletions::Deletions,
+};
 use crate::{
     Notice, StateProgress, base::ProblemHandler, base::turn::Turn, maintenance::Upkeep,
     notice::NoticeList, state::CurrentState,
@@ -35,6 +41,8 @@ pub(super) enum PublishWork {
 pub(super) struct PublishParts {
     pub(super) deletions: Deletions,
     pub(super) gate: Option<Arc<ChangeGate>>,
+    /// `None` if the job makes no patches.
+    pub(super) finder: Option<BaseFinder>,
     /// `None` if the job treats the topic as plain.
     pub(super) state: Option<CurrentState>,
     /// Whether other publishers of the whole dataset must wait for this one.
@@ -52,6 +60,9 @@ pub struct Published {
     /// How the input differs from the state; `None` for a feed, and for a plain topic.
     #[serde(flatten)]
     pub changes: Option<ChangeCounts>,
+    /// Numbers of the [patches](super::PublishJob::patches); `None` if the job makes none.
+    #[serde(flatten)]
+    pub patches: Option<PatchReport>,
     /// Number of deletions that were published, or that a dry run would publish.
     pub deleted: u64,
     /// What was changed or left out while the input was read.
@@ -77,6 +88,7 @@ struct PublishState {
     run: String,
     started: Stopwatch,
     counters: Arc<PublishCounters>,
+    patches: Option<PatchCounters>,
     input_notes: InputNotes,
     /// Report of the publisher, once it has read its input.
     report: OnceLock<PublishReport>,
@@ -96,6 +108,7 @@ impl PublishStatus {
         Published {
             report: PublishReport { seconds, ..report },
             changes: state.gate.as_ref().and_then(|gate| gate.counts()),
+            patches: state.patches.as_ref().map(PatchCounters::report),
             deleted: state.deleted.load(Ordering::Relaxed),
             input_notes: state.input_notes.all(),
             notices: state.notices.all(),
@@ -147,6 +160,7 @@ impl OpenPublish {
             run: publisher.settings().run.clone(),
             started: Stopwatch::start(),
             counters: publisher.counters(),
+            patches: publisher.patch_counters(),
             input_notes: publisher.notes(),
             report: OnceLock::new(),
             deleted: Arc::default(),
@@ -198,7 +212,11 @@ impl OpenPublish {
         turn.during(Box::pin(self.run(shutdown))).await
     }
 
-    async fn run(self, shutdown: Shared<impl Future<Output = ()>>) -> Result<Published, Fault> {
+    async fn run(mut self, shutdown: Shared<impl Future<Output = ()>>) -> Result<Published, Fault> {
+        let mut finding = JoinSet::new();
+        if let Some(finder) = self.parts.finder.take() {
+            finding.spawn(finder.run());
+        }
         let (parts, status) = (&self.parts, &*self.status.0);
         let is_complete = tokio::select! {
             biased;
@@ -243,6 +261,7 @@ impl OpenPublish {
             report = publishing => report,
             never = regular => match never {},
         };
+        drop(finding);
         let notes = status.input_notes.all().into_iter();
         notes.for_each(|note| status.notices.give(Notice::Input(note)));
         let report = report?;

@@ -8,7 +8,8 @@ use std::{
 use geoclaim_common::{
     Digest, Envelope, Fault, FaultKind, Setting,
     kafka::{CommitReader, KafkaTopic, TransactionRecord, TransactionalWriter},
-    limits::EVENT_ID_BYTES,
+    limits::{CLAIM_RECORD_BYTES, EVENT_ID_BYTES},
+    patch::PatchCheck,
     stream::{OutgoingRecord, PartitionProgress},
 };
 use geoclaim_consumer::{ConsumeCounters, DeadLetters, areas::AreaSet};
@@ -133,13 +134,20 @@ impl RouterRun {
     }
 }
 
-/// Returns the record of an envelope that the router has made.
+/// Returns the record of an envelope that the router has made. It keeps the patch of its body,
+/// unless a longer event id leaves no room for that.
 pub(super) fn record_of(envelope: &Envelope) -> OutgoingRecord {
-    OutgoingRecord {
+    let record = OutgoingRecord {
         key: Some(envelope.feature_id.clone().into()),
         value: Some(envelope.encode().into()),
         headers: Vec::new(),
+    };
+    if record.bytes() < CLAIM_RECORD_BYTES || PatchCheck::of(envelope).is_none() {
+        return record;
     }
+    let mut shorter = envelope.clone();
+    PatchCheck::remove_from(&mut shorter);
+    record_of(&shorter)
 }
 
 /// Returns an event id with a suffix, within the length that an envelope allows.

@@ -28,12 +28,15 @@ ATTRIBUTES = {
     "datasha256": "body_sha256",
     "dataencoding": "body_encoding",
     "encodedsha256": "body_encoded_sha256",
+    "patchbasesha256": "patch_base_sha256",
 }
 INTEGER_ATTRIBUTES = {
     "sequence": "version",
     "vertexcount": "vertex_count",
     "databytes": "body_bytes",
     "encodedbytes": "body_encoded_bytes",
+    "patchbasebytes": "patch_base_bytes",
+    "patchbytes": "patch_bytes",
 }
 
 

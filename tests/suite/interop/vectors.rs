@@ -6,6 +6,7 @@ use base64::{Engine as _, engine::general_purpose::STANDARD};
 use geoclaim::{Content, Envelope, stream::OutgoingRecord};
 use geoclaim_common::{
     fetch::{BodyDestination, fetch},
+    patch::PatchCheck,
     store,
 };
 use geoclaim_tests::components::{Kafka, workspace};
@@ -159,6 +160,25 @@ async fn each_body_is_verified_or_fails_for_its_reason() {
     }
 }
 
+#[test]
+fn each_envelope_names_its_patch_or_none() {
+    for vector in vectors("patches") {
+        let envelope = Envelope::decode(text(&vector["value"]).as_bytes()).unwrap();
+        let Content::Claim(claim) = envelope.content else {
+            panic!("{} has no claim check", vector["name"]);
+        };
+        let patch = PatchCheck::of(&envelope).map(|patch| {
+            json!({
+                "key": patch.key(&claim.digest).to_string(),
+                "base_sha256": patch.base_digest.to_string(),
+                "base_bytes": patch.base_length,
+                "bytes": patch.length,
+            })
+        });
+        assert_eq!(json!(patch), vector["patch"], "{}", vector["name"]);
+    }
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_copy_follows_each_history_and_a_snapshot_has_its_result() {
     let site = Site::local();
@@ -200,6 +220,6 @@ fn the_reader_in_python_and_the_schema_pass_all_vectors() {
         return;
     };
     let count = |name| format!("{name} {}\n", vectors(name).len());
-    let counts = ["envelopes", "bodies", "histories"].map(count);
+    let counts = ["envelopes", "bodies", "patches", "histories"].map(count);
     assert_eq!(output, counts.concat());
 }

@@ -9,6 +9,7 @@ mod named;
 #[cfg(feature = "servers")]
 mod nightly;
 mod order;
+mod patches;
 #[cfg(feature = "servers")]
 mod releases;
 #[cfg(feature = "servers")]

@@ -93,6 +93,10 @@ struct EventArgs {
     /// not in a local directory
     #[arg(long, value_name = "auto|identity|zstd[:LEVEL]", value_parser = encoding, default_value = "auto", env = "GEOCLAIM_ENCODE")]
     encode: Compression,
+    /// Also store a patch from the previous version of a large feature, if it is below a quarter of the
+    /// stored size. A consumer with --cache then downloads only the patch
+    #[arg(long)]
+    patches: bool,
     /// Form of the envelopes: geoclaim, or cloudevents for CloudEvents 1.0. Consumers read both
     #[arg(long, value_name = "FORM", value_parser = form, default_value = "geoclaim", env = "GEOCLAIM_ENVELOPE")]
     envelope: EnvelopeForm,
@@ -197,6 +201,7 @@ pub(crate) async fn run(args: PublishArgs) -> Result<ExitCode, Failure> {
         .settings(settings(&args)?)
         .order(args.events.order)
         .compression(args.events.encode)
+        .when(args.events.patches, PublishJob::patches)
         .when(args.events.resend, PublishJob::resend)
         .when(args.events.dry_run, PublishJob::dry_run)
         .given(args.events.run.as_ref(), PublishJob::run)

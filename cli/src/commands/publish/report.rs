@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use geoclaim::{
-    Published,
+    PatchReport, Published,
     producer::{Problem, ProblemKind, PublishReport, read::SourceLocation},
 };
 
@@ -137,8 +137,29 @@ pub(super) fn print(published: &Published, is_dry_run: bool) {
         return output::line(&format!("dry run, nothing is sent: {changes}"));
     }
     print_counts(&published.report, changes.as_deref());
+    published.patches.iter().for_each(print_patches);
     if deleted > 0 && changes.is_none() {
         output::line(&format!("deleted features: {deleted}"));
+    }
+}
+
+fn print_patches(report: &PatchReport) {
+    let patches = |count| output::counted(count, "patch", "patches");
+    if report.patches > 0 {
+        output::line(&format!(
+            "{} ({}); a consumer with a cache downloads {} less",
+            patches(report.patches),
+            output::bytes(report.patch_bytes),
+            output::bytes(report.patch_saved_bytes)
+        ));
+    }
+    for (count, what) in [
+        (report.patches_too_large, "left out as too large"),
+        (report.patch_failures, "could not be made or stored"),
+    ] {
+        if count > 0 {
+            output::line(&format!("{} {what}", patches(count)));
+        }
     }
 }
 

@@ -92,12 +92,19 @@ impl TopicRun {
                 .await?;
             interpreted.push((record, meaning));
         }
+        // Each record holds its bodies in memory while it waits for their patches.
+        let patched_records = match self.publisher.patcher {
+            Some(_) => concurrency.div_ceil(4),
+            None => 1,
+        };
         let mut converted = stream::iter(interpreted)
             .map(|(record, meaning)| self.events(record, meaning))
-            .buffered(concurrency);
+            .buffered(concurrency)
+            .map(|converted| self.with_patches(converted))
+            .buffered(patched_records);
         let mut pending = Pending::default();
         while let Some(done) = converted.next().await {
-            let (ticket, events) = match done {
+            let (ticket, mut events) = match done {
                 Ok(done) => done,
                 Err(fault) => {
                     // The next attempt begins with the record that failed.
@@ -108,6 +115,12 @@ impl TopicRun {
             // The new owner of a revoked partition publishes its records.
             if ticket.assignment().is_revoked() {
                 continue;
+            }
+            if let Some(patcher) = &self.publisher.patcher {
+                events
+                    .envelopes
+                    .iter_mut()
+                    .for_each(|it| patcher.finish(it));
             }
             let records = events.envelopes.iter();
             let records = records.map(|envelope| record_of(envelope, form));

@@ -233,9 +233,35 @@ impl TopicRun {
         Ok(())
     }
 
+    /// Adds patches to the envelopes of a record. Call it in the order of the records.
+    pub(super) fn with_patches(
+        &self,
+        converted: Result<(Ticket, RecordEvents), Fault>,
+    ) -> impl Future<Output = Result<(Ticket, RecordEvents), Fault>> + use<> {
+        let mut begun = Vec::new();
+        if let (Some(patcher), Ok((_, events))) = (&self.publisher.patcher, &converted) {
+            let claims = events.envelopes.iter().filter(|it| has_claim(it));
+            for (envelope, (body, _)) in claims.zip(&events.stored) {
+                begun.push(patcher.begin(envelope, body, None, self.is_stopping.clone()));
+            }
+        }
+        async move {
+            let (ticket, mut events) = converted?;
+            let claims = events.envelopes.iter_mut().filter(|it| has_claim(it));
+            for (envelope, patching) in Vec::from_iter(claims).into_iter().zip(begun) {
+                if let Some(patch) = patching.await {
+                    patch.write_to(envelope);
+                }
+            }
+            Ok((ticket, events))
+        }
+    }
+
     /// Returns a publisher with the settings for this feature.
     fn for_feature(&self, feature: &ForeignFeature) -> Publisher {
         let mut publisher = self.publisher.clone();
+        // The feature gets its final id only after its body is stored.
+        publisher.patcher = None;
         if let Some(crs) = feature.crs {
             publisher.settings.measure.scan.crs = geoclaim_geometry::geojson::BodyCrs::Epsg(crs);
         }
@@ -275,12 +301,15 @@ fn event_id(identity: &str, feature_id: &str, index: usize) -> String {
     digest.to_string()[..ID_LETTERS].to_owned()
 }
 
+fn has_claim(envelope: &Envelope) -> bool {
+    matches!(envelope.content, Content::Claim(_))
+}
+
 /// Adds the version and the time of an event. Drops the cover if the record would become too large.
 fn complete(envelope: &mut Envelope, event: &ForeignEvent, form: EnvelopeForm) {
     envelope.version = event.version.or(envelope.version);
     envelope.occurred_at = event.occurred_at.or(envelope.occurred_at);
-    let is_claim = matches!(envelope.content, Content::Claim(_));
-    if is_claim && record_of(envelope, form).bytes() >= limits::CLAIM_RECORD_BYTES {
+    if has_claim(envelope) && record_of(envelope, form).bytes() >= limits::CLAIM_RECORD_BYTES {
         envelope.cells = None;
     }
 }

@@ -1,0 +1,281 @@
+//! Makes and stores [patches](geoclaim_common::patch).
+//!
+//! The events pass [`Patcher::begin`] in the order of sending, when their bodies are in the store.
+//! So the base of an event is the one before it, also while several are in flight. For the first
+//! event of a feature, [`PatchBases`] knows the base.
+//!
+//! Nothing depends on a patch: each step has a time limit, and no fault reaches the event. The
+//! check of the body is renewed afterwards if it has expired, as after any other wait.
+
+mod encode;
+mod last;
+mod report;
+mod stage;
+
+use std::{sync::Arc, time::Duration};
+
+use bytes::Bytes;
+use futures_util::{FutureExt as _, future::BoxFuture};
+use geoclaim_common::{
+    Body, Budget, ClaimCheck, Envelope, Fault, Spool,
+    clock::Stopwatch,
+    envelope::{Content, EnvelopeForm},
+    fetch::{BodyDestination, fetch},
+    limits,
+    patch::PatchCheck,
+    store::Store,
+    task::blocking,
+};
+use object_store::ObjectStoreExt as _;
+use parking_lot::Mutex;
+use tokio::{
+    sync::{OwnedSemaphorePermit, Semaphore, watch},
+    task::JoinSet,
+};
+use tracing::{Instrument as _, instrument::WithSubscriber as _};
+
+use super::{PublishSettings, prepare::record_of};
+use last::LastBodies;
+pub use report::{PatchCounters, PatchReport};
+pub(super) use stage::with_patches;
+
+/// Time limit of a request, besides a second for each [`BYTES_PER_SECOND`] that it transfers.
+const REQUEST_TIME: Duration = Duration::from_secs(10);
+
+const BYTES_PER_SECOND: u64 = 1 << 20;
+
+/// Number of patches in a row that may run out of time. Then none is tried for [`PAUSE`], so that a
+/// store that hangs does not delay each event.
+const MAX_TIMEOUTS: u32 = 2;
+
+const PAUSE: Duration = Duration::from_secs(60);
+
+/// Memory of the encoder besides its table of matches, in bytes.
+const ENCODER_BYTES: u64 = 1 << 20;
+
+/// Knows the bodies that were published before a publisher began.
+#[doc(hidden)]
+pub trait PatchBases: Send + Sync {
+    /// Returns the stored body that an event replaces. The event waits, so this must limit its time.
+    fn base_of(&self, event: Envelope) -> BoxFuture<'_, Result<Option<ClaimCheck>, Fault>>;
+}
+
+/// Reason why an event has no patch.
+enum NoPatch {
+    /// The feature had no other stored body, or the publisher stops.
+    Needless,
+    TooLarge,
+    Failed(Fault),
+}
+
+impl From<Fault> for NoPatch {
+    fn from(fault: Fault) -> Self {
+        Self::Failed(fault)
+    }
+}
+
+/// Patch that is not stored yet.
+type MadePatch = Result<(PatchCheck, Bytes), NoPatch>;
+
+/// Patch that is made while its body is uploaded, on the guess that no earlier event of its feature
+/// is in flight.
+pub(super) struct PatchDraft {
+    /// Last own body of the feature when the draft was begun.
+    last: Option<ClaimCheck>,
+    work: BoxFuture<'static, Option<MadePatch>>,
+    _turn: OwnedSemaphorePermit,
+}
+
+/// Maker of the patches of a publisher.
+pub(super) struct Patcher {
+    store: Store,
+    form: EnvelopeForm,
+    spool: Spool,
+    body_bytes: u64,
+    /// Its own budget: an event that waited here for the budget of the bodies, of which it holds a
+    /// share, could wait forever.
+    memory: Budget,
+    bases: Option<Arc<dyn PatchBases>>,
+    last: Mutex<LastBodies>,
+    /// Allows one draft at a time. Further events in flight overlap each other without one.
+    draft_turn: Arc<Semaphore>,
+    /// Number of timeouts since the last stored patch, and the time since the last of them.
+    timeouts: Mutex<(u32, Stopwatch)>,
+    pub(super) counters: PatchCounters,
+}
+
+impl Patcher {
+    pub(super) fn new(
+        store: Store,
+        settings: &PublishSettings,
+        bases: Option<Arc<dyn PatchBases>>,
+    ) -> Self {
+        Self {
+            store,
+            form: settings.form,
+            spool: settings.spool.clone(),
+            body_bytes: settings.body_bytes,
+            memory: Budget::new(settings.in_flight_bytes),
+            bases,
+            last: Mutex::default(),
+            draft_turn: Arc::new(Semaphore::new(1)),
+            timeouts: Mutex::new((0, Stopwatch::start())),
+            counters: PatchCounters::default(),
+        }
+    }
+
+    /// Begins to make the patch of an event whose body is not stored yet.
+    pub(super) fn draft(self: &Arc<Self>, event: &Envelope, body: &Body) -> Option<PatchDraft> {
+        let turn = Arc::clone(&self.draft_turn).try_acquire_owned().ok()?;
+        let last = self.last.lock().get(&event.feature_id);
+        Some(PatchDraft {
+            last,
+            work: spawned(Arc::clone(self).make(event.clone(), body.clone(), last)),
+            _turn: turn,
+        })
+    }
+
+    /// Begins to make and store the patch of an event whose body is stored. Call it in the order of
+    /// sending. The work ends without a patch when `is_stopping` becomes true.
+    pub(super) fn begin(
+        self: &Arc<Self>,
+        event: &Envelope,
+        body: &Body,
+        draft: Option<PatchDraft>,
+        mut is_stopping: watch::Receiver<bool>,
+    ) -> BoxFuture<'static, Option<PatchCheck>> {
+        let last = self.last.lock().replace(&event.feature_id, body.claim());
+        let drafted = draft.filter(|it| it.last == last).map(|it| it.work);
+        let (patcher, event, body) = (Arc::clone(self), event.clone(), body.clone());
+        let work = async move {
+            let digest = body.claim().digest;
+            let storing = async {
+                let (patch, bytes) = match drafted {
+                    Some(work) => work.await.ok_or(NoPatch::Needless)?,
+                    None => Arc::clone(&patcher).make(event.clone(), body, last).await,
+                }?;
+                // An existing patch may be damaged, or about to expire.
+                let key = patch.key(&digest);
+                let put = async { Ok(patcher.store.put(&key, bytes.into()).await?) };
+                patcher.within("store the patch", patch.length, put).await?;
+                patcher.timeouts.lock().0 = 0;
+                Ok(patch)
+            };
+            let stored = tokio::select! {
+                biased;
+                _ = is_stopping.wait_for(|it| *it).map(drop) => Err(NoPatch::Needless),
+                stored = storing => stored,
+            };
+            match stored {
+                Ok(patch) => return Some(patch),
+                Err(NoPatch::Needless) => {}
+                Err(NoPatch::TooLarge) => patcher.counters.too_large(),
+                Err(NoPatch::Failed(fault)) => patcher.counters.failed(&event.feature_id, &fault),
+            }
+            None
+        };
+        spawned(work).map(Option::flatten).boxed()
+    }
+
+    /// Counts the patch of an envelope that is about to be sent, or removes it if the record is too
+    /// large with its final event id.
+    pub(super) fn finish(&self, envelope: &mut Envelope) {
+        let (Some(patch), Content::Claim(claim)) = (PatchCheck::of(envelope), &envelope.content)
+        else {
+            return;
+        };
+        if self.fits(envelope) {
+            self.counters.sent(patch.length, claim.stored_length());
+        } else {
+            PatchCheck::remove_from(envelope);
+            self.counters.too_large();
+        }
+    }
+
+    fn fits(&self, envelope: &Envelope) -> bool {
+        record_of(envelope, self.form).bytes() < limits::CLAIM_RECORD_BYTES
+    }
+
+    async fn make(
+        self: Arc<Self>,
+        mut event: Envelope,
+        body: Body,
+        last: Option<ClaimCheck>,
+    ) -> MadePatch {
+        let base = match (last, &self.bases) {
+            (None, Some(bases)) => bases.base_of(event.clone()).await?,
+            _ => last,
+        };
+        let claim = body.claim();
+        // Anyone who can write to the topic can declare a length.
+        let is_useful = |it: &ClaimCheck| it.digest != claim.digest && it.length <= self.body_bytes;
+        let base = base.filter(is_useful).ok_or(NoPatch::Needless)?;
+        let mut patch = PatchCheck {
+            base_digest: base.digest,
+            base_length: base.length,
+            // The shortest number, until the length is known.
+            length: 1,
+        };
+        patch.write_to(&mut event);
+        if !self.fits(&event) {
+            return Err(NoPatch::TooLarge);
+        }
+        let budget = self.memory.all_bytes();
+        let limit = claim.stored_length().div_ceil(4).min(budget);
+        // A base in a file counts too, so that large ones take turns.
+        let cost = base
+            .length
+            .saturating_add(base.length / 4 + limit + ENCODER_BYTES);
+        let share = self.memory.take(cost).await;
+        let destination = match cost > budget || self.spool.takes(base.length) {
+            true => BodyDestination::File(&self.spool),
+            false => BodyDestination::Memory,
+        };
+        let fetching = fetch(&self.store, base, destination);
+        let fetched = self.within("fetch the base", base.stored_length(), fetching);
+        let base = fetched.await?.ok_or(NoPatch::Needless)?;
+        let encoded = blocking(move || {
+            let _share = share;
+            let limit = usize::try_from(limit).unwrap_or(usize::MAX);
+            encode::encode(base.bytes(), body.bytes(), limit)
+                .map_err(|error| Fault::unavailable(format!("cannot compress the patch: {error}")))
+        });
+        let bytes = encoded.await?.ok_or(NoPatch::TooLarge)?;
+        patch.length = bytes.len() as u64;
+        Ok((patch, bytes.into()))
+    }
+
+    /// Sends a request that transfers `bytes`, unless the patcher pauses.
+    async fn within<T>(
+        &self,
+        action: &str,
+        bytes: u64,
+        request: impl Future<Output = Result<T, Fault>>,
+    ) -> Result<T, Fault> {
+        let too_slow = || Fault::unavailable(format!("cannot {action}: the store is too slow"));
+        let is_paused = {
+            let timeouts = self.timeouts.lock();
+            timeouts.0 >= MAX_TIMEOUTS && timeouts.1.elapsed() < PAUSE
+        };
+        if is_paused {
+            return Err(too_slow());
+        }
+        let longest = REQUEST_TIME + Duration::from_secs(bytes / BYTES_PER_SECOND);
+        let answer = tokio::time::timeout(longest, request).await;
+        answer.unwrap_or_else(|_| {
+            let mut timeouts = self.timeouts.lock();
+            *timeouts = (timeouts.0.saturating_add(1), Stopwatch::start());
+            Err(too_slow())
+        })
+    }
+}
+
+/// Starts work that goes on while the run waits for something else. Dropping the result ends it.
+/// The result is `None` after a panic.
+fn spawned<T: Send + 'static>(
+    work: impl Future<Output = T> + Send + 'static,
+) -> BoxFuture<'static, Option<T>> {
+    let mut task = JoinSet::new();
+    task.spawn(work.in_current_span().with_current_subscriber());
+    Box::pin(async move { task.join_next().await?.ok() })
+}

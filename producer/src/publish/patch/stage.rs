@@ -1,0 +1,62 @@
+//! The step of a run between storing a body and sending its envelope.
+
+use std::{future::ready, sync::Arc};
+
+use futures_util::{FutureExt as _, Stream, StreamExt as _};
+use tokio::sync::watch;
+
+use super::Patcher;
+use crate::publish::{
+    EventOrder, Publisher,
+    event::Prepared,
+    identify::IdentifiedEvent,
+    lanes::{FeatureLanes, ReleasedEvent},
+};
+
+/// Adds patches to events that are ready to send, and keeps the order that the publisher promises.
+pub(in crate::publish) fn with_patches<S: Stream<Item = ReleasedEvent>>(
+    events: S,
+    publisher: &Publisher,
+    is_stopping: watch::Receiver<bool>,
+) -> impl Stream<Item = ReleasedEvent> + use<S> {
+    let Some(patcher) = publisher.patcher.clone() else {
+        return events.left_stream();
+    };
+    let concurrency = publisher.settings.concurrency;
+    let begun = events.map(move |(event, reply)| (begin(&patcher, event, &is_stopping), reply));
+    let patched = match publisher.order {
+        EventOrder::Input => begun
+            .map(|(event, reply)| match event {
+                IdentifiedEvent::Ready(event) => ready((event, reply)).left_future(),
+                IdentifiedEvent::Pending(_, work) => work.map(|it| (it, reply)).right_future(),
+            })
+            .buffered(concurrency)
+            .left_stream(),
+        EventOrder::Feature => FeatureLanes::new(begun, concurrency).right_stream(),
+    };
+    patched.right_stream()
+}
+
+fn begin(
+    patcher: &Arc<Patcher>,
+    event: Prepared,
+    is_stopping: &watch::Receiver<bool>,
+) -> IdentifiedEvent {
+    let mut event = match event {
+        Ok(event) => event,
+        unready => return IdentifiedEvent::Ready(unready),
+    };
+    let Some((body, _)) = event.stored.as_deref() else {
+        return IdentifiedEvent::Ready(Ok(event));
+    };
+    let draft = event.draft.take().map(|draft| *draft);
+    let patching = patcher.begin(&event.envelope, body, draft, is_stopping.clone());
+    let id = event.envelope.feature_id.clone();
+    let work = async move {
+        if let Some(patch) = patching.await {
+            patch.write_to(&mut event.envelope);
+        }
+        Ok(event)
+    };
+    IdentifiedEvent::Pending(id, Box::pin(work))
+}
