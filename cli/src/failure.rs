@@ -92,6 +92,8 @@ fn option(setting: Setting) -> &'static str {
         Setting::AddTables => "--add-tables",
         Setting::InputSchema => "--input-schema",
         Setting::Describe => "--describe",
+        Setting::Parent => "--parent",
+        Setting::ExpectFeatures => "--expect-features",
         other => other.name(),
     }
 }

@@ -168,6 +168,10 @@ settings! {
     DownloadBytes = "FileOptions::download_bytes",
     /// Whether one page of the answer of a URL counts as the whole table.
     AcceptPage = "FileOptions::accepts_page",
+    /// Number of the release that a push must follow.
+    Parent = "parent",
+    /// Number of features that a release must have.
+    ExpectFeatures = "expect_features",
 }
 
 /// Text before the first name.

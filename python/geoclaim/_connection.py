@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any, Literal, TypeVar, Union
 
 from . import _display, _jobs, _native
 from ._changes import Changes
+from ._deletions import Deleted, change_options, id_of, is_empty
 from ._errors import ConfigurationError, Error, IncompleteError, InputError
 from ._events import metadata_of
 from ._features import Features, Rows
@@ -111,8 +112,10 @@ def _names_of_key(key: Key | None) -> list[str]:
     return [] if key is None else _names_of(key if isinstance(key, (list, tuple)) else str(key))
 
 
-def _pushed(data: object, key: Key | None, *, keeps_system: bool, has_rule: bool) -> tuple[object, list[str]]:
+def _pushed(data: object, key: Key | None, *, keeps_system: bool, has_rule: bool, are_upserts: bool) -> tuple[object, list[str]]:
     """Returns the data of a push for the native library, and the columns with the ids. A rule replaces a frame's index."""
+    if are_upserts and is_empty(data):
+        return None, _names_of_key(key)
     returning = returning_data_of(data, keeps_system=keeps_system)
     if returning is not None:
         return returning, _names_of_key(key)
@@ -202,17 +205,6 @@ def _reading_options(
     }
 
 
-def _id_of(row: int, value: object) -> str:
-    if isinstance(value, str):
-        return value
-    if isinstance(value, numbers.Integral) and not isinstance(value, bool):
-        return str(int(value))
-    # A larger float can be another id, rounded.
-    if isinstance(value, float) and abs(value) < 2**53:
-        return str(int(value) if value.is_integer() else value)
-    raise InputError(f"cannot delete features: row {row}: {value!r} is no id; give text or numbers", row)
-
-
 class Connection:
     """A topic with its store. Made by `connect`. Several threads can use it at the same time.
 
@@ -269,12 +261,13 @@ class Connection:
 
     def _tables_of(
         self,
-        data: Data | Mapping[str, Data],
+        data: Data | Mapping[str, Data] | None,
         id: Key | Mapping[str, Key] | None,
         id_rule: IdRule | None,
         table_id: Mapping[str, IdRule] | None = None,
         *,
         may_change: bool,
+        are_upserts: bool = False,
     ) -> tuple[list[tuple[str | None, object]], list[list[str]]]:
         """Returns the inputs of a push, each with its table if it names one, and the columns of each key."""
         ids = [_names_of({table: key}) for table, key in id.items()] if isinstance(id, Mapping) else []
@@ -283,23 +276,29 @@ class Connection:
             raise ConfigurationError("cannot use two sources of the ids for one table; give id= or id_rule=")
         if not (isinstance(data, Mapping) and is_database(data)):
             keeps_system = self._keeps_system(data, may_change=may_change)
-            source, names = _pushed(data, general, keeps_system=keeps_system, has_rule=id_rule is not None)
+            source, names = _pushed(
+                data, general, keeps_system=keeps_system, has_rule=id_rule is not None, are_upserts=are_upserts
+            )
             return [(None, source)], ids + ([names] if names else [])
         inputs: list[tuple[str | None, object]] = []
         for table, own in data.items():
             given = id.get(table) if isinstance(id, Mapping) else general
             has_rule = id_rule is not None or table in (table_id or {})
-            source, names = _pushed(own, given, keeps_system=not self._has_topic, has_rule=has_rule)
+            source, names = _pushed(own, given, keeps_system=not self._has_topic, has_rule=has_rule, are_upserts=are_upserts)
             inputs.append((str(table), source))
             ids += [_names_of({table: names})] if names else []
         return inputs, ids
 
     def push(
         self,
-        data: Data | Mapping[str, Data],
+        data: Data | Mapping[str, Data] | None = None,
         *,
         id: Key | Mapping[str, Key] | None = None,
         message: str = "",
+        changes: bool = False,
+        deleted: Deleted | Mapping[str, Deleted] | None = None,
+        parent: int | None = None,
+        expect_features: int | None = None,
         max_delete: int | str = "50%",
         max_change: int | str | None = None,
         table_max_delete: Mapping[str, int | str] | None = None,
@@ -357,6 +356,13 @@ class Connection:
         Args:
             data: As for `publish`, also without geometry; or a mapping from the names of tables to such data.
                 What `read` has returned keeps its ids and its types, also as Arrow or as a frame.
+            changes: Take `data` as whole rows to add or replace, and keep all other rows. It can be absent or empty.
+                Of several tables, `tables` or a mapping names those that change.
+            deleted: With `changes`, the ids to delete: a list, an array, an Arrow table or a frame with the key, the path
+                of a file or a folder, or a list of Parquet files; or a mapping from the names of tables to these. The
+                report counts the ids that the table lacks in `unknown_deletions`.
+            parent: Refuse the push unless this is the number of the latest release; 0 for none.
+            expect_features: Refuse the push unless the release then has this number of features.
             tables: Release these tables of a file or a database.
             all_tables: Release all its tables. Later, this takes only renamed ones, and only with `allow_schema_change`.
             add_tables: Release these tables beside those that the dataset has.
@@ -399,7 +405,10 @@ class Connection:
             raise ConfigurationError(f"cannot create a topic with partitions={partitions}: give a number from 1 on")
         if bbox is not None and no_bbox:
             raise ConfigurationError("cannot use bbox= with no_bbox=; give one of them")
-        source, ids = self._tables_of(data, id, id_rule, table_id, may_change=allow_schema_change)
+        if data is None and not changes:
+            raise InputError("cannot push: there is no data; give a table, or changes=True for deletions alone")
+        of_changes = change_options(changes=changes, deleted=deleted, parent=parent, expect_features=expect_features)
+        source, ids = self._tables_of(data, id, id_rule, table_id, may_change=allow_schema_change, are_upserts=changes)
         arguments = {
             "id": None,
             "delete_missing": True,
@@ -422,6 +431,7 @@ class Connection:
             ),
         }
         release = {
+            **of_changes,
             "message": message,
             "max_change": None if max_change is None else str(max_change),
             "table_max_delete": [(name, str(it)) for name, it in (table_max_delete or {}).items()],
@@ -573,6 +583,7 @@ class Connection:
         }
         options = _input_options(None, (), input_layer, sql, (), None, None, ())
         release = {
+            **change_options(),
             "message": "",
             "max_change": None,
             "table_max_delete": [],
@@ -736,7 +747,7 @@ class Connection:
         if isinstance(ids, (Mapping, bytes, bytearray)) or hasattr(ids, "columns"):
             raise InputError(f"cannot delete features: a {type(ids).__name__} is no list of ids; give the ids alone")
         several = ids if isinstance(ids, Iterable) and not isinstance(ids, str) else [ids]
-        return self._run(self._topic.delete([_id_of(*each) for each in enumerate(several)], event), Published)
+        return self._run(self._topic.delete([id_of(*each) for each in enumerate(several)], event), Published)
 
     def read(
         self,

@@ -55,6 +55,8 @@ pub(crate) fn with_arguments(text: &str) -> String {
         Setting::AddTables => Some("add_tables="),
         Setting::InputSchema => Some("input_schema="),
         Setting::Describe => Some("describe="),
+        Setting::Parent => Some("parent="),
+        Setting::ExpectFeatures => Some("expect_features="),
         _ => None,
     };
     let arguments: Vec<&str> = settings.into_iter().filter_map(argument).collect();

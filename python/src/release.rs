@@ -6,14 +6,15 @@ use std::{
 };
 
 use geoclaim::{
-    Connection, DatasetAddress, Fault, FaultKind, ProblemKind, PullJob, PushJob, ReleaseChoice,
-    Source, Spool,
+    Connection, DatasetAddress, Fault, FaultKind, FileOptions, ProblemKind, PullJob, PushJob,
+    ReleaseChoice, Source, Spool,
 };
 use pyo3::prelude::*;
+use tempfile::NamedTempFile;
 
 use crate::{
     error::{bad_row, exception, with_arguments},
-    job::{PythonJob, outcome},
+    job::{JobControl, PythonJob, outcome},
     publish::{PathOpener, PublishArguments, PythonInput, limit_of, settings},
     reading::ReadingArguments,
 };
@@ -46,6 +47,13 @@ pub(crate) struct ReleaseArguments {
     download: Option<String>,
     keep_releases: Option<String>,
     reading: ReadingArguments,
+    changes: bool,
+    /// Lists of deleted ids, each with its table if it names one.
+    deleted_ids: Vec<(Option<String>, Vec<String>)>,
+    /// The same for paths and Arrow streams.
+    deleted_data: Vec<(Option<String>, Py<PyAny>)>,
+    parent: Option<u64>,
+    expect_features: Option<u64>,
 }
 
 /// Options of `pull`.
@@ -85,16 +93,58 @@ pub(crate) fn choice_of(release: &str) -> PyResult<ReleaseChoice> {
     release.parse().map_err(wrong)
 }
 
+/// Data with its table, if it names one. Upserts that are absent have no input.
+type TableInput = (Option<String>, Option<PythonInput>);
+
+fn inputs_of<'py>(
+    data: impl IntoIterator<Item = (Option<String>, Bound<'py, PyAny>)>,
+) -> PyResult<Vec<TableInput>> {
+    let input = |data: Bound<'_, PyAny>| (!data.is_none()).then(|| PythonInput::of(&data));
+    data.into_iter()
+        .map(|(table, data)| Ok((table, input(data).transpose()?)))
+        .collect()
+}
+
+/// Returns the sources of some inputs, and the temporary files that they need.
+async fn opened(
+    inputs: Vec<TableInput>,
+    options: &FileOptions,
+    spool: &Spool,
+    control: &JobControl,
+) -> PyResult<(Vec<Source>, Vec<NamedTempFile>)> {
+    let (mut sources, mut files) = (Vec::new(), Vec::new());
+    for (table, input) in inputs {
+        let way: (_, PathOpener) = (options.clone(), |path, options| {
+            Source::tables(path, options)
+        });
+        let (own, file) = match input {
+            Some(input) => {
+                control
+                    .run(input.open(spool.directory.clone(), way, control))
+                    .await?
+            }
+            None => (vec![Source::blank()], None),
+        };
+        sources.extend(
+            own.into_iter()
+                .map(|it| table.iter().fold(it, Source::in_table)),
+        );
+        files.extend(file);
+    }
+    Ok((sources, files))
+}
+
 pub(crate) fn push(
     connection: Connection,
     spool: Spool,
     data: Vec<(Option<String>, Bound<'_, PyAny>)>,
     (arguments, release): (PublishArguments, ReleaseArguments),
 ) -> PyResult<PythonJob> {
-    let inputs = data
-        .into_iter()
-        .map(|(table, data)| Ok((table, PythonInput::of(&data)?)));
-    let inputs = inputs.collect::<PyResult<Vec<_>>>()?;
+    let inputs = inputs_of(data)?;
+    let deleted = Python::attach(|py| {
+        let lists = release.deleted_data.iter();
+        inputs_of(lists.map(|(table, data)| (table.clone(), data.bind(py).clone())))
+    })?;
     let mut options = arguments.file_options().map_err(exception)?;
     options.schema.clone_from(&release.input_schema);
     let reading = release.reading;
@@ -111,20 +161,12 @@ pub(crate) fn push(
     let keep_releases = parsed("keep_releases", release.keep_releases.as_deref())?;
     PythonJob::start(async move |control| {
         control.show(|| "reading the input".to_owned());
-        let (mut sources, mut files) = (Vec::new(), Vec::new());
-        for (table, input) in inputs {
-            let way: (_, PathOpener) = (options.clone(), |path, options| {
-                Source::tables(path, options)
-            });
-            let (own, file) = control
-                .run(input.open(spool.directory.clone(), way, control))
-                .await?;
-            sources.extend(
-                own.into_iter()
-                    .map(|it| table.iter().fold(it, Source::in_table)),
-            );
-            files.extend(file);
-        }
+        let mut of_ids = FileOptions::default();
+        of_ids.bucket = options.bucket.clone();
+        of_ids.encoding.clone_from(&options.encoding);
+        of_ids.download_bytes = options.download_bytes;
+        let (sources, _files) = opened(inputs, &options, &spool, control).await?;
+        let (deleted, _id_files) = opened(deleted, &of_ids, &spool, control).await?;
         let sources = sources
             .into_iter()
             .map(|source| reading.with_system(arguments.with_chosen_columns(source)));
@@ -133,6 +175,20 @@ pub(crate) fn push(
             .settings(settings)
             .message(release.message);
         job = reading.with_id_rules(job).map_err(exception)?;
+        if release.changes {
+            job = job.deleted(deleted);
+        }
+        for (table, ids) in release.deleted_ids {
+            job = match table {
+                Some(table) => job.table_deleted_ids(table, ids),
+                None => job.deleted_ids(ids),
+            };
+        }
+        job = release.parent.into_iter().fold(job, PushJob::parent);
+        job = release
+            .expect_features
+            .into_iter()
+            .fold(job, PushJob::expect_features);
         job = release.ids.into_iter().fold(job, PushJob::id_columns);
         job = release
             .tables

@@ -155,8 +155,14 @@ impl Comparer<'_> {
         self.advance()
     }
 
-    /// Takes the next feature before, for which a sieve has left out a row.
-    fn meet_left_out(&mut self, old: RowHead<'_>) -> Result<(), Fault> {
+    /// Returns whether the table has a row for the next feature before.
+    pub(super) fn has_row(&mut self, id: &str) -> Result<bool, Fault> {
+        self.add_until(Some(id))?;
+        Ok(self.keys.id() == Some(id))
+    }
+
+    /// Takes the next feature before, for which a row was left out.
+    pub(super) fn meet_left_out(&mut self, old: RowHead<'_>) -> Result<(), Fault> {
         self.add_until(Some(old.id))?;
         self.existing += 1;
         if self.keys.id() == Some(old.id) {

@@ -6,6 +6,7 @@
 //!
 //! - `staged.rs` keeps a whole table in temporary files, and `compare.rs` finds how it differs from another.
 //! - `sieve.rs` and `placed.rs` spare most rows these files, and `unstaged.rs` finds such rows for a base.
+//! - `upserts.rs` makes a whole table of some staged rows and the table that they change.
 //! - `write.rs` and `claims.rs` store rows, and `rows.rs` reads them.
 //! - `slice.rs` defines the rows of a partition, `slice_plan.rs` cuts a table into such, and `slice_rows.rs` reads one.
 //! - `chain.rs` decides when a new base pays, and `read_ahead.rs` fetches the files of several tables at once.
@@ -78,6 +79,7 @@ mod stager;
 mod text_columns;
 mod to_geojson;
 mod unstaged;
+mod upserts;
 mod write;
 
 pub(crate) use ancestors::Ancestors;

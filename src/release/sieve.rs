@@ -37,6 +37,8 @@ pub(super) struct KnownRows {
     batches: Vec<StoredRows>,
     /// For each of these, whether a row of the input was left out for it.
     is_met: Vec<AtomicBool>,
+    /// For an input of changes, which needs no heads: the sorted digests of the rows that it replaces or deletes.
+    replaced: Option<Vec<RowDigest>>,
 }
 
 /// A row in a [`RowSieve`].
@@ -160,7 +162,33 @@ impl KnownRows {
             file,
             batches,
             is_met: Vec::from_iter(std::iter::repeat_with(AtomicBool::default).take(count)),
+            replaced: None,
         }))
+    }
+
+    /// Returns a table of which all rows are left out, apart from those with some digests.
+    pub(super) fn without(
+        mut replaced: Vec<RowDigest>,
+        files: ReleaseFiles,
+        table: ReleasedTable,
+        worker: &Worker,
+    ) -> Self {
+        replaced.sort_unstable();
+        Self {
+            files,
+            table,
+            limit: ChainLimit::NEW_BASE,
+            file: RowFile::new(worker.spool()),
+            batches: Vec::new(),
+            is_met: Vec::new(),
+            replaced: Some(replaced),
+        }
+    }
+
+    /// Returns whether the input has changes, and none for a stored row.
+    pub(super) fn is_untouched(&self, stored: &Rows, row: usize) -> bool {
+        let both = self.replaced.as_ref().zip(stored.digest(row));
+        both.is_some_and(|(replaced, digest)| replaced.binary_search(&digest).is_err())
     }
 
     fn heads(&self) -> impl Iterator<Item = Result<Rows, Fault>> {
@@ -237,6 +265,7 @@ impl RowSieve {
     pub(super) fn has_left_out(&self, stored: &Rows, row: usize) -> bool {
         let position = self.entries.position(stored, row);
         position.is_some_and(|position| self.known.is_met[position].load(Ordering::Relaxed))
+            || self.known.is_untouched(stored, row)
     }
 }
 

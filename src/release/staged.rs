@@ -237,6 +237,10 @@ impl StagedBatch {
         Box::new(self.source.problem_of_row(self.first + index, id, why))
     }
 
+    pub(crate) fn source(&self) -> &SourceFacts {
+        &self.source
+    }
+
     pub(crate) fn bytes(&self) -> usize {
         self.stored.bytes + self.shelved_bytes
     }

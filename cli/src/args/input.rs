@@ -167,31 +167,49 @@ impl InputArgs {
         self.sources_by(options, |path, options| Source::tables(path, options))
     }
 
+    /// Returns the sources of files with deleted ids. They are reached and decoded like the input.
+    pub(crate) fn id_lists(&self, files: &[PathBuf]) -> Result<Vec<Source>, Failure> {
+        let mut options = FileOptions::default();
+        self.add_access(&mut options)?;
+        sources::sources(files, &options, |path, options| {
+            Source::tables(path, options)
+        })
+    }
+
+    fn add_access(&self, options: &mut FileOptions) -> Result<(), Failure> {
+        options.bucket.region.clone_from(&self.input_region);
+        options.bucket.endpoint.clone_from(&self.input_endpoint);
+        options.download_directory = Some(self.spool.spool()?.directory);
+        options.download_bytes = self.max_download.map(|size| size.as_u64());
+        options.encoding.clone_from(&self.input_encoding);
+        Ok(())
+    }
+
     fn sources_by(
         &self,
         mut options: FileOptions,
         open: sources::OpenPath,
     ) -> Result<Vec<Source>, Failure> {
+        self.add_access(&mut options)?;
         options.layer.clone_from(&self.input_layer);
-        options.bucket.region.clone_from(&self.input_region);
-        options.bucket.endpoint.clone_from(&self.input_endpoint);
-        options.download_directory = Some(self.spool.spool()?.directory);
-        options.download_bytes = self.max_download.map(|size| size.as_u64());
         options.accepts_page = self.accept_page;
         options.sql.clone_from(&self.sql);
         options.geometry_columns.clone_from(&self.geometry_columns);
-        options.encoding.clone_from(&self.input_encoding);
         options.decimal_mark = self.decimal_mark;
         options.text_columns.clone_from(&self.text_columns);
         let sources = sources::sources(&self.files, &options, open)?.into_iter();
+        Ok(sources.map(|source| self.with_options(source)).collect())
+    }
+
+    /// Tells a source its ids, its columns and its CRS.
+    pub(crate) fn with_options(&self, source: Source) -> Source {
         let named = |names: &[String]| (!names.is_empty()).then(|| names.to_vec());
-        Ok(sources
-            .map(|source| source.identified_by(self.id_rule()))
-            .map(|source| source.given(named(&self.columns), Source::with_columns))
-            .map(|source| source.given(named(&self.drop_columns), Source::without_columns))
-            .map(|source| source.when(self.ignore_crs, Source::ignoring_crs))
-            .map(|source| source.when(self.crs == Some(BodyCrs::Wgs84), Source::in_wgs84))
-            .collect())
+        source
+            .identified_by(self.id_rule())
+            .given(named(&self.columns), Source::with_columns)
+            .given(named(&self.drop_columns), Source::without_columns)
+            .when(self.ignore_crs, Source::ignoring_crs)
+            .when(self.crs == Some(BodyCrs::Wgs84), Source::in_wgs84)
     }
 
     /// Returns the size of the sources if a terminal shows progress, because finding it takes time. Of

@@ -2,6 +2,7 @@
 
 pub(crate) mod address;
 pub(crate) mod areas;
+pub(crate) mod changes;
 mod connection;
 pub(crate) mod input;
 pub(crate) mod referrers;

@@ -13,6 +13,7 @@ use super::publish::{form, parse_box, print_problems};
 use crate::{
     args::{
         ConnectionArgs, Given as _, InlineLimitArgs, ReportArgs,
+        changes::ChangeArgs,
         input::InputArgs,
         settings::DatasetSettingArgs,
         tables::{DescribeArgs, PushTableArgs, for_datasets},
@@ -37,6 +38,8 @@ pub(crate) struct PushArgs {
     all_columns: bool,
     #[command(flatten)]
     release: ReleaseArgs,
+    #[command(flatten)]
+    changes: ChangeArgs,
     #[command(flatten)]
     tables: PushTableArgs,
     #[command(flatten)]
@@ -170,6 +173,7 @@ pub(crate) async fn run(args: PushArgs) -> Result<ExitCode, Failure> {
         && input
             .files
             .iter()
+            .chain(&args.changes.deleted)
             .any(|it| it.canonicalize().is_ok_and(|it| it == output))
     {
         return Err(Failure::misuse(
@@ -189,7 +193,10 @@ pub(crate) async fn run(args: PushArgs) -> Result<ExitCode, Failure> {
         ..PublishSettings::default()
     };
     let connection = args.connection.connect_to_dataset()?;
-    let sources = input.tables(args.bbox, args.tables.input_schema.clone())?;
+    let sources = match args.changes.lacks_upserts(input) {
+        true => vec![input.with_options(geoclaim::Source::blank())],
+        false => input.tables(args.bbox, args.tables.input_schema.clone())?,
+    };
     let is_one_table = !args.tables.is_given() && sources.iter().all(|it| it.refusal().is_none());
     let line = ProgressLine::of_input(
         is_one_table
@@ -200,7 +207,7 @@ pub(crate) async fn run(args: PushArgs) -> Result<ExitCode, Failure> {
         .descriptions
         .applied_to(args.tables.applied_to(connection.push(sources)));
     let job = args.remembered.applied_to(job);
-    let job = release.limited(job);
+    let job = release.limited(args.changes.applied_to(job, input)?);
     let job = input
         .given_id_rules()
         .fold(job, PushJob::id_rule)
@@ -362,6 +369,10 @@ fn print(pushed: &Pushed, is_dry_run: bool) {
             true => format!("  {name}: no longer in the dataset"),
             false => format!("  {name}: {}", counts(table)),
         });
+    }
+    if let Some(count) = pushed.unknown_deletions.filter(|count| *count > 0) {
+        let ids = output::counted(count, "deleted id was", "deleted ids were");
+        output::line(&format!("{ids} not in the dataset"));
     }
     super::status::print_offer(pushed.page.as_deref(), &pushed.downloads);
     if pushed.sent > 0 {

@@ -2,6 +2,7 @@
 
 mod addresses;
 mod again;
+mod blank;
 mod bodies;
 mod columns;
 mod csv;
@@ -12,6 +13,7 @@ mod files;
 mod gdal;
 mod gpkg;
 mod id_copies;
+mod id_list;
 mod layer_ids;
 mod layers;
 mod names;
@@ -48,11 +50,13 @@ pub use bodies::SourceBodies;
 pub use database::is_database;
 #[doc(hidden)]
 pub use id_copies::IdCopies;
+#[doc(hidden)]
+pub use id_list::{IdColumns, IdSpelling};
 pub use names::{DecimalMark, FileOptions, LAYER_SEPARATOR, split_layer};
 #[doc(hidden)]
 pub use run::InputRun;
 #[doc(hidden)]
-pub use run::{DescriptionNeed, EarlierData, EarlierKey, WrittenLayer};
+pub use run::{DescriptionNeed, EarlierData, EarlierKey, InputRole, WrittenLayer};
 #[doc(hidden)]
 pub use size::InputSize;
 #[doc(hidden)]
@@ -75,6 +79,8 @@ pub struct Source {
     is_file: bool,
     /// Whether it is a pipe, whose end does not show that its writer has succeeded.
     is_pipe: bool,
+    /// Whether it stands for an absent or empty input of a push of changes.
+    is_blank: bool,
     /// Whether it is a layer, whose ids can be row numbers, and whether its dataset has one among others.
     is_layer: bool,
     is_beside_layers: bool,
@@ -362,6 +368,7 @@ impl Source {
             declares_wgs84: false,
             is_file: false,
             is_pipe: false,
+            is_blank: false,
             is_layer: false,
             is_beside_layers: false,
             purpose: Purpose::Events,

@@ -7,11 +7,11 @@ use geoclaim_geometry::{Bbox, geojson::BodyCrs, system::WGS_84};
 use geoclaim_table::ExportNote;
 use parquet::file::reader::ChunkReader;
 
-use super::{EarlierKey, FileOptions, OpenedText, Opening, Source};
+use super::{EarlierKey, FileOptions, InputRole, OpenedText, Opening, Source};
 use crate::{
     identity::IdRule,
     parquet::{ParquetFeatures, ParquetReading, RemoteFile, cause_of, files_in_bucket},
-    read::{NoteKind, with_conversion},
+    read::{NO_FEATURES, NoteKind, with_conversion},
     table::{TableFacts, TableOutput},
 };
 
@@ -45,7 +45,10 @@ impl Opening {
             }
             _ => false,
         };
-        self.run.wants_batches && !named.contains(&&note.id_column) && !wants_other_ids
+        self.run.wants_batches
+            && earlier.role != InputRole::DeletedIds
+            && !named.contains(&&note.id_column)
+            && !wants_other_ids
     }
 }
 
@@ -97,6 +100,12 @@ impl Source {
         within: Option<Bbox>,
     ) -> Self {
         let source = Self::opened_by(name, move |opening| {
+            let file = open()?;
+            match (file.len(), opening.run.earlier.role) {
+                (0, InputRole::Upserts) => return Ok(OpenedText::once(Box::new(NO_FEATURES))),
+                (0, InputRole::DeletedIds) => return Ok(OpenedText::once(Box::new(io::empty()))),
+                _ => {}
+            }
             let rule = opening.rule;
             let reading = ParquetReading {
                 path: &opening.name,
@@ -111,7 +120,7 @@ impl Source {
                 path_columns: &opening.path_columns,
                 notes: &opening.notes,
             };
-            let features = ParquetFeatures::at_path(open()?, &reading);
+            let features = ParquetFeatures::at_path(file, &reading);
             let features = features.map_err(|error| io::Error::other(cause_of(error)))?;
             opening.note_epoch(features.epoch());
             let mut geometries = features.geometries();

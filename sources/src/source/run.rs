@@ -64,6 +64,20 @@ pub struct EarlierData {
     pub hides_key: bool,
     /// `None` if the table is new, or gets other ids.
     pub own_layer: Option<WrittenLayer>,
+    /// What the sources are to the table.
+    pub role: InputRole,
+}
+
+/// What a source is to the table of a push.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum InputRole {
+    /// A part of all its rows.
+    #[default]
+    Whole,
+    /// Some rows. It can be empty, without even a header.
+    Upserts,
+    /// A list of ids. Text is passed on as it is.
+    DeletedIds,
 }
 
 /// What tells a layer that was pulled or exported from the table, and where that has the ids.

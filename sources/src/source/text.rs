@@ -8,12 +8,12 @@ use std::{
 use parking_lot::Mutex;
 
 use super::{
-    FileOptions, OpenedText, Opening, Source,
+    FileOptions, InputRole, OpenedText, Opening, Source,
     csv::{self, CsvText},
     decode::decoded,
     decompress::decompressed,
 };
-use crate::read::{OtherFormat, Remedy, Reopen, START_BYTES};
+use crate::read::{NO_FEATURES, OtherFormat, Remedy, Reopen, START_BYTES};
 
 type PlainText = Box<dyn Read + Send>;
 
@@ -27,7 +27,11 @@ pub(super) fn plain(
 }
 
 /// Returns whether a text is CSV, and the text. Waits for no more of a feed than its first bytes.
-fn is_csv(mut text: PlainText) -> io::Result<(bool, PlainText)> {
+fn is_csv(mut text: PlainText, opening: &Opening) -> io::Result<(bool, PlainText)> {
+    let role = opening.run.earlier.role;
+    if role == InputRole::DeletedIds {
+        return Ok((false, text));
+    }
     let mut start = Vec::new();
     text.by_ref().take(4).read_to_end(&mut start)?;
     let first = start.strip_prefix(b"\xef\xbb\xbf").unwrap_or(&start);
@@ -37,6 +41,9 @@ fn is_csv(mut text: PlainText) -> io::Result<(bool, PlainText)> {
             break;
         }
         first = start.last().copied().filter(|it| !it.is_ascii_whitespace());
+    }
+    if first.is_none() && start.len() < START_BYTES && role == InputRole::Upserts {
+        return Ok((false, Box::new(NO_FEATURES)));
     }
     if !matches!(first, None | Some(b'{' | b'[' | 0x1e)) {
         text.by_ref()
@@ -103,7 +110,7 @@ impl Source {
     ) -> Self {
         let options = options.clone();
         let open = move |opening: &Opening| {
-            let (is_csv, mut text) = is_csv(plain(open()?, &options, opening.max_bytes)?)?;
+            let (is_csv, mut text) = is_csv(plain(open()?, &options, opening.max_bytes)?, opening)?;
             if !is_csv {
                 return Ok(TextContent::GeoJson(OpenedText::once(text).into()));
             }
@@ -151,7 +158,7 @@ impl Source {
                 let (open, options) = (Arc::clone(&open), options.clone());
                 Arc::new(move || plain(open(max_bytes)?, &options, max_bytes))
             };
-            let (is_csv, text) = is_csv(reopen(opening.max_bytes)()?)?;
+            let (is_csv, text) = is_csv(reopen(opening.max_bytes)()?, opening)?;
             if is_csv {
                 return Ok(TextContent::Csv(Box::new(CsvText {
                     // Its reader limits the size of a row itself.

@@ -35,6 +35,7 @@ impl PushJob {
         before: Option<&Release>,
         notices: &NoticeList,
     ) -> Result<ReleaseDraft, Fault> {
+        self.check_parent(before)?;
         self.download_addresses().await?;
         self.keep_sources();
         let place = self.connection.place();
@@ -61,9 +62,12 @@ impl PushJob {
         let job = Arc::clone(self);
         let notices = notices.clone();
         Worker::run(&self.progress, move |worker| {
-            let mut candidate = match job.restored {
-                Some(number) => job.restore_all(number, &mut before, &notices, worker)?,
-                None => job.read_all(&before, &notices, worker)?,
+            let mut candidate = match (job.restored, &before.release) {
+                (Some(number), _) => job.restore_all(number, &mut before, &notices, worker)?,
+                (None, Some(latest)) if job.changes.is_some() => job
+                    .read_changes(latest, &before, &notices, worker)
+                    .map_err(|fault| job.with_advice_for_damage(fault))?,
+                (None, _) => job.read_all(&before, &notices, worker)?,
             };
             let texts = (&mut candidate.about, &candidate.rules);
             credentials::remove_stored(&mut candidate.tables, texts, &before, &notices, worker)?;
@@ -213,7 +217,8 @@ impl PushJob {
             .of_schema(lost.collect())
             .into_iter()
             .chain(of_tables);
-        Guards::refusal(objections.collect())
+        let features = candidate.tables.iter().map(|it| it.table.tally.features);
+        Guards::refusal(objections.collect()).or_else(|| self.check_features(features.sum()).err())
     }
 
     pub(super) fn report(&self, candidate: &ReleaseDraft, before: Option<&Release>) -> Pushed {
@@ -247,6 +252,7 @@ impl PushJob {
                 changed: counts.changed,
                 deleted: counts.deleted,
                 unchanged: tally.features - counts.added - counts.changed,
+                unknown_deletions: candidate.unknown_deletions.get(&it.table.name).copied(),
                 ..Pushed::default()
             };
             (&it.table.name, pushed)
@@ -266,6 +272,9 @@ impl PushJob {
             all.changed += table.changed;
             all.deleted += table.deleted;
             all.unchanged += table.unchanged;
+            if let Some(count) = table.unknown_deletions {
+                *all.unknown_deletions.get_or_insert(0) += count;
+            }
             table.release = all.release;
             table.table = Some(name.clone());
             all.tables.extend((!name.is_empty()).then_some(table));

@@ -34,6 +34,8 @@ pub(super) struct ReleaseDraft {
     pub(super) requests: BTreeMap<String, ColumnRequest>,
     /// Whether it is a release even without a change.
     pub(super) is_due: bool,
+    /// In a push of changes, the number of deleted ids that each table lacks.
+    pub(super) unknown_deletions: BTreeMap<String, u64>,
 }
 
 /// What a job says about the columns of a table, and what its input shows about the withheld ones.

@@ -10,7 +10,7 @@ use geoclaim_geometry::{
 use geoclaim_producer::{
     publish::table::TableReader,
     read::{InputNote, InputNotes},
-    source::EarlierData,
+    source::{DescriptionNeed, EarlierData, InputRole},
 };
 use geoclaim_table::RowHead;
 
@@ -239,13 +239,18 @@ impl PushJob {
             None if before.topic.is_some() => Basis::Topic(Box::new(reader.settings().clone())),
             _ => Basis::Rows,
         };
-        let infers_anew = self.guards.allows_schema_change;
+        let infers_anew = self.guards.allows_schema_change && self.changes.is_none();
         let standing = if infers_anew { None } else { earlier };
         let has_topic = !self.connection.place().is_nowhere();
         let continued = earlier.filter(|table| {
             !ids.is_requested && sources.len() == 1 && !table.has_values_of_format_1()
         });
         let system = earlier.and_then(system_of);
+        let need = self.descriptions.need(of_dataset, before.release.is_none());
+        let (role, descriptions) = match self.changes {
+            Some(_) => (InputRole::Upserts, DescriptionNeed::None),
+            None => (InputRole::Whole, need),
+        };
         let so_far = EarlierData {
             columns: standing.map_or_else(Vec::new, |table| table.schema.columns.clone()),
             former_texts: columns_of_type(earlier, ColumnType::Text),
@@ -262,7 +267,8 @@ impl PushJob {
             allows_other_system: infers_anew,
             double_columns: columns_of_type(earlier, ColumnType::Float64),
             is_new: earlier.is_none(),
-            descriptions: self.descriptions.need(of_dataset, before.release.is_none()),
+            descriptions,
+            role,
         };
         let read = self
             .input(basis, earlier, before, worker)

@@ -6,7 +6,7 @@ use geoclaim_common::{Fault, FaultKind, Setting};
 use geoclaim_producer::{
     Problem, ProblemKind, PublishSettings, Source,
     publish::table::{SourceFacts, TableReader, unfit_problem},
-    source::{EarlierData, advice_for_pages, is_address},
+    source::{EarlierData, InputRole, advice_for_pages, is_address},
 };
 use geoclaim_table::{RowFile, StoredRows};
 
@@ -106,7 +106,15 @@ impl<'a> Input<'a> {
         let mut accepting = OrderedWork::<Result<AcceptedBatch, Fault>>::new(worker);
         // The size of the files says nothing about the features in a box.
         let is_whole = sources.iter().all(|it| it.chosen_box().is_none());
+        // An empty file of upserts says nothing about the table, whatever its columns are.
+        let skips_empty = earlier.role == InputRole::Upserts;
         let gone_columns = reader.read(sources, earlier, |batch| {
+            if skips_empty
+                && batch.bodies.is_empty()
+                && batch.rows.as_ref().is_none_or(|it| it.is_empty())
+            {
+                return Ok(());
+            }
             if is_whole {
                 worker.count_input(batch.bytes);
             }

@@ -6,13 +6,16 @@
 //! brings the topic to the release, if there is one. `run.rs` takes these steps in the turn of the dataset, and
 //! `second_reading.rs` lets it start over.
 //!
-//! A rollback takes its tables from `restore.rs`. Each draft passes `withhold.rs`, and the ids of each input `ids.rs`.
+//! A rollback takes its tables from `restore.rs`, and a push of changes from `changes`. Each draft passes `withhold.rs`
+//! and `expectations.rs`, and the ids of each input `ids.rs`.
 
 #[warn(clippy::too_many_lines, clippy::match_bool)]
 mod accept;
 mod announce;
 #[warn(clippy::too_many_lines, clippy::match_bool)]
 mod candidate;
+#[warn(clippy::too_many_lines, clippy::match_bool)]
+mod changes;
 mod column_types;
 mod credentials;
 #[warn(clippy::too_many_lines, clippy::match_bool)]
@@ -21,6 +24,8 @@ mod describe;
 mod draft;
 #[warn(clippy::too_many_lines, clippy::match_bool)]
 mod examine;
+#[warn(clippy::too_many_lines, clippy::match_bool)]
+mod expectations;
 mod exported;
 #[warn(clippy::too_many_lines, clippy::match_bool)]
 mod geometries;
@@ -121,6 +126,11 @@ pub struct PushJob {
     geometry_level: i32,
     /// Number of the release that takes the place of the sources.
     restored: Option<u64>,
+    /// `None` unless the sources are upserts.
+    changes: Option<changes::DeletedLists>,
+    /// Number of the release that must be the latest.
+    parent: Option<u64>,
+    expected_features: Option<u64>,
     new_partitions: Option<usize>,
     on_problem: Option<ProblemHandler>,
     progress: StateProgress,
@@ -140,16 +150,19 @@ pub struct Pushed {
     pub release: u64,
     /// Whether the input makes a release. One without changes does not.
     pub is_new: bool,
-    /// Number of features in the input.
+    /// Number of features in the release.
     pub features: u64,
     /// Features that the release before lacked.
     pub added: u64,
     /// Features that it had with other values.
     pub changed: u64,
-    /// Features that it had, and the input lacks.
+    /// Features that it had, and the input lacks or deletes.
     pub deleted: u64,
     /// Features that it had with the same values.
     pub unchanged: u64,
+    /// For a push of [changes](PushJob::changes), the number of deleted ids that the release before lacked.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub unknown_deletions: Option<u64>,
     /// Number of envelopes that were sent to the topic.
     pub sent: u64,
     /// Bytes of parts and bodies that were written to the store.
@@ -220,6 +233,9 @@ impl Connection {
             stages_all: false,
             geometry_level: GEOMETRY_LEVEL,
             restored: None,
+            changes: None,
+            parent: None,
+            expected_features: None,
             new_partitions: None,
             on_problem: None,
             progress: StateProgress::default(),

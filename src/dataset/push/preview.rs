@@ -71,7 +71,7 @@ impl PushJob {
                 .and_then(|it| Some((it.number, it.table(&table.name)?)));
             let (old, new) = match rows {
                 Some(rows) => {
-                    let own = table.clone();
+                    let (own, staged) = (table.clone(), rows.staged.clone());
                     let sort = move |worker: &Worker| by_id(&rows.staged, &own, worker);
                     let rows = Worker::run(&job.progress, sort).await?;
                     let old =
@@ -81,7 +81,7 @@ impl PushJob {
                         table,
                         rows: Box::new(move |_| Ok(lazy(rows.all()))),
                     };
-                    (old.transpose()?, new)
+                    (old.transpose()?.map(|old| touched(old, staged)), new)
                 }
                 None => (
                     earlier.map(|(number, it)| TableSide::empty(Some(number), it)),
@@ -107,6 +107,19 @@ impl PushJob {
             diff,
             refusal: candidate.refusal,
         })
+    }
+}
+
+/// Leaves out the rows of a release that an input of changes does not name.
+fn touched(side: TableSide, input: StagedTable) -> TableSide {
+    let all = side.rows;
+    let rows = move |worker: &Worker| {
+        let input = input.clone();
+        Ok(lazy(all(worker)?.map(move |rows| input.touched(&rows?()?))))
+    };
+    TableSide {
+        rows: Box::new(rows),
+        ..side
     }
 }
 

@@ -29,7 +29,7 @@ struct RememberedSource {
 /// What a push knows about its addresses.
 #[derive(Default)]
 pub(super) struct AddressFacts {
-    /// All that decides the release, apart from the files. `None` unless each source is an address.
+    /// All that decides the release, apart from the files. `None` for changes, and unless each source is an address.
     essence: Option<String>,
     /// Digest of the release whose files the servers still have.
     unchanged_since: Option<String>,
@@ -50,7 +50,7 @@ impl PushJob {
         let sources = self.sources.lock();
         let sources = sources.iter().map(Source::web_essence);
         let sources = sources.collect::<Option<Vec<_>>>();
-        let sources = sources.filter(|it| !it.is_empty())?;
+        let sources = sources.filter(|it| !it.is_empty() && self.changes.is_none())?;
         let settings = &self.settings;
         let reading = (&settings.id_rule, settings.event_unit, &settings.measure);
         let limits = (settings.inline_limit_bytes, settings.body_bytes);

@@ -67,7 +67,8 @@ impl PushJob {
             check_folder(&directory, self.connection.topic_name())?;
         }
         let cannot = |why: &str| Fault::configuration(format!("cannot push: {why}"));
-        if self.sources.get_mut().is_empty() && self.restored.is_none() {
+        self.prepare_changes()?;
+        if self.sources.get_mut().is_empty() && self.restored.is_none() && self.changes.is_none() {
             return Err(cannot("there is no input; name a file"));
         }
         if self.message.len() > MESSAGE_BYTES {
@@ -143,6 +144,7 @@ impl PushJob {
                 return Err(no_dataset(url, Some(topic)));
             }
         }
+        self.check_parent_early().await?;
         self.ask_addresses().await?;
         let mut writer = None;
         if !place.is_nowhere() {
@@ -249,6 +251,8 @@ impl PushJob {
             };
         }
         if let Some(pushed) = self.report_of_known_files(before.as_ref()) {
+            self.check_parent(before.as_ref())?;
+            self.check_features(pushed.features)?;
             return unannounced.map_or(Ok(Pushed { sent, ..pushed }), Err);
         }
         let first = self.release_input(files, before.clone(), announcer, notices);

@@ -42,6 +42,19 @@ pub(super) struct InputTable {
 }
 
 impl InputTable {
+    /// Creates a table without sources and options.
+    pub(super) fn empty(name: &str) -> Self {
+        Self {
+            name: name.to_owned(),
+            sources: Vec::new(),
+            id_rule: None,
+            forgets_columns: false,
+            general_id_rule: None,
+            is_beside_new: false,
+            is_unasked: false,
+        }
+    }
+
     /// Adds the choice of a job to the remembered one. A withheld column returns only if the job names it, or takes all.
     pub(super) fn choose_columns(&self, rules: &mut InputRules) {
         if self.forgets_columns {
@@ -60,7 +73,15 @@ impl InputTable {
 }
 
 /// The columns that the sources keep and drop, each with the table that its source names.
-type ColumnChoices = BTreeSet<(Option<String>, Option<Vec<String>>, Vec<String>)>;
+pub(super) type ColumnChoices = BTreeSet<(Option<String>, Option<Vec<String>>, Vec<String>)>;
+
+pub(super) fn column_choices(sources: &[Source]) -> ColumnChoices {
+    let choice = |source: &Source| {
+        let (kept, dropped) = source.column_choice()?;
+        Some((source.table_name().map(str::to_owned), kept, dropped))
+    };
+    sources.iter().filter_map(choice).collect()
+}
 
 impl PushJob {
     /// Returns whether the job or its sources name tables.
@@ -95,21 +116,14 @@ impl PushJob {
         if !has_names {
             self.check_table_id_rules(&[])?;
             let only = InputTable {
-                name: String::new(),
                 sources,
                 id_rule: self.given_id_rules().last().cloned(),
                 forgets_columns: self.forgets_columns,
-                general_id_rule: None,
-                is_beside_new: false,
-                is_unasked: false,
+                ..InputTable::empty("")
             };
             return Ok((vec![only], TableSet::default()));
         }
-        let choice = |source: &Source| {
-            let (kept, dropped) = source.column_choice()?;
-            Some((source.table_name().map(str::to_owned), kept, dropped))
-        };
-        let choices = ColumnChoices::from_iter(sources.iter().filter_map(choice));
+        let choices = column_choices(&sources);
         let are_named = sources.iter().all(|it| it.table_name().is_some());
         let of_name = match &self.tables {
             TableRequest::Named(names) => names.first().and_then(|it| it.split_once('.')),
@@ -284,7 +298,7 @@ impl PushJob {
             .about(Setting::SchemaChange))
     }
 
-    fn check_table_id_rules(&self, tables: &[String]) -> Result<(), Fault> {
+    pub(super) fn check_table_id_rules(&self, tables: &[String]) -> Result<(), Fault> {
         match self
             .table_id_rules
             .iter()
@@ -298,7 +312,11 @@ impl PushJob {
     }
 
     /// Returns the rule that names a table, and the last one that names none.
-    fn id_rules_of(&self, table: &String, tables: &[String]) -> Result<[Option<IdRule>; 2], Fault> {
+    pub(super) fn id_rules_of(
+        &self,
+        table: &String,
+        tables: &[String],
+    ) -> Result<[Option<IdRule>; 2], Fault> {
         let named = self.table_id_rules.iter().filter(|it| it.0 == *table);
         let mut own = Vec::from_iter(named.map(|it| it.1.clone()));
         let mut general = None;
@@ -325,7 +343,7 @@ impl PushJob {
 }
 
 /// Gives each table the columns that are chosen for it.
-fn with_columns(
+pub(super) fn with_columns(
     mut tables: Vec<InputTable>,
     choices: &ColumnChoices,
     names: &[String],

@@ -89,7 +89,7 @@ impl PushJob {
                 );
                 let done = rewrite.run(&mut writer, worker);
                 done.map(|()| writer)
-                    .map_err(|it| in_table(&table.name, self.told(it)))
+                    .map_err(|it| self.with_advice_for_damage(in_table(&table.name, self.told(it))))
             };
             all.push(PreparedTable {
                 writer: rows.map(prepare).transpose()?,

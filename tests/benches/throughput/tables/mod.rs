@@ -3,6 +3,7 @@
 //!
 //! Each round runs all steps of all programs. The figures compare the medians of the rounds.
 
+mod changes;
 mod chart;
 pub(crate) mod distant;
 pub(crate) mod scale;

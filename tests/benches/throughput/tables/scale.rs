@@ -27,9 +27,11 @@ pub(crate) fn print() {
             report["bytes_downloaded"].as_f64().unwrap() / 1e3
         };
         let of_new_region = downloaded(&mut bench);
+        bench.keep_store();
         bench.python(&format!("inputs.py in.parquet {count} 1"));
         let names = ["night's push", "night's pull"];
         let night = bench.release(names, "in.parquet", "table", ("changed", count / 100));
+        bench.push_changes(name, count);
         let of_night = downloaded(&mut bench);
         let verify = bench.counted("verify", "verify --sink out/table.gpkg", ("equal", count));
         let export = "export out/table.parquet --store out/table --topic table";

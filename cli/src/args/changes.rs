@@ -1,0 +1,55 @@
+//! Options for a push of changes, and for what a push expects of its dataset.
+
+use std::path::PathBuf;
+
+use clap::Args;
+use geoclaim::PushJob;
+
+use super::{Given as _, input::InputArgs};
+use crate::failure::Failure;
+
+#[derive(Debug, Args)]
+#[command(next_help_heading = "Changes")]
+pub(crate) struct ChangeArgs {
+    /// Take the input as whole rows to add or replace, and keep all other rows. It can be empty. Of several tables,
+    /// --tables names the one that changes
+    #[arg(long)]
+    changes: bool,
+    /// With --changes, delete the features with these ids: CSV or Parquet with the key, or a text with one id in each
+    /// line. Repeat it for several files. With it, standard input is read only if a file is -
+    #[arg(long, value_name = "IDS", requires = "changes")]
+    pub(crate) deleted: Vec<PathBuf>,
+    /// Refuse the push unless this is the number of the latest release; 0 for none
+    #[arg(long, value_name = "N")]
+    parent: Option<u64>,
+    /// Refuse the push unless the release then has this number of features, in all tables together
+    #[arg(long, value_name = "N")]
+    expect_features: Option<u64>,
+}
+
+impl ChangeArgs {
+    /// Returns whether the command has only deletions.
+    pub(crate) fn lacks_upserts(&self, input: &InputArgs) -> bool {
+        input.files.is_empty() && !self.deleted.is_empty()
+    }
+
+    pub(crate) fn applied_to(
+        &self,
+        mut job: PushJob,
+        input: &InputArgs,
+    ) -> Result<PushJob, Failure> {
+        if !self.deleted.is_empty() {
+            let files = input.files.iter().chain(&self.deleted);
+            if files.filter(|file| file.as_os_str() == "-").count() > 1 {
+                return Err(Failure::misuse(
+                    "cannot read standard input twice; name a file for the upserts or for --deleted",
+                ));
+            }
+            job = job.deleted(input.id_lists(&self.deleted)?);
+        }
+        Ok(job
+            .when(self.changes, PushJob::changes)
+            .given(self.parent, PushJob::parent)
+            .given(self.expect_features, PushJob::expect_features))
+    }
+}

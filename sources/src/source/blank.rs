@@ -1,0 +1,45 @@
+//! Sources without content. In a push of changes, they stand for a day without any.
+
+use super::{Source, names::is_data};
+
+impl Source {
+    /// Creates a source that only carries the options of a push without upserts.
+    #[doc(hidden)]
+    pub fn blank() -> Self {
+        Self {
+            is_blank: true,
+            ..Self::bytes("the upserts", "")
+        }
+    }
+
+    /// Returns whether it is such a source.
+    #[doc(hidden)]
+    pub fn is_blank(&self) -> bool {
+        self.is_blank
+    }
+
+    /// Replaces the source of an empty file, or of a folder without data, by a blank one.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn or_blank(self) -> Self {
+        let is_empty = self.origin.as_ref().is_some_and(|origin| {
+            let Ok(mut entries) = origin.path.read_dir() else {
+                let file = origin.path.metadata();
+                return file.is_ok_and(|file| file.is_file() && file.len() == 0);
+            };
+            entries.all(|entry| {
+                entry.is_ok_and(|entry| {
+                    !is_data(&entry.file_name().to_string_lossy()) && entry.path().is_file()
+                })
+            })
+        });
+        if !is_empty {
+            return self;
+        }
+        Self {
+            choice: self.choice,
+            table: self.table,
+            ..Self::blank()
+        }
+    }
+}

@@ -1,0 +1,313 @@
+//! Gives upserts the shape of their table, so that they are the rows that a push of the whole table would have.
+//!
+//! A few rows show other types than all rows do. So the types of the table stay, and its shape only grows where the
+//! other rows need no change: a column gets its first values, or the geometries become more varied.
+
+use std::{collections::BTreeSet, sync::Arc};
+
+use geoclaim_common::{
+    Fault, FaultKind, Setting,
+    schema::SchemaColumn,
+    values::{Cell, CellType, Column, JsonWriter, Spelling, members},
+};
+use geoclaim_geometry::wkb::GeometryKind;
+use geoclaim_producer::{IdRule, publish::table::SourceFacts, source::IdSpelling};
+use geoclaim_table::{
+    HeadBuilder, RowHead, Rows, TableHeights, TableKey, TableShape, Unfit,
+    arrow_array::{Array as _, cast::AsArray as _, new_null_array},
+    exact_cast, with_known_types,
+};
+
+use super::{keys::spelling_of, needs_whole_table};
+use crate::{
+    base::worker::Worker,
+    dataset::push::examine::StagedInput,
+    release::{ReleasedTable, RowProblem, StagedTable, has_name},
+};
+
+/// A row that the table cannot hold: its index, and why.
+type Misfit = (usize, String);
+
+/// Converts the batches of upserts.
+struct UpsertFitter<'a> {
+    table: &'a ReleasedTable,
+    columns: Arc<[Column]>,
+    /// Whether the ids have come from a column, where the whole table has had members `id`.
+    replaces_members: bool,
+    /// The columns that have had a value, and those with a text that is longer than they declare.
+    filled: BTreeSet<String>,
+    overlong: BTreeSet<String>,
+}
+
+fn refusal(cause: &str, advice: &str) -> Fault {
+    let detail = format!("cannot push the changes: {cause}; nothing was sent; {advice}");
+    Fault::new(FaultKind::Rejected, detail)
+}
+
+/// Returns the shape of a table with its upserts, and their rows in that shape. `rule` has found their ids.
+pub(super) fn fitted(
+    upserts: &StagedInput,
+    (table, rule): (&ReleasedTable, &IdRule),
+    allows_other_kinds: bool,
+    worker: &Worker,
+) -> Result<(TableShape, StagedTable), RowProblem> {
+    let mut shape = table.schema.clone();
+    for source in &upserts.facts.sources {
+        check_columns(source, upserts, table, rule)?;
+        check_geometries(source, upserts, table)?;
+    }
+    widen_geometries(&mut shape, upserts, allows_other_kinds)?;
+    let own = upserts.table.columns();
+    let completed = |old: &Column| match own.iter().find(|it| it.name == old.name) {
+        Some(own) => Column::new(&old.name, with_known_types(&old.kind, &own.kind)),
+        None => old.clone(),
+    };
+    let mut fitter = UpsertFitter {
+        table,
+        columns: table.columns().iter().map(completed).collect(),
+        replaces_members: *rule != table.rules.id_rule(),
+        filled: BTreeSet::new(),
+        overlong: BTreeSet::new(),
+    };
+    let staged = upserts
+        .rows
+        .converted(shape.system.epsg, worker, |rows, batch| {
+            let fitted = fitter.fit(&rows, batch.source());
+            fitted.map_err(|(row, why)| RowProblem::Row(batch.problem(row, rows.id(row), &why)))
+        })?;
+    for (column, typed) in shape.columns.iter_mut().zip(fitter.columns.iter()) {
+        if column.typed() != *typed && fitter.filled.contains(&column.name) {
+            *column = SchemaColumn::of(typed.clone());
+        }
+    }
+    shape
+        .widths
+        .retain(|name, _| !fitter.overlong.contains(name));
+    Ok((shape, staged))
+}
+
+/// Refuses a source that lacks a column of the table, or has another one. Those that only carry the ids do not count.
+fn check_columns(
+    source: &SourceFacts,
+    upserts: &StagedInput,
+    table: &ReleasedTable,
+    rule: &IdRule,
+) -> Result<(), Fault> {
+    let own = match &source.schema {
+        Some(schema) => Vec::from_iter(schema.columns.iter().map(|it| it.name.clone())),
+        None => {
+            let properties = upserts.facts.survey.properties.clone().columns();
+            properties.into_iter().map(|it| it.name).collect()
+        }
+    };
+    let (name, columns) = (&source.name, table.columns());
+    let missing = columns
+        .iter()
+        .filter(|it| it.kind != CellType::Null && !own.contains(&it.name));
+    let missing = Vec::from_iter(missing.map(|it| &it.name));
+    if !missing.is_empty() {
+        return Err(refusal(
+            &format!("{name} lacks the columns {missing:?}"),
+            "an upsert is a whole row, so give it each column, also if that is null",
+        ));
+    }
+    let carriers = match rule.columns() {
+        [] => &source.key.columns[..],
+        names => names,
+    };
+    let is_unknown =
+        |own: &&String| columns.iter().all(|it| it.name != **own) && !carriers.contains(own);
+    let unknown = Vec::from_iter(own.iter().filter(is_unknown));
+    if unknown.is_empty() {
+        return Ok(());
+    }
+    let cause = format!("{name} has the columns {unknown:?}, which the table lacks");
+    let advice = "leave them out, or push the whole table to add them";
+    Err(refusal(&cause, advice).about(Setting::DropColumns))
+}
+
+/// Refuses a source whose coordinates would mean something else in the table.
+fn check_geometries(
+    source: &SourceFacts,
+    upserts: &StagedInput,
+    table: &ReleasedTable,
+) -> Result<(), Fault> {
+    let (old, new, name) = (&table.schema, &upserts.table.schema, &source.name);
+    let survey = &upserts.facts.survey;
+    if old.lacks_geometry {
+        if survey.kinds.is_empty() && survey.empty_kinds.is_empty() {
+            return Ok(());
+        }
+        return Err(needs_whole_table(
+            "the table has no geometries, and the upserts have some",
+        ));
+    }
+    if source.geometries.is_absent {
+        let advice =
+            "an upsert is a whole row, so give it its geometry, or name the columns with that";
+        let cause = format!("{name} lacks the geometries");
+        return Err(refusal(&cause, advice).about(Setting::GeometryColumns));
+    }
+    let (rules, chosen) = (&table.rules, &source.geometries.chosen_columns);
+    let is_chosen = rules.geometry_columns.iter().all(|it| has_name(chosen, it));
+    if rules.names_geometry && rules.is_limited() && !is_chosen && !source.key.is_exported {
+        let cause = format!(
+            "the table takes its geometries from the columns {:?}, and {name} has others, which can be more exact",
+            rules.geometry_columns
+        );
+        return Err(refusal(
+            &cause,
+            "give the upserts the format of the whole table",
+        ));
+    }
+    if survey.kinds.is_empty() {
+        return Ok(());
+    }
+    let (was, is) = (&old.system, &new.system);
+    if was.epsg != is.epsg || !(was.is_plain() || is.is_plain() || was.is_same(is)) {
+        let cause = format!("the table has its coordinates in {was}, and the upserts in {is}");
+        let advice = "transform them, or name their CRS if the file does not";
+        return Err(refusal(&cause, advice).about(Setting::Crs));
+    }
+    if old.edges != new.edges {
+        let cause = "the table and the upserts differ in whether their edges are geodesic";
+        return Err(refusal(
+            cause,
+            "give the upserts the format of the whole table",
+        ));
+    }
+    Ok(())
+}
+
+/// Lets a shape hold the geometries of the upserts too.
+fn widen_geometries(
+    shape: &mut TableShape,
+    upserts: &StagedInput,
+    allows_other_kinds: bool,
+) -> Result<(), Fault> {
+    let survey = &upserts.facts.survey;
+    let kinds = &survey.kinds;
+    let widened = |old: TableHeights, has: fn(&GeometryKind) -> bool| match old {
+        TableHeights::None if !kinds.iter().any(has) => old,
+        TableHeights::All if kinds.iter().all(has) => old,
+        _ => TableHeights::Some,
+    };
+    shape.heights = widened(shape.heights, |kind| kind.has_heights);
+    shape.measures = widened(shape.measures, |kind| kind.has_measures);
+    shape
+        .extended_types
+        .extend(survey.extended_types.iter().cloned());
+    let Some(old) = shape.geometry_type.as_deref().and_then(GeometryKind::named) else {
+        return Ok(());
+    };
+    let holds = |base| {
+        kinds
+            .iter()
+            .all(|own| own.base == base || own.base.multi() == Some(base))
+    };
+    if holds(old.base) {
+        return Ok(());
+    }
+    let family = |kind: GeometryKind| kind.straight().name().trim_start_matches("Multi");
+    let stranger = kinds.iter().find(|own| family(**own) != family(old));
+    if let Some(stranger) = stranger.filter(|_| !allows_other_kinds) {
+        let cause = format!(
+            "the geometries of the table are of the type {}, and an upsert has a {}",
+            old.name(),
+            stranger.name()
+        );
+        return Err(refusal(&cause, "check the input, or allow this").about(Setting::SchemaChange));
+    }
+    // A layer has one type. In other formats, single and multi geometries together have none.
+    let mut sources = upserts.facts.sources.iter();
+    let are_layers =
+        sources.all(|it| it.spelling == Spelling::Layer && it.geometries.kind.is_some());
+    let multi = old.base.multi().filter(|multi| are_layers && holds(*multi));
+    shape.geometry_type = multi.map(|multi| multi.name().to_owned());
+    Ok(())
+}
+
+impl UpsertFitter<'_> {
+    fn fit(&mut self, rows: &Rows, source: &SourceFacts) -> Result<Rows, Misfit> {
+        let shape = &self.table.schema;
+        let binary = source.schema.is_none().then_some(shape.binary);
+        let mut cells = Vec::new();
+        for Column { name, kind } in self.columns.iter() {
+            let Some(at) = rows.columns.iter().position(|own| own.name == *name) else {
+                cells.push(new_null_array(&kind.arrow(), rows.len()));
+                continue;
+            };
+            let types = (&rows.columns[at].kind, kind);
+            let values = exact_cast(&rows.cells[at], types, binary).map_err(|row| {
+                let value = Unfit::of(at, &rows.cell(at, row)).value;
+                let why = format!(
+                    "the column {name:?} has the type {kind}, which cannot hold the value {value} as it is; correct the value, or push the whole table to change the type"
+                );
+                (row, why)
+            })?;
+            if values.logical_null_count() < values.len() {
+                self.filled.insert(name.clone());
+            }
+            if let Some((texts, width)) = values.as_string_opt::<i32>().zip(shape.widths.get(name))
+                && texts
+                    .iter()
+                    .flatten()
+                    .any(|it| it.chars().count() > *width as usize)
+            {
+                self.overlong.insert(name.clone());
+            }
+            cells.push(values);
+        }
+        self.identified(&Rows {
+            columns: Arc::clone(&self.columns),
+            cells,
+            ..rows.clone()
+        })
+    }
+
+    /// Gives typed rows their ids as the table spells them.
+    fn identified(&self, rows: &Rows) -> Result<Rows, Misfit> {
+        let spelling = spelling_of(self.table);
+        let key = match &self.table.schema.key {
+            TableKey::Column(name) => rows.columns.iter().position(|it| it.name == *name),
+            _ => None,
+        };
+        let has_numbers = matches!(self.table.schema.key, TableKey::Whole(_));
+        let mut writer = JsonWriter::new(Spelling::Parquet);
+        let mut heads = HeadBuilder::with_capacity(rows.len(), 0);
+        for row in 0..rows.len() {
+            let mut head = rows.head(row);
+            let id = spelling.respelled(head.id.to_owned());
+            let is_key = |at: usize| match rows.cell(at, row) {
+                Cell::Text(text) => text == id,
+                Cell::Whole(_) => writer.text(&rows.cell(at, row)) == id,
+                _ => true,
+            };
+            let has_other_member = || {
+                let others = head.members.and_then(members).unwrap_or_default();
+                others.iter().any(|(name, _)| name == "id")
+            };
+            if !key.is_none_or(is_key) || (self.replaces_members && has_other_member()) {
+                let why = "its id differs from the value of its key; give both the same value";
+                return Err((row, why.to_owned()));
+            }
+            if has_numbers && !id.parse::<i64>().is_ok_and(|number| number >= 0) {
+                let why = "the ids of the table are integers from 0 on; correct the id, or push the whole table";
+                return Err((row, why.to_owned()));
+            }
+            if self.replaces_members {
+                head.flags &= !(RowHead::LACKS_ID | RowHead::NUMBER_ID);
+                head.flags |= u8::from(spelling == IdSpelling::Integer) * RowHead::NUMBER_ID;
+            }
+            heads.push(RowHead {
+                id: &id,
+                geometry: None,
+                ..head
+            });
+        }
+        Ok(Rows {
+            geometries: rows.geometries.clone(),
+            ..rows.with_heads(heads)
+        })
+    }
+}

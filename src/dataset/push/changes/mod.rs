@@ -1,0 +1,313 @@
+//! The draft of a push of changes: the latest release with some upserts and deletions.
+//!
+//! `tables.rs` gives each table its inputs, and `keys.rs` says where these have their ids. The upserts are read like a
+//! small table, and `fit.rs` gives them the shape of the released one.
+
+mod fit;
+mod keys;
+mod tables;
+
+use geoclaim_common::{Fault, FaultKind, Setting};
+use geoclaim_table::{HeadBuilder, RowHead, RowSort, SortedBatches, by_id};
+use parking_lot::Mutex;
+
+use self::tables::TableChanges;
+use super::{
+    PushJob,
+    draft::{ColumnRequest, ReleaseDraft},
+    examine::{ComparedRows, ExaminedTable, Predecessor},
+    tables::InputTable,
+};
+use crate::{
+    Source,
+    base::{selection::in_table, worker::Worker},
+    notice::NoticeList,
+    release::{InputRules, Release, ReleasedTable},
+};
+
+/// Number of deleted ids that are passed to their sorter at once.
+const BATCH_ROWS: usize = 8_192;
+
+/// Some of the ids that a job deletes.
+pub(super) enum DeletedIds {
+    File(Box<Source>),
+    /// The table, if the job names one, and the ids.
+    Listed(Option<String>, Vec<String>),
+}
+
+/// The deletions of a push of changes. The mutex makes the job `Sync`.
+pub(super) type DeletedLists = Mutex<Vec<DeletedIds>>;
+
+/// Returns the refusal of something that only a push of the whole table can do.
+fn needs_whole_table(cause: &str) -> Fault {
+    let detail =
+        format!("cannot push the changes: {cause}; nothing was sent; push the whole table");
+    Fault::new(FaultKind::Rejected, detail)
+}
+
+impl PushJob {
+    /// Takes the sources as upserts to the latest release: whole rows that are added, or replace those with their ids.
+    /// All other rows, the other tables and the descriptions stay. There may be no source, and each may be empty.
+    ///
+    /// The rows get the types of the table. A value that would change, a missing or unknown column, another CRS, and an
+    /// id that comes twice are refused. Of several tables, [`Self::tables`] or [`Source::in_table`] names the one that
+    /// changes. Otherwise, files and layers go by their names.
+    ///
+    /// ```
+    /// # #[tokio::main]
+    /// # async fn main() -> Result<(), geoclaim::Fault> {
+    /// use geoclaim::{Connection, Source};
+    ///
+    /// # let folder = tempfile::tempdir().unwrap();
+    /// # std::env::set_current_dir(&folder).unwrap();
+    /// let towns = Connection::dataset("store", "towns");
+    /// towns.push([Source::bytes("all", "id,name\n1,Bern\n2,Bale\n3,Chur\n")]).await?;
+    ///
+    /// let upserts = Source::bytes("upserts", "id,name\n2,Basel\n");
+    /// let pushed = towns.push([upserts]).changes().deleted_ids([3]).parent(1).await?;
+    /// assert_eq!((pushed.features, pushed.changed, pushed.deleted), (2, 1, 1));
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn changes(mut self) -> Self {
+        self.changes.get_or_insert_default();
+        self
+    }
+
+    /// Deletes the features whose ids these sources list, and implies [`Self::changes`]. A source is a table with the
+    /// columns of the key, or with a column `feature_id` or `id`; or a text with one id in each line. Ids that the table
+    /// lacks are counted in [`Pushed::unknown_deletions`](super::Pushed::unknown_deletions).
+    pub fn deleted(self, sources: impl IntoIterator<Item = Source>) -> Self {
+        let file = |source: Source| DeletedIds::File(source.or_blank().into());
+        self.deleting(sources.into_iter().map(file))
+    }
+
+    /// Does the same for a list of ids.
+    pub fn deleted_ids(self, ids: impl IntoIterator<Item = impl ToString>) -> Self {
+        let ids = ids.into_iter().map(|id| id.to_string()).collect();
+        self.deleting([DeletedIds::Listed(None, ids)])
+    }
+
+    /// Does the same in one of several tables.
+    pub fn table_deleted_ids(
+        self,
+        table: impl Into<String>,
+        ids: impl IntoIterator<Item = impl ToString>,
+    ) -> Self {
+        let ids = ids.into_iter().map(|id| id.to_string()).collect();
+        self.deleting([DeletedIds::Listed(Some(table.into()), ids)])
+    }
+
+    fn deleting(mut self, lists: impl IntoIterator<Item = DeletedIds>) -> Self {
+        self.changes.get_or_insert_default().get_mut().extend(lists);
+        self
+    }
+
+    /// Checks and completes the settings that concern changes.
+    pub(super) fn prepare_changes(&mut self) -> Result<(), Fault> {
+        if self.changes.is_none() {
+            return Ok(());
+        }
+        let conflicts = [
+            (self.resends, "write all files anew", Setting::Resend),
+            (self.forgets_box, "drop the bounding box", Setting::NoBbox),
+            (
+                self.forgets_columns,
+                "release withheld columns",
+                Setting::AllColumns,
+            ),
+            (
+                !self.added_tables.is_empty(),
+                "add a table",
+                Setting::AddTables,
+            ),
+            (self.restored.is_some(), "roll back", Setting::Release),
+        ];
+        if let Some((_, action, setting)) = conflicts.into_iter().find(|it| it.0) {
+            let detail = format!(
+                "cannot push the changes: they cannot {action}; push the whole table for that"
+            );
+            return Err(Fault::configuration(detail).about(setting));
+        }
+        self.stages_all = true;
+        let sources = self.sources.get_mut();
+        *sources = sources.drain(..).map(Source::or_blank).collect();
+        Ok(())
+    }
+
+    /// Says what helps if the store is damaged. Unlike a whole table, changes cannot replace what it has lost.
+    pub(super) fn with_advice_for_damage(&self, fault: Fault) -> Fault {
+        if self.changes.is_none() || fault.kind != FaultKind::Corrupt {
+            return fault;
+        }
+        let damage = fault.detail.split("; ").next().unwrap_or_default();
+        let detail = format!(
+            "cannot push the changes: the latest release is damaged: {damage}; restore its files, or push the whole table and write all files anew"
+        );
+        Fault::new(FaultKind::Corrupt, detail).about(Setting::Resend)
+    }
+
+    /// Reads the changes, and compares them with the latest release.
+    pub(super) fn read_changes(
+        &self,
+        latest: &Release,
+        before: &Predecessor,
+        notices: &NoticeList,
+        worker: &Worker,
+    ) -> Result<ReleaseDraft, Fault> {
+        let mut draft = ReleaseDraft {
+            rules: latest.rules.clone(),
+            about: latest.about.clone(),
+            ..ReleaseDraft::default()
+        };
+        self.descriptions.apply_to(&mut draft.rules);
+        if draft.rules != latest.rules {
+            return Err(needs_whole_table("they cannot change the descriptions"));
+        }
+        let (all, set) = self.changed_tables(latest, notices)?;
+        for (old, changes) in latest.tables.iter().zip(all) {
+            let examined = self.change_table(old, changes, before, &mut draft, (notices, worker));
+            let examined = examined.map_err(|fault| in_table(&old.name, fault))?;
+            draft.tables.push(examined);
+            draft
+                .requests
+                .insert(old.name.clone(), ColumnRequest::default());
+        }
+        set.check_unchanged()?;
+        Ok(draft)
+    }
+
+    fn change_table(
+        &self,
+        old: &ReleasedTable,
+        TableChanges { mut input, deleted }: TableChanges,
+        before: &Predecessor,
+        draft: &mut ReleaseDraft,
+        (notices, worker): (&NoticeList, &Worker),
+    ) -> Result<ExaminedTable, Fault> {
+        let rules = chosen_rules(old, &input)?;
+        input.sources.retain(|source| !source.is_blank());
+        if input.sources.is_empty() && deleted.is_empty() && !old.name.is_empty() {
+            draft.unknown_deletions.insert(old.name.clone(), 0);
+            return Ok(ExaminedTable {
+                table: old.unchanged(),
+                rows: None,
+                description: None,
+                is_declared: false,
+                objections: Vec::new(),
+            });
+        }
+        check_changeable(old, &input)?;
+        let rule = keys::rule_of_upserts(old, &input)?;
+        input.id_rule = Some(rule.clone());
+        input.general_id_rule = None;
+        let (mut upserts, ids) = self.read(input, &draft.rules, before, notices, worker)?;
+        ids.check_key(&upserts.table, &upserts.facts, notices)?;
+        keys::check_sources(old, &rule, &upserts)?;
+        let allows_other_kinds = self.guards.allows_schema_change;
+        let (shape, mut staged) = fit::fitted(&upserts, (old, &rule), allows_other_kinds, worker)
+            .map_err(|problem| self.told(problem))?;
+        draft.notes.append(&mut upserts.notes);
+        let has_upserts = staged.tally.features > 0;
+        let deleted = sorted_ids(deleted, (old, &rule), worker)?;
+        let comparison = staged.apply_to((&before.files, old), &deleted, worker)?;
+        let unknown = deleted.rows - comparison.counts.deleted;
+        draft.unknown_deletions.insert(old.name.clone(), unknown);
+        let mut table = old.upgraded();
+        table.schema = shape;
+        table.tally = staged.tally;
+        table.counts = comparison.counts;
+        if has_upserts {
+            table.rules = rules;
+        }
+        let is_same = comparison.counts.sum() == 0;
+        table.earlier_tally = old.earlier_tally.filter(|_| is_same);
+        let unchanged = is_same.then(|| self.unchanged(&table, true, before));
+        Ok(unchanged.flatten().unwrap_or_else(|| ExaminedTable {
+            objections: self
+                .guards
+                .objections(&old.name, &comparison, Vec::new(), true),
+            is_declared: false,
+            description: None,
+            rows: Some(ComparedRows {
+                staged,
+                comparison,
+                has_parent: true,
+            }),
+            table,
+        }))
+    }
+}
+
+/// Returns the rules of a table with the columns that the job leaves out. The other rows keep theirs, so these must be
+/// columns that only the upserts have.
+fn chosen_rules(old: &ReleasedTable, input: &InputTable) -> Result<InputRules, Fault> {
+    if input.forgets_columns {
+        return Err(needs_whole_table("they cannot release withheld columns"));
+    }
+    let mut rules = old.rules.clone();
+    input.choose_columns(&mut rules);
+    if let Some(name) = old
+        .rules
+        .dropped
+        .iter()
+        .find(|it| !rules.dropped.contains(it))
+    {
+        let cause = format!("they cannot release the withheld column {name:?}");
+        return Err(needs_whole_table(&cause));
+    }
+    let mut names = old.column_names().into_iter();
+    match names.find(|name| rules.withholds(name) && !old.rules.withholds(name)) {
+        Some(name) => Err(needs_whole_table(&format!(
+            "they cannot remove the column {name:?} from the other rows"
+        ))),
+        None => Ok(rules),
+    }
+}
+
+/// Refuses a table that changes cannot keep right.
+fn check_changeable(old: &ReleasedTable, input: &InputTable) -> Result<(), Fault> {
+    if old.has_values_of_format_1() {
+        let fault = needs_whole_table("the table has the values of format 1");
+        return Err(fault
+            .advising("write all its files anew")
+            .about(Setting::Resend));
+    }
+    if old.rules.bbox.is_some() || input.sources.iter().any(|it| it.chosen_box().is_some()) {
+        return Err(needs_whole_table(
+            "a bounding box selects the features, so one that leaves it would not be deleted",
+        ));
+    }
+    Ok(())
+}
+
+/// Reads the deleted ids of a table, and sorts them.
+fn sorted_ids(
+    lists: Vec<DeletedIds>,
+    (table, rule): (&ReleasedTable, &crate::IdRule),
+    worker: &Worker,
+) -> Result<SortedBatches, Fault> {
+    worker.begin("deleted ids read");
+    let columns = keys::id_columns(table, rule);
+    let spool = worker.spool();
+    let mut sorter = RowSort::of_heads(by_id, spool);
+    let mut heads = HeadBuilder::default();
+    let mut add = |id: String| {
+        heads.push(RowHead {
+            id: &columns.spelling.respelled(id),
+            ..RowHead::default()
+        });
+        if heads.len() == BATCH_ROWS {
+            sorter.push(std::mem::take(&mut heads).with_nulls(&Default::default()))?;
+        }
+        worker.count()
+    };
+    for list in lists {
+        match list {
+            DeletedIds::File(source) => source.each_id(&columns, spool, &mut add)?,
+            DeletedIds::Listed(_, ids) => ids.into_iter().try_for_each(&mut add)?,
+        }
+    }
+    sorter.push(heads.with_nulls(&Default::default()))?;
+    sorter.finish()
+}

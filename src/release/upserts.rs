@@ -1,0 +1,112 @@
+//! Makes a whole table of some staged upserts, some deleted ids, and the table that they change.
+//!
+//! The rows that neither names count as left out, like those that a [sieve](super::sieve) finds unchanged.
+
+use std::sync::Arc;
+
+use geoclaim_common::Fault;
+use geoclaim_table::{BatchCursor, Rows, SortedBatches};
+
+use super::{
+    basis::Basis,
+    compare::{Comparer, TableComparison},
+    files::ReleaseFiles,
+    manifest::{ReleaseTally, ReleasedTable},
+    sieve::KnownRows,
+    staged::{RowProblem, StagedBatch, StagedTable, Staging},
+};
+use crate::base::worker::Worker;
+
+/// Returns the first id that comes twice.
+fn repeated(ids: &SortedBatches) -> Result<Option<String>, Fault> {
+    for rows in ids.all() {
+        // The rows with one id are in one batch.
+        let rows = rows?;
+        if let Some(row) = (1..rows.len()).find(|row| rows.id(*row) == rows.id(row - 1)) {
+            return Ok(Some(rows.id(row).to_owned()));
+        }
+    }
+    Ok(None)
+}
+
+/// Refuses an id with several changes, because nothing says which one is the last.
+fn check_ids(upserts: &SortedBatches, deleted: &SortedBatches) -> Result<(), Fault> {
+    let refusal = |id: &str, place: &str| {
+        Err(Fault::malformed(format!(
+            "cannot push the changes: the id {id:?} is {place}; keep only the last change of each id"
+        )))
+    };
+    if let Some(id) = repeated(upserts)? {
+        return refusal(&id, "twice among the upserts");
+    }
+    if let Some(id) = repeated(deleted)? {
+        return refusal(&id, "twice among the deleted ids");
+    }
+    let mut upserts = BatchCursor::new(upserts.all())?;
+    let mut deleted = BatchCursor::new(deleted.all())?;
+    while let Some(id) = deleted.id() {
+        if upserts.seek(id)?.is_some() {
+            return refusal(id, "among both the upserts and the deleted ids");
+        }
+        deleted.advance()?;
+    }
+    Ok(())
+}
+
+impl StagedTable {
+    /// Stages its batches again as `convert` returns them, with the digests that they then have in a system.
+    pub(crate) fn converted(
+        &self,
+        epsg: u16,
+        worker: &Worker,
+        mut convert: impl FnMut(Rows, &StagedBatch) -> Result<Rows, RowProblem>,
+    ) -> Result<Self, RowProblem> {
+        worker.begin("features typed");
+        worker.count_to(self.keys.rows);
+        let mut staging = Staging::new(Basis::Rows, worker);
+        let stager = staging.stager(0, worker)?;
+        for batch in self.batches.iter() {
+            let rows = convert(self.read(batch)?, batch)?;
+            worker.count_many(rows.len() as u64)?;
+            let origin = (Arc::clone(&batch.source), batch.first);
+            staging.add(stager.stage(rows.without_digests(), None, epsg, origin)?)?;
+        }
+        Ok(staging.finish()?)
+    }
+
+    /// Takes its rows as upserts to a table, and becomes the result. `deleted` is sorted by id. Reads only the index.
+    pub(crate) fn apply_to(
+        &mut self,
+        (files, table): (&ReleaseFiles, &ReleasedTable),
+        deleted: &SortedBatches,
+        worker: &Worker,
+    ) -> Result<TableComparison, Fault> {
+        check_ids(&self.keys, deleted)?;
+        let mut comparer = Comparer::new(self, worker)?;
+        let mut deleted = BatchCursor::new(deleted.all())?;
+        let mut replaced = Vec::new();
+        let mut untouched = ReleaseTally::default();
+        files.each_known(table, worker, |old| {
+            let digest = old.digest.unwrap_or_default();
+            if deleted.seek(old.id)?.is_some() || comparer.has_row(old.id)? {
+                replaced.push(digest);
+                return comparer.meet(old);
+            }
+            untouched.add(digest);
+            comparer.meet_left_out(old)
+        })?;
+        let comparison = comparer.finish()?;
+        let known = KnownRows::without(replaced, files.clone(), table.clone(), worker);
+        self.known = Some(Arc::new(known));
+        self.left_out = untouched;
+        self.tally.merge(untouched);
+        Ok(comparison)
+    }
+
+    /// Returns the rows of the release before that are not left out as untouched.
+    #[cfg(feature = "parquet")]
+    pub(crate) fn touched(&self, stored: &Rows) -> Result<Rows, Fault> {
+        let known = self.known.as_ref();
+        stored.retained(|row| known.is_none_or(|it| !it.is_untouched(stored, row)))
+    }
+}
