@@ -177,7 +177,7 @@ pub use {
     read::{FeatureChange, FeatureStream, ReadJob, ReadReport, RegionFeature},
     release::{
         DamagedFile, DatasetDownload, DownloadFormat, FileFlaw, FileRemedy, KeepReleases,
-        ReleaseChoice,
+        ReleaseChoice, ReleaseDate,
     },
     state::{SnapshotJob, SnapshotReport},
     status::{DatasetStatus, GroupLag, ReleaseSummary, RouterStatus, StoreStatus},

@@ -114,8 +114,11 @@ pub struct RouterStatus {
 pub struct ReleaseSummary {
     /// Its number.
     pub number: u64,
-    /// Time of its push, in RFC 3339.
+    /// Its [date](crate::PushJob::date), or else the time of its push, in RFC 3339.
     pub time: String,
+    /// Time of its push, if it has a date of its own.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub pushed: Option<String>,
     /// Text that describes it.
     pub message: String,
     /// Number of its features.
@@ -305,7 +308,10 @@ fn summary(release: &Release) -> ReleaseSummary {
     let sum = |count: fn(&ReleasedTable) -> u64| release.tables.iter().map(count).sum();
     ReleaseSummary {
         number: release.number,
-        time: Timestamp::from_millis(release.written_ms).to_rfc3339(),
+        time: release.date().to_rfc3339(),
+        pushed: release
+            .date_ms
+            .map(|_| Timestamp::from_millis(release.written_ms).to_rfc3339()),
         features: sum(|it| it.tally.features),
         added: sum(|it| it.counts.added),
         changed: sum(|it| it.counts.changed),

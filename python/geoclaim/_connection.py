@@ -21,7 +21,7 @@ from ._inputs import Area, Data, FilePath, area_of, crs_name_of, data_of, is_dat
 from ._json import is_of
 from ._packages import require
 from ._partitions import Partition, dask_frame_of
-from ._releases import Release, optional_text_of, sides_of, text_of
+from ._releases import Date, Release, optional_text_of, sides_of, text_of, text_of_date
 from ._reports import Consumed, Published, Pulled, Pushed, R, ReadReport, Verified
 
 if TYPE_CHECKING:
@@ -346,6 +346,7 @@ class Connection:
         envelope: Literal["geoclaim", "cloudevents"] = "geoclaim",
         input_region: str | None = None,
         input_endpoint: str | None = None,
+        date: Date | None = None,
     ) -> Pushed:
         """Makes a whole table, or several, the next release of the dataset: all of it, or nothing.
 
@@ -376,6 +377,7 @@ class Connection:
             download: Format in which the store offers the last two releases as plain files.
             keep_releases: Which releases a sweep keeps: `"forever"`, their number, or a time such as `"365d"`.
             message: Text that describes the release.
+            date: Date of the release, to import an archive. A time needs a zone. Dates must not decrease.
             max_delete: Refuse a release that deletes more features than this: a number, or a share such as `"10%"`.
             max_change: Refuse a release that adds, changes and deletes more features than this.
             table_max_delete: Limits that some tables have instead of `max_delete`, such as `{"works": "100%"}`.
@@ -433,6 +435,7 @@ class Connection:
         release = {
             **of_changes,
             "message": message,
+            "date": text_of_date(date),
             "max_change": None if max_change is None else str(max_change),
             "table_max_delete": [(name, str(it)) for name, it in (table_max_delete or {}).items()],
             "table_max_change": [(name, str(it)) for name, it in (table_max_change or {}).items()],
@@ -585,6 +588,7 @@ class Connection:
         release = {
             **change_options(),
             "message": "",
+            "date": None,
             "max_change": None,
             "table_max_delete": [],
             "table_max_change": [],

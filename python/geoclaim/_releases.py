@@ -12,6 +12,9 @@ from ._inputs import FilePath, path_of
 # A number, "latest", or a date or a time: as an object, or as text.
 Release = Union[int, str, datetime.date]
 
+# A date or a time: as an object, or as text.
+Date = Union[str, datetime.date]
+
 
 def text_of(release: Release) -> str:
     """Returns a release as the command names it."""
@@ -24,6 +27,17 @@ def text_of(release: Release) -> str:
 
 def optional_text_of(release: Release | None) -> str | None:
     return None if release is None else text_of(release)
+
+
+def text_of_date(date: Date | None) -> str | None:
+    """Returns the date of a push as the command takes it."""
+    if date is None or isinstance(date, str):
+        return date
+    if not isinstance(date, datetime.date):
+        raise ConfigurationError(f"cannot use date={date!r}: it is no date; give a date, a datetime, or a text such as '2025-01-09'")
+    if isinstance(date, datetime.datetime) and date.utcoffset() is None:
+        raise ConfigurationError(f"cannot use date={date}: that time has no zone; give it one, or give a date")
+    return date.isoformat()
 
 
 def _number_of(release: int) -> int:

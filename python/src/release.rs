@@ -7,7 +7,7 @@ use std::{
 
 use geoclaim::{
     Connection, DatasetAddress, Fault, FaultKind, FileOptions, ProblemKind, PullJob, PushJob,
-    ReleaseChoice, Source, Spool,
+    ReleaseChoice, ReleaseDate, Source, Spool,
 };
 use pyo3::prelude::*;
 use tempfile::NamedTempFile;
@@ -24,6 +24,7 @@ use crate::{
 #[pyo3(from_item_all)]
 pub(crate) struct ReleaseArguments {
     message: String,
+    date: Option<String>,
     max_change: Option<String>,
     table_max_delete: Vec<(String, String)>,
     table_max_change: Vec<(String, String)>,
@@ -157,6 +158,7 @@ pub(crate) fn push(
     let max_change = limit_of("max_change", release.max_change.as_deref())?;
     let table_max_delete = table_limits("table_max_delete", &release.table_max_delete)?;
     let table_max_change = table_limits("table_max_change", &release.table_max_change)?;
+    let date: Option<ReleaseDate> = parsed("date", release.date.as_deref())?;
     let download = parsed("download", release.download.as_deref())?;
     let keep_releases = parsed("keep_releases", release.keep_releases.as_deref())?;
     PythonJob::start(async move |control| {
@@ -207,6 +209,7 @@ pub(crate) fn push(
             .into_iter()
             .fold(job, PushJob::attribution);
         job = release.pages.into_iter().fold(job, PushJob::pages);
+        job = date.into_iter().fold(job, PushJob::date);
         job = download.into_iter().fold(job, PushJob::download);
         job = keep_releases.into_iter().fold(job, PushJob::keep_releases);
         job = max_delete.into_iter().fold(job, PushJob::max_delete);

@@ -43,6 +43,8 @@ pub(crate) struct Release {
     pub(crate) ancestors: Ancestors,
     /// Time of writing, in milliseconds since 1970.
     pub(crate) written_ms: i64,
+    /// Date that the publisher has given, in the same unit. Retention ignores it.
+    pub(crate) date_ms: Option<i64>,
     pub(crate) message: String,
     pub(crate) about: About,
     pub(crate) rules: DatasetRules,
@@ -60,6 +62,8 @@ struct StoredRelease {
     #[serde(default, skip_serializing_if = "Ancestors::is_empty")]
     ancestors: Ancestors,
     written_ms: i64,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    date_ms: Option<i64>,
     message: String,
     #[serde(default, skip_serializing_if = "About::is_empty")]
     about: About,
@@ -199,6 +203,7 @@ impl Release {
             parent: self.parent.clone(),
             ancestors: self.ancestors.clone(),
             written_ms: self.written_ms,
+            date_ms: self.date_ms,
             message: self.message.clone(),
             about: self.about.clone(),
             dataset_rules: self.rules.clone(),
@@ -241,6 +246,7 @@ impl Release {
             parent: stored.parent,
             ancestors: stored.ancestors,
             written_ms: stored.written_ms,
+            date_ms: stored.date_ms,
             message: stored.message,
             about: stored.about,
             rules: stored.dataset_rules,
@@ -250,7 +256,7 @@ impl Release {
 
     /// Returns the date that readers see and search by: the given one, or else the time of writing.
     pub(crate) fn date(&self) -> Timestamp {
-        Timestamp::from_millis(self.written_ms)
+        Timestamp::from_millis(self.date_ms.unwrap_or(self.written_ms))
     }
 
     /// Returns the table of a dataset that has only one, as each one with a topic has.
@@ -280,8 +286,7 @@ impl Release {
 
     /// Returns the line with which the description of a layer names this release.
     pub(crate) fn stamp(&self, dataset: &str) -> String {
-        let time = Timestamp::from_millis(self.written_ms).to_rfc3339();
-        description::stamp(dataset, self.number, &time)
+        description::stamp(dataset, self.number, &self.date().to_rfc3339())
     }
 }
 

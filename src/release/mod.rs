@@ -38,6 +38,7 @@ mod claims;
 mod compare;
 mod conform;
 mod damage;
+mod date;
 #[cfg(feature = "parquet")]
 mod differing;
 mod files;
@@ -91,6 +92,7 @@ pub(crate) use claims::{BodyStorage, GEOMETRY_LEVEL, GeometryClaim, fetch_body};
 pub(crate) use compare::{Comparer, TableComparison};
 pub(crate) use damage::{AcceptedDamage, FileSizes};
 pub use damage::{DamagedFile, FileFlaw, FileRemedy};
+pub use date::ReleaseDate;
 pub(crate) use files::{
     DOWNLOADS, ReleaseFiles, ReleasePointer, check_folder, datasets, no_dataset, released,
 };

@@ -4,7 +4,7 @@ use std::process::ExitCode;
 
 use clap::{Arg, Args};
 use geoclaim::{
-    DeleteLimit, EnvelopeForm, PublishSettings, PushJob, Pushed, ReleaseChoice,
+    DeleteLimit, EnvelopeForm, PublishSettings, PushJob, Pushed, ReleaseChoice, ReleaseDate,
     common::limits,
     geometry::{Bbox, extent::MeasureOptions},
 };
@@ -79,6 +79,9 @@ struct ReleaseArgs {
     /// Text that describes the release
     #[arg(short, long, value_name = "TEXT")]
     message: Option<String>,
+    /// Date of the release, to import an archive: 2025-01-09, or a time such as 2025-01-09T14:30:00Z. Dates must not decrease [default: the time of the push]
+    #[arg(long, value_name = "DATE")]
+    date: Option<ReleaseDate>,
     /// Refuse a release that deletes more features than this: a number, or a share such as
     /// 10percent or 10%. It applies to each table. Repeat it as TABLE=LIMIT to give a table its own
     #[arg(long, value_name = "N|N%", default_value = "50%", value_parser = given_limit)]
@@ -213,6 +216,7 @@ pub(crate) async fn run(args: PushArgs) -> Result<ExitCode, Failure> {
         .fold(job, PushJob::id_rule)
         .settings(settings)
         .given(release.message.as_ref(), PushJob::message)
+        .given(release.date, PushJob::date)
         .when(release.allow_schema_change, PushJob::allow_schema_change)
         .when(release.accept_row_security, PushJob::accept_row_security)
         .when(args.all_columns, PushJob::all_columns)

@@ -10,7 +10,7 @@ mod sides;
 
 use std::{collections::BTreeMap, path::Path};
 
-use geoclaim_common::{Fault, FaultKind, Timestamp};
+use geoclaim_common::{Fault, FaultKind};
 use serde::Serialize;
 
 use crate::{
@@ -66,13 +66,13 @@ pub struct TableDiff {
     /// Text of the [`ReleaseCursor`] of that release. [`Self::tables`] lack it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub cursor: Option<String>,
-    /// Time of the push of the old release, in RFC 3339. [`Self::tables`] lack it, and the next three fields.
+    /// Date of the old release, in RFC 3339. [`Self::tables`] lack it, and the next three fields.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub from_time: Option<String>,
     /// Text that describes the old release.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub from_message: Option<String>,
-    /// Time of the push of the new release, in RFC 3339.
+    /// Date of the new release, in RFC 3339.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub to_time: Option<String>,
     /// Text that describes the new release.
@@ -299,7 +299,7 @@ impl TableDiff {
         old: Option<&Release>,
         new: Option<&Release>,
     ) {
-        let time = |it: &Release| Timestamp::from_millis(it.written_ms).to_rfc3339();
+        let time = |it: &Release| it.date().to_rfc3339();
         self.topic = files.0.folder.filename().map(str::to_owned);
         self.cursor = new.map(|it| format!("{}-{:.CURSOR_DIGITS$}", it.number, it.digest));
         self.from_time = old.map(time);

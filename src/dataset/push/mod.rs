@@ -69,7 +69,9 @@ use crate::{
     Connection, DeleteLimit, Fault, IdRule, InputNote, JobFuture, Notice, Problem, PublishSettings,
     Source, StateProgress,
     base::ProblemHandler,
-    release::{DatasetDownload, DatasetSettings, DownloadFormat, GEOMETRY_LEVEL, KeepReleases},
+    release::{
+        DatasetDownload, DatasetSettings, DownloadFormat, GEOMETRY_LEVEL, KeepReleases, ReleaseDate,
+    },
 };
 
 #[cfg(feature = "parquet")]
@@ -114,6 +116,7 @@ pub struct PushJob {
     descriptions: DescriptionRequest,
     dataset_settings: DatasetSettings,
     message: String,
+    date: Option<ReleaseDate>,
     guards: Guards,
     forgets_columns: bool,
     forgets_box: bool,
@@ -219,6 +222,7 @@ impl Connection {
             descriptions: DescriptionRequest::default(),
             dataset_settings: DatasetSettings::default(),
             message: String::new(),
+            date: None,
             guards: Guards {
                 max_delete: DeleteLimit::Percent(50.0),
                 max_change: None,
@@ -247,6 +251,13 @@ impl PushJob {
     /// Sets a text that describes the release. Default: none.
     pub fn message(mut self, message: impl Into<String>) -> Self {
         self.message = message.into();
+        self
+    }
+
+    /// Sets the date of the release, to import an archive. It must not be in the future, or before
+    /// that of the latest release. Retention still counts from the push. Default: the time of the push.
+    pub fn date(mut self, date: impl Into<ReleaseDate>) -> Self {
+        self.date = Some(date.into());
         self
     }
 

@@ -2,7 +2,12 @@
 
 use std::{collections::BTreeMap, iter, sync::Arc};
 
-use geoclaim_common::{Fault, FaultKind, Setting, clock::Stopwatch, encoding::LEVEL, store};
+use geoclaim_common::{
+    Clock as _, Fault, FaultKind, Setting,
+    clock::{Stopwatch, SystemClock},
+    encoding::LEVEL,
+    store,
+};
 use geoclaim_producer::IdRule;
 use geoclaim_table::TableKey;
 
@@ -76,6 +81,9 @@ impl PushJob {
                 "the message has more than {MESSAGE_BYTES} bytes; shorten it"
             )));
         }
+        if let Some(date) = self.date {
+            date.check_past(SystemClock.now())?;
+        }
         #[cfg(not(feature = "parquet"))]
         if self
             .dataset_settings
@@ -126,6 +134,7 @@ impl PushJob {
         };
         let files = ReleaseFiles::of(&store, self.connection.topic_name());
         let before = files.committed().await?;
+        self.check_date(before.as_ref())?;
         let candidate = self.examine(&files, before.as_ref(), notices).await?;
         Ok((self, files, before, candidate))
     }
@@ -250,6 +259,7 @@ impl PushJob {
                 sent => sent?,
             };
         }
+        self.check_date(before.as_ref())?;
         if let Some(pushed) = self.report_of_known_files(before.as_ref()) {
             self.check_parent(before.as_ref())?;
             self.check_features(pushed.features)?;
@@ -331,6 +341,11 @@ impl PushJob {
         }
         pushed.bytes_stored = written.bytes;
         Ok(pushed)
+    }
+
+    fn check_date(&self, latest: Option<&Release>) -> Result<(), Fault> {
+        let both = self.date.zip(latest);
+        both.map_or(Ok(()), |(date, latest)| date.check_after(latest))
     }
 
     /// Returns whether the ids of a table are the numbers of its rows, although no one has chosen these.

@@ -13,8 +13,8 @@ use crate::{
     base::{selection::in_table, worker::Worker},
     parts::UploadQueue,
     release::{
-        Ancestors, BodyStorage, ChainLimit, Release, ReleaseFiles, ReleasedTable, Rewrite,
-        TableWriter,
+        Ancestors, BodyStorage, ChainLimit, Release, ReleaseDate, ReleaseFiles, ReleasedTable,
+        Rewrite, TableWriter,
     },
 };
 
@@ -128,6 +128,8 @@ impl PushJob {
             tables.push(stored.table);
         }
         let bytes = uploads.finish()?;
+        let now = SystemClock.now();
+        let date_ms = ReleaseDate::stored(self.date, before.as_ref(), now);
         let release = Release {
             digest: String::new(),
             dataset: before
@@ -136,7 +138,8 @@ impl PushJob {
             number: before.as_ref().map_or(1, |it| it.number + 1),
             ancestors: before.as_ref().map(Ancestors::after).unwrap_or_default(),
             parent: before.map(|it| it.digest),
-            written_ms: SystemClock.now().as_millis(),
+            written_ms: now.as_millis(),
+            date_ms,
             message: self.message.clone(),
             about: candidate.about,
             rules: candidate.rules,
