@@ -221,7 +221,7 @@ pub use geoclaim_common::{
 };
 pub use geoclaim_consumer::{
     ConsumeOrder, ConsumeReport, ConsumeSettings, Consumer, ConsumerBuilder, DeadLetters,
-    Omissions,
+    Omissions, PatchCounts,
     areas::{self, AreaSet},
     lease,
     resolve::{BodyBytes, BodyCache},

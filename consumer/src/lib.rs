@@ -62,6 +62,7 @@ pub mod forecast;
 pub mod lease;
 pub mod ledger;
 mod omissions;
+mod patch_counts;
 pub mod redrive;
 pub mod report;
 pub mod resolve;
@@ -80,5 +81,6 @@ pub use engine::{
 };
 pub use engine::{Consumer, tombstone_event_id};
 pub use omissions::Omissions;
+pub use patch_counts::PatchCounts;
 pub use report::{ConsumeCounters, ConsumeReport, Outcome};
 pub use settings::{ConsumeOrder, ConsumeSettings};

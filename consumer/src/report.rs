@@ -16,6 +16,7 @@ use serde::Serialize;
 
 use crate::{
     omissions::{OmissionCounter, Omissions},
+    patch_counts::{PatchCounter, PatchCounts},
     sink::Effect,
 };
 
@@ -118,6 +119,7 @@ pub struct ConsumeCounters {
     pub chunk_failures: AtomicU64,
     pub in_flight: InFlightEvents,
     pub(crate) omissions: OmissionCounter,
+    pub(crate) patches: PatchCounter,
     /// Events of features of which the state may know more than the sink.
     pub(crate) unproven: AtomicU64,
     exported: OnceLock<ExportedCounters>,
@@ -187,6 +189,14 @@ impl ConsumeCounters {
         self.exported().partly_fetched_bodies.increment(1);
     }
 
+    /// Counts a body that was made from a patch, with the bytes that this has saved. The caller
+    /// counts the bytes of the patch.
+    pub(crate) fn count_patched(&self, saved_bytes: u64) {
+        self.count_fetched(0);
+        self.count_saved(saved_bytes);
+        self.patches.count_applied(saved_bytes);
+    }
+
     /// Counts a body whose chunks could not be used, so that the whole body was fetched.
     pub(crate) fn count_chunk_failure(&self) {
         add(&self.chunk_failures, 1);
@@ -202,6 +212,11 @@ impl ConsumeCounters {
     /// Returns how many features the sink lacks, or has in another form than they were published.
     pub fn omissions(&self) -> Omissions {
         self.omissions.now()
+    }
+
+    /// Returns how many patches were applied, and how many could not be used.
+    pub fn patches(&self) -> PatchCounts {
+        self.patches.now()
     }
 
     /// Returns the number of events that the state of the topic may judge otherwise than the sink did,
@@ -231,6 +246,7 @@ impl ConsumeCounters {
             .iter()
             .for_each(|outcome| self.count_all(*outcome, 0));
         counter!(metrics::EXPIRED).increment(0);
+        PatchCounter::announce();
     }
 
     /// Returns a report of the current counts. `seconds` is the running time.
@@ -282,7 +298,7 @@ pub struct ConsumeReport {
     /// Bytes fetched from the store.
     pub bytes_fetched: u64,
     /// Bytes of stored bodies that were not fetched: they are outside the selected areas, were
-    /// applied before, or came from the cache.
+    /// applied before, came from the cache, or were saved by a patch.
     pub bytes_not_fetched: u64,
     /// Bodies of which only the part near the areas was fetched. They are also in `fetched`.
     pub partly_fetched: u64,

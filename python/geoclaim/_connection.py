@@ -35,6 +35,8 @@ Key = Union[str, list[str], tuple[str, ...]]
 Columns = Union[Iterable[str], Mapping[str, Iterable[str]]]
 # Source of the ids that is no column.
 IdRule = Literal["member", "index", "content"]
+# Default maximum size of a cache of bodies.
+CACHE_BYTES = 4 * 2**30
 
 
 def connect(
@@ -100,6 +102,14 @@ def _complete(result: T, gap: str | None) -> T:
     if gap is not None:
         raise IncompleteError(gap, result)
     return result
+
+
+def _cache_of(directory: FilePath | None, size: object) -> dict[str, object]:
+    if isinstance(size, bool) or not isinstance(size, numbers.Integral) or not 0 <= int(size) < 2**64:
+        raise ConfigurationError(f"cannot use cache_size={size!r}: it is no size; give a number of bytes as an integer")
+    if directory is None:
+        directory = os.environ.get("GEOCLAIM_BODY_CACHE") or None
+    return {"directory": None if directory is None else os.path.abspath(path_of(directory)), "max_bytes": int(size)}
 
 
 def _names_of(names: Columns) -> list[str]:
@@ -875,6 +885,8 @@ class Connection:
         where: str | None = None,
         aoi_where: str | None = None,
         stop: threading.Event | None = None,
+        cache: FilePath | None = None,
+        cache_size: int = CACHE_BYTES,
     ) -> Consumed:
         """Keeps a regional copy up to date.
 
@@ -888,13 +900,15 @@ class Connection:
             where: Filter on the properties of the features, in the text form of CQL2.
             aoi_where: Filter of the same form that chooses areas from a file.
             stop: When another thread sets this event, the call finishes the changes in flight, and returns.
+            cache: Directory that keeps downloaded bodies, and so the bases of patches. Default: `GEOCLAIM_BODY_CACHE`, or none.
+            cache_size: Maximum size of the cache, in bytes. Default: 4 GiB.
 
         Raises:
             IncompleteError: If the copy may differ from the published state.
         """
         if stop is not None and not hasattr(stop, "is_set"):
             raise ConfigurationError(f"cannot use stop={stop!r}: it is no event; give a threading.Event")
-        target = {"sink": path_of(sink), "group": group, "layer": layer}
+        target = {"sink": path_of(sink), "group": group, "layer": layer, "cache": _cache_of(cache, cache_size)}
         return self._run(
             self._topic.consume(target, area_of(aoi, clip=clip, aoi_where=aoi_where, where=where), until_end), Consumed, stop
         )
@@ -910,12 +924,14 @@ class Connection:
         layer: str | None = None,
         where: str | None = None,
         aoi_where: str | None = None,
+        cache: FilePath | None = None,
+        cache_size: int = CACHE_BYTES,
     ) -> Verified:
         """Compares a copy with the published state; with `repair`, makes it equal.
 
         Give the arguments of `consume`. A pulled layer needs none.
         """
-        target = {"sink": path_of(sink), "group": group, "layer": layer}
+        target = {"sink": path_of(sink), "group": group, "layer": layer, "cache": _cache_of(cache, cache_size)}
         return self._run(self._topic.verify(target, area_of(aoi, clip=clip, aoi_where=aoi_where, where=where), repair), Verified)
 
     def changes(
@@ -926,6 +942,8 @@ class Connection:
         until_end: bool = False,
         clip: bool = False,
         token: str | None = None,
+        cache: FilePath | None = None,
+        cache_size: int = CACHE_BYTES,
     ) -> Changes:
         """Follows the changes in some areas, from the last commit of a group on. Use it with `for` or `async for`.
 
@@ -939,6 +957,8 @@ class Connection:
             clip: Give only the part of each feature that lies in the areas.
             token: The `token` of the last batch that you have applied. With it, a local directory that was recreated
                 or restored is noticed, too.
+            cache: Directory that keeps downloaded bodies, and so the bases of patches. Default: `GEOCLAIM_BODY_CACHE`, or none.
+            cache_size: Maximum size of the cache, in bytes. Default: 4 GiB.
 
         Raises:
             ConfigurationError: If the group has followed other areas or another `clip`, if the topic was recreated, or
@@ -946,4 +966,5 @@ class Connection:
             IncompleteError: If changes could not be passed on, or the group has missed deletions that the topic has
                 forgotten.
         """
-        return Changes(group, lambda: self._topic.changes(group, area_of(aoi, clip=clip), until_end, token))
+        kept = _cache_of(cache, cache_size)
+        return Changes(group, lambda: self._topic.changes(group, area_of(aoi, clip=clip), until_end, token, kept))

@@ -3,8 +3,8 @@
 use std::{collections::BTreeMap, num::NonZeroU64, path::PathBuf};
 
 use geoclaim::{
-    AreaSet, Connection, ConsumeJob, ConsumeReport, ConsumeSettings, ConsumedLayer, ExportFormat,
-    Fault, PullJob, ReadJob, ReadReport, ReleaseChoice, RowOrder, Spool,
+    AreaSet, BodyCache, Connection, ConsumeJob, ConsumeReport, ConsumeSettings, ConsumedLayer,
+    ExportFormat, Fault, PatchCounts, PullJob, ReadJob, ReadReport, ReleaseChoice, RowOrder, Spool,
     consumer::areas::AreaForms,
 };
 use pyo3::prelude::*;
@@ -59,6 +59,25 @@ struct SinkArguments {
     sink: String,
     group: Option<String>,
     layer: Option<String>,
+    cache: CacheArguments,
+}
+
+/// Directory and maximum size of a cache of bodies.
+#[derive(FromPyObject)]
+#[pyo3(from_item_all)]
+struct CacheArguments {
+    directory: Option<PathBuf>,
+    max_bytes: u64,
+}
+
+impl CacheArguments {
+    fn applied_to(&self, job: ConsumeJob) -> PyResult<ConsumeJob> {
+        let Some(directory) = &self.directory else {
+            return Ok(job);
+        };
+        let cache = BodyCache::open(directory, self.max_bytes).map_err(exception)?;
+        Ok(job.cache(cache))
+    }
 }
 
 fn parsed<T: std::str::FromStr<Err = Fault>>(text: Option<&String>) -> PyResult<Option<T>> {
@@ -132,6 +151,7 @@ impl AreaArguments {
             .fold(job, ConsumeJob::filter);
         job = sink.group.into_iter().fold(job, ConsumeJob::group);
         job = sink.layer.into_iter().fold(job, ConsumeJob::layer);
+        job = sink.cache.applied_to(job)?;
         Ok(if self.clip { job.clip() } else { job })
     }
 }
@@ -523,13 +543,14 @@ impl PythonTopic {
         areas: AreaArguments,
         until_end: bool,
         token: Option<String>,
+        cache: CacheArguments,
     ) -> PyResult<(PythonJob, PythonChanges)> {
         let _counted = crate::fork::CountedJob::begin()?;
         let set = python.detach(|| crate::error::guarded(|| areas.read()))?;
         let (job, batches) = self
             .connection()?
             .changes(group, set.unwrap_or_else(AreaSet::world));
-        let job = job.settings(self.settings());
+        let job = cache.applied_to(job.settings(self.settings()))?;
         let job = if areas.clip { job.clip() } else { job };
         let job = token.into_iter().fold(job, ConsumeJob::after);
         let (changes, convert) = PythonChanges::new(batches, self.spool.clone());
@@ -563,6 +584,7 @@ async fn consume(job: ConsumeJob, until_end: bool, control: &JobControl) -> PyRe
         Err(_) if control.is_stopped() && !until_end => {
             let mut report = serde_json::json!(ConsumeReport::default());
             report["other_owners"] = serde_json::json!([]);
+            report["patches"] = serde_json::json!(PatchCounts::default());
             return outcome(&report, None);
         }
         opened => opened?,
@@ -581,6 +603,7 @@ async fn consume(job: ConsumeJob, until_end: bool, control: &JobControl) -> PyRe
         .unwrap_or_else(|| format!("{failed} events were dead-lettered or rejected; see the log"));
     let gap = format!("cannot apply all changes: {gap}");
     let mut report = serde_json::json!(consumed.report);
+    report["patches"] = serde_json::json!(consumed.patches);
     let others = consumed
         .notices
         .iter()

@@ -138,6 +138,14 @@ impl<'a> ChunkReader<'a> {
         &self.table
     }
 
+    /// Returns the stored length of the chunks that [`ChunkReader::read`] would fetch for planar
+    /// boxes, in bytes, or `None` if that is most of the body.
+    #[doc(hidden)]
+    pub fn bytes_of_chunks(&self, boxes: &[[f64; 4]]) -> Option<u64> {
+        let ranges = Wanted::new(&self.table, boxes).ranges(&self.frames)?;
+        Some(ranges.iter().map(|range| range.end - range.start).sum())
+    }
+
     /// Fetches and verifies the chunks that meet planar boxes. Returns `None` if that is most of
     /// the body, or more than `max_bytes` of text.
     ///

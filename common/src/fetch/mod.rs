@@ -7,6 +7,7 @@
 mod buffer;
 mod chunks;
 mod file;
+mod patch;
 mod rate;
 
 use std::ops::Range;
@@ -31,6 +32,8 @@ use crate::{
 use buffer::BodyBuffer;
 pub use buffer::BodyDestination;
 pub use chunks::{ChunkReader, ReducedBody, bytes_to_fetch};
+#[doc(hidden)]
+pub use patch::{apply_patch, fetch_patch};
 use rate::TransferRate;
 
 type ByteStream<'a> = BoxStream<'a, object_store::Result<Bytes>>;

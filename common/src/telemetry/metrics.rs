@@ -51,11 +51,19 @@ metrics! {
     FETCHED_BYTES = Counter "geoclaim_consumer_fetched_bytes_total" []
         "Bytes fetched from the store";
     SAVED_BYTES = Counter "geoclaim_consumer_saved_bytes_total" []
-        "Bytes of stored bodies that were not fetched: outside the areas, applied before, or in the cache";
+        "Bytes of stored bodies that were not fetched: outside the areas, applied before, in the cache, or saved by a patch";
     PARTLY_FETCHED_BODIES = Counter "geoclaim_consumer_partly_fetched_bodies_total" []
         "Bodies of which only the part near the areas was fetched";
     CHUNK_FAILURES = Counter "geoclaim_consumer_chunk_failures_total" []
         "Bodies whose chunks were missing or damaged, so that the whole body was fetched";
+    PATCHED_BODIES = Counter "geoclaim_consumer_patched_bodies_total" []
+        "Bodies that were made from a patch and a base in the cache";
+    BYTES_SAVED_BY_PATCHES = Counter "geoclaim_consumer_patch_saved_bytes_total" []
+        "Stored bytes of the patched bodies, less the bytes of their patches";
+    PATCHES_WITHOUT_BASE = Counter "geoclaim_consumer_patches_without_base_total" []
+        "Patches that were left out, because their base was not in the cache";
+    FAILED_PATCHES = Counter "geoclaim_consumer_patch_failures_total" []
+        "Patches that were missing, damaged or too large, or whose base was damaged";
     FETCH_DURATION = Durations "geoclaim_consumer_fetch_duration_seconds" []
         "Time to fetch and verify a body, with its retries";
     APPLY_DURATION = Durations "geoclaim_consumer_apply_duration_seconds" []

@@ -87,6 +87,21 @@ pub fn chunks_refused(key: &impl Display, fault: &Fault) {
     tracing::warn!(%key, detail, "cannot use the chunks of the body; fetching the whole body");
 }
 
+/// Logs that a patch could not be used. The body is fetched instead.
+#[doc(hidden)]
+pub fn patch_refused(key: &impl Display, fault: &Fault) {
+    let detail = fault.one_line();
+    tracing::warn!(%key, detail, "cannot use the patch; fetching the body instead");
+}
+
+/// Logs that a consumer without a cache downloads a body that has a patch.
+#[doc(hidden)]
+pub fn patches_need_cache() {
+    tracing::warn!(
+        "the topic offers patches, but this consumer has no cache and downloads whole bodies; give it one with --cache, or with `cache` in Rust and Python"
+    );
+}
+
 /// Logs that a feature was fetched in part, but must be stored whole.
 pub fn part_not_clipped(feature: &str, why: &str) {
     tracing::debug!(

@@ -11,7 +11,7 @@ use geoclaim_common::{
 use tracing::Instrument as _;
 
 use super::{
-    fetch_chunks::ChunkResult,
+    fetch_patch::FetchResult,
     record::{BodyRequest, DelayedRecord, EngineContext, RecordResult},
     slots::PartitionSlots,
 };
@@ -19,7 +19,9 @@ use crate::{
     ConsumeOrder,
     dead_letter::FinalFault,
     report::Outcome,
-    resolve::{BodyBytes, BodyReservation, FetchFailure, rest_while_assigned},
+    resolve::{
+        AdmittedFetch, BodyBytes, BodyReservation, FetchFailure, OfferedPatch, rest_while_assigned,
+    },
     sink::{MatchedEnvelope, Sink as _},
 };
 
@@ -29,8 +31,13 @@ impl EngineContext {
     pub(super) async fn fetch_and_examine(
         &self,
         mut request: BodyRequest,
-        reservation: BodyReservation,
+        admitted: AdmittedFetch,
     ) -> Result<RecordResult, Fault> {
+        let AdmittedFetch {
+            reservation,
+            patch,
+            announced,
+        } = admitted;
         if self.has_applied(&mut request.wanted).await {
             self.end_as_duplicate(request);
             return Ok(RecordResult::Ended);
@@ -40,7 +47,10 @@ impl EngineContext {
         // Otherwise, later records could take the memory, and no record could continue.
         let is_awaited = self.order == ConsumeOrder::Partition && !self.sink.keeps_newest();
         let kept = is_awaited.then(|| Arc::clone(&reservation));
-        self.try_fetch(request, reservation, kept).await
+        let fetched = self.try_fetch(&request, patch, reservation).await;
+        // The next edit of the feature need not wait for the check of this body.
+        drop(announced);
+        self.go_on(request, fetched, kept).await
     }
 
     /// Adds the digest of the areas near an envelope, and returns whether the sink has applied its
@@ -69,20 +79,36 @@ impl EngineContext {
         self.end(request.in_flight.ticket, outcome);
     }
 
-    /// Fetches and checks the body of a record, or only its part near the areas. If the body is
-    /// missing, the record keeps the memory `kept` while it waits.
+    /// Fetches the body of a record: as a patch, as its part near the areas, or whole.
     async fn try_fetch(
         &self,
-        request: BodyRequest,
+        request: &BodyRequest,
+        patch: Option<OfferedPatch>,
         reservation: Arc<BodyReservation>,
+    ) -> Result<FetchResult, FetchFailure> {
+        match self.take_shortcut(request, patch, &reservation).await {
+            Some(fetched) => Ok(fetched),
+            None => self
+                .fetch(request, reservation)
+                .await
+                .map(FetchResult::Whole),
+        }
+    }
+
+    /// Continues with a record after its fetch. If the body is missing, the record keeps the memory
+    /// `kept` while it waits.
+    async fn go_on(
+        &self,
+        request: BodyRequest,
+        fetched: Result<FetchResult, FetchFailure>,
         kept: Option<Arc<BodyReservation>>,
     ) -> Result<RecordResult, Fault> {
-        if let ChunkResult::Checked(kind) = self.fetch_chunks(&request, &reservation).await {
-            let change = kind.map(|kind| request.wanted.into_change(request.position, kind));
-            return Ok(self.examined(request.in_flight, change));
-        }
-        match self.fetch(&request, reservation).await {
-            Ok(body) => {
+        match fetched {
+            Ok(FetchResult::Checked(kind)) => {
+                let change = kind.map(|kind| request.wanted.into_change(request.position, kind));
+                Ok(self.examined(request.in_flight, change))
+            }
+            Ok(FetchResult::Whole(body)) => {
                 self.examine(request.in_flight, request.wanted, body, request.position)
                     .await
             }
@@ -199,7 +225,9 @@ impl EngineContext {
                     (slot, Arc::new(reservation))
                 }
             };
-            match self.try_fetch(request, reservation, kept).await? {
+            // The patch has had its attempt.
+            let fetched = self.try_fetch(&request, None, reservation).await;
+            match self.go_on(request, fetched, kept).await? {
                 RecordResult::DelayedRecord(again) => {
                     // The store has the body now, but fails for it.
                     if again.failed.fault.kind != failed.fault.kind {

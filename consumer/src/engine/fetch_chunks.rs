@@ -49,11 +49,12 @@ pub(super) enum ChunkResult {
 
 impl EngineContext {
     /// Fetches the chunks near the areas, and compares them with the areas. Retries while the store
-    /// is unavailable.
+    /// is unavailable. With `patch_bytes`, fetches them only if they are shorter than that patch.
     pub(super) async fn fetch_chunks(
         &self,
         request: &BodyRequest,
         reservation: &Arc<BodyReservation>,
+        patch_bytes: Option<u64>,
     ) -> ChunkResult {
         let BodyRequest { wanted, claim, .. } = request;
         if !self.can_fetch_chunks(wanted, *claim).await {
@@ -62,7 +63,8 @@ impl EngineContext {
         let mut attempts = 0;
         loop {
             attempts += 1;
-            let fault = match self.examine_chunks(wanted, *claim, reservation).await {
+            let examining = self.examine_chunks(wanted, *claim, reservation, patch_bytes);
+            let fault = match examining.await {
                 Ok(result) => return result,
                 Err(fault) => fault,
             };
@@ -111,6 +113,7 @@ impl EngineContext {
         wanted: &MatchedEnvelope,
         claim: ClaimCheck,
         reservation: &Arc<BodyReservation>,
+        patch_bytes: Option<u64>,
     ) -> Result<ChunkResult, Fault> {
         let areas = Arc::clone(&wanted.areas);
         let started = Stopwatch::start();
@@ -122,7 +125,9 @@ impl EngineContext {
             .sink
             .memory_for(claim.length, wanted.envelope.vertex_count);
         let max_bytes = sink / SHARE_OF_SINK;
-        let body = self.resolver.resolve_chunks(claim, max_bytes, boxes);
+        let body = self
+            .resolver
+            .resolve_chunks(claim, max_bytes, patch_bytes, boxes);
         let Some(body) = body.await? else {
             return Ok(ChunkResult::NeedsWholeBody);
         };

@@ -9,7 +9,8 @@
 //!      │    ├─ slots.rs          waits until the partition may fetch another body, and for its memory
 //!      │    ├─ applied_check.rs  asks the sink whether it has applied the event before
 //!      │    ├─ fetch_body.rs     fetches the body, or waits for it
-//!      │    ├─ fetch_chunks.rs   instead, fetches only the chunks near the areas
+//!      │    ├─ fetch_patch.rs    instead, applies a patch to an earlier body in the cache
+//!      │    ├─ fetch_chunks.rs   or fetches only the chunks near the areas
 //!      │    └─ check_body.rs     compares the body with the envelope and the areas
 //!      └─ outcome.rs   ends records without a change, and writes dead letters ▶ offset advances
 //!      │
@@ -28,6 +29,7 @@ mod decode;
 mod delayed;
 mod fetch_body;
 mod fetch_chunks;
+mod fetch_patch;
 mod keeper;
 mod outcome;
 mod partition;

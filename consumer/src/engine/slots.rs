@@ -6,13 +6,14 @@
 use std::{future::ready, sync::Arc};
 
 use futures_util::{FutureExt as _, future::BoxFuture};
-use geoclaim_common::Fault;
+use geoclaim_common::{Fault, patch::PatchCheck};
 use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore},
     task::JoinSet,
 };
 
 use super::record::{EngineContext, RecordResult, SlowWork};
+use crate::sink::Sink as _;
 
 /// Maximum number of records of a partition that wait for a body, or for an earlier record.
 ///
@@ -91,14 +92,16 @@ impl EngineContext {
             }
         };
         let slot = slots.for_fetch().await;
-        let vertex_count = request.wanted.envelope.vertex_count;
-        let admitted = self.admit(request.claim, vertex_count).await;
+        let (claim, envelope) = (request.claim, &request.wanted.envelope);
+        let applying = self.sink.memory_for(claim.length, envelope.vertex_count);
+        let patch = PatchCheck::of(envelope);
+        let admitted = self.resolver.admit(claim, patch, applying).await;
         let context = Arc::clone(self);
         let work = match admitted {
             // Fencing: the partition was revoked during the wait.
             _ if request.in_flight.ticket.is_fenced() => ready(Ok(RecordResult::Ended)).boxed(),
-            Ok(reservation) => {
-                in_task(async move { context.fetch_and_examine(*request, reservation).await })
+            Ok(admitted) => {
+                in_task(async move { context.fetch_and_examine(*request, admitted).await })
             }
             Err(fault) => {
                 let in_flight = request.in_flight;

@@ -51,6 +51,17 @@ impl BodyBudgets {
     /// [`FaultKind::TooLarge`] if the body exceeds the limit for one body, or if the sink needs
     /// more memory for it than the budget has. Nothing has been fetched or allocated then.
     pub async fn admit(&self, claim: ClaimCheck, applying: u64) -> Result<BodyReservation, Fault> {
+        self.admit_at_least(claim, applying, 0).await
+    }
+
+    /// Does the same, and reserves at least `least_bytes` of memory. They serve work that ends before
+    /// that of the sink begins. All memory is taken at once, because a second wait could deadlock.
+    pub(super) async fn admit_at_least(
+        &self,
+        claim: ClaimCheck,
+        applying: u64,
+        least_bytes: u64,
+    ) -> Result<BodyReservation, Fault> {
         if claim.length > self.max_bytes {
             return Err(Fault::new(
                 FaultKind::TooLarge,
@@ -88,8 +99,14 @@ impl BodyBudgets {
             } else {
                 claim.length
             };
-        let memory = self.memory.take(held.saturating_add(applying)).await;
+        let needed = held.saturating_add(applying).max(least_bytes);
+        let memory = self.memory.take(needed).await;
         Ok(BodyReservation { memory, files })
+    }
+
+    /// Returns the memory for all bodies, in bytes.
+    pub(super) fn memory_bytes(&self) -> u64 {
+        self.memory.all_bytes()
     }
 
     /// Returns the memory that is reserved for bodies, in bytes.

@@ -33,10 +33,13 @@ const SHRUNK: f64 = 0.9;
 /// can also have added bodies.
 const UNMEASURED: f64 = 1.0 / 16.0;
 
+/// Time for which a replaced body counts as unused: ten years.
+const REPLACED_AGE: Duration = Duration::from_secs(10 * 365 * 86_400);
+
 /// Cache of bodies in a local directory, with a maximum size.
 ///
-/// When it is full, it deletes the bodies that were not used for the longest time. Each process can
-/// exceed the maximum size by a sixteenth.
+/// When it is full, it deletes the bases of applied patches, and then the bodies that were not used
+/// for the longest time. Each process can exceed the maximum size by a sixteenth.
 #[derive(Debug)]
 pub struct BodyCache {
     folder: PathBuf,
@@ -139,11 +142,21 @@ impl BodyCache {
 
     /// Sets the time at which a body was last used.
     async fn mark_used(&self, claim: ClaimCheck) {
+        self.set_last_use(claim, Duration::ZERO).await;
+    }
+
+    /// Makes a body one of the first to be deleted, because a later one has replaced it. Otherwise the
+    /// old versions of a feature that changes often would displace the bases of all others.
+    pub(super) async fn mark_replaced(&self, claim: ClaimCheck) {
+        self.set_last_use(plain(claim), REPLACED_AGE).await;
+    }
+
+    async fn set_last_use(&self, claim: ClaimCheck, age: Duration) {
         let Ok(path) = self.files.path_to_filesystem(&claim.key()) else {
             return;
         };
         let since_epoch = SystemClock.now().as_millis().unsigned_abs();
-        let time = UNIX_EPOCH + Duration::from_millis(since_epoch);
+        let time = UNIX_EPOCH + Duration::from_millis(since_epoch).saturating_sub(age);
         let mark = move || File::open(path)?.set_modified(time);
         if let Ok(Err(error)) = tokio::task::spawn_blocking(mark).await {
             telemetry::minor_failure("mark a body of the cache as used", &error);

@@ -7,6 +7,8 @@
 mod admit;
 mod body;
 mod cache;
+mod patch;
+mod running;
 
 use std::{
     collections::HashMap,
@@ -33,6 +35,8 @@ use crate::{dead_letter::FinalFault, report::ConsumeCounters};
 pub use admit::{BodyBudgets, BodyReservation};
 pub use body::{BodyBytes, ClippedBody, FetchedBody, PartialBody};
 pub use cache::BodyCache;
+pub(crate) use patch::{AdmittedFetch, OfferedPatch};
+use running::RunningFetches;
 
 type SharedFetch = OnceCell<Arc<FetchedBody>>;
 
@@ -85,6 +89,7 @@ pub struct Resolver {
     budgets: BodyBudgets,
     cache: Option<Arc<BodyCache>>,
     flights: Mutex<HashMap<Digest, Weak<SharedFetch>>>,
+    running: RunningFetches,
     counters: Arc<ConsumeCounters>,
 }
 
@@ -104,6 +109,7 @@ impl Resolver {
             budgets,
             cache: None,
             flights: Mutex::default(),
+            running: RunningFetches::default(),
             counters,
         }
     }
@@ -166,10 +172,7 @@ impl Resolver {
         since: Timestamp,
         assignment: &Assignment,
     ) -> Result<Body, FetchFailure> {
-        if let Some(cache) = &self.cache
-            && let Some(body) = cache.get(claim, self.keeping(claim)).await
-        {
-            self.counters.count_saved(claim.stored_length());
+        if let Some(body) = self.cached(claim).await {
             return Ok(body);
         }
         let started = Stopwatch::start();
@@ -180,6 +183,17 @@ impl Resolver {
             cache.put(&body).await;
         }
         Ok(body)
+    }
+
+    /// Returns a body from the cache.
+    async fn cached(&self, claim: ClaimCheck) -> Option<Body> {
+        let body = self.cache.as_ref()?.get(claim, self.keeping(claim)).await?;
+        self.counters.count_saved(claim.stored_length());
+        Some(body)
+    }
+
+    pub(crate) fn has_cache(&self) -> bool {
+        self.cache.is_some()
     }
 
     /// Returns whether the cache has a body.
@@ -201,7 +215,8 @@ impl Resolver {
     /// these boxes from the chunk table.
     ///
     /// Returns `None` if the whole body should be fetched, for example because the text of the
-    /// chunks is too long. Does not retry, and does not count the body as fetched.
+    /// chunks is too long, or because a patch of `patch_bytes` is not longer than they are. Does not
+    /// retry, and does not count the body as fetched.
     ///
     /// # Errors
     /// Returns the errors of `boxes`, [`ChunkReader::open`] and [`ChunkReader::read`].
@@ -209,6 +224,7 @@ impl Resolver {
         &self,
         claim: ClaimCheck,
         max_bytes: u64,
+        patch_bytes: Option<u64>,
         boxes: impl Fn(&ChunkTable) -> Result<Option<Vec<[f64; 4]>>, Fault>,
     ) -> Result<Option<ReducedBody>, Fault> {
         let max_bytes = match self.budgets.spool_for(claim) {
@@ -218,7 +234,12 @@ impl Resolver {
         };
         let reader = ChunkReader::open(&self.store, claim).await?;
         let table_bytes = reader.fetched_bytes();
-        let body = match boxes(reader.table())? {
+        let are_shorter = |boxes: &Vec<[f64; 4]>| match patch_bytes {
+            Some(patch) => reader.bytes_of_chunks(boxes).is_some_and(|it| it < patch),
+            None => true,
+        };
+        let boxes = boxes(reader.table())?.filter(are_shorter);
+        let body = match boxes {
             Some(boxes) => reader.read(&boxes, max_bytes).await?,
             None => None,
         };

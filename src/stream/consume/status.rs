@@ -13,7 +13,7 @@ use geoclaim_common::{
     clock::Stopwatch,
     telemetry::{JobGauges, metrics::COPY_INCOMPLETE},
 };
-use geoclaim_consumer::{ConsumeCounters, ConsumeReport, Omissions};
+use geoclaim_consumer::{ConsumeCounters, ConsumeReport, Omissions, PatchCounts};
 use parking_lot::Mutex;
 
 use super::questions::CatchUpQuestions;
@@ -29,6 +29,8 @@ pub struct Consumed {
     pub report: ConsumeReport,
     /// Features that the sink lacks, or has in another form than they were published.
     pub omissions: Omissions,
+    /// Patches that were applied, and those that could not be used.
+    pub patches: PatchCounts,
     /// Whether a shutdown stopped a job that should have read the topic to its end.
     pub interrupted: bool,
     /// Why the copy may differ from the published state, if the job knows that it may.
@@ -144,6 +146,7 @@ impl ConsumeStatus {
         Consumed {
             report: self.counters.report(self.started.elapsed().as_secs_f64()),
             omissions: self.counters.omissions(),
+            patches: self.counters.patches(),
             interrupted: false,
             needs_log: false,
             gap: *self.copy.gap.lock(),

@@ -114,8 +114,8 @@ pub(crate) struct ConsumeArgs {
 #[derive(Debug, Args)]
 #[group(skip)]
 pub(crate) struct CacheArgs {
-    /// Keep downloaded bodies in this directory, for later runs and for other consumers on this
-    /// machine
+    /// Keep downloaded bodies in this directory, for later runs, for other consumers on this
+    /// machine, and as the bases of patches
     #[arg(long, value_name = "DIR", env = "GEOCLAIM_BODY_CACHE")]
     cache: Option<PathBuf>,
     /// Maximum size of the cache. If it is full, the bodies that were not used for the longest time

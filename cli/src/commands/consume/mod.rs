@@ -83,6 +83,7 @@ pub(crate) async fn run(args: ConsumeArgs) -> Result<ExitCode, Failure> {
                 .collect(),
             report: consumed.report,
             omissions: consumed.omissions,
+            patches: consumed.patches,
             incomplete: consumed.gap.is_some(),
             interrupted: consumed.interrupted,
             needs_log: consumed.needs_log,

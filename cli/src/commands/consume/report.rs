@@ -1,7 +1,7 @@
 //! Result of `geoclaim consume`, as text or JSON.
 
 use geoclaim::{
-    ConsumeReport, ConsumeStatus, Consumed, Notice, Omissions, SinkOwner,
+    ConsumeReport, ConsumeStatus, Consumed, Notice, Omissions, PatchCounts, SinkOwner,
     consumer::compare::Comparison,
     sink::{DEFAULT_LAYER, OnLeft, SinkUrl},
 };
@@ -16,6 +16,7 @@ pub(super) struct ConsumeOutput {
     #[serde(flatten)]
     pub(super) report: ConsumeReport,
     pub(super) omissions: Omissions,
+    pub(super) patches: PatchCounts,
     /// Whether a signal ended the run before the end of the topic.
     pub(super) interrupted: bool,
     /// Whether the copy may differ from the published state.
@@ -50,6 +51,7 @@ pub(super) fn print(
     letters: &str,
 ) {
     print_counts(&consumed.report, &consumed.omissions, args.on_left);
+    print_patches(&consumed.patches);
     let snapshot_bytes = status.state().bytes_read();
     if snapshot_bytes > 0 {
         let size = output::bytes(snapshot_bytes);
@@ -159,6 +161,21 @@ fn print_counts(report: &ConsumeReport, omissions: &Omissions, on_left: OnLeft) 
             "downloaded {chunk_failures} bodies whole, because their chunks could not be read; the log has the reasons"
         ));
     }
+}
+
+fn print_patches(patches: &PatchCounts) {
+    if patches.applied > 0 {
+        output::line(&format!(
+            "{} of them came as a patch, which saved {}",
+            patches.applied,
+            output::bytes(patches.bytes_saved)
+        ));
+    }
+    let unused = [
+        (&patches.without_base, "without a base in the cache"),
+        (&patches.failed, "failed (the log has the reasons)"),
+    ];
+    print_list("unused patches:", &unused);
 }
 
 /// Prints a line with the counts that are not 0, if there are any.
