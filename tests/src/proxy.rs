@@ -70,6 +70,7 @@ struct ProxyState {
     gets: AtomicU64,
     heads: AtomicU64,
     refusals: AtomicU64,
+    answered_bytes: AtomicU64,
     /// Time at which the line is free again, and the bytes that it has carried.
     line: Mutex<(Instant, u64)>,
 }
@@ -102,6 +103,7 @@ impl Proxy {
             gets: AtomicU64::new(0),
             heads: AtomicU64::new(0),
             refusals: AtomicU64::new(0),
+            answered_bytes: AtomicU64::new(0),
             line: Mutex::new((Instant::now(), 0)),
         };
         let proxy = Self {
@@ -152,6 +154,11 @@ impl Proxy {
     /// Returns the number of bytes that [`ProxyMode::Line`] has forwarded.
     pub fn bytes(&self) -> u64 {
         self.state.line.lock().1
+    }
+
+    /// Returns the number of bytes that the server has sent, in any mode.
+    pub fn answered_bytes(&self) -> u64 {
+        self.state.answered_bytes.load(Ordering::SeqCst)
     }
 
     /// Returns the number of dropped responses, including those still held.
@@ -246,6 +253,8 @@ impl ProxyState {
                 state.carry(received);
             }
             passed.set(passed.get() + received.len());
+            let length = received.len() as u64;
+            state.answered_bytes.fetch_add(length, Ordering::SeqCst);
             if let ProxyMode::Distant {
                 delay,
                 bytes_per_second,

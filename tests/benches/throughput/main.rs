@@ -1,8 +1,10 @@
 //! Throughput benchmarks. `tests/bench` runs all of them, or those that are named:
 //!
 //! ```text
-//! tests/bench [--save] [buildings] [delays] [extents] [discard] [distant] [fetch] [fleet] [growth] [handlers] [memory] [parts] [pauses] [peers] [publish] [router] [scale] [state] [stream] [tables] [topics] [watch]
+//! tests/bench [--save] [buildings] [delays] [extents] [discard] [distant] [edits] [fetch] [fleet] [growth] [handlers] [memory] [parts] [pauses] [peers] [publish] [router] [scale] [state] [stream] [tables] [topics] [watch]
 //! ```
+//!
+//! `peers` includes `edits`.
 //!
 //! Each rate is printed next to a reference rate from the same run. Both are medians of alternating
 //! runs. On a shared machine, only their ratio is meaningful.
@@ -10,6 +12,7 @@
 mod buildings;
 mod delays;
 mod discard;
+mod edits;
 mod extents;
 mod fetch;
 mod figures;
@@ -28,7 +31,7 @@ mod tables;
 mod topics;
 mod watch;
 
-const BENCHMARKS: [(&str, fn()); 21] = [
+const BENCHMARKS: [(&str, fn()); 22] = [
     ("tables", tables::print),
     ("scale", tables::scale::print),
     ("distant", tables::distant::print),
@@ -45,6 +48,7 @@ const BENCHMARKS: [(&str, fn()); 21] = [
     ("parts", parts::print),
     ("pauses", pauses::print),
     ("peers", peers::print),
+    ("edits", edits::print),
     ("publish", publish::print),
     ("router", router::print),
     ("state", state::print),
@@ -54,7 +58,10 @@ const BENCHMARKS: [(&str, fn()); 21] = [
 
 fn main() {
     let arguments = std::env::args().skip(1);
-    let wanted: Vec<String> = arguments.filter(|name| !name.starts_with("--")).collect();
+    let mut wanted: Vec<String> = arguments.filter(|name| !name.starts_with("--")).collect();
+    if wanted.iter().any(|name| name == "peers") {
+        wanted.push("edits".into());
+    }
     let names = BENCHMARKS.map(|(name, _)| name);
     if let Some(unknown) = wanted.iter().find(|name| !names.contains(&name.as_str())) {
         eprintln!(

@@ -30,17 +30,20 @@ use crate::figures::add;
 
 const BODIES: usize = 1_000;
 const RUNS: usize = 5;
-const BUCKET: &str = "peers";
+pub(crate) const BUCKET: &str = "peers";
+
+/// Names of the other libraries, in the order of [`commands`].
+pub(crate) const PEERS: [&str; 2] = ["large-message-serde (Java)", "kaf-s3-connector (Python)"];
 
 /// The other libraries sign their requests, so the store must know their credentials.
-const IDENTITY: &str = r#"{"name":"tests","credentials":[{"accessKey":"geoclaim","secretKey":"geoclaim-tests"}],"actions":["Admin"]}"#;
+pub(crate) const IDENTITY: &str = r#"{"name":"tests","credentials":[{"accessKey":"geoclaim","secretKey":"geoclaim-tests"}],"actions":["Admin"]}"#;
 
 /// Number of regions. Each has every fiftieth body.
 const REGIONS: usize = 50;
 
 /// Seconds to write all bodies, to read them all, and to read those of one region.
 #[derive(Clone, Copy, Debug)]
-struct Seconds {
+pub(crate) struct Seconds {
     write: f64,
     read: f64,
     read_region: f64,
@@ -58,7 +61,6 @@ pub(crate) fn print() {
     };
     let folder = tempfile::tempdir().unwrap();
     write_bodies(folder.path());
-    let programs = workspace().join("tests/benches/peers");
     let mut results: [Vec<Seconds>; 3] = Default::default();
     let mut writes_by_feature = Vec::new();
     for run in 0..RUNS {
@@ -74,13 +76,7 @@ pub(crate) fn print() {
         writes_by_feature.push(write(&topic, apart, folder.path(), EventOrder::Feature));
         let ours = ours(kafka, client(&store), folder.path(), run);
         results[0].push(ours);
-        let mut bakdata = Command::new(&java);
-        bakdata
-            .arg("-cp")
-            .arg(jars.join("*"))
-            .arg(programs.join("BakdataBench.java"));
-        let mut kaf_s3 = Command::new(&python);
-        kaf_s3.arg(programs.join("kaf_s3_bench.py"));
+        let [mut bakdata, mut kaf_s3] = commands(&java, &jars, &python);
         for (place, command) in [(1, &mut bakdata), (2, &mut kaf_s3)] {
             let topic = format!("peer-{place}-{run}");
             kafka.create_topic(&topic, 1, &[]).unwrap();
@@ -104,11 +100,7 @@ pub(crate) fn print() {
             read_region: of(|run| run.read_region),
         }
     });
-    let names = [
-        "geoclaim",
-        "large-message-serde (Java)",
-        "kaf-s3-connector (Python)",
-    ];
+    let names = ["geoclaim", PEERS[0], PEERS[1]];
     for (
         name,
         Seconds {
@@ -140,6 +132,19 @@ pub(crate) fn print() {
             region,
         );
     }
+}
+
+/// Returns the commands that run the other libraries, without their arguments.
+pub(crate) fn commands(java: &Path, jars: &Path, python: &Path) -> [Command; 2] {
+    let programs = workspace().join("tests/benches/peers");
+    let mut bakdata = Command::new(java);
+    bakdata
+        .arg("-cp")
+        .arg(jars.join("*"))
+        .arg(programs.join("BakdataBench.java"));
+    let mut kaf_s3 = Command::new(python);
+    kaf_s3.arg(programs.join("kaf_s3_bench.py"));
+    [bakdata, kaf_s3]
 }
 
 /// Returns a client that signs its requests.
@@ -177,7 +182,7 @@ fn write_bodies(folder: &Path) {
 }
 
 /// Runs a program that prints the seconds for writing and reading. It always reads all bodies.
-fn theirs(command: &mut Command) -> Seconds {
+pub(crate) fn theirs(command: &mut Command) -> Seconds {
     let output = command.output().unwrap();
     let errors = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "{errors}");
