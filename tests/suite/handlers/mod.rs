@@ -6,6 +6,7 @@ mod failures;
 mod histories;
 mod ordering;
 mod own_sinks;
+mod patches;
 #[cfg(feature = "servers")]
 mod service;
 #[cfg(feature = "servers")]
