@@ -172,6 +172,7 @@ pub use {
         pull::{LayerStatus, PullJob, Pulled, SetAsideValue},
         push::{PushJob, Pushed},
         release_cursor::ReleaseCursor,
+        values::{FieldValue, ValueChange},
     },
     maintenance::{CheckedDataset, DatasetCheck, ReleaseSweep, SweptDataset, SweptReleases},
     read::{FeatureChange, FeatureStream, ReadJob, ReadReport, RegionFeature},

@@ -278,7 +278,7 @@ fn run(cli: Cli) -> Result<ExitCode, Failure> {
     let ended = runtime.block_on(cli.command.run(&cli.log));
     // A thread may still wait for standard input. Do not wait for that thread.
     runtime.shutdown_timeout(Duration::from_millis(200));
-    ended
+    ended.and_then(|status| output::answer::check().map(|()| status))
 }
 
 #[cfg(test)]

@@ -8,3 +8,4 @@ pub(crate) mod diff;
 pub(crate) mod pull;
 pub(crate) mod push;
 pub(crate) mod release_cursor;
+pub(crate) mod values;

@@ -45,7 +45,7 @@ impl<T> Given for T {}
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum ReportFormat {
-    /// Text on standard error
+    /// Text: an answer on standard output, a summary of work on standard error
     Text,
     /// JSON on standard output, also for a failure: one object on each line, and with a copy one for each layer
     Json,
@@ -67,6 +67,14 @@ pub(crate) struct ReportArgs {
 impl ReportArgs {
     pub(crate) fn is_json(&self) -> bool {
         self.report == ReportFormat::Json
+    }
+
+    /// Declares that the text of the report is the answer of the command, and so belongs on
+    /// standard output.
+    pub(crate) fn answer_on_stdout(&self) {
+        if !self.is_json() {
+            crate::output::answer::begin();
+        }
     }
 }
 

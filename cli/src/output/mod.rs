@@ -1,5 +1,6 @@
-//! Output for people: styled lines on standard error, results on standard output.
+//! Output for people: messages on standard error, answers and data on standard output.
 
+pub(crate) mod answer;
 mod download;
 pub(crate) mod escape;
 pub(crate) mod failures;
@@ -10,9 +11,10 @@ mod traces;
 #[cfg(not(feature = "opentelemetry"))]
 #[path = "no_traces.rs"]
 mod traces;
+pub(crate) mod values;
 
 use std::{
-    io::{self, IsTerminal, Write},
+    io::{self, BufWriter, IsTerminal, Write},
     path::Path,
     sync::LazyLock,
     time::Duration,
@@ -96,9 +98,12 @@ pub(crate) fn counted(count: u64, one: &str, several: &str) -> String {
     format!("{count} {what}")
 }
 
-/// Prints a line of a report.
+/// Prints a line of a report: to standard error, unless the report is the [`answer`].
 pub(crate) fn line(message: &str) {
-    print("INFO", message, || message.to_owned());
+    match answer::has_begun() {
+        true => answer::print(message),
+        false => print("INFO", message, || message.to_owned()),
+    }
 }
 
 /// Prints a message to standard error: its text for people, or a line of the log in JSON.
@@ -150,10 +155,33 @@ pub(crate) fn strong(word: impl ToString) -> String {
 
 /// Prints one JSON object as a line on standard output.
 pub(crate) fn json<T: Serialize>(value: &T) -> Result<(), Failure> {
-    let mut line =
-        serde_json::to_string(value).map_err(|error| Failure::wrong(error.to_string()))?;
-    line.push('\n');
-    out(&line)
+    let mut line = BufWriter::new(StandardOutput { is_patient: false });
+    let mut serializer = serde_json::Serializer::with_formatter(&mut line, PrintableJson);
+    value
+        .serialize(&mut serializer)
+        .map_err(io::Error::from)
+        .and_then(|()| line.write_all(b"\n"))
+        .and_then(|()| line.flush())
+        .map_err(unwritten)
+}
+
+/// Compact JSON with an escape for each character that a terminal would obey.
+struct PrintableJson;
+
+impl serde_json::ser::Formatter for PrintableJson {
+    fn write_string_fragment<W: Write + ?Sized>(&mut self, out: &mut W, text: &str) -> io::Result<()> {
+        let mut start = 0;
+        // JSON itself has escaped the control characters of ASCII.
+        for (at, character) in text.char_indices().filter(|(_, it)| *it > '~' && is_unprintable(*it)) {
+            write!(out, "{}\\u{:04x}", &text[start..at], u32::from(character))?;
+            start = at + character.len_utf8();
+        }
+        out.write_all(&text.as_bytes()[start..])
+    }
+
+    fn write_raw_fragment<W: Write + ?Sized>(&mut self, out: &mut W, json: &str) -> io::Result<()> {
+        self.write_string_fragment(out, json)
+    }
 }
 
 /// Standard output. A write ends the program silently if the reader has closed the pipe.
@@ -203,7 +231,11 @@ fn unless_closed<T>(written: io::Result<T>) -> io::Result<T> {
 pub(crate) fn out(text: &str) -> Result<(), Failure> {
     StandardOutput { is_patient: false }
         .write_all(text.as_bytes())
-        .map_err(|error| Failure::wrong(format!("cannot write to standard output: {error}")))
+        .map_err(unwritten)
+}
+
+fn unwritten(error: io::Error) -> Failure {
+    Failure::wrong(format!("cannot write to standard output: {error}"))
 }
 
 /// Formats a number of bytes, such as `3.0 MB`.
@@ -234,12 +266,17 @@ pub(crate) fn one_line(text: &str) -> String {
     printable(text).replace('\n', "\\n")
 }
 
+/// Returns whether a character is a control character or a bidirectional override.
+fn is_unprintable(character: char) -> bool {
+    character.is_control()
+        || matches!(character, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
+}
+
 /// Escapes control characters and bidirectional overrides. A hostile record can contain them.
 pub(crate) fn printable(text: &str) -> String {
-    let changes_order = |character| matches!(character, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
     text.chars()
         .flat_map(|character| {
-            let escaped = character.is_control() && character != '\n' || changes_order(character);
+            let escaped = is_unprintable(character) && character != '\n';
             let plain = (!escaped).then_some(character);
             plain.into_iter().chain(
                 escaped

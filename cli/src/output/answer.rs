@@ -1,0 +1,42 @@
+//! Sends the lines of a report to standard output, for a command whose text is its answer.
+
+use std::{
+    io::{self, IsTerminal as _},
+    sync::atomic::{AtomicBool, Ordering::Relaxed},
+};
+
+use parking_lot::Mutex;
+
+use super::{broken, out, progress};
+use crate::failure::Failure;
+
+static IS_ANSWERING: AtomicBool = AtomicBool::new(false);
+
+/// The first write that has failed. No further line is written then.
+static FAILURE: Mutex<Option<Failure>> = Mutex::new(None);
+
+/// Makes each further [line](super::line) a part of the answer.
+pub(crate) fn begin() {
+    IS_ANSWERING.store(true, Relaxed);
+}
+
+pub(super) fn has_begun() -> bool {
+    IS_ANSWERING.load(Relaxed)
+}
+
+pub(super) fn print(text: &str) {
+    let line = match io::stdout().is_terminal() {
+        true => broken(text, console::Term::stdout().size().1.into()),
+        // The styles were chosen for standard error.
+        false => console::strip_ansi_codes(text).into_owned(),
+    };
+    let mut failure = FAILURE.lock();
+    if failure.is_none() {
+        progress::above(|| *failure = out(&(line + "\n")).err());
+    }
+}
+
+/// Fails if a line of the answer could not be written.
+pub(crate) fn check() -> Result<(), Failure> {
+    FAILURE.lock().take().map_or(Ok(()), Err)
+}
