@@ -196,7 +196,7 @@ pub use {
 #[cfg(all(feature = "parquet", any(feature = "kafka", feature = "gpkg")))]
 pub use {
     dataset::{
-        diff::{DiffJob, TableDiff},
+        diff::{DiffDetail, DiffJob, FeatureDiff, FeatureDiffKind, TableDiff},
         push::PushPreview,
     },
     read::export::{ExportFormat, ExportTable, RowOrder, TableBuilder, TablePartition},

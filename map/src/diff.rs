@@ -14,6 +14,7 @@ use serde_json::value::RawValue;
 
 use crate::{
     Line, Outline,
+    excerpt::excerpt,
     page::{filled, script_json},
     shape::rounded,
 };
@@ -31,8 +32,9 @@ const CELLS: f64 = 1e5;
 /// Maximum number of points of a geometry.
 const MAX_POINTS: usize = 1_000;
 
-/// Maximum number of characters of a value.
-const MAX_CHARACTERS: usize = 1_000;
+/// Maximum number of points of a neighbour, and the bytes after which no more of them are kept.
+const MAX_NEIGHBOUR_POINTS: usize = 200;
+const MAX_NEIGHBOUR_BYTES: usize = 8_000_000;
 
 /// Page that shows where features were added, changed and deleted, with their old and new values.
 ///
@@ -53,6 +55,9 @@ pub struct DiffMap {
     /// One line of JSON for each mark. The script parses only the lines that it shows.
     details: String,
     dots: DotGrid,
+    name_column: Option<String>,
+    /// One line of JSON for each unchanged feature, with its bounding box and its shape.
+    neighbours: String,
 }
 
 impl DiffMap {
@@ -67,6 +72,28 @@ impl DiffMap {
             marks: Vec::new(),
             details: String::new(),
             dots: DotGrid::default(),
+            name_column: None,
+            neighbours: String::new(),
+        }
+    }
+
+    /// Sets the column that has the names of the features.
+    #[must_use]
+    pub fn with_names(mut self, column: Option<String>) -> Self {
+        self.name_column = column;
+        self
+    }
+
+    /// Adds an unchanged GeoJSON Feature in WGS 84. The page draws it in grey, and has none of its
+    /// values. Beyond 8 MB of them, further ones are ignored.
+    pub fn add_neighbour(&mut self, feature: &[u8]) {
+        if self.neighbours.len() >= MAX_NEIGHBOUR_BYTES {
+            return;
+        }
+        let lines = lines_of(feature, MAX_NEIGHBOUR_POINTS);
+        if let Some(bbox) = box_around(&lines) {
+            self.neighbours += &script_json(&(bbox, compact(&lines)));
+            self.neighbours.push('\n');
         }
     }
 
@@ -95,7 +122,11 @@ impl DiffMap {
             marks: &self.marks,
             dots: self.dots.centres(),
         });
-        let data = [("diff", index.as_str()), ("changes", self.details.as_str())];
+        let data = [
+            ("diff", index.as_str()),
+            ("changes", self.details.as_str()),
+            ("neighbours", self.neighbours.as_str()),
+        ];
         let template = include_str!("../web/diff.html");
         filled(template, &self.title, &self.summary, &data)
     }
@@ -115,12 +146,15 @@ impl DiffMap {
             return;
         }
         self.marks.push((kind, bbox));
+        let name_of = |side: &DiffSide| side.name(self.name_column.as_deref()?);
+        let name = name_of(side).or_else(|| name_of(old?));
         self.details += &script_json(&(
-            &side.id,
+            side.id.as_deref().map(|id| excerpt(id, None)),
             &side.changed,
             rows(old, side),
             compact(&side.lines),
             old_lines.map(compact),
+            name,
         ));
         self.details.push('\n');
     }
@@ -163,19 +197,29 @@ impl DiffSide {
         let kind = serde_json::from_str(members.next()?.1.get()).ok()?;
         let is_old = members.next()?.1.get() == "\"old\"";
         let changed = serde_json::from_str(members.next()?.1.get()).unwrap_or_default();
-        let mut outline = Outline::new(MAX_POINTS);
-        let lines = match scan(feature, &ScanOptions::default(), &mut outline) {
-            Ok(_) => outline.rounded(),
-            Err(_) => Vec::new(),
-        };
         Some(Self {
             kind,
             is_old,
             id: parsed.id.and_then(shown),
             changed,
             values: members.map(|(name, value)| (name, shown(value))).collect(),
-            lines,
+            lines: lines_of(feature, MAX_POINTS),
         })
+    }
+
+    /// Returns the value in a column, unless it is blank.
+    fn name(&self, column: &str) -> Option<String> {
+        let (_, value) = self.values.iter().find(|(name, _)| name == column)?;
+        let name = value.as_deref().filter(|it| !it.trim().is_empty())?;
+        Some(excerpt(name, None))
+    }
+}
+
+fn lines_of(feature: &[u8], max_points: usize) -> Vec<Line> {
+    let mut outline = Outline::new(max_points);
+    match scan(feature, &ScanOptions::default(), &mut outline) {
+        Ok(_) => outline.rounded(),
+        Err(_) => Vec::new(),
     }
 }
 
@@ -219,20 +263,15 @@ impl<'de> Visitor<'de> for InOrder {
 /// Returns a value as text for people; `None` for null.
 fn shown(value: &RawValue) -> Option<String> {
     let json = value.get();
-    let mut text = match json.as_bytes().first() {
-        Some(b'n') => return None,
-        Some(b'"') => serde_json::from_str(json).unwrap_or_else(|_| json.to_owned()),
-        _ => json.to_owned(),
-    };
-    if let Some((end, _)) = text.char_indices().nth(MAX_CHARACTERS) {
-        text.truncate(end);
-        text.push('…');
+    match json.as_bytes().first() {
+        Some(b'n') => None,
+        Some(b'"') => Some(serde_json::from_str(json).unwrap_or_else(|_| json.to_owned())),
+        _ => Some(json.to_owned()),
     }
-    Some(text)
 }
 
 /// Returns `[name, value]` for each column, or `[name, new, old]` if its value differs.
-fn rows<'a>(old: Option<&'a DiffSide>, side: &'a DiffSide) -> Vec<Vec<Option<&'a str>>> {
+fn rows<'a>(old: Option<&'a DiffSide>, side: &'a DiffSide) -> Vec<Vec<Option<String>>> {
     let pair = |(name, value): &'a (String, Option<String>)| (name.as_str(), value.as_deref());
     let old_values = || old.into_iter().flat_map(|old| &old.values).map(pair);
     let before: HashMap<&str, Option<&str>> = old_values().collect();
@@ -241,10 +280,12 @@ fn rows<'a>(old: Option<&'a DiffSide>, side: &'a DiffSide) -> Vec<Vec<Option<&'a
     let dropped = dropped.map(|(name, _)| (name, None));
     let row = |(name, value): (&'a str, Option<&'a str>)| {
         let earlier = before.get(name).copied().flatten();
+        let name = Some(name.to_owned());
+        let short = |value: Option<&str>, other| value.map(|it| excerpt(it, other));
         if old.is_some() && earlier != value {
-            vec![Some(name), value, earlier]
+            vec![name, short(value, earlier), short(earlier, value)]
         } else {
-            vec![Some(name), value]
+            vec![name, short(value, None)]
         }
     };
     let values = side.values.iter().map(pair);
@@ -365,7 +406,7 @@ mod tests {
         assert_eq!((map.counts, map.unplaced), ([1, 0, 0], 1));
         let html = map.html();
         assert!(!html.contains("<img src=x"));
-        assert_eq!(html.matches("</script>").count(), 4);
+        assert_eq!(html.matches("</script>").count(), 5);
         assert_eq!(html.matches(crate::SCRIPT).count(), 1);
     }
 

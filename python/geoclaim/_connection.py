@@ -548,12 +548,13 @@ class Connection:
         since: int | str | None = None,
         copy: FilePath | None = None,
         layer: str | None = None,
+        all_changes: bool = False,
     ) -> geopandas.GeoDataFrame:
         """Returns the changes between two releases, by default the last two, in EPSG:4326.
 
         The index has the ids. The first columns are `change` (`added`, `changed` or `deleted`), `side` (`old` or `new`),
-        and `changed`, a list of columns. A changed feature has a row for each side. `attrs` has the counts. Of several
-        tables, `table` chooses one.
+        and `changed`, a list of columns. A changed feature has a row for each side. `attrs` has the counts, and in
+        `changes` the first features with their names and their old and new values. Of several tables, `table` chooses one.
 
         Args:
             old: Release with the old values. With 0, all features are added.
@@ -562,9 +563,11 @@ class Connection:
                 `attrs["cursor"]` is the value for the next call. Only a cursor notices a restored store.
             copy: A pulled copy. The frame has what its next `pull` will change, within its selection.
             layer: Layer of that copy. Default: the name of the dataset.
+            all_changes: Whether `attrs["changes"]` lists all features. The rows of the frame always have all.
         """
         chosen = area_of(aoi, clip=False, tables=_chosen(table), aoi_where=aoi_where, where=where, columns=_chosen(columns))
-        return self._changes_of(self._topic.diff(sides_of(old, new, since, copy, layer), chosen))
+        sides = {**sides_of(old, new, since, copy, layer), "all_changes": all_changes}
+        return self._changes_of(self._topic.diff(sides, chosen))
 
     def preview(
         self,

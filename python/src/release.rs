@@ -80,6 +80,8 @@ pub(crate) struct DiffArguments {
     pub(crate) since: Option<String>,
     pub(crate) copy: Option<String>,
     pub(crate) layer: Option<String>,
+    /// Whether the report lists all changes.
+    pub(crate) all_changes: bool,
 }
 
 /// Returns the store and the name of the dataset at an address.
@@ -247,7 +249,7 @@ pub(crate) fn push(
         });
         let work = async {
             Ok(match release.previews {
-                true => job.preview().await.map(|it| of_diff(it.diff)),
+                true => job.preview().await.map(|it| of_diff(it.diff, false)),
                 false => job.await.map(|it| outcome(&it, None)),
             })
         };
@@ -282,9 +284,15 @@ pub(crate) fn parsed<T: FromStr<Err = Fault>>(
     text.map(str::parse).transpose().map_err(wrong)
 }
 
-pub(crate) fn of_diff(diff: geoclaim::TableDiff) -> PyResult<crate::job::JobOutcome> {
+pub(crate) fn of_diff(
+    diff: geoclaim::TableDiff,
+    lists_all: bool,
+) -> PyResult<crate::job::JobOutcome> {
     diff.check_one_table().map_err(exception)?;
-    let (report, gap, _) = outcome(&diff, None)?;
+    let (report, gap, _) = match lists_all {
+        true => outcome(&diff.with_all_changes(), None)?,
+        false => outcome(&diff, None)?,
+    };
     Ok((
         report,
         gap,

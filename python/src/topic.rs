@@ -361,7 +361,7 @@ impl PythonTopic {
                 let job = areas.of_pull(job)?;
                 let progress = job.progress();
                 control.show(move || progress.to_string());
-                release::of_diff(control.run(job.diff()).await?)
+                release::of_diff(control.run(job.diff()).await?, sides.all_changes)
             });
         }
         let job = self.read_job();
@@ -371,7 +371,7 @@ impl PythonTopic {
                 Some(cursor) => job.diff_after(cursor),
                 None => job.diff_between(old, new),
             };
-            release::of_diff(control.run(job).await?)
+            release::of_diff(control.run(job).await?, sides.all_changes)
         })
     }
 

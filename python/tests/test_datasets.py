@@ -51,6 +51,9 @@ def test_a_bad_night_is_seen_and_undone(dataset: geoclaim.Connection, parcels: G
         rows = list(zip(changes.index, changes.change, changes.side, changes.owner))
         assert rows == [("3", "deleted", "old", "owner 3"), ("5", "changed", "old", "owner 5"), ("5", "changed", "new", "nobody")]
         assert changes.attrs["columns"] == {"owner": 1}
+        assert changes.attrs["changes"][1]["values"] == [{"column": "owner", "old": "owner 5", "new": "nobody"}]
+    listed = dataset.diff(0, 1, all_changes=True).attrs["changes"]
+    assert [it["id"] for it in listed] == [str(it) for it in sorted(parcels.parcel_id)]
     assert dataset.status("copy.gpkg")["layers"][0]["behind"] == 1
     assert dataset.rollback(1).release == 3
     assert [it["number"] for it in dataset.status()["releases"]] == [3, 2, 1]

@@ -84,9 +84,16 @@ impl RegionFeature {
     }
 
     pub(crate) fn of_row(rows: &Rows, row: usize, form: PropertyForm) -> Self {
-        let geometry = rows.geometry(row);
         Self {
             properties: form.properties(rows, row),
+            ..Self::shape_of_row(rows, row)
+        }
+    }
+
+    /// Returns a row without its properties.
+    pub(crate) fn shape_of_row(rows: &Rows, row: usize) -> Self {
+        let geometry = rows.geometry(row);
+        Self {
             wkb: geometry.map(Bytes::copy_from_slice),
             bounds: geometry.and_then(wkb::bounds).flatten(),
             has_number_id: rows.flags.value(row) & RowHead::NUMBER_ID != 0,

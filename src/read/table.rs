@@ -4,7 +4,7 @@
 #![warn(clippy::too_many_lines, clippy::match_bool)]
 
 use std::{
-    collections::HashMap,
+    collections::{HashMap, HashSet},
     sync::{
         Arc,
         atomic::{AtomicU64, Ordering},
@@ -58,6 +58,10 @@ pub(crate) struct RowOrigin {
     pub(crate) held: Option<Arc<HeldGeometries>>,
     /// Whether a row with [`RowHead::SAME_GEOMETRY`] may stay without its geometry.
     pub(crate) omits_same_geometries: bool,
+    /// Ids of the rows whose large geometries the caller has, and knows to be in the areas.
+    pub(crate) known_geometries: HashSet<String>,
+    /// Whether any other row with that flag is known to be outside of them.
+    pub(crate) knows_all_selected: bool,
 }
 
 impl RowOrigin {
@@ -68,6 +72,8 @@ impl RowOrigin {
             has_own_boxes: table.has_own_boxes,
             held: None,
             omits_same_geometries: false,
+            known_geometries: HashSet::new(),
+            knows_all_selected: false,
         }
     }
 }
@@ -266,14 +272,18 @@ impl RowSelector {
         if head.claim.is_none() {
             return self.geometries.judge(head, head.geometry);
         }
-        let is_omitted = self.origin.omits_same_geometries
-            && head.flags & RowHead::SAME_GEOMETRY != 0
-            && self.geometries.contains(head);
-        Ok(if is_omitted {
-            Verdict::Reshaped(None, head.bbox)
-        } else {
-            Verdict::Large
-        })
+        let is_same = head.flags & RowHead::SAME_GEOMETRY != 0;
+        let is_omitted =
+            self.origin.omits_same_geometries && is_same && self.geometries.contains(head);
+        Ok(
+            if is_omitted || self.origin.known_geometries.contains(head.id) {
+                Verdict::Reshaped(None, head.bbox)
+            } else if is_same && self.origin.knows_all_selected {
+                Verdict::Absent
+            } else {
+                Verdict::Large
+            },
+        )
     }
 
     /// Downloads the WKB of some rows at the same time, and passes them on.

@@ -54,6 +54,8 @@ mod lists;
 mod manifest;
 mod memory;
 mod mirror;
+#[cfg(feature = "parquet")]
+mod nearby;
 mod numbers;
 mod part;
 mod place;
@@ -121,7 +123,8 @@ pub(crate) use {
     differing::TableState,
     from_geojson::as_format_1,
     lazy::{LazyBatches, lazy},
+    nearby::{NearbyLimits, distance_to},
     part::free_name,
-    place::ordering_box,
+    place::{edges_of, ordering_box},
     rows::FoldedBatches,
 };

@@ -108,7 +108,7 @@ pub(crate) struct FoldedBatches {
 }
 
 /// Returns the last row of each id.
-fn last_rows(rows: &Rows) -> Result<Rows, Fault> {
+pub(super) fn last_rows(rows: &Rows) -> Result<Rows, Fault> {
     let mut last = Vec::with_capacity(rows.len());
     let all = Vec::from_iter(0..rows.len());
     for same in all.chunk_by(|a, b| rows.id(*a) == rows.id(*b)) {

@@ -68,6 +68,10 @@ class Run:
         assert all(str(it) in self.said for it in words), f"expected {words} in: {self.said}"
         return self
 
+    def answers(self, *words):
+        assert all(str(it) in self.printed for it in words), f"expected {words} in: {self.printed}"
+        return self
+
     @property
     def reports(self):
         return [json.loads(line) for line in self.printed.splitlines()]

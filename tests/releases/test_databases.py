@@ -655,7 +655,7 @@ def test_status_lists_the_tables_and_the_layers(town, file):
         table = town.tables[name]
         assert found["features"] == len(table.rows)
         assert [it["name"] for it in found["columns"] if it["name"] != table.key] == list(table.columns)
-    town.run("status").says(*town.tables, "proprietor", "label")
+    town.run("status").answers(*town.tables, "proprietor", "label")
     [report] = town.program.run("status", file, "--report=json").reports
     layers = {(it["layer"], it["table"], it["behind"]) for it in report["layers"]}
     assert layers == {("my_parcels", "parcels", 1), ("my_uses", "uses", 1)}
@@ -667,7 +667,7 @@ def test_verify_finds_and_repairs_an_edit_in_any_layer(town, office):
     town.program.run("verify", office)
     office.execute("UPDATE uses SET label = 'Mine' WHERE code = 2")
     office.execute("DELETE FROM hydrants WHERE fid = 11")
-    town.program.run("verify", office, code=1).says("uses", "hydrants")
+    town.program.run("verify", office, code=1).answers("uses", "hydrants")
     office.execute("DROP TABLE inspections")
     town.program.run("verify", office, "--repair")
     town.assert_in(office, box=NORTH)
@@ -783,7 +783,7 @@ def test_a_dataset_has_both_spellings_in_each_command(dataset, file):
         program.run("verify", file, *place)
     dataset.assert_in(file)
     program.run("verify", "--sink", file)
-    assert program.run("status", file).says("parcels").said == program.run("status", "--sink", file).said
+    assert program.run("status", file).answers("parcels").printed == program.run("status", "--sink", file).printed
     assert "tables" not in program.pull(file)
 
 

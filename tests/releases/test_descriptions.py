@@ -272,7 +272,7 @@ def test_a_licence_of_the_options_replaces_that_of_each_table(town, file):
     assert [terms_of(file, it) for it in ["parcels", "uses"]] == [("CC0", ATTRIBUTION), ("CC0", None)]
     text = description_of(file, "parcels")[0]
     assert "Boundaries" in text and "we publish" not in text
-    town.run("status").says("Our town", "All that we publish")
+    town.run("status").answers("Our town", "All that we publish")
     town.push("--licence=")
     town.program.pull(file)
     assert [terms_of(file, it) for it in ["parcels", "uses"]] == [(LICENCE, ATTRIBUTION), (None, None)]

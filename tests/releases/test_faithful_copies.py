@@ -48,7 +48,7 @@ def test_verify_finds_another_crs_in_a_geopackage_and_a_pull_undoes_it(dataset, 
     dataset.pull(file, "--to-crs=EPSG:2056")
     right = crs_in(file)
     edit(file, change)
-    dataset.program.run("verify", file, code=1).says("EPSG:2056")
+    dataset.program.run("verify", file, code=1).answers("EPSG:2056")
     dataset.program.run("pull", file).says("its CRS was changed")
     assert crs_in(file) == right
     dataset.program.run("verify", file)
@@ -95,7 +95,7 @@ def test_verify_finds_another_definition_of_a_custom_crs(dataset, copy):
     own = "srs_id > 4326" if is_file else "srid = Find_SRID('public', 'custom', 'geom')"
     [right] = copy.query(f"SELECT {column} FROM {table} WHERE {own}")
     edit(copy, f"UPDATE {table} SET {column} = replace({column}, '8.1', '9.1') WHERE {own}")
-    program.run("verify", copy, code=1).says("another definition")
+    program.run("verify", copy, code=1).answers("another definition")
     if not is_file:
         program.run("verify", copy, "--repair", code=1).says("delete that row")
         copy.execute(f"DELETE FROM {table} WHERE {own}")

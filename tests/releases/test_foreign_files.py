@@ -87,7 +87,7 @@ def test_a_sweep_erases_the_staging_files_of_a_killed_push(dataset):
     for path in paths:
         path.parent.mkdir(parents=True, exist_ok=True)
         path.write_text("private")
-    dataset.program.run("sweep", "--store=store").says("3 files")
+    dataset.program.run("sweep", "--store=store").answers("3 files")
     dataset.program.run("sweep", "--store=store", "--delete", "--keep-releases=1").says("3 files")
     assert not any(it.exists() for it in paths)
 
@@ -104,7 +104,7 @@ def test_a_demo_replaces_no_file_of_the_user(program, name):
 def test_minutes_are_spelled_out_and_months_are_stored_as_days(dataset):
     run, place = dataset.program.run, dataset.place.writing
     run("push", dataset.write(), *place, "--keep-releases=6m").says("warning", "only 6 minutes")
-    run("status", *place).says("keeps releases: 6 minutes")
+    run("status", *place).answers("keeps releases: 6 minutes")
     run("sweep", *place).says("warning", "only 6 minutes")
     for given, stored in [("6mo", "186d"), ("2y", "732d"), ("3w", "21d")]:
         dataset.push(f"--keep-releases={given}")

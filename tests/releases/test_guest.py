@@ -175,7 +175,7 @@ def test_a_role_that_may_only_change_rows_pulls_and_one_that_may_only_read_verif
     copy.execute(f"ALTER ROLE {urlsplit(reader).username} SET default_transaction_read_only = on")
     del dataset.rows["p2"]
     dataset.change()
-    dataset.program.run("verify", reader, code=1).says("1 extra: id p2", "1 different: id p1")
+    dataset.program.run("verify", reader, code=1).answers("1 extra: id p2", "1 different: id p1")
     dataset.program.pull(writer)
     dataset.assert_in(copy)
     copy.execute("DELETE FROM parcels WHERE id = 'p3'")

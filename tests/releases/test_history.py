@@ -169,7 +169,7 @@ def test_a_diff_counts_within_a_selection(night):
     assert changes(diff(night, "--where=size BETWEEN 100 AND 200")) == (1, 1, 3)
     assert counted(diff(night, "--columns=name")) == NIGHT | {"changed": 2, "columns": {"name": 1}}
     run = night.program.run("diff", *night.place.reading)
-    assert all(word in run.printed + run.said for word in ["added", "changed", "deleted", "size", "name", "geometry"])
+    assert all(word in run.printed for word in ["added", "changed", "deleted", "size", "name", "geometry"])
 
 
 @pytest.mark.parametrize("name", ["changes.geojson", "changes.parquet"])

@@ -80,7 +80,7 @@ def test_neither_a_pull_nor_a_repair_overwrites_an_own_column(dataset, copy):
 def test_verify_only_mentions_an_own_column_and_a_repair_keeps_it(dataset, copy):
     dataset.pull(copy)
     add_note(copy)
-    dataset.program.run("verify", "--sink", copy).says("columns of your own", "note")
+    dataset.program.run("verify", "--sink", copy).answers("columns of your own", "note")
     copy.execute("ALTER TABLE parcels DROP COLUMN size")
     [report] = dataset.program.run("verify", "--sink", copy, "--repair", "--report=json").reports
     assert report["own_columns"] == ["note"]

@@ -46,7 +46,7 @@ def test_a_restored_store_behind_a_mirror_is_no_stale_cache(dataset, file):
         dataset.change("p2")
         shutil.copytree(store, mirror, dirs_exist_ok=True)
         program.run("pull", file, code=1).says("--release latest")
-        program.run("status", file).says("restored")
+        program.run("status", file).answers("restored")
     program.pull(file, "--release=latest")
     dataset.assert_in(file)
 
@@ -55,26 +55,27 @@ def test_verify_and_status_take_the_copy_and_name_its_layers(dataset, file):
     dataset.pull(file, WEST)
     dataset.pull(file, "--layer=all")
     file.execute("UPDATE parcels SET size = 0 WHERE id = 'p1'")
-    dataset.program.run("verify", file, code=1).says(
+    dataset.program.run("verify", file, code=1).answers(
         "the layer all is equal", "the layer parcels is not equal", "1 different: id p1"
     )
     reports = dataset.program.run("verify", file, "--report=json", code=1).reports
     assert {it["layer"]: it["is_equal"] for it in reports} == {"all": True, TOPIC: False}
-    dataset.program.run("status", file).says("areas: within 7.95,47,8.45,48")
+    dataset.program.run("status", file).answers("areas: within 7.95,47,8.45,48")
 
 
 def test_a_line_break_in_a_message_or_a_name_begins_no_line(dataset):
     dataset.rows["p1"]["a\n  9  forged"] = 1
     dataset.push("-m", "first\n  8  forged")
-    said = dataset.program.run("status", *dataset.place.reading).says("first\\n  8").said
-    assert not [line for line in said.splitlines() if line.startswith(("  8", "  9"))]
+    printed = dataset.program.run("status", *dataset.place.reading).answers("first\\n  8").printed
+    assert not [line for line in printed.splitlines() if line.startswith(("  8", "  9"))]
 
 
 def test_a_sweep_deletes_what_it_announces_and_names_its_new_release(dataset):
     dataset.change()
     sweep = ["sweep", "--store", dataset.place.path, "--keep-releases=1"]
-    for options in [[], ["--delete"]]:
-        dataset.program.run(*sweep, *options).says("parcels: 2 old releases; the new release 3")
+    line = "parcels: 2 old releases; the new release 3"
+    dataset.program.run(*sweep).answers(line)
+    dataset.program.run(*sweep, "--delete").says(line)
     assert [path.name for path in dataset.place.releases.glob("[0-9]*.json")] == ["3.json"]
 
 

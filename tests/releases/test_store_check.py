@@ -95,11 +95,12 @@ def follow_advice(dataset, run):
     for _ in range(3):
         if run.code == 0:
             return run
-        if "repeat the push with --resend" in run.said:
+        advice = run.printed + run.said
+        if "repeat the push with --resend" in advice:
             dataset.push("--resend")
             run = dataset.program.run("verify", ADDRESS, code=(0, 1))
         else:
-            run = dataset.program.run(*shlex.split(re.search(r"`geoclaim (.*?)`", run.said)[1]), code=(0, 1))
+            run = dataset.program.run(*shlex.split(re.search(r"`geoclaim (.*?)`", advice)[1]), code=(0, 1))
     return run.end()
 
 
@@ -123,7 +124,8 @@ def test_each_damaged_file_is_named_costs_no_other_and_has_a_repair(archive, ori
         damage(path)
         # An empty page of the whole store can be that of someone else.
         is_doubtful = path.exists() and path.name == "index.html" and path.parent != FOLDER
-        run = program.run("verify", ADDRESS, code=int(not is_doubtful)).says(path.relative_to("store").as_posix())
+        run = program.run("verify", ADDRESS, code=int(not is_doubtful))
+        (run.says if is_doubtful else run.answers)(path.relative_to("store").as_posix())
         before = files()
         program.run(*SWEEP, code=(0, 1))
         assert before <= files()
@@ -142,7 +144,7 @@ def test_each_damaged_file_is_named_costs_no_other_and_has_a_repair(archive, ori
 
 def test_a_web_server_is_checked_by_digests(archive, web):
     address = f"{web.url}/releases/{TOPIC}/"
-    archive.program.run("verify", address).says("sound releases: 1 to 5")
+    archive.program.run("verify", address).answers("sound releases: 1 to 5")
     path = part(table(1)["base"]["parts"])
     path.write_bytes(path.read_bytes()[::-1])
     [report] = archive.program.run("verify", address, "--report=json", code=1).reports
@@ -161,7 +163,7 @@ def test_a_gap_stops_only_its_own_dataset_and_can_be_given_up(archive):
     before = files()
     run = archive.program.run(*SWEEP, "--report=json", code=1)
     assert {it.parts[2] for it in before - files()} == {"roads"} and run.reports[0]["error"]["cause"] == "damaged"
-    follow_advice(archive, run).says("releases given up: 3")
+    follow_advice(archive, run).answers("releases given up: 3")
     archive.program.run(*SWEEP)
     assert_has(archive, 1)
 
@@ -187,11 +189,11 @@ def test_a_dataset_without_its_latest_manifest_can_go_back(archive):
     assert files() == before
     for name in ["5.json", "latest.json"]:
         (FOLDER / name).rename(name)
-    follow_advice(archive, archive.program.run("verify", ADDRESS, code=1)).says("sound releases: 1 to 4")
+    follow_advice(archive, archive.program.run("verify", ADDRESS, code=1)).answers("sound releases: 1 to 4")
     assert_has(archive, "latest", rows_of=4)
     archive.program.run(*SWEEP)
     assert archive.push()["release"] == 5
-    archive.program.run("verify", ADDRESS).says("sound releases: 1 to 5")
+    archive.program.run("verify", ADDRESS).answers("sound releases: 1 to 5")
 
 
 def test_a_dataset_of_an_earlier_program_outlasts_the_loss_of_its_retention(archive):

@@ -10,6 +10,7 @@ import pytest
 import shapely
 
 from dataset import WEST, lake, parcel
+from diffs import neighbours
 from program import changes, tool, wait_until
 
 counts_bytes = pytest.mark.skipif(sys.platform != "linux", reason="counts bytes in /proc")
@@ -254,6 +255,8 @@ def test_a_diff_fetches_an_unchanged_large_geometry_only_to_write_it(lakes, web,
         report = diff(lakes, web, *options)
         assert (changes(report), report["columns"], report["geometry"]) == ((0, len(keys), 0), {"size": len(keys)}, 0)
         assert bodies(web) == []
+    for option in ["--all", "--output=changes.csv"]:
+        assert diff(lakes, web, option)["changed"] == len(keys) and bodies(web) == []
     diff(lakes, web, "--output=changes.geojson")
     assert len(bodies(web)) == len(keys)
     features = json.loads(Path("changes.geojson").read_text())["features"]
@@ -261,3 +264,25 @@ def test_a_diff_fetches_an_unchanged_large_geometry_only_to_write_it(lakes, web,
         (key, side) for key in sorted(keys) for side in ["old", "new"]
     ]
     assert all(shapely.geometry.shape(feature["geometry"]) == lakes.rows[feature["id"]]["geom"] for feature in features)
+
+
+@pytest.mark.parametrize("options", [[], ["--output=changes.geojson"]], ids=["counts", "file"])
+def test_a_diff_fetches_an_unchanged_large_geometry_at_a_border_once(lakes, web, options):
+    grow(lakes, ["lake1", "shore"])
+    report = diff(lakes, web, "--aoi=8.2,47,8.45,48", *options)
+    assert [it["id"] for it in report["changes"]] == ["lake1"] and changes(report) == (0, 1, 0)
+    fetched = bodies(web)
+    assert len(fetched) == len(set(fetched)) == 2
+
+
+def test_the_map_of_a_diff_downloads_only_some_neighbours(lakes, web):
+    texts = random.Random(1)
+    for number in range(20_000):
+        place = shapely.Point(8 + texts.random(), 47 + texts.random())
+        lakes.rows[f"p{number}"] = parcel(number, name=texts.randbytes(150).hex(), geom=place)
+    stored = lakes.push()["bytes_stored"]
+    grow(lakes, ["p1"])
+    web.requests.clear()
+    diff(lakes, web, "--output=changes.html")
+    assert sum(request.sent for request in web.requests) < stored / 2 and bodies(web) == []
+    assert len(neighbours("changes.html")) == 2_000

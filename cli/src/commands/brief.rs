@@ -49,7 +49,7 @@ const COMMANDS: [Brief; 25] = [
         "store: Directory, bucket or https://… of the datasets", "topic: Name, or ADDRESS: STORE/releases/NAME/", "copy: Describe this copy", "local", "brokers", "report",
     ]),
     ("diff", "Show the changes between releases, or of the next pull", &[
-        "from: Old release: a number or a date; or a pulled copy", "to: New release [default: the latest]", "since: From this release to the latest; 0 for all", "output: FILE.geojson, FILE.parquet, or a map: FILE.html",
+        "from: Old release: a number or a date; or a pulled copy", "to: New release [default: the latest]", "since: From this release to the latest; 0 for all", "all: List all changes, not only the first 10", "output: FILE.csv, .geojson, .parquet, or a map: .html",
         "store: Directory, bucket or https://… of the dataset", "topic: Name, or ADDRESS: STORE/releases/NAME/", "local", "aoi", "filter", "columns",
     ]),
     ("rollback", "Make an earlier release the latest again", &[

@@ -37,10 +37,10 @@ pub(crate) fn run(args: &ConfigArgs) -> Result<ExitCode, Failure> {
     if !mistakes.is_empty() {
         return Err(file.failure(&mistakes));
     }
-    output::line(&format!(
-        "{} is valid: {} settings",
+    output::out(&format!(
+        "{} is valid: {} settings\n",
         file.path().display(),
         file.count()
-    ));
+    ))?;
     Ok(ExitCode::SUCCESS)
 }

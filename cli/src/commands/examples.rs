@@ -24,7 +24,8 @@ pub(super) const STATUS: &str = "Examples:
 
 pub(super) const DIFF: &str = "Examples:
   geoclaim diff https://example.org/releases/trees/ --output changes.html
-  geoclaim diff alps.gpkg
+  geoclaim diff alps.gpkg --all > changes.txt
+  geoclaim diff store/releases/trees --output changes.csv
   geoclaim diff 2026-03-01 2026-03-31 --store store --dataset countries
   geoclaim diff store/releases/trees --since 7 -o new.parquet --report json
   geoclaim diff 3 7 --local data --aoi=5,45,11,48 --output changes.geojson";

@@ -101,7 +101,7 @@ struct ReleaseArgs {
     /// Only print what would be added, changed and deleted, and apply the limits
     #[arg(long)]
     dry_run: bool,
-    /// With --dry-run, write the changes with their old and new values to NAME.geojson or NAME.parquet, or draw them in NAME.html
+    /// With --dry-run, write the changes with their old and new values to NAME.csv, NAME.geojson or NAME.parquet, or draw them in NAME.html
     #[arg(short, long, value_name = "FILE", requires = "dry_run", value_parser = super::diff::output_file)]
     output: Option<std::path::PathBuf>,
     #[command(flatten)]
@@ -169,6 +169,9 @@ fn with_kafka_apart(option: Arg) -> Arg {
 
 pub(crate) async fn run(args: PushArgs) -> Result<ExitCode, Failure> {
     let (input, release) = (&args.input, &args.release);
+    if release.dry_run {
+        args.report.answer_on_stdout();
+    }
     if let Some(output) = release
         .output
         .as_ref()
@@ -310,12 +313,13 @@ async fn preview(job: PushJob, line: &ProgressLine, args: &PushArgs) -> Result<E
         pushed: &'a Pushed,
         diff: &'a geoclaim::TableDiff,
     }
+    let detail = super::diff::detail_for(args.release.output.as_deref(), false);
     let geoclaim::PushPreview {
         mut pushed,
         diff,
         refusal,
         ..
-    } = watched(line, job.progress(), Box::pin(job.preview())).await?;
+    } = watched(line, job.progress(), Box::pin(job.preview_with(detail))).await?;
     args.release
         .output
         .iter()
@@ -331,6 +335,7 @@ async fn preview(job: PushJob, line: &ProgressLine, args: &PushArgs) -> Result<E
     } else {
         print(&pushed, true);
         super::diff::print_columns(&diff);
+        super::diff::listing::print_first(&diff, "--output FILE.csv has everything");
     }
     refusal.map_or(Ok(ExitCode::SUCCESS), Err)
 }

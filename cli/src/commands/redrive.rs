@@ -69,6 +69,9 @@ pub(crate) struct RedriveArgs {
 
 #[cfg(feature = "kafka")]
 pub(crate) async fn run(args: RedriveArgs) -> Result<ExitCode, Failure> {
+    if !args.send {
+        args.report.answer_on_stdout();
+    }
     let connection = args.dead_letters.apply(args.connection.connect_to_kafka()?);
     let settings = RedriveSettings {
         choice: LetterFilter {

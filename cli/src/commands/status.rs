@@ -32,6 +32,7 @@ pub(crate) struct StatusArgs {
 }
 
 pub(crate) async fn run(args: StatusArgs) -> Result<ExitCode, Failure> {
+    args.report.answer_on_stdout();
     let is_json = args.report.is_json();
     if let Some(copy) = args.copy.or(args.sink) {
         let consumed = ConsumedLayer::all(copy.clone(), args.layer.as_deref()).await?;

@@ -133,6 +133,9 @@ impl Args for KafkaOnly {
 }
 
 pub(crate) async fn run(args: SweepArgs) -> Result<ExitCode, Failure> {
+    if !args.delete {
+        args.report.answer_on_stdout();
+    }
     let has_no_brokers = args.connection.is_empty() || args.connection.local().is_some();
     match args.connection.optional_store().filter(|_| has_no_brokers) {
         Some(store) => sweep_releases(&args, store).await,

@@ -169,10 +169,17 @@ pub(crate) fn json<T: Serialize>(value: &T) -> Result<(), Failure> {
 struct PrintableJson;
 
 impl serde_json::ser::Formatter for PrintableJson {
-    fn write_string_fragment<W: Write + ?Sized>(&mut self, out: &mut W, text: &str) -> io::Result<()> {
+    fn write_string_fragment<W: Write + ?Sized>(
+        &mut self,
+        out: &mut W,
+        text: &str,
+    ) -> io::Result<()> {
         let mut start = 0;
         // JSON itself has escaped the control characters of ASCII.
-        for (at, character) in text.char_indices().filter(|(_, it)| *it > '~' && is_unprintable(*it)) {
+        for (at, character) in text
+            .char_indices()
+            .filter(|(_, it)| *it > '~' && is_unprintable(*it))
+        {
             write!(out, "{}\\u{:04x}", &text[start..at], u32::from(character))?;
             start = at + character.len_utf8();
         }

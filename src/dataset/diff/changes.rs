@@ -19,17 +19,22 @@ use geoclaim_table::{
     cell_bytes, common_type,
 };
 
-use super::{TableDiff, schemas::schema_changes};
+use super::{
+    DiffDetail, TableDiff,
+    listing::{FIRST_CHANGES, FirstIds, GEOMETRY, LABEL_COUNT},
+    schemas::schema_changes,
+};
 use crate::{
     RowOrder,
     base::worker::Worker,
+    dataset::values::name_column,
     parts::first_of,
     read::{PropertyForm, export::TableSorter},
     release::{ReleasedTable, as_format_1, free_name, straight_rows},
 };
 
 /// Names and types of the columns that describe a change.
-const LABELS: [(&str, CellType); 3] = [
+const LABELS: [(&str, CellType); LABEL_COUNT] = [
     ("change", CellType::Text),
     ("side", CellType::Text),
     ("changed", CellType::Json),
@@ -37,14 +42,6 @@ const LABELS: [(&str, CellType); 3] = [
 
 /// Values of the label `side`, by the rank of the row.
 const SIDES: [&str; 2] = ["old", "new"];
-
-/// What a caller needs of a diff.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum DiffDetail {
-    Features,
-    /// Its [table](TableDiff::table) stays empty.
-    Counts,
-}
 
 /// The selected rows of a side that the other one may lack: in WGS 84, unless its system cannot be transformed.
 pub(super) struct ReadSide {
@@ -63,8 +60,8 @@ struct SideWalk<'a> {
     /// The columns of both sides, and those of the result.
     values: &'a Arc<[Column]>,
     result: &'a Arc<[Column]>,
-    /// `None` if only the counts are needed.
-    sorter: Option<&'a TableSorter>,
+    sorter: &'a TableSorter,
+    detail: DiffDetail,
     /// `None` for a side without a table.
     shape: Option<&'a TableShape>,
     /// The batch, the same in those terms, and the index of the row.
@@ -72,7 +69,7 @@ struct SideWalk<'a> {
     /// For each of the `values`, its index in that batch.
     places: Vec<Option<usize>>,
     labelled: Vec<u32>,
-    labels: [ColumnBuilder; 3],
+    labels: [ColumnBuilder; LABEL_COUNT],
 }
 
 impl SideWalk<'_> {
@@ -135,6 +132,12 @@ impl SideWalk<'_> {
                     .flatten()
                     .zip(wkb::bounds(&straight).flatten())
                     .is_some_and(is_near))
+    }
+
+    /// Returns the change of this row if the result needs the row.
+    fn if_needed<'c>(&self, change: &'c str, first: &mut FirstIds) -> Option<&'c str> {
+        let (rows, _, row) = self.place.as_ref()?;
+        (self.detail != DiffDetail::Counts || first.admit(rows, *row)).then_some(change)
     }
 
     fn next_batch(&mut self) -> Result<(), Fault> {
@@ -201,16 +204,15 @@ impl SideWalk<'_> {
         rows.cells
             .splice(0..0, self.labels.iter_mut().map(ColumnBuilder::finish));
         rows.columns = Arc::clone(self.result);
-        let Some(sorter) = self.sorter else {
-            return Ok(());
-        };
-        if let Some(geometry) = geometry {
+        if !self.detail.has_geometries() {
+            rows.geometries = BinaryArray::new_null(rows.len());
+        } else if let Some(geometry) = geometry {
             rows.geometries = BinaryArray::from_iter_values([geometry]);
         }
         if let Some(shape) = self.shape {
             rows = straight_rows(rows, shape)?;
         }
-        sorter.push(rows.with_rank(self.rank))
+        self.sorter.push(rows.with_rank(self.rank))
     }
 }
 
@@ -299,22 +301,25 @@ struct DiffCounts {
 impl DiffCounts {
     fn of(mut old: SideWalk<'_>, mut new: SideWalk<'_>, worker: &Worker) -> Result<Self, Fault> {
         let mut counts = Self::default();
+        let mut first = FirstIds::default();
         old.next_batch()?;
         new.next_batch()?;
         while let Some(order) = first_of(old.id(), new.id()) {
             worker.count()?;
             if order.is_eq() {
                 let all = counts.add(differing(&old, &new));
-                let change = (!all.is_empty()).then_some("changed");
+                let change = (!all.is_empty())
+                    .then(|| new.if_needed("changed", &mut first))
+                    .flatten();
                 let is_omitted = old.has_same_geometry() && old.geometry().is_none();
                 old.advance(change, &all, is_omitted.then(|| new.geometry()).flatten())?;
                 new.advance(change, &all, None)?;
             } else if order.is_lt() {
                 counts.deleted += 1;
-                old.advance(Some("deleted"), &[], None)?;
+                old.advance(old.if_needed("deleted", &mut first), &[], None)?;
             } else {
                 counts.added += 1;
-                new.advance(Some("added"), &[], None)?;
+                new.advance(new.if_needed("added", &mut first), &[], None)?;
             }
         }
         Ok(counts)
@@ -326,7 +331,7 @@ impl DiffCounts {
             *self.columns.entry(name.clone()).or_default() += 1;
         }
         self.geometry += u64::from(has_moved);
-        names.extend(has_moved.then(|| "geometry".to_owned()));
+        names.extend(has_moved.then(|| GEOMETRY.to_owned()));
         self.changed += u64::from(!names.is_empty());
         names
     }
@@ -358,7 +363,8 @@ pub(super) fn between<'s>(
             .filter(|_| side.is_some_and(|it| !it.table.is_format_1)),
         values: &values,
         result: &result,
-        sorter: (detail == DiffDetail::Features).then_some(&sorter),
+        sorter: &sorter,
+        detail,
         shape: side.map(|it| &it.table.schema),
         place: None,
         places: Vec::new(),
@@ -376,18 +382,8 @@ pub(super) fn between<'s>(
         shape.lacks_geometry && old.is_none_or(|it| it.table.schema.lacks_geometry),
         Default::default(),
     );
-    Ok(TableDiff {
-        topic: None,
-        layer: None,
+    let mut diff = TableDiff {
         name: Some(new.table.name.clone()).filter(|it| !it.is_empty()),
-        tables: Vec::new(),
-        from: old.and_then(|it| it.number),
-        to: new.number,
-        cursor: None,
-        from_time: None,
-        from_message: None,
-        to_time: None,
-        to_message: None,
         added: counts.added,
         changed: counts.changed,
         deleted: counts.deleted,
@@ -396,6 +392,13 @@ pub(super) fn between<'s>(
         schema_changes: old
             .map(|it| schema_changes(&it.table, &new.table))
             .unwrap_or_default(),
-        table,
-    })
+        name_column: name_column(&values).map(|at| values[at].name.clone()),
+        ..TableDiff::of_rows(old.and_then(|it| it.number), new.number, table)
+    };
+    let first = diff.changes().take(FIRST_CHANGES);
+    diff.first_changes = Some(first.collect::<Result<_, _>>()?);
+    if detail == DiffDetail::Counts {
+        diff.table.clear(worker.spool())?;
+    }
+    Ok(diff)
 }

@@ -2,9 +2,13 @@
 //!
 //! The change sets or the indexes say which features can differ, and `candidates.rs` keeps those with other digests.
 //! `sides.rs` reads only these, by the code of an export, and `changes.rs` compares their values.
+//! `listing.rs` and `csv.rs` give the result to people.
 
 mod candidates;
 mod changes;
+mod csv;
+mod listing;
+mod neighbours;
 mod schemas;
 mod sides;
 
@@ -14,7 +18,8 @@ use geoclaim_common::{Fault, FaultKind};
 use serde::Serialize;
 
 use crate::{
-    ExportFormat, ExportTable, JobFuture, ReadJob, RowOrder, StateProgress, TableBuilder,
+    ExportFormat, ExportTable, JobFuture, ReadJob, RegionFeature, RowOrder, StateProgress,
+    TableBuilder,
     base::selection::{in_table, needs_one_table},
     dataset::release_cursor::{CURSOR_DIGITS, ReleaseCursor},
     read::{
@@ -23,7 +28,8 @@ use crate::{
     },
     release::{Release, ReleaseChoice, ReleaseFiles, ReleasedTable, awaiting_mirror},
 };
-pub(crate) use changes::DiffDetail;
+use listing::FIRST_CHANGES;
+pub use listing::{FeatureDiff, FeatureDiffKind};
 pub(crate) use sides::{TableSide, compare};
 
 /// Job that compares two kept releases of a dataset. Made by [`ReadJob::diff`].
@@ -34,6 +40,28 @@ pub struct DiffJob {
     from: DiffStart,
     to: ReleaseChoice,
     detail: DiffDetail,
+}
+
+/// What a caller needs of a diff. Each has all that the one before has, and can download more.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
+pub enum DiffDetail {
+    /// The counts and the [first changes](TableDiff::first_changes). The [table](TableDiff::table)
+    /// stays empty.
+    Counts,
+    /// [All changes](TableDiff::changes), without geometries. So a large geometry that has not
+    /// changed is fetched only if the border of an area may cross it.
+    Values,
+    /// Also their geometries. This is the default.
+    Features,
+    /// Also their [neighbours](TableDiff::neighbours).
+    Neighbours,
+}
+
+impl DiffDetail {
+    fn has_geometries(self) -> bool {
+        self >= Self::Features
+    }
 }
 
 /// Release with the old values of a diff.
@@ -90,6 +118,18 @@ pub struct TableDiff {
     pub columns: BTreeMap<String, u64>,
     /// Sentences about the columns and the reference system, as far as they differ.
     pub schema_changes: Vec<String>,
+    /// The text column that names a feature for people, such as `name` or `title`, if the table
+    /// has one. With several tables, each has its own.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub name_column: Option<String>,
+    /// Columns that the dataset withholds by now. The [changes](Self::changes) and CSV lack their
+    /// values, but [`Self::table`] has them. With several tables, each has its own.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub withheld_columns: Vec<String>,
+    #[serde(rename = "changes", skip_serializing_if = "Option::is_none")]
+    first_changes: Option<Vec<FeatureDiff>>,
+    #[serde(skip)]
+    neighbours: Vec<RegionFeature>,
     /// The diff of each table, if the tables have names. The numbers above are their sums, and the columns are `TABLE.COLUMN`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub tables: Vec<TableDiff>,
@@ -149,18 +189,23 @@ impl DiffJob {
         self.read.progress()
     }
 
+    /// Chooses what the result has. Default: [`DiffDetail::Features`].
+    pub fn detail(mut self, detail: DiffDetail) -> Self {
+        self.detail = detail;
+        self
+    }
+
     /// Leaves [`TableDiff::table`] empty, so that no large geometry is fetched unless it has changed.
     #[doc(hidden)]
-    pub fn counts_only(mut self) -> Self {
-        self.detail = DiffDetail::Counts;
-        self
+    pub fn counts_only(self) -> Self {
+        self.detail(DiffDetail::Counts)
     }
 
     async fn run(self) -> Result<TableDiff, Fault> {
         let selection = self.read.tables.clone();
         let (files, latest, reading, traffic) = self.read.open_dataset().await?;
         let new = files.chosen(latest.clone(), self.to).await?;
-        let old = self.from.find(&files, latest, &new).await?;
+        let old = self.from.find(&files, latest.clone(), &new).await?;
         let mut names = new.names();
         names.extend(
             old.iter()
@@ -185,6 +230,7 @@ impl DiffJob {
                 .await;
                 diffs.extend(diff.map_err(|it| in_table(&name, it))?);
             }
+            diffs.iter_mut().for_each(|it| it.withhold_like(&latest));
             TableDiff::of_tables(old.as_ref().map(|it| it.number), Some(new.number), diffs)
         };
         let mut diff = tokio::select! {
@@ -285,7 +331,7 @@ pub(crate) async fn compare_table(
         }
         (None, None) => return Ok(None),
     };
-    let mut diff = Box::pin(sides::compare_for(detail, old_side, new_side, reading)).await?;
+    let mut diff = Box::pin(compare(detail, old_side, new_side, reading)).await?;
     diff.from = old.map(|it| it.number);
     diff.schema_changes.extend(news.map(str::to_owned));
     Ok(Some(diff))
@@ -331,7 +377,30 @@ impl TableDiff {
                 .iter()
                 .map(|change| format!("{}: {change}", name_of(it)))
         });
-        Ok(Self {
+        let mut diff = Self {
+            added: sum(|it| it.added),
+            changed: sum(|it| it.changed),
+            deleted: sum(|it| it.deleted),
+            geometry: sum(|it| it.geometry),
+            columns: columns.collect(),
+            schema_changes: changes.collect(),
+            ..Self::of_rows(from, to, table)
+        };
+        if let [only] = &tables[..] {
+            diff.name_column.clone_from(&only.name_column);
+            diff.withheld_columns.clone_from(&only.withheld_columns);
+        }
+        let differing = tables.iter().filter(|it| !it.first_changes().is_empty());
+        let share = (FIRST_CHANGES / differing.count().max(1)).max(1);
+        let first = tables.iter_mut().filter_map(|it| it.first_changes.take());
+        diff.first_changes = Some(first.flat_map(|it| it.into_iter().take(share)).collect());
+        diff.tables = tables;
+        Ok(diff)
+    }
+
+    /// Returns a diff that has only its rows so far.
+    fn of_rows(from: Option<u64>, to: Option<u64>, table: ExportTable) -> Self {
+        Self {
             topic: None,
             layer: None,
             name: None,
@@ -342,15 +411,42 @@ impl TableDiff {
             from_message: None,
             to_time: None,
             to_message: None,
-            added: sum(|it| it.added),
-            changed: sum(|it| it.changed),
-            deleted: sum(|it| it.deleted),
-            geometry: sum(|it| it.geometry),
-            columns: columns.collect(),
-            schema_changes: changes.collect(),
+            added: 0,
+            changed: 0,
+            deleted: 0,
+            geometry: 0,
+            columns: BTreeMap::new(),
+            schema_changes: Vec::new(),
+            name_column: None,
+            withheld_columns: Vec::new(),
+            first_changes: None,
+            neighbours: Vec::new(),
+            tables: Vec::new(),
             table,
-            tables,
-        })
+        }
+    }
+
+    /// Returns the diffs of the named tables, or else this one.
+    fn of_each_table(&self) -> &[Self] {
+        if self.tables.is_empty() {
+            std::slice::from_ref(self)
+        } else {
+            &self.tables
+        }
+    }
+
+    fn of_first_table(&self) -> &Self {
+        self.tables.first().unwrap_or(self)
+    }
+
+    /// With [`DiffDetail::Neighbours`], returns unchanged features near the changes, in WGS 84 and
+    /// without their properties: at most 20,000, from at most 16 MB of the store. With several
+    /// tables, each has its own.
+    pub fn neighbours(&self) -> &[RegionFeature] {
+        match &self.tables[..] {
+            [only] => &only.neighbours,
+            _ => &self.neighbours,
+        }
     }
 
     /// Checks that it is the diff of one table, so that [`Self::table`] has its features.
@@ -365,13 +461,22 @@ impl TableDiff {
         Err(needs_one_table("give the changed features", &names))
     }
 
-    /// Writes the [features](Self::table) to a file, in the [format of its extension](ExportFormat::of_path). Blocks.
+    /// Writes the [features](Self::table) to a file, in the [format of its extension](ExportFormat::of_path), or
+    /// with the extension `.csv` [as CSV](Self::write_csv). Blocks.
     ///
     /// # Errors
     /// Returns an error if the format is unknown, or the file cannot be written.
     pub fn export(&self, path: impl AsRef<Path>) -> Result<(), Fault> {
         self.check_one_table()?;
         let path = path.as_ref();
+        if path
+            .extension()
+            .is_some_and(|it| it.eq_ignore_ascii_case("csv"))
+        {
+            let mut file = draft_of(path)?;
+            self.write_csv(&mut file)?;
+            return persist(file, path);
+        }
         let (format, mut file) = (ExportFormat::of_path(path)?, draft_of(path)?);
         self.table.write(format, &mut file)?;
         persist(file, path)

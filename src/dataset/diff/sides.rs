@@ -1,23 +1,25 @@
 //! Finds the rows in which two tables can differ, and reads them.
 #![warn(clippy::too_many_lines, clippy::match_bool)]
 
-use std::sync::Arc;
+use std::{collections::HashSet, sync::Arc};
 
 use geoclaim_common::{Fault, FaultKind};
-use geoclaim_table::{RowSort, Rows, TableShape, by_id};
+use geoclaim_table::{RowHead, RowSort, Rows, TableShape, by_id};
 use parking_lot::Mutex;
 
 use super::{
-    TableDiff,
+    DiffDetail, TableDiff,
     candidates::{CandidateWalk, candidates},
-    changes::{self, DiffDetail, ReadSide},
+    changes::{self, ReadSide},
+    neighbours::neighbours,
 };
 use crate::{
+    RegionFeature,
     base::{selection::TableChoice, worker::Worker},
     read::{RowOrigin, RowReading},
     release::{
         BatchTaker, FoldedBatches, LazyBatches, Release, ReleaseFiles, ReleasedTable, TableState,
-        lazy,
+        lazy, straight_rows,
     },
 };
 
@@ -30,6 +32,8 @@ pub(crate) struct TableSide {
     pub(crate) number: Option<u64>,
     pub(crate) table: ReleasedTable,
     pub(crate) rows: ReadRows,
+    /// Where its neighbours are; `None` unless its rows come from a release.
+    pub(crate) files: Option<ReleaseFiles>,
 }
 
 impl TableSide {
@@ -44,6 +48,7 @@ impl TableSide {
         Ok(Self {
             number: Some(number),
             table: table.clone(),
+            files: Some(files.clone()),
             rows: Box::new(move |worker| files.region(&table, areas.as_ref(), worker)),
         })
     }
@@ -54,6 +59,7 @@ impl TableSide {
             number,
             table: table.clone(),
             rows: Box::new(|_| Ok(lazy(std::iter::empty()))),
+            files: None,
         }
     }
 
@@ -96,21 +102,16 @@ impl TableSide {
 
 /// Compares two tables. The areas and the choice of the reading apply to both.
 pub(crate) async fn compare(
-    old: Option<TableSide>,
-    new: TableSide,
-    reading: RowReading,
-) -> Result<TableDiff, Fault> {
-    compare_for(DiffDetail::Features, old, new, reading).await
-}
-
-/// Does the same for a caller that may need only the counts.
-pub(super) async fn compare_for(
     detail: DiffDetail,
     old: Option<TableSide>,
     new: TableSide,
     reading: RowReading,
 ) -> Result<TableDiff, Fault> {
     let progress = reading.progress.clone();
+    let old_release = old
+        .as_ref()
+        .filter(|it| detail == DiffDetail::Neighbours && !it.table.has_own_boxes)
+        .and_then(|it| Some((it.files.clone()?, it.table.clone())));
     let find = move |worker: &Worker| {
         let nothing = TableSide::empty(None, &new.table);
         let before = old.as_ref().unwrap_or(&nothing).walk(worker)?;
@@ -123,34 +124,76 @@ pub(super) async fn compare_for(
         Ok((old.map(|side| read(side, of_old)), read(new, of_new)))
     };
     let (old, new) = Worker::run(&progress, find).await?;
-    let is_counting = detail == DiffDetail::Counts;
+    let omits = !detail.has_geometries();
     let old_shape = old.as_ref().map(|it| it.table.upgraded().schema);
+    let new_shape = new.table.upgraded().schema;
+    let mut origin = RowOrigin::of(&new.table);
+    origin.omits_same_geometries = omits;
+    let (new, same) = Box::pin(new.read(origin, old_shape.as_ref(), reading.again())).await?;
     let old = match old {
         Some(old) => {
-            // An old row takes the geometry of the new one, unless a filter can drop that.
-            let omits = is_counting || reading.choice.filter.is_none();
-            let new_shape = new.table.upgraded().schema;
-            Some(Box::pin(old.read(Some(&new_shape), omits, reading.again())).await?)
+            let mut origin = RowOrigin::of(&old.table);
+            origin.omits_same_geometries = omits;
+            // An old row takes the geometry of the new one.
+            origin.known_geometries = same;
+            origin.knows_all_selected = reading.choice.filter.is_none();
+            Some(
+                Box::pin(old.read(origin, Some(&new_shape), reading.again()))
+                    .await?
+                    .0,
+            )
         }
         None => None,
     };
-    let new = Box::pin(new.read(old_shape.as_ref(), is_counting, reading)).await?;
-    Worker::run(&progress, move |worker| {
-        changes::between(old.as_ref(), &new, detail, worker)
-    })
-    .await
+    let between = move |worker: &Worker| changes::between(old.as_ref(), &new, detail, worker);
+    let mut diff = Worker::run(&progress, between).await?;
+    if let Some(release) = old_release {
+        diff.neighbours = Box::pin(read_neighbours(&diff, release, &new_shape, reading)).await?;
+    }
+    Ok(diff)
+}
+
+/// Returns the neighbours of the changes that the reading selects. Both tables have them, and the
+/// old one is always in the store.
+async fn read_neighbours(
+    diff: &TableDiff,
+    (files, table): (ReleaseFiles, ReleasedTable),
+    new_shape: &TableShape,
+    reading: RowReading,
+) -> Result<Vec<RegionFeature>, Fault> {
+    let progress = reading.progress.clone();
+    let (changes, areas) = (diff.table.clone(), table.areas_for(reading.areas.as_ref())?);
+    let find = move |worker: &Worker| {
+        let rows = neighbours((&files, &table), areas.as_deref(), &changes, worker)?;
+        Ok(ReadSide {
+            number: None,
+            table,
+            rows,
+        })
+    };
+    let side = Worker::run(&progress, find).await?;
+    let origin = RowOrigin::of(&side.table);
+    let (side, _) = side.read(origin, Some(new_shape), reading).await?;
+    let shapes = move |_: &Worker| {
+        let mut features = Vec::new();
+        for rows in side.rows.all() {
+            let rows = straight_rows(rows?, &side.table.schema)?;
+            features.extend((0..rows.len()).map(|row| RegionFeature::shape_of_row(&rows, row)));
+        }
+        Ok(features)
+    };
+    Worker::run(&progress, shapes).await
 }
 
 impl ReadSide {
-    /// Selects the rows. A column that only the `other` side has is null in them.
+    /// Selects the rows. A column that only the `other` side has is null in them. Also returns the
+    /// ids of those with [`RowHead::SAME_GEOMETRY`].
     async fn read(
         mut self,
+        mut origin: RowOrigin,
         other: Option<&TableShape>,
-        omits_same_geometries: bool,
         mut reading: RowReading,
-    ) -> Result<Self, Fault> {
-        let mut origin = RowOrigin::of(&self.table);
-        origin.omits_same_geometries = omits_same_geometries;
+    ) -> Result<(Self, HashSet<String>), Fault> {
         let own = &self.table.schema.columns;
         let others = other.iter().flat_map(|it| &it.columns);
         origin.shape.columns.extend(
@@ -175,9 +218,19 @@ impl ReadSide {
             ..choice
         };
         let progress = reading.progress.clone();
-        let sorter = Arc::new(Mutex::new(RowSort::new(by_id, progress.spool())));
-        let shared = Arc::clone(&sorter);
-        let take = move |rows: Rows| shared.lock().push(rows);
+        let sorter = RowSort::new(by_id, progress.spool());
+        let taken = Arc::new(Mutex::new((sorter, HashSet::new())));
+        let shared = Arc::clone(&taken);
+        let take = move |rows: Rows| {
+            let (sorter, same) = &mut *shared.lock();
+            let is_same = |row: &usize| rows.flags.value(*row) & RowHead::SAME_GEOMETRY != 0;
+            same.extend(
+                (0..rows.len())
+                    .filter(is_same)
+                    .map(|row| rows.id(row).to_owned()),
+            );
+            sorter.push(rows)
+        };
         let candidates = self.rows;
         let produce = move |taker: &mut dyn BatchTaker, worker: &Worker| {
             worker.begin("features read");
@@ -195,7 +248,8 @@ impl ReadSide {
                 format!("cannot compare the feature {first}; check that the store gives its body");
             return Err(Fault::new(FaultKind::Corrupt, detail));
         }
-        self.rows = Worker::run(&progress, move |_| sorter.lock().finish()).await?;
-        Ok(self)
+        let same = std::mem::take(&mut taken.lock().1);
+        self.rows = Worker::run(&progress, move |_| taken.lock().0.finish()).await?;
+        Ok((self, same))
     }
 }

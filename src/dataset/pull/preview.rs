@@ -38,7 +38,15 @@ impl PullJob {
     /// Returns the errors of a pull. Also fails if the release of the copy is no longer kept, or the job has
     /// another selection than the copy.
     pub async fn diff(self) -> Result<TableDiff, Fault> {
-        Box::pin(self.previewed(DiffDetail::Features))
+        self.diff_with(DiffDetail::Features).await
+    }
+
+    /// Does the same with another detail than [`DiffDetail::Features`].
+    ///
+    /// # Errors
+    /// Returns the errors of [`Self::diff`].
+    pub async fn diff_with(self, detail: DiffDetail) -> Result<TableDiff, Fault> {
+        Box::pin(self.previewed(detail))
             .await
             .map_err(awaiting_mirror)
     }
@@ -46,9 +54,7 @@ impl PullJob {
     /// Does the same, but leaves [`TableDiff::table`] empty.
     #[doc(hidden)]
     pub async fn diff_counts(self) -> Result<TableDiff, Fault> {
-        Box::pin(self.previewed(DiffDetail::Counts))
-            .await
-            .map_err(awaiting_mirror)
+        self.diff_with(DiffDetail::Counts).await
     }
 
     async fn previewed(mut self, detail: DiffDetail) -> Result<TableDiff, Fault> {
@@ -162,6 +168,7 @@ impl PullJob {
                 .map(|it| format!("the column {:?} is gone", it.name));
             diff.schema_changes.extend(sentences);
             diff.layer = step.layer().map(str::to_owned);
+            diff.withhold_like(new);
         }
         Ok(diff)
     }
@@ -180,7 +187,8 @@ impl PullJob {
             layer.table().clone_into(&mut table.name);
             let side = || TableSide::empty(number, &table);
             let reading = self.reading(files, &CopyNote::default());
-            let mut diff = Box::pin(compare(Some(side()), side(), reading)).await?;
+            let mut diff =
+                Box::pin(compare(DiffDetail::Features, Some(side()), side(), reading)).await?;
             diff.layer = Some(layer.status.layer.clone());
             diffs.push(diff);
         }

@@ -10,7 +10,7 @@ use super::{PushJob, Pushed, examine::ExaminedTable};
 use crate::{
     ConsumeSettings, TableDiff,
     base::worker::Worker,
-    dataset::diff::{TableSide, compare},
+    dataset::diff::{DiffDetail, TableSide, compare},
     notice::NoticeList,
     read::RowReading,
     release::{ReleasedTable, RowProblem, StagedTable, lazy},
@@ -34,7 +34,15 @@ impl PushJob {
     ///
     /// # Errors
     /// Returns the errors of a push, apart from those of its guards.
-    pub async fn preview(mut self) -> Result<PushPreview, Fault> {
+    pub async fn preview(self) -> Result<PushPreview, Fault> {
+        self.preview_with(DiffDetail::Features).await
+    }
+
+    /// Does the same with another detail than [`DiffDetail::Features`].
+    ///
+    /// # Errors
+    /// Returns the errors of [`Self::preview`].
+    pub async fn preview_with(mut self, detail: DiffDetail) -> Result<PushPreview, Fault> {
         let (started, notices) = (
             Stopwatch::start(),
             NoticeList::new(self.connection.notice_handler()),
@@ -78,8 +86,9 @@ impl PushJob {
                         earlier.map(|(number, it)| TableSide::of(&files, (number, it), &reading));
                     let new = TableSide {
                         number: None,
-                        table,
+                        table: table.clone(),
                         rows: Box::new(move |_| Ok(lazy(rows.all()))),
+                        files: None,
                     };
                     (old.transpose()?.map(|old| touched(old, staged)), new)
                 }
@@ -88,7 +97,9 @@ impl PushJob {
                     TableSide::empty(None, &table),
                 ),
             };
-            diffs.push(Box::pin(compare(old, new, reading.again())).await?);
+            let mut diff = Box::pin(compare(detail, old, new, reading.again())).await?;
+            diff.withhold_like_table(&table);
+            diffs.push(diff);
         }
         let mut diff = TableDiff::of_tables(before.as_ref().map(|it| it.number), None, diffs)?;
         diff.note_releases(&files, before.as_ref(), None);

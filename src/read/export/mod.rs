@@ -307,6 +307,6 @@ pub(crate) fn persist(file: tempfile::NamedTempFile, path: &Path) -> Result<(), 
     replace().map_err(|error| cannot_write(path, &error))
 }
 
-fn unwritten(error: impl std::fmt::Display) -> Fault {
+pub(crate) fn unwritten(error: impl std::fmt::Display) -> Fault {
     Fault::unavailable(format!("cannot write the features: {error}"))
 }

@@ -221,6 +221,22 @@ impl ExportTable {
         note.widths.clone_from(&table.schema.widths);
     }
 
+    /// Returns the rows in their order. Those with one id are in one batch.
+    pub(crate) fn batches(&self) -> impl Iterator<Item = Result<Rows, Fault>> + Send + use<> {
+        self.rows.all()
+    }
+
+    /// Removes all features.
+    pub(crate) fn clear(&mut self, spool: &Spool) -> Result<(), Fault> {
+        self.rows = RowSort::new(by_number, spool).finish()?;
+        Ok(())
+    }
+
+    /// Returns the columns of the properties, with their types in Parquet.
+    pub(crate) fn columns(&self) -> &[Column] {
+        &self.schema.columns
+    }
+
     /// Returns the features in their order. An error is one of a temporary file.
     pub fn features(&self) -> impl Iterator<Item = Result<RegionFeature, Fault>> + Send + use<> {
         let form = self.schema.form;

@@ -32,8 +32,14 @@ fn the_map_of_a_diff_shows_old_and_new_values_as_text() {
         let run = binary::run_in(&args, &[], b"", Some(folder.path()));
         assert_eq!(run.code(), 0, "{}", run.stderr);
     };
-    let old = [parcel("a", 8.0, "A", 1), parcel("b", 8.5, "B", 1 << 53)];
+    let unchanged = parcel("d", 8.75, "D", 4);
+    let old = [
+        parcel("a", 8.0, "A", 1),
+        parcel("b", 8.5, "B", 1 << 53),
+        unchanged.clone(),
+    ];
     let new = [
+        unchanged,
         parcel("b", 8.5, HOSTILE, (1 << 53) + 1),
         parcel("c", 9.0, "C", 3),
     ];
@@ -59,10 +65,15 @@ fn the_map_of_a_diff_shows_old_and_new_values_as_text() {
     assert!(browser.status.success(), "{complaints}");
     let page: Value = serde_json::from_slice(&browser.stdout).unwrap();
     let expected = json!({
-        "drawn": ["added", "changed", "deleted"],
+        "drawn": ["added", "changed", "deleted", "unchanged"],
         "has_scale": true,
-        "legend": ["1 added", "1 changed", "1 deleted"],
-        "selected": ["b: changed"],
+        "legend": ["1 added", "1 changed", "1 deleted", "1 unchanged nearby"],
+        "listed": [
+            ["C", "id c", "size: 3"],
+            [HOSTILE, "id b", format!("name: B → {HOSTILE}"), "size: 9007199254740992 → 9007199254740993"],
+            ["A", "id a", "size: 1"],
+        ],
+        "selected": [format!("{HOSTILE}: changed")],
         "differences": [["name", "B", HOSTILE], ["size", "9007199254740992", "9007199254740993"]],
         "images": 0,
         "errors": [],

@@ -137,7 +137,8 @@ async fn verify_changes_no_copy_of_an_earlier_release(database: SinkDatabase) {
             fs::copy(fixture.join("features.gpkg"), copy.database.url()).unwrap();
         }
         let before = copy.content();
-        let said = copy.run(code, "verify").stderr;
+        let run = copy.run(code, "verify");
+        let said = if code == 1 { run.stdout } else { run.stderr };
         assert!(said.contains(words), "{release}: {said}");
         assert!(copy.content() == before, "{release}");
         copy.run(0, "verify --repair");
@@ -222,7 +223,7 @@ async fn a_wrong_spatial_index_is_found_and_rebuilt(database: SinkDatabase) {
     };
     for (damage, words) in damages {
         copy.database.query(damage);
-        let said = copy.run(1, "verify").stderr;
+        let said = copy.run(1, "verify").stdout;
         let line = said
             .lines()
             .find(|line| line.contains("the spatial index is wrong"));
@@ -254,7 +255,7 @@ async fn widened_columns_are_found_and_get_their_types_back(database: SinkDataba
     copy.run(0, "verify");
     copy.night(&good);
 
-    let said = copy.run(1, "verify").stderr;
+    let said = copy.run(1, "verify").stdout;
     let line = "the column h has the type text, but its values need only integer";
     assert!(said.contains(line), "{said}");
     let report = copy.run(1, "verify --report json").report();
@@ -309,7 +310,7 @@ async fn a_renamed_property_gets_its_name_back(database: SinkDatabase) {
     copy.run(0, "verify");
     let renamed = [r#"{"name":"a"}"#, r#"{"name":"b"}"#];
     copy.night(&renamed);
-    let said = copy.run(1, "verify").stderr;
+    let said = copy.run(1, "verify").stdout;
     assert!(
         said.contains("the column name_2 has the values that belong in the column name"),
         "{said}"

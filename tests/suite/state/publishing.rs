@@ -228,7 +228,7 @@ fn a_dry_run_does_not_take_a_damaged_topic_for_a_missing_one() {
             .arg(site.path("does not exist"));
         let run = command.arg(site.path("a.geojson")).output().unwrap();
         assert_eq!(run.status.code(), Some(status), "{run:?}");
-        String::from_utf8(run.stderr).unwrap()
+        String::from_utf8(if status == 0 { run.stdout } else { run.stderr }).unwrap()
     };
     fs::write(site.path("a.geojson"), Release::of(3).text()).unwrap();
     assert!(dry_run(0).contains("3 added"));

@@ -26,7 +26,7 @@ async fn a_stream_has_the_count_and_the_extent_of_its_snapshot_and_its_tail() {
         site.publish(&second).await;
         assert_ne!(site.covered(), site.ends());
         check(38, 54.0);
-        let text = site.run(0, &status, "").stderr;
+        let text = site.run(0, &status, "").stdout;
         assert!(
             text.contains("a stream with 38 features, within "),
             "{text}"
@@ -66,7 +66,7 @@ async fn a_copy_of_a_stream_is_described_by_its_sink_alone() {
         assert_eq!(report, json!({"layers": [], "consumed_layers": both}));
         let text = site
             .run(0, &format!("status {sink} --layer world"), "")
-            .stderr;
+            .stdout;
         assert!(
             text.starts_with("world: 10 rows of the stream features\n"),
             "{text}"

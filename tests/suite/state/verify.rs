@@ -19,11 +19,11 @@ async fn verify_says_how_far_behind_a_copy_is_and_exits_with_0_only_if_it_is_equ
     let (site, first) = (Site::local(), Release::of(20));
     site.publish(&first).await;
     _ = site.copy().await;
-    let equal = site.run(0, VERIFY, "").stderr;
+    let equal = site.run(0, VERIFY, "").stdout;
     assert!(equal.contains("the copy is equal: 10 features"), "{equal}");
     let second = first.edited([0, 1]).moved([3]).without([4]);
     site.publish(&second).await;
-    let behind = site.run(1, VERIFY, "").stderr;
+    let behind = site.run(1, VERIFY, "").stdout;
     for line in [
         "1 missing: id f00003",
         "1 extra: id f00004",

@@ -193,6 +193,9 @@ fn encoding(text: &str) -> Result<Compression, String> {
 }
 
 pub(crate) async fn run(args: PublishArgs) -> Result<ExitCode, Failure> {
+    if args.events.dry_run {
+        args.report.answer_on_stdout();
+    }
     let (job, size) = match args.from.topic() {
         Some(topic) => (args.from.job(topic, &args.connection.connect()?)?, None),
         None => job_of_files(&args)?,

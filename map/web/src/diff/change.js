@@ -15,13 +15,30 @@ export class Change {
     this.#line = line;
   }
 
-  /** Returns the id, values and geometries, or nothing for a dot. They are parsed when they are first needed. */
+  /** Returns the id, name, values and geometries, or nothing for a dot. They are parsed when they are first needed. */
   get details() {
     if (this.#line && !this.#details) {
-      const [id, changed, rows, lines, oldLines] = JSON.parse(this.#line);
-      this.#details = { id: id ?? "without id", changed, rows, geometry: geometryOf(lines), old: oldLines && geometryOf(oldLines) };
+      const [id, changed, rows, lines, oldLines, name] = JSON.parse(this.#line);
+      // A column can have the name "geometry" too.
+      const columns = rows.filter((row) => row[0] === "geometry" && row.length > 2).length;
+      const hasMoved = changed.filter((column) => column === "geometry").length > columns;
+      this.#details = { id: id ?? "without id", name, changed, hasMoved, rows, geometry: geometryOf(lines), old: oldLines && geometryOf(oldLines) };
     }
     return this.#details;
+  }
+}
+
+/** An unchanged feature near the changes. It has only a shape. */
+export class Neighbour {
+  #lines;
+  #geometry;
+
+  constructor(line) {
+    [this.bbox, this.#lines] = JSON.parse(line);
+  }
+
+  get geometry() {
+    return (this.#geometry ??= geometryOf(this.#lines));
   }
 }
 

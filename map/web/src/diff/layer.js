@@ -1,9 +1,13 @@
-// Draws changes on the map: large ones as shapes, the others as dots.
+// Draws changes and their unchanged neighbours on the map: large ones as shapes, the others as dots.
 import { colours } from "../colours.js";
 import { unrolledEast } from "../world.js";
 
 /** Size below which a change is drawn as a dot, in pixels. */
 const DOT = 6;
+
+/** Radius of the dot of a change, and of an unchanged feature, in pixels. */
+const RADIUS = 3.5;
+const NEIGHBOUR_RADIUS = 2.5;
 
 /** Maximum number of shapes in a frame. The smallest ones beyond it are dots. */
 const MOST_SHAPES = 3000;
@@ -21,9 +25,11 @@ export class ChangeLayer {
   hidden = new Set();
   selected = null;
   #kinds;
+  #neighbours;
 
   /** `kinds` has the changes with a location by their kind. */
-  constructor(map, kinds) {
+  constructor(map, kinds, neighbours) {
+    this.#neighbours = neighbours;
     // The rarest kind comes last, so that the others do not hide it.
     this.#kinds = [...kinds].sort(([, a], [, b]) => b.length - a.length);
     this.draw = map.addLayer((context, view) => this.#drawAll(context, view));
@@ -50,9 +56,11 @@ export class ChangeLayer {
 
   #drawAll(context, view) {
     const colour = colours();
+    context.fillStyle = context.strokeStyle = colour("unchanged");
+    if (!this.hidden.has("unchanged")) drawNeighbours(context, view, visible(this.#neighbours, view));
     const kinds = this.#shown().map(([kind, changes]) => [kind, visible(changes, view)]);
     const all = kinds.flatMap(([, places]) => places);
-    const large = all.filter(({ size }) => size >= DOT).sort((a, b) => b.size - a.size).slice(0, MOST_SHAPES);
+    const large = largest(all);
     for (const place of large) {
       place.isShape = true;
       context.fillStyle = context.strokeStyle = colour(place.change.kind);
@@ -84,7 +92,22 @@ function visible(changes, view) {
   return places;
 }
 
-function drawPlaces(context, view, places, areMany) {
+/** Returns the places that are drawn as shapes. */
+function largest(places) {
+  return places.filter(({ size }) => size >= DOT).sort((a, b) => b.size - a.size).slice(0, MOST_SHAPES);
+}
+
+/** Draws unchanged features, thinner and smaller than changes. */
+function drawNeighbours(context, view, places) {
+  for (const place of largest(places)) {
+    place.isShape = true;
+    place.change.geometry.draw(context, view, { opacity: 0.2, width: 0.75, lineWidth: 1 });
+  }
+  const small = places.filter(({ isShape }) => !isShape);
+  drawPlaces(context, view, small, small.length >= MANY_DOTS, NEIGHBOUR_RADIUS);
+}
+
+function drawPlaces(context, view, places, areMany, radius = RADIUS) {
   const columns = Math.ceil(view.width / CELL) + 1;
   const taken = new Uint8Array(columns * (Math.ceil(view.height / CELL) + 1));
   for (const { x, y } of places) {
@@ -93,10 +116,10 @@ function drawPlaces(context, view, places, areMany) {
     if (taken[cell]) continue;
     taken[cell] = 1;
     if (areMany) {
-      context.fillRect(Math.round(x) - 1, Math.round(y) - 1, 3, 3);
+      context.fillRect(Math.round(x) - 1, Math.round(y) - 1, Math.floor(radius), Math.floor(radius));
     } else {
       context.beginPath();
-      context.arc(x, y, 3.5, 0, 7);
+      context.arc(x, y, radius, 0, 7);
       context.fill();
     }
   }

@@ -3,6 +3,9 @@
 // Without GeoParquet, the command keeps its options, but only reports the missing feature.
 #![cfg_attr(not(feature = "parquet"), allow(dead_code, unused_imports))]
 
+#[cfg(feature = "parquet")]
+pub(super) mod listing;
+
 use std::{
     path::{Path, PathBuf},
     process::ExitCode,
@@ -12,7 +15,7 @@ use bytesize::ByteSize;
 use clap::{Arg, Args};
 use geoclaim::{ConsumeSettings, ReleaseChoice, ReleaseCursor, common::limits, sink::SinkUrl};
 #[cfg(feature = "parquet")]
-use geoclaim::{PullJob, TableDiff};
+use geoclaim::{DiffDetail, PullJob, TableDiff};
 
 use crate::{
     args::{
@@ -24,7 +27,8 @@ use crate::{
 };
 
 /// Extensions of the files that --output writes.
-const FORMATS: [&str; 9] = [
+const FORMATS: [&str; 10] = [
+    "csv",
     "geojson",
     "json",
     "geojsonl",
@@ -49,7 +53,10 @@ pub(crate) struct DiffArgs {
     /// Layer of the copy, or the pattern of its layers [default: each pulled layer]
     #[arg(long, value_name = "NAME", env = "GEOCLAIM_LAYER")]
     layer: Option<String>,
-    /// Write the changes with their old and new values to NAME.geojson or NAME.parquet, or draw them in NAME.html
+    /// List every feature that differs, with all its changed values, instead of the first 10
+    #[arg(long)]
+    all: bool,
+    /// Write the changes with their old and new values to NAME.csv, NAME.geojson or NAME.parquet, or draw them in NAME.html
     #[arg(short, long, value_name = "FILE", value_parser = output_file)]
     output: Option<PathBuf>,
     #[command(flatten)]
@@ -100,12 +107,24 @@ fn extension(path: &Path) -> String {
 pub(super) fn output_file(text: &str) -> Result<PathBuf, &'static str> {
     match FORMATS.contains(&&*extension(Path::new(text))) {
         true => Ok(text.into()),
-        false => Err("its format is unknown; end the name with .geojson, .parquet or .html"),
+        false => Err("its format is unknown; end the name with .csv, .geojson, .parquet or .html"),
+    }
+}
+
+/// Returns what the file of --output and the report need.
+#[cfg(feature = "parquet")]
+pub(super) fn detail_for(output: Option<&Path>, lists_all: bool) -> DiffDetail {
+    match output.map(extension).as_deref() {
+        None if !lists_all => DiffDetail::Counts,
+        None | Some("csv") => DiffDetail::Values,
+        Some("html") => DiffDetail::Neighbours,
+        Some(_) => DiffDetail::Features,
     }
 }
 
 #[cfg(feature = "parquet")]
 pub(crate) async fn run(args: DiffArgs) -> Result<ExitCode, Failure> {
+    args.report.answer_on_stdout();
     let settings = ConsumeSettings {
         body_bytes: args.max_body.as_u64(),
         spool: args.spool.spool()?,
@@ -137,13 +156,11 @@ async fn compare_releases(
     }
     let job = super::export::read_job(&args.connection)?;
     let job = args.selection.applied_to(job)?.settings(settings);
-    let mut job = match args.since.clone() {
+    let job = match args.since.clone() {
         Some(cursor) => job.diff_after(cursor),
         None => job.diff_between(from, args.to),
     };
-    if args.output.is_none() {
-        job = job.counts_only();
-    }
+    let job = job.detail(detail_for(args.output.as_deref(), args.all));
     show(&ProgressLine::of_state(job.progress(), job).await?, args)
 }
 
@@ -187,12 +204,7 @@ async fn compare_copy(
     for job in jobs {
         let layer = job.layer_name().map(str::to_owned);
         let progress = job.progress();
-        let compare = async {
-            match args.output {
-                Some(_) => job.diff().await,
-                None => job.diff_counts().await,
-            }
-        };
+        let compare = job.diff_with(detail_for(args.output.as_deref(), args.all));
         match ProgressLine::of_state(progress, compare).await {
             Ok(diff) => show(&diff, args)?,
             Err(fault) => failures.add(layer.as_deref(), fault.into(), args.report.is_json())?,
@@ -206,7 +218,10 @@ async fn compare_copy(
 fn show(diff: &TableDiff, args: &DiffArgs) -> Result<(), Failure> {
     args.output.iter().try_for_each(|path| write(diff, path))?;
     if args.report.is_json() {
-        return output::json(diff);
+        return match args.all {
+            true => output::json(&diff.with_all_changes()),
+            false => output::json(diff),
+        };
     }
     let layer = match diff.layer.as_deref() {
         Some("*") => diff.topic.as_deref(),
@@ -228,6 +243,10 @@ fn show(diff: &TableDiff, args: &DiffArgs) -> Result<(), Failure> {
         output::line(&format!("  {name}: {}", summary(table)));
     }
     print_columns(diff);
+    if args.all {
+        return listing::print_all(diff);
+    }
+    listing::print_first(diff, "--all lists everything");
     Ok(())
 }
 
@@ -273,7 +292,12 @@ fn empty_map(diff: &TableDiff) -> geoclaim_map::diff::DiffMap {
             )
         ));
     }
+    if !diff.withheld_columns.is_empty() {
+        let names = output::one_line(&diff.withheld_columns.join(", "));
+        lines.push(format!("Withheld, and not shown: {names}."));
+    }
     geoclaim_map::diff::DiffMap::new(&heading, &lines.join("\n"))
+        .with_names(diff.name_column.clone())
 }
 
 #[cfg(feature = "parquet")]
@@ -287,20 +311,21 @@ fn summary(diff: &TableDiff) -> String {
 /// Prints how often the geometry and each column have changed, and the changes of the schema.
 #[cfg(feature = "parquet")]
 pub(super) fn print_columns(diff: &TableDiff) {
+    let width = diff.changed.to_string().len() + 2;
+    let room = output::values::COLUMNS - width - 1;
     let mut counts = Vec::from_iter(
         diff.columns
             .iter()
-            .map(|(name, count)| (*count, output::printable(name))),
+            .map(|(name, count)| (*count, output::values::short(name, room))),
     );
     counts.extend((diff.geometry > 0).then(|| (diff.geometry, "geometry".to_owned())));
     counts.sort_by_key(|it| std::cmp::Reverse(it.0));
-    let width = diff.changed.to_string().len() + 2;
     counts
         .iter()
         .for_each(|(count, name)| output::line(&format!("{count:width$} {name}")));
     diff.schema_changes
         .iter()
-        .for_each(|it| output::line(&output::printable(it)));
+        .for_each(|it| output::line(&output::one_line(it)));
 }
 
 /// Writes the file of --output.
@@ -314,12 +339,19 @@ pub(super) fn write(diff: &TableDiff, path: &Path) -> Result<(), Failure> {
             |error| Failure::misuse(format!("cannot write {name}: {error}; check the path"));
         let mut map = empty_map(diff);
         let mut text = Vec::new();
-        for feature in diff.table.features() {
+        for feature in diff.shown_features() {
             text.clear();
             feature?.write_geojson(&mut text).map_err(cannot)?;
             map.add(&text);
         }
+        for feature in diff.neighbours() {
+            text.clear();
+            feature.write_geojson(&mut text).map_err(cannot)?;
+            map.add_neighbour(&text);
+        }
         std::fs::write(path, map.html()).map_err(cannot)?;
+    } else if extension(path) == "csv" {
+        diff.export(path)?;
     } else {
         diff.export(path)?;
         let losses = diff.table.losses(geoclaim::ExportFormat::of_path(path)?)?;

@@ -1,0 +1,301 @@
+//! Lists the features of a diff with their names, and their old and new values.
+#![warn(clippy::too_many_lines, clippy::match_bool)]
+
+use std::{collections::BinaryHeap, ops::Range};
+
+use geoclaim_common::{Fault, values::Column};
+use geoclaim_table::{Rows, by_number};
+use serde::{Serialize, Serializer, ser::Error as _, ser::SerializeSeq as _};
+
+use super::TableDiff;
+use crate::{FieldValue, RegionFeature, ValueChange, release::Release, release::ReleasedTable};
+
+/// Number of the [first changes](TableDiff::first_changes).
+pub(super) const FIRST_CHANGES: usize = 10;
+
+/// Indexes of the labels that begin a row of a diff, and their number.
+const CHANGE: usize = 0;
+const CHANGED: usize = 2;
+pub(super) const LABEL_COUNT: usize = 3;
+
+/// What the label `changed` has for the geometry.
+pub(super) const GEOMETRY: &str = "geometry";
+
+/// What a diff says about a feature.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "lowercase")]
+#[non_exhaustive]
+pub enum FeatureDiffKind {
+    /// Only the new table has it.
+    Added,
+    /// It has other values, or another geometry.
+    Changed,
+    /// Only the old table has it.
+    Deleted,
+}
+
+impl FeatureDiffKind {
+    /// Returns `added`, `changed` or `deleted`.
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Added => "added",
+            Self::Changed => "changed",
+            Self::Deleted => "deleted",
+        }
+    }
+}
+
+/// How one feature differs between two tables.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct FeatureDiff {
+    /// Name of its table, if that has one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub table: Option<String>,
+    /// Id of the feature.
+    pub id: String,
+    /// Its latest text in the [column with the names](TableDiff::name_column).
+    pub name: Option<String>,
+    /// Whether it was added, changed or deleted.
+    pub change: FeatureDiffKind,
+    /// Whether a changed feature has another geometry.
+    pub geometry: bool,
+    /// The values that differ, in the order of the columns. For an added or a deleted feature,
+    /// these are all that are not null.
+    pub values: Vec<ValueChange>,
+}
+
+/// Finds the lowest ids in the order of a diff, while they come in another order.
+#[derive(Default)]
+pub(super) struct FirstIds(BinaryHeap<(u128, String)>);
+
+impl FirstIds {
+    /// Returns whether the id of a row is among the first ones so far.
+    pub(super) fn admit(&mut self, rows: &Rows, row: usize) -> bool {
+        let key = (by_number(rows, row), rows.id(row));
+        if self.0.len() == FIRST_CHANGES {
+            if self.0.peek().is_some_and(|last| (last.0, &*last.1) < key) {
+                return false;
+            }
+            self.0.pop();
+        }
+        self.0.push((key.0, key.1.to_owned()));
+        true
+    }
+}
+
+/// Reads the rows of the diff of one table.
+#[derive(Clone)]
+pub(super) struct DiffReader {
+    table: Option<String>,
+    name_column: Option<String>,
+    withheld: Vec<String>,
+}
+
+impl DiffReader {
+    pub(super) fn of(diff: &TableDiff) -> Self {
+        Self {
+            table: diff.name.clone(),
+            name_column: diff.name_column.clone(),
+            withheld: diff.withheld_columns.clone(),
+        }
+    }
+
+    /// Returns the indexes of the columns of the table that are not withheld.
+    pub(super) fn shown(&self, columns: &[Column]) -> Vec<usize> {
+        let own = LABEL_COUNT..columns.len();
+        Vec::from_iter(own.filter(|at| !self.withheld.contains(&columns[*at].name)))
+    }
+
+    /// Returns the three labels of a row. That of the changes names no withheld column.
+    pub(super) fn labels(&self, rows: &Rows, row: usize) -> [FieldValue; LABEL_COUNT] {
+        let mut labels = std::array::from_fn(|at| FieldValue::at(rows, at, row));
+        if !self.withheld.is_empty() {
+            let mut names = changed_names(rows, row);
+            names.retain(|name| !self.withheld.contains(name));
+            labels[CHANGED] = FieldValue::Json(serde_json::Value::from(names).to_string());
+        }
+        labels
+    }
+
+    fn features(&self, rows: &Rows) -> Vec<FeatureDiff> {
+        let shown = self.shown(&rows.columns);
+        let is_name = |at: &usize| self.name_column.as_ref() == Some(&rows.columns[*at].name);
+        let name_column = shown.iter().copied().find(is_name);
+        let all = Vec::from_iter(0..rows.len());
+        // A changed feature has two rows, and these are in one batch.
+        let features = all.chunk_by(|a, b| rows.id(*a) == rows.id(*b)).map(|same| {
+            let sides = same[0]..same[0] + same.len();
+            let name = name_column.and_then(|at| latest_text(rows, at, sides.clone()));
+            FeatureDiff {
+                name,
+                ..self.feature(rows, sides, &shown)
+            }
+        });
+        features.collect()
+    }
+
+    /// Returns the feature in one or two rows, without its name.
+    fn feature(&self, rows: &Rows, sides: Range<usize>, shown: &[usize]) -> FeatureDiff {
+        let (first, last) = (sides.start, sides.end - 1);
+        let (change, old, new) = match FieldValue::at(rows, CHANGE, first).text() {
+            Some("added") => (FeatureDiffKind::Added, None, Some(last)),
+            Some("deleted") => (FeatureDiffKind::Deleted, Some(first), None),
+            _ => (FeatureDiffKind::Changed, Some(first), Some(last)),
+        };
+        let names = changed_names(rows, first);
+        let value = |at, row: Option<usize>| {
+            row.map_or(FieldValue::Null, |it| FieldValue::at(rows, at, it))
+        };
+        let mut values = Vec::new();
+        let mut geometries = names.iter().filter(|name| *name == GEOMETRY).count();
+        for &at in shown {
+            let column = &rows.columns[at].name;
+            if change == FeatureDiffKind::Changed && !names.contains(column) {
+                continue;
+            }
+            let (old, new) = (value(at, old), value(at, new));
+            // The label can mean the geometry or a column with that name.
+            let may_be_equal = change != FeatureDiffKind::Changed || column == GEOMETRY;
+            if may_be_equal && old == new {
+                continue;
+            }
+            geometries = geometries.saturating_sub(usize::from(column == GEOMETRY));
+            let column = column.clone();
+            values.push(ValueChange { column, old, new });
+        }
+        FeatureDiff {
+            table: self.table.clone(),
+            id: rows.id(first).to_owned(),
+            name: None,
+            change,
+            geometry: geometries > 0,
+            values,
+        }
+    }
+
+    /// Returns a row with the values that a listing has.
+    fn shown_feature(&self, rows: &Rows, row: usize, shown: &[usize]) -> RegionFeature {
+        let labels = self.labels(rows, row).into_iter().enumerate();
+        let values = shown.iter().map(|&at| (at, FieldValue::at(rows, at, row)));
+        let members = labels.chain(values).map(|(at, value)| {
+            let name = serde_json::Value::from(&*rows.columns[at].name);
+            let json = serde_json::to_string(&value).unwrap_or_else(|_| "null".to_owned());
+            format!("{name}:{json}")
+        });
+        RegionFeature {
+            properties: Some(format!("{{{}}}", Vec::from_iter(members).join(","))),
+            ..RegionFeature::shape_of_row(rows, row)
+        }
+    }
+}
+
+fn changed_names(rows: &Rows, row: usize) -> Vec<String> {
+    let label = FieldValue::at(rows, CHANGED, row);
+    let names = label.text().and_then(|it| serde_json::from_str(it).ok());
+    names.unwrap_or_default()
+}
+
+/// Returns the last text of some rows in a column that is not blank.
+fn latest_text(rows: &Rows, column: usize, sides: Range<usize>) -> Option<String> {
+    let text = |row| Some(FieldValue::at(rows, column, row).text()?.to_owned());
+    let mut texts = sides.rev().filter_map(text);
+    texts.find(|it| !it.trim().is_empty())
+}
+
+/// Returns the items that a function makes of each batch of a table.
+fn each_of<T: Send, F: Fn(&DiffReader, &Rows) -> Vec<T> + Send>(
+    diff: &TableDiff,
+    items: F,
+) -> impl Iterator<Item = Result<T, Fault>> + Send + use<T, F> {
+    let reader = DiffReader::of(diff);
+    diff.table.batches().flat_map(move |rows| match rows {
+        Ok(rows) => Vec::from_iter(items(&reader, &rows).into_iter().map(Ok)),
+        Err(fault) => vec![Err(fault)],
+    })
+}
+
+/// The report of a diff with all its changes.
+#[derive(Serialize)]
+struct WholeReport {
+    #[serde(flatten)]
+    counts: TableDiff,
+    #[serde(serialize_with = "each_change")]
+    changes: TableDiff,
+}
+
+fn each_change<S: Serializer>(diff: &TableDiff, serializer: S) -> Result<S::Ok, S::Error> {
+    let mut list = serializer.serialize_seq(None)?;
+    for change in diff.changes() {
+        list.serialize_element(&change.map_err(S::Error::custom)?)?;
+    }
+    list.end()
+}
+
+impl TableDiff {
+    /// Returns the first 10 features that differ, by their ids. Several tables share that number,
+    /// but each has at least one. In JSON, they are the member `changes`. [`Self::tables`] lack them.
+    pub fn first_changes(&self) -> &[FeatureDiff] {
+        self.first_changes.as_deref().unwrap_or_default()
+    }
+
+    /// Returns all features that differ, table by table, in the order of their ids. It reads them
+    /// from temporary files, and an error is one of such a file.
+    pub fn changes(&self) -> impl Iterator<Item = Result<FeatureDiff, Fault>> + Send + use<> {
+        let each = |diff| each_of(diff, DiffReader::features);
+        Vec::from_iter(self.of_each_table().iter().map(each))
+            .into_iter()
+            .flatten()
+    }
+
+    /// Returns the report with all [changes](Self::changes), which are read while it is serialized.
+    pub fn with_all_changes(&self) -> impl Serialize + use<> {
+        let mut counts = self.clone();
+        counts.first_changes = None;
+        let changes = counts.clone();
+        WholeReport { counts, changes }
+    }
+
+    /// Returns the rows of [`Self::table`] with the values of [`Self::changes`], for a map.
+    #[doc(hidden)]
+    pub fn shown_features(&self) -> impl Iterator<Item = Result<RegionFeature, Fault>> + use<> {
+        each_of(self.of_first_table(), |reader, rows| {
+            let shown = reader.shown(&rows.columns);
+            Vec::from_iter((0..rows.len()).map(|row| reader.shown_feature(rows, row, &shown)))
+        })
+    }
+
+    /// Keeps the values that a release withholds out of the listings of this one table.
+    pub(crate) fn withhold_like(&mut self, release: &Release) {
+        let name = self.name.as_deref().unwrap_or_default();
+        match release.table(name) {
+            Some(table) => self.withhold_like_table(table),
+            None if release.rules.passes(name) => self.withhold(|_| true),
+            None => {}
+        }
+    }
+
+    /// Does the same for a table that is not released yet.
+    pub(crate) fn withhold_like_table(&mut self, table: &ReleasedTable) {
+        let lacks = |name: &str| table.schema.columns.iter().all(|it| it.name != name);
+        self.withhold(|name| table.rules.withholds(name) && lacks(name));
+    }
+
+    fn withhold(&mut self, is_withheld: impl Fn(&str) -> bool) {
+        let names = self
+            .table
+            .columns()
+            .iter()
+            .skip(LABEL_COUNT)
+            .map(|it| &*it.name);
+        self.withheld_columns = names
+            .filter(|it| is_withheld(it))
+            .map(str::to_owned)
+            .collect();
+        let loses_names = self.name_column.take_if(|it| is_withheld(it)).is_some();
+        for feature in self.first_changes.iter_mut().flatten() {
+            feature.values.retain(|it| !is_withheld(&it.column));
+            feature.name.take_if(|_| loses_names);
+        }
+    }
+}

@@ -1,0 +1,80 @@
+//! Chooses unchanged features near the changes of a diff, which give a map its context.
+
+use std::collections::HashMap;
+
+use geoclaim_common::Fault;
+use geoclaim_consumer::areas::AreaSet;
+use geoclaim_table::{RowSort, Rows, SortedBatches, by_id};
+
+use crate::{
+    ExportTable,
+    base::worker::Worker,
+    release::{NearbyLimits, ReleaseFiles, ReleasedTable, distance_to, edges_of},
+};
+
+/// Neighbours for each row of the diff, and the least and the greatest number for all.
+const PER_ROW: u64 = 200;
+const NEIGHBOURS: (u64, u64) = (2_000, 20_000);
+
+/// Most bytes of parts that are downloaded for them.
+const DOWNLOAD_BYTES: u64 = 16_000_000;
+
+/// Most changes from which the distance is measured. They are a sample of all.
+const PLACES: u64 = 256;
+
+/// Returns the rows of the `old` table that are nearest to the changes, and are none of them. It
+/// leaves out those with a large geometry, which would need a download of their own.
+pub(super) fn neighbours(
+    (files, old): (&ReleaseFiles, &ReleasedTable),
+    areas: Option<&AreaSet>,
+    changes: &ExportTable,
+    worker: &Worker,
+) -> Result<SortedBatches, Fault> {
+    let places = places_of(changes)?;
+    let most = PER_ROW
+        .saturating_mul(changes.len())
+        .clamp(NEIGHBOURS.0, NEIGHBOURS.1);
+    let limits = NearbyLimits {
+        bytes: DOWNLOAD_BYTES,
+        // The nearest parts also have rows that are far away.
+        rows: 3 * most,
+    };
+    let batches = files.nearby(old, &places, areas, limits, worker)?;
+    let mut distances = HashMap::new();
+    for rows in &batches {
+        for row in (0..rows.len()).filter(|row| rows.geometry(*row).is_some()) {
+            let distance = edges_of(rows, row).map(|edges| distance_to(&places, edges));
+            distances.extend(distance.map(|it| (rows.id(row), it)));
+        }
+    }
+    for rows in changes.batches() {
+        let rows = rows?;
+        for row in 0..rows.len() {
+            distances.remove(rows.id(row));
+        }
+    }
+    let mut nearest = Vec::from_iter(distances);
+    nearest.sort_unstable_by(|a, b| a.1.total_cmp(&b.1).then(a.0.cmp(b.0)));
+    nearest.truncate(most as usize);
+    let nearest = HashMap::<_, _>::from_iter(nearest);
+    let mut sorter = RowSort::new(by_id, worker.spool());
+    for rows in &batches {
+        sorter.push(rows.retained(|row| nearest.contains_key(rows.id(row)))?)?;
+    }
+    sorter.finish()
+}
+
+/// Returns the boxes of some changes, evenly taken from all.
+fn places_of(changes: &ExportTable) -> Result<Vec<[f64; 4]>, Fault> {
+    let step = changes.len().div_ceil(PLACES).max(1);
+    let mut places = Vec::new();
+    let mut count = 0;
+    for rows in changes.batches() {
+        let rows: Rows = rows?;
+        for edges in (0..rows.len()).filter_map(|row| edges_of(&rows, row)) {
+            places.extend((count % step == 0).then_some(edges));
+            count += 1;
+        }
+    }
+    Ok(places)
+}
