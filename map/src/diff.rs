@@ -1,7 +1,7 @@
 //! Map of the changes between two releases, as one HTML file that works offline.
 
 use std::{
-    collections::{BTreeSet, HashMap, HashSet},
+    collections::{HashMap, HashSet},
     fmt,
 };
 
@@ -14,6 +14,7 @@ use serde_json::value::RawValue;
 
 use crate::{
     Line, Outline,
+    dots::DotGrid,
     excerpt::excerpt,
     page::{filled, script_json},
     shape::rounded,
@@ -22,12 +23,6 @@ use crate::{
 /// Maximum number of changes with values and shapes, and the bytes after which no more are kept.
 const MAX_DETAILS: usize = 100_000;
 const MAX_DETAIL_BYTES: usize = 32_000_000;
-
-/// Maximum number of dots for the other changes. Above it, neighbours share a dot.
-const MAX_DOTS: usize = 200_000;
-
-/// Cells per degree of the finest grid of dots.
-const CELLS: f64 = 1e5;
 
 /// Maximum number of points of a geometry.
 const MAX_POINTS: usize = 1_000;
@@ -322,43 +317,6 @@ fn span(values: impl Iterator<Item = f64>) -> Option<(f64, f64)> {
         .reduce(|a, b| (a.0.min(b.0), a.1.max(b.1)))
 }
 
-/// Places of changes without details. The grid becomes coarser when it has too many dots.
-#[derive(Debug, Default)]
-struct DotGrid {
-    /// Kind, column and row.
-    cells: BTreeSet<(usize, i32, i32)>,
-    /// How often the width of a cell was doubled.
-    doublings: u32,
-}
-
-impl DotGrid {
-    fn add(&mut self, kind: usize, [west, south, east, north]: [f64; 4]) {
-        let x = if east < west {
-            west
-        } else {
-            west.midpoint(east)
-        };
-        let [column, row] = [x, south.midpoint(north)]
-            .map(|degrees| ((degrees * CELLS).floor() as i32) >> self.doublings);
-        self.cells.insert((kind, column, row));
-        while self.cells.len() > MAX_DOTS {
-            self.doublings += 1;
-            let cells = std::mem::take(&mut self.cells).into_iter();
-            self.cells = cells.map(|(kind, x, y)| (kind, x >> 1, y >> 1)).collect();
-        }
-    }
-
-    /// Returns the kind, longitude and latitude of each dot.
-    fn centres(&self) -> Vec<(usize, f64, f64)> {
-        let width = f64::from(1_u32 << self.doublings) / CELLS;
-        let centre = |cell: i32| rounded((f64::from(cell) + 0.5) * width);
-        self.cells
-            .iter()
-            .map(|&(kind, x, y)| (kind, centre(x), centre(y)))
-            .collect()
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use serde_json::{Value, json};
@@ -416,21 +374,10 @@ mod tests {
         map.marks = vec![(0, None); MAX_DETAILS];
         let properties = r#""change":"deleted","side":"old","changed":null"#;
         add(&mut map, POINT, properties);
-        assert_eq!((map.marks.len(), map.dots.cells.len()), (MAX_DETAILS, 1));
-    }
-
-    #[test]
-    fn a_full_grid_keeps_a_lonely_dot() {
-        let mut grid = DotGrid::default();
-        grid.add(2, [-70.0, -30.0, -70.0, -30.0]);
-        for n in 0..201_000 {
-            let (x, y) = (f64::from(n % 500) / 1e4, f64::from(n / 500) / 1e4);
-            grid.add(0, [x, y, x, y]);
-        }
-        let dots = grid.centres();
-        assert!(dots.len() <= MAX_DOTS);
-        let (_, x, y) = dots[dots.len() - 1];
-        assert!((x + 70.0).hypot(y + 30.0) < 1e-3, "{x} {y}");
+        assert_eq!(
+            (map.marks.len(), map.dots.centres().len()),
+            (MAX_DETAILS, 1)
+        );
     }
 
     #[test]

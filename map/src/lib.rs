@@ -8,6 +8,7 @@
 //! writes them to `built`.
 
 pub mod diff;
+mod dots;
 mod excerpt;
 pub mod live;
 mod outline;

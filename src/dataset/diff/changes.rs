@@ -16,13 +16,14 @@ use geoclaim_geometry::{
 };
 use geoclaim_table::{
     ColumnBuilder, Destination, RowHead, Rows, SortedBatches, TableShape, arrow_array::BinaryArray,
-    cell_bytes, common_type,
+    cell_bytes,
 };
 
 use super::{
     DiffDetail, TableDiff,
-    listing::{FIRST_CHANGES, FirstIds, GEOMETRY, LABEL_COUNT},
-    schemas::schema_changes,
+    listing::{FirstIds, GEOMETRY, LABEL_COUNT},
+    report::FIRST_CHANGES,
+    schemas::{lossless_type, schema_changes},
 };
 use crate::{
     RowOrder,
@@ -236,19 +237,6 @@ fn columns_of(old: Option<&ReadSide>, new: &ReadSide) -> Arc<[Column]> {
         }
     }
     columns.into()
-}
-
-fn lossless_type(one: &CellType, other: &CellType) -> CellType {
-    let is_long = |it: &CellType| matches!(it, CellType::Int64 | CellType::Uint64);
-    let differs = one != other && *one != CellType::Null && *other != CellType::Null;
-    // A date differs from its midnight, and a missing member from one that is null.
-    let needs_json = |kind: &CellType| kind.is_nested() || *kind == CellType::Date;
-    match common_type(one, other) {
-        _ if differs && (needs_json(one) || needs_json(other)) => CellType::Json,
-        CellType::Decimal { .. } if differs => CellType::Numeric,
-        CellType::Float64 if is_long(one) || is_long(other) => CellType::Numeric,
-        common => common,
-    }
 }
 
 /// Returns the names of the columns with other values, sorted, and whether the geometry differs.

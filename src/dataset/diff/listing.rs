@@ -7,11 +7,11 @@ use geoclaim_common::{Fault, values::Column};
 use geoclaim_table::{Rows, by_number};
 use serde::{Serialize, Serializer, ser::Error as _, ser::SerializeSeq as _};
 
-use super::TableDiff;
-use crate::{FieldValue, RegionFeature, ValueChange, release::Release, release::ReleasedTable};
-
-/// Number of the [first changes](TableDiff::first_changes).
-pub(super) const FIRST_CHANGES: usize = 10;
+use super::report::{FIRST_CHANGES, FeatureDiff, FeatureDiffKind, TableDiff};
+use crate::{
+    FieldValue, RegionFeature, ValueChange,
+    release::{Release, ReleasedTable},
+};
 
 /// Indexes of the labels that begin a row of a diff, and their number.
 const CHANGE: usize = 0;
@@ -20,50 +20,6 @@ pub(super) const LABEL_COUNT: usize = 3;
 
 /// What the label `changed` has for the geometry.
 pub(super) const GEOMETRY: &str = "geometry";
-
-/// What a diff says about a feature.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
-#[serde(rename_all = "lowercase")]
-#[non_exhaustive]
-pub enum FeatureDiffKind {
-    /// Only the new table has it.
-    Added,
-    /// It has other values, or another geometry.
-    Changed,
-    /// Only the old table has it.
-    Deleted,
-}
-
-impl FeatureDiffKind {
-    /// Returns `added`, `changed` or `deleted`.
-    pub const fn name(self) -> &'static str {
-        match self {
-            Self::Added => "added",
-            Self::Changed => "changed",
-            Self::Deleted => "deleted",
-        }
-    }
-}
-
-/// How one feature differs between two tables.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-#[non_exhaustive]
-pub struct FeatureDiff {
-    /// Name of its table, if that has one.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub table: Option<String>,
-    /// Id of the feature.
-    pub id: String,
-    /// Its latest text in the [column with the names](TableDiff::name_column).
-    pub name: Option<String>,
-    /// Whether it was added, changed or deleted.
-    pub change: FeatureDiffKind,
-    /// Whether a changed feature has another geometry.
-    pub geometry: bool,
-    /// The values that differ, in the order of the columns. For an added or a deleted feature,
-    /// these are all that are not null.
-    pub values: Vec<ValueChange>,
-}
 
 /// Finds the lowest ids in the order of a diff, while they come in another order.
 #[derive(Default)]

@@ -1,6 +1,7 @@
 //! Describes how the shapes of two tables differ.
 
-use geoclaim_table::TableShape;
+use geoclaim_common::values::CellType;
+use geoclaim_table::{TableShape, common_type};
 
 use crate::release::ReleasedTable;
 
@@ -55,4 +56,18 @@ pub(super) fn schema_changes(old: &ReleasedTable, new: &ReleasedTable) -> Vec<St
         .chain(of_edges)
         .chain(of_descriptions)
         .collect()
+}
+
+/// Returns a type for the values of two types, in which different values stay different.
+pub(super) fn lossless_type(one: &CellType, other: &CellType) -> CellType {
+    let is_long = |it: &CellType| matches!(it, CellType::Int64 | CellType::Uint64);
+    let differs = one != other && *one != CellType::Null && *other != CellType::Null;
+    // A date differs from its midnight, and a missing member from one that is null.
+    let needs_json = |kind: &CellType| kind.is_nested() || *kind == CellType::Date;
+    match common_type(one, other) {
+        _ if differs && (needs_json(one) || needs_json(other)) => CellType::Json,
+        CellType::Decimal { .. } if differs => CellType::Numeric,
+        CellType::Float64 if is_long(one) || is_long(other) => CellType::Numeric,
+        common => common,
+    }
 }
