@@ -197,6 +197,7 @@ pub use {
 pub use {
     dataset::{
         diff::{DiffDetail, DiffJob, FeatureDiff, FeatureDiffKind, TableDiff},
+        log::{FeatureLog, FeatureVersion, LogJob, VersionChange},
         push::PushPreview,
     },
     read::export::{ExportFormat, ExportTable, RowOrder, TableBuilder, TablePartition},

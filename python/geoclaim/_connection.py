@@ -628,6 +628,18 @@ class Connection:
         frame.attrs.update(json.loads(report))
         return frame
 
+    def log(self, id: str | int, *, table: str | None = None, columns: Iterable[str] | None = None) -> dict[str, Any]:
+        """Returns the report of `geoclaim log`. Its `versions` are those of one feature, the newest first.
+
+        Args:
+            id: Id of the feature.
+            table: Look only in this table. Default: each table that has the id.
+            columns: List only changes of these columns and of the geometry.
+        """
+        report, _, _ = _jobs.run(self._topic.log(str(id), table, _chosen(columns)), progress=self._progress)
+        log: dict[str, Any] = json.loads(report)
+        return log
+
     def set_aside(self, copy: FilePath, *, layer: str | None = None, purge: bool = False) -> list[dict[str, str | None]]:
         """Returns the values of your own columns that a copy keeps for features that have left. `purge` also deletes them."""
         report, _, _ = _jobs.run(self._topic.set_aside(path_of(copy), layer, purge), progress=False)

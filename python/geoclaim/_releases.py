@@ -34,7 +34,7 @@ def text_of_date(date: Date | None) -> str | None:
     if date is None or isinstance(date, str):
         return date
     if not isinstance(date, datetime.date):
-        raise ConfigurationError(f"cannot use date={date!r}: it is no date; give a date, a datetime, or a text such as '2025-01-09'")
+        raise ConfigurationError(f"cannot use date={date!r}: it is no date; give a date, a datetime, or their text")
     if isinstance(date, datetime.datetime) and date.utcoffset() is None:
         raise ConfigurationError(f"cannot use date={date}: that time has no zone; give it one, or give a date")
     return date.isoformat()

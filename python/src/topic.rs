@@ -375,6 +375,23 @@ impl PythonTopic {
         })
     }
 
+    fn log(
+        &self,
+        id: String,
+        table: Option<String>,
+        columns: Option<Vec<String>>,
+    ) -> PyResult<PythonJob> {
+        let job = table
+            .into_iter()
+            .fold(self.read_job(), |job, it| job.tables([it]));
+        let job = columns.into_iter().fold(job, geoclaim::ReadJob::columns);
+        PythonJob::start(async move |control| {
+            let progress = job.progress();
+            control.show(move || progress.to_string());
+            outcome(&control.run(job.log(id)).await?, None)
+        })
+    }
+
     fn set_aside(&self, copy: &str, layer: Option<String>, purge: bool) -> PyResult<PythonJob> {
         let job = layer.into_iter().fold(self.pull_job(copy), PullJob::layer);
         PythonJob::start(async move |control| {

@@ -7,7 +7,10 @@ use geoclaim_common::{
 };
 use object_store::{ObjectStoreExt as _, path::Path};
 
-use crate::release::{DamagedFile, DatasetList, DownloadFormat, FileFlaw, FileSizes, ReleaseFiles};
+use crate::{
+    release::{DamagedFile, DatasetList, DownloadFormat, FileFlaw, FileSizes, ReleaseFiles},
+    site::outdated_copies,
+};
 
 /// The files of a dataset with pages that no one else would have emptied on purpose.
 fn own_pages(files: &ReleaseFiles) -> [Path; 2] {
@@ -39,11 +42,23 @@ pub(super) async fn site_damage(
     let has_pages = settings.pages == Some(true);
     let mut damaged = Vec::new();
     let mut wanted = Vec::new();
-    if let Some(summary) = files.summary().await? {
-        for download in summary.downloads {
-            let key = Path::from(download.path);
+    let summary = files.summary().await?;
+    if summary.is_some() || settings.download.is_some() {
+        let outdated = outdated_copies(files, summary.as_ref()).await?;
+        damaged.extend(
+            outdated
+                .iter()
+                .map(|it| DamagedFile::new(it, FileFlaw::Wrong)),
+        );
+    }
+    if let Some(summary) = summary {
+        let paths = summary.downloads.into_iter().flat_map(|download| {
+            let both = [Some(download.path), download.latest].into_iter().flatten();
+            both.map(move |path| (Path::from(path), download.bytes))
+        });
+        for (key, length) in paths {
             match sizes.and_then(|it| it.get(&key)) {
-                Some(bytes) if *bytes != download.bytes => {
+                Some(bytes) if *bytes != length => {
                     damaged.push(DamagedFile::new(&key, FileFlaw::Wrong))
                 }
                 None if key.prefix_matches(&files.0.folder) => wanted.push(key),

@@ -97,6 +97,14 @@ impl GeometryClaim {
         self.envelope.others.get(WKB_DIGEST) == Some(&digest_of(wkb))
     }
 
+    /// Returns whether another claim is of a geometry with the same WKB.
+    #[cfg(feature = "parquet")]
+    pub(crate) fn has_geometry_of(&self, other: &Self) -> bool {
+        let own = self.envelope.others.get(WKB_DIGEST);
+        self.check.key() == other.check.key()
+            || (own.is_some() && own == other.envelope.others.get(WKB_DIGEST))
+    }
+
     /// Returns whether it stands for this geometry in a table.
     pub(crate) fn is_of(&self, wkb: &[u8], table: &ReleasedTable) -> bool {
         let others = &self.envelope.others;

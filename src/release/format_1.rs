@@ -168,6 +168,45 @@ impl ReleaseFiles {
     }
 }
 
+#[cfg(feature = "parquet")]
+impl ReleaseFiles {
+    /// Returns the row with the content of a feature in some parts, or else one that says that it has left.
+    pub(super) fn envelope_of(
+        &self,
+        id: &str,
+        table: &ReleasedTable,
+        parts: &[PartFile],
+        worker: &Worker,
+    ) -> Result<Option<Rows>, Fault> {
+        let mut found = Vec::new();
+        for rows in self.0.rows::<FeatureRow>(parts.to_vec(), worker) {
+            found.extend(rows?.into_iter().filter(|it| it.entry.feature_id == id));
+        }
+        let row = found
+            .into_iter()
+            .max_by_key(|it| it.entry.content.is_some());
+        row.map(|it| rows_of(&[it], table)).transpose()
+    }
+
+    /// Returns the only row of a large feature with the values and the geometry of its body.
+    pub(super) fn with_body(
+        &self,
+        table: &ReleasedTable,
+        row: &Rows,
+        worker: &Worker,
+    ) -> Result<Rows, Fault> {
+        let check = super::claims::GeometryClaim::parse(row.claim(0).unwrap_or_default())?.check;
+        let body = worker.wait(super::claims::fetch_body(
+            &self.0.store,
+            check,
+            worker.spool(),
+        ))?;
+        let mut batch = FeatureBatch::new(table);
+        batch.add(row.head(0), &body)?;
+        Ok(batch.finish())
+    }
+}
+
 /// Converts the rows of a table to batches. A batch ends with the first large feature.
 pub(super) fn batches_of(
     mut rows: impl Iterator<Item = Result<FeatureRow, Fault>> + 'static,

@@ -24,6 +24,9 @@ pub struct DatasetDownload {
     pub path: String,
     /// Its length.
     pub bytes: u64,
+    /// For a file of the latest release, the path of a copy whose name stays from release to release.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub latest: Option<String>,
 }
 
 /// A dataset at its latest release.
@@ -78,7 +81,7 @@ impl ReleaseFiles {
 }
 
 /// Servers refuse the request for a missing file, or answer it with a page. Both count as no file.
-pub(super) async fn read_derived<T: DeserializeOwned>(
+pub(crate) async fn read_derived<T: DeserializeOwned>(
     store: &Store,
     key: &Path,
 ) -> Result<Option<T>, Fault> {

@@ -10,6 +10,7 @@
 //! - `write.rs` and `claims.rs` store rows, and `rows.rs` reads them.
 //! - `slice.rs` defines the rows of a partition, `slice_plan.rs` cuts a table into such, and `slice_rows.rs` reads one.
 //! - `chain.rs` decides when a new base pays, and `read_ahead.rs` fetches the files of several tables at once.
+//! - `trail.rs` follows one feature through the releases, and `sample.rs` reads a few rows for a page.
 //! - `from_geojson.rs` and `to_geojson.rs` are the only ways between rows and features.
 //! - `settings.rs` has what a dataset remembers beside its releases, and `listing.rs` what it tells a web server's clients.
 //! - `lineage.rs` and `inventory.rs` find the files of the releases and their damage, and `removal.rs` deletes the others.
@@ -29,6 +30,8 @@
 
 #![warn(clippy::too_many_lines, clippy::match_bool)]
 
+#[cfg(feature = "parquet")]
+mod all_kept;
 mod ancestors;
 mod announced;
 mod basis;
@@ -66,6 +69,7 @@ mod restage;
 mod rewrite;
 mod rows;
 mod rules;
+mod sample;
 mod settings;
 mod settings_file;
 mod shelf;
@@ -81,6 +85,8 @@ mod stager;
 #[cfg(feature = "parquet")]
 mod text_columns;
 mod to_geojson;
+#[cfg(feature = "parquet")]
+mod trail;
 mod unstaged;
 mod upserts;
 mod write;
@@ -103,7 +109,7 @@ pub(crate) use inventory::{Inventory, Scrutiny};
 pub(crate) use lazy::{BatchTaker, LazyBatch};
 pub(crate) use lineage::{Lineage, ManifestMend};
 pub use listing::DatasetDownload;
-pub(crate) use listing::{DatasetList, ListedDataset};
+pub(crate) use listing::{DatasetList, ListedDataset, read_derived};
 pub(crate) use manifest::{ChangeSet, Release, ReleaseTally, ReleasedTable, spelling_of};
 pub(crate) use mirror::{MISSING_BODY, awaiting_mirror};
 pub(crate) use place::{feature_of_geometry, straight_rows, widened};
@@ -127,4 +133,5 @@ pub(crate) use {
     part::free_name,
     place::{edges_of, ordering_box},
     rows::FoldedBatches,
+    trail::{FeatureTrail, TrailPoint},
 };

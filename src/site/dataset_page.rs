@@ -5,7 +5,10 @@ use geoclaim_table::description::{ColumnDescription, TableDescription};
 
 use super::{
     RELEASES_SHOWN,
-    html::{download_link, escaped, facts, given, number, page, paragraph, rights, time, title_of},
+    html::{
+        download_link, escaped, facts, given, number, page, paragraph, rights, stable_link, time,
+        title_of,
+    },
     locator,
 };
 use crate::{
@@ -19,6 +22,8 @@ const SCRIPT: &str = include_str!("address.js");
 /// Leads from the page to the store.
 const ROOT: &str = "../../";
 
+const RUST_VERSION: &str = env!("CARGO_PKG_RUST_VERSION");
+
 /// Most coded values that are shown for a column.
 const CODES: usize = 30;
 
@@ -31,6 +36,8 @@ pub(super) struct DatasetPage<'a> {
     pub(super) status: &'a DatasetStatus,
     /// One for each table.
     pub(super) descriptions: &'a [TableDescription],
+    /// The HTML with a few rows, for each of the first tables.
+    pub(super) rows: &'a [String],
 }
 
 /// Returns the box in WGS 84 around the tables that have one.
@@ -86,17 +93,24 @@ impl DatasetPage<'_> {
         if files.is_empty() {
             return String::new();
         }
-        let rows = files.chunk_by(|a, b| a.release == b.release).map(|files| {
-            let links = Vec::from_iter(files.iter().map(|it| download_link(it, ROOT)));
-            format!(
-                "<dt>Release {}</dt><dd>{}</dd>\n",
-                files[0].release,
-                links.join("<br>")
-            )
-        });
+        let entry = |term: &str, links: Vec<String>| {
+            format!("<dt>{term}</dt><dd>{}</dd>\n", links.join("<br>"))
+        };
+        let mut entries = String::new();
+        let mut lifetime =
+            "The file of a numbered release stays at most until two later ones are made."
+                .to_owned();
+        let stable = Vec::from_iter(files.iter().filter_map(|it| stable_link(it, ROOT)));
+        if !stable.is_empty() {
+            entries += &entry("Latest", stable);
+            lifetime.insert_str(0, "A link under “Latest” always gives the latest release. ");
+        }
+        for files in files.chunk_by(|a, b| a.release == b.release) {
+            let links = files.iter().map(|it| download_link(it, ROOT));
+            entries += &entry(&format!("Release {}", files[0].release), links.collect());
+        }
         format!(
-            "<h2>Download</h2>\n<p>QGIS, GDAL and DuckDB open these files, also from their addresses. A file stays at most until two later releases are made.</p>\n<dl>\n{}</dl>\n",
-            String::from_iter(rows)
+            "<h2>Download</h2>\n<p>QGIS, GDAL and DuckDB open these files, also from their URLs. {lifetime}</p>\n<dl>\n{entries}</dl>\n"
         )
     }
 
@@ -116,15 +130,25 @@ impl DatasetPage<'_> {
 <p>The program geoclaim makes a copy in a GeoPackage or in PostGIS.{areas}</p>
 <pre><code>geoclaim pull <span id="address">ADDRESS-OF-THIS-PAGE</span> {file}</code></pre>
 <p>Later, <code>geoclaim pull {file}</code> downloads only what has changed.</p>
+<h2>Get the program</h2>
+<p>geoclaim is open source, under the MIT or the Apache 2.0 licence. No package of it is published yet, so ask the publisher of this dataset for the program or for its source code.
+With Rust {RUST_VERSION} or newer and a C compiler, this command installs it from the folder of the source code:</p>
+<pre><code>cargo install --path cli --locked --no-default-features --features cloud,parquet,postgis</code></pre>
+<p>The file <code>docs/guides/install.md</code> in that folder has the other ways.</p>
 "#
         )
+    }
+
+    fn rows_of(&self, table: usize) -> &str {
+        self.rows.get(table).map_or("", String::as_str)
     }
 
     fn tables(&self) -> String {
         let tables = &self.status.tables;
         if tables.is_empty() {
             return format!(
-                "<h2>Columns</h2>\n{}",
+                "<h2>Rows and columns</h2>\n{}\n{}",
+                self.rows_of(0),
                 columns(self.status, &self.descriptions[0])
             );
         }
@@ -133,29 +157,32 @@ impl DatasetPage<'_> {
         } else {
             ""
         };
-        let each = tables
-            .iter()
-            .zip(self.descriptions)
-            .map(|(table, description)| {
-                let about = &description.about;
-                let mut all = vec![
-                    ("Features", number(table.features.unwrap_or(0))),
-                    ("Geometry", geometry_of(table)),
-                ];
-                if !about.title.is_empty() {
-                    all.insert(0, ("Title", given(&about.title)));
-                }
-                if about.rights() != self.summary.about.rights() {
-                    all.extend(rights(about));
-                }
-                format!(
-                    "<details{open}>\n<summary>{}</summary>\n{}{}{}</details>\n",
-                    given(table.table.as_deref().unwrap_or_default()),
-                    paragraph(&about.description),
-                    facts(&all),
-                    columns(table, description)
-                )
-            });
+        let each =
+            tables
+                .iter()
+                .zip(self.descriptions)
+                .enumerate()
+                .map(|(at, (table, description))| {
+                    let about = &description.about;
+                    let mut all = vec![
+                        ("Features", number(table.features.unwrap_or(0))),
+                        ("Geometry", geometry_of(table)),
+                    ];
+                    if !about.title.is_empty() {
+                        all.insert(0, ("Title", given(&about.title)));
+                    }
+                    if about.rights() != self.summary.about.rights() {
+                        all.extend(rights(about));
+                    }
+                    format!(
+                        "<details{open}>\n<summary>{}</summary>\n{}{}{}\n{}</details>\n",
+                        given(table.table.as_deref().unwrap_or_default()),
+                        paragraph(&about.description),
+                        facts(&all),
+                        self.rows_of(at),
+                        columns(table, description)
+                    )
+                });
         format!("<h2>Tables</h2>\n{}", String::from_iter(each))
     }
 

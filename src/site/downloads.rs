@@ -1,75 +1,19 @@
-//! Plain files with whole releases. Their names have the digest of the manifest, so none ever changes.
+//! Makes the plain files with whole releases.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use futures_util::TryStreamExt as _;
 use geoclaim_common::Fault;
-use object_store::{ObjectStore as _, path::Path};
+use object_store::{Attributes, ObjectStore as _, buffered::BufWriter, path::Path};
+use tokio::io::{AsyncRead, AsyncWriteExt as _};
 
-use super::DatasetSite;
+use super::{DatasetSite, names::WantedFile, stable::StableFiles};
 use crate::{
     Notice,
     release::{DOWNLOADS, DatasetDownload, DownloadFormat, Release},
 };
 
-/// Most characters of the name of a dataset or a table in that of a file.
-const NAME_LETTERS: usize = 80;
-
-/// A file that a release should have.
-struct WantedFile {
-    key: Path,
-    table: Option<String>,
-}
-
-/// Returns a name with only such characters as need no escape in an address or a shell.
-fn plain(name: &str) -> String {
-    let is_plain = |it: char| it.is_ascii_alphanumeric() || "_-".contains(it);
-    let letters = name.chars().map(|it| if is_plain(it) { it } else { '_' });
-    letters.take(NAME_LETTERS).collect()
-}
-
 impl DatasetSite {
-    fn wanted_files(&self, release: &Release, format: DownloadFormat) -> Vec<WantedFile> {
-        let file = |stem: String, extension: &str, table: Option<String>| {
-            let digest = &release.digest[..8];
-            let name = format!("{DOWNLOADS}/{stem}-{}-{digest}.{extension}", release.number);
-            let key = self.files.0.below(&name);
-            WantedFile { key, table }
-        };
-        let dataset = plain(self.name());
-        match format {
-            DownloadFormat::None => Vec::new(),
-            DownloadFormat::GeoPackage => vec![file(dataset, "gpkg", None)],
-            DownloadFormat::GeoParquet if !release.has_names() => {
-                vec![file(dataset, "parquet", None)]
-            }
-            DownloadFormat::GeoParquet => {
-                let mut uses = BTreeMap::<String, u32>::new();
-                let of_table = |name: String| {
-                    let mut stem = format!("{dataset}.{}", plain(&name));
-                    // Some file systems ignore the case.
-                    let count = uses.entry(stem.to_lowercase()).or_default();
-                    *count += 1;
-                    if *count > 1 {
-                        stem += &format!(".{count}");
-                    }
-                    file(stem, "parquet", Some(name))
-                };
-                release.names().into_iter().map(of_table).collect()
-            }
-        }
-    }
-
-    /// Returns the keys of the files that some releases should have.
-    pub(super) fn wanted_keys(
-        &self,
-        releases: &[Release],
-        format: DownloadFormat,
-    ) -> BTreeSet<Path> {
-        let files = releases.iter().flat_map(|it| self.wanted_files(it, format));
-        files.map(|it| it.key).collect()
-    }
-
     /// Returns the length of each download that the store has.
     pub(super) async fn stored_downloads(&self) -> Result<BTreeMap<Path, u64>, Fault> {
         let folder = self.files.0.below(DOWNLOADS);
@@ -80,11 +24,12 @@ impl DatasetSite {
             .await?)
     }
 
-    /// Makes the files that some releases lack. Returns all that they have then.
+    /// Makes the files that some releases lack, and the copies of those of the first. Returns all that they have then.
     pub(super) async fn provide_downloads(
         &self,
         releases: &[Release],
         format: DownloadFormat,
+        mut copies: StableFiles<'_>,
     ) -> Result<Vec<DatasetDownload>, Fault> {
         let stored = self.stored_downloads().await?;
         let noted = self
@@ -103,31 +48,74 @@ impl DatasetSite {
                             .iter()
                             .all(|it| it.path != path || it.bytes == **bytes)
                 };
+                let mut copies = (release.number == releases[0].number).then_some(&mut copies);
                 let made = match stored.get(&file.key).filter(is_whole) {
                     Some(bytes) => Ok(*bytes),
-                    None => Box::pin(self.make_download(release.number, &file)).await,
+                    None => {
+                        let copies = copies.as_deref_mut();
+                        Box::pin(self.make_download(release.number, &file, copies)).await
+                    }
                 };
-                match made {
-                    Ok(bytes) => all.push(DatasetDownload {
-                        release: release.number,
-                        table: file.table,
-                        path,
-                        bytes,
-                    }),
-                    Err(fault) => self.notices.give(Notice::SiteBehind {
-                        cause: fault.one_line(),
-                    }),
+                let Some(bytes) = self.unless_behind(made) else {
+                    continue;
+                };
+                let mut latest = None;
+                if let Some(copies) = copies {
+                    let copied = Box::pin(copies.provide(&file, bytes)).await;
+                    latest = self.unless_behind(copied).flatten();
                 }
+                all.push(DatasetDownload {
+                    release: release.number,
+                    table: file.table,
+                    path,
+                    bytes,
+                    latest,
+                });
             }
         }
+        let noted = copies.finish().await;
+        self.unless_behind(noted);
         Ok(all)
     }
 
-    /// Writes a file, which appears only when it is whole. Returns its length.
-    #[cfg(feature = "parquet")]
-    async fn make_download(&self, release: u64, file: &WantedFile) -> Result<u64, Fault> {
-        use tokio::io::AsyncWriteExt as _;
+    /// Turns a failure into a notice.
+    fn unless_behind<T>(&self, result: Result<T, Fault>) -> Option<T> {
+        let tell = |fault: Fault| {
+            let cause = fault.one_line();
+            self.notices.give(Notice::SiteBehind { cause });
+        };
+        result.map_err(tell).ok()
+    }
 
+    /// Writes a file, which appears only when it is whole. Returns its length.
+    pub(super) async fn upload(
+        &self,
+        mut source: impl AsyncRead + Send + Unpin,
+        key: &Path,
+        headers: Attributes,
+    ) -> Result<u64, Fault> {
+        let cannot = |error| Fault::unavailable(format!("cannot write {key}: {error}"));
+        let mut upload = BufWriter::new(self.files.0.store.clone(), key.clone())
+            .with_attributes(headers)
+            .with_max_concurrency(crate::parts::LARGE_TRANSFERS);
+        match tokio::io::copy(&mut source, &mut upload).await {
+            Ok(bytes) => upload.shutdown().await.map(|()| bytes).map_err(cannot),
+            Err(error) => {
+                // The janitor finds an upload that cannot be aborted.
+                let _ = upload.abort().await;
+                Err(cannot(error))
+            }
+        }
+    }
+
+    /// Exports and stores a file, and its copy if the release is the latest. Returns its length.
+    #[cfg(feature = "parquet")]
+    async fn make_download(
+        &self,
+        release: u64,
+        file: &WantedFile,
+        copies: Option<&mut StableFiles<'_>>,
+    ) -> Result<u64, Fault> {
         let cannot = |error: std::io::Error| {
             Fault::unavailable(format!("cannot write {}: {error}", file.key))
         };
@@ -150,22 +138,24 @@ impl DatasetSite {
             self.notices.give(Notice::DownloadDiffers { path, cause });
         }
 
-        let mut source = tokio::fs::File::open(&draft).await.map_err(cannot)?;
-        let store = self.files.0.store.clone();
-        let mut upload = object_store::buffered::BufWriter::new(store, file.key.clone())
-            .with_max_concurrency(crate::parts::LARGE_TRANSFERS);
-        match tokio::io::copy(&mut source, &mut upload).await {
-            Ok(bytes) => upload.shutdown().await.map(|()| bytes).map_err(cannot),
-            Err(error) => {
-                // The janitor finds an upload that cannot be aborted.
-                let _ = upload.abort().await;
-                Err(cannot(error))
-            }
+        let source = tokio::fs::File::open(&draft).await.map_err(cannot)?;
+        let bytes = self.upload(source, &file.key, Attributes::new()).await?;
+        if let Some(copies) = copies
+            && let Ok(source) = tokio::fs::File::open(&draft).await
+        {
+            // This only spares a download. After a failure, the caller copies the stored file.
+            let _ = copies.replace(file, source).await;
         }
+        Ok(bytes)
     }
 
     #[cfg(not(feature = "parquet"))]
-    async fn make_download(&self, _: u64, _: &WantedFile) -> Result<u64, Fault> {
+    async fn make_download(
+        &self,
+        _: u64,
+        _: &WantedFile,
+        _: Option<&mut StableFiles<'_>>,
+    ) -> Result<u64, Fault> {
         let _ = &self.spool;
         Err(without_downloads())
     }

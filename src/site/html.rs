@@ -113,6 +113,15 @@ pub(super) fn time(rfc_3339: &str) -> String {
 
 /// Returns the link to a download. `root` leads from the page to the store.
 pub(super) fn download_link(file: &DatasetDownload, root: &str) -> String {
+    link(file, &file.path, root)
+}
+
+/// Does the same for its copy whose name stays, if it has one.
+pub(super) fn stable_link(file: &DatasetDownload, root: &str) -> Option<String> {
+    file.latest.as_deref().map(|path| link(file, path, root))
+}
+
+fn link(file: &DatasetDownload, path: &str, root: &str) -> String {
     let format = if file.path.ends_with(".gpkg") {
         "GeoPackage"
     } else {
@@ -121,7 +130,7 @@ pub(super) fn download_link(file: &DatasetDownload, root: &str) -> String {
     let table = file.table.as_deref().map(|it| format!("{}: ", given(it)));
     format!(
         "<a href=\"{}\">{}{format}, {}</a>",
-        escaped(&format!("{root}./{}", file.path)),
+        escaped(&format!("{root}./{path}")),
         table.unwrap_or_default(),
         bytesize::ByteSize(file.bytes).display().si()
     )

@@ -4,6 +4,8 @@
 //! what they should be, so it mends what a killed one has left.
 //!
 //! - `downloads.rs` makes the plain files of the releases that `offer.rs` chooses, and `removal.rs` deletes the others.
+//! - `names.rs` names them, and `stable.rs` keeps copies of the latest ones under names that stay.
+//! - `sample_rows.rs` shows a few rows of each table in the page of a dataset.
 //! - `dataset_page.rs` and `store_page.rs` make the pages, with the frame of `html.rs` and the map of `locator.rs`.
 //! - `own_file.rs` writes them, and leaves the files of others alone.
 
@@ -13,9 +15,12 @@ mod dataset_page;
 mod downloads;
 mod html;
 mod locator;
+mod names;
 mod offer;
 mod own_file;
 mod removal;
+mod sample_rows;
+mod stable;
 mod store_page;
 
 use std::{collections::BTreeSet, sync::Arc};
@@ -28,6 +33,7 @@ use parking_lot::Mutex;
 use self::{
     dataset_page::DatasetPage,
     own_file::{FileChore, OwnFile},
+    stable::StableFiles,
 };
 use crate::{
     Connection, Notice,
@@ -42,6 +48,7 @@ use crate::{
 };
 #[cfg(not(feature = "parquet"))]
 pub(crate) use downloads::without_downloads;
+pub(crate) use stable::outdated_copies;
 
 /// Name of each page in its folder.
 const PAGE: &str = "index.html";
@@ -109,13 +116,18 @@ impl DatasetSite {
         let releases = self.files.history(latest, first).await?;
         let format = settings.download.unwrap_or(DownloadFormat::None);
         let offered = self.offered(&releases).await?;
-        // This comes first, so that no later failure leaves a file with withheld values.
-        self.remove_other_downloads(&self.wanted_keys(offered, format))
-            .await?;
-        let downloads = self.provide_downloads(offered, format).await?;
+        // These come first, so that no later failure leaves a file with withheld values.
+        let kept = self.wanted_keys(offered, format);
+        let (removal, copies, rows) = tokio::join!(
+            Box::pin(self.remove_other_downloads(&kept)),
+            Box::pin(StableFiles::withdraw(self, &releases, format)),
+            Box::pin(self.withdraw_rows(&releases))
+        );
+        let ((), copies, rows) = (removal?, copies?, rows?);
+        let downloads = self.provide_downloads(offered, format, copies).await?;
 
         let has_page = settings.pages == Some(true);
-        let summary = self.describe(&releases, downloads, has_page).await?;
+        let summary = self.describe(&releases, downloads, has_page, rows).await?;
         let offers = has_page || format != DownloadFormat::None;
         self.keep_summary(Some(&summary).filter(|_| offers)).await?;
         // These files have no values of features, so they must not hold up a sweep.
@@ -151,12 +163,13 @@ impl DatasetSite {
         Ok(settings)
     }
 
-    /// Writes or removes the page of the dataset. `releases` begin with the latest.
+    /// Writes or removes the page of the dataset. `releases` begin with the latest, whose sample `rows` may be known.
     async fn describe(
         &self,
         releases: &[Release],
         downloads: Vec<DatasetDownload>,
         has_page: bool,
+        rows: Option<Vec<String>>,
     ) -> Result<ListedDataset, Fault> {
         let status = DatasetStatus::of_releases(&self.files, releases).await?;
         let key = self.files.0.below(PAGE);
@@ -179,10 +192,15 @@ impl DatasetSite {
                     .map(|it| self.files.description(it)),
             );
             let descriptions: Vec<_> = stream::iter(each).buffered(TRANSFERS).try_collect().await?;
+            let rows = match rows {
+                Some(rows) => rows,
+                None => self.sample_rows(&releases[0]).await,
+            };
             let page = DatasetPage {
                 summary: &summary,
                 status: &status,
                 descriptions: &descriptions,
+                rows: &rows,
             };
             text = Some(page.html());
         }

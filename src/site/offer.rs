@@ -1,4 +1,4 @@
-//! Decides which releases have downloads.
+//! Decides which releases may have values in the site.
 
 use geoclaim_common::Fault;
 
@@ -30,6 +30,23 @@ impl DatasetSite {
             2
         };
         Ok(&releases[..count])
+    }
+
+    /// Returns whether values of the release with a digest may stay until they are replaced: it
+    /// is kept, and shows nothing that the latest one withholds. `releases` begin with the latest.
+    pub(super) async fn may_stay(&self, digest: &str, releases: &[Release]) -> Result<bool, Fault> {
+        let earlier = match releases.iter().position(|it| it.digest == digest) {
+            Some(0) => return Ok(true),
+            Some(at) => Some(releases[at].clone()),
+            None => match self.files.release_if_kept(digest).await {
+                Err(fault) if fault.kind == geoclaim_common::FaultKind::Corrupt => None,
+                release => release?,
+            },
+        };
+        match earlier {
+            Some(earlier) => Ok(!self.shows_more(&earlier, &releases[0]).await?),
+            None => Ok(false),
+        }
     }
 
     async fn shows_more(&self, earlier: &Release, latest: &Release) -> Result<bool, Fault> {

@@ -65,14 +65,62 @@ impl OwnFile {
         match self {
             Self::List => serde_json::from_slice::<DatasetList>(found).is_ok(),
             Self::Summary(_) => serde_json::from_slice::<ListedDataset>(found).is_ok(),
-            Self::Page(_) => {
-                // Git can change the line ends of a site that it keeps.
-                let text = String::from_utf8_lossy(found).replace("\r\n", "\n");
-                text.rsplit_once(SEAL)
-                    .is_some_and(|(page, _)| sealed(page) == text)
-            }
+            Self::Page(_) => unsealed(found).is_some(),
         }
     }
+}
+
+/// A page in the store, which can be that of someone else.
+pub(super) struct StoredPage {
+    /// Our own page is without its seal.
+    pub(super) text: String,
+    pub(super) is_own: bool,
+    /// Whether each character of the text stands for one byte, because the page is not UTF-8.
+    is_bytewise: bool,
+}
+
+impl StoredPage {
+    pub(super) async fn read(files: &Snapshots, key: &Path) -> Result<Option<Self>, Fault> {
+        let found = match store::read(&files.store, key, FILE_BYTES).await {
+            Err(fault) if fault.kind == FaultKind::TooLarge => None,
+            found => found?,
+        };
+        Ok(found.map(|found| {
+            let own = unsealed(&found);
+            let is_own = own.is_some();
+            let text = own.or_else(|| String::from_utf8(found.to_vec()).ok());
+            Self {
+                is_own,
+                is_bytewise: text.is_none(),
+                text: text.unwrap_or_else(|| found.iter().copied().map(char::from).collect()),
+            }
+        }))
+    }
+
+    /// Gives it another text. It keeps its owner and its encoding.
+    pub(super) async fn replace(
+        &self,
+        files: &Snapshots,
+        key: &Path,
+        text: &str,
+    ) -> Result<(), Fault> {
+        let bytes = if self.is_own {
+            sealed(text).into_bytes()
+        } else if self.is_bytewise {
+            text.chars().map(|it| it as u8).collect()
+        } else {
+            text.as_bytes().to_vec()
+        };
+        files.put_uncached(key, bytes.into()).await
+    }
+}
+
+/// Returns a page without its seal, if that is intact.
+fn unsealed(found: &[u8]) -> Option<String> {
+    // Git can change the line ends of a site that it keeps.
+    let text = String::from_utf8_lossy(found).replace("\r\n", "\n");
+    let (page, _) = text.rsplit_once(SEAL)?;
+    (sealed(page) == text).then(|| page.to_owned())
 }
 
 fn sealed(page: &str) -> String {

@@ -108,8 +108,13 @@ impl DatasetSite {
             }
         }
         let notes = [self.files.0.below(PAGE), self.files.summary_key()];
+        self.remove_unfinished(|key| notes.contains(key) || self.is_own_download(key))
+    }
+
+    /// Removes what killed writes of our keys have left.
+    pub(super) fn remove_unfinished(&self, is_own: impl Fn(&Path) -> bool) -> Result<(), Fault> {
         for UnfinishedFile { key, file, bytes } in self.unfinished_files()? {
-            if notes.contains(&key) || self.is_own_download(&key) {
+            if is_own(&key) {
                 std::fs::remove_file(&file).map_err(|error| cannot_clean(&file, &error))?;
                 self.count_removal(bytes);
             }

@@ -1,7 +1,8 @@
 //! Page of a store.
 
 use super::html::{
-    download_link, escaped, facts, given, number, page, paragraph, rights, time, title_of,
+    download_link, escaped, facts, given, number, page, paragraph, rights, stable_link, time,
+    title_of,
 };
 use crate::release::{DatasetList, ListedDataset};
 
@@ -32,7 +33,9 @@ fn entry(dataset: &ListedDataset, root: &str) -> String {
         .downloads
         .iter()
         .filter(|it| it.release == dataset.release);
-    let links = Vec::from_iter(latest.map(|it| download_link(it, root)));
+    let links = Vec::from_iter(
+        latest.map(|it| stable_link(it, root).unwrap_or_else(|| download_link(it, root))),
+    );
     if (1..=LINKS).contains(&links.len()) {
         all.push(("Download", links.join("<br>")));
     }

@@ -82,7 +82,8 @@ class Custody:
             self.released = [it["table"] for it in run.reports[-1]["tables"] if not it.get("is_dropped")]
             if is_push:
                 self.pushed(register, args)
-            self.assert_clean([*self.own_files(self.folder / "downloads"), *self.store.rglob("index.html")])
+            downloads = [*self.own_files(self.folder / "downloads"), *self.folder.glob("latest/*")]
+            self.assert_clean([*downloads, *self.store.rglob("index.html")])
         if run.code == 0 and "--give-up-damaged" in args:
             self.first_sound = self.latest()
         self.check_store()

@@ -123,17 +123,35 @@ def test_a_district_gets_the_town_with_its_styles(town, web):
 def test_each_week_reports_its_changes_once(program):
     with Portal() as portal:
         commands = [it.replace("https://example.org", portal.origin) for it in blocks("guides/web-service.md", "sh")]
-        first, script, week, look_back = commands
+        first, script, week, look_back, _ = commands
         shell(program, first + script)
         portal.features[0]["attributes"]["name"] = "The old oak"
         portal.features[1:3] = [tree(26)]
-        assert "\n1 added, 1 changed, 2 deleted\n" in shell(program, week)
+        assert "1 added, 1 changed, 2 deleted" in shell(program, week).splitlines()
         [map_of_week] = Path().glob("changes-*.html")
         assert "The old oak" in map_of_week.read_text("utf-8")
-        assert shell(program, week).endswith("\n0 added, 0 changed, 0 deleted\n")
-        shell(program, look_back)
+        assert shell(program, week).splitlines()[-1] == "0 added, 0 changed, 0 deleted"
+        # The list starts anew.
+        portal.features[1:] = []
+        assert "alert: more than a fifth" in shell(program, week, code=1)
+        portal.features.append(tree(27))
+        assert "1 added, 0 changed, 0 deleted\n" in shell(program, week)
+        oak = portal.features[0]["attributes"]["GlobalID"]
+        assert '"Tree 1" → "The old oak"' in shell(program, look_back.replace("TREE-ID", oak))
         portal.assert_in(GeoPackage("trees.gpkg").read("trees"))
     assert [len(it) for it in layers_of(GeoPackage("first-week.gpkg")).values()] == [25]
+
+
+def test_an_archive_is_imported_with_every_version(program):
+    Path("archive").mkdir()
+    days = {"07": {1: "2025-01-07"}, "08": {}, "09": {2: "2025-01-09", 3: "2025-01-09"}, "10": {2: "2025-01-09", 3: ""}}
+    for day, fires in days.items():
+        point = {"type": "Point", "coordinates": [-118, 34]}
+        features = [{"type": "Feature", "id": key, "properties": {"out": it}, "geometry": point} for key, it in fires.items()]
+        Path(f"archive/2025-01-{day}.geojson").write_text(json.dumps({"type": "FeatureCollection", "features": features}))
+    assert "release 2 to release 3: 2 added" in shell(program, blocks("guides/web-service.md", "sh")[-1])
+    [status] = program.run("status", "store/releases/fires", "--report=json").reports
+    assert {it["time"][8:10]: it["features"] for it in status["releases"]} == {day: len(it) for day, it in days.items()}
 
 
 def test_the_demo_follows_the_installation(program):

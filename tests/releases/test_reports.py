@@ -139,6 +139,7 @@ def test_the_page_has_each_member_that_is_printed(town, file):
         ["status"],
         ["pull", file],
         ["export", "out.gpkg"],
+        ["log", 3],
         ["rollback", 1],
         ["sweep"],
     ]:

@@ -11,7 +11,7 @@ use geoclaim::{DatasetAddress, sink::SinkUrl};
 use crate::failure::Failure;
 
 /// Commands that take an address.
-const COMMANDS: [&str; 5] = ["pull", "export", "diff", "status", "verify"];
+const COMMANDS: [&str; 6] = ["pull", "export", "diff", "log", "status", "verify"];
 
 /// Adds the address to the help of `--dataset`.
 pub(crate) fn described(option: Arg) -> Arg {
@@ -103,6 +103,8 @@ fn find_address<'w, 'a>(command: &str, words: &'w [TypedWord<'a>]) -> Option<&'w
         let has_form = DatasetAddress::split(text).is_some();
         match command {
             _ if is_copy(text) => false,
+            // An id can be a URL.
+            "log" if unnamed.len() == 1 => has_form,
             // Any path can be the file to write.
             "export" if unnamed.len() == 1 => {
                 is_web || has_form && text.ends_with(std::path::is_separator)

@@ -30,7 +30,7 @@ const SHARED: [&str; 19] = [
 ];
 
 #[rustfmt::skip]
-const COMMANDS: [Brief; 25] = [
+const COMMANDS: [Brief; 26] = [
     ("demo", "Publish and consume sample data or your files, and draw a map", &[
         "files: Your files, instead of the sample", "aoi", "crs", "dir: Directory for the results",
     ]),
@@ -51,6 +51,10 @@ const COMMANDS: [Brief; 25] = [
     ("diff", "Show the changes between releases, or of the next pull", &[
         "from: Old release: a number or a date; or a pulled copy", "to: New release [default: the latest]", "since: From this release to the latest; 0 for all", "all: List all changes, not only the first 10", "output: FILE.csv, .geojson, .parquet, or a map: .html",
         "store: Directory, bucket or https://… of the dataset", "topic: Name, or ADDRESS: STORE/releases/NAME/", "local", "aoi", "filter", "columns",
+    ]),
+    ("log", "List the versions of one feature", &[
+        "feature: Id of the feature", "store: Directory, bucket or https://… of the dataset", "topic: Name, or ADDRESS: STORE/releases/NAME/", "local",
+        "tables: Look only in these tables", "columns: Show only changes of these columns", "report",
     ]),
     ("rollback", "Make an earlier release the latest again", &[
         "release: Number or date of that release", "store: Directory or bucket of the dataset", "topic: Name of the dataset", "local", "brokers",

@@ -30,6 +30,11 @@ pub(super) const DIFF: &str = "Examples:
   geoclaim diff store/releases/trees --since 7 -o new.parquet --report json
   geoclaim diff 3 7 --local data --aoi=5,45,11,48 --output changes.geojson";
 
+pub(super) const LOG: &str = "Examples:
+  geoclaim log https://example.org/releases/trees/ 1742
+  geoclaim log store/releases/town 17 --tables roads --columns surface
+  geoclaim log ISL --store store --dataset countries --report json";
+
 pub(super) const ROLLBACK: &str = "Examples:
   geoclaim rollback 6 --store store --dataset countries
   geoclaim rollback 2026-03-01 --store store --dataset countries";

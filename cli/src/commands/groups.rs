@@ -6,7 +6,7 @@ use clap::Command;
 #[rustfmt::skip]
 const GROUPS: [(&str, &[&str]); 7] = [
     ("First steps", &["demo", "schema"]),
-    ("Datasets", &["push", "pull", "status", "diff", "rollback"]),
+    ("Datasets", &["push", "pull", "status", "diff", "log", "rollback"]),
     ("Streams", &["publish", "consume"]),
     ("Datasets and streams", &["verify", "export", "sweep"]),
     ("Inspecting a stream", &["watch", "inspect", "plan", "extent", "url"]),

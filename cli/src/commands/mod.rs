@@ -13,6 +13,7 @@ pub(crate) mod groups;
 mod inspect;
 mod janitor;
 mod load_test;
+mod log;
 mod owners;
 mod plan;
 mod publish;
@@ -59,6 +60,10 @@ pub(crate) enum Command {
     #[command(after_help = examples::DIFF, mut_args(push::naming_dataset), mut_args(diff::naming_sources), mut_args(address::described))]
     #[command(override_usage = "geoclaim diff [OPTIONS] [ADDRESS] [FROM | COPY] [TO]")]
     Diff(diff::DiffArgs),
+    /// List the versions of one feature, with its old and new values
+    #[command(after_help = examples::LOG, mut_args(push::naming_dataset), mut_args(diff::naming_sources), mut_args(address::described))]
+    #[command(override_usage = "geoclaim log [OPTIONS] [ADDRESS] <ID>")]
+    Log(log::FeatureLogArgs),
     /// Make a new release with the features and the schema of an earlier one
     #[command(after_help = examples::ROLLBACK, mut_args(push::of_dataset))]
     Rollback(push::RollbackArgs),
@@ -157,7 +162,12 @@ impl Command {
     pub(crate) fn is_of_datasets(&self) -> bool {
         matches!(
             self,
-            Self::Push(_) | Self::Pull(_) | Self::Status(_) | Self::Diff(_) | Self::Rollback(_)
+            Self::Push(_)
+                | Self::Pull(_)
+                | Self::Status(_)
+                | Self::Diff(_)
+                | Self::Log(_)
+                | Self::Rollback(_)
         )
     }
 
@@ -172,6 +182,10 @@ impl Command {
             Self::Diff(args) => diff::run(args).await,
             #[cfg(not(feature = "parquet"))]
             Self::Diff(_) => Err(Failure::without_feature("compare releases", "parquet")),
+            #[cfg(feature = "parquet")]
+            Self::Log(args) => log::run(args).await,
+            #[cfg(not(feature = "parquet"))]
+            Self::Log(_) => Err(Failure::without_feature("list versions", "parquet")),
             Self::Rollback(args) => push::roll_back(args).await,
             Self::Publish(args) => publish::run(args).await,
             Self::Consume(args) => consume::run(args).await,

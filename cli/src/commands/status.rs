@@ -129,6 +129,9 @@ pub(super) fn print_offer(page: Option<&str>, downloads: &[DatasetDownload]) {
     {
         let size = output::bytes(file.bytes);
         output::line(&format!("download: {} ({size})", one_line(&file.path)));
+        if let Some(path) = &file.latest {
+            output::line(&format!("always the latest: {}", one_line(path)));
+        }
     }
 }
 

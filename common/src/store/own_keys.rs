@@ -16,7 +16,7 @@ use super::{
 use crate::{Timestamp, key, patch};
 
 /// Files with fixed names in the folder of a dataset.
-const DATASET_NOTES: [&str; 8] = [
+const DATASET_NOTES: [&str; 9] = [
     "dataset",
     "latest.json",
     "settings.json",
@@ -24,6 +24,7 @@ const DATASET_NOTES: [&str; 8] = [
     "announced.json",
     "given-up.json",
     "summary.json",
+    "latest-files.json",
     "index.html",
 ];
 
@@ -88,6 +89,7 @@ pub fn is_own_key(key: &str) -> bool {
         [RELEASES, _, name] => is_manifest(name) || DATASET_NOTES.contains(&name),
         [RELEASES, _, "files", name] => is_digest_with(name, &[".json", ".parquet"]),
         [RELEASES, _, "downloads", name] => is_download(name),
+        [RELEASES, _, "latest", name] => name.ends_with(".parquet") || name.ends_with(".gpkg"),
         [RUNS, name] => is_digest_with(name, &["", ".open"]),
         [FEATURE_LISTS, name] | [SWEEP, "ignored", name] => is_hex(name, 64),
         [SWEEP, "boundary.json" | "plan"] => true,

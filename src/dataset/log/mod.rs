@@ -1,0 +1,193 @@
+//! Job that lists the versions of one feature.
+//!
+//! [`FeatureTrail`] finds its row in each kept release, and `versions.rs` compares these rows.
+#![warn(clippy::too_many_lines, clippy::match_bool)]
+
+mod versions;
+
+use std::cmp::Reverse;
+
+use geoclaim_common::{Fault, FaultKind};
+use serde::Serialize;
+
+use self::versions::VersionList;
+pub use self::versions::{FeatureVersion, VersionChange};
+use crate::{
+    JobFuture, ReadJob, StateProgress,
+    base::{
+        selection::{TableChoice, in_table},
+        worker::Worker,
+    },
+    release::{FeatureTrail, Release, ReleaseFiles, awaiting_mirror},
+};
+
+/// Job that lists the versions of one feature of a dataset. Made by [`ReadJob::log`].
+#[derive(Debug)]
+#[must_use = "a job does nothing until it is awaited"]
+pub struct LogJob {
+    read: ReadJob,
+    id: String,
+}
+
+/// The versions of one feature in the kept releases.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct FeatureLog {
+    /// Name of the dataset.
+    pub topic: String,
+    /// Id of the feature.
+    pub id: String,
+    /// Number of the latest release.
+    pub release: u64,
+    /// Number of the oldest release that was read. Any earlier ones are no longer kept.
+    pub oldest_release: u64,
+    /// Numbers of the later releases that are lost or were given up. Their changes count for the next release.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub skipped_releases: Vec<u64>,
+    /// The versions, the newest first. If several tables have the id, those of each are listed.
+    pub versions: Vec<FeatureVersion>,
+}
+
+impl ReadJob {
+    /// Lists the versions of the feature with an id in all kept releases. An integer id is given as its digits.
+    ///
+    /// The [tables](Self::tables) and [columns](Self::columns) of this job apply; areas and filters are an error.
+    /// The job fails with [`FaultKind::Missing`] if no kept release has the feature.
+    pub fn log(self, id: impl Into<String>) -> LogJob {
+        LogJob {
+            read: self,
+            id: id.into(),
+        }
+    }
+}
+
+impl LogJob {
+    /// Returns a handle for the progress, which other tasks can read.
+    pub fn progress(&self) -> StateProgress {
+        self.read.progress()
+    }
+
+    async fn run(self) -> Result<FeatureLog, Fault> {
+        let selection = self.read.tables.clone();
+        let (files, latest, reading, traffic) = self.read.open_dataset().await?;
+        let has_filter = reading.choice.filter.is_some() || !selection.filters.is_empty();
+        if reading.areas.is_some() || has_filter {
+            return Err(Fault::configuration(
+                "cannot list the versions of a feature within areas or a filter: the id alone chooses it; leave them out",
+            ));
+        }
+        let work = async {
+            let history = KeptHistory::of(&files, latest).await?;
+            let choices = selection.choices(&reading.choice, &history.table_names())?;
+            history.check_columns(&choices)?;
+            let read = move |worker: &Worker| history.log(&files, self.id, choices, worker);
+            Worker::run(&reading.progress, read).await
+        };
+        tokio::select! {
+            log = Box::pin(work) => log,
+            outage = traffic.outage() => Err(outage),
+        }
+    }
+}
+
+impl IntoFuture for LogJob {
+    type Output = Result<FeatureLog, Fault>;
+    type IntoFuture = JobFuture<FeatureLog>;
+
+    fn into_future(self) -> Self::IntoFuture {
+        Box::pin(async { self.run().await.map_err(awaiting_mirror) })
+    }
+}
+
+/// The releases that can be read.
+struct KeptHistory {
+    /// At least one, the oldest first.
+    releases: Vec<Release>,
+    skipped: Vec<u64>,
+}
+
+impl KeptHistory {
+    async fn of(files: &ReleaseFiles, latest: Release) -> Result<Self, Fault> {
+        let newest = latest.number;
+        let (all, damage) = tokio::try_join!(files.all_kept(latest), files.accepted_damage())?;
+        let is_sound = |it: &Release| it.number == newest || !damage.releases.contains(&it.digest);
+        let releases = Vec::from_iter(all.into_iter().rev().filter(is_sound));
+        let between = |pair: &[Release]| pair[0].number + 1..pair[1].number;
+        let skipped = releases.windows(2).flat_map(between).collect();
+        Ok(Self { releases, skipped })
+    }
+
+    /// Returns the names of all tables that any release has, those of the latest one first.
+    fn table_names(&self) -> Vec<String> {
+        let mut names = Vec::new();
+        for table in self.releases.iter().rev().flat_map(|it| &it.tables) {
+            if !names.contains(&table.name) {
+                names.push(table.name.clone());
+            }
+        }
+        names
+    }
+
+    fn check_columns(&self, choices: &[(String, TableChoice)]) -> Result<(), Fault> {
+        for (name, choice) in choices {
+            let tables = self.releases.iter().filter_map(|it| it.table(name));
+            let all = tables.flat_map(|it| &it.schema.columns);
+            let mut chosen = choice.columns.iter().flatten();
+            if let Some(column) = chosen.find(|it| all.clone().all(|own| own.name != **it)) {
+                let detail = format!(
+                    "cannot choose the column {column:?}: no kept release has it; check its name"
+                );
+                return Err(in_table(name, Fault::configuration(detail)));
+            }
+        }
+        Ok(())
+    }
+
+    fn log(
+        self,
+        files: &ReleaseFiles,
+        id: String,
+        choices: Vec<(String, TableChoice)>,
+        worker: &Worker,
+    ) -> Result<FeatureLog, Fault> {
+        let oldest = self.releases[0].number;
+        let latest = self.releases[self.releases.len() - 1].number;
+        worker.begin("releases read");
+        worker.count_to((choices.len() * self.releases.len()) as u64);
+        let trail = FeatureTrail {
+            files,
+            id: &id,
+            worker,
+        };
+        let mut versions = Vec::new();
+        for (name, choice) in choices {
+            let mut list = VersionList::new(&name, choice.columns, oldest);
+            trail
+                .follow(&self.releases, &name, |release, now| list.add(release, now))
+                .map_err(|fault| in_table(&name, fault))?;
+            versions.append(&mut list.versions);
+        }
+        if versions.is_empty() {
+            return Err(no_feature(&id, oldest, latest));
+        }
+        versions.sort_by_key(|it| Reverse(it.release));
+        Ok(FeatureLog {
+            topic: files.0.folder.filename().unwrap_or_default().to_owned(),
+            id,
+            release: latest,
+            oldest_release: oldest,
+            skipped_releases: self.skipped,
+            versions,
+        })
+    }
+}
+
+fn no_feature(id: &str, oldest: u64, latest: u64) -> Fault {
+    let cause = match oldest {
+        1 => "no release has it".to_owned(),
+        _ if oldest == latest => format!("release {latest} lacks it, and no earlier one is kept"),
+        _ => format!("releases {oldest} to {latest} lack it, and no earlier one is kept"),
+    };
+    let detail = format!("cannot find the feature {id:?}: {cause}; give its id as diff shows it");
+    Fault::new(FaultKind::Missing, detail)
+}

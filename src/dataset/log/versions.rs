@@ -1,0 +1,186 @@
+//! Compares the rows that one feature has in successive releases, by the rules of a diff.
+
+use geoclaim_common::values::Cell;
+use geoclaim_geometry::wkb::{self, ArcEdges};
+use geoclaim_table::{Rows, cell_bytes};
+use serde::Serialize;
+
+use crate::{
+    dataset::values::{FieldValue, ValueChange, name_column},
+    release::{GeometryClaim, Release, TrailPoint, as_format_1},
+};
+
+/// What a release has done to a feature.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "lowercase")]
+#[non_exhaustive]
+pub enum VersionChange {
+    /// The oldest kept release has the feature. What it had before is unknown.
+    Present,
+    /// The release before lacks the feature. It can have been deleted earlier.
+    Added,
+    /// A value or the geometry differs from that in the release before.
+    Changed,
+    /// The release lacks the feature, or its table.
+    Deleted,
+}
+
+/// A feature in a release that has changed it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct FeatureVersion {
+    /// Name of its table, if that has one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub table: Option<String>,
+    /// Number of the release.
+    pub release: u64,
+    /// Date of the release, in RFC 3339.
+    pub time: String,
+    /// Text that describes the release.
+    pub message: String,
+    /// Name of the feature, if a column has one.
+    pub name: Option<String>,
+    /// What the release has done.
+    pub change: VersionChange,
+    /// Whether a changed feature has another geometry.
+    pub geometry: bool,
+    /// The values that differ. A feature that comes or goes has all that are not null.
+    pub values: Vec<ValueChange>,
+}
+
+/// Collects the versions of a feature in one table, the oldest first.
+pub(super) struct VersionList<'r> {
+    table: Option<String>,
+    /// `None` for all columns.
+    columns: Option<Vec<String>>,
+    /// Number of the oldest release.
+    oldest: u64,
+    /// The feature in the last release, and the number of that.
+    last: Option<(TrailPoint<'r>, u64)>,
+    pub(super) versions: Vec<FeatureVersion>,
+}
+
+impl<'r> VersionList<'r> {
+    pub(super) fn new(table: &str, columns: Option<Vec<String>>, oldest: u64) -> Self {
+        Self {
+            table: Some(table.to_owned()).filter(|it| !it.is_empty()),
+            columns,
+            oldest,
+            last: None,
+            versions: Vec::new(),
+        }
+    }
+
+    /// Takes the next release, and the feature in it.
+    pub(super) fn add(&mut self, release: &Release, new: Option<&TrailPoint<'r>>) {
+        let next = new.map(|it| (it.clone(), release.number));
+        let last = std::mem::replace(&mut self.last, next);
+        let change = match (&last, new) {
+            (None, None) => return,
+            (None, Some(_)) if release.number == self.oldest && release.parent.is_some() => {
+                VersionChange::Present
+            }
+            (None, Some(_)) => VersionChange::Added,
+            (Some(_), None) => VersionChange::Deleted,
+            (Some((old, _)), Some(new)) if old.has_digest_of(new.table, &new.row) => return,
+            // The upgrade adds what format 1 could not record, and its push has judged that.
+            (Some((old, number)), Some(new))
+                if old.table.is_format_1
+                    && !new.table.is_format_1
+                    && number + 1 == release.number
+                    && new.table.counts.changed == 0 =>
+            {
+                return;
+            }
+            (Some(_), Some(_)) => VersionChange::Changed,
+        };
+        let old = last.as_ref().map(|it| &it.0);
+        let mut values = value_changes(old, new);
+        if let Some(columns) = &self.columns {
+            values.retain(|it| columns.contains(&it.column));
+        }
+        let geometry = old.zip(new).is_some_and(|(a, b)| !has_same_geometry(a, b));
+        if change == VersionChange::Changed && values.is_empty() && !geometry {
+            return;
+        }
+        self.versions.push(FeatureVersion {
+            table: self.table.clone(),
+            release: release.number,
+            time: release.date().to_rfc3339(),
+            message: release.message.clone(),
+            name: new.or(old).and_then(|it| name_of(&it.row)),
+            change,
+            geometry,
+            values,
+        });
+    }
+}
+
+fn name_of(row: &Rows) -> Option<String> {
+    let name = FieldValue::at(row, name_column(&row.columns)?, 0);
+    name.text().filter(|it| !it.is_empty()).map(str::to_owned)
+}
+
+fn place_of(row: &Rows, column: &str) -> Option<usize> {
+    row.columns.iter().position(|it| it.name == column)
+}
+
+/// Returns the values that differ, in the order of the columns. A missing one counts as null.
+fn value_changes(old: Option<&TrailPoint<'_>>, new: Option<&TrailPoint<'_>>) -> Vec<ValueChange> {
+    let mut names = Vec::new();
+    for column in new.into_iter().chain(old).flat_map(|it| &*it.row.columns) {
+        if !names.contains(&column.name) {
+            names.push(column.name.clone());
+        }
+    }
+    let format_1 = old.into_iter().chain(new).find(|it| it.table.is_format_1);
+    let compared = [old, new].map(|side| {
+        side.map(|it| match format_1.filter(|_| !it.table.is_format_1) {
+            Some(terms) => as_format_1(&it.row, &terms.table.schema, &names),
+            None => it.row.clone(),
+        })
+    });
+    let bytes_of = |row: Option<&Rows>, column: &str| {
+        let cell = row.and_then(|it| Some(it.cell(place_of(it, column)?, 0)));
+        let mut bytes = Vec::new();
+        cell_bytes(&cell.unwrap_or(Cell::Null), &mut bytes);
+        bytes
+    };
+    let value_of = |side: Option<&TrailPoint<'_>>, column: &str| {
+        let value =
+            side.and_then(|it| Some(FieldValue::at(&it.row, place_of(&it.row, column)?, 0)));
+        value.unwrap_or(FieldValue::Null)
+    };
+    names.retain(|it| bytes_of(compared[0].as_ref(), it) != bytes_of(compared[1].as_ref(), it));
+    let change = |column: String| ValueChange {
+        old: value_of(old, &column),
+        new: value_of(new, &column),
+        column,
+    };
+    names.into_iter().map(change).collect()
+}
+
+/// Compares two geometries. The claim of a large one has the digest of its WKB.
+fn has_same_geometry(old: &TrailPoint<'_>, new: &TrailPoint<'_>) -> bool {
+    let claim_of = |it: &TrailPoint<'_>| GeometryClaim::parse(it.row.claim(0)?).ok();
+    let (before, after) = (old.row.geometry(0), new.row.geometry(0));
+    match (claim_of(old), claim_of(new)) {
+        (Some(one), Some(other)) => one.has_geometry_of(&other),
+        (Some(claim), None) => after.is_some_and(|it| claim.has_digest_of(it)),
+        (None, Some(claim)) => before.is_some_and(|it| claim.has_digest_of(it)),
+        (None, None) if before == after => true,
+        (None, None) if old.table.is_format_1 && !new.table.is_format_1 => {
+            after.is_some_and(|exact| is_recorded(before, exact, new))
+        }
+        (None, None) => false,
+    }
+}
+
+/// Returns whether a geometry of format 1 has all that this format could record of an exact one.
+fn is_recorded(recorded: Option<&[u8]>, exact: &[u8], of: &TrailPoint<'_>) -> bool {
+    let Some(recorded) = recorded else {
+        return wkb::is_empty(exact);
+    };
+    let edges = of.table.schema.edges.as_deref();
+    wkb::straight(exact, edges, ArcEdges::FromStart).is_ok_and(|it| *it == *recorded)
+}
