@@ -185,7 +185,7 @@ def test_the_job_pushes_the_difference_although_a_worker_is_killed(monkeypatch: 
         assert sorted(str(worker.poll()) for worker in workers) == [str(-signal.SIGKILL), "None"]
         schema, counts = in_driver
         assert len(schema) == 0
-        assert pa.array(counts[0][0]).sum().as_py() == len(edits) + 2 + 30
+        assert counts[0].sum() == len(edits) + 2 + 30
         latest = dataset.status()["releases"][0]
         assert [latest[it] for it in ("number", "added", "changed", "deleted")] == [3, 2, len(edits), 30]
         assert not dataset.push(folder).is_new
