@@ -120,6 +120,8 @@ pub(crate) use settings::DatasetSettings;
 pub use settings::{DownloadFormat, KeepReleases};
 pub(crate) use shelf::shelved_bytes;
 pub(crate) use slice::TableSlice;
+#[cfg(feature = "parquet")]
+pub(crate) use slice::{PartPosition, sorted_count};
 pub(crate) use staged::{RowProblem, StagedTable, Staging};
 pub(crate) use stager::{StagedRows, Stager};
 pub(crate) use to_geojson::EnvelopeMaker;

@@ -273,6 +273,22 @@ fn columns_in(fields: &[Arc<Field>], table: &[Column]) -> Result<Vec<Column>> {
     fields.iter().enumerate().map(column).collect()
 }
 
+/// Returns the name of the column with the ids, if `geoclaim_id` is null.
+fn id_column(metadata: &ParquetMetaData) -> Option<&str> {
+    let pairs = metadata.file_metadata().key_value_metadata()?;
+    let pair = pairs.iter().find(|it| it.key == ID_COLUMN)?;
+    pair.value.as_deref()
+}
+
+/// Returns whether [`decode`] reads a Parquet column of a part even if no columns are wanted.
+#[cfg(feature = "parquet")]
+pub(super) fn is_in_heads(metadata: &ParquetMetaData, leaf: usize) -> bool {
+    let schema = metadata.file_metadata().schema_descr();
+    let roots = schema.root_schema().get_fields().len();
+    schema.get_column_root_idx(leaf) + OWN.len() > roots
+        || id_column(metadata) == Some(schema.get_column_root(leaf).name())
+}
+
 /// Returns the rows of a part of a table, with those of its columns that are `wanted`. Without any, they also
 /// lack their geometries.
 pub(super) fn decode(
@@ -293,15 +309,7 @@ pub(super) fn decode(
             .map(|(it, kind)| Column::new(it.name(), kind)),
     );
 
-    let mut pairs = found
-        .metadata()
-        .file_metadata()
-        .key_value_metadata()
-        .into_iter()
-        .flatten();
-    let key = pairs
-        .find(|it| it.key == ID_COLUMN)
-        .and_then(|it| it.value.as_deref());
+    let key = id_column(found.metadata());
     let is_read =
         |at: &usize| wanted.is_some() || *at > first_own || key == Some(&columns[*at].name);
     let read = Vec::from_iter((0..columns.len()).filter(is_read));

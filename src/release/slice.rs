@@ -39,6 +39,35 @@ pub(crate) struct SliceBounds {
     pub(super) is_aligned: bool,
     /// About how much of the table lies before the middle of the range, in thousandths.
     pub(super) middle: usize,
+    /// Its parts with one row and no box, whose keys a list does not show. `None` if any can be its own.
+    pub(super) placeless: Option<Vec<PartPosition>>,
+}
+
+/// The rank of a list, which is 0 for the base, and the position of a part in it.
+pub(crate) type PartPosition = (usize, usize);
+
+impl TableSlice {
+    /// Returns whether it can have rows of a sorted part of the base.
+    pub(crate) fn reaches_base_part(&self, at: usize) -> bool {
+        match self {
+            Self::Between(bounds) => bounds.base.contains(&at),
+            other => *other == Self::All,
+        }
+    }
+
+    pub(crate) fn overlaps(&self, other: &Self) -> bool {
+        let is_before = |one: &SliceBounds, other: &SliceBounds| {
+            let from = other.from.as_ref();
+            from.is_some_and(|it| one.ends_before(it.borrowed()))
+        };
+        match (self, other) {
+            (Self::Nothing, _) | (_, Self::Nothing) => false,
+            (Self::Between(one), Self::Between(other)) => {
+                !is_before(one, other) && !is_before(other, one)
+            }
+            _ => true,
+        }
+    }
 }
 
 impl SliceKey {
@@ -60,6 +89,10 @@ impl SliceBounds {
         self.to.as_ref().is_some_and(|it| key >= it.borrowed())
     }
 
+    pub(super) fn contains(&self, key: (i64, &str)) -> bool {
+        !self.begins_after(key) && !self.ends_before(key)
+    }
+
     /// Returns the first and the last place that its keys can have.
     pub(super) fn places(&self) -> [i64; 2] {
         [
@@ -79,7 +112,7 @@ pub(super) fn place_of_single(part: &PartFile) -> i64 {
 }
 
 /// Returns the number of the parts of a list that are sorted. Long rows follow them in any order, each as a part.
-pub(super) fn sorted_count(list: &[PartFile]) -> usize {
+pub(crate) fn sorted_count(list: &[PartFile]) -> usize {
     let last = list.iter().rposition(|part| part.rows > 1);
     last.map_or(0, |at| at + 1)
 }

@@ -15,7 +15,8 @@ use super::{
     manifest::ReleasedTable,
     part,
     place::edges_of,
-    slice::{SliceBounds, SliceKey, TableSlice, place_of_single, sorted_count},
+    slice::{PartPosition, SliceBounds, SliceKey, TableSlice, place_of_single, sorted_count},
+    write::LONG_ROW_BYTES,
 };
 use crate::{
     base::worker::Worker,
@@ -49,12 +50,14 @@ const TOLERANCE: f64 = 1.5;
 /// Parts with large geometries are all read for their sizes, if these have so many times their bytes.
 const BODIES_PER_PART: u64 = 40;
 
+/// A list can end with this many small parts of one row, one for each class of size. More are long rows.
+const SMALL_SINGLES: usize = 4;
+
 /// A part near the areas.
 #[derive(Clone, Copy)]
 struct WeighedPart<'l> {
     part: &'l PartFile,
-    /// Its position, if it is a sorted part of the base.
-    in_base: Option<usize>,
+    position: PartPosition,
     is_sorted: bool,
     /// The share of a full slice that its rows take, and its large geometries by estimate.
     rows_weight: f64,
@@ -78,6 +81,12 @@ struct PartProbe<'l> {
 }
 
 impl WeighedPart<'_> {
+    /// Returns its position, if it is a sorted part of the base.
+    fn in_base(&self) -> Option<usize> {
+        let (rank, at) = self.position;
+        (rank == 0 && self.is_sorted).then_some(at)
+    }
+
     fn weight(&self) -> f64 {
         self.rows_weight + self.bodies_weight
     }
@@ -128,11 +137,14 @@ fn weighed<'l>(
         let near = list.iter().enumerate();
         for (at, part) in near.filter(|(_, part)| is_part_near(part, areas)) {
             let rows = part.rows as f64;
+            // A long row can be small in its file.
+            let least = usize::from(at >= sorted + SMALL_SINGLES) * LONG_ROW_BYTES;
+            let bytes = part.bytes.max(least as u64) as f64;
             all.push(WeighedPart {
                 part,
-                in_base: (rank == 0 && at < sorted).then_some(at),
+                position: (rank, at),
                 is_sorted: at < sorted,
-                rows_weight: (rows / full_rows as f64).max(part.bytes as f64 / FULL_PART_BYTES),
+                rows_weight: (rows / full_rows as f64).max(bytes / FULL_PART_BYTES),
                 bodies_weight: f64::from(u8::from(part.has_claims)) * rows * body_weight,
             });
         }
@@ -165,7 +177,7 @@ fn probes_of<'l>(near: &[WeighedPart<'l>], count: f64, step: f64) -> Vec<PartPro
         |it: &WeighedPart<'_>| it.weight() > step || (reads_claims && it.part.has_claims);
     let sorted = near.iter().filter(|it| it.is_sorted);
     let (base, changes): (Vec<WeighedPart<'l>>, Vec<WeighedPart<'l>>) =
-        sorted.copied().partition(|it| it.in_base.is_some());
+        sorted.copied().partition(|it| it.in_base().is_some());
     let total = |parts: &[WeighedPart<'_>]| parts.iter().map(WeighedPart::weight).sum::<f64>();
 
     let mut probes = Vec::<PartProbe<'l>>::new();
@@ -198,7 +210,12 @@ fn probes_of<'l>(near: &[WeighedPart<'l>], count: f64, step: f64) -> Vec<PartPro
 }
 
 /// Returns the slices between some of the points. `firsts` has parts of the base in their order, each with its first key.
-fn slices_at(mut points: Vec<CutPoint>, firsts: &[(usize, SliceKey)]) -> Vec<TableSlice> {
+/// `placeless` has the parts with one row and no box, in the order of their keys.
+fn slices_at(
+    mut points: Vec<CutPoint>,
+    firsts: &[(usize, SliceKey)],
+    placeless: &[(SliceKey, PartPosition)],
+) -> Vec<TableSlice> {
     points.sort_by(|a, b| a.key.cmp(&b.key));
     // The first key of each slice, and its weight.
     let mut starts = Vec::<(SliceKey, f64)>::new();
@@ -221,12 +238,15 @@ fn slices_at(mut points: Vec<CutPoint>, firsts: &[(usize, SliceKey)]) -> Vec<Tab
         let to = starts.get(at + 1).map(|it| &it.0);
         let first = from.and_then(|key| firsts[..firsts.partition_point(|it| it.1 <= *key)].last());
         let after = to.and_then(|key| firsts.get(firsts.partition_point(|it| it.1 < *key)));
+        let before = |key: &SliceKey| placeless.partition_point(|it| it.0 < *key);
+        let own = &placeless[from.map_or(0, before)..to.map_or(placeless.len(), before)];
         slices.push(TableSlice::Between(Box::new(SliceBounds {
             from: from.cloned(),
             to: to.cloned(),
             base: first.map_or(0, |it| it.0)..after.map_or(u32::MAX as usize, |it| it.0),
             is_aligned: first.map(|it| &it.1) == from && after.map(|it| &it.1) == to,
             middle: (1_000.0 * (passed + weight / 2.0) / total) as usize,
+            placeless: Some(own.iter().map(|it| it.1).collect()),
         })));
         passed += weight;
     }
@@ -254,11 +274,25 @@ impl ReleaseFiles {
         }
         let step = total / count;
         let singles = near.iter().filter(|it| !it.is_sorted);
-        let mut points = Vec::from_iter(singles.map(|it| CutPoint {
-            key: SliceKey(place_of_single(it.part), String::new()),
-            weight: it.weight(),
+        let (placed, placeless): (Vec<WeighedPart<'_>>, Vec<_>) =
+            singles.copied().partition(|it| it.part.bbox.is_some());
+        // These all have one place, so only their ids can divide them.
+        let keys = self.keys_of_singles(table, &placeless, worker)?;
+        let places = placed
+            .iter()
+            .map(|it| SliceKey(place_of_single(it.part), String::new()));
+        let singles = placed
+            .iter()
+            .chain(&placeless)
+            .zip(places.chain(keys.clone()));
+        let mut points = Vec::from_iter(singles.map(|(about, key)| CutPoint {
+            key,
+            weight: about.weight(),
             limit: TOLERANCE * step,
         }));
+        let positions = placeless.iter().map(|it| it.position);
+        let mut placeless = Vec::from_iter(keys.into_iter().zip(positions));
+        placeless.sort();
         let probes = probes_of(&near, count, step);
         let parts = Vec::from_iter(probes.iter().map(|it| it.about.part.clone()));
         worker.begin("parts sampled");
@@ -268,35 +302,61 @@ impl ReleaseFiles {
             let heads = heads?;
             worker.count()?;
             let key = SliceKey::of(&heads, 0);
-            firsts.extend(probe.about.in_base.map(|at| (at, key.clone())));
+            firsts.extend(probe.about.in_base().map(|at| (at, key.clone())));
             match probe.whole {
                 Some((weight, limit)) => points.push(CutPoint { key, weight, limit }),
                 None => points.append(&mut probe.about.points_in(&heads, areas, step)?),
             }
         }
-        Ok(slices_at(points, &firsts))
+        Ok(slices_at(points, &firsts, &placeless))
     }
 
-    /// Returns the slice with the keys of one part of the base, which has a position in its list.
-    pub(crate) fn slice_of_part(
+    /// Returns the key of the only row of each part. It downloads no values if the store serves ranges.
+    fn keys_of_singles(
         &self,
         table: &ReleasedTable,
-        base: &[PartFile],
-        at: usize,
+        singles: &[WeighedPart<'_>],
+        worker: &Worker,
+    ) -> Result<Vec<SliceKey>, Fault> {
+        let parts = Vec::from_iter(singles.iter().map(|it| it.part.clone()));
+        let columns = table.columns();
+        let ids = self.first_ids_in(&parts, &columns, &worker.progress);
+        let ids = worker.wait(async { Ok(ids.await) })?;
+        let unknown = parts.iter().zip(&ids).filter(|(_, id)| id.is_none());
+        let mut whole = self.heads_in(table, unknown.map(|it| it.0.clone()).collect(), worker);
+        let mut keys = Vec::new();
+        for (part, id) in parts.iter().zip(ids) {
+            match id {
+                Some(id) => keys.push(SliceKey(place_of_single(part), id)),
+                None => keys.extend(whole.next().transpose()?.map(|it| SliceKey::of(&it, 0))),
+            }
+        }
+        Ok(keys)
+    }
+
+    /// Returns the slice from the first to the last key of one part.
+    pub(crate) fn slice_of_part(
+        &self,
+        (table, lists): (&ReleasedTable, &[Vec<PartFile>]),
+        (rank, at): PartPosition,
         worker: &Worker,
     ) -> Result<TableSlice, Fault> {
-        let Some(part) = base[..sorted_count(base)].get(at) else {
-            return Ok(TableSlice::Nothing);
-        };
-        let heads = self.heads_in(table, vec![part.clone()], worker).next();
+        let list = &lists[rank];
+        let is_aligned = rank == 0 && at < sorted_count(list);
+        let heads = self.heads_in(table, vec![list[at].clone()], worker).next();
         let bounds = heads.transpose()?.map(|heads| {
             let SliceKey(place, id) = SliceKey::of(&heads, heads.len() - 1);
             Box::new(SliceBounds {
                 from: Some(SliceKey::of(&heads, 0)),
                 to: Some(SliceKey(place, id + "\0")),
-                base: at..at + 1,
-                is_aligned: true,
-                middle: 1_000 * at / base.len(),
+                base: if is_aligned {
+                    at..at + 1
+                } else {
+                    0..lists[0].len()
+                },
+                is_aligned,
+                middle: 1_000 * at / list.len(),
+                placeless: None,
             })
         });
         Ok(bounds.map_or(TableSlice::Nothing, TableSlice::Between))

@@ -26,6 +26,8 @@ struct WantedPart {
     rank: u8,
     /// Its position in the search of that list, if one wants its keys.
     position: Option<usize>,
+    /// Whether the plan has given it to this slice alone, by an id that it could not verify.
+    is_assigned: bool,
 }
 
 /// Returns the rows of a part that are in a slice and near the areas, and the first and last key of all its rows.
@@ -41,8 +43,7 @@ fn rows_between(
         let detail = "cannot read the partition: a part is not sorted by place; let the publisher push all features again";
         return Err(Fault::new(FaultKind::Corrupt, detail).about(Setting::Resend));
     }
-    let is_between = |key| !bounds.begins_after(key) && !bounds.ends_before(key);
-    let kept = reading.near(&rows, |_, row| is_between(keys[row]))?;
+    let kept = reading.near(&rows, |_, row| bounds.contains(keys[row]))?;
     let ends = [0, rows.len() - 1].map(|row| SliceKey::of(&rows, row));
     Ok((kept, ends))
 }
@@ -57,8 +58,23 @@ fn searches_in(
     let mut searches = Vec::new();
     let mut wanted = Vec::new();
     for (mut sorted, rank) in lists.into_iter().zip(0..=u8::MAX) {
-        let mut certain = sorted.split_off(sorted_count(&sorted));
-        certain.retain(|part| (first..=last).contains(&place_of_single(part)));
+        let count = sorted_count(&sorted);
+        for (part, at) in sorted.split_off(count).into_iter().zip(count..) {
+            let assigned = bounds.placeless.as_ref().filter(|_| part.bbox.is_none());
+            let is_own = assigned.map_or_else(
+                || (first..=last).contains(&place_of_single(&part)),
+                |own| own.contains(&(usize::from(rank), at)),
+            );
+            if is_own && is_part_near(&part, areas) {
+                wanted.push(WantedPart {
+                    part,
+                    rank,
+                    position: None,
+                    is_assigned: assigned.is_some(),
+                });
+            }
+        }
+        let mut certain = Vec::new();
         if rank == 0 {
             sorted.truncate(bounds.base.end);
             sorted.drain(..bounds.base.start.min(sorted.len()));
@@ -74,6 +90,7 @@ fn searches_in(
             part,
             rank,
             position: None,
+            is_assigned: false,
         }));
     }
     (searches, wanted)
@@ -129,6 +146,7 @@ impl ReleaseFiles {
                     part,
                     rank,
                     position: Some(at),
+                    is_assigned: false,
                 }));
             }
             if wanted.is_empty() {
@@ -138,6 +156,10 @@ impl ReleaseFiles {
             let downloads = self.0.read_parts(parts, worker, read.clone());
             for (download, about) in downloads.zip(std::mem::take(&mut wanted)) {
                 let (rows, ends) = download?;
+                if about.is_assigned && !bounds.contains(ends[0].borrowed()) {
+                    let detail = "cannot read the partition: its plan was made from a damaged download; make new partitions";
+                    return Err(Fault::new(FaultKind::Corrupt, detail));
+                }
                 if let Some(at) = about.position {
                     searches[usize::from(about.rank)].note(at, &ends, bounds);
                 }

@@ -10,17 +10,21 @@ use std::{
 
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt as _, stream};
-use geoclaim_table::arrow_array::RecordBatch;
+use geoclaim_common::values::Column;
+use geoclaim_table::{Rows, arrow_array::RecordBatch};
 use object_store::ObjectStoreExt as _;
 use parquet::{
     arrow::{
         ProjectionMask,
         arrow_reader::{ArrowReaderMetadata, ArrowReaderOptions, ParquetRecordBatchReaderBuilder},
     },
-    file::metadata::ParquetMetaDataReader,
+    file::metadata::{ParquetMetaData, ParquetMetaDataReader},
 };
 
-use super::{files::ReleaseFiles, part::check_sizes};
+use super::{
+    files::ReleaseFiles,
+    part::{check_sizes, decode, is_in_heads},
+};
 use crate::{
     StateProgress,
     parts::{TRANSFERS, manifest::PartFile, snapshots::PART_BYTES},
@@ -38,7 +42,16 @@ struct SparsePart<'a> {
     file: Vec<u8>,
 }
 
-impl SparsePart<'_> {
+impl<'a> SparsePart<'a> {
+    fn new(files: &'a ReleaseFiles, part: &'a PartFile, progress: &'a StateProgress) -> Self {
+        Self {
+            files,
+            part,
+            progress,
+            file: vec![0; part.bytes.min(PART_BYTES) as usize],
+        }
+    }
+
     async fn fill(&mut self, range: Range<usize>) -> Option<()> {
         let target = self.file.get_mut(range.clone())?;
         if target.is_empty() {
@@ -51,8 +64,11 @@ impl SparsePart<'_> {
         (piece.len() == target.len()).then(|| target.copy_from_slice(&piece))
     }
 
-    /// Returns those of some columns that the part has.
-    async fn columns(mut self, names: &[String]) -> Option<RecordBatch> {
+    /// Downloads the footer and some Parquet columns. Returns that footer, the number of rows, and these columns.
+    async fn fill_leaves(
+        &mut self,
+        is_wanted: impl Fn(&ParquetMetaData, usize) -> bool,
+    ) -> Option<(ArrowReaderMetadata, usize, Vec<usize>)> {
         let size = self.file.len();
         let tail = size.saturating_sub(TAIL_BYTES);
         self.fill(tail..size).await?;
@@ -69,23 +85,43 @@ impl SparsePart<'_> {
             let found = ArrowReaderMetadata::try_new(Arc::new(metadata), options);
             Some((found.ok()?, rows))
         })?;
+        let filled = start.min(tail);
         let mut leaves = Vec::new();
         for (at, chunk) in found.metadata().row_group(0).columns().iter().enumerate() {
-            if matches!(chunk.column_path().parts(), [name] if names.contains(name)) {
+            if is_wanted(found.metadata(), at) {
                 let first = usize::try_from(chunk.data_page_offset()).ok()?;
                 let length = usize::try_from(chunk.compressed_size()).ok()?;
-                self.fill(first..first.checked_add(length)?).await?;
+                let last = first.checked_add(length)?;
+                self.fill(first.min(filled)..last.min(filled)).await?;
                 leaves.push(at);
             }
         }
+        Some((found, rows, leaves))
+    }
+
+    /// Returns its rows without their values and geometries.
+    async fn heads(mut self, columns: Arc<[Column]>) -> Option<Rows> {
+        self.fill_leaves(is_in_heads).await?;
         let file = Bytes::from(self.file);
-        let decode = move || {
+        let read = move || decode(file, &columns, None).ok();
+        blocking(move || Ok(guarded(read))).await.ok()?
+    }
+
+    /// Returns those of some columns that the part has.
+    async fn columns(mut self, names: &[String]) -> Option<RecordBatch> {
+        let is_named = |metadata: &ParquetMetaData, at: usize| {
+            let path = metadata.row_group(0).column(at).column_path();
+            matches!(path.parts(), [name] if names.contains(name))
+        };
+        let (found, rows, leaves) = self.fill_leaves(is_named).await?;
+        let file = Bytes::from(self.file);
+        let read = move || {
             let mask = ProjectionMask::leaves(found.parquet_schema(), leaves);
             let reader = ParquetRecordBatchReaderBuilder::new_with_metadata(file, found);
             let reader = reader.with_projection(mask).with_batch_size(rows);
             reader.build().ok()?.next()?.ok()
         };
-        blocking(move || Ok(guarded(decode))).await.ok()?
+        blocking(move || Ok(guarded(read))).await.ok()?
     }
 }
 
@@ -103,16 +139,21 @@ impl ReleaseFiles {
         names: &'a [String],
         progress: &'a StateProgress,
     ) -> impl Stream<Item = Option<RecordBatch>> + use<'a> {
-        let read = move |at: usize| {
-            let part = &parts[at];
-            let sparse = SparsePart {
-                files: self,
-                part,
-                progress,
-                file: vec![0; part.bytes.min(PART_BYTES) as usize],
-            };
-            sparse.columns(names)
-        };
+        let read = move |at: usize| SparsePart::new(self, &parts[at], progress).columns(names);
         stream::iter(0..parts.len()).map(read).buffered(TRANSFERS)
+    }
+
+    /// Does the same for the id of the first row of each part of a table with these columns.
+    pub(super) async fn first_ids_in(
+        &self,
+        parts: &[PartFile],
+        columns: &Arc<[Column]>,
+        progress: &StateProgress,
+    ) -> Vec<Option<String>> {
+        let read =
+            |at: usize| SparsePart::new(self, &parts[at], progress).heads(Arc::clone(columns));
+        let heads = stream::iter(0..parts.len()).map(read).buffered(TRANSFERS);
+        let id = |rows: Option<Rows>| Some(rows.filter(|it| !it.is_empty())?.id(0).to_owned());
+        heads.map(id).collect().await
     }
 }

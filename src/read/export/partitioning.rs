@@ -24,8 +24,14 @@ use crate::{
         OpenedRead,
         run::{FoundState, StateRows},
     },
-    release::{Release, ReleaseFiles, ReleasedTable, TableSlice, awaiting_mirror},
+    release::{
+        PartPosition, Release, ReleaseFiles, ReleasedTable, TableSlice, awaiting_mirror,
+        sorted_count,
+    },
 };
+
+/// Number of parts of the base whose rows are read alone to find the types. After that, whole slices cost less.
+const PROBED_PARTS: usize = 3;
 
 /// A release, and what a job selects of it.
 struct PartitionPlanner {
@@ -38,12 +44,19 @@ struct PartitionPlanner {
     progress: StateProgress,
 }
 
-/// What the values in some parts need, also those of rows that are replaced or not selected.
-#[derive(Default)]
-struct NeedsBound {
+/// What the values in a part need, also those of rows that are replaced or not selected.
+struct PartNeeds {
+    position: PartPosition,
     needs: ColumnNeeds,
-    /// Positions of the parts of the base that have widened a type.
-    widest: Vec<usize>,
+}
+
+impl PartNeeds {
+    /// Returns whether a row of the part may change the types that other rows have given some columns.
+    fn may_widen(&self, found: &ColumnNeeds, columns: &[Column]) -> bool {
+        let mut both = found.clone();
+        both.merge(&self.needs);
+        !both.gives_types_of(found, columns)
+    }
 }
 
 fn no_releases() -> Fault {
@@ -144,73 +157,92 @@ impl PartitionPlanner {
             return Ok((slices, ColumnNeeds::default()));
         }
         let near = lists.iter().enumerate().flat_map(|(rank, list)| {
-            let placed =
-                move |(at, part): (usize, &PartFile)| ((rank == 0).then_some(at), part.clone());
+            let placed = move |(at, part): (usize, &PartFile)| ((rank, at), part.clone());
             list.iter().enumerate().map(placed)
         });
         let near = near.filter(|(_, part)| is_part_near(part, areas.as_deref()));
         let near: (Vec<_>, Vec<_>) = near.unzip();
-        let bound = if table.is_format_1 {
+        let of_parts = if table.is_format_1 {
             None
         } else {
-            self.bound(near, &columns).await
+            self.needs_of_parts(near, &columns).await
         };
         let takes_all =
             lists.len() == 1 && areas.is_none() && opened.reading.choice.filter.is_none();
-        let needs = match bound {
-            Some(bound) if takes_all => bound.needs,
-            bound => {
-                self.needs(bound, (&table, &lists), &slices, &columns)
+        let mut needs = ColumnNeeds::default();
+        match of_parts {
+            Some(parts) if takes_all => parts.iter().for_each(|it| needs.merge(&it.needs)),
+            Some(parts) => {
+                needs = self
+                    .needs(parts, (&table, &lists), &slices, &columns)
                     .await?
             }
-        };
+            None => {
+                for slice in &slices {
+                    needs.merge(&self.needs_of(slice.clone()).await?);
+                }
+            }
+        }
         Ok((slices, needs))
     }
 
     /// Reads only the columns whose types depend on their values. `None` if that fails.
-    async fn bound(
+    async fn needs_of_parts(
         &self,
-        (positions, parts): (Vec<Option<usize>>, Vec<PartFile>),
+        (positions, parts): (Vec<PartPosition>, Vec<PartFile>),
         columns: &[Column],
-    ) -> Option<NeedsBound> {
+    ) -> Option<Vec<PartNeeds>> {
         let concerned = columns.iter().filter(|it| ColumnNeeds::concern(it));
         let names = Vec::from_iter(concerned.map(|it| it.name.clone()));
         let mut batches = Box::pin(self.files.columns_in(&parts, &names, &self.progress));
-        let mut bound = NeedsBound::default();
+        let mut all = Vec::new();
         for position in positions {
-            let batch = batches.next().await??;
-            let before = bound.needs.clone();
-            bound.needs.add_named(&batch, columns);
-            if !bound.needs.gives_types_of(&before, columns) {
-                bound.widest.extend(position);
-            }
+            let mut needs = ColumnNeeds::default();
+            needs.add_named(&batches.next().await??, columns);
+            all.push(PartNeeds { position, needs });
         }
-        Some(bound)
+        Some(all)
     }
 
-    /// Reads selected rows until they need the types of the bound, which no further row can widen; otherwise all.
+    /// Reads the selected rows of those parts that may widen a type, until no other part can.
     async fn needs(
         &self,
-        bound: Option<NeedsBound>,
+        mut open: Vec<PartNeeds>,
         (table, lists): (&Arc<ReleasedTable>, &Arc<Vec<Vec<PartFile>>>),
         slices: &[TableSlice],
         columns: &[Column],
     ) -> Result<ColumnNeeds, Fault> {
-        let mut found = ColumnNeeds::default();
-        let is_known = |found: &ColumnNeeds| {
-            let bound = bound.as_ref();
-            bound.is_some_and(|it| it.needs.gives_types_of(found, columns))
-        };
-        let mut widest = bound.as_ref().map_or(Vec::new(), |it| it.widest.clone());
-        while let Some(at) = widest.pop().filter(|_| !is_known(&found)) {
+        let keys_of = |position: PartPosition| {
             let (files, table, lists) = (self.files.clone(), Arc::clone(table), Arc::clone(lists));
-            let of_part = move |worker: &Worker| files.slice_of_part(&table, &lists[0], at, worker);
-            let slice = Worker::run(&self.progress, of_part).await?;
-            found.merge(&self.needs_of(slice).await?);
-        }
-        for slice in slices {
-            if !is_known(&found) {
-                found.merge(&self.needs_of(slice.clone()).await?);
+            let of_part =
+                move |worker: &Worker| files.slice_of_part((&table, &lists), position, worker);
+            Worker::run(&self.progress, of_part)
+        };
+        let sorted = sorted_count(&lists[0]);
+        let mut found = ColumnNeeds::default();
+        let mut unread = slices.to_vec();
+        let mut probed = 0;
+        while !unread.is_empty() && open.iter().any(|it| it.may_widen(&found, columns)) {
+            for part in std::mem::take(&mut open) {
+                if unread.is_empty() || !part.may_widen(&found, columns) {
+                    open.push(part);
+                    continue;
+                }
+                let (rank, at) = part.position;
+                let next: Vec<TableSlice> = if rank > 0 || at >= sorted {
+                    let keys = keys_of(part.position).await?;
+                    unread.extract_if(.., |it| it.overlaps(&keys)).collect()
+                } else if probed < PROBED_PARTS {
+                    probed += 1;
+                    vec![keys_of(part.position).await?]
+                } else {
+                    unread
+                        .extract_if(.., |it| it.reaches_base_part(at))
+                        .collect()
+                };
+                for slice in next {
+                    found.merge(&self.needs_of(slice).await?);
+                }
             }
         }
         Ok(found)
