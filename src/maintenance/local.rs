@@ -105,10 +105,12 @@ pub(crate) async fn clean_local(
         return Ok(());
     };
     let lock = PublisherLock::take(directory)?.filter(|_| directory.owns(connection.store_url()));
-    let (mut unused, old_patches) = match lock {
-        Some(_) => stored_bodies(&store).await?,
-        None => Default::default(),
+    let (mut unused, old_patches) = match directory.owns(connection.store_url()) {
+        true => stored_bodies(&store).await?,
+        false => Default::default(),
     };
+    // Beside a publisher, only old patches go.
+    unused.retain(|_| lock.is_some());
     drop_claims(&kept, &mut unused).await?;
     if lock.is_some() {
         let directory = directory.clone();

@@ -81,7 +81,7 @@ fn prepared<'a>(
     let concurrency = publisher.settings.concurrency;
     match publisher.order {
         EventOrder::Input => measured
-            .map(move |item| publisher.complete(item, putter))
+            .map(move |item| publisher.complete_beside_patches(item, putter))
             .buffered(concurrency)
             .map(|event| (event, None))
             .left_stream(),
@@ -234,6 +234,10 @@ impl<'a> PublishRun<'a> {
                 .get_or_init(|| envelope.feature_id.clone());
         }
         if !decision.is_sent {
+            publisher
+                .patcher
+                .iter()
+                .for_each(|it| it.skipped(&envelope));
             return self.skipped += 1;
         }
         if let Some((body, seen)) = stored.as_deref_mut()
@@ -403,6 +407,9 @@ impl<'a> PublishRun<'a> {
         counter!(metrics::PUBLISHED, "outcome" => outcome).increment(1);
         if self.stopped.is_none() {
             (publisher.on_problem)(&problem);
+        }
+        if let (Some(patcher), Some(id)) = (&publisher.patcher, &feature_id) {
+            patcher.failed(id);
         }
         match reply {
             // The sender of a feed learns of the failure, and can send the feature again.

@@ -30,6 +30,7 @@ use super::{
     input::InputItem,
     lanes::{FeatureLanes, ReleasedEvent},
     measure::off_thread,
+    patch::in_task,
     receipts::{FeedReply, ReceiptTurn, UNANSWERED_EVENTS},
     room::{BodyRoom, BodyShare},
 };
@@ -96,6 +97,7 @@ impl FeedInput {
     ) -> BoxStream<'static, ReleasedEvent> {
         let has_histories = self.has_histories;
         let order = publisher.order;
+        let makes_patches = publisher.patcher.is_some();
         let concurrency = publisher.settings.concurrency;
         let admitted = self.admitted(&publisher, closing);
         let identify = move |event: AdmittedEvent| {
@@ -123,6 +125,10 @@ impl FeedInput {
         };
         let identifying = admitted.map(identify);
         match order {
+            EventOrder::Input if makes_patches => {
+                let tasks = identifying.map(|it| in_task(completed(it)));
+                tasks.buffered(concurrency).boxed()
+            }
             EventOrder::Input => identifying.map(completed).buffered(concurrency).boxed(),
             EventOrder::Feature => {
                 FeatureLanes::new(identifying.buffered(concurrency), concurrency).boxed()

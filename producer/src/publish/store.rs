@@ -1,6 +1,9 @@
 //! Prepares one event: measures its body and, if the body is not inline, stores it.
 
-use std::future::{Ready, ready};
+use std::{
+    future::{Ready, ready},
+    sync::Arc,
+};
 
 use ::metrics::{counter, histogram};
 use futures_util::future::{BoxFuture, Either};
@@ -16,6 +19,7 @@ use super::{
     Problem, ProblemKind, Publisher,
     event::{Prepared, PreparedEvent, UnpublishedEvent},
     measure::MeasuredItem,
+    patch::in_task,
     report::add,
 };
 use crate::put::{PutOutcome, PutReceipt, Putter};
@@ -53,6 +57,22 @@ impl Publisher {
                 }
             })),
         }
+    }
+
+    /// Does the same, but in a task if the publisher makes patches.
+    pub(super) fn complete_beside_patches<'a>(
+        &'a self,
+        item: MeasuredItem,
+        putter: &'a Arc<Putter>,
+    ) -> Either<Ready<Prepared>, BoxFuture<'a, Prepared>> {
+        let is_ready = matches!(item, MeasuredItem::Done(Ok((_, None)) | Err(_), _));
+        if is_ready || self.patcher.is_none() {
+            return self.complete(item, putter);
+        }
+        let (publisher, putter) = (self.clone(), Arc::clone(putter));
+        Either::Right(in_task(
+            async move { publisher.complete(item, &putter).await },
+        ))
     }
 
     pub(super) async fn store(

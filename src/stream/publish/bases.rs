@@ -1,25 +1,23 @@
 //! Finds the bases of patches in the state of the topic. The records of a plain topic stand in for it.
 
-use std::{
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering},
-    },
-    time::Duration,
-};
+use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use geoclaim_common::{ClaimCheck, Envelope, Fault, Spool, clock::Stopwatch};
 use geoclaim_producer::publish::PatchBases;
-use tokio::sync::{mpsc, oneshot};
+use tokio::{
+    sync::{mpsc, oneshot},
+    task::JoinSet,
+};
 
 use crate::{
     base::worker::{StateProgress, Worker},
     state::{CurrentState, KnownFeatures},
 };
 
-/// Maximum time for which an event waits for the state.
-const LONGEST_WAIT: Duration = Duration::from_secs(30);
+/// Duration of a reading up to which an event waits for the next one. Otherwise it gets its answer
+/// from the earlier state.
+const SHORT_READING: Duration = Duration::from_secs(1);
 
 /// Least age at which the state is read again for a question. A feed can run for years, beside
 /// other publishers.
@@ -33,12 +31,8 @@ type FoundBase = Result<Option<ClaimCheck>, Fault>;
 /// An event, and where its base goes.
 type BaseQuestion = (Envelope, oneshot::Sender<FoundBase>);
 
-/// Asks a [`BaseFinder`]. The events in flight bound the questions.
-pub(super) struct StateBases {
-    questions: mpsc::UnboundedSender<BaseQuestion>,
-    /// Whether an event has waited in vain for the current work of the finder. No other one waits then.
-    is_behind: Arc<AtomicBool>,
-}
+/// Asks a [`BaseFinder`].
+pub(super) struct StateBases(mpsc::UnboundedSender<BaseQuestion>);
 
 /// Reads the state beside the publisher, and answers its questions.
 pub(super) struct BaseFinder {
@@ -46,94 +40,94 @@ pub(super) struct BaseFinder {
     opened: Stopwatch,
     progress: StateProgress,
     questions: mpsc::UnboundedReceiver<BaseQuestion>,
-    is_behind: Arc<AtomicBool>,
+}
+
+/// Result of reading the state once.
+struct StateReading {
+    known: Result<KnownFeatures, Fault>,
+    duration: Duration,
+    ended: Stopwatch,
 }
 
 impl StateBases {
     pub(super) fn new(state: CurrentState, spool: &Spool) -> (Self, BaseFinder) {
-        let (sender, receiver) = mpsc::unbounded_channel();
-        let bases = Self {
-            questions: sender,
-            is_behind: Arc::default(),
-        };
+        let (sender, questions) = mpsc::unbounded_channel();
         let finder = BaseFinder {
             state,
             opened: Stopwatch::start(),
             progress: StateProgress::default().in_spool(spool),
-            questions: receiver,
-            is_behind: Arc::clone(&bases.is_behind),
+            questions,
         };
-        (bases, finder)
+        (Self(sender), finder)
     }
 }
 
 impl PatchBases for StateBases {
     fn base_of(&self, event: Envelope) -> BoxFuture<'_, FoundBase> {
-        Box::pin(async move {
-            let (sender, answer) = oneshot::channel();
-            if !self.is_behind.load(Ordering::Relaxed)
-                && self.questions.send((event, sender)).is_ok()
-            {
-                match tokio::time::timeout(LONGEST_WAIT, answer).await {
-                    Ok(Ok(found)) => return found,
-                    _ => self.is_behind.store(true, Ordering::Relaxed),
-                }
-            }
+        let (sender, answer) = oneshot::channel();
+        let _ = self.0.send((event, sender));
+        let ended = |_| {
             Err(Fault::unavailable(
-                "cannot find the base: reading the topic takes too long",
+                "cannot find the base: the job has ended",
             ))
-        })
+        };
+        Box::pin(async move { answer.await.unwrap_or_else(ended) })
     }
 }
 
 impl BaseFinder {
     /// Reads the state at once, so that this overlaps the first upload. Ends with the publisher.
     pub(super) async fn run(mut self) {
-        let mut asked = None;
-        loop {
-            let reading = Stopwatch::start();
-            let mut known = self.read().await;
+        let mut last = self.read().await;
+        let mut next = JoinSet::new();
+        while let Some(question) = self.questions.recv().await {
             // Reading takes a small share of the time, also if the topic is long.
-            let (read, max_age) = (Stopwatch::start(), MAX_AGE.max(20 * reading.elapsed()));
-            loop {
-                if let Some(question) = asked.take() {
-                    known = self.answer(known, question).await;
-                }
-                self.is_behind.store(false, Ordering::Relaxed);
-                let Some(question) = self.questions.recv().await else {
-                    return;
-                };
-                asked = Some(question);
-                if read.elapsed() > max_age {
-                    break;
-                }
+            if next.is_empty() && last.ended.elapsed() > MAX_AGE.max(20 * last.duration) {
+                next.spawn(self.read());
             }
-        }
-    }
-
-    async fn read(&mut self) -> Result<KnownFeatures, Fault> {
-        if self.opened.elapsed() > OFFSETS_AGE {
-            self.state = self.state.again().await?;
-        }
-        let read = |state, worker: &Worker| KnownFeatures::read(state, false, worker);
-        self.state.clone().read(&self.progress, read).await
-    }
-
-    /// Answers a question on another thread, and returns the known features.
-    async fn answer(
-        &self,
-        known: Result<KnownFeatures, Fault>,
-        (event, answer): BaseQuestion,
-    ) -> Result<KnownFeatures, Fault> {
-        let work = move |worker: &Worker| {
-            let mut known = known;
-            let found = match &mut known {
-                Ok(known) => known.stored_body(&event, worker),
-                Err(fault) => Err(fault.clone()),
+            let newer = match last.duration < SHORT_READING {
+                true => next.join_next().await,
+                false => next.try_join_next(),
             };
-            let _ = answer.send(found);
-            known
-        };
-        Worker::run(&self.progress, work).await
+            last = newer.and_then(Result::ok).unwrap_or(last);
+            let known = last.known;
+            let work = move |worker: &Worker| answer(known, question, worker);
+            last.known = Worker::run(&self.progress, work).await;
+        }
     }
+
+    fn read(&self) -> BoxFuture<'static, StateReading> {
+        let (mut state, progress) = (self.state.clone(), self.progress.clone());
+        let is_old = self.opened.elapsed() > OFFSETS_AGE;
+        let reading = async move {
+            if is_old {
+                state = state.again().await?;
+            }
+            let read = |state, worker: &Worker| KnownFeatures::read(state, false, worker);
+            state.read(&progress, read).await
+        };
+        Box::pin(async move {
+            let started = Stopwatch::start();
+            let known = reading.await;
+            StateReading {
+                known,
+                duration: started.elapsed(),
+                ended: Stopwatch::start(),
+            }
+        })
+    }
+}
+
+/// Answers a question, and gives the known features back.
+fn answer(
+    mut known: Result<KnownFeatures, Fault>,
+    (event, answer): BaseQuestion,
+    worker: &Worker,
+) -> Result<KnownFeatures, Fault> {
+    let found = match &mut known {
+        Ok(known) => known.stored_body(&event, worker),
+        Err(fault) => Err(fault.clone()),
+    };
+    let _ = answer.send(found);
+    known
 }

@@ -13,6 +13,7 @@ use geoclaim_common::{
     },
     task::blocking,
 };
+use tokio::sync::oneshot;
 
 use super::{TopicRun, earlier::EarlierRecords};
 use crate::{
@@ -92,16 +93,20 @@ impl TopicRun {
                 .await?;
             interpreted.push((record, meaning));
         }
-        // Each record holds its bodies in memory while it waits for their patches.
-        let patched_records = match self.publisher.patcher {
-            Some(_) => concurrency.div_ceil(4),
-            None => 1,
+        // The records begin their patches in order: each when the one before has dropped its sender.
+        let mut turn = oneshot::channel::<()>().1;
+        let convert = move |(record, meaning)| {
+            let (begun, next) = oneshot::channel();
+            let before = std::mem::replace(&mut turn, next);
+            async move {
+                let converted = self.events(record, meaning).await;
+                let _ = before.await;
+                let patched = self.with_patches(converted);
+                drop(begun);
+                patched.await
+            }
         };
-        let mut converted = stream::iter(interpreted)
-            .map(|(record, meaning)| self.events(record, meaning))
-            .buffered(concurrency)
-            .map(|converted| self.with_patches(converted))
-            .buffered(patched_records);
+        let mut converted = stream::iter(interpreted).map(convert).buffered(concurrency);
         let mut pending = Pending::default();
         while let Some(done) = converted.next().await {
             let (ticket, mut events) = match done {

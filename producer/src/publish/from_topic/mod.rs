@@ -124,6 +124,7 @@ impl Publisher {
                 failures = 0;
             }
             failures += 1;
+            run.publisher.patcher.iter().for_each(|it| it.all_failed());
             telemetry::retried("publish the records of a topic", &fault, failures);
             let state = RetryState {
                 failures,

@@ -20,6 +20,12 @@ impl LastBodies {
         self.new.get(&key).or(self.old.get(&key)).copied()
     }
 
+    pub(super) fn remove(&mut self, feature_id: &str) {
+        let key = Digest::of(feature_id.as_bytes());
+        self.new.remove(&key);
+        self.old.remove(&key);
+    }
+
     /// Sets the body of a feature, and returns the one before.
     pub(super) fn replace(&mut self, feature_id: &str, claim: ClaimCheck) -> Option<ClaimCheck> {
         let before = self.get(feature_id);

@@ -4,7 +4,7 @@
 //! So the base of an event is the one before it, also while several are in flight. For the first
 //! event of a feature, [`PatchBases`] knows the base.
 //!
-//! Nothing depends on a patch: each step has a time limit, and no fault reaches the event. The
+//! Nothing depends on a patch: an event waits for a limited time, and no fault reaches the event. The
 //! check of the body is renewed afterwards if it has expired, as after any other wait.
 
 mod encode;
@@ -37,12 +37,15 @@ use tracing::{Instrument as _, instrument::WithSubscriber as _};
 use super::{PublishSettings, prepare::record_of};
 use last::LastBodies;
 pub use report::{PatchCounters, PatchReport};
-pub(super) use stage::with_patches;
+pub(super) use stage::{in_task, with_patches};
 
-/// Time limit of a request, besides a second for each [`BYTES_PER_SECOND`] that it transfers.
-const REQUEST_TIME: Duration = Duration::from_secs(10);
+/// Time for which an event waits for its patch, besides a second for each [`BYTES_PER_SECOND`] of
+/// its stored body.
+const LEAST_WAIT: Duration = Duration::from_secs(15);
 
-const BYTES_PER_SECOND: u64 = 1 << 20;
+const BYTES_PER_SECOND: u64 = 256 << 10;
+
+const LONGEST_WAIT: Duration = Duration::from_secs(90);
 
 /// Number of patches in a row that may run out of time. Then none is tried for [`PAUSE`], so that a
 /// store that hangs does not delay each event.
@@ -56,7 +59,7 @@ const ENCODER_BYTES: u64 = 1 << 20;
 /// Knows the bodies that were published before a publisher began.
 #[doc(hidden)]
 pub trait PatchBases: Send + Sync {
-    /// Returns the stored body that an event replaces. The event waits, so this must limit its time.
+    /// Returns the stored body that an event replaces.
     fn base_of(&self, event: Envelope) -> BoxFuture<'_, Result<Option<ClaimCheck>, Fault>>;
 }
 
@@ -148,23 +151,26 @@ impl Patcher {
         let drafted = draft.filter(|it| it.last == last).map(|it| it.work);
         let (patcher, event, body) = (Arc::clone(self), event.clone(), body.clone());
         let work = async move {
-            let digest = body.claim().digest;
+            let claim = body.claim();
             let storing = async {
                 let (patch, bytes) = match drafted {
                     Some(work) => work.await.ok_or(NoPatch::Needless)?,
                     None => Arc::clone(&patcher).make(event.clone(), body, last).await,
                 }?;
                 // An existing patch may be damaged, or about to expire.
-                let key = patch.key(&digest);
-                let put = async { Ok(patcher.store.put(&key, bytes.into()).await?) };
-                patcher.within("store the patch", patch.length, put).await?;
+                let key = patch.key(&claim.digest);
+                let put = patcher.store.put(&key, bytes.into()).await;
+                put.map_err(Fault::from)?;
                 patcher.timeouts.lock().0 = 0;
                 Ok(patch)
             };
+            let transfer = Duration::from_secs(claim.stored_length() / BYTES_PER_SECOND);
+            let longest = LONGEST_WAIT.min(LEAST_WAIT + transfer);
             let stored = tokio::select! {
                 biased;
                 _ = is_stopping.wait_for(|it| *it).map(drop) => Err(NoPatch::Needless),
                 stored = storing => stored,
+                () = tokio::time::sleep(longest) => Err(patcher.timed_out()),
             };
             match stored {
                 Ok(patch) => return Some(patch),
@@ -192,6 +198,25 @@ impl Patcher {
         }
     }
 
+    /// Notes that the gate has held back an event, whose body is therefore no base.
+    pub(super) fn skipped(&self, event: &Envelope) {
+        let mut last = self.last.lock();
+        if last.get(&event.feature_id).map(Content::Claim).as_ref() == Some(&event.content) {
+            last.remove(&event.feature_id);
+        }
+    }
+
+    /// Notes that an event of a feature has failed. Only the topic knows its last body then.
+    pub(super) fn failed(&self, feature_id: &str) {
+        self.last.lock().remove(feature_id);
+    }
+
+    /// Does the same for all features, after a transaction has failed.
+    #[cfg(feature = "kafka")]
+    pub(super) fn all_failed(&self) {
+        *self.last.lock() = LastBodies::default();
+    }
+
     fn fits(&self, envelope: &Envelope) -> bool {
         record_of(envelope, self.form).bytes() < limits::CLAIM_RECORD_BYTES
     }
@@ -202,6 +227,9 @@ impl Patcher {
         body: Body,
         last: Option<ClaimCheck>,
     ) -> MadePatch {
+        if self.is_paused() {
+            return Err(too_slow());
+        }
         let base = match (last, &self.bases) {
             (None, Some(bases)) => bases.base_of(event.clone()).await?,
             _ => last,
@@ -222,18 +250,17 @@ impl Patcher {
         }
         let budget = self.memory.all_bytes();
         let limit = claim.stored_length().div_ceil(4).min(budget);
-        // A base in a file counts too, so that large ones take turns.
-        let cost = base
-            .length
-            .saturating_add(base.length / 4 + limit + ENCODER_BYTES);
-        let share = self.memory.take(cost).await;
-        let destination = match cost > budget || self.spool.takes(base.length) {
-            true => BodyDestination::File(&self.spool),
-            false => BodyDestination::Memory,
+        // The table of matches has at most a quarter of the size of the base. So the budget also
+        // bounds the bases in files.
+        let encoder = base.length / 4 + limit + ENCODER_BYTES;
+        let with_base = encoder.saturating_add(base.length);
+        let (destination, cost) = match with_base > budget || self.spool.takes(base.length) {
+            true => (BodyDestination::File(&self.spool), encoder),
+            false => (BodyDestination::Memory, with_base),
         };
-        let fetching = fetch(&self.store, base, destination);
-        let fetched = self.within("fetch the base", base.stored_length(), fetching);
-        let base = fetched.await?.ok_or(NoPatch::Needless)?;
+        let share = self.memory.take(cost).await;
+        let base = fetch(&self.store, base, destination).await?;
+        let base = base.ok_or(NoPatch::Needless)?;
         let encoded = blocking(move || {
             let _share = share;
             let limit = usize::try_from(limit).unwrap_or(usize::MAX);
@@ -245,29 +272,22 @@ impl Patcher {
         Ok((patch, bytes.into()))
     }
 
-    /// Sends a request that transfers `bytes`, unless the patcher pauses.
-    async fn within<T>(
-        &self,
-        action: &str,
-        bytes: u64,
-        request: impl Future<Output = Result<T, Fault>>,
-    ) -> Result<T, Fault> {
-        let too_slow = || Fault::unavailable(format!("cannot {action}: the store is too slow"));
-        let is_paused = {
-            let timeouts = self.timeouts.lock();
-            timeouts.0 >= MAX_TIMEOUTS && timeouts.1.elapsed() < PAUSE
-        };
-        if is_paused {
-            return Err(too_slow());
-        }
-        let longest = REQUEST_TIME + Duration::from_secs(bytes / BYTES_PER_SECOND);
-        let answer = tokio::time::timeout(longest, request).await;
-        answer.unwrap_or_else(|_| {
-            let mut timeouts = self.timeouts.lock();
-            *timeouts = (timeouts.0.saturating_add(1), Stopwatch::start());
-            Err(too_slow())
-        })
+    fn is_paused(&self) -> bool {
+        let timeouts = self.timeouts.lock();
+        timeouts.0 >= MAX_TIMEOUTS && timeouts.1.elapsed() < PAUSE
     }
+
+    fn timed_out(&self) -> NoPatch {
+        let mut timeouts = self.timeouts.lock();
+        *timeouts = (timeouts.0.saturating_add(1), Stopwatch::start());
+        too_slow()
+    }
+}
+
+fn too_slow() -> NoPatch {
+    NoPatch::Failed(Fault::unavailable(
+        "the store or the topic does not answer in time",
+    ))
 }
 
 /// Starts work that goes on while the run waits for something else. Dropping the result ends it.
