@@ -1,7 +1,7 @@
 //! Throughput benchmarks. `tests/bench` runs all of them, or those that are named:
 //!
 //! ```text
-//! tests/bench [--save] [buildings] [delays] [extents] [discard] [distant] [edits] [fetch] [fleet] [growth] [handlers] [memory] [parts] [pauses] [peers] [publish] [router] [scale] [state] [stream] [tables] [topics] [watch]
+//! tests/bench [--save] [buildings] [delays] [extents] [discard] [distant] [edits] [fetch] [fleet] [growth] [handlers] [largest] [memory] [parts] [pauses] [peers] [publish] [router] [scale] [state] [stream] [tables] [topics] [watch]
 //! ```
 //!
 //! `peers` includes `edits`.
@@ -31,9 +31,10 @@ mod tables;
 mod topics;
 mod watch;
 
-const BENCHMARKS: [(&str, fn()); 22] = [
+const BENCHMARKS: [(&str, fn()); 23] = [
     ("tables", tables::print),
     ("scale", tables::scale::print),
+    ("largest", tables::scale::print_largest),
     ("distant", tables::distant::print),
     ("stream", tables::stream::print),
     ("buildings", buildings::print),

@@ -48,7 +48,7 @@ const TASKS: [(&str, &[&str], &str, &str); 15] = [
         "load into PostGIS",
     ),
     (
-        "a night with 1 % of changes, `push` and `pull`",
+        "an update of 1 % of the rows, `push` and `pull`",
         &["night's push", "night's pull"],
         "ogr2ogr",
         "load",
@@ -79,7 +79,7 @@ const TASKS: [(&str, &[&str], &str, &str); 15] = [
         "wide load",
     ),
     (
-        "a night of that table, `push` and `pull`",
+        "an update of that table, `push` and `pull`",
         &["wide night's push", "wide night's pull"],
         "ogr2ogr",
         "wide load",

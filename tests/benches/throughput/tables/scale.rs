@@ -1,5 +1,5 @@
-//! A dataset of one, of ten and of 30 million buildings, in one run each: the peak of anonymous memory of each
-//! command, and the growth of their times.
+//! Large datasets of buildings, in one run each: the peak of anonymous memory of each command, and
+//! the growth of their times.
 
 use std::fs;
 
@@ -10,12 +10,8 @@ use crate::{
 };
 
 pub(crate) fn print() {
-    let [few, many, _] = [
-        ("a million", 1_000_000),
-        ("ten million", 10_000_000),
-        ("30 million", 30_000_000),
-    ]
-    .map(|(name, count)| {
+    let sizes = [("a million", 1_000_000), ("ten million", 10_000_000)];
+    let [few, many] = sizes.map(|(name, count)| {
         let folder = tempfile::tempdir().unwrap();
         let mut bench = Rounds::new(folder.path());
         fs::create_dir(folder.path().join("out")).unwrap();
@@ -52,7 +48,7 @@ pub(crate) fn print() {
             of_new_region,
         );
         add(
-            format!("download of that region after a night, for {name} buildings, kB"),
+            format!("download of that region after an update, for {name} buildings, kB"),
             of_night,
         );
         add(
@@ -61,7 +57,7 @@ pub(crate) fn print() {
         );
         [&["push", "pull"], &names].map(|steps| bench.median(steps) / count as f64)
     });
-    for (at, task) in ["a first `push` and `pull`", "a night"]
+    for (at, task) in ["a first `push` and `pull`", "an update"]
         .into_iter()
         .enumerate()
     {
@@ -69,5 +65,20 @@ pub(crate) fn print() {
             format!("time for each feature in {task}, ten million × a million"),
             many[at] / few[at],
         );
+    }
+}
+
+/// Measures only the first release, which needs the most memory. It takes 30 GB of disk.
+pub(crate) fn print_largest() {
+    let count = 30_000_000;
+    let folder = tempfile::tempdir().unwrap();
+    let mut bench = Rounds::new(folder.path());
+    fs::create_dir(folder.path().join("out")).unwrap();
+    bench.python(&format!("inputs.py in.parquet {count} 0"));
+    let commands = ["push", "pull"];
+    let peaks = bench.release(commands, "in.parquet", "table", ("added", count));
+    for (command, memory) in commands.into_iter().zip(peaks) {
+        let figure = format!("memory of a first `{command}` of 30 million buildings, MiB");
+        add(figure, memory);
     }
 }

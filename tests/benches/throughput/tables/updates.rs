@@ -32,7 +32,7 @@ impl Rounds<'_> {
 
     pub(super) fn report_updates(&self) {
         for (figure, ours, base) in [
-            ("`diff` of a night, × the time of DuckDB", "diff", "join"),
+            ("`diff` of the update, × the time of DuckDB", "diff", "join"),
             (
                 "`pull` after all geometries have moved, × the time of a first one",
                 "pull of moved",
