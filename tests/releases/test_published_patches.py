@@ -50,9 +50,9 @@ def assert_patch(store, envelope, body, base, names=MEMBERS):
     assert tool("zstd", "-d", "-c", "--patch-from=base.json", patch) == body
 
 
-def publish(program, texts, *options):
+def publish(program, texts, *options, code=0):
     Path("input.geojsonl").write_text("".join(f"{it}\n" for it in texts))
-    return program.run("publish", "input.geojsonl", LIMIT, "--report=json", *options).reports[-1]
+    return program.run("publish", "input.geojsonl", LIMIT, "--report=json", *options, code=code).reports[-1]
 
 
 def make_old(*paths, days):
@@ -68,7 +68,7 @@ class LocalTopic:
         return publish(self.program, texts, "--local=feed", "--patches", *options)
 
     def envelopes(self):
-        return [it["envelope"] for it in self.program.run("inspect", "--local=feed", "--report=json").reports]
+        return self.program.run("inspect", "--local=feed", "--json").reports
 
 
 @pytest.fixture
@@ -97,7 +97,7 @@ def test_each_new_process_finds_the_base_in_the_state(local, option):
         assert_patch(local.store, envelope, body, base)
         stored = (local.store / envelope["body_key"]).stat().st_size
         assert (report["patch_bytes"], report["patch_saved_bytes"]) == (envelope["patch_bytes"], stored - envelope["patch_bytes"])
-    assert local.publish(versions[-1])["unchanged"] == 1
+    assert local.publish(versions[-1], options=[option])["unchanged"] == 1
 
 
 @pytest.mark.parametrize("order", ["input", "feature"])
@@ -121,7 +121,7 @@ def test_standard_input_gets_each_patch_while_it_stays_open(local):
             run.process.stdin.flush()
             wait_until(lambda edit=edit: run.has_ended() or len(patches_in(local.store)) == edit)
         run.process.stdin.close()
-        assert "2 patches" in run.end().printed
+        run.end().says("2 patches")
     assert_patch(local.store, local.envelopes()[-1], coast(2), coast(1))
 
 
@@ -135,6 +135,20 @@ def test_the_quarter_is_one_of_the_stored_size(local):
         report = local.publish(coast(0, name), renewed(coast(0, name)), options=[f"--encode={encoding}"])
         assert (report["patches"], report["patches_too_large"]) == expected
     assert len(patches_in(local.store)) == 1
+
+
+def test_a_body_that_is_not_sent_is_no_base(local):
+    local.publish(coast(0))
+    spelled = coast(0).replace(", ", ",")
+    # The mark shows that the job has held back the same values in other bytes.
+    with local.program.start("publish", "-", "--local=feed", "--patches", LIMIT, stdin=subprocess.PIPE) as run:
+        run.process.stdin.write(f"{spelled}\n{coast(0, 'mark', vertices=2)}\n".encode())
+        run.process.stdin.flush()
+        wait_until(lambda: run.has_ended() or len(local.envelopes()) == 2, 0.3)
+        run.process.stdin.write(f"{coast(1)}\n".encode())
+        run.process.stdin.close()
+        run.end()
+    assert_patch(local.store, local.envelopes()[-1], coast(1), coast(0))
 
 
 @pytest.mark.parametrize("mishap", ["missing base", "damaged base", "unwritable patch"])
@@ -179,11 +193,11 @@ def test_a_local_directory_deletes_patches_by_age_and_with_their_bodies(local):
 def test_a_plain_topic_has_bases_too_and_records_stay_small(world, form, names):
     world.store.mkdir()
     world.create_plain(world.name)
-    # The record grows by three bytes with each letter of an id with these quotes.
-    ids = ["coast", *('"' * it for it in range(150, 270, 10))]
+    # The record grows by seven bytes with each letter of these ids. The longest are refused even without a patch.
+    ids = ["coast", *("\1" * it for it in range(100, 250, 10))]
     for edit in range(2):
-        report = publish(world.program, [coast(edit, it) for it in ids], "--patches", f"--envelope={form}")
-    assert report["patches"] > 1 and report["patches_too_large"] > 0 and report["published"] == len(ids)
+        report = publish(world.program, [coast(edit, it) for it in ids], "--patches", f"--envelope={form}", code=1)
+    assert report["patches"] > 1 and report["patches_too_large"] > 0 and report["failed"] == 0
     assert_patch(world.store, values(world)[-1], coast(1), coast(0), names)
     # The rest is the framing of a record that is alone in its batch.
     assert max(len(it.key()) + len(it.value()) for it in world.records(world.name)) + 82 < 2_048
