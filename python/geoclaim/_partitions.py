@@ -84,7 +84,8 @@ class Partition:
 
 def _frame_of(partition: Partition, *, has_rows: bool = True) -> Any:
     frame = partition._read(None, has_rows=has_rows)._frame(is_piece=True)
-    return frame if frame.active_geometry_name is not None else require("pandas").DataFrame(frame)
+    # Some versions of geopandas have already made it a plain frame.
+    return frame if getattr(frame, "active_geometry_name", None) is not None else require("pandas").DataFrame(frame)
 
 
 def dask_frame_of(partitions: list[Partition]) -> Any:

@@ -19,6 +19,7 @@ import dask_geopandas
 import geopandas
 import numpy
 import pyarrow as pa
+import pyarrow.parquet as pq
 import pytest
 import shapely
 from releases.web import Answer, WebServer
@@ -91,40 +92,42 @@ def test_a_history_with_moved_deleted_and_revived_rows(dataset: geoclaim.Connect
     assert (sorted(table["id"].to_pylist()), count_of(table) > 1) == (sorted(inside), True)
 
 
-def write_features(properties: list[dict[str, str]]) -> str:
-    """Writes points from west to east. The values are JSON texts."""
-    features = []
-    for at, values in enumerate(properties):
-        members = ",".join(f'"{name}":{value}' for name, value in values.items())
-        point = f'{{"type":"Point","coordinates":[{at / 10},47]}}'
-        features.append(f'{{"type":"Feature","id":{at},"geometry":{point},"properties":{{{members}}}}}')
-    Path("things.geojsonl").write_text("\n".join(features))
-    return "things.geojsonl"
+def write_points(rows: list[dict[str, Any]]) -> str:
+    """Writes points from west to east. As in an export of PostGIS, `price` has no scale, and the times have no unit."""
+    time = {"time_text": "timestamp"}
+    types = {"price": "numeric", "seen": time, "late": time}
+    note = {"id_column": "feature_id", "types": types}
+    table = pa.Table.from_pylist([{"feature_id": str(at), **row} for at, row in enumerate(rows)])
+    points = shapely.to_wkb(shapely.points([(at / 100, 47) for at in range(len(rows))]))
+    geo = {"version": "1.1.0", "primary_column": "geometry", "columns": {"geometry": {"encoding": "WKB", "geometry_types": []}}}
+    metadata = {"geo": json.dumps(geo), "geoclaim:export": json.dumps(note)}
+    pq.write_table(table.append_column("geometry", [points]).replace_schema_metadata(metadata), "things.parquet")
+    return "things.parquet"
 
 
 def test_types_that_depend_on_values_are_those_of_the_whole_selection(dataset: geoclaim.Connection) -> None:
-    rows = [{"n": str(at), "price": "1.5", "seen": '"2026-01-01T10:00:00Z"', "any": "1", "late": "null"} for at in range(200)]
-    rows[5].update(price="0.12345678901234567890123", any='{"a":[1]}')
+    rows = [{"n": at, "price": "1.5", "seen": "2026-01-01T10:00:00Z", "late": None, "text": "x" * 5_000} for at in range(200)]
+    rows[5].update(price="0.12345678901234567890123")
     rows[100].update(price="12345678901234567890123456789.25")
-    rows[190].update(seen='"2026-01-01T10:00:00.123456789Z"')
+    rows[190].update(seen="2026-01-01T10:00:00.123456789Z")
 
     def types(**selection: Any) -> list[str]:
         table = joined(dataset, 70, **selection)
         assert count_of(table) > 1
         return [str(table[name].type) for name in ("price", "seen")]
 
-    dataset.push(write_features(rows))
+    dataset.push(write_points(rows))
     assert types() == ["decimal256(52, 23)", "timestamp[ns, tz=UTC]"]
     assert types(where="n < 50") == ["decimal128(38, 23)", "timestamp[us, tz=UTC]"]
-    assert types(aoi=(9, 46, 30, 48)) == ["decimal128(38, 2)", "timestamp[ns, tz=UTC]"]
+    assert types(aoi=(0.9, 46, 3, 48)) == ["decimal128(38, 2)", "timestamp[ns, tz=UTC]"]
     assert types(where="n < 0") == ["decimal128(38, 0)", "timestamp[us, tz=UTC]"]
     # The base keeps the replaced values, and lacks the type of `late`.
-    rows[5].update(price="2.5", late='"2026-02-01T10:00:00.000000001Z"')
-    rows[190].update(seen="null")
-    dataset.push(write_features(rows))
+    rows[5].update(price="2.5", late="2026-02-01T10:00:00.000000001Z")
+    rows[190].update(seen=None)
+    dataset.push(write_points(rows))
     assert types() == ["decimal128(38, 2)", "timestamp[us, tz=UTC]"]
-    rows[7].update(n="0.5")
-    dataset.push(write_features(rows))
+    rows[7].update(n=0.5)
+    dataset.push(write_points(rows))
     assert joined(dataset, 70)["n"].type == pa.float64()
 
 
@@ -163,7 +166,7 @@ def test_a_swept_or_replaced_release_fails(dataset: geoclaim.Connection, parcels
     dataset.push(parcels, id="parcel_id")
     partitions = dataset.partitions(rows=6)
     dataset.push(parcels.assign(owner="another"))
-    sweep = ["sweep", "--store=store", "--keep-releases=1"]
+    sweep = ["sweep", "--store=store", "--keep-releases=1", "--delete"]
     subprocess.run([sys.executable, "-m", "geoclaim", *sweep], check=True, capture_output=True)
     with pytest.raises(geoclaim.Error, match="no longer has release 1 of things"):
         partitions[0].to_arrow()
@@ -204,6 +207,19 @@ def test_what_has_no_partitions_is_refused(topic: geoclaim.Connection, parcels: 
         topic.partitions(rows=0)
 
 
+def download_ratio(web: WebServer, rows: int | None = None, **selection: Any) -> float:
+    """Returns the bytes of the plan and of all partitions, as a multiple of those of an export."""
+    remote = geoclaim.connect(store=web.url, dataset="things")
+    features = remote.export("export.parquet", **selection).features
+    exported = sum(it.sent for it in web.take_requests())
+    partitions = remote.partitions(rows=rows, **selection)
+    assert sum(len(it.read()) for it in partitions) == features
+    assert len(partitions) > 1
+    ratio = sum(it.sent for it in web.take_requests()) / exported
+    print(f"{len(partitions)} partitions download {ratio:.2f} times an export")
+    return ratio
+
+
 def test_all_partitions_download_little_more_than_an_export(dataset: geoclaim.Connection) -> None:
     count, chance = 24_000, numpy.random.default_rng(1)
     places = chance.random((count, 2)) * 10 + (0, 40)
@@ -212,25 +228,40 @@ def test_all_partitions_download_little_more_than_an_export(dataset: geoclaim.Co
         noise = pa.array([chance.bytes(1_000) for _ in keys])
         return pa.table({"id": keys, "noise": noise}).append_column(GEOMETRY, [shapely.to_wkb(shapely.points(places[keys]))])
 
-    def compare(web: WebServer, **selection: Any) -> None:
-        remote = geoclaim.connect(store=web.url, dataset="things")
-        features = remote.export("export.parquet", **selection).features
-        exported = sum(it.sent for it in web.take_requests())
-        partitions = remote.partitions(**selection)
-        assert sum(len(it.read()) for it in partitions) == features
-        assert len(partitions) > 1
-        assert sum(it.sent for it in web.take_requests()) <= 1.3 * exported
-
     dataset.push(table_of(numpy.arange(count)))
     with WebServer(Path("store")) as web:
-        compare(web)
+        assert download_ratio(web) <= 1.3
         for _ in range(30):
             keys = chance.choice(count, 150, replace=False)
             places[keys[:30]] = chance.random((30, 2)) * 10 + (0, 40)
             dataset.push(table_of(keys), changes=True)
         assert json.loads(Path("store/releases/things/31.json").read_text())["tables"][0]["base"]["number"] == 1
-        compare(web)
-        compare(web, aoi=(1, 41, 9, 48))
+        assert download_ratio(web) <= 1.3
+        assert download_ratio(web, aoi=(1, 41, 9, 48)) <= 1.3
+
+
+def test_long_rows_without_geometry_are_divided_and_downloaded_once(dataset: geoclaim.Connection) -> None:
+    chance = random.Random(1)
+    rows = {key: chance.randbytes(10 if key % 2 else 1 << 20) for key in range(24)}
+    dataset.push(pa.table({"id": list(rows), "scan": list(rows.values())}), id="id")
+    rows.update({2: b"short", 3: chance.randbytes(1 << 20), 8: chance.randbytes(1 << 20)})
+    del rows[20]
+    dataset.push(pa.table({"id": list(rows), "scan": list(rows.values())}))
+    tables = [pickle.loads(pickle.dumps(it)).to_arrow() for it in dataset.partitions(rows=4)]
+    assert sorted((it["id"], it["scan"]) for it in pa.concat_tables(tables).to_pylist()) == sorted(rows.items())
+    assert max(it.nbytes for it in tables) < 6 << 20
+    with WebServer(Path("store")) as web:
+        assert download_ratio(web, rows=4) <= 1.1
+
+
+def test_the_plan_reads_few_rows_although_the_widest_decimal_is_not_selected(dataset: geoclaim.Connection) -> None:
+    chance = random.Random(1)
+    rows = [{"n": at, "price": "1.5", "noise": chance.randbytes(4_000)} for at in range(3_000)]
+    rows[5].update(price="0.125")
+    dataset.push(write_points(rows))
+    assert dataset.partitions(where="n <> 5")[0].schema.field("price").type == pa.decimal128(38, 1)
+    with WebServer(Path("store")) as web:
+        assert download_ratio(web, where="n <> 5") <= 1.3
 
 
 def test_rows_that_are_added_in_one_place_get_partitions_of_their_own(dataset: geoclaim.Connection) -> None:
