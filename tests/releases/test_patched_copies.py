@@ -45,8 +45,9 @@ def test_after_each_kind_of_damage_the_body_is_fetched_and_is_the_next_base(coas
 def test_a_patch_of_another_program_with_another_length_is_applied(coasts):
     coasts.consume()
     base = coasts.features["a"]
-    # The envelope gets the length of a patch for this edit, which is long.
-    coasts.publish([base | {"properties": {"edit": 1, "note": "abc" * 300, "more": list(range(300))}}])
+    # A higher level of compression makes a shorter patch of these words.
+    words = " ".join(coasts.random.choices(["north", "south", "east", "west", "cape", "bay"], k=2_000))
+    coasts.publish([base | {"properties": {"edit": 1, "note": words}}])
     patch = coasts.patch_of(coasts.features["a"], base)
     other = frame_of(text_of(coasts.features["a"]), text_of(base), write_content_size=False, write_checksum=True)
     assert len(other) < patch.stat().st_size

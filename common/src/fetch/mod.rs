@@ -33,7 +33,7 @@ use buffer::BodyBuffer;
 pub use buffer::BodyDestination;
 pub use chunks::{ChunkReader, ReducedBody, bytes_to_fetch};
 #[doc(hidden)]
-pub use patch::{apply_patch, fetch_patch};
+pub use patch::{PATCH_SILENCE, apply_patch, fetch_patch};
 use rate::TransferRate;
 
 type ByteStream<'a> = BoxStream<'a, object_store::Result<Bytes>>;

@@ -18,7 +18,10 @@ use crate::{
 
 /// Time in which the download of a patch must make progress. It is shorter than that of a body,
 /// because the body can replace the patch.
-const SILENCE: Duration = Duration::from_secs(10);
+pub const PATCH_SILENCE: Duration = Duration::from_secs(10);
+
+/// Lowest average rate of a download after that time, in bytes per second.
+const LEAST_RATE: u64 = 16 << 10;
 
 /// Downloads a patch of at most `max_bytes`, without retries. The caller must have reserved that
 /// much memory.
@@ -26,7 +29,7 @@ const SILENCE: Duration = Duration::from_secs(10);
 /// # Errors
 /// - The errors of the store.
 /// - [`FaultKind::Lengthened`] if the object is longer. Its bytes are not read.
-/// - [`FaultKind::Unavailable`] if the transfer makes no progress.
+/// - [`FaultKind::Unavailable`] if the transfer makes no progress, or is too slow.
 pub async fn fetch_patch(store: &Store, key: &Path, max_bytes: u64) -> Result<Bytes, Fault> {
     let check = |length: u64| match length <= max_bytes {
         true => Ok(()),
@@ -48,7 +51,13 @@ pub async fn fetch_patch(store: &Store, key: &Path, max_bytes: u64) -> Result<By
         }
         Ok(bytes.into())
     };
-    pace.watch(key, SILENCE, receive).await
+    let longest = PATCH_SILENCE + Duration::from_secs(max_bytes / LEAST_RATE + 1);
+    let received = tokio::time::timeout(longest, pace.watch(key, PATCH_SILENCE, receive));
+    received.await.unwrap_or_else(|_| {
+        let seconds = longest.as_secs();
+        let detail = format!("cannot fetch {key}: timeout after {seconds} s");
+        Err(Fault::unavailable(detail))
+    })
 }
 
 /// Applies a patch to its base, and verifies the result as the body of `claim`. With a `spool`, the

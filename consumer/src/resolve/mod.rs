@@ -8,6 +8,7 @@ mod admit;
 mod body;
 mod cache;
 mod patch;
+mod patch_pause;
 mod running;
 
 use std::{
@@ -36,6 +37,7 @@ pub use admit::{BodyBudgets, BodyReservation};
 pub use body::{BodyBytes, ClippedBody, FetchedBody, PartialBody};
 pub use cache::BodyCache;
 pub(crate) use patch::{AdmittedFetch, OfferedPatch};
+use patch_pause::PatchPause;
 use running::RunningFetches;
 
 type SharedFetch = OnceCell<Arc<FetchedBody>>;
@@ -90,6 +92,7 @@ pub struct Resolver {
     cache: Option<Arc<BodyCache>>,
     flights: Mutex<HashMap<Digest, Weak<SharedFetch>>>,
     running: RunningFetches,
+    patch_pause: PatchPause,
     counters: Arc<ConsumeCounters>,
 }
 
@@ -110,6 +113,7 @@ impl Resolver {
             cache: None,
             flights: Mutex::default(),
             running: RunningFetches::default(),
+            patch_pause: PatchPause::default(),
             counters,
         }
     }

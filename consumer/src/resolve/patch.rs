@@ -6,10 +6,11 @@
 use std::sync::Arc;
 
 use ::metrics::histogram;
+use bytes::Bytes;
 use geoclaim_common::{
     Body, ClaimCheck, Fault, FaultKind,
     clock::Stopwatch,
-    fetch::{BodyDestination, apply_patch, fetch_patch},
+    fetch::{BodyDestination, PATCH_SILENCE, apply_patch, fetch_patch},
     patch::PatchCheck,
     telemetry::{self, metrics},
 };
@@ -166,7 +167,7 @@ impl Resolver {
             let detail = "cannot apply the patch: its base in the cache is damaged or gone";
             Fault::new(FaultKind::Corrupt, detail)
         })?;
-        let bytes = fetch_patch(&self.store, &check.key(&claim.digest), check.length).await?;
+        let bytes = self.download(claim, check).await?;
         let length = bytes.len() as u64;
         self.counters.count_fetched_bytes(length);
         let spool = self.budgets.spool_for(claim).cloned();
@@ -180,6 +181,22 @@ impl Resolver {
         cache.mark_replaced(base_of(check)).await;
         cache.put(&body).await;
         Ok(body)
+    }
+
+    /// Downloads a patch, unless the latest ones have timed out.
+    async fn download(&self, claim: ClaimCheck, check: PatchCheck) -> Result<Bytes, Fault> {
+        if self.patch_pause.is_on() {
+            let detail = "cannot fetch the patch: the latest ones have timed out, so none is requested for a minute";
+            return Err(Fault::unavailable(detail));
+        }
+        let started = Stopwatch::start();
+        let fetched = fetch_patch(&self.store, &check.key(&claim.digest), check.length).await;
+        match (&fetched, started.elapsed()) {
+            (Ok(_), _) => self.patch_pause.note_success(),
+            (Err(_), waited) if waited >= PATCH_SILENCE => self.patch_pause.note_timeout(waited),
+            (Err(_), _) => {}
+        }
+        fetched
     }
 
     fn refuse(&self, claim: ClaimCheck, patch: PatchCheck, fault: &Fault) {
