@@ -19,6 +19,7 @@ import shapely
 
 from dataset import WEST, parcel
 from diffs import csv_records, neighbours
+from private_tables import Register
 from program import PROGRAM
 from typed_table import TypedTable, single
 
@@ -184,12 +185,25 @@ def test_withheld_values_are_not_shown(dataset, file):
     texts = [dataset.program.run("push", dataset.write(), *dataset.place.writing, "--dry-run", *drop).answers(4711).printed]
     dataset.push(*drop)
     place = dataset.place.reading
-    for sides in [place, [1, 2, *place], [0, 2, *place], [3, 2, *place], [file]]:
+    for sides in [[file, 1], place, [1, 2, *place], [0, 2, *place], [3, 2, *place], [file]]:
         for options in [[], ["--all"], ["--report=json", "--output=a.csv"], ["--report=json", "--all", "--output=a.html"]]:
             texts.append(dataset.program.run("diff", *sides, *options).answers("p1").printed)
         texts += [Path(name).read_text("utf-8") for name in ["a.csv", "a.html"]]
     assert not [it for it in texts if "SECRET" in it]
     diff(dataset).answers("withheld, and not shown: name")
+
+
+def test_withheld_ids_and_tables_have_only_counts(program):
+    register = Register(program)
+    register.execute("UPDATE parcels SET owner = 'PRIVATE' || nr; UPDATE roads SET name = 'PRIVATE'")
+    register.push("--all-tables", "--id-property=parcels.owner")
+    assert "PRIVATE" in register.run("diff").printed
+    register.push("--tables=parcels", "--id-property=parcels.nr", "--drop-columns=parcels.owner", *ANY_CHANGE)
+    for options in [[], ["--all"], [0, 1], ["--report=json"], ["--report=json", "--all"]]:
+        assert "PRIVATE" not in register.run("diff", *options).answers("withheld").printed
+    for table, name in [("parcels", "a.csv"), ("roads", "a.html")]:
+        register.run("diff", "--tables", table, "--output", name, code=2).says("withholds")
+        assert not Path(name).exists()
 
 
 def test_the_map_has_the_current_unchanged_neighbours_of_its_selection(dataset):
@@ -222,3 +236,14 @@ def test_answers_go_to_standard_output(dataset, file):
     with open("/dev/full", "w") as full:
         failed = subprocess.run([PROGRAM, "diff", *place], stdout=full, stderr=subprocess.PIPE, text=True, timeout=600)
     assert failed.returncode == 1 and "cannot write to standard output" in failed.stderr
+
+
+def test_a_closed_pipe_keeps_the_exit_status(dataset, file):
+    dataset.pull(file)
+    file.execute("UPDATE parcels SET size = 0")
+    reader, writer = os.pipe()
+    os.close(reader)
+    with open(writer, "w") as closed:
+        for command, code in [(["verify", file], 1), (["diff", "--all", *dataset.place.reading], 0)]:
+            run = subprocess.run([PROGRAM, *map(str, command)], stdout=closed, stderr=subprocess.PIPE, timeout=600)
+            assert (run.returncode, run.stderr) == (code, b"")

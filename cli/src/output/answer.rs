@@ -1,19 +1,19 @@
 //! Sends the lines of a report to standard output, for a command whose text is its answer.
 
 use std::{
-    io::{self, IsTerminal as _},
+    io::{self, IsTerminal as _, Write as _},
     sync::atomic::{AtomicBool, Ordering::Relaxed},
 };
 
 use parking_lot::Mutex;
 
-use super::{broken, out, progress};
+use super::{broken, progress, unwritten};
 use crate::failure::Failure;
 
 static IS_ANSWERING: AtomicBool = AtomicBool::new(false);
 
 /// The first write that has failed. No further line is written then.
-static FAILURE: Mutex<Option<Failure>> = Mutex::new(None);
+static FAILURE: Mutex<Option<io::Error>> = Mutex::new(None);
 
 /// Makes each further [line](super::line) a part of the answer.
 pub(crate) fn begin() {
@@ -32,11 +32,21 @@ pub(super) fn print(text: &str) {
     };
     let mut failure = FAILURE.lock();
     if failure.is_none() {
-        progress::above(|| *failure = out(&(line + "\n")).err());
+        progress::above(|| *failure = io::stdout().write_all((line + "\n").as_bytes()).err());
     }
 }
 
-/// Fails if a line of the answer could not be written.
+/// Returns whether no further line is written.
+#[cfg(feature = "parquet")]
+pub(crate) fn has_ended() -> bool {
+    FAILURE.lock().is_some()
+}
+
+/// Fails if a line of the answer could not be written. A reader that has closed the pipe is no
+/// failure, and the command keeps its own exit status.
 pub(crate) fn check() -> Result<(), Failure> {
-    FAILURE.lock().take().map_or(Ok(()), Err)
+    match FAILURE.lock().take() {
+        Some(error) if error.kind() != io::ErrorKind::BrokenPipe => Err(unwritten(error)),
+        _ => Ok(()),
+    }
 }

@@ -24,9 +24,9 @@ impl TableDiff {
     /// formula gets `'` in front.
     ///
     /// # Errors
-    /// Returns an error if there are several tables, or `out` cannot be written.
+    /// Returns the errors of [`Self::check_shown`], and of `out`.
     pub fn write_csv(&self, out: impl Write) -> Result<(), Fault> {
-        self.check_one_table()?;
+        self.check_shown()?;
         let diff = self.of_first_table();
         let reader = DiffReader::of(diff);
         let columns: &[Column] = diff.table.columns();

@@ -8,13 +8,11 @@ use geoclaim_table::{Rows, by_number};
 use serde::{Serialize, Serializer, ser::Error as _, ser::SerializeSeq as _};
 
 use super::report::{FIRST_CHANGES, FeatureDiff, FeatureDiffKind, TableDiff};
-use crate::{
-    FieldValue, RegionFeature, ValueChange,
-    release::{Release, ReleasedTable},
-};
+use crate::{FieldValue, RegionFeature, ValueChange, release::Release};
 
 /// Indexes of the labels that begin a row of a diff, and their number.
 const CHANGE: usize = 0;
+const SIDE: usize = 1;
 const CHANGED: usize = 2;
 pub(super) const LABEL_COUNT: usize = 3;
 
@@ -46,6 +44,7 @@ pub(super) struct DiffReader {
     table: Option<String>,
     name_column: Option<String>,
     withheld: Vec<String>,
+    withheld_geometries: [bool; 2],
 }
 
 impl DiffReader {
@@ -54,6 +53,7 @@ impl DiffReader {
             table: diff.name.clone(),
             name_column: diff.name_column.clone(),
             withheld: diff.withheld_columns.clone(),
+            withheld_geometries: diff.withheld_geometries,
         }
     }
 
@@ -139,10 +139,14 @@ impl DiffReader {
             let json = serde_json::to_string(&value).unwrap_or_else(|_| "null".to_owned());
             format!("{name}:{json}")
         });
-        RegionFeature {
-            properties: Some(format!("{{{}}}", Vec::from_iter(members).join(","))),
-            ..RegionFeature::shape_of_row(rows, row)
+        let mut feature = RegionFeature::shape_of_row(rows, row);
+        feature.properties = Some(format!("{{{}}}", Vec::from_iter(members).join(",")));
+        let is_new = FieldValue::at(rows, SIDE, row).text() == Some("new");
+        if self.withheld_geometries[usize::from(is_new)] {
+            feature.wkb = None;
+            feature.bounds = None;
         }
+        feature
     }
 }
 
@@ -165,10 +169,14 @@ fn each_of<T: Send, F: Fn(&DiffReader, &Rows) -> Vec<T> + Send>(
     items: F,
 ) -> impl Iterator<Item = Result<T, Fault>> + Send + use<T, F> {
     let reader = DiffReader::of(diff);
-    diff.table.batches().flat_map(move |rows| match rows {
-        Ok(rows) => Vec::from_iter(items(&reader, &rows).into_iter().map(Ok)),
-        Err(fault) => vec![Err(fault)],
-    })
+    let batches = (!diff.is_withheld).then(|| diff.table.batches());
+    batches
+        .into_iter()
+        .flatten()
+        .flat_map(move |rows| match rows {
+            Ok(rows) => Vec::from_iter(items(&reader, &rows).into_iter().map(Ok)),
+            Err(fault) => vec![Err(fault)],
+        })
 }
 
 /// The report of a diff with all its changes.
@@ -221,33 +229,43 @@ impl TableDiff {
         })
     }
 
-    /// Keeps the values that a release withholds out of the listings of this one table.
-    pub(crate) fn withhold_like(&mut self, release: &Release) {
-        let name = self.name.as_deref().unwrap_or_default();
-        match release.table(name) {
-            Some(table) => self.withhold_like_table(table),
-            None if release.rules.passes(name) => self.withhold(|_| true),
-            None => {}
+    /// Checks that a file for people can have its features.
+    ///
+    /// # Errors
+    /// Returns an error if there are [several tables](Self::check_one_table), or if the dataset
+    /// [withholds the features](Self::is_withheld).
+    pub fn check_shown(&self) -> Result<(), Fault> {
+        self.check_one_table()?;
+        if !self.is_withheld {
+            return Ok(());
         }
+        Err(Fault::configuration(
+            "cannot show the features: the dataset withholds their table or their ids by now; if you need them, write a .geojson or .parquet file",
+        ))
     }
 
-    /// Does the same for a table that is not released yet.
-    pub(crate) fn withhold_like_table(&mut self, table: &ReleasedTable) {
-        let lacks = |name: &str| table.schema.columns.iter().all(|it| it.name != name);
-        self.withhold(|name| table.rules.withholds(name) && lacks(name));
-    }
-
-    fn withhold(&mut self, is_withheld: impl Fn(&str) -> bool) {
-        let names = self
-            .table
-            .columns()
-            .iter()
-            .skip(LABEL_COUNT)
-            .map(|it| &*it.name);
-        self.withheld_columns = names
-            .filter(|it| is_withheld(it))
-            .map(str::to_owned)
+    /// Keeps what the `latest` release withholds out of the listings of this one table. `sides`
+    /// are the old and the new release.
+    pub(crate) fn withhold_like(&mut self, latest: &Release, sides: [Option<&Release>; 2]) {
+        let name = self.name.clone().unwrap_or_default();
+        let exposures = sides.map(|side| {
+            let exposure = side.and_then(|it| Some(latest.exposure(it.table(&name)?, it)));
+            exposure.unwrap_or_default()
+        });
+        let is_withheld = |column: &String| exposures.iter().any(|it| it.columns.contains(column));
+        let columns = self.table.columns().iter().skip(LABEL_COUNT);
+        self.withheld_columns = columns
+            .map(|it| it.name.clone())
+            .filter(is_withheld)
             .collect();
+        self.is_withheld = exposures.iter().any(|it| it.is_whole || it.has_ids);
+        self.withheld_geometries = exposures.each_ref().map(|it| it.has_geometries);
+        if self.is_withheld || self.withheld_geometries.contains(&true) {
+            self.neighbours.clear();
+        }
+        if self.is_withheld {
+            self.first_changes = Some(Vec::new());
+        }
         let loses_names = self.name_column.take_if(|it| is_withheld(it)).is_some();
         for feature in self.first_changes.iter_mut().flatten() {
             feature.values.retain(|it| !is_withheld(&it.column));

@@ -156,7 +156,9 @@ impl DiffJob {
                 .await;
                 diffs.extend(diff.map_err(|it| in_table(&name, it))?);
             }
-            diffs.iter_mut().for_each(|it| it.withhold_like(&latest));
+            for diff in &mut diffs {
+                diff.withhold_like(&latest, [old.as_ref(), Some(&new)]);
+            }
             TableDiff::of_tables(old.as_ref().map(|it| it.number), Some(new.number), diffs)
         };
         let mut diff = tokio::select! {

@@ -68,6 +68,13 @@ pub struct TableDiff {
     /// values, but [`Self::table`] has them. With several tables, each has its own.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub withheld_columns: Vec<String>,
+    /// Whether the dataset withholds the whole table by now, or the column that its ids came from.
+    /// There are no [changes](Self::changes) then. With several tables, each says so for itself.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_withheld: bool,
+    /// Whether the old and the new geometries come from withheld columns.
+    #[serde(skip)]
+    pub(super) withheld_geometries: [bool; 2],
     #[serde(rename = "changes", skip_serializing_if = "Option::is_none")]
     pub(super) first_changes: Option<Vec<FeatureDiff>>,
     #[serde(skip)]
@@ -178,6 +185,7 @@ impl TableDiff {
         };
         if let [only] = &tables[..] {
             diff.name_column.clone_from(&only.name_column);
+            diff.is_withheld = only.is_withheld;
             diff.withheld_columns.clone_from(&only.withheld_columns);
         }
         let differing = tables.iter().filter(|it| !it.first_changes().is_empty());
@@ -209,6 +217,8 @@ impl TableDiff {
             schema_changes: Vec::new(),
             name_column: None,
             withheld_columns: Vec::new(),
+            is_withheld: false,
+            withheld_geometries: [false; 2],
             first_changes: None,
             neighbours: Vec::new(),
             tables: Vec::new(),

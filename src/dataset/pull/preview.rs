@@ -120,12 +120,17 @@ impl PullJob {
         let steps = Vec::from_iter(planned.chain(lost));
         let names = Vec::from_iter(steps.iter().map(|it| it.table().to_owned()));
         let chosen = shown.choices(&TableChoice::default(), &names)?;
+        let latest = if new.digest == offered.sha256 {
+            new.clone()
+        } else {
+            files.release(&offered.sha256).await?
+        };
         let mut diffs = Vec::new();
         for step in steps
             .iter()
             .filter(|step| chosen.iter().any(|it| it.0 == step.table()))
         {
-            let diff = Box::pin(self.compare_layer(step, files, &new, detail)).await;
+            let diff = Box::pin(self.compare_layer(step, files, [&new, &latest], detail)).await;
             diffs.extend(diff.map_err(|it| in_table(step.table(), it))?);
         }
         let from = leading(held).map(|it| it.number);
@@ -139,7 +144,7 @@ impl PullJob {
         &self,
         step: &LayerStep<'_>,
         files: &ReleaseFiles,
-        new: &Release,
+        [new, latest]: [&Release; 2],
         detail: DiffDetail,
     ) -> Result<Option<TableDiff>, Fault> {
         let old = step.old_release(files).await?;
@@ -168,7 +173,7 @@ impl PullJob {
                 .map(|it| format!("the column {:?} is gone", it.name));
             diff.schema_changes.extend(sentences);
             diff.layer = step.layer().map(str::to_owned);
-            diff.withhold_like(new);
+            diff.withhold_like(latest, [old.as_ref(), Some(new)]);
         }
         Ok(diff)
     }

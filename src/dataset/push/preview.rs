@@ -72,6 +72,7 @@ impl PushJob {
             cache: None,
             progress: job.progress(),
         };
+        let outline = before.as_ref().map(|it| candidate.outline(it));
         let mut diffs = Vec::new();
         for ExaminedTable { table, rows, .. } in candidate.tables {
             let earlier = before
@@ -86,7 +87,7 @@ impl PushJob {
                         earlier.map(|(number, it)| TableSide::of(&files, (number, it), &reading));
                     let new = TableSide {
                         number: None,
-                        table: table.clone(),
+                        table,
                         rows: Box::new(move |_| Ok(lazy(rows.all()))),
                         files: None,
                     };
@@ -98,7 +99,9 @@ impl PushJob {
                 ),
             };
             let mut diff = Box::pin(compare(detail, old, new, reading.again())).await?;
-            diff.withhold_like_table(&table);
+            if let Some(outline) = &outline {
+                diff.withhold_like(outline, [before.as_ref(), None]);
+            }
             diffs.push(diff);
         }
         let mut diff = TableDiff::of_tables(before.as_ref().map(|it| it.number), None, diffs)?;

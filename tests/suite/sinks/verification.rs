@@ -275,7 +275,7 @@ async fn widened_columns_are_found_and_get_their_types_back(database: SinkDataba
         copy.database.query(
             "GRANT SELECT ON mine TO PUBLIC; CREATE VIEW shouted AS SELECT upper(h) FROM features",
         );
-        let said = copy.run(1, "verify --repair").stderr;
+        let said = copy.run(1, "verify --repair").stdout;
         assert!(
             said.contains("VIEW shouted is in the way") && !said.contains("column n "),
             "{said}"

@@ -22,7 +22,7 @@ pub(crate) fn print_first(diff: &TableDiff, advice: &str) {
     let mut listing = FeatureListing::of(diff, false);
     diff.first_changes().iter().for_each(|it| listing.print(it));
     let listed = diff.first_changes().len() as u64;
-    let others = (diff.added + diff.changed + diff.deleted).saturating_sub(listed);
+    let others = (count(diff) - print_withheld(diff)).saturating_sub(listed);
     if others > 0 {
         let others = output::counted(others, "more feature", "more features");
         output::line(&format!("\n… and {others}; {advice}"));
@@ -34,10 +34,35 @@ pub(crate) fn print_first(diff: &TableDiff, advice: &str) {
 /// Prints all features with all their values.
 pub(super) fn print_all(diff: &TableDiff) -> Result<(), Failure> {
     let mut listing = FeatureListing::of(diff, true);
-    for feature in diff.changes() {
+    for feature in diff.changes().take_while(|_| !output::answer::has_ended()) {
         listing.print(&feature?);
     }
+    print_withheld(diff);
     Ok(())
+}
+
+fn count(diff: &TableDiff) -> u64 {
+    diff.added + diff.changed + diff.deleted
+}
+
+/// Says how many features are not listed because the dataset withholds them. Returns that number.
+fn print_withheld(diff: &TableDiff) -> u64 {
+    let withheld = match diff.is_withheld {
+        true => count(diff),
+        false => diff
+            .tables
+            .iter()
+            .filter(|it| it.is_withheld)
+            .map(count)
+            .sum(),
+    };
+    if withheld > 0 {
+        let features = output::counted(withheld, "feature", "features");
+        output::line(&format!(
+            "\nnot shown: {features} of a withheld table, or with withheld ids"
+        ));
+    }
+    withheld
 }
 
 /// What the lines of a feature depend on.

@@ -334,6 +334,7 @@ pub(super) fn write(diff: &TableDiff, path: &Path) -> Result<(), Failure> {
     diff.check_one_table()?;
     let name = output::shell_word(path);
     if extension(path) == "html" {
+        diff.check_shown()?;
         diff.table.check_wgs84()?;
         let cannot =
             |error| Failure::misuse(format!("cannot write {name}: {error}; check the path"));
