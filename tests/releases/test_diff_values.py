@@ -25,7 +25,7 @@ from typed_table import TypedTable, single
 
 STORE = ["--store=store", "--topic=typed"]
 SEEDS = range(int(os.environ.get("GEOCLAIM_TEST_SEEDS", "1")))
-ANY_CHANGE = ["--max-delete=100percent", "--max-change=100percent", "--allow-schema-change"]
+ANY_CHANGE = ["--max-delete=100percent", "--max-change=1000", "--allow-schema-change"]
 UNSAFE = "\x1b[2J\x07\r\n\x7f\x9b\u202e\u2066"
 
 
@@ -65,7 +65,7 @@ def test_json_and_csv_have_the_values_of_the_sources(program, seed):
         program.push(table.write_parquet("source.parquet"), "--id-property=id", *STORE, *ANY_CHANGE)
         history.append({key: {"id": key} | row for key, row in deepcopy(table.rows).items()})
         table.change()
-        for row in table.rng.sample(list(table.rows.values()), 6):
+        for row in table.rng.sample(list(table.rows.values()), 12):
             name = table.rng.choice(sorted(row))
             row[name] = table.draw()[name]
     columns = ["id", *table.kinds]
@@ -157,7 +157,7 @@ def test_no_control_character_reaches_a_terminal_and_lines_fit(dataset):
         dataset.push(*ANY_CHANGE)
     for options in [[], ["--all"], [1, 2], [2, 1], ["--report=json"], ["--report=json", "--all"]]:
         run = diff(dataset, *options).answers("key")
-        assert not set(run.printed + run.said) & set(UNSAFE) - {"\n"}
+        assert not set(run.printed + run.said) & set(UNSAFE) - set("[2J\n")
     assert run.reports[0]["changes"][0]["id"] == "key" + UNSAFE
     lines = diff(dataset).answers("京A東", "京B東").printed.splitlines()
     assert max(sum(1 + (unicodedata.east_asian_width(it) == "W") for it in line) for line in lines) <= 80
@@ -226,8 +226,8 @@ def test_the_map_has_the_current_unchanged_neighbours_of_its_selection(dataset):
 
 
 def test_answers_go_to_standard_output(dataset, file):
-    dataset.pull(file)
     dataset.change()
+    dataset.pull(file)
     place = dataset.place.reading
     for command in [[name, *of] for name in ["diff", "status", "verify"] for of in [place, [file]]] + [["sweep", *place]]:
         run = dataset.program.run(*command)
@@ -245,5 +245,6 @@ def test_a_closed_pipe_keeps_the_exit_status(dataset, file):
     os.close(reader)
     with open(writer, "w") as closed:
         for command, code in [(["verify", file], 1), (["diff", "--all", *dataset.place.reading], 0)]:
-            run = subprocess.run([PROGRAM, *map(str, command)], stdout=closed, stderr=subprocess.PIPE, timeout=600)
+            line = [PROGRAM, *map(str, command)]
+            run = subprocess.run(line, env=dataset.program.env, stdout=closed, stderr=subprocess.PIPE, timeout=600)
             assert (run.returncode, run.stderr) == (code, b"")
