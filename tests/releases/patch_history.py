@@ -5,7 +5,7 @@ from random import Random
 
 import shapely
 
-from coasts import DAMAGE_TO_BASES, DAMAGE_TO_PATCHES, Coasts, coast, edited, text_of
+from coasts import DAMAGE_TO_BASES, DAMAGE_TO_PATCHES, WORLD, Coasts, coast, edited, text_of
 from regional import SHORT_SESSION, RoutedTopic
 
 # The western edge of each feature, and the areas of a router.
@@ -29,6 +29,9 @@ class PatchHistory:
     def options_of(self, copy):
         return []
 
+    def area_of(self, copy):
+        return WORLD
+
     def names_in(self, copy):
         return PLACES
 
@@ -42,7 +45,8 @@ class PatchHistory:
 
     def consumer(self, copy):
         options = self.random.choice([[], [], ["--order=feature"], ["--memory-budget=256KiB"], ["--cache-size=100KiB"]])
-        return self.coasts.consuming(*options, *self.options_of(copy), sink=f"{copy}.gpkg", cache=self.caches[copy])
+        own = {"sink": f"{copy}.gpkg", "cache": self.caches[copy], "area": self.area_of(copy)}
+        return self.coasts.consuming(*options, *self.options_of(copy), **own)
 
     def catch_up(self, copy):
         self.deliver()
@@ -131,6 +135,9 @@ class RoutedPatchHistory(PatchHistory):
         # A static member takes the place of a killed one at once.
         member = [f"-Xgroup.instance.id={copy}", *SHORT_SESSION]
         return [f"--topic={self.topic.topic_of(copy)}", f"--group={self.topic.name}-{copy}", *member]
+
+    def area_of(self, copy):
+        return f"--aoi={self.topic.file_of({copy: AREAS[copy]})}"
 
     def names_in(self, copy):
         return [name for name, west in PLACES.items() if AREAS[copy].contains(shapely.Point(west, 0))]

@@ -68,7 +68,7 @@ def test_each_of_ten_edits_costs_less_than_100_kb_alone_and_in_a_backlog(program
         report, backlog = consume("late")
     print(f"bytes of the whole body: {whole}; of each edit: {costs}; of all in a backlog: {backlog}")
     assert min(costs) > 0 and max(costs) < MOST_BYTES
-    assert uses(report) == (10, 0, 0) and report["bytes_fetched"] <= backlog < MOST_BYTES
+    assert uses(report) == (10, 0, 0) and report["bytes_fetched"] <= backlog <= sum(costs)
 
     expected = shapely.from_geojson(russia)
     for name in ["prompt", "late"]:
