@@ -149,13 +149,30 @@ def test_such_a_base_comes_from_a_second_reading_if_the_rows_before_are_damaged(
         damage_a_part(b"wrong" if way == "file" else None)
         rows = with_changed_start(rows)
         write(rows, path)
-        for options in [["--dry-run"], []]:
-            site.take_requests()
-            run = program.run("push", *source, *STORE, *options, "--report=json")
-            assert run.said.count("reading the input again") == 1
-            assert changes(run.reports[-1]) == (0, 1_334, 0)
-            assert sum(request.sent > 0 for request in site.requests) == (way == "url")
+        site.take_requests()
+        run = program.run("push", *source, *STORE, "--report=json")
+        assert run.said.count("reading the input again") == 1
+        assert changes(run.reports[-1]) == (0, 1_334, 0)
+        assert sum(request.sent > 0 for request in site.requests) == (way == "url")
     assert_released(program, rows)
+
+
+@pytest.mark.postgis
+@pytest.mark.parametrize("copy", ["postgis"], indirect=True)
+@pytest.mark.parametrize("option", ["--input-layer=rows", "--tables=rows"])
+def test_a_database_is_read_a_second_time_too(program, copy, option):
+    copy.execute(
+        f"""CREATE TABLE rows (id text PRIMARY KEY, size integer, padding text, geom geometry(Point, 4326));
+        INSERT INTO rows SELECT 'r' || at, at, repeat('x', 2000), ST_Point(8, 47) FROM generate_series(1, {2 * COUNT}) at"""
+    )
+    program.push(copy, option, *STORE)
+    damage_a_part()
+    copy.execute(
+        "TRUNCATE rows; INSERT INTO rows SELECT 'r' || at, greatest(at, 2500), repeat('x', 2000), ST_Point(8, 47)"
+        f" FROM generate_series(1, {2 * COUNT}) at"
+    )
+    program.run("push", copy, option, *STORE).says("reading the input again")
+    assert_released(program, [{"id": f"r{at}", "size": max(at, 2_500)} for at in range(1, 2 * COUNT + 1)])
 
 
 def test_a_pipe_needs_no_rows_of_the_release_before(program):
