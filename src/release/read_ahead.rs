@@ -173,14 +173,20 @@ impl ReadAhead {
         most_bytes: u64,
     ) -> Result<(), Fault> {
         let mut downloads = stream::iter(downloads).buffer_unordered(TRANSFERS);
+        let fetched = &self.files.0.fetched;
+        let mut bytes = fetched.bytes();
         while let Some((digest, file)) = downloads.next().await {
             match file {
-                Ok(file) => self.files.0.fetched.add(digest, file),
+                Ok(_) if fetched.get(&digest).is_some() => {}
+                Ok(file) => {
+                    bytes += file.len() as u64;
+                    fetched.add(digest, file);
+                }
                 // The reader would wait as long for the same failure.
                 Err(fault) if fault.kind == FaultKind::Unavailable => return Err(fault),
                 Err(_) => {}
             }
-            if self.files.0.fetched.bytes() > most_bytes {
+            if bytes > most_bytes {
                 break;
             }
         }

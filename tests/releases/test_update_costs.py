@@ -133,6 +133,23 @@ def test_postgis_keeps_a_large_geometry_whose_row_gets_new_values(dataset, copy,
     assert (len(before), len(before & stored_values())) == (4, 2)
 
 
+@pytest.mark.postgis
+@pytest.mark.parametrize("copy", ["postgis"], indirect=True)
+def test_a_geography_is_kept_or_replaced_like_a_geometry(program, copy):
+    copy.execute(
+        """CREATE TABLE source (id int PRIMARY KEY, size int, geom geography(Polygon));
+        INSERT INTO source SELECT id, 0, ST_Buffer(ST_Point(id, 47, 4326), 0.1, 400) FROM generate_series(1, 3) id"""
+    )
+    change = "UPDATE source SET size = 1; UPDATE source SET geom = ST_Reverse(geom::geometry) WHERE id = 2"
+    for sql in ["SELECT", change]:
+        copy.execute(sql)
+        program.push(copy, "--input-layer=source", "--store=store", "--topic=shapes")
+        report = program.pull(copy, "--store=store", "--topic=shapes")
+    assert changes(report) == (0, 3, 0)
+    rows = "SELECT id, size, geom::text, pg_typeof(geom) FROM {} ORDER BY id"
+    assert copy.query(rows.format("shapes")) == copy.query(rows.format("source"))
+
+
 def scatter(dataset, count, seed, **values):
     """Makes a release whose rows lie at random places. Each seed also gives them other sizes."""
     places = random.Random(seed)
