@@ -35,8 +35,8 @@ def _is_path(item: object) -> bool:
     """Returns whether an item of a list names a file with ids, and is no id itself."""
     if not isinstance(item, str):
         return isinstance(item, os.PathLike)
-    is_text = item.lower().endswith((".csv", ".tsv", ".txt", ".gz")) and os.path.isfile(path_of(item))
-    return is_text or item.lower().endswith((".parquet", ".geoparquet"))
+    is_file = item.lower().endswith((".parquet", ".geoparquet", ".csv", ".tsv", ".txt", ".gz"))
+    return is_file or item.startswith(("s3://", "gs://", "az://")) or (len(item) > 1 and os.path.isdir(item) and os.sep in item)
 
 
 def _deletion_of(deleted: Any) -> tuple[list[str], object]:
@@ -55,7 +55,9 @@ def _deletion_of(deleted: Any) -> tuple[list[str], object]:
         raise InputError(f"cannot delete features: a {type(deleted).__name__} is no list of ids; give ids, paths or a table")
     deleted = deleted.to_pylist() if hasattr(deleted, "to_pylist") else deleted
     items = list(deleted) if isinstance(deleted, Iterable) else [deleted]
-    if items and all(map(_is_path, items)):
+    if any(map(_is_path, items)):
+        if not all(map(_is_path, items)):
+            raise InputError("cannot delete features: the list has both ids and names of files; give the ids as an Arrow table")
         return [], [path_of(item) for item in items]
     return [id_of(*each) for each in enumerate(items)], None
 

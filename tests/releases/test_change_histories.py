@@ -111,8 +111,6 @@ class History:
                 run.kill_when(lambda: len(list(folder.iterdir())) > count)
         if self.changed.read(f"{parent + 1}.json"):
             self.program.run("push", *options, code=1).says("--parent")
-            # The next push moves the pointer.
-            assert not self.program.push(write("none.csv", {}), "--changes", *self.changed.writing)["is_new"]
         else:
             report = self.program.push(*options)
             assert (changes(report), report["features"], report["unknown_deletions"]) == (changes(expected), len(self.rows), 1)

@@ -13,7 +13,7 @@ import shapely
 
 from copies import GeoPackage
 from places import TOPIC, Directory
-from program import changes
+from program import changes, tool
 from town import by_table, parcel
 
 TYPES = {
@@ -168,6 +168,8 @@ def test_ids_come_in_many_forms(table):
     table.assert_whole()
     table.refuses("--deleted", text("g.csv", "a,b\n7,8\n")).says("g.csv", '"id"')
     table.refuses("--deleted", text("h.csv", "id,why\n,gone\n")).says("line 2")
+    table.refuses("--deleted", text("i.csv", "area\n7\n")).says("i.csv", '"id"')
+    table.refuses("--deleted", text("j.txt", "1e+01\n")).says("1e+01", "integers")
     table.refuses("--deleted=missing.csv", code=2).says("missing.csv")
 
 
@@ -179,11 +181,74 @@ def test_a_key_of_several_columns(program):
     assert not program.push(text("all.csv", "zip,road,n\n1067,c,9\n01067,c,3\n"), *place)["is_new"]
 
 
+def test_a_key_that_would_be_spelled_otherwise_is_refused(table):
+    table.push_all("--id-columns=id,day", "--max-delete=100%")
+    upsert = row(3, day=datetime.datetime(2026, 1, 1))
+    table.refuses(parquet("upserts.parquet", [upsert], TYPES | {"day": None})).says('"day"')
+
+
+def test_a_time_keeps_or_lacks_its_zone(program):
+    place = Directory(program.folder / "store").writing
+    pq.write_table(pa.table({"id": [1], "at": [datetime.datetime(2026, 1, 1, 12)]}), "all.parquet")
+    program.push("all.parquet", *place)
+    program.run("push", text("a.csv", "id,at\n1,2026-01-01T12:00:00+02:00\n"), "--changes", *place, code=1).says('"at"')
+    assert not program.push(text("b.csv", "id,at\n1,2026-01-01 12:00:00\n"), "--changes", *place)["is_new"]
+
+
+def test_each_file_of_geojson_needs_all_columns(dataset):
+    partial = text("partial.geojson", '{"type":"Feature","id":"new","properties":{"name":"a"},"geometry":null}')
+    dataset.refuses("partial.geojson", "--changes").says(partial, '"size"')
+
+
+def test_upserts_in_a_pipe_are_not_ignored(table):
+    arguments = ["push", "--changes", "--deleted", text("ids.txt", "1"), *table.place.writing]
+    with open(text("upserts.csv", "id,code\n")) as upserts, table.program.start(*arguments, stdin=upserts) as run:
+        run.end(2).says("standard input")
+
+
+def test_a_layer_that_was_numbered_anew_is_refused(town):
+    town.push("--all-tables")
+    for name, options in {"anew.gpkg": ["-unsetFid"], "kept.gpkg": ["-preserve_fid"]}.items():
+        tool("ogr2ogr", name, town.source, "parcels", "-where", "fid > 9", *options)
+    town.run("push", "anew.gpkg", "--changes", code=1).says("numbered anew", "-preserve_fid")
+    assert not town.report("push", "kept.gpkg", "--changes")["is_new"]
+
+
+def test_no_file_reaches_another_table(program):
+    place = Directory(program.folder / "store").writing
+    files = [text(f"{name}.csv", f"id,name\n1,{name}\n2,b\n3,c\n") for name in ["roads", "private", "rivers"]]
+    program.push(*files, "--tables=roads", *place)
+    assert not program.push("roads.csv", "private.csv", "--changes", *place)["is_new"]
+    program.push(*files, "--add-tables=rivers", *place)
+    upserts = ["push", "roads.csv", "--changes", *place]
+    program.run(*upserts, "--deleted", text("rivers_gone.txt", "1"), code=2).says("--tables")
+    program.run(*upserts, text("rivers.csv", ""), "--deleted", text("gone.txt", "1"), code=2).says("--tables")
+    Path("rivers").mkdir()
+    pq.write_table(pa.table({"id": [1]}), "rivers/part-0.parquet")
+    report = program.push(*upserts[1:], "--deleted=rivers")
+    assert {name: it["deleted"] for name, it in by_table(report).items()} == {"roads": 0, "rivers": 1}
+
+
+def test_a_replay_completes_the_release_of_a_killed_push(table):
+    pointer, options = table.place.read("latest.json"), ["--deleted", text("ids.txt", "1"), "--parent=1"]
+    table.push(*options)
+    (table.place.releases / "latest.json").write_bytes(pointer)
+    table.program.run("push", "--changes", *options, *table.place.writing, code=1).says("--parent")
+    assert json.loads(table.place.read("latest.json"))["number"] == 2
+
+
 def test_a_column_can_bring_the_ids_of_geojson(dataset):
     dataset.rows["p1"] |= {"size": 7}
     upserts = text("upserts.csv", f"id,name,size,wkt\np1,Parcel 1,7,{dataset.rows['p1']['geom']}\n")
     assert changes(dataset.program.push(upserts, "--changes", *dataset.place.writing)) == (0, 1, 0)
     assert not dataset.push()["is_new"]
+
+
+def test_csv_turns_no_object_into_a_string(dataset):
+    dataset.rows["p1"] |= {"tags": {"a": 1}}
+    dataset.push()
+    upserts = text("upserts.csv", 'id,name,size,tags,wkt\np1,Parcel 1,7,"{""a"":1}",POINT (8 47)\n')
+    dataset.refuses("--changes", file=upserts).says('"tags"')
 
 
 def test_the_guards_count_against_the_whole_table(table):

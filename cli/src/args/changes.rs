@@ -1,6 +1,11 @@
 //! Options for a push of changes, and for what a push expects of its dataset.
 
-use std::path::PathBuf;
+use std::{
+    io::{IsTerminal as _, Read as _},
+    path::PathBuf,
+    sync::mpsc,
+    time::Duration,
+};
 
 use clap::Args;
 use geoclaim::PushJob;
@@ -27,6 +32,16 @@ pub(crate) struct ChangeArgs {
     expect_features: Option<u64>,
 }
 
+/// Returns whether standard input has data soon. A scheduler can leave it open for ever.
+fn has_standard_input() -> bool {
+    if std::io::stdin().is_terminal() {
+        return false;
+    }
+    let (sender, receiver) = mpsc::channel();
+    std::thread::spawn(move || sender.send(std::io::stdin().read_exact(&mut [0]).is_ok()));
+    receiver.recv_timeout(Duration::from_secs(2)) == Ok(true)
+}
+
 impl ChangeArgs {
     /// Returns whether the command has only deletions.
     pub(crate) fn lacks_upserts(&self, input: &InputArgs) -> bool {
@@ -40,7 +55,13 @@ impl ChangeArgs {
     ) -> Result<PushJob, Failure> {
         if !self.deleted.is_empty() {
             let files = input.files.iter().chain(&self.deleted);
-            if files.filter(|file| file.as_os_str() == "-").count() > 1 {
+            let readers = files.filter(|file| file.as_os_str() == "-").count();
+            if readers == 0 && input.files.is_empty() && has_standard_input() {
+                return Err(Failure::misuse(
+                    "cannot push only the deletions: standard input has data; name - to take it as the upserts, or close it",
+                ));
+            }
+            if readers > 1 {
                 return Err(Failure::misuse(
                     "cannot read standard input twice; name a file for the upserts or for --deleted",
                 ));

@@ -1,6 +1,13 @@
 //! Sources without content. In a push of changes, they stand for a day without any.
 
-use super::{Source, names::is_data};
+use super::Source;
+
+/// Returns whether a file only marks its folder, as `_SUCCESS` does.
+fn is_marker(name: &str) -> bool {
+    (name.starts_with('_') && !name.contains(['.', '=']))
+        || name.ends_with(".crc")
+        || [".gitkeep", ".keep", ".DS_Store"].contains(&name)
+}
 
 impl Source {
     /// Creates a source that only carries the options of a push without upserts.
@@ -29,7 +36,7 @@ impl Source {
             };
             entries.all(|entry| {
                 entry.is_ok_and(|entry| {
-                    !is_data(&entry.file_name().to_string_lossy()) && entry.path().is_file()
+                    is_marker(&entry.file_name().to_string_lossy()) && entry.path().is_file()
                 })
             })
         });
@@ -37,6 +44,7 @@ impl Source {
             return self;
         }
         Self {
+            name: self.name,
             choice: self.choice,
             table: self.table,
             ..Self::blank()

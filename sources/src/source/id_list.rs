@@ -70,6 +70,10 @@ impl IdSpelling {
 }
 
 impl IdColumns {
+    fn has(&self, name: &str) -> bool {
+        self.all.iter().any(|own| own.eq_ignore_ascii_case(name))
+    }
+
     /// Returns the indices of the columns with the ids among some names.
     fn find(&self, names: &[impl AsRef<str>]) -> Option<Vec<usize>> {
         let place = |wanted: &str| {
@@ -80,9 +84,7 @@ impl IdColumns {
         let key: Option<Vec<_>> = self.key.iter().map(|name| place(name)).collect();
         key.filter(|it| !it.is_empty()).or_else(|| {
             // A column that the table has beside its key has other values.
-            let is_free = |name: &&str| {
-                names.len() == 1 || !self.all.iter().any(|it| it.eq_ignore_ascii_case(name))
-            };
+            let is_free = |name: &&str| !self.has(name);
             let usual = USUAL_NAMES.into_iter().filter(is_free).find_map(place);
             usual.map(|at| vec![at])
         })
@@ -96,7 +98,7 @@ impl IdColumns {
         };
         let names = Vec::from_iter(names.iter().take(40).map(AsRef::as_ref));
         io::Error::other(format!(
-            "it has the columns {names:?}, and none is known to have the ids; give it {wanted}, or only the ids"
+            "it has the columns {names:?}, and none is known to have the ids; give it {wanted}"
         ))
     }
 
@@ -115,7 +117,7 @@ impl IdColumns {
                 continue;
             }
             let names = Vec::from_iter(rows.columns.iter().map(|column| &column.name));
-            let only = (is_bare && names.len() == 1).then(|| vec![0]);
+            let only = (is_bare && names.len() == 1 && !self.has(names[0])).then(|| vec![0]);
             let places = self.find(&names).or(only);
             let places = places.ok_or_else(|| self.lacking(&names))?;
             for row in 0..rows.len() {
@@ -150,6 +152,9 @@ impl IdColumns {
         }
         // No text has this separator, so each line is one value.
         let only = cells(0);
+        if self.find(&only).is_none() && only.iter().any(|name| self.has(name)) {
+            return Err(self.lacking(&only));
+        }
         let is_word = |cell: &String| cell.starts_with(char::is_alphabetic);
         let is_header = self.find(&only).is_some()
             || (self.spelling == IdSpelling::Integer && only.iter().any(is_word));

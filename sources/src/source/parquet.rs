@@ -102,7 +102,14 @@ impl Source {
         let source = Self::opened_by(name, move |opening| {
             let file = open()?;
             match (file.len(), opening.run.earlier.role) {
-                (0, InputRole::Upserts) => return Ok(OpenedText::once(Box::new(NO_FEATURES))),
+                (0, InputRole::Upserts) => {
+                    let note = format!(
+                        "{} has 0 bytes, so it has no upserts; check that its writer has succeeded",
+                        opening.name
+                    );
+                    opening.notes.add(NoteKind::Choice, note);
+                    return Ok(OpenedText::once(Box::new(NO_FEATURES)));
+                }
                 (0, InputRole::DeletedIds) => return Ok(OpenedText::once(Box::new(io::empty()))),
                 _ => {}
             }

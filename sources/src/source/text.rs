@@ -13,7 +13,7 @@ use super::{
     decode::decoded,
     decompress::decompressed,
 };
-use crate::read::{NO_FEATURES, OtherFormat, Remedy, Reopen, START_BYTES};
+use crate::read::{NO_FEATURES, NoteKind, OtherFormat, Remedy, Reopen, START_BYTES};
 
 type PlainText = Box<dyn Read + Send>;
 
@@ -43,6 +43,10 @@ fn is_csv(mut text: PlainText, opening: &Opening) -> io::Result<(bool, PlainText
         first = start.last().copied().filter(|it| !it.is_ascii_whitespace());
     }
     if first.is_none() && start.len() < START_BYTES && role == InputRole::Upserts {
+        if opening.name == "-" {
+            let note = "standard input is empty, so it has no upserts; check that its writer has succeeded";
+            opening.notes.add(NoteKind::Choice, note);
+        }
         return Ok((false, Box::new(NO_FEATURES)));
     }
     if !matches!(first, None | Some(b'{' | b'[' | 0x1e)) {

@@ -43,7 +43,8 @@ impl PushJob {
         Err(Fault::new(FaultKind::Rejected, detail).about(Setting::Parent))
     }
 
-    /// Makes that check before a store, a folder or a topic is created, and before a download.
+    /// Refuses a dataset without a release before a store, a folder or a topic is created. The number is checked only
+    /// in the turn, so that a repeated command first completes the release of a killed one.
     pub(super) async fn check_parent_early(&self) -> Result<(), Fault> {
         if self.changes.is_none() && self.parent.is_none_or(|parent| parent == 0) {
             return Ok(());
@@ -55,7 +56,10 @@ impl PushJob {
             store => store?,
         };
         let files = ReleaseFiles::of(&store, self.connection.topic_name());
-        self.check_parent(files.committed().await?.as_ref())
+        match files.committed().await? {
+            Some(_) => Ok(()),
+            None => self.check_parent(None),
+        }
     }
 
     /// Refuses a release with another number of features than the expected one.

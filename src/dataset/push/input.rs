@@ -1,6 +1,9 @@
 //! Reads the whole input of a push into temporary files, on all cores.
 
-use std::sync::Arc;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use geoclaim_common::{Fault, FaultKind, Setting};
 use geoclaim_producer::{
@@ -47,6 +50,8 @@ pub(super) struct InputFacts {
     pub(super) survey: RowSurvey,
     /// Columns that the release before has dropped, and that a source lacks.
     pub(super) gone_columns: Vec<String>,
+    /// The properties of each source that is GeoJSON, by its name.
+    pub(super) properties: BTreeMap<String, BTreeSet<String>>,
 }
 
 impl InputFacts {
@@ -152,6 +157,13 @@ impl<'a> Input<'a> {
     }
 
     fn add(&mut self, batch: AcceptedBatch) -> Result<(), Fault> {
+        if let Some(AcceptedRows::Untyped { source, .. }) = &batch.rows {
+            let columns = batch.survey.properties.clone().columns();
+            let names = self.facts.properties.entry(source.name.clone());
+            names
+                .or_default()
+                .extend(columns.into_iter().map(|it| it.name));
+        }
         self.facts.survey.merge(batch.survey);
         for problem in batch.problems {
             self.on_problem.iter().for_each(|tell| tell(&problem));

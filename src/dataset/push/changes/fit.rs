@@ -11,10 +11,12 @@ use geoclaim_common::{
     values::{Cell, CellType, Column, JsonWriter, Spelling, members},
 };
 use geoclaim_geometry::wkb::GeometryKind;
-use geoclaim_producer::{IdRule, publish::table::SourceFacts, source::IdSpelling};
+use geoclaim_producer::{
+    IdRule, identity::number_id, publish::table::SourceFacts, source::IdSpelling,
+};
 use geoclaim_table::{
     HeadBuilder, RowHead, Rows, TableHeights, TableKey, TableShape, Unfit,
-    arrow_array::{Array as _, cast::AsArray as _, new_null_array},
+    arrow_array::{Array as _, ArrayRef, cast::AsArray as _, new_null_array},
     exact_cast, with_known_types,
 };
 
@@ -34,6 +36,8 @@ struct UpsertFitter<'a> {
     columns: Arc<[Column]>,
     /// Whether the ids have come from a column, where the whole table has had members `id`.
     replaces_members: bool,
+    /// The columns that the ids were made from before they got their types.
+    key: &'a [String],
     /// The columns that have had a value, and those with a text that is longer than they declare.
     filled: BTreeSet<String>,
     overlong: BTreeSet<String>,
@@ -66,6 +70,10 @@ pub(super) fn fitted(
         table,
         columns: table.columns().iter().map(completed).collect(),
         replaces_members: *rule != table.rules.id_rule(),
+        key: match table.schema.key {
+            TableKey::Column(_) => &[],
+            _ => rule.columns(),
+        },
         filled: BTreeSet::new(),
         overlong: BTreeSet::new(),
     };
@@ -96,8 +104,8 @@ fn check_columns(
     let own = match &source.schema {
         Some(schema) => Vec::from_iter(schema.columns.iter().map(|it| it.name.clone())),
         None => {
-            let properties = upserts.facts.survey.properties.clone().columns();
-            properties.into_iter().map(|it| it.name).collect()
+            let properties = upserts.facts.properties.get(&source.name);
+            properties.into_iter().flatten().cloned().collect()
         }
     };
     let (name, columns) = (&source.name, table.columns());
@@ -227,10 +235,37 @@ fn widen_geometries(
     Ok(())
 }
 
+/// Returns the first row in a column of JSON whose string looks like an object or a list. CSV cannot tell these apart.
+fn without_quoted_documents(values: ArrayRef) -> Result<ArrayRef, usize> {
+    let is_document = |json: &str| json.starts_with("\"{") || json.starts_with("\"[");
+    let texts = values.as_string::<i32>();
+    match texts.iter().position(|json| json.is_some_and(is_document)) {
+        Some(row) => Err(row),
+        None => Ok(values),
+    }
+}
+
+/// Returns the first row whose id would be another one if it were made from the typed values of a column.
+fn spelled_alike(
+    (rows, at): (&Rows, usize),
+    values: ArrayRef,
+    kind: &CellType,
+) -> Result<ArrayRef, usize> {
+    let mut writer = JsonWriter::new(Spelling::Parquet);
+    let mut text = |cell: Cell<'_>| number_id(writer.text(&cell));
+    match (0..rows.len())
+        .find(|row| text(rows.cell(at, *row)) != text(Cell::at(&values, kind, *row)))
+    {
+        Some(row) => Err(row),
+        None => Ok(values),
+    }
+}
+
 impl UpsertFitter<'_> {
     fn fit(&mut self, rows: &Rows, source: &SourceFacts) -> Result<Rows, Misfit> {
         let shape = &self.table.schema;
         let binary = source.schema.is_none().then_some(shape.binary);
+        let is_csv = source.schema.is_some() && !source.has_types;
         let mut cells = Vec::new();
         for Column { name, kind } in self.columns.iter() {
             let Some(at) = rows.columns.iter().position(|own| own.name == *name) else {
@@ -238,7 +273,14 @@ impl UpsertFitter<'_> {
                 continue;
             };
             let types = (&rows.columns[at].kind, kind);
-            let values = exact_cast(&rows.cells[at], types, binary).map_err(|row| {
+            let mut values = exact_cast(&rows.cells[at], types, binary);
+            if is_csv && *kind == CellType::Json {
+                values = values.and_then(without_quoted_documents);
+            }
+            if self.key.contains(name) {
+                values = values.and_then(|values| spelled_alike((rows, at), values, kind));
+            }
+            let values = values.map_err(|row| {
                 let value = Unfit::of(at, &rows.cell(at, row)).value;
                 let why = format!(
                     "the column {name:?} has the type {kind}, which cannot hold the value {value} as it is; correct the value, or push the whole table to change the type"

@@ -1,8 +1,9 @@
 //! Makes sure that upserts and deletions identify their rows as the table does, although they come in another format.
 
-use geoclaim_common::{Fault, FaultKind, Setting, schema::ColumnType};
+use geoclaim_common::{Fault, FaultKind, Setting, schema::ColumnType, values::Spelling};
 use geoclaim_producer::{
     IdRule,
+    publish::table::SourceFacts,
     source::{IdColumns, IdSpelling},
 };
 use geoclaim_table::TableKey;
@@ -67,6 +68,22 @@ pub(super) fn rule_of_upserts(table: &ReleasedTable, input: &InputTable) -> Resu
     }
 }
 
+/// Returns whether the ids of a source are the numbers from 1 on, which most programs give the rows of a new layer.
+fn is_numbered_anew(source: &SourceFacts, upserts: &StagedInput) -> Result<bool, Fault> {
+    let mut next = 1_u64;
+    let batches = upserts.rows.batches.iter();
+    for batch in batches.filter(|batch| batch.source().name == source.name) {
+        let rows = upserts.rows.read(batch)?;
+        for row in 0..rows.len() {
+            if rows.id(row).parse() != Ok(next) {
+                return Ok(false);
+            }
+            next += 1;
+        }
+    }
+    Ok(true)
+}
+
 /// Refuses upserts whose format has given them other ids than those of the table.
 pub(super) fn check_sources(
     table: &ReleasedTable,
@@ -90,6 +107,13 @@ pub(super) fn check_sources(
         if source.key.is_positional || is_prefixed {
             let cause = format!("those of {} are only row numbers", source.name);
             return Err(other_ids(table, &cause));
+        }
+        if source.spelling == Spelling::Layer && is_numbered_anew(source, upserts)? {
+            let detail = format!(
+                "cannot push the changes: the rows of {} have the ids 1, 2, 3 and so on, as if they were numbered anew; nothing was sent; write it with the ids of the table, as ogr2ogr -preserve_fid does, or, if it has them, name its key",
+                source.name
+            );
+            return Err(Fault::new(FaultKind::Rejected, detail).about(Setting::IdColumns));
         }
         if let Some(name) = source.key.columns.iter().find(|it| columns.contains(it)) {
             let cause = format!(

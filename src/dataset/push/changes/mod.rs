@@ -8,6 +8,7 @@ mod keys;
 mod tables;
 
 use geoclaim_common::{Fault, FaultKind, Setting};
+use geoclaim_producer::source::IdSpelling;
 use geoclaim_table::{HeadBuilder, RowHead, RowSort, SortedBatches, by_id};
 use parking_lot::Mutex;
 
@@ -293,8 +294,18 @@ fn sorted_ids(
     let mut sorter = RowSort::of_heads(by_id, spool);
     let mut heads = HeadBuilder::default();
     let mut add = |id: String| {
+        let id = columns.spelling.respelled(id);
+        // Such as 1e+05, or a line with further values.
+        if columns.spelling == IdSpelling::Integer
+            && id.starts_with(|first: char| first.is_ascii_digit())
+            && id.parse::<i128>().is_err()
+        {
+            return Err(Fault::malformed(format!(
+                "cannot delete the id {id:?}: the ids of the table are integers; write each with all its digits, and nothing else"
+            )));
+        }
         heads.push(RowHead {
-            id: &columns.spelling.respelled(id),
+            id: &id,
             ..RowHead::default()
         });
         if heads.len() == BATCH_ROWS {

@@ -20,12 +20,31 @@ pub(super) struct TableChanges {
     pub(super) deleted: Vec<DeletedIds>,
 }
 
-/// Returns the table whose name a file has.
+/// Returns the names of the file of a source, without its endings, and of its folder.
+fn stems(source: &Source) -> impl Iterator<Item = &str> {
+    let name = source
+        .name()
+        .trim_end_matches(".gz")
+        .trim_end_matches(".zst");
+    let paths = Path::new(name).ancestors().take(2);
+    paths.filter_map(|path| path.file_stem()?.to_str())
+}
+
+/// Returns the table whose name a file has, or else its folder.
 fn namesake<'t>(source: &Source, tables: &'t [String]) -> Option<&'t String> {
-    let name = Path::new(source.name()).file_name()?.to_str()?;
-    let name = name.trim_end_matches(".gz").trim_end_matches(".zst");
-    let stem = Path::new(name).file_stem()?;
-    tables.iter().find(|table| stem == table.as_str())
+    stems(source).find_map(|stem| {
+        let exact = tables.iter().find(|table| *table == stem);
+        exact.or_else(|| tables.iter().find(|table| table.eq_ignore_ascii_case(stem)))
+    })
+}
+
+/// Returns whether a list of ids has the name of a table in its own, as `rivers_deleted.csv` has.
+fn mentions(list: &DeletedIds, table: &str) -> bool {
+    let DeletedIds::File(source) = list else {
+        return false;
+    };
+    let words = |name: &str| format!("_{}_", name.to_lowercase().replace(['-', '.', ' '], "_"));
+    stems(source).any(|stem| words(stem).contains(&words(table)))
 }
 
 fn check_known(name: &str, tables: &[String]) -> Result<(), Fault> {
@@ -37,6 +56,16 @@ fn check_known(name: &str, tables: &[String]) -> Result<(), Fault> {
         listed(tables)
     );
     Err(Fault::configuration(detail).about(Setting::Tables))
+}
+
+impl DeletedIds {
+    /// Returns the table that the job names for them.
+    fn table(&self) -> Option<&str> {
+        match self {
+            Self::File(source) => source.table_name(),
+            Self::Listed(table, _) => table.as_deref(),
+        }
+    }
 }
 
 impl PushJob {
@@ -53,6 +82,14 @@ impl PushJob {
             DeletedIds::Listed(_, ids) => !ids.is_empty(),
         });
         if !latest.has_names() {
+            let is_named = |list: &DeletedIds| list.table().is_some();
+            // For a topic, the name of a table chooses a layer of the input, as in its other pushes.
+            if (self.names_tables() || deleted.iter().any(is_named))
+                && self.connection.place().is_nowhere()
+            {
+                let detail = "cannot push changes to a named table: the dataset is one table without a name; name no table";
+                return Err(Fault::configuration(detail).about(Setting::Tables));
+            }
             let (input, set) = self.only_table(latest, notices)?;
             return Ok((vec![TableChanges { input, deleted }], set));
         }
@@ -62,9 +99,23 @@ impl PushJob {
             _ => names.clone(),
         };
         wanted.iter().try_for_each(|it| check_known(it, &names))?;
+        // A quiet day of one table must not decide where the deleted ids belong.
+        let meant = |source: &Source| {
+            let named = source.table_name().map(str::to_owned);
+            named.or_else(|| namesake(source, &wanted).cloned())
+        };
+        let mut usual = Vec::from_iter(
+            self.sources
+                .lock()
+                .iter()
+                .filter(|it| it.is_blank())
+                .filter_map(meant),
+        );
         let (inputs, set) = self.named_tables(latest, &wanted, notices)?;
         let has_upserts = |input: &&InputTable| input.sources.iter().any(|it| !it.is_blank());
-        let mut usual = Vec::from_iter(inputs.iter().filter(has_upserts).map(|it| it.name.clone()));
+        usual.extend(inputs.iter().filter(has_upserts).map(|it| it.name.clone()));
+        usual.sort();
+        usual.dedup();
         if usual.is_empty() {
             usual.clone_from(&wanted);
         }
@@ -73,16 +124,16 @@ impl PushJob {
             deleted: Vec::new(),
         }));
         for list in deleted {
-            let own = match &list {
-                DeletedIds::File(source) => source
-                    .table_name()
-                    .or_else(|| namesake(source, &names).map(String::as_str)),
-                DeletedIds::Listed(table, _) => table.as_deref(),
-            };
+            let own = list.table().or_else(|| match &list {
+                DeletedIds::File(source) => namesake(source, &names).map(String::as_str),
+                DeletedIds::Listed(..) => None,
+            });
             let name = match (own, &usual[..]) {
                 (Some(name), _) => name.to_owned(),
-                (None, [only]) => only.clone(),
-                (None, _) => return Err(needs_one_table("delete the ids", &usual)),
+                (None, [only]) if wanted.iter().all(|it| it == only || !mentions(&list, it)) => {
+                    only.clone()
+                }
+                (None, _) => return Err(needs_one_table("delete the ids", &wanted)),
             };
             check_known(&name, &wanted)?;
             if let Some(changes) = all.iter_mut().find(|it| it.input.name == name) {
@@ -98,11 +149,6 @@ impl PushJob {
         latest: &Release,
         notices: &NoticeList,
     ) -> Result<(InputTable, TableSet), Fault> {
-        // For a topic, the name of a table chooses a layer of the input, as in its other pushes.
-        if self.names_tables() && self.connection.place().is_nowhere() {
-            let detail = "cannot push changes to a named table: the dataset is one table without a name; name no table";
-            return Err(Fault::configuration(detail).about(Setting::Tables));
-        }
         if self.names_tables() && self.sources.lock().iter().all(Source::is_blank) {
             return Ok((InputTable::empty(""), TableSet::default()));
         }
@@ -122,8 +168,16 @@ impl PushJob {
         self.check_table_id_rules(&names)?;
         let mut sources = std::mem::take(&mut *self.sources.lock());
         if let [only] = wanted {
+            // Beside a file with the name of the table, the others are other tables.
+            let has_namesake = sources
+                .iter()
+                .any(|it| stems(it).next() == Some(only.as_str()));
             let is_for_it = |source: &Source| {
-                source.refusal().is_none() && namesake(source, &names).is_none_or(|it| it == only)
+                let is_withheld = stems(source)
+                    .next()
+                    .is_some_and(|it| latest.rules.passes(it));
+                let is_meant = namesake(source, &names).map_or(!has_namesake, |it| it == only);
+                source.refusal().is_none() && is_meant && !is_withheld
             };
             if sources.iter().all(is_for_it) {
                 let named = |source: Source| match source.table_name() {
