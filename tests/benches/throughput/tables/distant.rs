@@ -9,7 +9,7 @@ use geoclaim_tests::{
     timing::timed,
 };
 
-use super::ROUNDS;
+use super::round_count;
 use crate::{figures::add, rounds::Rounds};
 
 const BUCKET: &str = "distant";
@@ -75,7 +75,7 @@ pub(crate) fn print() {
         assert_eq!(run.code(), 0, "{line}: {}", run.stderr);
         seconds
     };
-    for round in 0..ROUNDS {
+    for round in 0..round_count() {
         for (number, case) in CASES.iter().enumerate() {
             for (at, delay) in [Duration::ZERO, DELAY].into_iter().enumerate() {
                 let place = format!("--store s3://{BUCKET}/{round}-{number}-{at} --topic table");

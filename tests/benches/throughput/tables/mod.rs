@@ -24,7 +24,11 @@ const FEATURES: u64 = 1_000_000;
 const WIDE_FEATURES: u64 = 250_000;
 const NUMBERS_FEATURES: u64 = 30_000;
 const LARGE_FEATURES: u64 = 1_000;
-const ROUNDS: usize = 3;
+
+/// Returns the number of rounds, which `GEOCLAIM_BENCH_ROUNDS` can set.
+fn round_count() -> usize {
+    std::env::var("GEOCLAIM_BENCH_ROUNDS").map_or(3, |text| text.parse().unwrap())
+}
 
 /// Each task with the steps of geoclaim, and the name and the step of its peer.
 const TASKS: [(&str, &[&str], &str, &str); 15] = [
@@ -130,7 +134,7 @@ pub(crate) fn print() {
     }
     input::write(&folder.path().join("first.geojsonl"), FEATURES, 0);
     bench.python("updates.py all.parquet");
-    for _ in 0..ROUNDS {
+    for _ in 0..round_count() {
         let results = folder.path().join("out");
         fs::create_dir(&results).unwrap();
         bench.of_geoparquet();

@@ -2,7 +2,7 @@
 
 use geoclaim_tests::components::{Kafka, Postgres};
 
-use super::{FEATURES, ROUNDS};
+use super::{FEATURES, round_count};
 use crate::{buildings::input::WORLD, figures::add, rounds::Rounds};
 
 pub(crate) fn print() {
@@ -13,7 +13,7 @@ pub(crate) fn print() {
     let folder = tempfile::tempdir().unwrap();
     let mut bench = Rounds::new(folder.path());
     bench.python(&format!("inputs.py first.parquet {FEATURES} 0"));
-    for round in 0..ROUNDS {
+    for round in 0..round_count() {
         bench.load_into_postgis(postgres);
         let place = |order: &str| {
             let brokers = kafka.bootstrap();
