@@ -39,7 +39,7 @@ const COMMANDS: [Brief; 26] = [
         "all_tables: Take all tables of the input", "describe: Also take licence, coded values and styles",
         "message: Text that describes the release", "max_delete: Refuse more deletions [default: 50%]", "max_change: Refuse more changes",
         "allow_schema_change: Accept a lost or retyped column", "dry_run: Only count the changes",
-        "changes: Take only upserts, and --deleted IDS", "pages: Give the dataset a web page",
+        "pages: Give the dataset a web page",
     ]),
     ("pull", "Make a copy equal to the latest release, in your areas", &[
         "copy: FILE.gpkg or postgres://…", "store: Directory, bucket or https://… of the dataset", "topic: Name, or ADDRESS: STORE/releases/NAME/",
