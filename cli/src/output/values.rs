@@ -155,7 +155,7 @@ mod tests {
     fn a_difference_is_visible_wherever_it_is() {
         for filler in ["x", "東", "\u{202e}"] {
             for before in 0..100 {
-                let around = |it| text(&[filler.repeat(before), filler.repeat(99)].join(it));
+                let around = |it: &str| text(&[filler.repeat(before), filler.repeat(99)].join(it));
                 let lines = lines_of(&"c".repeat(before), [&around("A"), &around("B")], 4);
                 let (old, new) = lines.split_once('\n').unwrap();
                 assert!(old.contains('A') && new.contains('B'), "{lines}");
