@@ -1,17 +1,23 @@
 """An update of a copy, and a diff, download and write little more than what has changed."""
 
+import contextlib
 import json
 import os
 import random
+import select
+import socket
+import socketserver
 import sys
+import threading
 from pathlib import Path
+from urllib.parse import urlsplit
 
 import pytest
 import shapely
 
 from dataset import WEST, lake, parcel
 from diffs import neighbours
-from program import changes, tool, wait_until
+from program import PATIENCE, changes, tool, wait_until
 
 counts_bytes = pytest.mark.skipif(sys.platform != "linux", reason="counts bytes in /proc")
 
@@ -29,6 +35,31 @@ def written_by(program, *args):
 
 def bodies(web):
     return [request.path for request in web.take_requests() if "/geom/" in request.path]
+
+
+@contextlib.contextmanager
+def counting_relay(url):
+    """Yields another URL of a database, and the lengths of all that clients send to it."""
+    address, sent = urlsplit(url), []
+
+    class Relay(socketserver.BaseRequestHandler):
+        def handle(self):
+            with socket.create_connection((address.hostname, address.port)) as server, contextlib.suppress(OSError):
+                while ready := select.select([self.request, server], [], [], PATIENCE)[0]:
+                    if not (data := ready[0].recv(1 << 16)):
+                        return
+                    if ready[0] is server:
+                        self.request.sendall(data)
+                    else:
+                        sent.append(len(data))
+                        server.sendall(data)
+
+    with socketserver.ThreadingTCPServer(("127.0.0.1", 0), Relay) as relay:
+        threading.Thread(target=relay.serve_forever, args=[0.01], daemon=True).start()
+        try:
+            yield url.replace(f"{address.hostname}:{address.port}", f"127.0.0.1:{relay.server_address[1]}"), sent
+        finally:
+            relay.shutdown()
 
 
 def grow(dataset, keys):
@@ -113,24 +144,20 @@ def test_a_pull_of_many_large_geometries_opens_at_most_three_connections(lakes, 
 @pytest.mark.postgis
 @pytest.mark.parametrize("copy", ["postgis"], indirect=True)
 @pytest.mark.parametrize("has_z", [False, True], ids=["xy", "xyz"])
-def test_postgis_keeps_a_large_geometry_whose_row_gets_new_values(dataset, copy, has_z):
-    def stored_values():
-        """PostgreSQL gives a long value a new id each time that it is written."""
-        [(toast,)] = copy.query("SELECT reltoastrelid::regclass FROM pg_class WHERE relname = 'parcels'")
-        return set(copy.query(f"SELECT DISTINCT chunk_id FROM {toast}"))
-
-    dataset.rows = {key: lake(2_000 + number) for number, key in enumerate(LAKES[:4])}
+def test_postgis_is_sent_no_large_geometry_that_it_has(dataset, copy, has_z):
+    dataset.rows = {key: lake(6_000 + number) for number, key in enumerate(LAKES[:4])}
     for row in dataset.rows.values() if has_z else ():
         row["geom"] = shapely.force_3d(row["geom"], 400)
     dataset.push("--max-delete=100percent", "--allow-schema-change")
     dataset.pull(copy)
     copy.execute("UPDATE parcels SET geom = ST_Translate(geom, 1, 0) WHERE id = 'lake1'")
-    before = stored_values()
     dataset.rows["lake2"]["geom"] = shapely.reverse(dataset.rows["lake2"]["geom"])
     grow(dataset, dataset.rows)
-    assert changes(dataset.pull(copy)) == (0, 4, 0)
+    with counting_relay(copy.url) as (url, sent):
+        assert changes(dataset.pull(url)) == (0, 4, 0)
     dataset.assert_in(copy)
-    assert (len(before), len(before & stored_values())) == (4, 2)
+    # Only the edited geometry and the changed one travel.
+    assert sum(sent) // len(dataset.rows["lake0"]["geom"].wkb) == 2
 
 
 @pytest.mark.postgis
