@@ -86,7 +86,7 @@ def test_a_change_file_gives_the_table_of_its_vendor() -> None:
     assert (proof.release, proof.is_new) == (2, False)
     replay = shell(daily)
     assert replay.returncode != 0
-    assert "release 2" in replay.stderr
+    assert "latest release is 2" in replay.stderr
 
 
 def road(number: int) -> dict[str, Any]:
@@ -172,7 +172,7 @@ def test_the_job_pushes_the_difference_although_a_worker_is_killed(monkeypatch: 
 
         return noted
 
-    monkeypatch.setattr(geoclaim.Connection, "partitions", lambda *a, **options: partitions(*a, rows=500, **options))
+    monkeypatch.setattr(geoclaim.Connection, "partitions", lambda *a, **options: partitions(*a, **{**options, "rows": 500}))
     monkeypatch.setattr(geoclaim.Partition, "_read", noting(read))
     monkeypatch.setattr(distributed.Client, "gather", noting(compute))
     monkeypatch.delattr(geoclaim.Connection, "read")
@@ -195,5 +195,5 @@ def test_the_job_pushes_the_difference_although_a_worker_is_killed(monkeypatch: 
             for name, change in {"single": {"width": pa.float32()}, "moved": {"crs": 3857}}.items():
                 with pytest.raises(ValueError, match="other columns, types or another CRS"):
                     job["push_difference"](dataset, "road_id", deliver(roads, name, **change), Path("work").resolve())
-            assert dataset.to_dask(rows=500).road_id.sum().compute() == sum(roads)
+            assert dataset.to_dask().road_id.sum().compute() == sum(roads)
     assert list(Path("work").iterdir()) == []

@@ -60,7 +60,7 @@ def test_the_examples_of_datasets_run(place: dict[str, str], parcels: geopandas.
     assert sorted(geopandas.read_file("canton.gpkg", layer=names["pulled"].layer).owner) == ["owner 7", "owner 8", "owner 9"]
     assert list(names["active"].owner) == ["owner 8"]
     assert sum(map(len, names["tables"])) == 3
-    assert names["counts"].sum() == 12
+    assert names["counts"].sum() == len(names["cadastre"].read()) == 10
     assert sorted(names["owners"].owner) == sorted(parcels.owner)
 
 

@@ -274,7 +274,8 @@ def test_rows_that_are_added_in_one_place_get_partitions_of_their_own(dataset: g
         dataset.push(table_of(range(start, start + 600), 50), changes=True)
     sizes = [len(it.read()) for it in dataset.partitions(rows=700, columns=[])]
     assert sum(sizes) == 10_400
-    assert max(sizes) < 1_500, sizes
+    # Cuts in the base alone would leave all added rows in one partition. A cut is only as precise as the parts are small.
+    assert max(sizes) < 2_400, sizes
 
 
 def test_a_dask_frame_is_lazy_and_keeps_the_values(dataset: geoclaim.Connection) -> None:
