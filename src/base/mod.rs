@@ -20,6 +20,8 @@ pub(crate) mod stored_areas;
 #[cfg(any(feature = "kafka", feature = "gpkg"))]
 pub(crate) mod turn;
 #[cfg(any(feature = "kafka", feature = "gpkg"))]
+pub(crate) mod values;
+#[cfg(any(feature = "kafka", feature = "gpkg"))]
 pub(crate) mod verified;
 #[cfg(any(feature = "kafka", feature = "gpkg"))]
 pub(crate) mod worker;

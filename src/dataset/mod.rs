@@ -10,4 +10,3 @@ pub(crate) mod log;
 pub(crate) mod pull;
 pub(crate) mod push;
 pub(crate) mod release_cursor;
-pub(crate) mod values;

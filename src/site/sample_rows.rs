@@ -16,8 +16,8 @@ use super::{
     own_file::StoredPage,
 };
 use crate::{
-    FieldValue, Notice, StateProgress,
-    base::worker::Worker,
+    Notice, StateProgress,
+    base::{values::FieldValue, worker::Worker},
     release::{Release, ReleasedTable},
 };
 

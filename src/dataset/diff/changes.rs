@@ -27,8 +27,7 @@ use super::{
 };
 use crate::{
     RowOrder,
-    base::worker::Worker,
-    dataset::values::name_column,
+    base::{values::name_column, worker::Worker},
     parts::first_of,
     read::{PropertyForm, export::TableSorter},
     release::{ReleasedTable, as_format_1, free_name, straight_rows},

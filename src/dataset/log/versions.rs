@@ -6,7 +6,7 @@ use geoclaim_table::{Rows, cell_bytes};
 use serde::Serialize;
 
 use crate::{
-    dataset::values::{FieldValue, ValueChange, name_column},
+    base::values::{FieldValue, ValueChange, name_column},
     release::{GeometryClaim, Release, TrailPoint, as_format_1},
 };
 
