@@ -57,6 +57,9 @@ pub(super) async fn site_damage(
             both.map(move |path| (Path::from(path), download.bytes))
         });
         for (key, length) in paths {
+            if damaged.contains(&DamagedFile::new(&key, FileFlaw::Wrong)) {
+                continue;
+            }
             match sizes.and_then(|it| it.get(&key)) {
                 Some(bytes) if *bytes != length => {
                     damaged.push(DamagedFile::new(&key, FileFlaw::Wrong))

@@ -118,11 +118,12 @@ impl DatasetSite {
         let offered = self.offered(&releases).await?;
         // These come first, so that no later failure leaves a file with withheld values.
         let kept = self.wanted_keys(offered, format);
-        let (removal, copies, rows) = tokio::join!(
+        let (removal, copies) = tokio::join!(
             Box::pin(self.remove_other_downloads(&kept)),
-            Box::pin(StableFiles::withdraw(self, &releases, format)),
-            Box::pin(self.withdraw_rows(&releases))
+            Box::pin(StableFiles::withdraw(self, &releases, format))
         );
+        // Not beside the removal, which would take the staging file of the page for a leftover.
+        let rows = Box::pin(self.withdraw_rows(&releases)).await;
         let ((), copies, rows) = (removal?, copies?, rows?);
         let downloads = self.provide_downloads(offered, format, copies).await?;
 

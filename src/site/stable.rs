@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::TryStreamExt as _;
-use geoclaim_common::{Fault, store};
+use geoclaim_common::{Fault, FaultKind, store};
 use object_store::{
     Attribute, Attributes, ObjectStore as _, ObjectStoreExt as _, buffered::BufReader, path::Path,
 };
@@ -48,20 +48,33 @@ fn key_of(files: &ReleaseFiles, name: &str) -> Path {
     files.0.below(FOLDER).join(name)
 }
 
-/// Returns the copies that lag behind the summary, or that no summary offers. An earlier version
-/// leaves them so when it makes a release or switches the downloads off.
+/// Returns the copies that are not known to have the release of the summary. A killed push leaves
+/// them so, and so does an earlier version that makes a release or switches the downloads off.
 pub(crate) async fn outdated_copies(
     files: &ReleaseFiles,
     summary: Option<&ListedDataset>,
 ) -> Result<Vec<Path>, Fault> {
-    let offered = summary.filter(|it| !it.downloads.is_empty());
-    let mut note = read_note(files).await?;
-    note.retain(|_, origin| {
-        origin
-            .as_ref()
-            .is_some_and(|origin| offered.is_none_or(|it| origin.number < it.release))
-    });
-    Ok(note.keys().map(|name| key_of(files, name)).collect())
+    let is_current = |origin: StableOrigin| {
+        // Only the names of its downloads have the digest of that release.
+        let mark = format!("-{}-{:.8}.", origin.number, origin.sha256);
+        summary.is_some_and(|summary| {
+            summary.release == origin.number
+                && summary.downloads.iter().any(|it| it.path.contains(&mark))
+        })
+    };
+    let mut outdated = Vec::new();
+    for (name, origin) in read_note(files).await? {
+        if origin.is_some_and(is_current) {
+            continue;
+        }
+        let key = key_of(files, &name);
+        match store::exists(&files.0.store, &key).await {
+            // Without the right to list, a bucket refuses the request for a missing file.
+            Err(fault) if fault.kind == FaultKind::Configuration => {}
+            exists => outdated.extend(exists?.then_some(key)),
+        }
+    }
+    Ok(outdated)
 }
 
 /// The copies of one dataset, during a refresh of its site.

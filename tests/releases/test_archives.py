@@ -63,8 +63,6 @@ def test_a_date_from_a_clock_that_is_ahead_is_not_undercut(archive):
 
 
 def test_an_erasure_keeps_the_date_of_the_features(archive):
-    archive.rows["p1"] = parcel(99)
-    archive.push("--date=2020-03-01")
-    assert json.loads(archive.place.read("5.json"))["tables"][0]["base"]["number"] < 5
+    assert json.loads(archive.place.read("4.json"))["tables"][0]["base"]["number"] < 4
     archive.program.run("sweep", "--store=store", "--delete", "--keep-releases=1")
-    assert [(it["number"], it["time"]) for it in releases(archive)] == [(6, "2020-03-01T00:00:00Z")]
+    assert [(it["number"], it["time"]) for it in releases(archive)] == [(5, DATES[3])]

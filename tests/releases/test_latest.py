@@ -103,7 +103,7 @@ def test_a_file_of_someone_else_stays(dataset):
     assert LATEST.read_text() == "mine"
 
 
-@pytest.mark.parametrize("damage", ["lost", "cut", "outdated"])
+@pytest.mark.parametrize("damage", ["lost", "cut", "outdated", "unfinished"])
 def test_a_check_finds_and_repairs_the_file(dataset, damage):
     dataset.push("--download=parquet")
     earlier = {it: it.read_bytes() for it in [LATEST, FOLDER / "latest-files.json"]}
@@ -114,6 +114,8 @@ def test_a_check_finds_and_repairs_the_file(dataset, damage):
         del summary["downloads"][0]["latest"]
         for path, content in (earlier | {FOLDER / "summary.json": json.dumps(summary).encode()}).items():
             path.write_bytes(content)
+    elif damage == "unfinished":
+        (FOLDER / "latest-files.json").write_text('{"parcels.parquet":null}')
     else:
         LATEST.unlink() if damage == "lost" else LATEST.write_bytes(b"PAR1")
     [report] = dataset.program.run("verify", FOLDER, "--report=json", code=1).reports

@@ -146,13 +146,21 @@ def test_each_table_with_the_id_has_its_versions(town):
     town.program.run("log", url, 3, "--tables=lakes", code=2).says('"lakes"', '"buildings"')
 
 
-def test_a_withheld_column_is_shown_until_it_is_erased_as_in_a_diff(dataset):
-    dataset.push("--drop-columns=size", "--allow-schema-change")
-    assert versions(log(dataset.program, URL, "p1"))[0] == (2, "changed", {"size": (101, None)}, False)
-    dataset.program.run("diff", URL, "--output=changes.geojson")
-    assert '"size":101' in Path("changes.geojson").read_text()
-    dataset.program.run("sweep", *STORE, "--keep-releases=1", "--delete")
-    assert versions(log(dataset.program, URL, "p1")) == [(2, "present", {"name": (None, "Parcel 1")}, False)]
+def test_a_withheld_value_is_not_shown(dataset):
+    dataset.change()
+    dataset.push("--drop-columns=name", "--allow-schema-change")
+    report = log(dataset.program, URL, "p1")
+    assert [it[2] for it in versions(report)] == [{}, {"size": (101, 102)}, {"size": (None, 101)}]
+    assert report["withheld_columns"] == ["name"] and "Parcel" not in json.dumps(report)
+    printed = dataset.program.run("log", URL, "p1", "--columns=name").printed
+    assert "only withheld columns changed" in printed and "Parcel" not in printed
+
+
+def test_a_feature_of_a_withheld_table_is_not_found(town):
+    town.push("--all-tables")
+    town.push("--tables=parcels", "--allow-schema-change")
+    assert {it["table"] for it in log(town.program, "store/releases/town", 3)["versions"]} == {"parcels"}
+    town.program.run("log", "store/releases/town", 3, "--tables=buildings", code=1).says("withholds its table")
 
 
 def test_the_history_goes_on_beyond_a_lost_manifest(dataset):

@@ -80,6 +80,13 @@ fn print(log: &FeatureLog) {
         let versions = Vec::from_iter(log.versions.iter().filter(|it| it.table == *table));
         print_feature(&log.id, &versions);
     }
+    if !log.withheld_columns.is_empty() {
+        let line = format!(
+            "withheld, and not shown: {}",
+            log.withheld_columns.join(", ")
+        );
+        output::line(&format!("\n{}", values::short(&line, COLUMNS)));
+    }
     for number in &log.skipped_releases {
         output::line(&format!(
             "\nrelease {number} is damaged; its changes count for the next one"
@@ -137,5 +144,7 @@ fn print_version(version: &FeatureVersion, is_oldest: bool) {
     }
     if version.geometry {
         output::line(&values::geometry(INDENT));
+    } else if version.change == VersionChange::Changed && version.values.is_empty() {
+        output::line(&format!("{:INDENT$}only withheld columns changed", ""));
     }
 }

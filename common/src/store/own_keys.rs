@@ -72,6 +72,14 @@ fn is_download(name: &str) -> bool {
     matches!(pieces[..], [digest, number, _] if is_hex(digest, 8) && is_count(number))
 }
 
+/// `DATASET.EXTENSION` or `DATASET.TABLE.parquet`, with underscores for the dots in the dataset
+fn is_latest_download(dataset: &str, name: &str) -> bool {
+    name.strip_prefix(&dataset.replace('.', "_"))
+        .is_some_and(|rest| {
+            rest == ".gpkg" || (rest.starts_with('.') && rest.ends_with(".parquet"))
+        })
+}
+
 /// `TOKEN.KIND`
 fn is_lease(name: &str) -> bool {
     name.split_once('.').is_some_and(|(token, kind)| {
@@ -89,7 +97,7 @@ pub fn is_own_key(key: &str) -> bool {
         [RELEASES, _, name] => is_manifest(name) || DATASET_NOTES.contains(&name),
         [RELEASES, _, "files", name] => is_digest_with(name, &[".json", ".parquet"]),
         [RELEASES, _, "downloads", name] => is_download(name),
-        [RELEASES, _, "latest", name] => name.ends_with(".parquet") || name.ends_with(".gpkg"),
+        [RELEASES, dataset, "latest", name] => is_latest_download(dataset, name),
         [RUNS, name] => is_digest_with(name, &["", ".open"]),
         [FEATURE_LISTS, name] | [SWEEP, "ignored", name] => is_hex(name, 64),
         [SWEEP, "boundary.json" | "plan"] => true,

@@ -44,6 +44,9 @@ pub struct FeatureLog {
     /// Numbers of the later releases that are lost or were given up. Their changes count for the next release.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub skipped_releases: Vec<u64>,
+    /// Columns whose values the versions lack, because the dataset withholds them. Those of a named table are `TABLE.COLUMN`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub withheld_columns: Vec<String>,
     /// The versions, the newest first. If several tables have the id, those of each are listed.
     pub versions: Vec<FeatureVersion>,
 }
@@ -52,6 +55,7 @@ impl ReadJob {
     /// Lists the versions of the feature with an id in all kept releases. An integer id is given as its digits.
     ///
     /// The [tables](Self::tables) and [columns](Self::columns) of this job apply; areas and filters are an error.
+    /// As in a diff, what the latest release withholds is left out.
     /// The job fails with [`FaultKind::Missing`] if no kept release has the feature.
     pub fn log(self, id: impl Into<String>) -> LogJob {
         LogJob {
@@ -144,14 +148,14 @@ impl KeptHistory {
     }
 
     fn log(
-        self,
+        &self,
         files: &ReleaseFiles,
         id: String,
         choices: Vec<(String, TableChoice)>,
         worker: &Worker,
     ) -> Result<FeatureLog, Fault> {
         let oldest = self.releases[0].number;
-        let latest = self.releases[self.releases.len() - 1].number;
+        let latest = &self.releases[self.releases.len() - 1];
         worker.begin("releases read");
         worker.count_to((choices.len() * self.releases.len()) as u64);
         let trail = FeatureTrail {
@@ -160,30 +164,41 @@ impl KeptHistory {
             worker,
         };
         let mut versions = Vec::new();
+        let mut withheld_columns = Vec::new();
+        let mut has_withheld_ids = false;
         for (name, choice) in choices {
-            let mut list = VersionList::new(&name, choice.columns, oldest);
+            let mut list = VersionList::new(&name, choice.columns, oldest, latest);
             trail
                 .follow(&self.releases, &name, |release, now| list.add(release, now))
                 .map_err(|fault| in_table(&name, fault))?;
+            has_withheld_ids |= list.has_withheld_ids;
+            if !list.versions.is_empty() {
+                let dot = if name.is_empty() { "" } else { "." };
+                withheld_columns.extend(list.withheld.iter().map(|it| format!("{name}{dot}{it}")));
+            }
             versions.append(&mut list.versions);
         }
         if versions.is_empty() {
-            return Err(no_feature(&id, oldest, latest));
+            return Err(no_feature(&id, oldest, latest.number, has_withheld_ids));
         }
         versions.sort_by_key(|it| Reverse(it.release));
         Ok(FeatureLog {
             topic: files.0.folder.filename().unwrap_or_default().to_owned(),
             id,
-            release: latest,
+            release: latest.number,
             oldest_release: oldest,
-            skipped_releases: self.skipped,
+            skipped_releases: self.skipped.clone(),
+            withheld_columns,
             versions,
         })
     }
 }
 
-fn no_feature(id: &str, oldest: u64, latest: u64) -> Fault {
+fn no_feature(id: &str, oldest: u64, latest: u64, has_withheld_ids: bool) -> Fault {
     let cause = match oldest {
+        _ if has_withheld_ids => {
+            "no kept release has it, unless the dataset withholds its table or its id".to_owned()
+        }
         1 => "no release has it".to_owned(),
         _ if oldest == latest => format!("release {latest} lacks it, and no earlier one is kept"),
         _ => format!("releases {oldest} to {latest} lack it, and no earlier one is kept"),

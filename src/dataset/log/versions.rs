@@ -1,5 +1,7 @@
 //! Compares the rows that one feature has in successive releases, by the rules of a diff.
 
+use std::collections::BTreeSet;
+
 use geoclaim_common::values::Cell;
 use geoclaim_geometry::wkb::{self, ArcEdges};
 use geoclaim_table::{Rows, cell_bytes};
@@ -44,13 +46,15 @@ pub struct FeatureVersion {
     pub change: VersionChange,
     /// Whether a changed feature has another geometry.
     pub geometry: bool,
-    /// The values that differ. A feature that comes or goes has all that are not null.
+    /// The values that differ, without withheld ones. A feature that comes or goes has all that are not null.
     pub values: Vec<ValueChange>,
 }
 
 /// Collects the versions of a feature in one table, the oldest first.
 pub(super) struct VersionList<'r> {
-    table: Option<String>,
+    table: String,
+    /// The release that says what is withheld.
+    latest: &'r Release,
     /// `None` for all columns.
     columns: Option<Vec<String>>,
     /// Number of the oldest release.
@@ -58,21 +62,41 @@ pub(super) struct VersionList<'r> {
     /// The feature in the last release, and the number of that.
     last: Option<(TrailPoint<'r>, u64)>,
     pub(super) versions: Vec<FeatureVersion>,
+    /// The withheld columns that the releases so far have.
+    pub(super) withheld: BTreeSet<String>,
+    /// Whether one of them was passed over, because its table or its ids are withheld.
+    pub(super) has_withheld_ids: bool,
 }
 
 impl<'r> VersionList<'r> {
-    pub(super) fn new(table: &str, columns: Option<Vec<String>>, oldest: u64) -> Self {
+    pub(super) fn new(
+        table: &str,
+        columns: Option<Vec<String>>,
+        oldest: u64,
+        latest: &'r Release,
+    ) -> Self {
         Self {
-            table: Some(table.to_owned()).filter(|it| !it.is_empty()),
+            table: table.to_owned(),
+            latest,
             columns,
             oldest,
             last: None,
             versions: Vec::new(),
+            withheld: BTreeSet::new(),
+            has_withheld_ids: false,
         }
     }
 
     /// Takes the next release, and the feature in it.
     pub(super) fn add(&mut self, release: &Release, new: Option<&TrailPoint<'r>>) {
+        if let Some(table) = release.table(&self.table) {
+            let exposure = self.latest.exposure(table, release);
+            if exposure.is_whole || exposure.has_ids {
+                self.has_withheld_ids = true;
+                return;
+            }
+            self.withheld.extend(exposure.columns);
+        }
         let next = new.map(|it| (it.clone(), release.number));
         let last = std::mem::replace(&mut self.last, next);
         let change = match (&last, new) {
@@ -103,12 +127,13 @@ impl<'r> VersionList<'r> {
         if change == VersionChange::Changed && values.is_empty() && !geometry {
             return;
         }
+        values.retain(|it| !self.withheld.contains(&it.column));
         self.versions.push(FeatureVersion {
-            table: self.table.clone(),
+            table: Some(self.table.clone()).filter(|it| !it.is_empty()),
             release: release.number,
             time: release.date().to_rfc3339(),
             message: release.message.clone(),
-            name: new.or(old).and_then(|it| name_of(&it.row)),
+            name: new.or(old).and_then(|it| name_of(&it.row, &self.withheld)),
             change,
             geometry,
             values,
@@ -116,8 +141,9 @@ impl<'r> VersionList<'r> {
     }
 }
 
-fn name_of(row: &Rows) -> Option<String> {
-    let name = FieldValue::at(row, name_column(&row.columns)?, 0);
+fn name_of(row: &Rows, withheld: &BTreeSet<String>) -> Option<String> {
+    let column = name_column(&row.columns).filter(|at| !withheld.contains(&row.columns[*at].name));
+    let name = FieldValue::at(row, column?, 0);
     name.text().filter(|it| !it.is_empty()).map(str::to_owned)
 }
 
