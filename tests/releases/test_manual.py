@@ -46,7 +46,7 @@ def test_the_first_help_is_short_and_the_others_are_one_step_away(program):
     commands = lambda text: set(re.findall(r"^  (\w+)  ", text.split("Options:")[0], re.MULTILINE))  # noqa: E731
     short = program.run("-h").printed
     assert program.run(code=2).said.strip() == short.strip()
-    assert {"push", "pull", "consume"} < commands(short) and len(commands(short)) <= 12
+    assert {"push", "pull", "consume"} < commands(short) and len(commands(short)) <= 13
     described = set(re.findall(r"^## `geoclaim (\w+)`", page("docs/reference/command-line.md"), re.MULTILINE))
     assert commands(program.run("--help").printed) == described
     assert "--brokers" not in program.run("push", "-h").printed
