@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import numbers
 import os
 from typing import Any, Iterable, Mapping, Union
@@ -14,14 +15,14 @@ from ._json import is_of
 Deleted = Union[FilePath, ArrowData, int, Iterable[Union[FilePath, int]]]
 
 
-def id_of(row: int, value: object) -> str:
+def id_of(row: int, value: object) -> str | float:
     if isinstance(value, str):
         return value
     if isinstance(value, numbers.Integral) and not isinstance(value, bool):
-        return str(int(value))
+        return int(value)
     # A larger float can be another id, rounded.
     if isinstance(value, float) and abs(value) < 2**53:
-        return str(int(value) if value.is_integer() else value)
+        return int(value) if value.is_integer() else value
     raise InputError(f"cannot delete features: row {row}: {value!r} is no id; give text or numbers", row)
 
 
@@ -39,7 +40,7 @@ def _is_path(item: object) -> bool:
     return is_file or item.startswith(("s3://", "gs://", "az://")) or (len(item) > 1 and os.path.isdir(item) and os.sep in item)
 
 
-def _deletion_of(deleted: Any) -> tuple[list[str], object]:
+def _deletion_of(deleted: Any) -> tuple[list[str | float], object]:
     """Returns ids, or else paths or an Arrow stream."""
     if is_empty(deleted):
         return [], None
@@ -76,7 +77,7 @@ def change_options(
     lists = [(None if table is None else str(table), *_deletion_of(own)) for table, own in tables]
     return {
         "changes": bool(changes),
-        "deleted_ids": [(table, ids) for table, ids, _ in lists if ids],
+        "deleted_ids": [(table, json.dumps(ids)) for table, ids, _ in lists if ids],
         "deleted_data": [(table, data) for table, _, data in lists if data is not None],
         **counts,
     }

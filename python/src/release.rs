@@ -49,8 +49,8 @@ pub(crate) struct ReleaseArguments {
     keep_releases: Option<String>,
     reading: ReadingArguments,
     changes: bool,
-    /// Lists of deleted ids, each with its table if it names one.
-    deleted_ids: Vec<(Option<String>, Vec<String>)>,
+    /// Lists of deleted ids as JSON, each with its table if it names one.
+    deleted_ids: Vec<(Option<String>, String)>,
     /// The same for paths and Arrow streams.
     deleted_data: Vec<(Option<String>, Py<PyAny>)>,
     parent: Option<u64>,
@@ -183,6 +183,11 @@ pub(crate) fn push(
             job = job.deleted(deleted);
         }
         for (table, ids) in release.deleted_ids {
+            let ids: Vec<serde_json::Value> = serde_json::from_str(&ids).map_err(|error| {
+                exception(geoclaim::Fault::malformed(format!(
+                    "cannot read the deleted ids: {error}; correct them"
+                )))
+            })?;
             job = match table {
                 Some(table) => job.table_deleted_ids(table, ids),
                 None => job.deleted_ids(ids),

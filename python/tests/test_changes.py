@@ -37,6 +37,14 @@ def test_ids_come_in_many_forms(dataset: geoclaim.Connection, parcels: geopandas
     assert not dataset.push(parcels[8:]).is_new
 
 
+def test_a_number_deletes_no_text(parcels: geopandas.GeoDataFrame) -> None:
+    dataset = geoclaim.connect(store="store", dataset="codes")
+    dataset.push(parcels.assign(code=[f"{number:03}" for number in range(len(parcels))]), id="code")
+    with pytest.raises(geoclaim.InputError, match="as text"):
+        dataset.push(changes=True, deleted=[7])
+    assert dataset.push(changes=True, deleted=["007"]).deleted == 1
+
+
 def test_workers_write_the_files_and_some_are_empty(dataset: geoclaim.Connection, parcels: geopandas.GeoDataFrame) -> None:
     parcels["owner"] = parcels.owner.where(parcels.parcel_id != 5, "new")
     for folder in ["upserts", "deleted"]:

@@ -115,7 +115,9 @@ pub(crate) use mirror::{MISSING_BODY, awaiting_mirror};
 pub(crate) use place::{feature_of_geometry, straight_rows, widened};
 pub(crate) use read_ahead::{ReadAhead, TableNeeds};
 pub(crate) use rewrite::{LARGE_BYTES, Rewrite};
-pub(crate) use rules::{DatasetRules, IdSource, InputRules, add_names, has_name, token_of};
+pub(crate) use rules::{
+    DatasetRules, GeometryTypeRule, IdSource, InputRules, add_names, has_name, token_of,
+};
 pub(crate) use settings::DatasetSettings;
 pub use settings::{DownloadFormat, KeepReleases};
 pub(crate) use shelf::shelved_bytes;

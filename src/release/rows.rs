@@ -292,7 +292,7 @@ impl ReleaseFiles {
     }
 
     /// Passes the id, the digest, the box and the claim of each feature to `visit`, in the order of the ids.
-    pub(super) fn each_known(
+    pub(crate) fn each_known(
         &self,
         table: &ReleasedTable,
         worker: &Worker,

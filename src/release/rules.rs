@@ -65,6 +65,22 @@ pub(crate) struct InputRules {
     /// For a table that has gone, whether another one came in the same release.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_replaced: bool,
+    /// How the geometry type follows from the rows; `None` if the source declares it, or if that is unknown.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) geometry_type: Option<GeometryTypeRule>,
+    /// Whether a push of changes has found the shape, and no whole table has declared it since.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) has_derived_shape: bool,
+}
+
+/// How the geometry type of a table follows from its rows.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum GeometryTypeRule {
+    /// As in GeoParquet: the table has a type whenever all geometries have it, with the same ordinates.
+    Listed,
+    /// As in GeoJSON and CSV: the table has a type until its geometries differ in it.
+    Inferred,
 }
 
 /// What the ids of a table are.

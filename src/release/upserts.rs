@@ -11,11 +11,47 @@ use super::{
     basis::Basis,
     compare::{Comparer, TableComparison},
     files::ReleaseFiles,
+    lazy::{BatchTaker, LazyBatch},
     manifest::{ReleaseTally, ReleasedTable},
     sieve::KnownRows,
     staged::{RowProblem, StagedBatch, StagedTable, Staging},
 };
 use crate::base::worker::Worker;
+
+/// Receiver of some geometries as WKB. Returns `false` if it wants no more.
+type TakeGeometries<'a> = &'a mut dyn FnMut(&[&[u8]]) -> bool;
+
+/// Passes on the geometries of the rows that the changes leave alone.
+struct UntouchedGeometries<'a> {
+    known: &'a KnownRows,
+    take: TakeGeometries<'a>,
+    /// The id and the claim of each large one.
+    large: Vec<(String, String)>,
+    is_done: bool,
+}
+
+impl BatchTaker for UntouchedGeometries<'_> {
+    fn take(&mut self, rows: LazyBatch) -> Result<(), Fault> {
+        let rows = rows()?;
+        let mut geometries = Vec::new();
+        for row in (0..rows.len()).filter(|row| self.known.is_untouched(&rows, *row)) {
+            match rows.claim(row) {
+                Some(claim) => self.large.push((rows.id(row).to_owned(), claim.to_owned())),
+                None => geometries.extend(rows.geometry(row)),
+            }
+        }
+        self.is_done = !(self.take)(&geometries);
+        if self.is_done {
+            // Only an error ends the reading.
+            return Err(Fault::malformed("no more rows are needed"));
+        }
+        Ok(())
+    }
+
+    fn flush(&mut self) -> Result<(), Fault> {
+        Ok(())
+    }
+}
 
 /// Returns the first id that comes twice.
 fn repeated(ids: &SortedBatches) -> Result<Option<String>, Fault> {
@@ -101,6 +137,37 @@ impl StagedTable {
         self.left_out = untouched;
         self.tally.merge(untouched);
         Ok(comparison)
+    }
+
+    /// After [`Self::apply_to`], passes the geometries of the other rows of the table to `take`, the large ones last.
+    pub(crate) fn each_untouched_geometry(
+        &self,
+        (files, table): (&ReleaseFiles, &ReleasedTable),
+        worker: &Worker,
+        take: TakeGeometries<'_>,
+    ) -> Result<(), Fault> {
+        let Some(known) = self.known.as_deref().filter(|_| self.left_out.features > 0) else {
+            return Ok(());
+        };
+        let mut taker = UntouchedGeometries {
+            known,
+            take,
+            large: Vec::new(),
+            is_done: false,
+        };
+        let read = files.each_in_region(table, None, worker, &mut taker);
+        if taker.is_done {
+            return Ok(());
+        }
+        read?;
+        for (id, claim) in &taker.large {
+            worker.count()?;
+            let wkb = files.large_geometry(table, id, claim, worker.spool())?;
+            if !(taker.take)(&[&wkb[..]]) {
+                break;
+            }
+        }
+        Ok(())
     }
 
     /// Returns the rows of the release before that are not left out as untouched.

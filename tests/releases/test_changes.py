@@ -87,8 +87,8 @@ def test_csv_gets_the_types_of_the_table(table):
     table.program.pull("copy.gpkg", *table.place.reading)
     copy = GeoPackage("copy.gpkg")
     assert copy.read(TOPIC).values("code") == {key: it["code"] for key, it in table.rows.items()}
-    assert copy.geometry_column(TOPIC) == ("MULTIPOLYGON", 4326)
-    assert changes(table.push_all()) == (0, 0, 0)
+    assert copy.geometry_column(TOPIC) == ("GEOMETRY", 4326)
+    table.assert_whole()
 
 
 def test_parquet_gets_the_types_of_the_table(table):
@@ -108,7 +108,64 @@ def test_the_shape_grows_where_no_other_row_changes(table):
     assert {key: (it["note"], it["geom"]) for key, it in found.items()} == {
         key: (it["note"], it["geometry"]) for key, it in table.rows.items()
     }
-    assert changes(table.push_all(types=types)) == (0, 0, 0)
+    table.assert_whole(types)
+
+
+SQUARE = shapely.box(3, 47, 4, 48)
+ODD = {
+    "single": SQUARE,
+    "height": shapely.force_3d(shapely.MultiPolygon([SQUARE]), 400),
+    "large": shapely.force_3d(shapely.Point(3, 47).buffer(1, 64), 400),
+}
+
+
+def shaped(path, rows):
+    if path.endswith(".parquet"):
+        return parquet(path, rows)
+    return text(path, "id,wkt\n" + "".join(f'{it["id"]},"{it["geometry"].wkt}"\n' for it in rows))
+
+
+@pytest.mark.parametrize(("ending", "odd"), [("parquet", "single"), ("parquet", "large"), ("csv", "single"), ("csv", "height")])
+def test_the_shape_is_that_of_whole_tables(program, ending, odd):
+    changed, whole = (Directory(program.folder / name) for name in ["changed", "whole"])
+    rows = {number: row(number) for number in range(12)}
+
+    def push_all(place):
+        return program.push(shaped(f"all.{ending}", rows.values()), *place.writing, "--inline-limit=2048")
+
+    def assert_same(*options):
+        report = program.push("--changes", *options, *changed.writing, "--inline-limit=2048")
+        push_all(whole)
+        ours, theirs = (json.loads(it.read(f"{report['release']}.json"))["tables"][0] for it in [changed, whole])
+        assert ours["schema"] == theirs["schema"]
+        assert not push_all(changed)["is_new"]
+
+    push_all(changed)
+    push_all(whole)
+    rows |= {number: row(number, geometry=ODD[odd]) for number in [3, 4]}
+    assert_same(shaped(f"upserts.{ending}", [rows[3], rows[4]]))
+    for number in [3, 4]:
+        del rows[number]
+        assert_same("--deleted", text("ids.txt", str(number)))
+
+
+def test_the_last_arc_takes_its_type_along(program):
+    place = Directory(program.folder / "store")
+    lines = 'id,wkt\n1,"LINESTRING (8 47,9 47)"\n2,"LINESTRING (8 46,9 46)"\n'
+    program.push(text("all.csv", lines + '3,"CIRCULARSTRING (8 47,8.5 48,9 47)"\n'), *place.writing)
+    program.push("--changes", "--deleted", text("ids.txt", "3"), *place.writing)
+    assert "extended_types" not in json.loads(place.read("2.json"))["tables"][0]["schema"]
+    assert not program.push(text("all.csv", lines), *place.writing)["is_new"]
+
+
+def test_another_declaration_is_no_news_after_changes(table):
+    del table.rows[3]
+    table.push("--deleted", text("ids.txt", "3"))
+    whole = [parquet("untyped.parquet", table.rows.values(), geometry_types=[]), *table.place.writing]
+    assert not table.program.push(*whole)["is_new"]
+    table.program.push(*whole, "--resend")
+    assert json.loads(table.place.read("3.json"))["tables"][0]["schema"]["geometry_type"] is None
+    assert table.push_all()["is_new"]
 
 
 def test_a_value_that_would_change_is_refused(table):
@@ -170,6 +227,7 @@ def test_ids_come_in_many_forms(table):
     table.refuses("--deleted", text("h.csv", "id,why\n,gone\n")).says("line 2")
     table.refuses("--deleted", text("i.csv", "area\n7\n")).says("i.csv", '"id"')
     table.refuses("--deleted", text("j.txt", "1e+01\n")).says("1e+01", "integers")
+    table.refuses("--deleted", text("k.txt", "roads.7\n")).says("roads.7", "integers")
     table.refuses("--deleted=missing.csv", code=2).says("missing.csv")
 
 
@@ -179,6 +237,30 @@ def test_a_key_of_several_columns(program):
     upserts, ids = text("upserts.csv", "n,road,zip\n9,c,1067\n"), text("ids.csv", "road,zip\na/b,01067\n")
     assert changes(program.push(upserts, "--changes", "--deleted", ids, *place)) == (0, 1, 1)
     assert not program.push(text("all.csv", "zip,road,n\n1067,c,9\n01067,c,3\n"), *place)["is_new"]
+
+
+def test_a_number_deletes_no_text(program):
+    place = Directory(program.folder / "store").writing
+    program.push(text("all.csv", "id,n\n01067,1\n1067,2\na,3\n"), *place)
+    pq.write_table(pa.table({"id": [1067]}), "ids.parquet")
+    program.run("push", "--changes", "--deleted=ids.parquet", *place, code=1).says("1067", "as text")
+    program.push("--changes", "--deleted", text("ids.csv", "id\n01067\n"), *place)
+    assert not program.push(text("all.csv", "id,n\n1067,2\na,3\n"), *place)["is_new"]
+
+
+def test_the_values_of_a_deleted_key_get_the_types_of_their_columns(table):
+    table.push_all("--id-columns=id,code,price,day,open", "--max-delete=100%")
+    key = {"id": [3.0], "code": ["c3"], "price": [1.25], "day": [datetime.datetime(2026, 1, 1)], "open": [1]}
+    pq.write_table(pa.table(key), "a.parquet")
+    files = ["a.parquet", text("b.csv", "open,day,price,code,id\nTRUE,2026-01-01,1.250,c7,007\n")]
+    files += [text("c.txt", "1.0/c1/1.25/2026-01-01/true\n")]
+    assert changes(table.push(*(f"--deleted={it}" for it in files))) == (0, 0, 3)
+    table.rows = {number: it for number, it in table.rows.items() if number not in [1, 3, 7]}
+    table.assert_whole()
+    table.refuses("--deleted", text("d.txt", "2\n")).says("line 1", "5 columns")
+    table.refuses("--deleted", text("e.txt", "2.5/c2/1.25/2026-01-01/true\n")).says("2.5", "integers")
+    pq.write_table(pa.table(key | {"code": [3]}), "f.parquet")
+    table.refuses("--deleted=f.parquet").says("row 1", "as text")
 
 
 def test_a_key_that_would_be_spelled_otherwise_is_refused(table):

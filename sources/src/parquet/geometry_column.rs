@@ -210,6 +210,10 @@ impl GeometryColumn {
         GeometryKind::named(types.first().filter(|_| types.len() == 1)?)
     }
 
+    pub(super) fn lists_kinds(&self) -> bool {
+        !self.geometry_types.is_empty()
+    }
+
     pub(super) fn is_guessed(&self) -> bool {
         self.is_guessed
     }

@@ -272,6 +272,7 @@ impl ParquetFeatures {
         GeometryFacts {
             system: column.system.clone(),
             kind: column.kind(),
+            lists_kinds: column.lists_kinds(),
             edges: column.edges().map(|it| it.name),
             is_absent: column.name().is_empty(),
             column: Some(column.name().to_owned()),

@@ -9,13 +9,13 @@ use std::{
 
 use geoclaim_common::{
     Fault, FaultKind, Spool,
-    values::{Cell, JsonWriter, Spelling},
+    values::{Cell, CellType},
 };
 use geoclaim_geometry::geojson::BodyCrs;
 
-use super::{EarlierData, InputRole, InputRun, Source};
+use super::{EarlierData, InputRole, InputRun, Source, id_values::is_word};
 use crate::{
-    identity::{IdRule, joined_id, number_id},
+    identity::{IdRule, number_id},
     read::{CrsRule, DAMAGED, InputNotes},
     table::{TableFacts, TypedBatches},
 };
@@ -45,6 +45,8 @@ pub enum IdSpelling {
 pub struct IdColumns {
     /// The columns that the ids are made from; none if they have no name.
     pub key: Vec<String>,
+    /// The type of each value in an id; `Null` if it is unknown.
+    pub kinds: Vec<CellType>,
     /// All columns of the table.
     pub all: Vec<String>,
     /// What the ids are.
@@ -102,6 +104,13 @@ impl IdColumns {
         ))
     }
 
+    /// Returns the id for the values in a row or a line; they are `None` if one is missing.
+    fn id_at(&self, values: Option<Vec<Cell<'_>>>, unit: &str, number: u64) -> io::Result<String> {
+        let values = values.ok_or_else(|| without_id(unit, number))?;
+        let id = self.id_of(&values);
+        id.map_err(|why| io::Error::other(format!("{unit} {number}: {why}")))
+    }
+
     fn read_table(
         &self,
         table: &TableFacts,
@@ -109,7 +118,6 @@ impl IdColumns {
         take: TakeId<'_>,
     ) -> io::Result<()> {
         let is_bare = table.other_columns.iter().all(String::is_empty);
-        let mut writer = JsonWriter::new(Spelling::Parquet);
         let mut number = 0;
         for batch in batches {
             let rows = batch?.rows;
@@ -122,9 +130,9 @@ impl IdColumns {
             let places = places.ok_or_else(|| self.lacking(&names))?;
             for row in 0..rows.len() {
                 number += 1;
-                let values = places.iter().map(|at| writer.text(&rows.cell(*at, row)));
-                let id = joined_id(&Vec::from_iter(values));
-                if !take(id.ok_or_else(|| without_id("row", number))?) {
+                let value = |at: &usize| Some(rows.cell(*at, row)).filter(|it| !it.is_null());
+                let values = places.iter().map(value).collect();
+                if !take(self.id_at(values, "row", number)?) {
                     return Ok(());
                 }
             }
@@ -155,9 +163,8 @@ impl IdColumns {
         if self.find(&only).is_none() && only.iter().any(|name| self.has(name)) {
             return Err(self.lacking(&only));
         }
-        let is_word = |cell: &String| cell.starts_with(char::is_alphabetic);
         let is_header = self.find(&only).is_some()
-            || (self.spelling == IdSpelling::Integer && only.iter().any(is_word));
+            || (self.spelling == IdSpelling::Integer && only.iter().any(|it| is_word(it)));
         Ok((0, is_header.then(|| vec![0])))
     }
 
@@ -180,7 +187,6 @@ impl IdColumns {
         let (separator, header) = self.layout(line)?;
         let mut is_header = header.is_some();
         let places = header.unwrap_or_else(|| vec![0]);
-        let mut writer = JsonWriter::default();
         for record in records(start.chain(text), separator) {
             let record =
                 record.map_err(|error| io::Error::other(format!("{error}; save it as UTF-8")))?;
@@ -195,12 +201,11 @@ impl IdColumns {
             let value = |at: &usize| {
                 let cell = record.get(*at);
                 let cell = cell.filter(|it| !it.is_empty() && !it.contains(['\r', '\n']))?;
-                Some(writer.text(&Cell::Text(cell.into())))
+                Some(Cell::Text(cell.into()))
             };
             let values: Option<Vec<_>> = places.iter().map(value).collect();
             let line = record.position().map_or(0, csv::Position::line);
-            let id = values.and_then(|values| joined_id(&values));
-            if !take(id.ok_or_else(|| without_id("line", line))?) {
+            if !take(self.id_at(values, "line", line)?) {
                 break;
             }
         }
@@ -275,6 +280,7 @@ mod tests {
     fn ids(key: &[&str], text: &str) -> Result<String, String> {
         let columns = IdColumns {
             key: key.iter().map(|name| (*name).to_owned()).collect(),
+            kinds: vec![CellType::Text; key.len()],
             all: vec!["id".to_owned()],
             spelling: IdSpelling::Text,
         };

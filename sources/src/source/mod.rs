@@ -14,6 +14,7 @@ mod gdal;
 mod gpkg;
 mod id_copies;
 mod id_list;
+mod id_values;
 mod layer_ids;
 mod layers;
 mod names;

@@ -57,6 +57,8 @@ pub struct GeometryFacts {
     pub system: Option<ReferenceSystem>,
     /// Type of all geometries.
     pub kind: Option<GeometryKind>,
+    /// Whether it lists the types that its geometries have, as GeoParquet can.
+    pub lists_kinds: bool,
     /// Name of geodesic edges in GeoParquet; `None` for straight ones.
     pub edges: Option<&'static str>,
     /// Whether the table has no geometry column. Only a push takes such a table.

@@ -18,6 +18,7 @@ use super::{
     PushJob,
     announce::features_of_topic,
     exported::own_layer,
+    geometries::{keep_derived_shape, type_rule},
     guards::Objection,
     ids::IdPlan,
     input::{Input, InputFacts},
@@ -128,6 +129,12 @@ impl PushJob {
             ..
         } = input;
         table.tally = rows.tally;
+        if let Some(earlier) = before.table(&table.name)
+            && !self.resends
+            && self.restored.is_none()
+        {
+            keep_derived_shape(&mut table, earlier, with_details);
+        }
         if let Some(unchanged) = self.unchanged(&table, with_details, before) {
             return Ok(unchanged);
         }
@@ -463,6 +470,7 @@ impl InputFacts {
         let copies = self.sources.iter().filter_map(|it| it.id_copies.get());
         rules.repeated = copies.flatten().map(|it| token_of(it)).collect();
         rules.is_replaced = false;
+        rules.geometry_type = type_rule(self);
     }
 
     /// Returns the columns that may have another type than in a table, although the source is the same. Earlier

@@ -7,9 +7,56 @@ use geoclaim_geometry::{
     system::{NO_CODE, ReferenceSystem, WGS_84},
     wkb::{GeometryKind, WkbType},
 };
-use geoclaim_table::TableHeights;
+use geoclaim_table::{TableHeights, TableShape};
 
-use super::shape::{ShapeFacts, only};
+use super::{
+    input::InputFacts,
+    shape::{ShapeFacts, only},
+};
+use crate::release::{GeometryTypeRule, ReleasedTable};
+
+/// Returns how [`ShapeFacts::geometry_type`] follows from the rows of an input, if it does.
+pub(super) fn type_rule(facts: &InputFacts) -> Option<GeometryTypeRule> {
+    let sources = &facts.sources;
+    let declared = only(sources.iter().map(|it| it.geometries.kind)).flatten();
+    if sources.iter().all(|it| it.geometries.is_absent) {
+        return None;
+    }
+    if sources.iter().all(|it| it.geometries.lists_kinds) {
+        let mut found = facts.survey.kinds.iter();
+        let is_exact = declared.is_none_or(|kind| found.all(|own| own.base == kind.base));
+        return is_exact.then_some(GeometryTypeRule::Listed);
+    }
+    let is_inferred = declared.is_none() && !sources.iter().all(|it| it.has_types);
+    is_inferred.then_some(GeometryTypeRule::Inferred)
+}
+
+/// Gives a whole table the shape that a push of changes has found for the same rows, if they differ only in what
+/// changes cannot show: how a source declares its geometries and its widths.
+pub(super) fn keep_derived_shape(
+    table: &mut ReleasedTable,
+    earlier: &ReleasedTable,
+    with_details: bool,
+) {
+    table.rules.has_derived_shape = false;
+    if !earlier.rules.has_derived_shape || earlier.tally != table.tally {
+        return;
+    }
+    let old = &earlier.schema;
+    let mut kept = table.clone();
+    kept.schema = TableShape {
+        geometry_type: old.geometry_type.clone(),
+        heights: old.heights,
+        measures: old.measures,
+        extended_types: old.extended_types.clone(),
+        widths: old.widths.clone(),
+        ..kept.schema
+    };
+    if kept.schema != table.schema && earlier.describes(&kept, with_details) {
+        kept.rules.has_derived_shape = true;
+        *table = kept;
+    }
+}
 
 /// Returns whether an export of a table in one system is read as another one.
 fn is_written_as(own: &ReferenceSystem, read: &ReferenceSystem) -> bool {

@@ -170,6 +170,7 @@ fn open(
     let geometries = GeometryFacts {
         system: carried,
         kind: query.kind,
+        lists_kinds: false,
         edges: edges.as_ref().map(|it| it.name),
         is_absent,
         column: Some(query.geometry_column().to_owned()),

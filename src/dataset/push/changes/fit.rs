@@ -10,17 +10,16 @@ use geoclaim_common::{
     schema::SchemaColumn,
     values::{Cell, CellType, Column, JsonWriter, Spelling, members},
 };
-use geoclaim_geometry::wkb::GeometryKind;
 use geoclaim_producer::{
     IdRule, identity::number_id, publish::table::SourceFacts, source::IdSpelling,
 };
 use geoclaim_table::{
-    HeadBuilder, RowHead, Rows, TableHeights, TableKey, TableShape, Unfit,
+    HeadBuilder, RowHead, Rows, TableKey, TableShape, Unfit,
     arrow_array::{Array as _, ArrayRef, cast::AsArray as _, new_null_array},
     exact_cast, with_known_types,
 };
 
-use super::{keys::spelling_of, needs_whole_table};
+use super::{geometries::widen, keys::spelling_of, needs_whole_table};
 use crate::{
     base::worker::Worker,
     dataset::push::examine::StagedInput,
@@ -43,7 +42,7 @@ struct UpsertFitter<'a> {
     overlong: BTreeSet<String>,
 }
 
-fn refusal(cause: &str, advice: &str) -> Fault {
+pub(super) fn refusal(cause: &str, advice: &str) -> Fault {
     let detail = format!("cannot push the changes: {cause}; nothing was sent; {advice}");
     Fault::new(FaultKind::Rejected, detail)
 }
@@ -60,7 +59,12 @@ pub(super) fn fitted(
         check_columns(source, upserts, table, rule)?;
         check_geometries(source, upserts, table)?;
     }
-    widen_geometries(&mut shape, upserts, allows_other_kinds)?;
+    widen(
+        &mut shape,
+        upserts,
+        table.rules.geometry_type,
+        allows_other_kinds,
+    )?;
     let own = upserts.table.columns();
     let completed = |old: &Column| match own.iter().find(|it| it.name == old.name) {
         Some(own) => Column::new(&old.name, with_known_types(&old.kind, &own.kind)),
@@ -130,7 +134,7 @@ fn check_columns(
         return Ok(());
     }
     let cause = format!("{name} has the columns {unknown:?}, which the table lacks");
-    let advice = "leave them out, or push the whole table to add them";
+    let advice = "push the whole table to add them, or leave them out; if they mark rows as deleted, first move these to the deleted ids";
     Err(refusal(&cause, advice).about(Setting::DropColumns))
 }
 
@@ -184,54 +188,6 @@ fn check_geometries(
             "give the upserts the format of the whole table",
         ));
     }
-    Ok(())
-}
-
-/// Lets a shape hold the geometries of the upserts too.
-fn widen_geometries(
-    shape: &mut TableShape,
-    upserts: &StagedInput,
-    allows_other_kinds: bool,
-) -> Result<(), Fault> {
-    let survey = &upserts.facts.survey;
-    let kinds = &survey.kinds;
-    let widened = |old: TableHeights, has: fn(&GeometryKind) -> bool| match old {
-        TableHeights::None if !kinds.iter().any(has) => old,
-        TableHeights::All if kinds.iter().all(has) => old,
-        _ => TableHeights::Some,
-    };
-    shape.heights = widened(shape.heights, |kind| kind.has_heights);
-    shape.measures = widened(shape.measures, |kind| kind.has_measures);
-    shape
-        .extended_types
-        .extend(survey.extended_types.iter().cloned());
-    let Some(old) = shape.geometry_type.as_deref().and_then(GeometryKind::named) else {
-        return Ok(());
-    };
-    let holds = |base| {
-        kinds
-            .iter()
-            .all(|own| own.base == base || own.base.multi() == Some(base))
-    };
-    if holds(old.base) {
-        return Ok(());
-    }
-    let family = |kind: GeometryKind| kind.straight().name().trim_start_matches("Multi");
-    let stranger = kinds.iter().find(|own| family(**own) != family(old));
-    if let Some(stranger) = stranger.filter(|_| !allows_other_kinds) {
-        let cause = format!(
-            "the geometries of the table are of the type {}, and an upsert has a {}",
-            old.name(),
-            stranger.name()
-        );
-        return Err(refusal(&cause, "check the input, or allow this").about(Setting::SchemaChange));
-    }
-    // A layer has one type. In other formats, single and multi geometries together have none.
-    let mut sources = upserts.facts.sources.iter();
-    let are_layers =
-        sources.all(|it| it.spelling == Spelling::Layer && it.geometries.kind.is_some());
-    let multi = old.base.multi().filter(|multi| are_layers && holds(*multi));
-    shape.geometry_type = multi.map(|multi| multi.name().to_owned());
     Ok(())
 }
 

@@ -1,6 +1,10 @@
 //! Makes sure that upserts and deletions identify their rows as the table does, although they come in another format.
 
-use geoclaim_common::{Fault, FaultKind, Setting, schema::ColumnType, values::Spelling};
+use geoclaim_common::{
+    Fault, FaultKind, Setting,
+    schema::ColumnType,
+    values::{CellType, Spelling},
+};
 use geoclaim_producer::{
     IdRule,
     publish::table::SourceFacts,
@@ -31,6 +35,21 @@ fn other_ids(table: &ReleasedTable, cause: &str) -> Fault {
         described(&source)
     );
     Fault::new(FaultKind::Rejected, detail).about(Setting::IdColumns)
+}
+
+/// Replaces the advice to choose the ids, which would suit only a whole table.
+pub(super) fn with_advice_for_ids(table: &ReleasedTable, fault: Fault) -> Fault {
+    if fault.kind != FaultKind::Malformed || !fault.settings().contains(&Setting::IdRule) {
+        return fault;
+    }
+    let Some((cause, _)) = fault.message().split_once("; take the ids") else {
+        return fault;
+    };
+    let source = described(&table.id_source().unwrap_or(IdSource::Member));
+    let detail = format!(
+        "{cause}; the ids of the table come from {source}, so give the upserts a column with these, and name it"
+    );
+    Fault::malformed(detail).about(Setting::IdColumns)
 }
 
 /// Returns the rule that finds the ids of a table in its upserts.
@@ -146,12 +165,27 @@ pub(super) fn spelling_of(table: &ReleasedTable) -> IdSpelling {
 
 /// Returns what the reader of deleted ids needs. `rule` is that of the upserts.
 pub(super) fn id_columns(table: &ReleasedTable, rule: &IdRule) -> IdColumns {
+    let key = match rule.columns() {
+        [] => key_of(table),
+        names => names.to_vec(),
+    };
+    let (columns, spelling) = (table.columns(), spelling_of(table));
+    let kind_of = |name: &String| {
+        let column = columns.iter().find(|it| it.name == *name);
+        column.map(|it| it.kind.clone())
+    };
+    let kinds = match spelling {
+        _ if key.len() > 1 => {
+            Vec::from_iter(key.iter().map(|it| kind_of(it).unwrap_or(CellType::Null)))
+        }
+        IdSpelling::Integer => vec![CellType::Int64],
+        IdSpelling::Uuid => vec![CellType::Uuid],
+        IdSpelling::Text => vec![key.first().and_then(kind_of).unwrap_or(CellType::Text)],
+    };
     IdColumns {
-        key: match rule.columns() {
-            [] => key_of(table),
-            names => names.to_vec(),
-        },
+        key,
+        kinds,
         all: table.column_names(),
-        spelling: spelling_of(table),
+        spelling,
     }
 }

@@ -1,16 +1,19 @@
 //! The draft of a push of changes: the latest release with some upserts and deletions.
 //!
 //! `tables.rs` gives each table its inputs, and `keys.rs` says where these have their ids. The upserts are read like a
-//! small table, and `fit.rs` gives them the shape of the released one.
+//! small table, and `fit.rs` gives them the shape of the released one. `deletions.rs` reads the deleted ids, and
+//! `geometries.rs` finds the geometry type of the result.
 
+mod deletions;
 mod fit;
+mod geometries;
 mod keys;
 mod tables;
 
 use geoclaim_common::{Fault, FaultKind, Setting};
-use geoclaim_producer::source::IdSpelling;
-use geoclaim_table::{HeadBuilder, RowHead, RowSort, SortedBatches, by_id};
 use parking_lot::Mutex;
+use serde::Serialize;
+use serde_json::Value;
 
 use self::tables::TableChanges;
 use super::{
@@ -26,18 +29,21 @@ use crate::{
     release::{InputRules, Release, ReleasedTable},
 };
 
-/// Number of deleted ids that are passed to their sorter at once.
-const BATCH_ROWS: usize = 8_192;
-
 /// Some of the ids that a job deletes.
 pub(super) enum DeletedIds {
     File(Box<Source>),
     /// The table, if the job names one, and the ids.
-    Listed(Option<String>, Vec<String>),
+    Listed(Option<String>, Vec<Value>),
 }
 
 /// The deletions of a push of changes. The mutex makes the job `Sync`.
 pub(super) type DeletedLists = Mutex<Vec<DeletedIds>>;
+
+/// Returns ids as JSON, which tells numbers from texts. One that JSON cannot hold becomes null, and is refused later.
+fn as_json(ids: impl IntoIterator<Item = impl Serialize>) -> Vec<Value> {
+    let json = |id| serde_json::to_value(id).unwrap_or_default();
+    ids.into_iter().map(json).collect()
+}
 
 /// Returns the refusal of something that only a push of the whole table can do.
 fn needs_whole_table(cause: &str) -> Fault {
@@ -83,20 +89,19 @@ impl PushJob {
         self.deleting(sources.into_iter().map(file))
     }
 
-    /// Does the same for a list of ids.
-    pub fn deleted_ids(self, ids: impl IntoIterator<Item = impl ToString>) -> Self {
-        let ids = ids.into_iter().map(|id| id.to_string()).collect();
-        self.deleting([DeletedIds::Listed(None, ids)])
+    /// Does the same for a list of ids: texts, numbers, or tuples with the values of a key of several columns. A number
+    /// is refused for a key of texts, because `1067` can be what is left of `01067`.
+    pub fn deleted_ids(self, ids: impl IntoIterator<Item = impl Serialize>) -> Self {
+        self.deleting([DeletedIds::Listed(None, as_json(ids))])
     }
 
     /// Does the same in one of several tables.
     pub fn table_deleted_ids(
         self,
         table: impl Into<String>,
-        ids: impl IntoIterator<Item = impl ToString>,
+        ids: impl IntoIterator<Item = impl Serialize>,
     ) -> Self {
-        let ids = ids.into_iter().map(|id| id.to_string()).collect();
-        self.deleting([DeletedIds::Listed(Some(table.into()), ids)])
+        self.deleting([DeletedIds::Listed(Some(table.into()), as_json(ids))])
     }
 
     fn deleting(mut self, lists: impl IntoIterator<Item = DeletedIds>) -> Self {
@@ -202,7 +207,8 @@ impl PushJob {
         let rule = keys::rule_of_upserts(old, &input)?;
         input.id_rule = Some(rule.clone());
         input.general_id_rule = None;
-        let (mut upserts, ids) = self.read(input, &draft.rules, before, notices, worker)?;
+        let read = self.read(input, &draft.rules, before, notices, worker);
+        let (mut upserts, ids) = read.map_err(|fault| keys::with_advice_for_ids(old, fault))?;
         ids.check_key(&upserts.table, &upserts.facts, notices)?;
         keys::check_sources(old, &rule, &upserts)?;
         let allows_other_kinds = self.guards.allows_schema_change;
@@ -210,18 +216,24 @@ impl PushJob {
             .map_err(|problem| self.told(problem))?;
         draft.notes.append(&mut upserts.notes);
         let has_upserts = staged.tally.features > 0;
-        let deleted = sorted_ids(deleted, (old, &rule), worker)?;
-        let comparison = staged.apply_to((&before.files, old), &deleted, worker)?;
+        let released = (&before.files, old);
+        let deleted =
+            deletions::sorted_ids(deleted, &keys::id_columns(old, &rule), released, worker)?;
+        let comparison = staged.apply_to(released, &deleted, worker)?;
         let unknown = deleted.rows - comparison.counts.deleted;
         draft.unknown_deletions.insert(old.name.clone(), unknown);
         let mut table = old.upgraded();
-        table.schema = shape;
         table.tally = staged.tally;
         table.counts = comparison.counts;
         if has_upserts {
             table.rules = rules;
         }
         let is_same = comparison.counts.sum() == 0;
+        if !is_same {
+            let rows = (upserts.facts.survey, &staged);
+            table.schema = geometries::needed_shape(shape, rows, released, worker)?;
+            table.rules.has_derived_shape = true;
+        }
         table.earlier_tally = old.earlier_tally.filter(|_| is_same);
         let unchanged = is_same.then(|| self.unchanged(&table, true, before));
         Ok(unchanged.flatten().unwrap_or_else(|| ExaminedTable {
@@ -280,45 +292,4 @@ fn check_changeable(old: &ReleasedTable, input: &InputTable) -> Result<(), Fault
         ));
     }
     Ok(())
-}
-
-/// Reads the deleted ids of a table, and sorts them.
-fn sorted_ids(
-    lists: Vec<DeletedIds>,
-    (table, rule): (&ReleasedTable, &crate::IdRule),
-    worker: &Worker,
-) -> Result<SortedBatches, Fault> {
-    worker.begin("deleted ids read");
-    let columns = keys::id_columns(table, rule);
-    let spool = worker.spool();
-    let mut sorter = RowSort::of_heads(by_id, spool);
-    let mut heads = HeadBuilder::default();
-    let mut add = |id: String| {
-        let id = columns.spelling.respelled(id);
-        // Such as 1e+05, or a line with further values.
-        if columns.spelling == IdSpelling::Integer
-            && id.starts_with(|first: char| first.is_ascii_digit())
-            && id.parse::<i128>().is_err()
-        {
-            return Err(Fault::malformed(format!(
-                "cannot delete the id {id:?}: the ids of the table are integers; write each with all its digits, and nothing else"
-            )));
-        }
-        heads.push(RowHead {
-            id: &id,
-            ..RowHead::default()
-        });
-        if heads.len() == BATCH_ROWS {
-            sorter.push(std::mem::take(&mut heads).with_nulls(&Default::default()))?;
-        }
-        worker.count()
-    };
-    for list in lists {
-        match list {
-            DeletedIds::File(source) => source.each_id(&columns, spool, &mut add)?,
-            DeletedIds::Listed(_, ids) => ids.into_iter().try_for_each(&mut add)?,
-        }
-    }
-    sorter.push(heads.with_nulls(&Default::default()))?;
-    sorter.finish()
 }

@@ -1,0 +1,156 @@
+//! Makes an id from the values of a key, which can have other types than its columns.
+#![warn(clippy::too_many_lines, clippy::match_bool)]
+
+use geoclaim_common::values::{Cell, CellType, JsonWriter, Spelling, TimeKind};
+
+use super::id_list::{IdColumns, IdSpelling};
+use crate::identity::joined_id;
+
+fn shown(value: &Cell<'_>) -> String {
+    JsonWriter::new(Spelling::Parquet).text(value)
+}
+
+/// Returns whether a text has no part of a number.
+pub(super) fn is_word(text: &str) -> bool {
+    text.starts_with(char::is_alphabetic) && !text.contains(|it: char| it.is_ascii_digit())
+}
+
+fn is_integer(kind: &CellType) -> bool {
+    use CellType::{Int8, Int16, Int32, Int64, Uint8, Uint16, Uint32, Uint64};
+    matches!(
+        kind,
+        Int8 | Int16 | Int32 | Int64 | Uint8 | Uint16 | Uint32 | Uint64
+    )
+}
+
+/// Returns whether a type has numbers with decimals.
+fn is_fractional(kind: &CellType) -> bool {
+    use CellType::{Decimal, Float16, Float32, Float64, Numeric};
+    matches!(kind, Float16 | Float32 | Float64 | Decimal { .. } | Numeric)
+}
+
+fn is_temporal(kind: &CellType) -> bool {
+    use CellType::{Date, Time, TimeText, Timestamp};
+    matches!(kind, Date | Time(_) | Timestamp { .. } | TimeText(_))
+}
+
+/// Returns the integer that a value is, unless it can be a rounded one, as `1.2e+11` can.
+fn integer(value: Cell<'_>) -> Option<Cell<'_>> {
+    match value {
+        Cell::Text(text) | Cell::Decimal(text) => {
+            let digits = IdSpelling::Integer.respelled(text.trim().to_owned());
+            digits.parse().ok().map(Cell::Whole)
+        }
+        Cell::Real(real) if real.abs() >= 2_f64.powi(53) => None,
+        Cell::Single(real) if real.abs() >= 2_f32.powi(24) => None,
+        other => other.converted(&CellType::Int64),
+    }
+}
+
+fn boolean(value: &Cell<'_>) -> Option<Cell<'static>> {
+    match shown(value).trim_matches('"').to_lowercase().as_str() {
+        "true" | "t" | "1" => Some(Cell::Boolean(true)),
+        "false" | "f" | "0" => Some(Cell::Boolean(false)),
+        _ => None,
+    }
+}
+
+fn time<'a>(value: Cell<'a>, kind: &CellType) -> Option<Cell<'a>> {
+    if *kind == CellType::Date {
+        // pandas has its dates as times at midnight.
+        const DAY_NANOS: i128 = 86_400_000_000_000;
+        let local = CellType::TimeText(TimeKind::LocalTimestamp);
+        let Cell::Moment { nanos, .. } = value.converted(&local)? else {
+            return None;
+        };
+        let days = i32::try_from(nanos / DAY_NANOS).ok();
+        return days.filter(|_| nanos % DAY_NANOS == 0).map(Cell::Date);
+    }
+    let has_zone = matches!(
+        kind,
+        CellType::Timestamp { zone: Some(_), .. } | CellType::TimeText(TimeKind::Timestamp)
+    );
+    let time = value.converted(kind)?;
+    (!matches!(time, Cell::Moment { is_utc, .. } if is_utc != has_zone)).then_some(time)
+}
+
+/// Returns a value in the type of its column, as JSON. The error says why that is impossible.
+fn typed(value: &Cell<'_>, kind: &CellType) -> Result<String, String> {
+    let found = match (value.clone(), kind) {
+        (
+            Cell::Whole(_) | Cell::Single(_) | Cell::Real(_) | Cell::Decimal(_),
+            CellType::Text | CellType::Json,
+        ) => {
+            return Err(format!(
+                "{} is a number, but the key has texts, which can differ in leading zeros; give the ids as text",
+                shown(value)
+            ));
+        }
+        (own, _) if is_integer(kind) => integer(own),
+        (own, _) if is_temporal(kind) => time(own, kind),
+        (Cell::Text(text), _) if is_fractional(kind) => {
+            let is_number = text.parse::<f64>().is_ok();
+            Cell::Decimal(text).converted(kind).filter(|_| is_number)
+        }
+        (own, _) if is_fractional(kind) || *kind == CellType::Uuid => own.converted(kind),
+        (own, CellType::Boolean) => boolean(&own),
+        (own, _) => Some(own),
+    };
+    let spelling = if is_fractional(kind) {
+        Spelling::Copy
+    } else {
+        Spelling::Parquet
+    };
+    let json = found.map(|it| JsonWriter::new(spelling).text(&it));
+    json.ok_or_else(|| {
+        let wanted = if is_integer(kind) {
+            "integers; write each with all its digits, and nothing else".to_owned()
+        } else {
+            format!("values of the type {kind}; correct it")
+        };
+        format!("{} does not fit the key, which has {wanted}", shown(value))
+    })
+}
+
+impl IdColumns {
+    /// Returns whether one key can give several ids, as `1.5` and `1.50` do, because the ids keep the spelling of
+    /// their source.
+    pub fn has_free_spelling(&self) -> bool {
+        let is_free = |kind: &CellType| {
+            is_fractional(kind) || is_temporal(kind) || *kind == CellType::Boolean
+        };
+        self.kinds.iter().any(is_free)
+    }
+
+    /// Returns the id for the values of the key, or for one value that is the whole id. Equal keys get the same one.
+    ///
+    /// # Errors
+    /// Returns why they are no id of the table.
+    pub fn id_of(&self, values: &[Cell<'_>]) -> Result<String, String> {
+        match (values, self.kinds.len()) {
+            ([Cell::Text(id)], 2..) if id.contains('/') => {
+                let part = |it: &str| Cell::Text(it.replace("%2F", "/").replace("%25", "%").into());
+                return self.id_of(&Vec::from_iter(id.split('/').map(part)));
+            }
+            // The table has never had such a feature. With digits, as in `roads.7`, it can be meant for one.
+            ([Cell::Text(id)], 1) if self.spelling != IdSpelling::Text && is_word(id) => {
+                return Ok(self.spelling.respelled(id.to_string()));
+            }
+            _ => {}
+        }
+        if values.len() != self.kinds.len() {
+            return Err(format!(
+                "the key has {} columns {:?}, and the id has a value for {}; give each column, or join their values with \"/\"",
+                self.kinds.len(),
+                self.key,
+                values.len()
+            ));
+        }
+        let json = |(value, kind): (&Cell<'_>, &CellType)| match value {
+            Cell::Json(json) => typed(&Cell::of_untyped(json), kind),
+            _ => typed(value, kind),
+        };
+        let parts: Result<Vec<_>, _> = values.iter().zip(&self.kinds).map(json).collect();
+        joined_id(&parts?).ok_or_else(|| "it is no valid id; correct or remove it".to_owned())
+    }
+}
