@@ -82,7 +82,7 @@ class Custody:
             self.released = [it["table"] for it in run.reports[-1]["tables"] if not it.get("is_dropped")]
             if is_push:
                 self.pushed(register, args)
-            downloads = [*self.own_files(self.folder / "downloads"), *self.folder.glob("latest/*")]
+            downloads = [*self.own_files(self.folder / "downloads"), *self.own_files(self.folder / "latest")]
             self.assert_clean([*downloads, *self.store.rglob("index.html")])
         if run.code == 0 and "--give-up-damaged" in args:
             self.first_sound = self.latest()

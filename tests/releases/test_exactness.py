@@ -81,7 +81,7 @@ def test_a_reader_takes_a_refused_manifest_as_gone(dataset, file, web):
     first = dataset.place.digest()
     dataset.change()
     web.intercept = lambda request: Answer(403) if first in request.path else None
-    dataset.program.run("pull", file, "--store", web.url, "--topic", TOPIC, "--release=1", code=1).says("keeps only 2")
+    dataset.program.run("pull", file, "--store", web.url, "--topic", TOPIC, "--release=1", code=1).says("no longer kept")
 
 
 @pytest.mark.skipif(os.name != "posix" or os.geteuid() == 0, reason="root reads each file")
