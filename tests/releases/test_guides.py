@@ -60,7 +60,7 @@ def test_offices_get_their_names_back_after_a_bad_night(program):
             assert pointer.headers["Cache-Control"] == "no-cache"
 
     [diff] = blocks("guides/table-to-offices.md", "text")
-    assert diff in printed
+    assert diff.removesuffix("…\n") in printed
     assert "refused with status 1" in printed
     assert printed.count("compared with release 4") == 2, printed
     for file, name in [("alps.gpkg", "Fürstentum Liechtenstein"), ("iceland.gpkg", "Iceland")]:
