@@ -776,7 +776,7 @@ class Connection:
         if isinstance(ids, (Mapping, bytes, bytearray)) or hasattr(ids, "columns"):
             raise InputError(f"cannot delete features: a {type(ids).__name__} is no list of ids; give the ids alone")
         several = ids if isinstance(ids, Iterable) and not isinstance(ids, str) else [ids]
-        return self._run(self._topic.delete([id_of(*each) for each in enumerate(several)], event), Published)
+        return self._run(self._topic.delete([str(id_of(*each)) for each in enumerate(several)], event), Published)
 
     def read(
         self,

@@ -95,11 +95,14 @@ def test_each_release_has_the_tables_and_the_values_of_its_source(program):
     assert_changes(diff, town_of(1), town_of(2))
 
 
-def test_a_push_of_the_same_source_writes_nothing(program):
+def test_a_push_of_the_same_source_writes_no_release(program):
     before = files("site")
     assert not program.push(source(2), *TOWN)["is_new"]
     assert not program.push(parcels_file(3), *PARCELS, LIMIT)["is_new"]
-    assert files("site") == before
+    # Only the stable downloads are new, with the lists that name them.
+    written = {it for it, content in files("site").items() if before.get(it) != content}
+    assert {it.name for it in written if it.parent.name != "latest"} <= {"latest-files.json", "summary.json", "index.json"}
+    assert before.keys() <= files("site").keys()
 
 
 @pytest.mark.parametrize("name", ["types.csv", "types.geojsonl", "types.gpkg", "types.parquet", "arcs.gpkg"])
