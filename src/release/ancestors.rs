@@ -6,34 +6,18 @@
 use std::collections::BTreeSet;
 
 use geoclaim_common::{Fault, FaultKind, Timestamp};
-use serde::{Deserialize, Serialize};
 
-use super::{files::ReleaseFiles, manifest::Release};
+use super::{
+    files::ReleaseFiles,
+    links::{AncestorLink, Ancestors},
+    manifest::Release,
+};
 
 /// Number of the releases before the parent that are always linked. They bridge lost manifests.
 const NEAR_LINKS: u64 = 3;
 
 /// Length of [`Ancestors::via`].
 const VIA_DIGITS: usize = 8;
-
-/// The links of a manifest beyond its parent. They form a skip list.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Ancestors {
-    /// Start of the digest of the parent. The dates of the links hold only for that history, so
-    /// they are void in a manifest that was edited to have another parent.
-    via: String,
-    /// The oldest first.
-    links: Vec<AncestorLink>,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-struct AncestorLink {
-    number: u64,
-    sha256: String,
-    /// Earliest date of the releases that the link skips. A clock can have been wrong, so this need
-    /// not be the date of the first of them.
-    earliest_ms: i64,
-}
 
 /// Which earlier release is wanted.
 #[derive(Clone, Copy)]
@@ -70,10 +54,6 @@ impl Ancestors {
             via: parent.digest.chars().take(VIA_DIGITS).collect(),
             links: links.collect(),
         }
-    }
-
-    pub(super) fn is_empty(&self) -> bool {
-        self.links.is_empty()
     }
 }
 

@@ -16,7 +16,7 @@ use geoclaim_table::{
 use serde::{Deserialize, Serialize};
 
 use super::{
-    ancestors::Ancestors,
+    links::Ancestors,
     rules::{DatasetRules, InputRules},
 };
 use crate::parts::snapshots::MANIFEST_BYTES;

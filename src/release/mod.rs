@@ -52,6 +52,7 @@ mod inventory;
 mod large;
 mod lazy;
 mod lineage;
+mod links;
 mod listing;
 mod lists;
 mod manifest;
@@ -91,7 +92,6 @@ mod unstaged;
 mod upserts;
 mod write;
 
-pub(crate) use ancestors::Ancestors;
 pub(crate) use announced::{Announced, ReleaseAhead};
 pub(crate) use basis::{Basis, digest_of_entry, digest_of_number};
 pub(crate) use chain::ChainLimit;
@@ -108,6 +108,7 @@ pub(crate) use from_geojson::{feature_head, scan_feature, spelled, typed, untype
 pub(crate) use inventory::{Inventory, Scrutiny};
 pub(crate) use lazy::{BatchTaker, LazyBatch};
 pub(crate) use lineage::{Lineage, ManifestMend};
+pub(crate) use links::Ancestors;
 pub use listing::DatasetDownload;
 pub(crate) use listing::{DatasetList, ListedDataset, read_derived};
 pub(crate) use manifest::{ChangeSet, Release, ReleaseTally, ReleasedTable, spelling_of};

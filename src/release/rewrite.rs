@@ -7,11 +7,11 @@ use geoclaim_producer::PublishSettings;
 use geoclaim_table::{BatchCursor, HeadBuilder, RowHead, Rows};
 
 use super::{
-    ancestors::Ancestors,
     claims::{BodyStorage, GEOMETRY_LEVEL, GeometryClaim},
     compare::{DELETED, TableComparison},
     files::ReleaseFiles,
     fit::RowFitter,
+    links::Ancestors,
     manifest::{Release, ReleasedTable},
     numbers::number_of,
     staged::{RowProblem, StagedBatch, StagedTable},

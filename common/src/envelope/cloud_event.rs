@@ -5,13 +5,13 @@
 
 use std::borrow::Cow;
 
-use super::{Content, Envelope, InlineMember, cover, encode::json, members::EnvelopeMembers};
-use crate::{
-    Fault,
-    body::StoredForm,
-    chunk_table::ChunkTableCheck,
-    patch::{self, PatchCheck},
+use super::{
+    Content, Envelope, InlineMember, cover,
+    encode::json,
+    members::EnvelopeMembers,
+    patch_check::{self, PatchCheck},
 };
+use crate::{Fault, body::StoredForm, chunk_table::ChunkTableCheck};
 
 /// Form of the envelopes that a publisher writes. Consumers read all forms.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -47,9 +47,9 @@ const NAMES: [(&str, &str); 17] = [
     ("encodedbytes", "body_encoded_bytes"),
     ("chunkssha256", "body_chunks_sha256"),
     ("chunksbytes", "body_chunks_bytes"),
-    ("patchbasesha256", patch::BASE_SHA256),
-    ("patchbasebytes", patch::BASE_BYTES),
-    ("patchbytes", patch::BYTES),
+    ("patchbasesha256", patch_check::BASE_SHA256),
+    ("patchbasebytes", patch_check::BASE_BYTES),
+    ("patchbytes", patch_check::BYTES),
     ("data", "geojson"),
 ];
 

@@ -69,6 +69,7 @@ mod decode;
 mod encode;
 mod identity;
 mod members;
+pub(crate) mod patch_check;
 mod plain;
 
 use std::collections::BTreeMap;

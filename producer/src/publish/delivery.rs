@@ -24,7 +24,7 @@ use super::{
     feed::FeedInput,
     input::InputItem,
     lanes::{FeatureLanes, ReleasedEvent},
-    patch::with_patches,
+    patch::stage::with_patches,
     prepare::record_of,
     receipts::{FeedReply, HeldReceipts},
     report::{ProblemKind, add},

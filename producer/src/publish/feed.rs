@@ -30,7 +30,7 @@ use super::{
     input::InputItem,
     lanes::{FeatureLanes, ReleasedEvent},
     measure::off_thread,
-    patch::in_task,
+    patch::stage::in_task,
     receipts::{FeedReply, ReceiptTurn, UNANSWERED_EVENTS},
     room::{BodyRoom, BodyShare},
 };

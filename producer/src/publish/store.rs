@@ -19,7 +19,7 @@ use super::{
     Problem, ProblemKind, Publisher,
     event::{Prepared, PreparedEvent, UnpublishedEvent},
     measure::MeasuredItem,
-    patch::in_task,
+    patch::stage::in_task,
     report::add,
 };
 use crate::put::{PutOutcome, PutReceipt, Putter};

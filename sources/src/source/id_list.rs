@@ -13,7 +13,7 @@ use geoclaim_common::{
 };
 use geoclaim_geometry::geojson::BodyCrs;
 
-use super::{EarlierData, InputRole, InputRun, Source, id_values::is_word};
+use super::{EarlierData, InputRole, InputRun, Source};
 use crate::{
     identity::{IdRule, number_id},
     read::{CrsRule, DAMAGED, InputNotes},
@@ -55,6 +55,11 @@ pub struct IdColumns {
 
 /// Receiver of ids. Returns `false` if it wants no more.
 type TakeId<'a> = &'a mut dyn FnMut(String) -> bool;
+
+/// Returns whether a text has no part of a number.
+pub(super) fn is_word(text: &str) -> bool {
+    text.starts_with(char::is_alphabetic) && !text.contains(|it: char| it.is_ascii_digit())
+}
 
 impl IdSpelling {
     /// Returns an id as the table has it.

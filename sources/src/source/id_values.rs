@@ -3,16 +3,11 @@
 
 use geoclaim_common::values::{Cell, CellType, JsonWriter, Spelling, TimeKind};
 
-use super::id_list::{IdColumns, IdSpelling};
+use super::id_list::{IdColumns, IdSpelling, is_word};
 use crate::identity::joined_id;
 
 fn shown(value: &Cell<'_>) -> String {
     JsonWriter::new(Spelling::Parquet).text(value)
-}
-
-/// Returns whether a text has no part of a number.
-pub(super) fn is_word(text: &str) -> bool {
-    text.starts_with(char::is_alphabetic) && !text.contains(|it: char| it.is_ascii_digit())
 }
 
 fn is_integer(kind: &CellType) -> bool {

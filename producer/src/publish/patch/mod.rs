@@ -10,7 +10,7 @@
 mod encode;
 mod last;
 mod report;
-mod stage;
+pub(super) mod stage;
 
 use std::{sync::Arc, time::Duration};
 
@@ -37,7 +37,6 @@ use tracing::{Instrument as _, instrument::WithSubscriber as _};
 use super::{PublishSettings, prepare::record_of};
 use last::LastBodies;
 pub use report::{PatchCounters, PatchReport};
-pub(super) use stage::{in_task, with_patches};
 
 /// Time for which an event waits for its patch, besides a second for each [`BYTES_PER_SECOND`] of
 /// its stored body.

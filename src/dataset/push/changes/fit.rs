@@ -6,7 +6,7 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use geoclaim_common::{
-    Fault, FaultKind, Setting,
+    Fault, Setting,
     schema::SchemaColumn,
     values::{Cell, CellType, Column, JsonWriter, Spelling, members},
 };
@@ -19,7 +19,7 @@ use geoclaim_table::{
     exact_cast, with_known_types,
 };
 
-use super::{geometries::widen, keys::spelling_of, needs_whole_table};
+use super::{geometries::widen, keys::spelling_of, needs_whole_table, refusal};
 use crate::{
     base::worker::Worker,
     dataset::push::examine::StagedInput,
@@ -40,11 +40,6 @@ struct UpsertFitter<'a> {
     /// The columns that have had a value, and those with a text that is longer than they declare.
     filled: BTreeSet<String>,
     overlong: BTreeSet<String>,
-}
-
-pub(super) fn refusal(cause: &str, advice: &str) -> Fault {
-    let detail = format!("cannot push the changes: {cause}; nothing was sent; {advice}");
-    Fault::new(FaultKind::Rejected, detail)
 }
 
 /// Returns the shape of a table with its upserts, and their rows in that shape. `rule` has found their ids.

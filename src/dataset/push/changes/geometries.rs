@@ -10,7 +10,7 @@ use geoclaim_geometry::{system::WGS_84, wkb::GeometryKind};
 use geoclaim_producer::{IdRule, publish::table::SourceFacts};
 use geoclaim_table::{TableHeights, TableShape};
 
-use super::fit::refusal;
+use super::refusal;
 use crate::{
     base::worker::Worker,
     dataset::push::{

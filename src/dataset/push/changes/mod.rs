@@ -45,11 +45,14 @@ fn as_json(ids: impl IntoIterator<Item = impl Serialize>) -> Vec<Value> {
     ids.into_iter().map(json).collect()
 }
 
+fn refusal(cause: &str, advice: &str) -> Fault {
+    let detail = format!("cannot push the changes: {cause}; nothing was sent; {advice}");
+    Fault::new(FaultKind::Rejected, detail)
+}
+
 /// Returns the refusal of something that only a push of the whole table can do.
 fn needs_whole_table(cause: &str) -> Fault {
-    let detail =
-        format!("cannot push the changes: {cause}; nothing was sent; push the whole table");
-    Fault::new(FaultKind::Rejected, detail)
+    refusal(cause, "push the whole table")
 }
 
 impl PushJob {
