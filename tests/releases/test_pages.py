@@ -333,7 +333,7 @@ def test_markup_stays_text_in_a_browser_and_the_command_of_the_page_works(datase
     texts = [f"--{it}={MARKUP}" for it in ["title", "description", "licence", "attribution", "message"]]
     dataset.push("--pages", *texts)
     shown = in_chromium(dataset.program.folder, f"{web.url}/releases/{TOPIC}/index.html?token=secret")
-    assert shown.text.count(MARKUP) == 7 and not {"img", "b"} & set(shown.tags)
+    assert shown.text.count(MARKUP) == 8 and not {"img", "b"} & set(shown.tags)
     assert [it.path for it in web.take_requests()] == [f"/data/releases/{TOPIC}/index.html"]
     command = re.search(r"geoclaim (pull http\S+ \S+)", shown.text)[1].split()
     assert command[1] == f"{web.url}/releases/{TOPIC}/"
