@@ -471,6 +471,7 @@ impl InputFacts {
         rules.repeated = copies.flatten().map(|it| token_of(it)).collect();
         rules.is_replaced = false;
         rules.geometry_type = type_rule(self);
+        rules.has_derived_shape = false;
     }
 
     /// Returns the columns that may have another type than in a table, although the source is the same. Earlier

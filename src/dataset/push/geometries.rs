@@ -38,7 +38,6 @@ pub(super) fn keep_derived_shape(
     earlier: &ReleasedTable,
     with_details: bool,
 ) {
-    table.rules.has_derived_shape = false;
     if !earlier.rules.has_derived_shape || earlier.tally != table.tally {
         return;
     }
