@@ -208,7 +208,7 @@ impl Rounds<'_> {
                 ogr,
             ),
             (
-                "a night with 1 % of changes: `publish` and `consume`",
+                "an update of 1 % of them: `publish` and `consume`",
                 night,
                 ogr,
             ),
