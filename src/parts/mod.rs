@@ -26,6 +26,4 @@ pub(crate) use snapshots::Snapshots;
 #[cfg(any(feature = "kafka", feature = "parquet"))]
 pub(crate) use sorted::first_of;
 pub(crate) use sorted::{RowSorter, SortedRows, failed};
-#[cfg(feature = "parquet")]
-pub(crate) use transfers::LARGE_TRANSFERS;
-pub(crate) use transfers::{TRANSFERS, UploadQueue, transfers_for};
+pub(crate) use transfers::{LARGE_TRANSFERS, TRANSFERS, UploadQueue, transfers_for};
