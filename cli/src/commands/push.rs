@@ -199,9 +199,10 @@ pub(crate) async fn run(args: PushArgs) -> Result<ExitCode, Failure> {
         ..PublishSettings::default()
     };
     let connection = args.connection.connect_to_dataset()?;
-    let sources = match args.changes.lacks_upserts(input) {
-        true => vec![input.with_options(geoclaim::Source::blank())],
-        false => input.tables(args.bbox, args.tables.input_schema.clone())?,
+    let sources = if args.changes.lacks_upserts(input) {
+        vec![input.with_options(geoclaim::Source::blank())]
+    } else {
+        input.tables(args.bbox, args.tables.input_schema.clone())?
     };
     let is_one_table = !args.tables.is_given() && sources.iter().all(|it| it.refusal().is_none());
     let line = ProgressLine::of_input(

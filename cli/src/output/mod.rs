@@ -100,9 +100,10 @@ pub(crate) fn counted(count: u64, one: &str, several: &str) -> String {
 
 /// Prints a line of a report: to standard error, unless the report is the [`answer`].
 pub(crate) fn line(message: &str) {
-    match answer::has_begun() {
-        true => answer::print(message),
-        false => print("INFO", message, || message.to_owned()),
+    if answer::has_begun() {
+        answer::print(message)
+    } else {
+        print("INFO", message, || message.to_owned())
     }
 }
 

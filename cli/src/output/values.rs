@@ -20,9 +20,10 @@ fn shown(character: char, is_quoted: bool) -> String {
     // A change from a space to one of these would be invisible.
     let is_invisible = (character.is_whitespace() && character != ' ')
         || matches!(character, '\u{ad}' | '\u{200b}' | '\u{2060}' | '\u{feff}');
-    match is_unprintable(character) || is_invisible || is_quoted && "\\\"".contains(character) {
-        true => character.escape_default().to_string(),
-        false => character.to_string(),
+    if is_unprintable(character) || is_invisible || is_quoted && "\\\"".contains(character) {
+        character.escape_default().to_string()
+    } else {
+        character.to_string()
     }
 }
 

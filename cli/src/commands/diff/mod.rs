@@ -218,9 +218,10 @@ async fn compare_copy(
 fn show(diff: &TableDiff, args: &DiffArgs) -> Result<(), Failure> {
     args.output.iter().try_for_each(|path| write(diff, path))?;
     if args.report.is_json() {
-        return match args.all {
-            true => output::json(&diff.with_all_changes()),
-            false => output::json(diff),
+        return if args.all {
+            output::json(&diff.with_all_changes())
+        } else {
+            output::json(diff)
         };
     }
     let layer = match diff.layer.as_deref() {
