@@ -19,6 +19,8 @@ pub(crate) struct Rounds<'a> {
 impl<'a> Rounds<'a> {
     /// All programs run in the folder.
     pub(crate) fn new(folder: &'a Path) -> Self {
+        // Its first call asks Cargo for the program, which must not count as the time of a step.
+        binary::path();
         let rounds = Self {
             folder,
             values: BTreeMap::new(),
