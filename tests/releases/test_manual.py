@@ -27,7 +27,8 @@ def test_the_program_has_each_message_that_is_explained():
 
 def test_the_downloads_of_the_readme_are_those_of_the_benchmarks():
     sizes = re.findall(r"([\d,]+) kB", page("README.md"))
-    assert len(sizes) == 2 and [it for it in sizes if f"| {it} kB " not in page("docs/reference/benchmarks.md")] == []
+    benchmarks = page("docs/reference/benchmarks.md")
+    assert len(sizes) == 3 and [it for it in sizes if f"| {it} kB " not in benchmarks and f"kB | {it} |" not in benchmarks] == []
 
 
 def test_each_guarantee_names_tests_and_options_that_exist():
