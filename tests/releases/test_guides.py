@@ -208,8 +208,7 @@ def test_each_scheduler_calls_the_script_and_an_ordinary_night_is_silent(program
     for release, command in enumerate([push, service, step], 2):
         nightly(20 + release)
         assert shell(program, here(f"{command}\n{pull}")) == ""
-        report = json.loads(Path("gis/pull.json").read_text())
-        assert report["release"] == release and report["added"] > 0
+        assert len(layers_of(GeoPackage("gis/north.gpkg"))["parcels"]) == 20 + release
 
 
 def test_the_script_repeats_a_push_after_an_outage_but_not_after_a_refusal(program, nightly):

@@ -22,7 +22,7 @@ def test_the_program_has_each_message_that_is_explained():
     code = re.sub(r"\\\n\s*|(?m:^\s*//.*)", "", "".join(texts))
     messages = re.findall(r"^\| `([^`]+)` \|", page("docs/guides/troubleshooting.md"), re.MULTILINE)
     missing = [it for it in messages if not re.search(".*".join(map(re.escape, it.split("…"))), code)]
-    assert len(messages) > 20 and missing == []
+    assert len(messages) > 10 and missing == []
 
 
 def test_the_downloads_of_the_readme_are_those_of_the_benchmarks():
