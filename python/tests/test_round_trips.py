@@ -138,7 +138,9 @@ def test_push_has_an_argument_for_each_option_of_the_command() -> None:
     command = [sys.executable, "-m", "geoclaim", "reference"]
     reference = subprocess.run(command, capture_output=True, encoding="utf-8", check=True).stdout
     [section] = [part for part in reference.split("\n## ") if re.match(r"`?(geoclaim )?push\b", part)]
-    options = {name.replace("-", "_") for name in re.findall(r"^\| `(?:-\w, )?--([\w-]+)", section, re.MULTILINE)}
+    own = re.findall(r"^\| `(?:-\w, )?--([\w-]+)", section, re.MULTILINE)
+    [shared] = [re.findall(r"`--([\w-]+)`", line) for line in section.splitlines() if line.startswith("[Shared options]")]
+    options = {name.replace("-", "_") for name in own + shared}
     assert {"bbox", *OTHER_FORMS, *WITHOUT_ARGUMENT} <= options
     arguments = {*inspect.signature(geoclaim.Connection.push).parameters, *inspect.signature(geoclaim.connect).parameters}
     assert {OTHER_FORMS.get(name, name) for name in options - WITHOUT_ARGUMENT} - arguments == set()

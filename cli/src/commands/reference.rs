@@ -1,6 +1,6 @@
 //! `geoclaim reference`: writes docs/reference/command-line.md from the definition of the command line.
 
-use std::{fmt::Write as _, process::ExitCode};
+use std::{collections::BTreeMap, fmt::Write as _, process::ExitCode};
 
 use clap::{Arg, Command};
 
@@ -10,36 +10,94 @@ const START: &str = "# Command line
 
 <!-- Do not edit. Write it again with: geoclaim reference > docs/reference/command-line.md -->
 
-Each option is also a key of [`geoclaim.toml`](settings.md#configure).
+Each option is also a key of [`geoclaim.toml`](settings.md#configure). An option that means the same in several
+commands is described once, under [Shared options](#shared-options). The [glossary](glossary.md) explains the terms.
 ";
 
 const HEAD: &str = "\n| Option | Meaning | Default | Variable |\n| --- | --- | --- | --- |\n";
+
+const SHARED_HEAD: &str = "
+## Shared options
+
+An option has several rows if its meaning depends on the command.
+
+| Option | Meaning | Default | Variable | Commands |
+| --- | --- | --- | --- | --- |
+";
 
 pub(crate) fn run() -> Result<ExitCode, Failure> {
     output::out(&page(&crate::program()))?;
     Ok(ExitCode::SUCCESS)
 }
 
+/// Names of the commands that have an option, by its long name and its row.
+type Takers<'a> = BTreeMap<(&'a str, String), Vec<&'a str>>;
+
 fn page(program: &Command) -> String {
+    let is_listed = |it: &&Command| !it.is_hide_set() && it.get_name() != "help";
+    let commands = Vec::from_iter(program.get_subcommands().filter(is_listed));
+    let shared = shared_options(&commands);
     let mut page = format!("{START}\n## All commands\n{HEAD}");
-    page.extend(program.get_arguments().filter_map(row));
-    let commands = program.get_subcommands();
-    for command in commands.filter(|it| !it.is_hide_set() && it.get_name() != "help") {
-        let about = command.get_about().unwrap_or_default();
-        let _ = write!(page, "\n## `geoclaim {}`\n\n{about}.\n", command.get_name());
-        let own = command.get_arguments().filter(|it| !it.is_global_set());
-        let rows = String::from_iter(own.filter_map(row));
-        if !rows.is_empty() {
-            page += &format!("{HEAD}{rows}");
-        }
-        let examples = command.get_after_help().unwrap_or_default().to_string();
-        let lines = examples
-            .lines()
-            .skip(1)
-            .map(|line| line.strip_prefix("  ").unwrap_or(line));
-        let _ = write!(page, "\n```sh\n{}\n```\n", Vec::from_iter(lines).join("\n"));
+    for row in program.get_arguments().filter_map(row) {
+        let _ = writeln!(page, "{row}");
+    }
+    page.extend(commands.iter().map(|it| section(it, &shared)));
+    page += SHARED_HEAD;
+    for ((_, row), takers) in &shared {
+        let _ = writeln!(page, "{row} {} |", takers.join(", "));
     }
     page
+}
+
+/// Returns the options of a command with their rows, without those that all commands have.
+fn rows(command: &Command) -> impl Iterator<Item = (&Arg, String)> {
+    let own = command.get_arguments().filter(|it| !it.is_global_set());
+    own.filter_map(|option| Some((option, row(option)?)))
+}
+
+/// Returns the options that have the same row in several commands. An argument without a name
+/// always stays with its command.
+fn shared_options<'a>(commands: &[&'a Command]) -> Takers<'a> {
+    let mut options = Takers::new();
+    for &command in commands {
+        for (option, row) in rows(command) {
+            if let Some(long) = option.get_long() {
+                let takers = options.entry((long, row)).or_default();
+                takers.push(command.get_name());
+            }
+        }
+    }
+    options.retain(|_, takers| takers.len() > 1);
+    options
+}
+
+/// Returns the section of a command: its usage, its own options, the names of its shared ones, and
+/// its examples.
+fn section(command: &Command, shared: &Takers<'_>) -> String {
+    let (name, about) = (command.get_name(), command.get_about().unwrap_or_default());
+    let usage = command.clone().render_usage().to_string();
+    let usage = usage.trim_start_matches("Usage: ");
+    let mut section = format!("\n## `geoclaim {name}`\n\n{about}.\n\nUsage: `{usage}`\n");
+    let (mut own, mut names) = (String::new(), Vec::new());
+    for (option, row) in rows(command) {
+        match option.get_long() {
+            Some(long) if shared.contains_key(&(long, row.clone())) => {
+                names.push(format!("`--{long}`"));
+            }
+            _ => own += &format!("{row}\n"),
+        }
+    }
+    if !own.is_empty() {
+        section += &format!("{HEAD}{own}");
+    }
+    if !names.is_empty() {
+        let names = names.join(", ");
+        section += &format!("\n[Shared options](#shared-options): {names}.\n");
+    }
+    let examples = command.get_after_help().unwrap_or_default().to_string();
+    let lines = examples.lines().skip(1);
+    let lines = Vec::from_iter(lines.map(|line| line.strip_prefix("  ").unwrap_or(line)));
+    format!("{section}\n```sh\n{}\n```\n", lines.join("\n"))
 }
 
 /// Returns the row of an option; `None` if it is hidden, or only prints the help or the version.
@@ -76,7 +134,7 @@ fn row(option: &Arg) -> Option<String> {
         option.get_env().map(code).unwrap_or_default(),
     ];
     Some(format!(
-        "| {} |\n",
+        "| {} |",
         cells.map(|it| it.replace('|', "\\|")).join(" | ")
     ))
 }
