@@ -51,15 +51,15 @@ def connect(
     progress: bool | None = None,
     spool: FilePath | None = None,
 ) -> Connection:
-    """Names a topic and its store. This sends no request.
+    """Names a dataset or a topic, and its store. This sends no request.
 
     Without `address`, `local`, `brokers` and `store`, the environment names them, as for the command: `GEOCLAIM_LOCAL`,
     `GEOCLAIM_BROKERS`, `GEOCLAIM_TOPIC` and `GEOCLAIM_STORE`. Credentials of the store always come from the environment.
 
     Args:
-        address: Address of a dataset, `STORE/releases/NAME/`, instead of `store` and `dataset`.
+        address: URL of a dataset, `STORE/releases/NAME/`, instead of `store` and `dataset`.
         local: Directory with the topic and the store, instead of Kafka.
-        brokers: Addresses of Kafka or Redpanda: `HOST:PORT[,HOST:PORT]`.
+        brokers: Kafka or Redpanda brokers: `HOST:PORT[,HOST:PORT]`.
         topic: Name of the topic. Default with `local`: `features`.
         dataset: Name of the dataset. It is another spelling of `topic`.
         store: URL of the store, such as `s3://bucket/prefix`. A store alone allows `push`, `pull`, `read` and `export`.
@@ -216,18 +216,18 @@ def _reading_options(
 
 
 class Connection:
-    """A topic with its store. Made by `connect`. Several threads can use it at the same time.
+    """A dataset or a topic, with its store. Made by `connect`. Several threads can use it at the same time.
 
-    In all calls, `aoi` is a box `(west, south, east, north)` in degrees, a path, a GeoDataFrame or GeoSeries in any
-    reference system, or anything with `__geo_interface__`. None means everywhere. With `clip`, a feature has only its
-    part in these areas, without heights if it is cut.
+    In all calls, `aoi` is a bounding box `(west, south, east, north)` in degrees, a path, a GeoDataFrame or GeoSeries
+    in any CRS, or anything with `__geo_interface__`. None means everywhere. With `clip`, features are clipped to these
+    areas. A feature that is cut loses its Z values.
 
     `where` is a filter in the text form of CQL2, such as `"status = 'active' AND area > 100"`, and `aoi_where` chooses
     areas from a file in the same way. `columns` keeps only these properties and the ids. `to_crs` is an EPSG code, a
     name such as `"EPSG:2056"`, or `"source"`.
 
     A release is a number, or a date for the last release up to the end of that day in UTC, or a time with its zone. Dates
-    and times are objects of `datetime`, or texts such as `"2026-03-01"`.
+    and times are objects of `datetime`, or strings such as `"2026-03-01"`.
 
     For a dataset with several tables, `where` and `columns` are mappings with an entry for each table that they apply to.
     """
@@ -358,60 +358,61 @@ class Connection:
         input_endpoint: str | None = None,
         date: Date | None = None,
     ) -> Pushed:
-        """Makes a whole table, or several, the next release of the dataset: all of it, or nothing.
+        """Makes one or more tables the next release of the dataset, atomically.
 
-        The dataset remembers its tables, its descriptions, `id`, `columns`, `drop_columns` and `accept_row_security`.
+        The dataset remembers its tables, its metadata, `id`, `columns`, `drop_columns` and `accept_row_security`.
         With several tables, `id`, `columns` and `drop_columns` are mappings with an entry for each table that they
         apply to. The other arguments are those of `publish`.
 
         Args:
             data: As for `publish`, also without geometry; or a mapping from the names of tables to such data.
                 What `read` has returned keeps its ids and its types, also as Arrow or as a frame.
-            changes: Take `data` as whole rows to add or replace, and keep all other rows. It can be absent or empty.
-                Of several tables, `tables` or a mapping names those that change.
+            changes: Treat `data` as upserts: add or replace its rows, and keep all others. It can be absent or empty.
+                If the dataset has several tables, name those to update in `tables`, or give a mapping.
             deleted: With `changes`, the ids to delete: a list, an array, an Arrow table or a frame with the key, the path
                 of a file or a folder, or a list of Parquet files; or a mapping from the names of tables to these. The
                 report counts the ids that the table lacks in `unknown_deletions`.
-            parent: Refuse the push unless this is the number of the latest release; 0 for none.
-            expect_features: Refuse the push unless the release then has this number of features.
+            parent: Refuse the push unless the latest release has this number. Give 0 if there must be no release yet.
+            expect_features: Refuse the push unless the new release has this number of features.
             tables: Release these tables of a file or a database.
-            all_tables: Release all its tables. Later, this takes only renamed ones, and only with `allow_schema_change`.
-            add_tables: Release these tables beside those that the dataset has.
-            input_schema: Schema of a database that has the tables.
-            describe: Whether the titles, licence, aliases, comments, coded values and QGIS styles of the source are released.
-            title: Title of the dataset, instead of that of the source. An empty text forgets it.
+            all_tables: Release all its tables. A later table needs `add_tables`, and a renamed one `allow_schema_change`.
+            add_tables: Add these tables to those that the dataset already has.
+            input_schema: Database schema that contains the tables.
+            describe: Whether to release the source's metadata: titles, licence, aliases, comments, coded values and
+                QGIS styles.
+            title: Title of the dataset, instead of that of the source. An empty string resets it.
             description: The same for its description.
             licence: The same for the licence of all tables.
             attribution: The same for their attribution.
             pages: Whether the dataset has a web page in the store. It remembers this and the next two settings.
-            download: Format in which the store offers the last two releases as plain files.
-            keep_releases: Which releases a sweep keeps: `"forever"`, their number, or a time such as `"365d"`.
+            download: Format in which the store offers the last two releases as files to download.
+            keep_releases: How much history a sweep keeps: `"forever"`, a number of releases, or a duration such as `"365d"`.
             message: Text that describes the release.
             date: Date of the release, to import an archive. A time needs a zone. Dates must not decrease.
-            max_delete: Refuse a release that deletes more features than this: a number, or a share such as `"10%"`.
+            max_delete: Refuse a release that deletes more features than this: a number, or a percentage such as `"10%"`.
             max_change: Refuse a release that adds, changes and deletes more features than this.
             table_max_delete: Limits that some tables have instead of `max_delete`, such as `{"works": "100%"}`.
             table_max_change: The same for `max_change`.
-            allow_schema_change: Accept a release that loses a column, gives one another type, or has another reference system.
-            resend: Make a release in any case, and write all its files anew.
-            all_columns: Forget the `columns` and `drop_columns` of the release before.
-            id_rule: Instead of `id`: the member `id`, the number of the row, or a digest of its content.
+            allow_schema_change: Accept a release that drops a table or a column, or changes a column's type or the CRS.
+            resend: Make a release even if nothing has changed, and rewrite all its files.
+            all_columns: Forget the `columns` and `drop_columns` of earlier pushes.
+            id_rule: Instead of `id`: the feature's own id, the number of its row, or a hash of its content.
             table_id: The same for some tables, such as `{"trees": "content"}`. It replaces what they remember.
             bbox: Read only the features in `(west, south, east, north)`, from GeoParquet or Arrow. Later pushes remember it.
-            no_bbox: Forget the box of the release before.
-            crs: CRS of the coordinates, such as `2056`. Default: the one that the data names, or else WGS 84.
-            ignore_crs: Ignore the CRS that the data names.
+            no_bbox: Forget the `bbox` of earlier pushes.
+            crs: CRS of the coordinates, such as `2056`. Default: the one that the data declares, or else WGS 84.
+            ignore_crs: Ignore the CRS that the data declares.
             unit: With `"body"`, a whole GeoJSON document is one feature.
             strict: Reject rings that are open or too short, and lines with one position.
             long_edges: With `"cross"`, an edge of more than 180 degrees of longitude crosses the antimeridian.
             max_body: Size of the largest feature, in bytes.
             inline_limit: Size of the largest record of a topic that contains its body, in bytes.
-            envelope: Form of the envelopes in a topic.
+            envelope: Format of the envelopes in a topic.
             input_region: Region of a bucket with input files.
             input_endpoint: URL of the S3 server of a public bucket with input files.
 
         Raises:
-            InputError: If a row is faulty, or the release exceeds a limit. Nothing is sent then.
+            InputError: If a row is invalid, or the release exceeds a limit. Nothing is sent then.
         """
         if not 0 < partitions < 2**31:
             raise ConfigurationError(f"cannot create a topic with partitions={partitions}: give a number from 1 on")
@@ -502,19 +503,19 @@ class Connection:
         all_tables: bool = False,
         like_source: bool | None = None,
     ) -> Pulled:
-        """Makes a layer of a GeoPackage, or a table of PostGIS, equal to the latest release: wholly, or not at all.
+        """Creates or updates a copy of the dataset in a GeoPackage or in PostGIS, in one transaction.
 
         The copy remembers its selection and the release that was named, so a later call needs none of them.
 
         Args:
             copy: Path of a GeoPackage, or a `postgres://` URL.
             layer: Layer, or `SCHEMA.TABLE`. Default: the name of the dataset. For several tables, a pattern such as `town.*`.
-            release: Number or date of a kept release, at which the copy stays until it is told `"latest"`.
-            everything: Forget the areas, the filter and the columns of the copy, apart from those of this call.
-            replace: Let the layer follow another dataset than so far.
+            release: Pin the copy to the release with this number or date. `"latest"` unpins it.
+            everything: Reset the selection that the copy remembers. The selection of this call still applies.
+            replace: Switch the layer to another dataset, or to one that was recreated.
             tables: Take only these tables of a dataset that has several. Each becomes a layer.
             all_tables: Take all tables again.
-            like_source: Whether the layers have the source's name of the geometry column, and its widths of text.
+            like_source: Whether to keep the source's name for the geometry column, and the widths of its text columns.
         """
         arguments = {
             "copy": path_of(copy),
@@ -532,7 +533,7 @@ class Connection:
         return self._run(self._topic.pull(arguments, chosen), Pulled)
 
     def rollback(self, release: Release, *, message: str | None = None) -> Pushed:
-        """Makes a new release with the features and the schema of a kept one. All copies and consumers follow it."""
+        """Makes a new release with the features and the schema of an earlier one. All copies and consumers follow it."""
         return self._run(self._topic.rollback(text_of(release), message), Pushed)
 
     def diff(
@@ -560,7 +561,7 @@ class Connection:
             old: Release with the old values. With 0, all features are added.
             new: Release with the new values.
             since: Cursor or number of the release that you have, or 0. The frame has the later changes, and
-                `attrs["cursor"]` is the value for the next call. Only a cursor notices a restored store.
+                `attrs["cursor"]` is the value for the next call. Only a cursor detects a store that was restored from a backup.
             copy: A pulled copy. The frame has what its next `pull` will change, within its selection.
             layer: Layer of that copy. Default: the name of the dataset.
             all_changes: Whether `attrs["changes"]` lists all features. The rows of the frame always have all.
@@ -585,7 +586,7 @@ class Connection:
     ) -> geopandas.GeoDataFrame:
         """Returns what a `push` of this table would change, as `diff` does. Writes nothing, and applies no guards.
 
-        Of several tables, `table` chooses one.
+        If there are several tables, `table` chooses one.
         """
         source, ids = self._tables_of(data, id, id_rule, may_change=False)
         arguments = {
@@ -641,7 +642,7 @@ class Connection:
         return log
 
     def set_aside(self, copy: FilePath, *, layer: str | None = None, purge: bool = False) -> list[dict[str, str | None]]:
-        """Returns the values of your own columns that a copy keeps for features that have left. `purge` also deletes them."""
+        """Returns the values that a copy saved from your own columns when it removed their rows. `purge` also deletes them."""
         report, _, _ = _jobs.run(self._topic.set_aside(path_of(copy), layer, purge), progress=False)
         values: list[dict[str, str | None]] = json.loads(report)
         return values
@@ -653,11 +654,11 @@ class Connection:
         return status
 
     def verify_dataset(self, *, repair: bool = False, give_up_damaged: bool = False) -> dict[str, Any]:
-        """Checks each file of the dataset in its store. Returns the report of `geoclaim verify ADDRESS`, with `is_sound`.
+        """Checks each file of the dataset in its store. Returns the report of `geoclaim verify URL`, with `is_sound`.
 
         Args:
-            repair: Whether to restore the files that the store can make again.
-            give_up_damaged: Whether to repair, and to give up the damaged releases before the latest one.
+            repair: Whether to rebuild damaged files, where the store has the data for that.
+            give_up_damaged: Whether to repair, and to abandon the earlier releases that remain damaged.
         """
         report, _, _ = _jobs.run(self._topic.verify_dataset(repair, give_up_damaged), progress=False)
         checked: dict[str, Any] = json.loads(report)
@@ -694,13 +695,13 @@ class Connection:
         """Publishes features. With a local topic or `delete_missing`, only changes are sent.
 
         Args:
-            data: A GeoDataFrame, Arrow data with a geometry column, GeoJSON dicts, paths of files, a web address, or a
+            data: A GeoDataFrame, Arrow data with a geometry column, GeoJSON dicts, paths or URLs of files, or a
                 `postgres://` URL.
             id: Column or property with the ids, or a list of several.
-                Default: the column or member `id`, or else the named index of a frame.
+                Default: the column or field `id`, or else the named index of a frame.
                 A frame that was read keeps its ids.
             delete_missing: Also delete the features that `data` does not have.
-            max_delete: Refuse to delete more missing features than this: a number, or a share such as `"10%"`.
+            max_delete: Refuse to delete more missing features than this: a number, or a percentage such as `"10%"`.
             create_topic: Create a Kafka topic that does not exist.
             partitions: Number of partitions of such a topic.
             resend: Also send unchanged features.
@@ -709,14 +710,14 @@ class Connection:
             drop_columns: Leave out these properties.
             input_layer: Layer of a file that has several, or `SCHEMA.TABLE` of a database.
             sql: Query whose rows are read from a database, instead of a table.
-            geometry_columns: Columns of a CSV file with longitude and latitude, or the one with WKT; of a database, the one with
-                the geometries.
+            geometry_columns: Longitude and latitude columns of a CSV file, or its WKT column; or the geometry column of a
+                database table.
             input_encoding: Encoding of CSV, GeoJSON or a Shapefile, such as `"windows-1252"`.
-            decimal_mark: Decimal mark of the numbers in a CSV file. With it, separators of thousands are read too.
+            decimal_mark: Decimal mark of the numbers in a CSV file. If you give it, thousands separators are accepted too.
             text_columns: Columns of a CSV file that stay text although they look like numbers.
-            accept_row_security: Take the rows that row-level security shows to the role as the whole table.
-            max_download: Size of the largest download from a URL, in bytes without its compression. Default: 10 GB.
-            accept_page: Take the answer of a URL as the whole table, although it shows a sign of further pages.
+            accept_row_security: Accept the rows that row-level security lets your role see as the whole table.
+            max_download: Maximum size of a download from a URL, in bytes after decompression. Default: 10 GB.
+            accept_page: Accept the response from a URL as the whole table, even if it looks like one page of several.
             order: Order of the events. With `"feature"`, an event does not wait for the uploads of other features.
             event_id_property: Column or property with the id of each event. A retry with the same id changes nothing.
             version_property: Column or property with the version of each feature, an integer that grows with each change.
@@ -790,9 +791,9 @@ class Connection:
         to_crs: str | int | None = None,
         table: str | None = None,
     ) -> Features:
-        """Returns the features that the areas have now, or in a kept `release`. By default, they are in WGS 84.
+        """Returns the features that intersect the areas, now or in an earlier `release`. By default, they are in WGS 84.
 
-        Of a dataset with several tables, `table` chooses one.
+        If the dataset has several tables, `table` chooses one.
 
         Raises:
             IncompleteError: If a body is damaged, or the topic has lost events. Its `result` has the other features.
@@ -942,7 +943,7 @@ class Connection:
         cache: FilePath | None = None,
         cache_size: int = CACHE_BYTES,
     ) -> Verified:
-        """Compares a copy with the published state; with `repair`, makes it equal.
+        """Compares a copy with the published state; with `repair`, repairs what differs.
 
         Give the arguments of `consume`. A pulled layer needs none.
         """

@@ -112,7 +112,7 @@ class Rows:
 
 
 class Features(Rows):
-    """The features that a region has now. Made by `Connection.read`; `report` describes that call."""
+    """The features of a dataset or a stream. Made by `Connection.read`; `report` describes that call."""
 
     def __init__(self, table: _native.Table, report: ReadReport) -> None:
         super().__init__(table)
@@ -133,9 +133,9 @@ class Batch(Rows):
     """The last change of some features. Made by `Connection.changes`.
 
     The column `change` is `upsert`, `left` or `deleted`. The rows of the last two have only an id, which is also in the
-    lists `left` and `deleted`. As GeoJSON, they have the member `geoclaim` with that word.
+    lists `left` and `deleted`. As GeoJSON, they have the field `geoclaim` with that word.
 
-    `token` is a text to keep with the features, and to pass to `changes` in the next run.
+    `token` is a string to keep with the features, and to pass to `changes` in the next run.
     """
 
     def __init__(

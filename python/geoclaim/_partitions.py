@@ -21,8 +21,8 @@ if TYPE_CHECKING:
 class Partition:
     """Some rows of one release and selection. Made by `Connection.partitions`; `release` is the number of that release.
 
-    Its pickle has no credentials. A worker takes those of a bucket from its own environment, and the token of a web
-    address from `GEOCLAIM_STORE`. In each call, `store` replaces the URL or the directory of the store.
+    Its pickle has no credentials. A worker takes those of a bucket from its own environment, and the token of an
+    HTTP URL from `GEOCLAIM_STORE`. In each call, `store` replaces the URL or the directory of the store.
     """
 
     def __init__(self, text: str, release: int, position: tuple[int, int], connection: Mapping[str, object]) -> None:

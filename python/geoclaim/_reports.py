@@ -1,4 +1,4 @@
-"""Results of the calls. They have the members of the command's `--report json`."""
+"""Results of the calls. They have the fields of the command's `--report json`."""
 
 from __future__ import annotations
 

@@ -15,16 +15,16 @@ const DIGEST_LETTERS: usize = 32;
 #[cfg_attr(feature = "clap", derive(clap::ValueEnum))]
 #[non_exhaustive]
 pub enum IdRule {
-    /// Member `id` of the feature.
+    /// The feature's own id, such as the field `id` in GeoJSON, or the primary key of a GeoPackage.
     #[default]
     Member,
     /// Property with this name.
     #[cfg_attr(feature = "clap", value(skip))]
     Property(String),
-    /// Index of the feature in the input, from 0. Each further source continues after the one before.
+    /// Index of the feature in the input, from 0. The count continues from one file to the next.
     Index,
-    /// Member `id`, or a digest of the feature if it has none. A changed feature without an id then
-    /// counts as a new feature.
+    /// The feature's own id, or a hash of its content if it has none. A changed feature without an
+    /// id then counts as a new feature.
     Content,
     /// Properties with these names. Their values are joined by `/`, and have `%2F` for that sign and `%25` for `%`.
     #[cfg_attr(feature = "clap", value(skip))]

@@ -128,7 +128,7 @@ impl DatasetPage<'_> {
         format!(
             r#"<h2>Keep a copy up to date</h2>
 <p>The program geoclaim makes a copy in a GeoPackage or in PostGIS.{areas}</p>
-<pre><code>geoclaim pull <span id="address">ADDRESS-OF-THIS-PAGE</span> {file}</code></pre>
+<pre><code>geoclaim pull <span id="address">URL-OF-THIS-PAGE</span> {file}</code></pre>
 <p>Later, <code>geoclaim pull {file}</code> downloads only what has changed.</p>
 <h2>Get the program</h2>
 <p>geoclaim is open source, under the MIT or the Apache 2.0 licence. No package of it is published yet, so ask the publisher of this dataset for the program or for its source code.
@@ -205,7 +205,7 @@ With Rust {RUST_VERSION} or newer and a C compiler, this command installs it fro
             String::from_iter(each)
         );
         if all.len() as u64 == RELEASES_SHOWN {
-            html += "<p><code>geoclaim status</code> with the address of this page lists any earlier ones.</p>\n";
+            html += "<p><code>geoclaim status</code> with the URL of this page lists any earlier ones.</p>\n";
         }
         html
     }

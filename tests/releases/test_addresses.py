@@ -47,7 +47,7 @@ def test_each_command_takes_the_address(dataset, web, file):
     assert report(program, "verify", ADDRESS, file)["equal"] == 5
     for command in ["pull", "export", "diff", "status", "verify"]:
         printed = program.run(command, "--help").printed
-        assert f"geoclaim {command} [OPTIONS] [ADDRESS" in printed and "https://example.org/releases/trees/" in printed
+        assert f"geoclaim {command} [OPTIONS] [URL" in printed and "https://example.org/releases/trees/" in printed
 
 
 def test_the_address_wins_over_the_settings(dataset, file):

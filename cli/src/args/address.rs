@@ -20,7 +20,7 @@ pub(crate) fn described(option: Arg) -> Arg {
     }
     let help = option.get_help().unwrap_or_default().to_string();
     option.help(format!(
-        "{help}. The ADDRESS of a dataset, STORE/releases/NAME/, also names its store. Give it here, or as the first argument"
+        "{help}. The dataset's URL, STORE/releases/NAME/, replaces both the name and --store. Give it here, or as the first argument"
     ))
 }
 

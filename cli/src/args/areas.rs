@@ -65,10 +65,11 @@ pub(crate) fn is_missing(aoi: &str) -> bool {
 #[derive(Clone, Debug, Default, Args)]
 #[group(skip)]
 pub(crate) struct FilterArgs {
-    /// Take only the areas of the file whose properties match this filter, such as "name = 'ZH'"
+    /// Use only those areas of the --aoi file that match this filter, such as "name = 'ZH'"
     #[arg(long, value_name = "CQL2", requires = "aoi")]
     aoi_where: Option<String>,
-    /// Take only the features that match this filter, such as "status = 'active' AND area > 100". For one of several tables of a dataset, "TABLE: FILTER"
+    /// Take only the features that match this filter, such as "status = 'active' AND area > 100".
+    /// To filter one table of a dataset, write "TABLE: FILTER"
     #[arg(long = "where", value_name = "CQL2", allow_hyphen_values = true, action = clap::ArgAction::Set)]
     filter: Vec<String>,
 }
@@ -140,10 +141,11 @@ impl FilterArgs {
 #[derive(Clone, Debug, Args)]
 #[group(skip)]
 pub(crate) struct SelectionArgs {
-    /// Areas of interest: one box WEST,SOUTH,EAST,NORTH in degrees, WKT, or a file [default: all features]
+    /// Areas of interest: a bounding box WEST,SOUTH,EAST,NORTH in degrees, WKT, or a file [default:
+    /// all features]
     #[arg(
         long,
-        value_name = "BOX|FILE",
+        value_name = "BBOX|FILE",
         visible_alias = "bbox",
         allow_hyphen_values = true
     )]
@@ -158,7 +160,7 @@ pub(crate) struct SelectionArgs {
         visible_alias = "table"
     )]
     pub(crate) tables: Option<Vec<String>>,
-    /// Take only these columns, and the one with the ids. With several tables, each is TABLE.COLUMN
+    /// Take only these columns, and the id column. With several tables, write TABLE.COLUMN
     #[arg(long, value_name = "NAME,…", value_delimiter = ',')]
     pub(crate) columns: Option<Vec<String>>,
 }
@@ -188,10 +190,10 @@ impl SelectionArgs {
 #[derive(Clone, Debug, Args)]
 #[group(skip)]
 pub(crate) struct AreaArgs {
-    /// Areas of interest: one box WEST,SOUTH,EAST,NORTH in degrees, WKT, or a file
+    /// Areas of interest: a bounding box WEST,SOUTH,EAST,NORTH in degrees, WKT, or a file
     #[arg(
         long,
-        value_name = "BOX|FILE",
+        value_name = "BBOX|FILE",
         visible_alias = "bbox",
         allow_hyphen_values = true,
         required = true

@@ -16,18 +16,20 @@ use crate::failure::Failure;
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Changes")]
 pub(crate) struct ChangeArgs {
-    /// Take the input as whole rows to add or replace, and keep all other rows. It can be empty. Of several tables,
-    /// --tables names the one that changes
+    /// Treat the input as upserts: add or replace its rows, and keep all others. The input can be
+    /// empty. If the dataset has several tables, name the one to update with --tables
     #[arg(long)]
     changes: bool,
-    /// With --changes, delete the features with these ids: CSV or Parquet with the key, or a text with one id in each
-    /// line. Repeat it for several files. With it, standard input is read only if a file is -
+    /// With --changes, delete the features whose ids are in this file: CSV or Parquet with the id
+    /// columns, or text with one id per line. Can be repeated. Standard input is then read only if
+    /// you give - as a file
     #[arg(long, value_name = "IDS", requires = "changes")]
     pub(crate) deleted: Vec<PathBuf>,
-    /// Refuse the push unless this is the number of the latest release; 0 for none
+    /// Refuse the push unless the latest release has this number. Give 0 if there must be no
+    /// release yet
     #[arg(long, value_name = "N")]
     parent: Option<u64>,
-    /// Refuse the push unless the release then has this number of features, in all tables together
+    /// Refuse the push unless the new release has this number of features, in all tables together
     #[arg(long, value_name = "N")]
     expect_features: Option<u64>,
 }

@@ -26,10 +26,11 @@ pub(crate) const KAFKA_PROPERTIES: &str = "GEOCLAIM_KAFKA_PROPERTIES";
 #[derive(Clone, Debug, Args)]
 #[command(next_help_heading = "Topic and store")]
 pub(crate) struct ConnectionArgs {
-    /// Directory for the topic and the store, instead of Kafka and an object store. For one machine
+    /// Keep the topic and the store in this directory, instead of Kafka and an object store. Works
+    /// on one machine only
     #[arg(long, value_name = "DIR", env = "GEOCLAIM_LOCAL")]
     local: Option<PathBuf>,
-    /// Addresses of the Kafka brokers: HOST:PORT[,HOST:PORT…]
+    /// Kafka brokers: HOST:PORT[,HOST:PORT…]
     #[arg(long, env = "GEOCLAIM_BROKERS")]
     brokers: Option<String>,
     /// Topic of the envelopes [default with --local: features]
@@ -44,10 +45,10 @@ pub(crate) struct ConnectionArgs {
         value_name = "URL"
     )]
     store: Option<String>,
-    /// File with properties of librdkafka, such as those for TLS and SASL. One NAME=VALUE per line
+    /// File with librdkafka properties, such as those for TLS and SASL: one NAME=VALUE per line
     #[arg(long, value_name = "FILE", env = "GEOCLAIM_KAFKA_CONFIG")]
     kafka_config: Option<PathBuf>,
-    /// Set a property of librdkafka. Write passwords into the file of --kafka-config, or into
+    /// Set a librdkafka property. Passwords belong in the --kafka-config file, or in
     /// GEOCLAIM_KAFKA_PROPERTIES
     #[arg(short = 'X', long = "kafka-property", value_name = "NAME=VALUE")]
     properties: Vec<Property>,

@@ -27,43 +27,44 @@ use crate::failure::Failure;
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Input")]
 pub(crate) struct InputArgs {
-    /// Files, or - for standard input: GeoJSON or CSV, also with gzip, zstd or ZIP; GeoPackage; GeoParquet,
-    /// also a directory or s3://BUCKET/FOLDER/*.parquet; with GDAL also Shapefile and FlatGeobuf; the
-    /// web address of such a file, or of a layer of an ArcGIS FeatureServer or MapServer; or a PostGIS
-    /// database, postgres://USER@HOST/DATABASE. --input-layer chooses one of several layers or tables
+    /// Input files or their URLs, or - for standard input. The formats are GeoJSON and CSV (also in
+    /// gzip, zstd or ZIP), GeoPackage, GeoParquet (also a directory, or
+    /// s3://BUCKET/FOLDER/*.parquet), and with GDAL, Shapefile and FlatGeobuf. The input can also
+    /// be the URL of an ArcGIS FeatureServer or MapServer layer, or PostGIS:
+    /// postgres://USER@HOST/DATABASE
     #[arg(value_name = "FILE", help_heading = None::<&'static str>)]
     pub(crate) files: Vec<PathBuf>,
-    /// Layer to read of a file or an ArcGIS service that has several, or SCHEMA.TABLE of a database
+    /// Layer to read if the file or ArcGIS service has several, or SCHEMA.TABLE of a database
     #[arg(long, value_name = "NAME", visible_alias = "layer")]
     input_layer: Option<String>,
-    /// Query whose rows are read from a database, instead of a table
+    /// Read the result of this query from the database, instead of a table
     #[arg(long, value_name = "QUERY")]
     sql: Option<String>,
-    /// Keep only these properties, and those with the ids, the version and the event time
-    #[arg(long, value_name = "NAME,...", value_delimiter = ',')]
+    /// Keep only these properties, and those that hold the id, the version and the event time
+    #[arg(long, value_name = "NAME,…", value_delimiter = ',')]
     columns: Vec<String>,
     /// Leave out these properties
-    #[arg(long, value_name = "NAME,...", value_delimiter = ',')]
+    #[arg(long, value_name = "NAME,…", value_delimiter = ',')]
     drop_columns: Vec<String>,
-    /// Columns of a CSV file with longitude and latitude, or the one with WKT; of a database, the one with
-    /// the geometries [default: by their names; the first]
+    /// Longitude and latitude columns of a CSV file, or its WKT column; or the geometry column of a
+    /// database table [default: in CSV, detected by name; in a database, the first]
     #[arg(long, value_name = "LON,LAT|NAME", value_delimiter = ',')]
     geometry_columns: Vec<String>,
-    /// Encoding of CSV, GeoJSON or a Shapefile, such as windows-1252 [default: the one that a file names, or
-    /// else UTF-8]
+    /// Character encoding of CSV, GeoJSON or a Shapefile, such as windows-1252 [default: the one
+    /// that the file declares, or else UTF-8]
     #[arg(long, value_name = "NAME")]
     input_encoding: Option<String>,
-    /// Decimal mark of the numbers in a CSV file. With it, separators of thousands are read too [default: the
-    /// one that the file shows]
+    /// Decimal mark of the numbers in a CSV file. If you give it, thousands separators are accepted
+    /// too [default: detected from the file]
     #[arg(long, value_enum, value_name = "MARK")]
     decimal_mark: Option<DecimalMark>,
     /// Columns of a CSV file that stay text although they look like numbers, such as postcodes
     #[arg(long, value_name = "NAME,…", value_delimiter = ',')]
     text_columns: Vec<String>,
-    /// Region of a bucket with input files [default: the one that its server names]
+    /// Region of the S3 bucket with the input files [default: the one that its server reports]
     #[arg(long, value_name = "NAME")]
     input_region: Option<String>,
-    /// S3 server of a public bucket with input files [default: that of the store]
+    /// S3 endpoint of a public bucket with input files [default: that of the store]
     #[arg(long, value_name = "URL")]
     input_endpoint: Option<String>,
     /// Part of the input that becomes one event
@@ -78,33 +79,32 @@ pub(crate) struct InputArgs {
     #[arg(long, value_name = "NAME", conflicts_with = "id", action = clap::ArgAction::Set)]
     id_property: Vec<String>,
     /// Columns that together identify a feature. Their values are joined by slashes
-    #[arg(long, value_name = "NAME,...", value_delimiter = ',', conflicts_with_all = ["id", "id_property"])]
+    #[arg(long, value_name = "NAME,…", value_delimiter = ',', conflicts_with_all = ["id", "id_property"])]
     id_columns: Vec<String>,
-    /// Source of a feature's id [default: member]
+    /// Where the id of a feature comes from [default: member]
     #[arg(long, value_enum, value_name = "RULE")]
     id: Option<IdRule>,
     /// Reject rings that are not closed or have fewer than four positions, and lines with one
     /// position
     #[arg(long)]
     strict: bool,
-    /// Ignore the reference system that a file names. The coordinates are then in that of --crs, or
-    /// longitude and latitude
+    /// Ignore the CRS that the input declares, and use that of --crs, or else WGS 84
     #[arg(long)]
     ignore_crs: bool,
-    /// Reference system of the coordinates [default: the one that a file names, or else WGS 84]
+    /// Coordinate reference system (CRS) of the input [default: the one that it declares, or else
+    /// WGS 84]
     #[arg(long, value_name = "EPSG:n", value_parser = parse_any_crs)]
     crs: Option<BodyCrs>,
-    /// Meaning of an edge that spans more than 180 degrees of longitude
+    /// How to interpret an edge that spans more than 180 degrees of longitude
     #[arg(long, value_enum, default_value = "suspect", value_name = "HOW")]
     long_edges: LongEdges,
-    /// Size of the largest body. A larger one is rejected
+    /// Reject a feature whose body is larger than this
     #[arg(long, value_name = "BYTES", default_value_t = ByteSize(limits::BODY_BYTES))]
     pub(crate) max_body: ByteSize,
-    /// Size of the largest download from a URL, without its compression
-    /// [default: 10GB]
+    /// Maximum size of a download from a URL, after decompression [default: 10GB]
     #[arg(long, value_name = "BYTES")]
     max_download: Option<ByteSize>,
-    /// Take the answer of a URL as the whole table, although it shows a sign of further pages
+    /// Accept the response from a URL as the whole table, even if it looks like one page of several
     #[arg(long)]
     accept_page: bool,
     #[command(flatten)]

@@ -45,15 +45,16 @@ impl<T> Given for T {}
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum ReportFormat {
-    /// Text: an answer on standard output, a summary of work on standard error
+    /// Answers go to standard output, and summaries of work to standard error
     Text,
-    /// JSON on standard output, also for a failure: one object on each line, and with a copy one for each layer
+    /// One JSON object per line on standard output, also after a failure. A copy gets one object
+    /// per layer
     Json,
 }
 
 #[derive(Clone, Debug, Args)]
 pub(crate) struct ReportArgs {
-    /// Format of the report at the end
+    /// Format of the final report
     #[arg(
         long,
         value_enum,
@@ -131,7 +132,8 @@ impl InlineLimitArgs {
 #[derive(Clone, Debug, Args)]
 #[group(skip)]
 pub(crate) struct SpoolArgs {
-    /// Directory for temporary files of large bodies and of sorting [default: TMPDIR, or /var/tmp]
+    /// Directory for temporary files, which hold large bodies and data being sorted [default:
+    /// TMPDIR, or /var/tmp]
     #[arg(long, value_name = "DIR", env = "GEOCLAIM_SPOOL")]
     spool: Option<PathBuf>,
 }

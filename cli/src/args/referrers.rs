@@ -12,16 +12,16 @@ use super::{DeadLetterArgs, time};
 pub(crate) struct ReferrerArgs {
     #[command(flatten)]
     pub(crate) dead_letters: DeadLetterArgs,
-    /// Another topic with envelopes of this store, for example of another publisher or of a kafka:
-    /// sink. Its dead letters in TOPIC.dead-letters are read, too
+    /// Another topic whose envelopes refer to this store, such as that of another publisher or of a
+    /// kafka: sink. Its dead letters in TOPIC.dead-letters are read, too
     #[arg(long, value_name = "TOPIC")]
     also_topic: Vec<String>,
     /// File with envelopes that may be sent again, one JSON object per line, as written by inspect
     /// --json
     #[arg(long, value_name = "FILE")]
     archive: Vec<PathBuf>,
-    /// Age at which the bucket deletes bodies automatically, such as 90d, or never. Needed if the
-    /// store does not report it (S3 does)
+    /// Age at which the bucket's lifecycle rule deletes bodies, such as 90d, or never. Needed if
+    /// the store does not report it (S3 does)
     #[arg(long, value_name = "TIME", value_parser = lifecycle)]
     body_lifecycle: Option<Lifecycle>,
 }

@@ -8,16 +8,19 @@ use super::Given as _;
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Settings that the dataset remembers")]
 pub(crate) struct DatasetSettingArgs {
-    /// Give the dataset a web page in the store, and put it on the page and the list of the store
+    /// Write a static web page for the dataset into the store, and add the dataset to the store's
+    /// index page and list
     #[arg(long)]
     pages: bool,
-    /// Remove that page, and the dataset from that list
+    /// Remove the dataset's web page, and its entry in the store's index page and list
     #[arg(long, conflicts_with = "pages")]
     no_pages: bool,
-    /// Offer the last two releases as plain files: parquet for a GeoParquet file of each table, gpkg for one GeoPackage, or none
+    /// Also store the last two releases as files to download: parquet for one GeoParquet file per
+    /// table, gpkg for one GeoPackage, or none
     #[arg(long, value_name = "FORMAT", alias = "downloads")]
     download: Option<DownloadFormat>,
-    /// Releases that a sweep keeps: forever, their number, or a time such as 90d, 6mo or 2y, which keeps at least two [default: 30d]
+    /// How much history a sweep keeps: forever, a number of releases, or a duration such as 90d,
+    /// 6mo or 2y. A duration keeps at least two releases [default: 30d]
     #[arg(long, value_name = "N|TIME|forever")]
     keep_releases: Option<KeepReleases>,
 }

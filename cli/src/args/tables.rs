@@ -21,19 +21,22 @@ pub(crate) fn for_datasets(option: Arg) -> Arg {
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Several tables")]
 pub(crate) struct PushTableArgs {
-    /// Release all tables of the input. The dataset remembers their names; with --allow-schema-change, it follows a renaming
+    /// Release all tables of the input. The dataset remembers their names, so a later table needs
+    /// --add-tables. With --allow-schema-change, this also follows a renamed table
     #[arg(long, conflicts_with = "tables")]
     all_tables: bool,
     /// Release these tables. Later pushes remember them
     #[arg(long, value_name = "NAME,…", value_delimiter = ',', alias = "table")]
     tables: Option<Vec<String>>,
-    /// Release these tables beside those that the dataset has
+    /// Add these tables to those that the dataset already has
     #[arg(long, value_name = "NAME,…", value_delimiter = ',')]
     add_tables: Vec<String>,
-    /// Source of the ids of one table: member, index or content. Unlike --id, it replaces the one that the table remembers
+    /// Id rule of one table, as for --id: member, index or content. Unlike --id, it replaces the
+    /// rule that the table remembers
     #[arg(long, value_name = "TABLE=RULE", value_parser = parse_table_id)]
     table_id: Vec<(String, IdRule)>,
-    /// Schema of a database that has the tables [default: that of the release before, or the only one with tables]
+    /// Database schema that contains the tables [default: that of the previous release, or the only
+    /// one with tables]
     #[arg(long, value_name = "NAME")]
     pub(crate) input_schema: Option<String>,
 }
@@ -60,24 +63,27 @@ impl PushTableArgs {
 }
 
 #[derive(Debug, Args)]
-#[command(next_help_heading = "Descriptions")]
+#[command(next_help_heading = "Metadata")]
 pub(crate) struct DescribeArgs {
-    /// Also release the titles, licence, aliases, comments, coded values and QGIS styles of the source. Later pushes remember it
+    /// Also release the source's metadata: titles, licence, aliases, comments, coded values and
+    /// QGIS styles. Later pushes remember it
     #[arg(long)]
     describe: bool,
-    /// Release no descriptions any more, also none of the options below
+    /// Stop releasing metadata, including that of --title, --description, --licence and
+    /// --attribution
     #[arg(long, conflicts_with = "describe")]
     no_describe: bool,
-    /// Title of the dataset, instead of that of the source. Later pushes remember it and the options below; an empty text forgets one
+    /// Title of the dataset, instead of that of the source. Later pushes remember it, as they do
+    /// --description, --licence and --attribution. An empty text resets each of them
     #[arg(long, value_name = "TEXT")]
     title: Option<String>,
-    /// Text that says what the dataset is
+    /// Description of the dataset
     #[arg(long, value_name = "TEXT")]
     description: Option<String>,
     /// Licence of all tables
     #[arg(long, value_name = "TEXT", alias = "license")]
     licence: Option<String>,
-    /// Whom the users of the tables must credit
+    /// Attribution of all tables: whom their users must credit
     #[arg(long, value_name = "TEXT")]
     attribution: Option<String>,
 }

@@ -65,8 +65,8 @@ pub(crate) fn parse_time(text: &str) -> Result<Timestamp, String> {
 #[derive(Clone, Copy, Debug, Args)]
 #[group(skip)]
 pub(crate) struct PublishDeadlineArgs {
-    /// Maximum time from the check that a body is stored to the broker's acknowledgement. After
-    /// that, the publisher checks the body again
+    /// Maximum time between a publisher's check that a body is stored and the broker's
+    /// acknowledgement of its envelope. After that, the publisher checks the body again
     #[arg(long, value_name = "TIME", value_parser = duration, default_value = usual(|timing| timing.publish_deadline), env = "GEOCLAIM_PUBLISH_DEADLINE")]
     pub(crate) publish_deadline: Duration,
 }
@@ -80,7 +80,7 @@ pub(crate) struct TimingArgs {
     /// Allowance for clock differences, and for brokers that delete records late
     #[arg(long, value_name = "TIME", value_parser = duration, default_value = usual(|timing| timing.margin))]
     margin: Duration,
-    /// Minimum time between planning a deletion and deleting
+    /// Minimum time between the sweep that plans a deletion and the one that carries it out
     #[arg(long, value_name = "TIME", value_parser = duration, default_value = usual(|timing| timing.grace_period))]
     grace: Duration,
     /// Minimum age of a body that another publisher wrote, before a publisher relies on it

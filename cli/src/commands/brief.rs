@@ -12,19 +12,19 @@ const SHARED: [&str; 19] = [
     "aoi: Areas: WEST,SOUTH,EAST,NORTH, WKT or a file",
     "local: Directory instead of Kafka and a store",
     "brokers: Kafka brokers, HOST:PORT",
-    "topic: Name of the dataset, or of its topic",
+    "topic: Name of the topic",
     "store: Store of large features, such as s3://BUCKET",
     "sink: FILE.gpkg, postgres://…, kafka:TOPIC, stdout:",
     "layer: Layer or table in the sink",
     "group: Consumer group; one for each copy",
-    "clip: Keep only the part inside the areas",
+    "clip: Clip the features to the areas",
     "id_property: Property that identifies a feature",
-    "crs: Reference system, if the file names none",
+    "crs: CRS of the input, if it declares none",
     "input_layer: Layer of a file that has several",
     "dead_letter_topic: Topic of the dead letters",
     "filter: Only features that match, such as \"area > 100\"",
     "columns: Only these columns",
-    "to_crs: Reference system, such as EPSG:2056",
+    "to_crs: CRS to transform to, such as EPSG:2056",
     "report: text or json",
     "delete: Delete; otherwise only list",
 ];
@@ -36,24 +36,24 @@ const COMMANDS: [Brief; 26] = [
     ]),
     ("push", "Make a table the next release of a dataset", &[
         "files", "store: Directory or bucket of the dataset", "topic: Name of the dataset", "id_property",
-        "all_tables: Take all tables of the input", "describe: Also take licence, coded values and styles",
+        "all_tables: Take all tables of the input", "describe: Include metadata and QGIS styles",
         "message: Text that describes the release", "max_delete: Refuse more deletions [default: 50%]", "max_change: Refuse more changes",
         "allow_schema_change: Accept a lost or retyped column", "dry_run: Only count the changes",
         "pages: Give the dataset a web page",
     ]),
-    ("pull", "Make a copy equal to the latest release, in your areas", &[
-        "copy: FILE.gpkg or postgres://…", "store: Directory, bucket or https://… of the dataset", "topic: Name, or ADDRESS: STORE/releases/NAME/",
-        "aoi", "tables: Only these tables", "filter", "columns", "to_crs", "layer", "clip", "follow: Keep running",
+    ("pull", "Create or update a copy of a dataset, in your areas", &[
+        "copy: FILE.gpkg or postgres://…", "store: Directory, bucket or https://… of the dataset", "topic: Name, or URL: STORE/releases/NAME/",
+        "aoi", "tables: Only these tables", "filter", "columns", "to_crs", "layer", "clip", "follow: Keep pulling each new release",
     ]),
     ("status", "Describe a store, a dataset with its releases, or a copy", &[
-        "store: Directory, bucket or https://… of the datasets", "topic: Name, or ADDRESS: STORE/releases/NAME/", "copy: Describe this copy", "local", "brokers", "report",
+        "store: Directory, bucket or https://… of the datasets", "topic: Name, or URL: STORE/releases/NAME/", "copy: Describe this copy", "local", "brokers", "report",
     ]),
     ("diff", "Show the changes between releases, or of the next pull", &[
         "from: Old release: a number or a date; or a pulled copy", "to: New release [default: the latest]", "since: From this release to the latest; 0 for all", "all: List all changes, not only the first 10", "output: FILE.csv, .geojson, .parquet, or a map: .html",
-        "store: Directory, bucket or https://… of the dataset", "topic: Name, or ADDRESS: STORE/releases/NAME/", "local", "aoi", "filter", "columns",
+        "store: Directory, bucket or https://… of the dataset", "topic: Name, or URL: STORE/releases/NAME/", "local", "aoi", "filter", "columns",
     ]),
     ("log", "List the versions of one feature", &[
-        "feature: Id of the feature", "store: Directory, bucket or https://… of the dataset", "topic: Name, or ADDRESS: STORE/releases/NAME/", "local",
+        "feature: Id of the feature", "store: Directory, bucket or https://… of the dataset", "topic: Name, or URL: STORE/releases/NAME/", "local",
         "tables: Look only in these tables", "columns: Show only changes of these columns", "report",
     ]),
     ("rollback", "Make an earlier release the latest again", &[
@@ -70,15 +70,15 @@ const COMMANDS: [Brief; 26] = [
         "until_end: Stop at the end of the topic",
     ]),
     ("verify", "Check that a copy is complete and current", &[
-        "copy: FILE.gpkg or postgres://…", "aoi", "sink: The copy, as for consume", "layer", "group", "clip", "local", "brokers", "topic: Name, or ADDRESS: STORE/releases/NAME/", "store",
-        "repair: Make the copy equal",
+        "copy: FILE.gpkg or postgres://…", "aoi", "sink: The copy, as for consume", "layer", "group", "clip", "local", "brokers", "topic: Name, or URL: STORE/releases/NAME/", "store",
+        "repair: Repair what differs",
     ]),
     ("export", "Write the features of a region to a file", &[
         "file: FILE.gpkg, FILE.parquet or FILE.geojson", "aoi", "filter", "columns", "to_crs", "clip", "local", "brokers",
-        "topic: Name, or ADDRESS: STORE/releases/NAME/", "store",
+        "topic: Name, or URL: STORE/releases/NAME/", "store: Directory, bucket or https://…",
     ]),
     ("watch", "Show the events of a topic on a live map", &[
-        "aoi", "group: Consumer group whose progress is shown", "listen: Address of the page",
+        "aoi", "group: Consumer group whose progress is shown", "listen: Port of the map [default: 8765]",
         "local", "brokers", "topic", "store",
     ]),
     ("plan", "Estimate how much each area would download", &[
@@ -89,7 +89,7 @@ const COMMANDS: [Brief; 26] = [
         "resolve: Download and verify the bodies", "limit: Stop after this many", "json: Print JSON",
         "local", "brokers", "topic", "store",
     ]),
-    ("extent", "Print the box and size of each feature", &["files", "id_property", "crs", "input_layer"]),
+    ("extent", "Print the bounding box and size of each feature", &["files", "id_property", "crs", "input_layer"]),
     ("schema", "Print the columns and types of an input", &["files", "input_layer", "sql: Query for a database", "report"]),
     ("owners", "List who has rows in a layer, or remove one owner", &[
         "sink: FILE.gpkg or postgres://…", "layer", "remove: Remove this owner with its rows", "json: Print JSON",
@@ -97,7 +97,7 @@ const COMMANDS: [Brief; 26] = [
     ("snapshot", "Write the state of a topic to the store", &[
         "if_due: Only if enough has changed", "local", "brokers", "topic", "store",
     ]),
-    ("sweep", "Free the releases, records and bodies that nothing needs", &[
+    ("sweep", "Delete the releases, records and bodies that nothing needs", &[
         "delete: Delete; otherwise only plan", "keep_events: How long records stay", "keep_releases: How many releases stay, or how long",
         "also_topic: Another topic that refers to the store", "dead_letter_topic", "brokers", "topic", "store: Directory or bucket",
     ]),
@@ -106,15 +106,15 @@ const COMMANDS: [Brief; 26] = [
         "feature: Only those of this feature", "since: Only those after this time",
         "dead_letter_topic", "brokers", "topic", "store",
     ]),
-    ("audit", "Check that topics, store and settings fit together", &[
-        "all: Check every body", "repair: Repair what can be repaired", "dead_letter_topic", "brokers", "topic", "store",
+    ("audit", "Check that topics, store and settings are consistent", &[
+        "all: Check every body", "repair: Mark damaged bodies for replacement", "dead_letter_topic", "brokers", "topic", "store",
     ]),
     ("janitor", "Clean up after interrupted writes to a store", &[
         "delete", "older_than: Only files older than this", "store",
     ]),
     ("load", "Measure consumers with synthetic features", &[
         "rate: Events per second, or max", "duration: How long to publish", "regions: Number of regional copies",
-        "check: Check the result", "plot: Draw the delays into this SVG file", "sink", "local", "brokers", "store",
+        "check: Check the result", "plot: Plot rates and latencies as SVG", "sink: FILE.gpkg or postgres://…", "local", "brokers", "store",
     ]),
     ("url", "Print a temporary URL for a stored body", &["expires: How long the URL works", "store"]),
     ("config", "Check the settings file geoclaim.toml", &[]),

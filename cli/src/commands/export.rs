@@ -23,19 +23,21 @@ pub(crate) struct ExportArgs {
     file: PathBuf,
     #[command(flatten)]
     selection: SelectionArgs,
-    /// Reference system of the file: EPSG:N, or source for that of the dataset [default: source for a GeoPackage, otherwise EPSG:4326]
+    /// CRS of the file: EPSG:N, or source for the dataset's own [default: source for a GeoPackage,
+    /// otherwise EPSG:4326]
     #[arg(long, value_name = "CRS")]
     to_crs: Option<TargetCrs>,
-    /// Kept release to write: a number, or a date for the last release up to the end of that day in UTC [default: latest]
+    /// Release to export: a number, or a date for the last release up to the end of that day in UTC
+    /// [default: latest]
     #[arg(long, value_name = "N|DATE|latest")]
     release: Option<ReleaseChoice>,
-    /// Write only the part of each feature that lies in the areas
+    /// Clip each feature to the areas
     #[arg(long, env = "GEOCLAIM_CLIP")]
     clip: bool,
     /// Maximum size of all records and bodies in memory
     #[arg(long, value_name = "BYTES", env = "GEOCLAIM_MEMORY_BUDGET", default_value_t = ByteSize(limits::CONSUME_IN_FLIGHT_BYTES))]
     memory_budget: ByteSize,
-    /// Size of the largest body that is fetched
+    /// Maximum size of a body to download
     #[arg(long, value_name = "BYTES", default_value_t = ByteSize(limits::BODY_BYTES))]
     max_body: ByteSize,
     #[command(flatten)]

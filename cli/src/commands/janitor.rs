@@ -23,7 +23,7 @@ pub(crate) struct JanitorArgs {
     #[arg(long, value_name = "TIME", value_parser = time::duration, default_value = "1d")]
     older_than: Duration,
     /// Also delete leases of clipped copies that are older than this, such as 30d. Must be longer
-    /// than the topic keeps a record [default: leases are kept]
+    /// than the topic's retention [default: leases are kept]
     #[arg(long, value_name = "TIME", value_parser = time::duration)]
     leases_older_than: Option<Duration>,
     #[command(flatten)]

@@ -35,7 +35,8 @@ pub(crate) struct FeatureLogArgs {
     /// Look only in these tables [default: each table that has the id]
     #[arg(long, alias = "table", value_name = "NAME,…", value_delimiter = ',')]
     tables: Option<Vec<String>>,
-    /// Show only changes of these columns and of the geometry. With several tables, each is TABLE.COLUMN
+    /// Show only changes of these columns and of the geometry. With several tables, write
+    /// TABLE.COLUMN
     #[arg(long, value_name = "NAME,…", value_delimiter = ',')]
     columns: Option<Vec<String>>,
     #[command(flatten)]

@@ -45,24 +45,24 @@ pub(crate) enum Command {
     /// Show on a map which features a consumer would download, from sample data or your own files
     #[command(after_help = examples::DEMO)]
     Demo(demo::DemoArgs),
-    /// Make a whole table the next release of a dataset: all of it, or nothing
+    /// Make one or more tables the next release of a dataset, atomically
     #[command(after_help = examples::PUSH, mut_args(push::of_dataset))]
     Push(push::PushArgs),
-    /// Make a GeoPackage or PostGIS table equal to the latest release, within your areas
+    /// Create or update a copy of a dataset in a GeoPackage or in PostGIS, within your areas
     #[command(after_help = examples::PULL, mut_args(for_datasets), mut_args(address::described))]
-    #[command(override_usage = "geoclaim pull [OPTIONS] [ADDRESS] <COPY>")]
+    #[command(override_usage = "geoclaim pull [OPTIONS] [URL] <COPY>")]
     Pull(pull::PullArgs),
     /// Describe the datasets of a store, one dataset with its releases, or the layers of a copy
     #[command(after_help = examples::STATUS, mut_args(push::naming_dataset), mut_args(address::described))]
-    #[command(override_usage = "geoclaim status [OPTIONS] [ADDRESS | COPY]")]
+    #[command(override_usage = "geoclaim status [OPTIONS] [URL | COPY]")]
     Status(status::StatusArgs),
     /// Show what has changed between two releases, or what the next pull will change in a copy
     #[command(after_help = examples::DIFF, mut_args(push::naming_dataset), mut_args(diff::naming_sources), mut_args(address::described))]
-    #[command(override_usage = "geoclaim diff [OPTIONS] [ADDRESS] [FROM | COPY] [TO]")]
+    #[command(override_usage = "geoclaim diff [OPTIONS] [URL] [FROM | COPY] [TO]")]
     Diff(diff::DiffArgs),
     /// List the versions of one feature, with its old and new values
     #[command(after_help = examples::LOG, mut_args(push::naming_dataset), mut_args(diff::naming_sources), mut_args(address::described))]
-    #[command(override_usage = "geoclaim log [OPTIONS] [ADDRESS] <ID>")]
+    #[command(override_usage = "geoclaim log [OPTIONS] [URL] <ID>")]
     Log(log::FeatureLogArgs),
     /// Make a new release with the features and the schema of an earlier one
     #[command(after_help = examples::ROLLBACK, mut_args(push::of_dataset))]
@@ -73,13 +73,14 @@ pub(crate) enum Command {
     /// Apply the events of your areas of interest to a GeoPackage, a database or another sink
     #[command(after_help = examples::CONSUME)]
     Consume(consume::ConsumeArgs),
-    /// Check that a regional copy is complete and current, or that a dataset is sound, and with --repair, make it so
+    /// Check that a copy is complete and current, or that a dataset's files are intact, and with
+    /// --repair, repair them
     #[command(after_help = examples::VERIFY, mut_args(consume::verify::without_effect), mut_args(address::described))]
-    #[command(override_usage = "geoclaim verify [OPTIONS] [ADDRESS] [COPY]")]
+    #[command(override_usage = "geoclaim verify [OPTIONS] [URL] [COPY]")]
     Verify(consume::verify::VerifyArgs),
-    /// Write the features that a region has now to a GeoPackage, GeoParquet or GeoJSON file
+    /// Write the features of a dataset or a stream to a GeoPackage, GeoParquet or GeoJSON file
     #[command(after_help = examples::EXPORT, mut_args(push::naming_dataset), mut_args(diff::naming_sources), mut_args(address::described))]
-    #[command(override_usage = "geoclaim export [OPTIONS] [ADDRESS] <FILE>")]
+    #[command(override_usage = "geoclaim export [OPTIONS] [URL] <FILE>")]
     Export(export::ExportArgs),
     /// Show the envelopes of a topic on a live map, in a browser
     #[command(after_help = examples::WATCH)]
@@ -93,24 +94,26 @@ pub(crate) enum Command {
     /// Print the bounding box, vertex count and size of each feature, one JSON line each
     #[command(after_help = examples::EXTENT)]
     Extent(extent::ExtentArgs),
-    /// Print the columns of an input with their types, its id column, its geometry type and its reference system
+    /// Print the columns of an input with their types, its id column, its geometry type and its CRS
     #[command(after_help = examples::SCHEMA)]
     Schema(schema::SchemaArgs),
     /// List the consumers and topics that have rows in a layer, and with --remove, remove one
     #[command(after_help = examples::OWNERS)]
     Owners(owners::OwnersArgs),
-    /// Write the current state of a topic to the store. An older topic keeps a state from then on
+    /// Save the state of a topic as a snapshot in the store. A topic that kept no state keeps one
+    /// from then on
     #[command(after_help = examples::SNAPSHOT)]
     Snapshot(snapshot::SnapshotArgs),
     /// Find the releases, records, snapshots and bodies that nothing needs, and with --delete, delete them
     #[command(after_help = examples::SWEEP, mut_arg("topic", |topic| topic.visible_alias("dataset")), mut_arg("spool", |spool| {
-        spool.help("Directory for temporary lists: 57 bytes per body and 17 per reference [default: TMPDIR, or /var/tmp]")
+        spool.help("Directory for temporary files, which need 57 bytes per body and 17 per reference [default: TMPDIR, or /var/tmp]")
     }))]
     Sweep(sweep::SweepArgs),
     /// List dead letters, and with --send, send their records again
     #[command(after_help = examples::REDRIVE, mut_args(without_local))]
     Redrive(redrive::RedriveArgs),
-    /// Check that topics, bucket, ledger and limits fit together, and that the oldest bodies exist
+    /// Check that the retention and size limits of topics, bucket and ledger are consistent, and
+    /// that the oldest bodies exist
     #[command(after_help = examples::AUDIT, mut_args(without_local))]
     Audit(audit::AuditArgs),
     /// List files that interrupted writes left in a store, and with --delete, delete them

@@ -24,8 +24,8 @@ pub(crate) struct OwnersArgs {
     /// Layer of a GeoPackage, or TABLE or SCHEMA.TABLE of PostGIS [default: features]
     #[arg(long, value_name = "NAME", env = "GEOCLAIM_LAYER")]
     layer: Option<String>,
-    /// Remove this owner with all its rows: its id, or its consumer name if no other has that. Stop
-    /// its consumer first
+    /// Remove this owner and all its rows. Give its id, or its consumer name if that is unique.
+    /// Stop its consumer first
     #[arg(long, value_name = "OWNER")]
     remove: Option<String>,
     /// Print the result as JSON, like --report json

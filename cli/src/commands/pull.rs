@@ -30,10 +30,12 @@ const OF_PULLING: [&str; 6] = [
 
 #[derive(Debug, Args)]
 pub(crate) struct PullArgs {
-    /// Copy to create or update: FILE.gpkg, or postgres://USER@HOST/DATABASE (password in PGPASSWORD). It remembers the options below
+    /// Copy to create or update: FILE.gpkg, or postgres://USER@HOST/DATABASE (password in
+    /// PGPASSWORD). It remembers its source and its selection, so later pulls need no options
     #[arg(value_name = "COPY")]
     copy: SinkUrl,
-    /// Store of the dataset: a directory, s3://BUCKET/PREFIX, gs://…, az://… or https://HOST/FOLDER. A web server gets its password from ~/.netrc
+    /// Store of the dataset: a directory, s3://BUCKET/PREFIX, gs://…, az://… or
+    /// https://HOST/FOLDER. The password for a web server comes from ~/.netrc
     #[arg(
         long,
         env = "GEOCLAIM_STORE",
@@ -41,7 +43,7 @@ pub(crate) struct PullArgs {
         value_name = "URL"
     )]
     store: Option<String>,
-    /// Directory of push --local, instead of --store
+    /// Directory that push --local has written to, instead of --store
     #[arg(long, value_name = "DIR", env = "GEOCLAIM_LOCAL")]
     local: Option<PathBuf>,
     /// Name of the dataset [default: the only one in the store]
@@ -52,52 +54,58 @@ pub(crate) struct PullArgs {
     layer: Option<String>,
     #[command(flatten)]
     selection: SelectionArgs,
-    /// Forget the areas, the filters, the columns and the choice of tables that the copy has, apart from those that are given now
+    /// Reset the selection that the copy remembers: its areas, filters, columns and tables. Those
+    /// in this command still apply
     #[arg(long)]
     all: bool,
-    /// Take all tables again
+    /// Take all tables again, after an earlier --tables
     #[arg(long, conflicts_with = "tables")]
     all_tables: bool,
-    /// Give the layers the source's name of the geometry column, and its widths of text
+    /// Keep the source's name for the geometry column, and the widths of its text columns
     #[arg(long)]
     like_source: bool,
-    /// Name the geometry column geom again, and declare no widths
+    /// Undo --like-source: the geometry column is geom, and text columns have no width
     #[arg(long, conflicts_with = "like_source")]
     no_like_source: bool,
-    /// Reference system of the table: EPSG:N, or source for that of the dataset [default: source]
+    /// CRS of the copy: EPSG:N, or source for the dataset's own [default: source]
     #[arg(long, value_name = "CRS")]
     to_crs: Option<TargetCrs>,
-    /// Keep only the part of each feature that lies in the areas. Of large features, only that part is downloaded
+    /// Clip each feature to the areas. For a large feature, only the part in the areas is
+    /// downloaded
     #[arg(long, env = "GEOCLAIM_CLIP")]
     clip: bool,
-    /// Keep whole features again
+    /// Undo --clip, and keep whole features
     #[arg(long)]
     no_clip: bool,
-    /// Release to pull: a number, or a date for the last release up to the end of that day in UTC. The copy stays at it until it is told latest. latest also goes back, after a restore of the store
+    /// Pin the copy to this release: a number, or a date for the last release up to the end of that
+    /// day in UTC. latest unpins it, and also takes it back to an older release if the store was
+    /// restored from a backup
     #[arg(long, value_name = "N|DATE|latest")]
     release: Option<ReleaseChoice>,
-    /// Let the layer follow another dataset than so far
+    /// Switch the layer to another dataset, or to one that was recreated
     #[arg(long)]
     replace: bool,
-    /// Instead of pulling, list the values of your own columns that the copy keeps for features that have left; --layer and --dataset limit them
+    /// Instead of pulling, list the values that were saved from your own columns when their rows
+    /// were removed. --layer and --dataset restrict the list
     #[arg(long, conflicts_with_all = OF_PULLING)]
     list_set_aside: bool,
     /// Instead of pulling, delete the values that --list-set-aside shows
     #[arg(long, conflicts_with_all = OF_PULLING, conflicts_with = "list_set_aside")]
     purge_set_aside: bool,
-    /// Exit with 1 if a GeoPackage is not whole without its write-ahead log, as while another program reads it
+    /// Exit with 1 if changes remain in the write-ahead log of the GeoPackage, as happens while
+    /// another program reads it. The .gpkg file alone then lacks them
     #[arg(long, conflicts_with = "follow")]
     require_whole_file: bool,
     /// Keep running, and pull each new release
     #[arg(long)]
     follow: bool,
-    /// With --follow, the pause between two looks at the source
+    /// With --follow, the time between two checks for a new release
     #[arg(long, value_name = "TIME", value_parser = time::duration_in_seconds, default_value = "10s")]
     interval: Duration,
     /// Maximum size of all bodies in memory
     #[arg(long, value_name = "BYTES", env = "GEOCLAIM_MEMORY_BUDGET", default_value_t = ByteSize(limits::CONSUME_IN_FLIGHT_BYTES))]
     memory_budget: ByteSize,
-    /// Size of the largest body that is fetched
+    /// Maximum size of a body to download
     #[arg(long, value_name = "BYTES", default_value_t = ByteSize(limits::BODY_BYTES))]
     max_body: ByteSize,
     #[command(flatten)]

@@ -27,13 +27,15 @@ use crate::{
 pub(crate) struct PushArgs {
     #[command(flatten)]
     input: InputArgs,
-    /// Read only the features in this box. For GeoParquet files. Later pushes remember it
+    /// Read only the features in this bounding box. For GeoParquet input only. Later pushes
+    /// remember it
     #[arg(long, value_name = "WEST,SOUTH,EAST,NORTH", value_parser = parse_box, allow_hyphen_values = true)]
     bbox: Option<Bbox>,
-    /// Take the features of all places. By default, --bbox of the release before still applies
+    /// Forget the --bbox of earlier pushes, and read all features
     #[arg(long, conflicts_with = "bbox")]
     no_bbox: bool,
-    /// Take all columns, apart from those that this command drops. By default, what the dataset withholds stays withheld
+    /// Release all columns, except those that this command drops. By default, columns that earlier
+    /// pushes left out stay out
     #[arg(long, conflicts_with = "columns")]
     all_columns: bool,
     #[command(flatten)]
@@ -46,7 +48,7 @@ pub(crate) struct PushArgs {
     descriptions: DescribeArgs,
     #[command(flatten)]
     remembered: DatasetSettingArgs,
-    /// Create the Kafka topic if it does not exist. A topic of --local is always created
+    /// Create the Kafka topic if it does not exist. With --local, the topic is always created
     #[arg(long, help_heading = "Topic and store")]
     create_topic: bool,
     /// Number of partitions for --create-topic
@@ -82,31 +84,37 @@ struct ReleaseArgs {
     /// Date of the release, to import an archive: 2025-01-09, or a time such as 2025-01-09T14:30:00Z. Dates must not decrease [default: the time of the push]
     #[arg(long, value_name = "DATE")]
     date: Option<ReleaseDate>,
-    /// Refuse a release that deletes more features than this: a number, or a share such as
-    /// 10percent or 10%. It applies to each table. Repeat it as TABLE=LIMIT to give a table its own
+    /// Refuse a release that deletes more features than this: a number, or a percentage such as 10%
+    /// or 10percent. It applies to each table. Repeat it as TABLE=LIMIT to give a table its own
+    /// limit
     #[arg(long, value_name = "N|N%", default_value = "50%", value_parser = given_limit)]
     max_delete: Vec<GivenLimit>,
-    /// Refuse a release that adds, changes and deletes more features than this; also as TABLE=LIMIT [default: no limit]
+    /// Refuse a release that adds, changes and deletes more features than this in total. Takes the
+    /// same values as --max-delete [default: no limit]
     #[arg(long, value_name = "N|N%", value_parser = given_limit)]
     max_change: Vec<GivenLimit>,
-    /// Accept a release that loses a table or a column, gives a column another type, or has another reference system
+    /// Accept a release that drops a table or a column, changes the type of a column, or changes
+    /// the CRS
     #[arg(long)]
     allow_schema_change: bool,
-    /// Take the rows that row-level security shows to the role as the whole table. Later pushes remember it
+    /// Accept the rows that PostgreSQL's row-level security lets your role see as the whole table.
+    /// Later pushes remember it
     #[arg(long)]
     accept_row_security: bool,
-    /// Make a release in any case, and write all its files anew. That mends a damaged store
+    /// Make a release even if nothing has changed, and rewrite all its files. This repairs a
+    /// damaged store
     #[arg(long)]
     resend: bool,
-    /// Only print what would be added, changed and deleted, and apply the limits
+    /// Only print what would be added, changed and deleted, and check the limits
     #[arg(long)]
     dry_run: bool,
-    /// With --dry-run, write the changes with their old and new values to NAME.csv, NAME.geojson or NAME.parquet, or draw them in NAME.html
+    /// With --dry-run, write the changes with their old and new values to NAME.csv, NAME.geojson or
+    /// NAME.parquet, or as a map to NAME.html
     #[arg(short, long, value_name = "FILE", requires = "dry_run", value_parser = super::diff::output_file)]
     output: Option<std::path::PathBuf>,
     #[command(flatten)]
     inline_limit: InlineLimitArgs,
-    /// Form of the envelopes in a topic: geoclaim, or cloudevents for CloudEvents 1.0
+    /// Format of the envelopes in a topic: geoclaim, or cloudevents for CloudEvents 1.0
     #[arg(long, value_name = "FORM", value_parser = form, default_value = "geoclaim", env = "GEOCLAIM_ENVELOPE")]
     envelope: EnvelopeForm,
 }
@@ -145,13 +153,13 @@ pub(crate) fn of_dataset(option: Arg) -> Arg {
     let option = with_kafka_apart(for_datasets(option));
     match option.get_id().as_str() {
         "topic" => option.help("Name of the dataset, and of its topic if it has one [default with --local: features]"),
-        "store" => option.help("Store of the releases: a directory, s3://BUCKET/PREFIX, gs://… or az://… [default with --local: DIR/bodies]. It is enough without --brokers"),
-        "id" => option.help("Source of a feature's id [default: that of the release before, or else member]"),
+        "store" => option.help("Store of the releases: a directory, s3://BUCKET/PREFIX, gs://… or az://… [default with --local: DIR/bodies]. A dataset needs only a store; --brokers is optional"),
+        "id" => option.help("Where the id of a feature comes from [default: the rule of the previous release, or else member]"),
         // Each table can have its own rule.
-        "id_property" => option.conflicts_with(clap::builder::Resettable::<clap::Id>::Reset).help("Property that contains the id of a feature. With several tables, TABLE.COLUMN, once for each. Later pushes remember it"),
-        "id_columns" => option.conflicts_with(clap::builder::Resettable::<clap::Id>::Reset).help("Columns that together identify a feature. With several tables, each is TABLE.COLUMN. Later pushes remember it"),
-        "columns" => option.help("Keep only these properties, and that of --id-property. With several tables, each is TABLE.COLUMN. Later pushes remember it"),
-        "drop_columns" => option.help("Leave out these properties, beside those that the dataset withholds already. With several tables, each is TABLE.COLUMN. Later pushes remember it"),
+        "id_property" => option.conflicts_with(clap::builder::Resettable::<clap::Id>::Reset).help("Property that contains the id of a feature. With several tables, give TABLE.COLUMN once for each. Later pushes remember it"),
+        "id_columns" => option.conflicts_with(clap::builder::Resettable::<clap::Id>::Reset).help("Columns that together identify a feature. With several tables, write TABLE.COLUMN. Later pushes remember it"),
+        "columns" => option.help("Keep only these properties, and that of --id-property. With several tables, write TABLE.COLUMN. Later pushes remember it"),
+        "drop_columns" => option.help("Leave out these properties, in addition to those that earlier pushes left out. With several tables, write TABLE.COLUMN. Later pushes remember it"),
         _ => option,
     }
 }
@@ -245,7 +253,8 @@ pub(crate) async fn run(args: PushArgs) -> Result<ExitCode, Failure> {
 
 #[derive(Debug, Args)]
 pub(crate) struct RollbackArgs {
-    /// Kept release whose features and schema the new one gets: a number, or a date for the last release up to the end of that day in UTC
+    /// Release whose features and schema to restore: a number, or a date for the last release up to
+    /// the end of that day in UTC
     #[arg(value_name = "N|DATE")]
     release: ReleaseChoice,
     /// Text that describes the new release [default: rollback to release N]

@@ -9,7 +9,7 @@ use crate::{Cli, failure::Failure, output};
 
 #[derive(Debug, Args)]
 pub(crate) struct CompletionsArgs {
-    /// Shell
+    /// Shell for which to print the script
     shell: Shell,
 }
 

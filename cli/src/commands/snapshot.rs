@@ -13,11 +13,12 @@ use crate::{
 
 #[derive(Debug, Args)]
 pub(crate) struct SnapshotArgs {
-    /// Write a snapshot only if the topic keeps a state, and the last one is too far behind
+    /// Write a snapshot only if the topic already keeps a state, and its last snapshot is old or
+    /// many events behind
     #[arg(long)]
     if_due: bool,
-    /// Declare that the state has all features, although the topic has lost events. Copies then lose
-    /// the features that it lacks
+    /// Declare that the state has all features, although the topic has lost events. Features that
+    /// the state lacks are then deleted from the copies
     #[arg(long)]
     declare_complete: bool,
     #[command(flatten)]

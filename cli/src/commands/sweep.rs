@@ -28,20 +28,23 @@ pub(crate) struct SweepArgs {
     // First, because each later field takes its value out of the matches.
     #[command(flatten)]
     for_kafka: KafkaOnly,
-    /// Delete the bodies that an earlier run planned, if the grace period is over. Also delete
-    /// old releases, replaced snapshots, and old records that snapshots have. By default, the sweep only plans
+    /// Delete the bodies that an earlier run planned, if the grace period is over. Also delete old
+    /// releases, replaced snapshots, and old records that a snapshot includes. By default, the
+    /// sweep only plans
     #[arg(long)]
     delete: bool,
-    /// Time for which records stay in a topic with a state, although snapshots have them. Applies
-    /// only if the broker keeps the records forever
+    /// Minimum time that a record stays in the topic, even if a snapshot includes it. Applies only
+    /// if the broker keeps the records forever
     #[arg(long, value_name = "TIME", value_parser = time::duration, default_value = "7d")]
     keep_events: Duration,
-    /// Releases of a dataset that stay in this sweep: forever, their number, or a time such as 90d, 6mo or 2y, which keeps at least two. Without a name, each
-    /// dataset also keeps what it remembers, except with 1. With 1, no release, download or page has an older value; the records and
-    /// snapshots of a topic keep theirs until they are deleted [default: what push --keep-releases has set, or else 30d]
+    /// How much history this sweep keeps: forever, a number of releases, or a duration such as 90d,
+    /// 6mo or 2y. A duration keeps at least two releases. Without --dataset, a dataset's own
+    /// setting wins if it keeps more. 1 overrides all settings, and erases old values from
+    /// releases, downloads and pages, but not from a topic or its snapshots [default: what push
+    /// --keep-releases has set, or else 30d]
     #[arg(long, value_name = "N|TIME|forever")]
     keep_releases: Option<KeepReleases>,
-    /// Maximum share of the bodies that a run may delete. If more are due, none is deleted
+    /// Maximum percentage of the bodies that a run may delete. If more are due, none is deleted
     #[arg(long, value_name = "PERCENT", default_value_t = 50, value_parser = clap::value_parser!(u8).range(0..=100))]
     max_share: u8,
     /// Maximum number of requests to the store per second

@@ -19,7 +19,7 @@ pub(crate) struct UrlArgs {
     /// Key of a body, as in the envelope's body_key, or its SHA-256
     #[arg(value_name = "KEY", value_parser = body)]
     body: BodyAddress,
-    /// Validity of the URL, up to seven days
+    /// How long the URL is valid, up to seven days
     #[arg(long, value_name = "TIME", value_parser = time::duration, default_value = "15m")]
     expires: Duration,
     /// Do not check that the body exists

@@ -62,11 +62,11 @@ const NICENESS: i32 = 10;
 
 #[derive(Debug, Args)]
 pub(crate) struct WatchArgs {
-    /// Areas of interest of your consumer: one box WEST,SOUTH,EAST,NORTH in degrees, or a GeoJSON
-    /// file [default: the world]
+    /// Areas of interest of your consumer: a bounding box WEST,SOUTH,EAST,NORTH in degrees, WKT, or
+    /// a file [default: the world]
     #[arg(
         long,
-        value_name = "BOX|FILE",
+        value_name = "BBOX|FILE",
         visible_alias = "bbox",
         allow_hyphen_values = true
     )]
@@ -75,9 +75,9 @@ pub(crate) struct WatchArgs {
     /// of the topic]
     #[arg(long, env = "GEOCLAIM_GROUP")]
     group: Option<String>,
-    /// Serve the map at this port of the loopback address. With an IP address, such as
-    /// 0.0.0.0:8765, other machines can open it with a token
-    #[arg(long, value_name = "[ADDRESS:]PORT", default_value = "8765", value_parser = monitoring::address)]
+    /// Serve the map on this port of localhost. With an IP address, such as 0.0.0.0:8765, other
+    /// machines can open it with a token
+    #[arg(long, value_name = "[IP:]PORT", default_value = "8765", value_parser = monitoring::address)]
     listen: SocketAddr,
     #[command(flatten)]
     dead_letters: DeadLetterArgs,

@@ -37,9 +37,9 @@ const LONGEST_POLL: Duration = Duration::from_secs(300);
 #[derive(Clone, Debug, Args)]
 #[group(skip)]
 pub(crate) struct MonitoringArgs {
-    /// Serve /metrics, /healthz and /readyz at this port of the loopback address. With an IP
-    /// address, such as 0.0.0.0:9464, other machines can read them [default: off]
-    #[arg(long, value_name = "[ADDRESS:]PORT", env = "GEOCLAIM_METRICS", value_parser = address, help_heading = "Logging")]
+    /// Serve /metrics, /healthz and /readyz on this port of localhost. With an IP address, such as
+    /// 0.0.0.0:9464, other machines can read them [default: off]
+    #[arg(long, value_name = "[IP:]PORT", env = "GEOCLAIM_METRICS", value_parser = address, help_heading = "Logging")]
     metrics: Option<SocketAddr>,
 }
 

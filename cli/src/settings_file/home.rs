@@ -11,7 +11,7 @@ use clap::{Arg, Command};
 use crate::failure::Failure;
 
 /// Names in the help for values that can be paths.
-const PATHS: [&str; 5] = ["DIR", "FILE", "BOX|FILE", "SINK", "URL"];
+const PATHS: [&str; 5] = ["DIR", "FILE", "BBOX|FILE", "SINK", "URL"];
 
 /// What can precede the path in the URL of a sink or a store.
 const SCHEMES: [&str; 4] = ["file://", "file:", "gpkg:", ""];

@@ -5,8 +5,8 @@
 #[cfg_attr(feature = "clap", derive(clap::ValueEnum))]
 #[non_exhaustive]
 pub enum Emit {
-    /// Envelope with an additional member `areas`: the ids of the areas that the feature meets. A
-    /// clipped feature is inline and has `clipped_to`. If it is too large for the topic, the
+    /// Envelope with an additional field `areas`: the ids of the areas that the feature intersects.
+    /// A clipped feature is inline and has `clipped_to`. If it is too large for the topic, the
     /// envelope has the claim check of the whole feature instead.
     #[default]
     Envelope,

@@ -54,7 +54,7 @@ pub struct Extent {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "clap", derive(clap::ValueEnum))]
 pub enum LongEdges {
-    /// Unknown: the bbox covers all longitudes, and the extent is marked suspect.
+    /// Its direction is unknown: the bounding box covers all longitudes, and is marked suspect.
     #[default]
     Suspect,
     /// The edge goes the short way round, across the antimeridian.

@@ -128,9 +128,7 @@ fn refusal(token: &AccessToken, uri: &Uri, headers: &HeaderMap) -> Option<Respon
         cookies.filter_map(|cookie| cookie.strip_prefix(&token.cookie)?.strip_prefix('='));
     match token.token.is_none() || cookies.any(|cookie| token.is(Some(cookie))) {
         true => None,
-        false => {
-            refuse("open the map with the address that geoclaim printed; it contains a token\n")
-        }
+        false => refuse("open the map with the URL that geoclaim printed; it contains a token\n"),
     }
 }
 

@@ -27,12 +27,13 @@ pub(crate) struct ConsumeArgs {
     pub(super) areas: AreaArgs,
     #[command(flatten)]
     pub(super) filters: crate::args::areas::FilterArgs,
-    /// Consumer group: consumers of a group share the events [default: geoclaim; with --local, one
-    /// for each sink; for a router, which needs a group of its own, one named after its sink]
+    /// Consumer group. Its consumers divide the events among them, so each copy and each router
+    /// needs its own group [default: geoclaim; with --local or for a router, a name made from the
+    /// sink]
     #[arg(long, env = "GEOCLAIM_GROUP")]
     pub(super) group: Option<String>,
-    /// Name of the consumer in the ledger [default: the value of --group; without it geoclaim, or
-    /// with --local a name made from the topic]
+    /// Name of the consumer in the ledger [default: the value of --group if given; otherwise
+    /// geoclaim, or with --local a name made from the topic]
     #[arg(long, value_name = "NAME")]
     pub(super) consumer: Option<String>,
     /// Destination of the features: gpkg:FILE, postgres://USER@HOST/DATABASE (password in
@@ -47,8 +48,8 @@ pub(crate) struct ConsumeArgs {
         default_value = "gpkg:geoclaim.gpkg"
     )]
     pub(super) sink: SinkUrl,
-    /// Layer of a GeoPackage, or TABLE or SCHEMA.TABLE of PostGIS. Each has its own ids and columns
-    /// [default: features]
+    /// Layer of a GeoPackage, or TABLE or SCHEMA.TABLE of PostGIS. Each layer has its own ids and
+    /// columns [default: features]
     #[arg(long, value_name = "NAME", env = "GEOCLAIM_LAYER")]
     pub(super) layer: Option<String>,
     #[command(flatten)]
@@ -56,15 +57,15 @@ pub(crate) struct ConsumeArgs {
     /// Stop at the end of the topic. By default, the consumer waits for more events
     #[arg(short = 'e', long, visible_alias = "exit-at-end")]
     pub(super) until_end: bool,
-    /// With --until-end, exit with 1 if a GeoPackage is not whole without its write-ahead log, as while another
-    /// program reads it
+    /// With --until-end, exit with 1 if changes remain in the write-ahead log of the GeoPackage, as
+    /// happens while another program reads it. The .gpkg file alone then lacks them
     #[arg(long)]
     pub(super) require_whole_file: bool,
-    /// Store only the part of each feature that lies in the areas. Of large compressed features,
-    /// only that part is downloaded
+    /// Clip each feature to the areas. If a large feature is stored compressed, only the part in
+    /// the areas is downloaded
     #[arg(long, env = "GEOCLAIM_CLIP")]
     pub(super) clip: bool,
-    /// Treatment of a feature that leaves all areas
+    /// What to do with a feature that leaves all areas
     #[arg(long, value_name = "HOW", default_value = "remove")]
     pub(super) on_left: OnLeft,
     #[command(flatten)]
@@ -72,11 +73,11 @@ pub(crate) struct ConsumeArgs {
     /// Maximum size of all records and bodies in memory. The process needs up to 64 MiB more
     #[arg(long, value_name = "BYTES", env = "GEOCLAIM_MEMORY_BUDGET", default_value_t = ByteSize(limits::CONSUME_IN_FLIGHT_BYTES))]
     pub(super) memory_budget: ByteSize,
-    /// Size of the largest body that is fetched. Events with a larger one are dead-lettered
+    /// Maximum size of a body to download. An event with a larger one becomes a dead letter
     #[arg(long, value_name = "BYTES", default_value_t = ByteSize(limits::BODY_BYTES))]
     pub(super) max_body: ByteSize,
-    /// With --clip, minimum stored size of a body that is downloaded in part. A partial download
-    /// takes one more round trip
+    /// With --clip, download a body in part only if its stored size is at least this. A partial
+    /// download takes one more round trip
     #[arg(long, value_name = "BYTES", default_value_t = ByteSize(ConsumeSettings::default().partial_fetch_bytes))]
     pub(super) partial_from: ByteSize,
     #[command(flatten)]
@@ -90,11 +91,11 @@ pub(crate) struct ConsumeArgs {
     /// download of another feature
     #[arg(long, value_name = "ORDER", default_value = "partition")]
     pub(super) order: ConsumeOrder,
-    /// How long the consumer waits for a missing body, from the envelope's timestamp on. Then the
-    /// record is dead-lettered
+    /// How long to wait for a missing body, counted from the envelope's timestamp. After that, the
+    /// record becomes a dead letter
     #[arg(long, value_name = "TIME", value_parser = time::duration_in_seconds, default_value = "1m")]
     pub(super) fresh_window: Duration,
-    /// Time between two lines about the progress; 0 prints none. -v logs each event
+    /// Time between two progress lines; 0 prints none. -v logs each event
     #[arg(long, value_name = "TIME", value_parser = time::duration_in_seconds, default_value = "1m")]
     pub(super) status: Duration,
     #[command(flatten)]
@@ -118,8 +119,7 @@ pub(crate) struct CacheArgs {
     /// machine, and as the bases of patches
     #[arg(long, value_name = "DIR", env = "GEOCLAIM_BODY_CACHE")]
     cache: Option<PathBuf>,
-    /// Maximum size of the cache. If it is full, the bodies that were not used for the longest time
-    /// are deleted
+    /// Maximum size of the cache. If it is full, the least recently used bodies are deleted
     #[arg(long, value_name = "BYTES", requires = "cache", default_value_t = ByteSize::gib(4))]
     cache_size: ByteSize,
 }

@@ -10,10 +10,10 @@ use crate::args::time;
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Clipped copies (with --sink file://, s3://, gs:// or az://)")]
 pub(crate) struct ObjectArgs {
-    /// Treatment of an existing copy that differs from the new one [default: skip]
+    /// What to do with an existing clipped copy that differs from the new one [default: skip]
     #[arg(long, value_name = "HOW")]
     existing: Option<Existing>,
-    /// Write new copies beside the existing ones, under names with this generation
+    /// Write new copies beside the existing ones, under keys that depend on this name
     #[arg(long, value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
     generation: Option<String>,
     /// Simplify lines and rings by up to this distance, at most 10 degrees [default: no

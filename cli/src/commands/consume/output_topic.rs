@@ -9,9 +9,9 @@ pub(crate) struct TopicArgs {
     /// Format of the records [default: envelope]
     #[arg(long, value_name = "WHAT")]
     emit: Option<Emit>,
-    /// Transactional id. Each member of the group needs its own. Except in a router, it must stay
-    /// the same after a restart [default: geoclaim.GROUP.TOPIC; for a router, geoclaim.GROUP. and
-    /// its group.instance.id, or else a new id at each start]
+    /// Kafka transactional id. Each consumer of the group needs its own. Except in a router, it
+    /// must stay the same after a restart [default: geoclaim.GROUP.TOPIC; for a router,
+    /// geoclaim.GROUP.ID, where ID is its group.instance.id, or else new at each start]
     #[arg(long, value_name = "ID", env = "GEOCLAIM_TRANSACTIONAL_ID", value_parser = NonEmptyStringValueParser::new())]
     transactional_id: Option<String>,
     /// Create the topic if it does not exist, with as many partitions as the input. A router always

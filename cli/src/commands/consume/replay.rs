@@ -27,7 +27,7 @@ pub(crate) struct ReplayArgs {
     /// exported by kafka-consumer-groups
     #[arg(long, value_name = "FILE", group = "replay")]
     from_offsets: Option<PathBuf>,
-    /// Apply only features of these areas, for example of areas that you added later
+    /// Replay only the features in the areas with these ids, such as areas that you have added
     #[arg(long, value_name = "ID", value_delimiter = ',', num_args = 1.., requires = "replay")]
     pub(super) areas_only: Vec<String>,
     /// Deprecated: use `geoclaim verify`. Compare the sink after the replay with another one: gpkg:FILE

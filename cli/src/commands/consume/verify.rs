@@ -22,17 +22,20 @@ const PRINTED: usize = 10;
 
 #[derive(Debug, Args)]
 pub(crate) struct VerifyArgs {
-    /// Copy to verify, instead of --sink: FILE.gpkg or postgres://USER@HOST/DATABASE. With an ADDRESS and no copy,
-    /// the files of the dataset in its store are verified
+    /// Copy to verify, instead of --sink: FILE.gpkg or postgres://USER@HOST/DATABASE. With a
+    /// dataset's URL and no copy, the dataset's files in the store are verified
     #[arg(value_name = "COPY")]
     copy: Option<SinkUrl>,
-    /// Make the copy equal first. A running consumer pauses meanwhile. Without a copy, restore the files that the store can make again
+    /// Repair the copy, and then verify it. A running consumer pauses meanwhile. Without a copy,
+    /// rebuild the dataset's damaged files where the store has the data for that
     #[arg(long)]
     repair: bool,
-    /// Repair the dataset at an ADDRESS, and give up its damaged earlier releases, so that sweeps continue
+    /// Repair the dataset at URL, and abandon the earlier releases that remain damaged, so that
+    /// sweeps work again
     #[arg(long, conflicts_with = "copy")]
     give_up_damaged: bool,
-    /// Verify the store, although GEOCLAIM_SINK or a settings file names a copy, or geoclaim.gpkg exists
+    /// Verify the store, even if GEOCLAIM_SINK or a settings file names a copy, or geoclaim.gpkg
+    /// exists
     #[arg(long, conflicts_with = "copy")]
     no_copy: bool,
     #[command(flatten)]
@@ -58,7 +61,9 @@ pub(crate) fn without_effect(option: Arg) -> Arg {
         .is_some_and(|it| headings.iter().any(|start| it.starts_with(start)))
         || names.contains(&option.get_id().as_str());
     match option.get_id().as_str() {
-        "aoi" => option.required(false).help("Areas of the consumer: one box WEST,SOUTH,EAST,NORTH in degrees, WKT, or a file. A pulled layer knows its own"),
+        "aoi" => option.required(false).help("Areas of the consumer: a bounding box WEST,SOUTH,EAST,NORTH in degrees, WKT, or a file. Not needed for a pulled layer, which remembers its areas"),
+        "sink" => option.help("Copy to verify, like the argument COPY: gpkg:FILE or postgres://USER@HOST/DATABASE (password in PGPASSWORD)"),
+        "topic" => option.help("Name of the dataset, or topic of a stream [default with --local: features]"),
         _ => if is_hidden { option.hide(true) } else { option },
     }
 }

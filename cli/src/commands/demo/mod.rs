@@ -37,19 +37,20 @@ const INTERRUPTED: &str = "cannot finish the demo: interrupted; run it again to 
 
 #[derive(Debug, Args)]
 pub(crate) struct DemoArgs {
-    /// Files, as for publish [default: sample data]
+    /// Input files, as for publish [default: sample data]
     #[arg(value_name = "FILE")]
     files: Vec<PathBuf>,
-    /// Areas of interest: one box WEST,SOUTH,EAST,NORTH in degrees, WKT, or a file [default: a
-    /// box in the middle of the data]
+    /// Areas of interest: a bounding box WEST,SOUTH,EAST,NORTH in degrees, WKT, or a file [default:
+    /// a bounding box in the middle of the data]
     #[arg(
         long,
-        value_name = "BOX|FILE",
+        value_name = "BBOX|FILE",
         visible_alias = "bbox",
         allow_hyphen_values = true
     )]
     aoi: Option<String>,
-    /// Reference system of the coordinates [default: that in the files, or else WGS 84]
+    /// Coordinate reference system (CRS) of the input [default: the one that it declares, or else
+    /// WGS 84]
     #[arg(long, value_name = "EPSG:n", value_parser = parse_crs)]
     crs: Option<BodyCrs>,
     /// Directory for the results. The next demo replaces them

@@ -42,26 +42,32 @@ const FORMATS: [&str; 10] = [
 
 #[derive(Debug, Args)]
 pub(crate) struct DiffArgs {
-    /// Release with the old values: a number, 0 for all features as added, or a date for the last release up to the end of that day in UTC. Or a pulled copy, FILE.gpkg or postgres://USER@HOST/DATABASE, for what its next pull will change [default: the one before the latest]
+    /// Release with the old values: a number, or a date for the last release up to the end of that
+    /// day in UTC. With 0, all features count as added. Or give a pulled copy, FILE.gpkg or
+    /// postgres://USER@HOST/DATABASE, to see what its next pull will change [default: the release
+    /// before the latest]
     #[arg(value_name = "FROM|COPY", value_parser = old_side)]
     from: Option<OldSide>,
     /// Release with the new values: a number or a date [default: the latest]
     to: Option<ReleaseChoice>,
-    /// Give the changes from this release to the latest one, and none if there is no later one. 0 gives all features. In the JSON report, "cursor" is the value for the next run; unlike a number, it notices a restored store
+    /// Show the changes since this release, which are none if it is the latest. 0 gives all
+    /// features. For the next run, pass the "cursor" of the JSON report: unlike a number, it
+    /// detects a store that was restored from a backup
     #[arg(long, value_name = "N", conflicts_with = "from", value_parser = release_cursor)]
     since: Option<ReleaseCursor>,
-    /// Layer of the copy, or the pattern of its layers [default: each pulled layer]
+    /// Layer of the copy, or a pattern for several, such as 'town.*' [default: each pulled layer]
     #[arg(long, value_name = "NAME", env = "GEOCLAIM_LAYER")]
     layer: Option<String>,
     /// List every feature that differs, with all its changed values, instead of the first 10
     #[arg(long)]
     all: bool,
-    /// Write the changes with their old and new values to NAME.csv, NAME.geojson or NAME.parquet, or draw them in NAME.html
+    /// Write the changes with their old and new values to NAME.csv, NAME.geojson or NAME.parquet,
+    /// or as a map to NAME.html
     #[arg(short, long, value_name = "FILE", value_parser = output_file)]
     output: Option<PathBuf>,
     #[command(flatten)]
     selection: SelectionArgs,
-    /// Size of the largest body that is fetched
+    /// Maximum size of a body to download
     #[arg(long, value_name = "BYTES", default_value_t = ByteSize(limits::BODY_BYTES))]
     max_body: ByteSize,
     #[command(flatten)]

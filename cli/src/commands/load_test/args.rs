@@ -28,8 +28,8 @@ pub(crate) struct LoadTestArgs {
     /// --group
     #[arg(long, value_name = "N", default_value_t = 1)]
     pub(super) consumers: u16,
-    /// Cut the box of --aoi into this many regions, each with its own consumer, group and copy. At the
-    /// end, verify each copy, and print what its consumer has downloaded
+    /// Split the bounding box of --aoi into this many regions, each with its own consumer, group
+    /// and copy. At the end, verify each copy, and print what its consumer has downloaded
     #[arg(
         long,
         value_name = "N",
@@ -41,11 +41,11 @@ pub(crate) struct LoadTestArgs {
     #[arg(long, requires = "regions")]
     pub(super) router: bool,
 
-    /// Areas of interest of the consumers: one box WEST,SOUTH,EAST,NORTH in degrees, or a GeoJSON
-    /// file
+    /// Areas of interest of the consumers: a bounding box WEST,SOUTH,EAST,NORTH in degrees, WKT, or
+    /// a file
     #[arg(
         long,
-        value_name = "BOX|FILE",
+        value_name = "BBOX|FILE",
         allow_hyphen_values = true,
         default_value = "-10,35,30,70"
     )]
@@ -57,8 +57,8 @@ pub(crate) struct LoadTestArgs {
     /// Consumer group, and name of the consumer in the ledger [default: a new name]
     #[arg(long, value_name = "NAME")]
     pub(super) group: Option<String>,
-    /// At the end, compare the sink with what was sent, and name each lost, doubled or wrong event.
-    /// During the test, the table of features has an additional trigger
+    /// At the end, compare the sink with what was sent, and name each lost, duplicated or wrong
+    /// event. During the test, the table of features has an additional trigger
     #[arg(long)]
     pub(super) check: bool,
     /// Stop waiting if the sink has recorded no event for this time
@@ -105,7 +105,7 @@ pub(super) struct MixArgs {
     /// Percentage of bodies above 256 KiB, which have most of the bytes
     #[arg(long, value_name = "PERCENT", default_value = "1.3")]
     large: f64,
-    /// Largest body
+    /// Maximum size of a body
     #[arg(long, value_name = "BYTES", default_value = "28.6 MiB")]
     max_size: ByteSize,
     /// Percentage of positions inside the areas
@@ -126,8 +126,8 @@ pub(super) struct MixArgs {
     /// Percentage of features across the antimeridian
     #[arg(long, value_name = "PERCENT", default_value = "1")]
     wrapped: f64,
-    /// Percentage of defective features: rings that cross themselves, and GeoJSON that cannot be
-    /// read
+    /// Percentage of defective features: rings that intersect themselves, and GeoJSON that cannot
+    /// be read
     #[arg(long, value_name = "PERCENT", default_value = "1")]
     dirty: f64,
     /// Seed of the random numbers. The same seed gives the same events

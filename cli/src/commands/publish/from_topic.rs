@@ -14,12 +14,12 @@ pub(super) struct FromTopicArgs {
     /// exactly once
     #[arg(long, value_name = "TOPIC", conflicts_with_all = ["files", "delete", "delete_missing", "run", "columns", "drop_columns", "sql"])]
     from: Option<String>,
-    /// Consumer group that reads the topic [default: geoclaim-publish.TARGET, with the value of
-    /// --topic]
+    /// Consumer group that reads the topic of --from [default: geoclaim-publish.TARGET, where
+    /// TARGET is the value of --topic]
     #[arg(long, value_name = "GROUP", env = "GEOCLAIM_FROM_GROUP")]
     from_group: Option<String>,
-    /// Transactional id of the publisher. Each publisher of a group needs its own, and must keep it
-    /// after a restart [default: GROUP:SOURCE]
+    /// Kafka transactional id of the publisher. Each publisher of a group needs its own, and must
+    /// keep it after a restart [default: GROUP:SOURCE, where SOURCE is the value of --from]
     #[arg(
         long,
         value_name = "ID",
@@ -30,11 +30,11 @@ pub(super) struct FromTopicArgs {
     /// Stop at the end of the topic. By default, the publisher waits for more records
     #[arg(short = 'e', long, visible_alias = "exit-at-end")]
     until_end: bool,
-    /// Folder from which features may be fetched, such as s3://BUCKET/ or https://HOST/items/. Can
-    /// be repeated
+    /// Folder from which the features that records link to may be downloaded, such as s3://BUCKET/
+    /// or https://HOST/items/. Can be repeated
     #[arg(long = "allow-url", value_name = "URL")]
     allowed_urls: Vec<String>,
-    /// Text before the id of each feature, so that several tables can share a topic. {table} stands
+    /// Prefix for the id of each feature, so that several tables can share a topic. {table} stands
     /// for the table of a Debezium change event
     #[arg(long, value_name = "TEXT", requires = "from")]
     id_prefix: Option<String>,

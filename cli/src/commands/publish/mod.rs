@@ -37,14 +37,14 @@ pub(crate) use report::{print_missing_ids, print_problems};
 pub(crate) struct PublishArgs {
     #[command(flatten)]
     input: InputArgs,
-    /// Read only the features in this box. For GeoParquet files
+    /// Read only the features in this bounding box. For GeoParquet input only
     #[arg(long, value_name = "WEST,SOUTH,EAST,NORTH", value_parser = parse_box, allow_hyphen_values = true)]
     bbox: Option<Bbox>,
     #[command(flatten)]
     events: EventArgs,
     #[command(flatten)]
     deletions: DeletionArgs,
-    /// Create the Kafka topic if it does not exist. A topic of --local is always created
+    /// Create the Kafka topic if it does not exist. With --local, the topic is always created
     #[arg(long, help_heading = "Topic and store")]
     create_topic: bool,
     /// Number of partitions for --create-topic
@@ -66,8 +66,8 @@ pub(crate) struct PublishArgs {
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Events")]
 struct EventArgs {
-    /// Name of the run. With it, only what has changed is sent, as with --local or --delete-missing
-    /// [default: a new name; with --local, always the same]
+    /// Name for repeated runs over the same input. With a name, only changes are sent, as with
+    /// --local or --delete-missing [default: a new name; with --local, a fixed one]
     #[arg(long, value_name = "NAME")]
     run: Option<String>,
     /// Also send the features that have not changed
@@ -97,7 +97,7 @@ struct EventArgs {
     /// stored size. A consumer with --cache then downloads only the patch
     #[arg(long)]
     patches: bool,
-    /// Form of the envelopes: geoclaim, or cloudevents for CloudEvents 1.0. Consumers read both
+    /// Format of the envelopes: geoclaim, or cloudevents for CloudEvents 1.0. Consumers read both
     #[arg(long, value_name = "FORM", value_parser = form, default_value = "geoclaim", env = "GEOCLAIM_ENVELOPE")]
     envelope: EnvelopeForm,
     /// Order in which the events are sent. With feature, a small event does not wait for the upload of
@@ -120,8 +120,8 @@ struct DeletionArgs {
     /// Delete this feature. Can be repeated. Files are then optional
     #[arg(long, value_name = "ID")]
     delete: Vec<String>,
-    /// Version of each deletion of --delete, above that of its feature. No event up to this version brings
-    /// the feature back
+    /// With --delete, the version of each deletion, which must exceed the feature's version. No
+    /// event up to this version brings the feature back
     #[arg(
         long,
         value_name = "N",
@@ -130,21 +130,24 @@ struct DeletionArgs {
         allow_negative_numbers = true
     )]
     delete_version: Option<i64>,
-    /// Event id of each deletion of --delete. A retry with the same id changes nothing [default: a new id]
+    /// With --delete, the event id of each deletion. A retry with the same id changes nothing
+    /// [default: a new id]
     #[arg(long, value_name = "ID", requires = "delete", conflicts_with = "from")]
     delete_event_id: Option<String>,
-    /// Time of each deletion of --delete, in RFC 3339 with an offset [default: the time of publishing]
+    /// With --delete, the time of each deletion, in RFC 3339 with an offset [default: the time of
+    /// publishing]
     #[arg(long, value_name = "TIME", requires = "delete", conflicts_with = "from", value_parser = parse_time)]
     delete_time: Option<Timestamp>,
-    /// Delete all features of the topic that the files do not have. Use it only if the files are
-    /// all that you publish to it
+    /// Delete all features of the topic that are missing from the input. Use it only if this input
+    /// is all that you publish to the topic
     #[arg(long)]
     delete_missing: bool,
     /// With --delete-missing, delete nothing if more features than this are missing: a number, or a
-    /// share such as 10percent or 10% [default: no limit, and a warning above 50%]
+    /// percentage such as 10% or 10percent [default: no limit, and a warning above 50%]
     #[arg(long, value_name = "N|N%", requires = "delete_missing")]
     max_delete: Option<DeleteLimit>,
-    /// With --delete-missing, also delete the rows that row-level security hides from the role
+    /// With --delete-missing, also delete the rows that PostgreSQL's row-level security hides from
+    /// your role
     #[arg(long, requires = "delete_missing")]
     accept_row_security: bool,
 }
